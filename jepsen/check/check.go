@@ -1,7 +1,8 @@
 // Package check judges histories: it finds answers that no correct cluster could have given.
 //
 // record.go says what a workload records. Histories come from a run or, with Read, from a file. An operation that is
-// Unknown may have happened at any time after it began, or never; nobody is accused for what such an operation explains.
+// Unknown is looked up in the log. Where that doesn't tell, it may have happened at any time after it began, or never;
+// nobody is accused for what such an operation explains.
 package check
 
 import (
@@ -25,6 +26,8 @@ type Verdict struct {
 	Invalid []string `json:"invalid"`
 	// Judged counts operations by checker.
 	Judged map[string]int `json:"judged"`
+	// Lookups is empty for a history without its log.
+	Lookups Lookups `json:"lookups"`
 }
 
 // Good tells whether the run is a proof that nothing went wrong.
@@ -54,13 +57,16 @@ var checkers = []struct {
 
 // History judges a whole run. The limit is for each key whose order has to be searched for.
 func History(h *history.History, limit time.Duration) Verdict {
-	j := &judge{ops: h.Ops, limit: limit}
+	j := &judge{ops: slices.Clone(h.Ops), limit: limit}
 	j.verdict.Counts, j.verdict.Judged = map[string]int{}, map[string]int{}
 	places := map[string][]int{}
 	for place := range h.Ops {
 		if checker, ok := j.admit(place); ok {
 			places[checker] = append(places[checker], place)
 		}
+	}
+	if h.Log != nil {
+		j.checkLog(h.Log)
 	}
 	for _, checker := range checkers {
 		mine := places[checker.name]

@@ -30,8 +30,8 @@ func (j *judge) pauses() []pause {
 	var answers []int64
 	for i := range j.ops {
 		op := &j.ops[i]
-		// Any node tells feeds what it knows, also when nobody leads.
-		if op.Outcome == history.OK && op.Kind != FeedMessage && op.Kind != FeedOpen {
+		// Any node tells feeds what it knows, also when nobody leads. What has an error was told by the log, not answered.
+		if op.Outcome == history.OK && op.Error == "" && op.Kind != FeedMessage && op.Kind != FeedOpen {
 			answers = append(answers, op.End)
 		}
 	}

@@ -286,17 +286,12 @@ func (j *judge) writerOf(feed *feed, place int, writers map[string]int) (int, bo
 func (j *judge) checkRanges(feeds []*feed, ranges []int) {
 	at := func(place int) Range { return j.ops[place].Result.(Range) }
 	sort.SliceStable(ranges, func(a, b int) bool { return at(ranges[a]).Revision < at(ranges[b]).Revision })
-	// Of the feeds with the same keys, the one that knows most is enough.
-	best := map[string]*feed{}
-	for _, feed := range feeds {
-		if known := best[feed.prefix]; known == nil || feed.to-feed.from > known.to-known.from {
-			best[feed.prefix] = feed
+	for _, place := range ranges {
+		if asked := j.ops[place].Input.(Opening).Revision; asked >= 0 && asked != at(place).Revision {
+			j.accuse("wrong past", []int{place}, "revision %d was asked for, and %d told", asked, at(place).Revision)
 		}
 	}
 	for _, feed := range feeds {
-		if best[feed.prefix] != feed {
-			continue
-		}
 		now := map[string]int{} // by key, the message with its last change
 		value := func(key string) Change {
 			for _, change := range j.message(now[key]).Changes {

@@ -77,6 +77,9 @@ type Member struct {
 	Value string `json:"value"`
 }
 
+// MemberKey is the key that stands for a member.
+func MemberKey(set, member string) string { return set + "/" + member }
+
 // Members are all that a set has, in any order.
 type Members struct {
 	Values []string `json:"values"`

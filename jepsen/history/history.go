@@ -38,6 +38,19 @@ type Event struct {
 	Text  string   `json:"text,omitempty"`  // for people
 }
 
+// Commit is the values that one command or transaction wrote, as the committed log has them.
+type Commit struct {
+	Revision int64 `json:"revision"`
+	Told     int64 `json:"told"` // when it was read: it was committed before
+	Puts     []Put `json:"puts"`
+}
+
+// Put gives a key a value.
+type Put struct {
+	Key   string `json:"key"`
+	Value string `json:"value"`
+}
+
 // History is a whole run.
 type History struct {
 	Workload string            `json:"workload"`
@@ -47,6 +60,7 @@ type History struct {
 	Facts    map[string]string `json:"facts,omitempty"` // versions, options, durations
 	Ops      []Op              `json:"ops"`             // by Begin
 	Events   []Event           `json:"events"`          // by Time
+	Log      []Commit          `json:"log"`             // without a gap, beyond the last operation; nil: it could not be read
 }
 
 // Anomaly is what no correct cluster could have answered.

@@ -11,8 +11,6 @@ import (
 )
 
 const (
-	feedPrefix   = "feed/"
-	feedEnd      = "feed0" // the first key behind all with the prefix
 	feedKeys     = 20
 	feedProgress = 100 * time.Millisecond
 	feedSilence  = time.Second // longer means that the node is cut off or paused: another one knows more
@@ -21,9 +19,12 @@ const (
 
 // feeds are told every change of some keys, while others change them. Every third client reads.
 type feeds struct {
+	prefix  string // of its keys
 	lock    sync.Mutex
 	readers []*reader
 }
+
+func (w *feeds) key(number int) string { return fmt.Sprintf("%s%02d", w.prefix, number) }
 
 func (w *feeds) Prepare(*Client) error { return nil }
 
@@ -37,7 +38,7 @@ func (w *feeds) Client(c *Client, number int) func() {
 			}
 		}
 	}
-	r := &reader{revision: -1}
+	r := &reader{prefix: w.prefix, revision: -1}
 	w.lock.Lock()
 	w.readers = append(w.readers, r)
 	w.lock.Unlock()
@@ -54,7 +55,7 @@ func (w *feeds) write(c *Client) {
 	var changes []check.Change
 	var writes [][]any
 	for _, number := range c.Perm(feedKeys)[:1+c.Intn(3)] {
-		change := check.Change{Key: fmt.Sprintf("%s%d", feedPrefix, number)}
+		change := check.Change{Key: w.key(number)}
 		if len(changes) > 0 && c.Intn(5) == 0 { // A transaction is known by a value that it writes.
 			writes = append(writes, []any{"DEL", change.Key})
 		} else {
@@ -70,12 +71,15 @@ func (w *feeds) write(c *Client) {
 }
 
 // look reads all keys at one moment, and returns its revision.
-func (w *feeds) look(c *Client) (int64, bool) {
-	op := history.Op{Kind: check.FeedRange, Input: check.Opening{Prefix: feedPrefix, Revision: -1}}
-	result, known := c.call(op, func(reply any) any {
+func (w *feeds) look(c *Client) (int64, bool) { return w.readRange(c, -1) }
+
+func (w *feeds) readRange(c *Client, at int64, options ...any) (int64, bool) {
+	op := history.Op{Kind: check.FeedRange, Input: check.Opening{Prefix: w.prefix, Revision: at}}
+	result, known := c.do(op, func(conn *resp.Conn) (any, error) {
+		reply, err := conn.Call(append([]any{"KV.RANGE", w.prefix, w.key(feedKeys), "REVISION"}, options...)...)
 		items, _ := reply.([]any)
 		if len(items) != 2 {
-			return check.Range{}
+			return check.Range{}, err
 		}
 		keys := check.Range{Entries: []check.Change{}}
 		keys.Revision, _ = items[0].(int64)
@@ -86,8 +90,8 @@ func (w *feeds) look(c *Client) (int64, bool) {
 				keys.Entries = append(keys.Entries, check.Change{Key: text(fields[0]), Value: text(fields[1]), Revision: revision})
 			}
 		}
-		return keys
-	}, "KV.RANGE", feedPrefix, feedEnd, "REVISION")
+		return keys, firstError(entries)
+	})
 	keys, _ := result.(check.Range)
 	return keys.Revision, known
 }
@@ -119,6 +123,7 @@ func (w *feeds) Finish(c *Client) error {
 // reader goes on from where it was, through all its connections.
 type reader struct {
 	name     string
+	prefix   string
 	conn     *resp.Conn
 	revision int64 // everything up to here was told; -1: it has not begun
 	told     int64 // when
@@ -161,13 +166,13 @@ func (r *reader) step(c *Client) bool {
 }
 
 func (r *reader) open(c *Client) bool {
-	words := []any{"KV.WATCH", "PREFIX", feedPrefix, "PROGRESS", feedProgress.Milliseconds()}
+	words := []any{"KV.WATCH", "PREFIX", r.prefix, "PROGRESS", feedProgress.Milliseconds()}
 	if r.revision >= 0 {
 		words = append(words, "FROM", r.revision)
 	} else {
 		r.name = fmt.Sprintf("feed %d", unique())
 	}
-	op := history.Op{Kind: check.FeedOpen, Key: r.name, Input: check.Opening{Prefix: feedPrefix, Revision: r.revision}}
+	op := history.Op{Kind: check.FeedOpen, Key: r.name, Input: check.Opening{Prefix: r.prefix, Revision: r.revision}}
 	var overtaken bool
 	result, known := c.do(op, func(conn *resp.Conn) (any, error) {
 		reply, err := conn.Call(words...)

@@ -22,7 +22,7 @@ func (w *sets) Client(c *Client, _ int) func() {
 		}
 		member := fmt.Sprint(unique())
 		op := history.Op{Kind: check.SetAdd, Key: set, Input: check.Member{Value: member}}
-		c.call(op, nil, "SET", set+"/"+member, "")
+		c.call(op, nil, "SET", check.MemberKey(set, member), "")
 	}
 }
 

@@ -30,7 +30,8 @@ var workloads = map[string]func() Workload{
 	"append":   func() Workload { return &lists{keys: newKeys("list", 8, 80)} },
 	"bank":     func() Workload { return &bank{} },
 	"lock":     func() Workload { return &locks{keys: newKeys("lock", 2, 500)} },
-	"feed":     func() Workload { return &feeds{} },
+	"feed":     func() Workload { return &feeds{prefix: "feed/"} },
+	"past":     func() Workload { return &past{feeds{prefix: "past/"}} },
 	"once":     func() Workload { return &once{keys: newKeys("once", 2, 400)} },
 	"expiry":   func() Workload { return &expiry{keys: newKeys("expiry", 6, 30)} },
 }
