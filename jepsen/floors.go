@@ -2,9 +2,11 @@ package main
 
 import (
 	"fmt"
+	"slices"
 	"sort"
 	"strings"
 
+	"flashkv/jepsen/check"
 	"flashkv/jepsen/history"
 )
 
@@ -19,7 +21,7 @@ const (
 
 // movesLeaders are faults that take a leader its place sooner or later.
 var movesLeaders = map[string]bool{
-	"kill": true, "partition": true, "pause": true, "kill-all": true, "transfer": true, "stop": true,
+	"kill": true, "partition": true, "pause": true, "kill-all": true, "transfer": true, "stop": true, "power-cut": true,
 }
 
 // figures are what happened in a run.
@@ -32,6 +34,9 @@ func (t *trial) count() figures {
 	f := figures{kinds: map[string]int{}}
 	for _, op := range t.history.Ops {
 		f.operations++
+		if at, _ := op.Input.(check.Opening); op.Kind == check.FeedRange && at.Revision >= 0 {
+			op.Kind += " at an old revision"
+		}
 		f.kinds[op.Kind] += 0
 		switch op.Outcome {
 		case history.OK:
@@ -81,27 +86,8 @@ func (t *trial) tooLittle() []string {
 		}
 	}
 	sort.Strings(missing)
-	return unique(missing)
+	return slices.Compact(missing)
 }
-
-func unique(sorted []string) []string {
-	var kept []string
-	for _, line := range sorted {
-		if len(kept) == 0 || kept[len(kept)-1] != line {
-			kept = append(kept, line)
-		}
-	}
-	return kept
-}
-
-func min(a, b int) int {
-	if a < b {
-		return a
-	}
-	return b
-}
-
-func max(a, b int) int { return a + b - min(a, b) }
 
 func words(list []string) string { return strings.Join(list, ",") }
 

@@ -131,6 +131,7 @@ func (t *trial) tell() int {
 	if len(t.impossible) > 0 {
 		fmt.Println("SKIPPED faults that cannot be made here:", words(t.impossible))
 	}
+	fmt.Printf("%s: %s\n", lookupsFact, t.history.Facts[lookupsFact])
 	fmt.Println("report.html, the history and the logs are in", t.directory)
 	code, result := exitGood, "no anomaly"
 	if len(t.anomalies) > 0 {

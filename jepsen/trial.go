@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -51,6 +52,8 @@ const (
 	searchLimit = time.Minute           // for the order of one key's operations
 )
 
+const lookupsFact = "unknown writes by the log"
+
 // run does all of it. An error says that the trial could not be made at all.
 func (t *trial) run(ctx context.Context) error {
 	if err := os.RemoveAll(t.directory); err != nil {
@@ -62,7 +65,7 @@ func (t *trial) run(ctx context.Context) error {
 	var err error
 	t.cluster, err = cluster.New(cluster.Config{
 		Count: t.nodes, Programs: t.programs, Directory: t.directory, Private: t.private, Preload: "tests/cluster",
-		Hosts: t.hosts, SSH: t.ssh,
+		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"),
 	})
 	if err != nil {
 		return err
@@ -80,6 +83,7 @@ func (t *trial) run(ctx context.Context) error {
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	go t.cluster.WatchLeaders(watching, t.recorder)
+	log := t.cluster.ReadLog(watching, t.recorder)
 
 	loads, err := t.attack(ctx)
 	if err != nil {
@@ -89,6 +93,9 @@ func (t *trial) run(ctx context.Context) error {
 		return ctx.Err()
 	}
 	t.finish(loads)
+	if t.history.Log, err = log.Finish(healLimit); err != nil {
+		t.troubles = append(t.troubles, err.Error())
+	}
 	stopWatching()
 	for _, err := range t.cluster.Stop() {
 		t.accuse("process", err.Error())
@@ -103,7 +110,7 @@ func (t *trial) accuse(kind, text string) {
 
 // attack lets clients work while the nemesis does, for the length of the trial.
 func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
-	ctx, cancel := context.WithTimeout(ctx, t.length)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var loads []workload.Workload
 	var clients sync.WaitGroup
@@ -136,11 +143,12 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 			}()
 		}
 	}
-	err := t.nemesis.Run(ctx)
-	if err != nil {
+	attacking, stop := context.WithTimeout(ctx, t.length)
+	defer stop()
+	if err := t.nemesis.Run(attacking); err != nil {
 		t.troubles = append(t.troubles, err.Error())
-		cancel()
 	}
+	cancel()
 	clients.Wait()
 	return loads, nil
 }
@@ -177,7 +185,7 @@ func (t *trial) finish(loads []workload.Workload) {
 }
 
 func (t *trial) judge() {
-	t.history = history.History{Seed: t.seed, Facts: map[string]string{"length": t.length.String()}}
+	t.history.Seed, t.history.Facts = t.seed, map[string]string{"length": t.length.String()}
 	t.history.Workload, t.history.Nemesis = words(t.workloads), words(t.faults)
 	for _, node := range t.cluster.Nodes() {
 		t.history.Nodes = append(t.history.Nodes, node.Name)
@@ -192,6 +200,8 @@ func (t *trial) judge() {
 	}
 	verdict := check.History(&t.history, searchLimit)
 	t.counts = verdict.Counts
+	t.history.Facts[lookupsFact] = fmt.Sprintf("%d happened, %d did not, %d open", verdict.Lookups.Happened,
+		verdict.Lookups.NotHappened, verdict.Lookups.Open)
 	t.anomalies = append(t.anomalies, verdict.Anomalies...)
 	t.troubles = append(t.troubles, verdict.Invalid...)
 	t.troubles = append(t.troubles, t.tooLittle()...)

@@ -20,6 +20,7 @@ type Config struct {
 	Programs  string   // the folder with kvnode
 	Directory string   // for logs and data
 	Private   bool     // what EnterPrivate returned
+	Disks     bool     // each node gets a file system of its own, if it can be mounted
 	Hosts     []string // machines elsewhere, one for each node; none: all are here
 	SSH       []string // the command that reaches them
 	Preload   string   // the folder with the sources of the libraries that disks and clocks go wrong by; empty: none
@@ -33,6 +34,7 @@ type Cluster struct {
 	nodes     []*Node // all that there ever were
 	libraries string  // LD_PRELOAD of the nodes
 	links     links
+	hasDisks  bool
 }
 
 // New makes the machines and the nodes of a cluster, none of which runs.
@@ -88,6 +90,13 @@ func (c *Cluster) Add() (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
+	if number == 1 {
+		c.hasDisks = c.config.Disks && c.bridge != nil && node.makeDisk() == nil
+	} else if c.hasDisks {
+		if err := node.makeDisk(); err != nil {
+			return nil, err
+		}
+	}
 	c.nodes = append(c.nodes, node)
 	return node, nil
 }
@@ -122,6 +131,12 @@ func (c *Cluster) HasCables() bool { return c.bridge != nil }
 
 // HasRoom tells whether there can be more nodes.
 func (c *Cluster) HasRoom() bool { return len(c.config.Hosts) == 0 }
+
+// HasDisks tells whether nodes have a file system of their own, whose power can be cut.
+func (c *Cluster) HasDisks() bool { return c.hasDisks }
+
+// HasSpareCopies tells whether there is a minority whose files can be damaged.
+func (c *Cluster) HasSpareCopies() bool { return len(c.config.Hosts) == 0 && c.config.Count >= 3 }
 
 // HasPreload tells whether disks and clocks can go wrong.
 func (c *Cluster) HasPreload() bool { return c.libraries != "" }
@@ -210,6 +225,8 @@ func (c *Cluster) RemoveData() error {
 		folder := node.dataPath()
 		if node.machine.remote != "" {
 			folder = node.machine.remote
+		} else if c.hasDisks {
+			folder = node.diskImage()
 		}
 		if _, err := node.machine.run("", "rm", "-rf", folder); err != nil {
 			return err

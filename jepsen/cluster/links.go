@@ -10,8 +10,11 @@ import (
 
 // Link is what is wrong on the way from one node to another.
 type Link struct {
-	Loss   int  // packets of a hundred that are lost
-	Silent bool // data is lost, acknowledgements are not: connections stay, and nothing arrives
+	Loss      int  // packets of a hundred that are lost
+	Silent    bool // data is lost, acknowledgements are not: connections stay, and nothing arrives
+	Twice     int  // packets of a hundred that arrive twice
+	Corrupt   int  // packets of a hundred in which a byte of data is another one, unnoticed by TCP
+	CorruptAt int  // which byte of their data
 }
 
 // Cut loses everything.
@@ -26,6 +29,9 @@ const linksTable = "flashkv_jepsen"
 
 // No acknowledgement without data has so many bytes, and no frame between nodes has fewer.
 const acknowledgementSizeMax = 84
+
+// Headers of a packet with data: TCP's has time stamps.
+const ipHeaderSize, tcpHeaderSize = 20, 32
 
 // SetLinks puts links between nodes in a state; all others are good.
 func (c *Cluster) SetLinks(wrong map[[2]*Node]Link) error {
@@ -52,6 +58,15 @@ func (c *Cluster) writeRules(node *Node) error {
 	fmt.Fprintf(&text, "table ip %[1]s\ndelete table ip %[1]s\ntable ip %[1]s {\n  chain arriving {\n", linksTable)
 	text.WriteString("    type filter hook input priority 0\n")
 	for sender, link := range c.links.wrong[node] {
+		if link.Corrupt > 0 {
+			// Only what nodes say as peers: a node that joins is a client at first, and Redis' protocol has no checksum.
+			at := tcpHeaderSize + link.CorruptAt
+			fmt.Fprintf(&text, "    ip saddr %s tcp dport %d tcp doff %d ip length > %d numgen random mod 100 < %d @th,%d,8 set 0x58 counter\n",
+				sender.machine.address, peerPort, tcpHeaderSize/4, ipHeaderSize+at+1, link.Corrupt, 8*at)
+		}
+		if link.Loss == 0 {
+			continue
+		}
 		fmt.Fprintf(&text, "    ip saddr %s", sender.machine.address)
 		if link.Silent {
 			fmt.Fprintf(&text, " ip length > %d", acknowledgementSizeMax)
@@ -61,22 +76,28 @@ func (c *Cluster) writeRules(node *Node) error {
 		}
 		text.WriteString(" counter drop\n")
 	}
+	text.WriteString("  }\n  chain leaving {\n    type filter hook output priority 0\n")
+	for receiver, senders := range c.links.wrong {
+		if link := senders[node]; link.Twice > 0 {
+			fmt.Fprintf(&text, "    ip daddr %[1]s numgen random mod 100 < %[2]d counter dup to %[1]s\n", receiver.machine.address, link.Twice)
+		}
+	}
 	text.WriteString("  }\n}\n")
 	_, err := node.machine.run(text.String(), "nft", "-f", "-")
 	return err
 }
 
-var dropped = regexp.MustCompile(`counter packets (\d+) .*drop`)
+var counters = regexp.MustCompile(`counter packets (\d+)`)
 
-// Dropped counts the packets that were lost since SetLinks: the proof that something was.
-func (c *Cluster) Dropped() (int64, error) {
+// PacketsHit counts those that were lost, repeated or changed since SetLinks: the proof that something was.
+func (c *Cluster) PacketsHit() (int64, error) {
 	var sum int64
 	for _, node := range c.Nodes() {
 		rules, err := node.machine.run("", "nft", "list", "table", "ip", linksTable)
 		if err != nil {
 			return 0, err
 		}
-		for _, match := range dropped.FindAllStringSubmatch(rules, -1) {
+		for _, match := range counters.FindAllStringSubmatch(rules, -1) {
 			count, err := strconv.ParseInt(match[1], 10, 64)
 			if err != nil {
 				return 0, err

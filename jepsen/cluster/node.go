@@ -57,6 +57,9 @@ func (n *Node) dataPath() string {
 	if n.machine.remote != "" {
 		return filepath.Join(n.machine.remote, "data")
 	}
+	if n.cluster.hasDisks {
+		return filepath.Join(n.diskPath(), "data")
+	}
 	return filepath.Join(n.directory, "data")
 }
 

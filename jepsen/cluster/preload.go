@@ -28,6 +28,7 @@ const (
 	diskFailsOnce = 0
 	diskFailsEver = 4
 	diskDelays    = 6
+	diskHangs     = 8
 
 	diskOrderSize  = 104
 	clockOrderSize = 24
@@ -61,20 +62,23 @@ func (n *Node) environment() ([]string, error) {
 	if n.cluster.libraries == "" {
 		return environment, nil
 	}
-	clock := make([]byte, clockOrderSize)
-	binary.LittleEndian.PutUint64(clock[16:], 1000) // thousandths of the true rate
-	err := firstError(os.WriteFile(n.diskOrder(), make([]byte, diskOrderSize), 0o644),
-		os.WriteFile(n.clockOrder(), clock, 0o644))
+	var err error
+	if n.command == nil { // What is wrong with a disk or a clock outlasts the process.
+		clock := make([]byte, clockOrderSize)
+		binary.LittleEndian.PutUint64(clock[16:], 1000) // thousandths of the true rate
+		err = firstError(os.WriteFile(n.diskOrder(), make([]byte, diskOrderSize), 0o644),
+			os.WriteFile(n.clockOrder(), clock, 0o644))
+	}
 	return append(environment, "LD_PRELOAD="+n.cluster.libraries, "CLOCKIO_ORDER="+n.clockOrder(),
 		"FAULTIO_ORDER="+n.diskOrder(), "FAULTIO_PATH="+n.dataPath()), err
 }
 
-func writeOrder(path string, at int64, order []byte) error {
+func writeAt(path string, at int64, content []byte) error {
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
 	if err != nil {
 		return err
 	}
-	_, err = file.WriteAt(order, at)
+	_, err = file.WriteAt(content, at)
 	return firstError(err, file.Close())
 }
 
@@ -84,14 +88,14 @@ func (n *Node) orderDisk(calls DiskCall, action uint32, value int32) error {
 	binary.LittleEndian.PutUint32(order[4:], action)
 	binary.LittleEndian.PutUint32(order[8:], uint32(value))
 	countdown := make([]byte, 8)
-	if err := writeOrder(n.diskOrder(), 0, countdown); err != nil {
+	if err := writeAt(n.diskOrder(), 0, countdown); err != nil {
 		return err
 	}
-	if err := writeOrder(n.diskOrder(), 8, order); err != nil {
+	if err := writeAt(n.diskOrder(), 8, order); err != nil {
 		return err
 	}
 	countdown[0] = 1 // What begins the fault comes last.
-	return writeOrder(n.diskOrder(), 0, countdown)
+	return writeAt(n.diskOrder(), 0, countdown)
 }
 
 // DiskFails lets the next call of these kinds fail.
@@ -109,9 +113,12 @@ func (n *Node) DiskIsSlow(delay time.Duration) error {
 	return n.orderDisk(DiskSync|DiskSyncNew, diskDelays, int32(delay.Milliseconds()))
 }
 
+// DiskIsFrozen lets no write and no sync return.
+func (n *Node) DiskIsFrozen() error { return n.orderDisk(DiskWrite|DiskSync|DiskSyncNew, diskHangs, 0) }
+
 // DiskIsGood ends all that. What is to happen stays written: a call that is just being delayed looks at it once more.
 func (n *Node) DiskIsGood() error {
-	return firstError(writeOrder(n.diskOrder(), 0, make([]byte, 8)), writeOrder(n.diskOrder(), 8, make([]byte, 4)))
+	return firstError(writeAt(n.diskOrder(), 0, make([]byte, 8)), writeAt(n.diskOrder(), 8, make([]byte, 4)))
 }
 
 // DiskHits counts the calls that went wrong since the last order.
@@ -121,7 +128,7 @@ func (n *Node) DiskHits() (int64, error) { return readOrder(n.diskOrder(), 32) }
 func (n *Node) SetClock(ahead time.Duration) error {
 	order := make([]byte, 8)
 	binary.LittleEndian.PutUint64(order, uint64(ahead.Nanoseconds()))
-	return writeOrder(n.clockOrder(), 0, order)
+	return writeAt(n.clockOrder(), 0, order)
 }
 
 // ClockLooks counts how often it wanted to know the wall clock's time.

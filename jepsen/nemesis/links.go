@@ -98,27 +98,42 @@ func (n *Nemesis) partition() (*trouble, error) {
 
 // lossy loses some packets between all nodes.
 func (n *Nemesis) lossy() (*trouble, error) {
-	nodes := n.shuffled()
 	loss := 2 + n.Intn(25)
+	return n.worsenAll(cluster.Link{Loss: loss}, fmt.Sprintf("%d %% of the packets are lost", loss))
+}
+
+func (n *Nemesis) duplicate() (*trouble, error) {
+	twice := 10 + n.Intn(41)
+	return n.worsenAll(cluster.Link{Twice: twice}, fmt.Sprintf("%d %% of the packets arrive twice", twice))
+}
+
+// corrupt changes bytes in the headers of frames, or in the entries behind them.
+func (n *Nemesis) corrupt() (*trouble, error) {
+	link := cluster.Link{Corrupt: 1 + n.Intn(10), CorruptAt: n.Intn([]int{24, 160}[n.Intn(2)])}
+	return n.worsenAll(link, fmt.Sprintf("byte %d is changed in %d %% of the packets", link.CorruptAt, link.Corrupt))
+}
+
+func (n *Nemesis) worsenAll(link cluster.Link, text string) (*trouble, error) {
+	nodes := n.shuffled()
 	links := linkStates{}
 	for _, from := range nodes {
 		for _, to := range nodes {
 			if from != to {
-				links[[2]*cluster.Node{from, to}] = cluster.Link{Loss: loss}
+				links[[2]*cluster.Node{from, to}] = link
 			}
 		}
 	}
-	return n.worsen(nodes, fmt.Sprintf("%d %% of the packets are lost", loss), links)
+	return n.worsen(nodes, text, links)
 }
 
 func (n *Nemesis) worsen(nodes []*cluster.Node, text string, links linkStates) (*trouble, error) {
 	err := n.cluster.SetLinks(links)
 	return &trouble{nodes: nodes, text: text, end: func() (bool, error) {
-		dropped, err := n.cluster.Dropped()
+		hit, err := n.cluster.PacketsHit()
 		if healing := n.cluster.SetLinks(nil); err == nil {
 			err = healing
 		}
-		return dropped > 0, err
+		return hit > 0, err
 	}}, err
 }
 

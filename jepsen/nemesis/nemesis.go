@@ -59,7 +59,7 @@ func allFaults() []*fault {
 		{"kill-all", "process", nil, (*Nemesis).killAll},
 		{"transfer", "leader", nil, (*Nemesis).transfer},
 		{"clock", "clock", preload, (*Nemesis).clock},
-		{"stop", "process", nil, (*Nemesis).stop},
+		{"stop", "process stop", nil, (*Nemesis).stop},
 		{"lossy", "links", links, (*Nemesis).lossy},
 		{"disk-fails", "process disk", preload, (*Nemesis).diskFails},
 		{"disk-slow", "disk", preload, (*Nemesis).diskSlow},
@@ -67,6 +67,12 @@ func allFaults() []*fault {
 		{"slow", "speed", cables, (*Nemesis).slow},
 		{"disk-full", "disk", preload, (*Nemesis).diskFull},
 		{"replace", "process members", nil, (*Nemesis).replace},
+		{"power-cut", "process", (*cluster.Cluster).HasDisks, (*Nemesis).powerCut},
+		{"corrupt", "links", cables, (*Nemesis).corrupt},
+		{"disk-frozen", "disk stop", preload, (*Nemesis).diskFrozen},
+		{"bit-flip", "process members", (*cluster.Cluster).HasSpareCopies, (*Nemesis).bitFlip},
+		{"drift", "clock", preload, (*Nemesis).drift},
+		{"duplicate", "links", cables, (*Nemesis).duplicate},
 		{"upgrade", "process members", nil, (*Nemesis).upgrade},
 	}
 }
@@ -114,26 +120,40 @@ const (
 	quietMin, quietMax = 300 * time.Millisecond, 2 * time.Second
 )
 
+const triesMax = 4
+
 func (n *Nemesis) between(low, high time.Duration) time.Duration {
 	return low + time.Duration(n.Int63n(int64(high-low)))
 }
 
-// Run makes each fault alone, then pairs, until the context ends. Afterwards all is good again, or an error says what
-// could not be made good.
+// Run makes each fault alone, then pairs, until the context ends; the last fault takes its time, too. Afterwards all is
+// good again, or an error says what could not be made good.
 func (n *Nemesis) Run(ctx context.Context) error {
 	if len(n.faults) == 0 {
 		<-ctx.Done()
 		return nil
 	}
 	for round := 0; ctx.Err() == nil; round++ {
-		chosen := []*fault{n.faults[round%len(n.faults)]}
-		if round >= len(n.faults) {
-			chosen = n.pair()
+		var err error
+		if round < len(n.faults) {
+			err = n.alone(n.faults[round])
+		} else {
+			err = n.attack(n.pair())
 		}
-		if err := n.attack(ctx, chosen); err != nil {
+		if err != nil {
 			return err
 		}
 		wait(ctx, n.between(quietMin, quietMax))
+	}
+	return nil
+}
+
+// alone makes a fault until it hits something: a full disk, say, is nothing to a node that needs no space just then.
+func (n *Nemesis) alone(f *fault) error {
+	for try := 0; try < triesMax && n.Happened[f.name] == 0; try++ {
+		if err := n.attack([]*fault{f}); err != nil {
+			return err
+		}
 	}
 	return nil
 }
@@ -160,7 +180,7 @@ func shareSubject(one, other *fault) bool {
 
 // attack makes faults for a while. Changes of members need a working cluster for their beginning and their end, so they
 // begin first and end last.
-func (n *Nemesis) attack(ctx context.Context, chosen []*fault) error {
+func (n *Nemesis) attack(chosen []*fault) error {
 	sort.SliceStable(chosen, func(i, j int) bool { return chosen[i].changesMembers() && !chosen[j].changesMembers() })
 	var troubles []*trouble
 	var failure error
@@ -179,7 +199,7 @@ func (n *Nemesis) attack(ctx context.Context, chosen []*fault) error {
 		n.note(trouble, false, trouble.text)
 	}
 	if failure == nil {
-		wait(ctx, n.between(holdMin, holdMax))
+		time.Sleep(n.between(holdMin, holdMax))
 	}
 	sort.SliceStable(troubles, func(i, j int) bool {
 		return !troubles[i].fault.changesMembers() && troubles[j].fault.changesMembers()
@@ -259,4 +279,15 @@ func each(nodes []*cluster.Node, do func(*cluster.Node) error) error {
 		}
 	}
 	return nil
+}
+
+// sum adds up a figure of several nodes.
+func sum(nodes []*cluster.Node, figure func(*cluster.Node) (int64, error)) (int64, error) {
+	var total int64
+	err := each(nodes, func(node *cluster.Node) error {
+		value, err := figure(node)
+		total += value
+		return err
+	})
+	return total, err
 }

@@ -38,7 +38,8 @@ enum action {
     ACTION_ERROR_EVER,
     ACTION_EXIT_PART, /* half of what was to be written is, then the process ends */
     ACTION_DELAY, /* each of the calls takes `error` milliseconds longer, until the order is taken back */
-    ACTION_INTERRUPT /* every second one of the calls only says EINTR */
+    ACTION_INTERRUPT, /* every second one of the calls only says EINTR */
+    ACTION_HANG       /* none of the calls returns until the order is taken back */
 };
 
 struct order {
@@ -94,6 +95,13 @@ static bool hit(enum call call)
         (void)atomic_fetch_add(&order->hits, 1);
         (void)usleep((useconds_t)order->error * 1000);
         return true;
+    }
+    if (order->action == ACTION_HANG) {
+        if (atomic_load(&order->countdown) > 0) (void)atomic_fetch_add(&order->hits, 1);
+        while (order->action == ACTION_HANG && atomic_load(&order->countdown) > 0) {
+            (void)usleep(5000);
+        }
+        return false;
     }
     if (order->action == ACTION_INTERRUPT) {
         return atomic_load(&order->countdown) > 0 && atomic_fetch_add(&order->hits, 1) % 2 == 0;
