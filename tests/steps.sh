@@ -140,6 +140,28 @@ END
     return $status
 }
 
+# scripts PATTERN [FILES...]: those files, and the ones whose first line matches.
+scripts() {
+    local pattern=$1
+    shift
+    { git ls-files -co --exclude-standard -- "$@"; git grep --untracked -InE "$pattern" | sed -n 's/:1:#.*//p'; } | sort -u
+}
+
+check_shell() { scripts '^#!.*sh$' '*.sh' '*.bash' 'deploy/helm/files/*' | xargs shellcheck --external-sources; }
+
+# Debian 12 has no ruff: it comes from PyPI.
+ruff_version=0.17.8
+
+check_python() {
+    local ruff=build/tools/ruff-$ruff_version status=0
+    [ -x "$ruff/bin/ruff" ] || { python3 -m venv "$ruff" && "$ruff/bin/pip" install --quiet "ruff==$ruff_version"; } || return 1
+    scripts '^#!.*python' '*.py' | xargs "$ruff/bin/ruff" check || status=1
+    # Everything outside of the tests has types, but for the two that make manual pages.
+    scripts '^#!.*python' '*.py' | sed -E '\,^(tests/|client/reference.py|deploy/manual.py),d' |
+        xargs --no-run-if-empty -n 1 mypy --strict --cache-dir build/mypy || status=1
+    return $status
+}
+
 product=('storage/*.c' 'raft/*.c' 'node/*.c' 'client/*.c')
 
 # check_lint [deep]: the analyser follows each function for 50,000 steps, or as far as it can, which takes four times as

@@ -4,7 +4,6 @@ is no reason to stop. Full disks: test_disk_full.py; slow, frozen and read-only 
 
 import errno
 import os
-import time
 import unittest
 
 import data

@@ -13,7 +13,6 @@ import unittest
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
-import clients  # noqa: E402
 import harness  # noqa: E402
 from clients import Driver, Load, Missing  # noqa: E402
 from harness import Cluster, wait_until  # noqa: E402
