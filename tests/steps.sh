@@ -171,6 +171,18 @@ check_lint() {
     lint build/clang "$(git ls-files --cached --others --exclude-standard -- "${product[@]}")"
 }
 
+# Tests that the first release did not have. The analyser is left out, since it takes cmocka's assertions for calls that
+# return. So are the libraries of tests/cluster/, which replace functions of libc and are no part of the build.
+check_lint_tests() {
+    local files first_release=8a11aaf
+    if ! files=$(git diff --name-only --find-renames --diff-filter=A $first_release -- 'tests/*.c' ':!tests/cluster'); then
+        echo "SKIPPED lint of tests: the history of these sources lacks the commit $first_release"
+        echo '0 passed, 0 failed'
+        return 0
+    fi
+    lint build/clang "$files" '--checks=-clang-analyzer-*'
+}
+
 # Sources that are not committed, or only here.
 check_lint_changed() {
     local files
@@ -182,9 +194,9 @@ check_lint_changed() {
     lint build/release "$files"
 }
 
-# lint BUILD FILES: clang-tidy with the compile commands of a build.
+# lint BUILD FILES [OPTION...]: clang-tidy with the compile commands of a build.
 lint() {
-    local files=$2 output status=0 options=() word
+    local files=$2 output status=0 options=("${@:3}") word
     if [ -n "${depth:-}" ]; then
         for word in -Xclang -analyzer-config -Xclang "max-nodes=$depth"; do options+=("--extra-arg=$word"); done
     fi
