@@ -3,11 +3,13 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -61,9 +63,16 @@ func command() int {
 		fmt.Fprintf(os.Stderr, "jepsen: what is %q? --help names the options\n", flag.Arg(0))
 		return exitUsage
 	}
-	var err error
+	err := errors.Join(known("workload", t.workloads, workload.Names()), known("nemesis", t.faults, nemesis.Names()))
+	if len(t.workloads) == 0 || *seconds < 1 {
+		err = errors.New("a run needs a workload, and at least a second")
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, "jepsen:", err)
+		return exitUsage
+	}
 	if t.nodes, err = strconv.Atoi(*nodes); err != nil {
-		t.hosts, t.ssh = strings.Split(*nodes, ","), strings.Fields(*ssh)
+		t.hosts, t.ssh = list(*nodes), strings.Fields(*ssh)
 		t.nodes = len(t.hosts)
 	}
 	if t.nodes < 1 || t.nodes > nodesMax {
@@ -104,7 +113,19 @@ func choose(names string, all []string, left map[string]bool) []string {
 		}
 		return chosen
 	}
-	return strings.Split(names, ",")
+	return list(strings.ToLower(names))
+}
+
+// list takes words with commas, with or without blanks.
+func list(text string) []string { return strings.Fields(strings.ReplaceAll(text, ",", " ")) }
+
+func known(what string, names, all []string) error {
+	for _, name := range names {
+		if !slices.Contains(all, name) {
+			return fmt.Errorf("there is no %s %q: choose from %s", what, name, strings.Join(all, ", "))
+		}
+	}
+	return nil
 }
 
 func tellEvent(event history.Event) {

@@ -76,10 +76,7 @@ func (t *trial) run(ctx context.Context) error {
 	}
 	t.recorder = history.NewRecorder()
 	t.recorder.Tell = tellEvent
-	t.nemesis, t.impossible, err = nemesis.New(t.cluster, t.recorder, t.seed, t.faults, t.other)
-	if err != nil {
-		return err
-	}
+	t.nemesis, t.impossible = nemesis.New(t.cluster, t.recorder, t.seed, t.faults, t.other)
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	go t.cluster.WatchLeaders(watching, t.recorder)
@@ -115,13 +112,10 @@ func (t *trial) attack(ctx context.Context) ([]workload.Workload, error) {
 	var loads []workload.Workload
 	var clients sync.WaitGroup
 	for _, name := range t.workloads {
-		load, err := workload.New(name)
-		if err != nil {
-			return nil, err
-		}
+		load := workload.New(name)
 		loads = append(loads, load)
 		first := workload.NewClient(t.cluster, t.recorder, t.seed, nil)
-		err = load.Prepare(first)
+		err := load.Prepare(first)
 		first.Close()
 		if err != nil {
 			return nil, err

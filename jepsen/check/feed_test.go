@@ -28,6 +28,8 @@ func TestFeeds(t *testing.T) {
 	then := func(ops ...history.Op) []history.Op { return append(start[:len(start):len(start)], ops...) }
 	pair1 := write(1, 2, a, b)
 	testPairs(t, []pair{
+		{"a range is of another revision than was asked for", "wrong past", []int{4},
+			then(done(3, 7, 8, FeedRange, "", Opening{"", 1}, Range{3, []Change{c, b}})), then(past(7, 1, a))},
 		{"a feed leaves something out", "left out", []int{1, 3, 5},
 			then(tell("f", 7, 2, b), tell("f", 8, 3, c)),
 			then(tell("f", 7, 1, a), tell("f", 8, 2, b), tell("f", 9, 3, c))},

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand"
+	"slices"
 	"sort"
 	"strings"
 	"time"
@@ -88,30 +89,22 @@ func Names() []string {
 
 // New makes a nemesis of the named faults. It also returns those that are impossible here. Other is the folder of the
 // build to which "upgrade" goes and from which it returns.
-func New(c *cluster.Cluster, recorder *history.Recorder, seed int64, names []string, other string) (*Nemesis, []string, error) {
+func New(c *cluster.Cluster, recorder *history.Recorder, seed int64, names []string, other string) (*Nemesis, []string) {
 	n := &Nemesis{
 		Rand: rand.New(rand.NewSource(seed)), cluster: c, recorder: recorder, other: other,
 		turns: map[string]int{}, Intended: map[string]int{}, Happened: map[string]int{},
 	}
-	wanted := map[string]bool{}
-	for _, name := range names {
-		wanted[name] = true
-	}
 	var impossible []string
 	for _, fault := range allFaults() {
 		switch {
-		case !wanted[fault.name]:
+		case !slices.Contains(names, fault.name):
 		case fault.possible != nil && !fault.possible(c):
 			impossible = append(impossible, fault.name)
 		default:
 			n.faults = append(n.faults, fault)
 		}
-		delete(wanted, fault.name)
 	}
-	for name := range wanted {
-		return nil, nil, fmt.Errorf("there is no nemesis %q: choose from %s", name, strings.Join(Names(), ", "))
-	}
-	return n, impossible, nil
+	return n, impossible
 }
 
 // How long a fault stays, and how long it is quiet afterwards.

@@ -5,7 +5,6 @@ package workload
 import (
 	"fmt"
 	"sort"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,14 +45,8 @@ func Names() []string {
 	return names
 }
 
-// New makes the workload of a name.
-func New(name string) (Workload, error) {
-	makeOne, found := workloads[name]
-	if !found {
-		return nil, fmt.Errorf("there is no workload %q: choose from %s", name, strings.Join(Names(), ", "))
-	}
-	return makeOne(), nil
-}
+// New makes the workload of one of Names.
+func New(name string) Workload { return workloads[name]() }
 
 // keys are those that clients share. Each is used for so many operations, then another one takes its place: that bounds
 // what a checker has to try.
