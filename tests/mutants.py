@@ -217,7 +217,7 @@ MUTANTS = [
     (
         "expiry: the stamp of an old write counts as the time",
         "raft/replica_send.c",
-        "    put_u64(body + 8, log_ms);\n",
+        "    put_u64(body + 8, log_ms - 1);\n",
         "    put_u64(body + 8, store_last_stamp(replica->store) + 1);\n",
         ["sim", "test_clock"],
     ),
