@@ -481,6 +481,7 @@ static enum gate_answer check_promotion(const struct wish *wish)
     struct buf *text = wish->text;
     const enum gate_answer answer = check_reach(wish, node);
     const uint64_t behind = node->match < view->last ? view->last - node->match : 0;
+    const bool is_far = behind >= GATE_NEAR_COUNT && node->near_ms == 0;
     const char *when = "then";
     if (answer != GATE_OPEN) return answer;
     if (node->quarantined) {
@@ -490,18 +491,13 @@ static enum gate_answer check_promotion(const struct wish *wish)
     }
     if (node->nospace) {
         buf_printf(text, "the disk of %s is full: make room there", node->name);
-    } else if (behind >= GATE_NEAR_COUNT || node->match < view->last_before) {
+    } else if (is_far || node->match < view->last_before) {
         buf_printf(text, "%s is ", node->name);
         put_behind(text, behind);
         if (node->left_ms > 0) buf_printf(text, ", about %" PRIu64 " s", node->left_ms / 1000 + 1);
     } else if (node->near_ms < GATE_NEAR_MS) {
         buf_printf(text, "%s has only just caught up", node->name);
         when = "in a few seconds";
-    } else if (behind > 0 && voters_of(wish->to) == 2) {
-        buf_printf(text, "%s is ", node->name);
-        put_behind(text, behind);
-        buf_text(text, ", and of two voters both are needed");
-        when = "once it has everything";
     } else {
         return GATE_OPEN;
     }

@@ -14,7 +14,9 @@
 
 #include "raft/guard.h"
 
-/* Who is to vote has lagged by less than so many entries for so long. */
+/* Who is to vote has been near the end of the log for so long: it lagged by less than so many entries, or only by those
+ * since the look before (gate_look.h). While clients write nobody has everything, and the faster they do, the more
+ * entries are on their way. */
 #define GATE_NEAR_COUNT 100u
 #define GATE_NEAR_MS 3000u
 
@@ -43,11 +45,11 @@ struct gate_node {
     bool is_connected; /* with the leader, both ways; who is refused, or refuses us, is not */
     bool nospace;
     bool quarantined;
-    uint8_t level;      /* what it understands, see raft/wire.h */
-    uint64_t silent_ms; /* since its last frame; UINT64_MAX: there was none */
-    uint64_t match;     /* what it has acknowledged to this leader */
-    uint64_t near_ms; /* for how long it has lagged by less than GATE_NEAR_COUNT; 0: it does not */
-    uint64_t left_ms; /* about how long it takes to catch up; 0: not known */
+    uint8_t level;       /* what it understands, see raft/wire.h */
+    uint64_t silent_ms;  /* since its last frame; UINT64_MAX: there was none */
+    uint64_t match;      /* what it has acknowledged to this leader */
+    uint64_t near_ms;    /* for how long it has been near the end of the log; 0: it is not */
+    uint64_t left_ms;    /* about how long it takes to catch up; 0: not known */
     bool has_told_reach; /* whom it is connected to: */
     uint32_t reach;      /* bits, by place in gate_view.nodes */
     bool shall_vote;     /* a learner that becomes a voter by itself */

@@ -8,10 +8,12 @@
 
 /* ---- over time ------------------------------------------------------------------------------------------- */
 
-static void look_at(struct gate_follower *follower, uint64_t id, uint64_t behind, uint64_t now_ms)
+/* @grown: the entries since the look before. */
+static void look_at(struct gate_follower *follower, uint64_t id, uint64_t behind, uint64_t grown,
+                    uint64_t now_ms)
 {
     if (follower->id != id) *follower = (struct gate_follower){.id = id};
-    if (behind >= GATE_NEAR_COUNT) {
+    if (behind >= GATE_NEAR_COUNT && behind > grown) {
         follower->near_ms = 0;
     } else if (follower->near_ms == 0) {
         follower->near_ms = now_ms;
@@ -38,13 +40,14 @@ void gate_turn(struct core *core)
     watch->term = replica_term(replica);
     watch->look_ms = core->now_ms + core->config->election_timeout_ms / GATE_LOOKS_A_TIMEOUT;
     const uint64_t last = store_last_index(core->shard.store);
+    const uint64_t grown = is_new ? 0 : last - watch->past[(watch->looks - 1) % GATE_LOOKS].last;
     const uint32_t at = watch->looks++ % GATE_LOOKS;
     watch->past[at].ms = core->now_ms;
     watch->past[at].last = last;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const uint64_t id = core->peers.list[i].identity.node_id;
         const uint64_t match = replica_match(replica, id);
-        look_at(&watch->followers[i], id, match < last ? last - match : 0, core->now_ms);
+        look_at(&watch->followers[i], id, match < last ? last - match : 0, grown, core->now_ms);
     }
 }
 

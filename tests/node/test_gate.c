@@ -401,7 +401,7 @@ static void promote_second(struct scene *scene)
     node(scene, 2)->shall_vote = true;
     set_role(scene, 2, GUARD_VOTER);
 }
-static void promote_second_too_early(struct scene *scene)
+static void promote_second_under_load(struct scene *scene)
 {
     promote_second(scene);
     node(scene, 2)->match--;
@@ -426,6 +426,7 @@ static const struct {
     {replacement, GATE_OPEN, ""},
     {promote, GATE_OPEN, ""},
     {promote_second, GATE_OPEN, ""},
+    {promote_second_under_load, GATE_OPEN, ""},
     {quarantined_voter_goes, GATE_OPEN, ""},
 
     {follower, GATE_NO_LEADER, "node2 leads: only it can change the members"},
@@ -515,9 +516,6 @@ static const struct {
      "node3 has only just caught up. It votes by itself in a few seconds"},
     {promote_full, GATE_LAGS,
      "the disk of node3 is full: make room there. It votes by itself then"},
-    {promote_second_too_early, GATE_LAGS,
-     "node2 is 1 entry behind, and of two voters both are needed. It votes by itself once it has "
-     "everything"},
 };
 
 static enum gate_answer ask(struct scene *scene)
@@ -625,13 +623,12 @@ static bool is_list(const struct guard_configuration *members)
     return voters > 0 && members->count <= 16;
 }
 
-static bool may_vote(struct scene *scene, uint64_t id, uint32_t voters)
+static bool may_vote(struct scene *scene, uint64_t id)
 {
     const struct gate_node *newcomer = node(scene, id);
     const uint32_t place = (uint32_t)(newcomer - scene->view.nodes);
-    const uint64_t behind = scene->view.last - newcomer->match;
     if (!is_fit(scene, id) || newcomer->quarantined) return false;
-    if (behind >= 100 || newcomer->near_ms < 3000 || (voters == 2 && behind > 0)) return false;
+    if (newcomer->near_ms < 3000) return false;
     for (uint32_t i = 0; i < scene->from.count; i++) {
         const uint64_t other = scene->from.members[i].id;
         if (scene->from.members[i].role != GUARD_VOTER || other == 1) continue;
@@ -642,11 +639,9 @@ static bool may_vote(struct scene *scene, uint64_t id, uint32_t voters)
 
 static bool may_change(struct scene *scene)
 {
-    uint32_t voters = 0;
     if (!scene->view.is_ready || scene->view.is_changing) return false;
     if (!is_list(&scene->to) || is_like_before(scene) || !is_one_step(scene)) return false;
     for (uint32_t i = 0; i < scene->to.count; i++) {
-        voters += scene->to.members[i].role == GUARD_VOTER;
         if (node(scene, scene->to.members[i].id)->level < WIRE_LEVEL_MEMBERS) return false;
     }
     for (uint32_t i = 0; i < scene->from.count; i++) {
@@ -656,8 +651,7 @@ static bool may_change(struct scene *scene)
             node(scene, before->id)->quarantined) {
             return false;
         }
-        if (before->role == GUARD_STANDBY && after == GUARD_VOTER &&
-            !may_vote(scene, before->id, voters)) {
+        if (before->role == GUARD_STANDBY && after == GUARD_VOTER && !may_vote(scene, before->id)) {
             return false;
         }
     }

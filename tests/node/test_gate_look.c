@@ -152,3 +152,23 @@ TEST(gate_look, a_leader_knows_who_lags_and_about_how_long)
     EXPECT_LT(0, look_at_third(&trio, &behind).near_ms);
     trio_close(&trio);
 }
+
+TEST(gate_look, who_lacks_only_what_is_on_its_way_is_near_however_much_that_is)
+{
+    struct trio trio;
+    uint64_t behind = 0;
+    trio_open_new(&trio);
+    trio.members[0].config.election_timeout_ms = 1000 * GATE_LOOKS_A_TIMEOUT;
+    trio_run(&trio, GATE_NEAR_MS);
+    const struct gate_watch *watch = &trio.members[0].core->gate;
+    trio_run(&trio, watch->look_ms - trio.now_ms);
+    trio.members[0].to[2].rate = 1;
+    for (int i = 0; i < 400; i++) (void)trio_ask(&trio, 0, "SET a 1\r\n", 2);
+    trio_run(&trio, watch->look_ms - trio.now_ms);
+    EXPECT_LE(GATE_NEAR_MS, look_at_third(&trio, &behind).near_ms);
+    EXPECT_LE(GATE_NEAR_COUNT, behind);
+    /* By the next look it should have them. */
+    trio_run(&trio, watch->look_ms - trio.now_ms);
+    EXPECT_EQ(look_at_third(&trio, &behind).near_ms, 0);
+    trio_close(&trio);
+}
