@@ -448,7 +448,9 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     const struct member *before = find_name(&members, change->name);
     if (before != NULL) {
         change->before = *before;
-        change->name = change->before.name; /* as it is written */
+        /* As it is written, unless that is being corrected. */
+        const bool is_added_again = is(change->verb, "ADD") && is(before->role, "expected");
+        if (!is_added_again) change->name = change->before.name;
     }
     /* Who is expected already is not the one that goes. */
     if (comes && is(change->before.role, "expected")) change->before.id[0] = 0;

@@ -205,6 +205,13 @@ static const struct enrolment *find_other(const struct wish *wish, struct slice 
     return found;
 }
 
+/* Is to be a member, and is none yet. */
+static bool is_coming(const struct wish *wish, const struct enrolment *row)
+{
+    return (row->state == ENROLMENT_EXPECTED || row->state == ENROLMENT_MEMBER) &&
+           guard_role(&wish->view.members, row->id) == GUARD_NO_MEMBER;
+}
+
 /* What was agreed about a member; the first ones have no row yet. */
 static struct enrolment row_of(const struct wish *wish, const struct gate_node *node)
 {
@@ -227,6 +234,11 @@ static bool refuse_unknown(struct wish *wish, struct slice name)
     const struct enrolment *row = find_other(wish, name);
     if (row != NULL && row->state == ENROLMENT_GONE) {
         buf_printf(&wish->text, "%s was removed already", row->name);
+    } else if (row != NULL && row->state == ENROLMENT_EXPECTED) {
+        buf_printf(&wish->text,
+                   "%s has not joined yet: `kvctl member add` once more changes where and as what "
+                   "it is expected",
+                   row->name);
     } else {
         buf_text(&wish->text, "no member has this name: `kvctl member list` shows them");
     }
@@ -305,6 +317,25 @@ static bool has_room(struct wish *wish)
     return refuse(wish, gate_code(GATE_FULL));
 }
 
+/* Who is let in at the address of another one never becomes a member. The gate sees that only then, and knows nobody who
+ * is expected. True: that was replied. */
+static bool is_address_used(struct wish *wish, const struct config_member *member)
+{
+    const struct slice name = slice_text(member->name);
+    const struct guard_member *owner = find_address(wish, slice_text(member->address));
+    const char *other = owner != NULL ? name_of(wish, owner->id) : member->name;
+    for (uint32_t i = 0; i < wish->view.count && slice_equal_fold(name, other); i++) {
+        const struct enrolment *row = &wish->view.rows[i];
+        if (is_coming(wish, row) && strcmp(row->address, member->address) == 0) other = row->name;
+    }
+    if (slice_equal_fold(name, other)) return false;
+    wish->text.size = 0;
+    buf_printf(&wish->text, "%s is the address of %s: name another one, or remove %s first",
+               member->address, other, other);
+    (void)refuse(wish, gate_code(GATE_ADDRESS_USED));
+    return true;
+}
+
 static void expect(struct wish *wish, const struct enrolment *row)
 {
     if (wish->text.size > 0) buf_text(&wish->text, ". ");
@@ -335,11 +366,12 @@ static void add(struct wish *wish, const struct config_member *member)
         (void)refuse(wish, gate_code(answer));
         return;
     }
-    if (is_too_early(wish)) return;
+    if (is_address_used(wish, member) || is_too_early(wish)) return;
     if (answer != GATE_OPEN) wish->text.size = 0; /* It passes until the node comes. */
-    /* Another address than it was said to have. */
-    const bool has_moved = is_expected && strcmp(before->address, row.address) != 0;
-    if (has_moved && !wish->is_dry) drop(wish, before);
+    /* Another address or spelling than it was said to have: both are in the key of its row. */
+    const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
+                                              strcmp(before->name, row.name) != 0);
+    if (is_corrected && !wish->is_dry) drop(wish, before);
     expect(wish, &row);
     reply(wish, GATE_OPEN);
 }
@@ -457,6 +489,7 @@ static void replace(struct wish *wish, struct slice name, struct slice address)
         address = slice_text(old != NULL ? old->address : gone.address);
     }
     if (!read_member(wish->eval, slice_text(gone.name), address, &member)) return;
+    if (is_address_used(wish, &member)) return;
     struct enrolment row = {.id = new_id(wish),
                             .state = ENROLMENT_EXPECTED,
                             .shall_vote = gone.shall_vote,
@@ -578,13 +611,6 @@ static void put_member(struct wish *wish, const struct guard_member *member)
         put_row(wish->eval, &row, is_self ? core->peers.self.client_address : client,
                 member->role == GUARD_VOTER ? "voter" : "learner", node->is_connected, note);
     }
-}
-
-/* Is to be a member, and is none yet. */
-static bool is_coming(const struct wish *wish, const struct enrolment *row)
-{
-    return (row->state == ENROLMENT_EXPECTED || row->state == ENROLMENT_MEMBER) &&
-           guard_role(&wish->view.members, row->id) == GUARD_NO_MEMBER;
 }
 
 void cmd_member_list(struct eval *eval)

@@ -66,6 +66,34 @@ TEST(member, who_was_expected_joins_and_votes_by_itself)
     trio_close(&trio);
 }
 
+TEST(member, who_is_expected_is_corrected_by_adding_it_again)
+{
+    struct enrolment rows[ENROLMENT_MAX];
+    open_one();
+    expect_answer(0, "KV.MEMBER ADD B 127.0.0.1:7102", "B is expected");
+    expect_answer(0, "KV.MEMBER PROMOTE b", "B has not joined yet: `kvctl member add` once more");
+    expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "b is expected");
+    EXPECT_EQ(enrolment_list(core_at(&trio, 0), rows), 1);
+    EXPECT_TEXT(rows[0].name, "b");
+    trio_close(&trio);
+}
+
+TEST(member, nobody_is_expected_at_the_address_of_another_one)
+{
+    trio_open(&trio);
+    expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "d is expected");
+    expect_answer(0, "KV.MEMBER ADD e 127.0.0.1:7104",
+                  "-REFUSED address_used 127.0.0.1:7104 is the address of d");
+    freeze(&trio, 2);
+    trio_run(&trio, 1000);
+    expect_answer(0, "KV.MEMBER REPLACE c 127.0.0.1:7102", "is the address of b");
+    expect_answer(0, "KV.MEMBER REPLACE c 127.0.0.1:7104", "is the address of d");
+    EXPECT_EQ(count_voters(0), 3);
+    expect_answer(0, "KV.MEMBER REPLACE c", "c is expected");
+    expect_answer(0, "KV.MEMBER REPLACE c", "c is expected");
+    trio_close(&trio);
+}
+
 TEST(member, a_learner_stays_one_until_it_is_promoted)
 {
     open_one();
