@@ -340,6 +340,21 @@ static void note_ready(struct replica *replica)
     if (store_term_at(replica->store, applied) == term) replica->ready_term = term;
 }
 
+/* The library waits for one to two election timeouts, at random. A leader whose connection is gone is hardly just slow,
+ * so a quarter of that spread is enough. Should two stand at once, they try again with all of it. */
+static void hasten_election(struct replica *replica)
+{
+    struct raft *raft = &replica->raft;
+    if (raft->state != RAFT_FOLLOWER || raft->follower_state.current_leader.id == 0) return;
+    const struct peer *leader = peers_find(replica->peers, raft->follower_state.current_leader.id);
+    if (leader == NULL || leader->is_connected) return;
+    unsigned *timeout_ms = &raft->follower_state.randomized_election_timeout;
+    const unsigned spread_ms = raft->election_timeout / 4 + 1;
+    if (*timeout_ms < raft->election_timeout + spread_ms) return;
+    *timeout_ms = raft->election_timeout + *timeout_ms % spread_ms;
+    if (raft_timeout(raft) < replica->timer_ms) replica->timer_ms = raft_timeout(raft);
+}
+
 enum err replica_turn(struct replica *replica, uint64_t now_ms)
 {
     struct store *store = replica->store;
@@ -349,6 +364,7 @@ enum err replica_turn(struct replica *replica, uint64_t now_ms)
     replica->peers->self_nospace = store_nospace(store);
     watch_disk(replica);
     if (replica->ended == OK) replica_report_persisted(replica);
+    hasten_election(replica);
     if (replica->ended == OK && replica->now_ms >= replica->timer_ms) replica_fire_timer(replica);
     if (replica->ended == OK) advance_transfer(replica);
     /* A step above may have waited for the disk: the library must know what is applied as stored. */

@@ -5,6 +5,7 @@
 #include "node/cluster/forward.h"
 #include "node/cluster/proxy.h"
 #include "node/core_inner.h"
+#include "raft/replica_inner.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
@@ -180,6 +181,18 @@ static inline void carry(struct trio *trio, int from, int to)
     buf_close(&bytes);
 }
 
+/* Node 2 grants no vote within its election timeout. As a follower it stands only after twice that time, so that node 1
+ * has asked again in between, whatever both have drawn. */
+static inline void let_second_stand_first(struct member *third)
+{
+    if (third->core->shard.replica == NULL) return;
+    struct raft *raft = &third->core->shard.replica->raft;
+    raft->election_timeout = (unsigned)third->config.election_timeout_ms;
+    if (raft->state != RAFT_FOLLOWER) return;
+    raft->election_timeout *= 2;
+    raft->follower_state.randomized_election_timeout = raft->election_timeout;
+}
+
 static inline void trio_run(struct trio *trio, uint64_t ms)
 {
     const uint64_t end = trio->now_ms + ms;
@@ -200,6 +213,7 @@ static inline void trio_run(struct trio *trio, uint64_t ms)
         for (int at = 0; at < NODES; at++) {
             struct member *member = &trio->members[at];
             if (member->is_frozen) continue;
+            if (at == 2) let_second_stand_first(member);
             (void)sim_disk_turn(&member->disk, trio->now_ms);
             core_turn(member->core, trio->now_ms,
                       1700000000000 + trio->now_ms + (uint64_t)member->ahead_ms);

@@ -31,6 +31,23 @@ TEST(replica, three_nodes_elect_one_leader_and_replicate)
     cluster_end(cluster);
 }
 
+TEST(replica, a_leader_whose_connections_end_has_an_heir_soon_after_the_timeout)
+{
+    uint32_t late = 0;
+    for (uint64_t seed = 1; seed <= 40; seed++) {
+        struct cluster *cluster = cluster_start(3, 3, seed);
+        const uint32_t leader = cluster_elect(cluster);
+        cluster_write(cluster, leader, 5, 100);
+        cluster_down(cluster, leader, true);
+        cluster_run(cluster, CLUSTER_ELECTION_MS - CLUSTER_HEARTBEAT_MS);
+        EXPECT_FALSE(cluster_has_ready(cluster));
+        cluster_run(cluster, CLUSTER_HEARTBEAT_MS + CLUSTER_ELECTION_MS * 3 / 10);
+        late += !cluster_has_ready(cluster);
+        cluster_end(cluster);
+    }
+    EXPECT_LE(late, 4); /* Two may stand at once. */
+}
+
 TEST(replica, a_lone_node_serves_and_remembers)
 {
     struct cluster *cluster = cluster_start(1, 1, 2);
