@@ -13,6 +13,7 @@ import unittest
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
 
 import harness  # noqa: E402
+import pages  # noqa: E402
 from harness import Client, wait_until  # noqa: E402
 
 
@@ -173,6 +174,36 @@ class Up(unittest.TestCase):
         # The same name once more.
         self.assertIn("adding node3", self.up("--nodes", "3").stdout)
         self.assertEqual(b"v", self.call(3, "GET", "k"))
+
+    def test_a_node_that_was_removed_by_hand_joins_anew(self):
+        self.up(*self.ports)
+        self.assertEqual("OK", self.call(1, "SET", "k", "v"))
+        subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.port + 1}", "--timeout", "60000",
+                        "member", "remove", "node1"], check=True, stdout=subprocess.DEVNULL)
+        harness.wait_until("it has left", lambda: os.path.exists(os.path.join(self.dir, "node1", "data", "REMOVED")), 60)
+        self.assertIn("adding node1", self.up().stdout)
+        self.assertEqual(b"v", self.call(1, "GET", "k"))
+
+    def test_adding_that_fails_midway_ends_and_leaves_nothing_behind(self):
+        self.up("--nodes", "1", *self.ports)
+        done = self.up("--nodes", "2", "--", "--frobnicate", ok=False)
+        self.assertIn("node2 ended", done.stderr)
+        self.assertIn("removing node2", self.up().stdout)
+        self.assertEqual(1, len(self.call(1, "KV.MEMBER", "LIST")))
+        self.down("--wipe")
+        self.assertFalse(os.path.exists(self.dir))
+
+    def test_what_was_built_is_installed_as_the_page_says(self):
+        *building, install = pages.commands("From the sources")
+        with open(os.path.join(harness.TOP, "deploy", "Dockerfile"), encoding="utf-8") as file:
+            image = file.read()
+        for command in building:
+            self.assertIn(command, image, "test_containers.py runs it")
+        self.up("--nodes", "1", *self.ports)
+        subprocess.run(install.split(), cwd=harness.TOP, check=True, stdout=subprocess.DEVNULL,
+                       env=harness.clean_environment({"DESTDIR": self.folder}))
+        for program in ("kvnode", "kvctl"):
+            subprocess.run([f"{self.folder}/usr/local/bin/{program}", "--version"], check=True, stdout=subprocess.DEVNULL)
 
     def test_other_ports_are_refused(self):
         self.up("--nodes", "1", *self.ports)
