@@ -193,7 +193,10 @@ class Pod:
         }  # the first ones are the image's
         for entry in self.container["env"]:
             value = entry.get("value", "")
-            if "valueFrom" in entry:
+            if source := entry.get("valueFrom", {}).get("configMapKeyRef"):
+                path = f"{self.machine.path}/configmaps/{source['name']}"
+                value = self.machine.control.call("GET", path)["data"][source["key"]]
+            elif "valueFrom" in entry:
                 assert entry["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
                 value = self.name
             values[entry["name"]] = re.sub(

@@ -15,6 +15,7 @@ import tools  # noqa: I001 - it finds the others
 import harness
 import kubernetes
 import network
+import pages
 from harness import Client, Lost, ReplyError, Unsent
 
 HELM = ("helm", "kubernetes-helm")
@@ -35,8 +36,20 @@ def helm(*arguments, **more):
 
 
 class Templates(unittest.TestCase):
-    def render(self, *arguments):
-        return helm("template", "db", CHART, "--kube-version", "1.34.0", *arguments)
+    def render(self, *arguments, **more):
+        return helm(
+            "template", "db", CHART, "--kube-version", "1.34.0", *arguments, **more
+        )
+
+    def test_values_of_a_file_arrive(self):
+        values = {**EVERYTHING, "options": {"retention": 1073741824}}
+        text = self.render("--values", "-", input=json.dumps(values)).stdout
+        self.assertIn('value: "1073741824"', text)
+        self.assertEqual(2, text.count("tolerations:"), "of the nodes and of the job")
+        names = re.findall(r"name: (\S+), mountPath: \"/etc/", text)
+        self.assertEqual(2, len(names))
+        for name in names:
+            self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_lint(self):
         done = helm("lint", "--strict", CHART)
@@ -60,7 +73,7 @@ EVERYTHING = {
     "storage": {"className": "fast"},
     "options": {"retention": "1gb", "park": 1000, "keep-damaged": True},
     "secretOptions": {"cluster-token": {"name": "secret", "key": "token"}},
-    "secretFiles": {"certificates": "/etc/certificates"},
+    "secretFiles": {"db.example": "/etc/certificates", "scripts": "/etc/users"},
     "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "networkPolicy": {
         "clients": [{"namespaceSelector": {"matchLabels": {"team": "web"}}}]
@@ -108,6 +121,8 @@ class Release(unittest.TestCase):
             },
         )
         cls.machine = kubernetes.Machine(cls.control, net, "prod")
+        _, *install = pages.commands("Kubernetes")[0].split()
+        cls.change(*(CHART if w == "deploy/helm" else w for w in install), *SETTINGS)
 
     def setUp(self):
         self.scale(3)
@@ -141,28 +156,24 @@ class Release(unittest.TestCase):
             ),
         )
 
-    def scale(self, count):
-        command = [
-            tools.program(*HELM),
-            "upgrade",
-            "--install",
-            "db",
-            CHART,
-            "--kubeconfig",
-            self.control.config,
-            "--namespace",
-            "prod",
-            "--set",
-            f"replicas={count}",
-            *SETTINGS,
-        ]
-        log = os.path.join(self.machine.folder, "helm.log")
+    @classmethod
+    def change(cls, *arguments):
+        """Runs helm, and meanwhile the pods that it waits for."""
+        where = ["--kubeconfig", cls.control.config, "--namespace", "prod"]
+        log = os.path.join(cls.machine.folder, "helm.log")
         process = harness.spawn(
-            command, log, harness.clean_environment({"HOME": self.machine.folder})
+            [tools.program(*HELM), *arguments, *where],
+            log,
+            harness.clean_environment({"HOME": cls.machine.folder}),
         )
-        self.machine.until("helm is done", lambda: process.poll() is not None, 120)
+        cls.machine.until("helm is done", lambda: process.poll() is not None, 120)
         with open(log, encoding="utf-8") as file:
-            self.assertEqual(0, process.returncode, file.read()[-2000:])
+            assert process.returncode == 0, file.read()[-2000:]
+
+    def scale(self, count):
+        self.change(
+            "upgrade", "db", CHART, "--reuse-values", "--set", f"replicas={count}"
+        )
         self.wait_members(count)
 
     def test_every_setting_makes_objects_that_are_taken(self):
@@ -203,6 +214,8 @@ class Release(unittest.TestCase):
         # With the volume that its predecessor left.
         self.scale(4)
         self.assertEqual(b"v", self.call("db-3", "GET", "k"))
+        self.change("rollback", "db")
+        self.wait_members(3)
         after = {
             name: pod.process.pid for name, pod in self.pods().items() if name in before
         }

@@ -29,6 +29,14 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
+{{- with .Values.nodeSelector }}
+nodeSelector:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
+{{- with .Values.tolerations }}
+tolerations:
+  {{- toYaml . | nindent 2 }}
+{{- end }}
 {{- with .Values.imagePullSecrets }}
 imagePullSecrets:
   {{- toYaml . | nindent 2 }}
@@ -51,4 +59,9 @@ securityContext:
   value: {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
 - name: FLASHKV_SERVICE
   value: {{ .Release.Name }}.{{ .Release.Namespace }}.svc:6379
+{{- end }}
+
+{{- /* The volume of a secret, whose own name may have dots, be too long, or be that of another volume. */ -}}
+{{- define "flashkv.volume" -}}
+secret-{{ sha256sum . | trunc 10 }}
 {{- end }}

@@ -1,7 +1,10 @@
-{{- /* Before the number of pods changes the members do. Without a cluster to look at, as in `helm template`, it is shown. */ -}}
+{{- /* Before the number of pods changes the members do. From which number a rollback will come is not known now. */ -}}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- $when := "pre-rollback" }}
 {{- if or (not $before) (ne (int $before.spec.replicas) (int .Values.replicas)) }}
-{{- $hook := dict "helm.sh/hook" "pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $when = "pre-upgrade,pre-rollback" }}
+{{- end }}
+{{- $hook := dict "helm.sh/hook" $when "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -44,6 +47,9 @@ spec:
             {{- include "flashkv.environment" . | nindent 12 }}
             - name: FLASHKV_REPLICAS
               value: {{ .Values.replicas | quote }}
+            - name: FLASHKV_REPLICAS_BEFORE
+              valueFrom:
+                configMapKeyRef: { name: {{ .Release.Name }}-scripts, key: replicas, optional: true }
           resources:
             requests: { cpu: 10m, memory: 16Mi }
             limits: { memory: 64Mi }
@@ -54,4 +60,3 @@ spec:
         - name: scripts
           configMap:
             name: {{ .Release.Name }}-members
-{{- end }}

@@ -48,14 +48,6 @@ spec:
                   matchLabels:
                     {{- include "flashkv.selector" . | nindent 20 }}
           {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
       {{- with .Values.topologySpreadConstraints }}
       topologySpreadConstraints:
         {{- toYaml . | nindent 8 }}
@@ -89,7 +81,8 @@ spec:
             {{- range $option, $value := .Values.options }}
             {{- if has $option $reserved }}{{ fail (printf "options: the chart itself sets '%s'" $option) }}{{ end }}
             - name: KVNODE_{{ $option | upper | replace "-" "_" }}
-              value: {{ $value | toString | quote }}
+              {{- /* A number from a file is a float, and a large one would be written as 1e+06. */}}
+              value: {{ kindIs "float64" $value | ternary (toJson $value) (toString $value) | quote }}
             {{- end }}
             {{- range $option, $secret := .Values.secretOptions }}
             {{- if has $option $reserved }}{{ fail (printf "secretOptions: the chart itself sets '%s'" $option) }}{{ end }}
@@ -125,14 +118,14 @@ spec:
             - { name: data, mountPath: /data }
             - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
             {{- range $secret, $folder := .Values.secretFiles }}
-            - { name: {{ $secret | quote }}, mountPath: {{ $folder | quote }}, readOnly: true }
+            - { name: {{ include "flashkv.volume" $secret }}, mountPath: {{ $folder | quote }}, readOnly: true }
             {{- end }}
       volumes:
         - name: scripts
           configMap:
             name: {{ .Release.Name }}-scripts
         {{- range $secret, $folder := .Values.secretFiles }}
-        - name: {{ $secret | quote }}
+        - name: {{ include "flashkv.volume" $secret }}
           secret:
             secretName: {{ $secret | quote }}
         {{- end }}
