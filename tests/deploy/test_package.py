@@ -99,7 +99,10 @@ class Packages(unittest.TestCase):
             file.extractall(self.folder)
         again = os.path.join(self.folder, "again")
         source = os.path.join(self.folder, os.path.basename(archive)[: -len(".tar.gz")])
-        run(os.path.join(source, "deploy", "package"), "--source", "--out", again)
+        script = os.path.join(source, "deploy", "package")
+        # What a run has left among the sources is none of them.
+        run(script, "--source", "--out", "packages", cwd=source)
+        run(script, "--source", "--out", "again", cwd=self.folder)
         run("cmp", archive, os.path.join(again, os.path.basename(archive)))
 
     # ---- the life of a node ----------------------------------------------------------------------------
