@@ -119,6 +119,7 @@ struct replica {
     uint64_t regressed_term; /* leader of this term: a voter holds less than it acknowledged */
     uint64_t apply_left;     /* Of REPLICA_APPLY_WORK, for the next call of replica_turn(). */
     uint64_t start_ms;
+    uint64_t awake_ms; /* of the first frame after that: opening a large store takes seconds */
 
     bool is_writing;         /* a group write is under way, */
     bool is_starved;         /* or waits for a segment, */

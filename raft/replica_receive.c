@@ -362,7 +362,7 @@ static enum err receive_install(struct replica *replica, uint64_t from, const ch
     const struct guard_view view = replica_view(replica);
     /* We have just opened a received state: this offer may have been under way before its sender heard of that. */
     const bool is_early = store_base(replica->store).index > 0 &&
-                          replica->now_ms - replica->start_ms < replica->config.election_timeout_ms;
+                          replica->now_ms - replica->awake_ms < replica->config.election_timeout_ms;
     const bool was_told = replica->told_to == from && replica->told_term == message->term &&
                           !is_early;
     if (guard_held_first(&view, message, replica_held(replica),
@@ -540,6 +540,7 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
     enum err err = OK;
     if (replica->ended != OK) return OK;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
+    if (replica->awake_ms <= replica->start_ms) replica->awake_ms = replica->now_ms;
     if (peer == NULL || frame->shard != replica->config.shard) {
         err = ERR_CORRUPT;
     } else if (frame->type == WIRE_FRAGMENT) {
