@@ -4,6 +4,9 @@
 
 #define WANT_SIZE 24u
 #define CHUNK_HEADER_SIZE 24u
+#define CHUNKS_A_SECOND 256u
+#define CHUNK_SIZE_MIN (1u * KIB)
+#define BURSTS_A_SECOND 20u
 
 STATIC_CHECK(SHIP_CHUNK_SIZE + CHUNK_HEADER_SIZE + WIRE_HEADER_SIZE <= PEER_WHOLE_SIZE_MAX,
              "a chunk travels whole");
@@ -219,6 +222,14 @@ static void note_begun(struct ship_out *out, uint32_t place, struct store *store
     out->list[place].begun_count = count;
 }
 
+/* A lower rate makes chunks smaller, not rarer: clients wait for each one, and a receiver gives up when none comes. */
+static uint64_t chunk_size(const struct ship_out *out)
+{
+    const uint64_t size = out->rate / CHUNKS_A_SECOND;
+    if (out->rate == 0 || size > SHIP_CHUNK_SIZE) return SHIP_CHUNK_SIZE;
+    return size > CHUNK_SIZE_MIN ? size : CHUNK_SIZE_MIN;
+}
+
 /* Begins to read the next chunk for a peer. */
 static void read_next(struct ship_out *out, uint32_t place, struct store *store,
                       struct peers *peers)
@@ -228,7 +239,7 @@ static void read_next(struct ship_out *out, uint32_t place, struct store *store,
         const uint64_t left = want->end - want->offset;
         const enum err err = store_piece_begin(store, &out->list[place].piece, want->file_id,
                                                want->offset,
-                                               left < SHIP_CHUNK_SIZE ? left : SHIP_CHUNK_SIZE);
+                                               left < chunk_size(out) ? left : chunk_size(out));
         if (err == OK) {
             if (want->offset == 0) note_begun(out, place, store, want->file_id);
             out->list[place].is_reading = true;
@@ -241,14 +252,14 @@ static void read_next(struct ship_out *out, uint32_t place, struct store *store,
 
 static bool may_send(const struct ship_out *out)
 {
-    return out->rate == 0 || out->allowance >= SHIP_CHUNK_SIZE;
+    return out->rate == 0 || out->allowance >= chunk_size(out);
 }
 
 static void allow(struct ship_out *out, uint64_t now_ms)
 {
     const uint64_t passed = now_ms > out->allow_ms ? now_ms - out->allow_ms : 0;
-    /* A second's worth at most, and room for one chunk at any rate. */
-    const uint64_t most = out->rate > SHIP_CHUNK_SIZE ? out->rate : SHIP_CHUNK_SIZE;
+    /* Little of a pause is made up for: meanwhile there is no limit. */
+    const uint64_t most = chunk_size(out) + out->rate / BURSTS_A_SECOND;
     const uint64_t more = passed > 1000 ? out->rate : out->rate * passed / 1000;
     if (more == 0) return;
     out->allow_ms = now_ms;
@@ -282,7 +293,7 @@ uint64_t ship_send_deadline(const struct ship_out *out)
     if (may_send(out)) return UINT64_MAX; /* Reads and queues wake us. */
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
         if (!out->list[i].is_reading || !out->list[i].piece.is_done) continue;
-        const uint64_t missing = SHIP_CHUNK_SIZE - out->allowance;
+        const uint64_t missing = chunk_size(out) - out->allowance;
         return out->allow_ms + 1 + missing * 1000 / out->rate;
     }
     return UINT64_MAX;

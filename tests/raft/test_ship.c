@@ -246,6 +246,25 @@ TEST(ship, the_rate_bounds_what_is_sent)
     pair_close(&pair);
 }
 
+TEST(ship, a_low_rate_sends_little_and_often_also_after_a_pause)
+{
+    struct pair pair;
+    struct buf body = {0};
+    pair_open(&pair);
+    pair.out.rate = 64 * KIB;
+    EXPECT_EQ(turn(&pair, 0, 0), SHIP_BUSY);
+    EXPECT_TRUE(take(pair.target, source_id(&pair), WIRE_SHIP_WANT, &body));
+    EXPECT_EQ(ship_ask(&pair.out, &pair.source->peers, 3, buf_slice(&body)), OK);
+    for (uint64_t now = 60000; now < 60500; now += 100) {
+        const uint64_t before = pair.out.sent;
+        for (int i = 0; i < 20; i++) send(&pair, now);
+        EXPECT_LT(before, pair.out.sent);
+        EXPECT_LE(pair.out.sent - before, pair.out.rate / 10);
+    }
+    buf_close(&body);
+    pair_close(&pair);
+}
+
 /* Both ask for the same, and the rate allows one piece. */
 TEST(ship, a_voter_is_served_before_a_learner)
 {
