@@ -1,6 +1,7 @@
 # Completion of kvctl for bash, with the package bash-completion: kvctl itself says what may come next.
 # Without a package: source this file in ~/.bashrc.
 _kvctl() {
+    # shellcheck disable=SC2034 # _init_completion sets all four.
     local cur prev words cword
     # Keys often have colons, at which bash splits words.
     _init_completion -n : || return

@@ -317,8 +317,8 @@ static bool has_room(struct wish *wish)
     return refuse(wish, gate_code(GATE_FULL));
 }
 
-/* Who is let in at the address of another one never becomes a member. The gate sees that only then, and knows nobody who
- * is expected. True: that was replied. */
+/* Who is let in at the address of another one never becomes a member. The gate sees that only then, and knows nobody
+ * who is expected. True: that was replied. */
 static bool is_address_used(struct wish *wish, const struct config_member *member)
 {
     const struct slice name = slice_text(member->name);
