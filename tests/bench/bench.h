@@ -1,8 +1,11 @@
-/* bench.h - a closed-loop load generator for Redis and etcd servers, as one epoll loop on one thread.
+/* bench.h - a load generator for Redis and etcd servers, as one epoll loop on one thread.
  *
  * Each connection keeps at most `pipeline` requests outstanding and sends the next ones when replies came. What
  * it costs matters as much as what it measures, because generator and servers share the machine: requests are
  * copied from a template, and the clock is read once for all that one read() brought.
+ *
+ * With a `rate` the loop is open: requests are due by the clock, whatever was answered, and their latency counts
+ * from then. One that finds the pipeline of its connection full is dropped.
  *
  * A reply counts as a success only when it is the one the request asks for; everything else is an error and is
  * in neither the rate nor the latencies. */
@@ -43,6 +46,7 @@ struct bench_options {
     uint32_t target_count;
     uint32_t connections;
     uint32_t pipeline;
+    uint32_t rate;     /* requests that are due each second; 0: replies decide */
     uint32_t channels; /* etcd: HTTP/2 connections that all clients share at most */
     uint32_t value_size;
     uint32_t random_percent; /* of the bytes of a value; the others repeat */
@@ -103,6 +107,8 @@ struct bench {
     uint64_t issued;    /* of the phases so far that count towards `requests` */
     uint64_t completed; /* while measuring, with errors */
     uint64_t successes, misses, errors;
+    uint64_t bursts;  /* with a rate: those that were due so far */
+    uint64_t dropped; /* with a rate: requests that were due while measuring, and not sent */
     uint64_t inflight;
     uint32_t fill_next; /* next key of BENCH_FILL */
     char first_error[BENCH_ERROR_SIZE];

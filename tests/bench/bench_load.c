@@ -19,6 +19,7 @@
 
 #define EVENTS_MAX 256
 #define READ_SIZE (256u * 1024u)
+#define BURST_COUNT 16u /* requests of an open loop that are due together, on one connection */
 #define CONNECT_SECONDS 5
 #define STALL_NS (15u * 1000000000ull) /* no reply for so long ends the run */
 #define DRAIN_NS (5u * 1000000000ull)  /* what replies may still take once measuring is over */
@@ -241,6 +242,7 @@ static bool may_issue(const struct bench *bench)
 static void issue(struct bench *bench, struct bench_conn *conn)
 {
     const bool etcd = bench->options.protocol == BENCH_ETCD;
+    if (bench->options.rate > 0) return; /* issue_due() does. */
     while (conn->inflight < conn->inflight_max && may_issue(bench)) {
         if (etcd) {
             bench_etcd_issue(bench, conn);
@@ -276,6 +278,35 @@ static void flush(struct bench *bench, struct bench_conn *conn)
         bench_die("epoll_ctl: %s", strerror(errno));
     }
     conn->waits_for_room = waits_for_room;
+}
+
+/* The open loop: connections take the bursts that are due in turn. */
+static void issue_due(struct bench *bench)
+{
+    const double gap_ns = 1e9 * BURST_COUNT / bench->options.rate;
+    const uint64_t now_ns = bench->now_ns;
+    const uint64_t first = bench->bursts;
+    const uint64_t due = (uint64_t)((double)(now_ns - bench->begin_ns) / gap_ns) + 1;
+    if (bench->inflight == 0) bench->last_reply_ns = now_ns; /* Nobody owed one. */
+    for (; bench->bursts < due && may_issue(bench); bench->bursts++) {
+        struct bench_conn *conn = &bench->conns[bench->bursts % bench->conn_count];
+        bench->now_ns = bench->begin_ns + (uint64_t)((double)bench->bursts * gap_ns);
+        for (uint32_t i = 0; i < BURST_COUNT && may_issue(bench); i++) {
+            if (conn->inflight == conn->inflight_max) {
+                if (bench->phase == BENCH_MEASURE) bench->dropped += BURST_COUNT - i;
+                break;
+            }
+            bench_resp_issue(bench, conn);
+            conn->inflight++;
+            bench->inflight++;
+            bench->issued++;
+        }
+    }
+    bench->now_ns = now_ns;
+    for (uint64_t at = first; at < bench->bursts && at < first + bench->conn_count; at++) {
+        struct bench_conn *conn = &bench->conns[at % bench->conn_count];
+        if (!conn->waits_for_room) flush(bench, conn);
+    }
 }
 
 static void receive(struct bench *bench, struct bench_conn *conn)
@@ -335,8 +366,10 @@ static void advance(struct bench *bench)
         bench->phase = BENCH_DRAIN;
         bench->end_ns = now;
         bench->client_cpu_us = cpu_us() - bench->client_cpu_us;
-    } else if (bench->inflight == 0 || now > bench->end_ns + DRAIN_NS) {
-        bench->phase = BENCH_DONE;
+    } else {
+        /* What an open loop has piled up is a part of its load: closing would spare the server that. */
+        const bool gives_up = options->rate > 0 ? timed_out : now > bench->end_ns + DRAIN_NS;
+        if (bench->inflight == 0 || gives_up) bench->phase = BENCH_DONE;
     }
 }
 
@@ -344,6 +377,7 @@ void bench_load_run(struct bench *bench)
 {
     struct epoll_event events[EVENTS_MAX];
     const bool window = bench->options.window || bench->options.protocol == BENCH_ETCD;
+    const bool is_open = bench->options.rate > 0;
     bench->now_ns = bench->begin_ns = bench->last_reply_ns = clock_ns();
     if (bench->options.warmup_s > 0) {
         bench->phase = BENCH_WARMUP;
@@ -356,7 +390,7 @@ void bench_load_run(struct bench *bench)
         flush(bench, &bench->conns[i]);
     }
     while (bench->phase != BENCH_DONE) {
-        const int count = epoll_wait(bench->epoll_fd, events, EVENTS_MAX, 50);
+        const int count = epoll_wait(bench->epoll_fd, events, EVENTS_MAX, is_open ? 1 : 50);
         if (count < 0 && errno != EINTR) bench_die("epoll_wait: %s", strerror(errno));
         bench->now_ns = clock_ns();
         for (int i = 0; i < count; i++) {
@@ -365,6 +399,7 @@ void bench_load_run(struct bench *bench)
             if (window || conn->inflight == 0) issue(bench, conn);
             flush(bench, conn);
         }
+        if (is_open) issue_due(bench);
         advance(bench);
     }
 }

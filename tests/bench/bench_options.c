@@ -31,6 +31,8 @@ static const char usage[] =
     "4096);\n"
     "                             it sends so many, waits for all replies, sends again\n"
     "  --window                   send a next request for every reply instead\n"
+    "  --rate N                   Redis: send so many a second, 16 at a time, answered or not;\n"
+    "                             what finds --pipeline outstanding is dropped and counted\n"
     "  --channels N               etcd: HTTP/2 connections that the clients share at most (default "
     "8);\n"
     "                             their requests are independent of each other, as with --window\n"
@@ -162,6 +164,7 @@ static void finish(struct bench_options *options)
     if (fill && (options->requests > 0 || options->seconds > 0 || options->warmup_s > 0)) {
         bench_die("fill sets every key once: --requests, --seconds and --warmup do not go with it");
     }
+    if (options->rate > 0 && options->protocol == BENCH_ETCD) bench_die("etcd has no --rate");
     if (fill) options->requests = options->keys;
     if (options->requests == 0 && options->seconds <= 0) options->requests = 100000;
     if (options->warmup_s >= options->timeout_s) bench_die("--warmup leaves no time of --timeout");
@@ -187,6 +190,7 @@ enum flag {
     CONNECTIONS,
     PIPELINE,
     WINDOW,
+    RATE,
     CHANNELS,
     VALUE_SIZE,
     RANDOM_PERCENT,
@@ -208,12 +212,14 @@ static const struct flag_row {
     const char *name;
     bool has_value;
 } flag_rows[] = {
-    {"protocol", true},     {"address", true},     {"allow-remote", false},  {"operation", true},
-    {"read-percent", true}, {"connections", true}, {"pipeline", true},       {"window", false},
-    {"channels", true},     {"value-size", true},  {"random-percent", true}, {"keys", true},
-    {"seed", true},         {"requests", true},    {"seconds", true},        {"warmup", true},
-    {"timeout", true},      {"format", true},      {"no-header", false},     {"label", true},
-    {"help", false},        {"version", false},
+    {"protocol", true},  {"address", true},      {"allow-remote", false},
+    {"operation", true}, {"read-percent", true}, {"connections", true},
+    {"pipeline", true},  {"window", false},      {"rate", true},
+    {"channels", true},  {"value-size", true},   {"random-percent", true},
+    {"keys", true},      {"seed", true},         {"requests", true},
+    {"seconds", true},   {"warmup", true},       {"timeout", true},
+    {"format", true},    {"no-header", false},   {"label", true},
+    {"help", false},     {"version", false},
 };
 #define FLAG_COUNT (sizeof flag_rows / sizeof flag_rows[0])
 _Static_assert(FLAG_COUNT == VERSION + 1, "a row for each flag");
@@ -236,6 +242,7 @@ static void set_load(struct bench_options *options, enum flag flag, const char *
     case CONNECTIONS: options->connections = whole(name, value, 1, BENCH_CONNECTIONS_MAX); break;
     case PIPELINE: options->pipeline = whole(name, value, 1, BENCH_PIPELINE_MAX); break;
     case WINDOW: options->window = true; break;
+    case RATE: options->rate = whole(name, value, 1, BENCH_KEYS_MAX); break;
     case CHANNELS: options->channels = whole(name, value, 1, BENCH_CONNECTIONS_MAX); break;
     case RANDOM_PERCENT: options->random_percent = whole(name, value, 0, 100); break;
     case VALUE_SIZE: options->value_size = whole(name, value, 0, BENCH_VALUE_SIZE_MAX); break;

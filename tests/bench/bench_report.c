@@ -28,6 +28,7 @@ static void report_json(const struct bench *bench, double seconds, double rate, 
            bench_operation_name(options->operation), options->connections, options->pipeline,
            options->value_size, options->keys, seconds, (unsigned long long)bench->completed,
            (unsigned long long)bench->successes);
+    printf("\"dropped\":%llu,", (unsigned long long)bench->dropped);
     printf("\"misses\":%llu,\"errors\":%llu,\"rate\":%.1f,\"mean_ms\":%.4f,\"p50_ms\":%.4f,"
            "\"p99_ms\":%.4f,\"p999_ms\":%.4f,\"max_ms\":%.4f,\"client_cpu_us\":%.3f,"
            "\"first_error\":\"",
@@ -72,6 +73,7 @@ static void report_text(const struct bench *bench, double seconds, double rate, 
            "kvbench took %.2f us of processor time for each\n",
            (unsigned long long)bench->completed, (unsigned long long)bench->successes,
            (unsigned long long)bench->misses, (unsigned long long)bench->errors, client_us);
+    if (options->rate > 0) printf("  %llu more were dropped\n", (unsigned long long)bench->dropped);
 }
 
 void bench_report(const struct bench *bench)
