@@ -70,14 +70,16 @@ static void add_load(struct core *core, const struct session *session, uint64_t 
     core->proxy_size[peer - core->peers.list] += size;
 }
 
-static void add_unread(struct core *core, const struct session *proxy)
+/* False: there is nothing to add. */
+static bool add_unread(struct core *core, const struct session *proxy)
 {
     const uint64_t unread = session_end(proxy) - proxy->sent + proxy->answered_bytes -
                             proxy->credit + proxy->unread.admitted;
     const struct peer *peer = peers_find(&core->peers, proxy->origin_node);
     /* What one leaves short of a credit means nothing. */
-    if (peer == NULL || unread < 2 * UNREAD_LARGE_SIZE) return;
+    if (peer == NULL || unread < 2 * UNREAD_LARGE_SIZE) return false;
     core->proxy_unread[peer - core->peers.list] += unread;
+    return true;
 }
 
 static void measure_loads(struct core *core)
@@ -87,10 +89,23 @@ static void measure_loads(struct core *core)
         core->proxy_size[i] = 0;
         core->proxy_unread[i] = 0;
     }
-    LIST_EACH(const struct session, proxy, &core->proxies, all) {
+    LIST_EACH(struct session, proxy, &core->proxies, all) {
+        if (!proxy->unread.is_measured) return; /* Thousands of idle ones may follow. */
         add_load(core, proxy, session_end(proxy) - proxy->sent);
-        add_unread(core, proxy);
+        if (add_unread(core, proxy) || proxy->wait_count > 0) continue;
+        proxy->unread.is_measured = false;
+        list_remove(&proxy->all);
+        list_append(&core->proxies, &proxy->all);
     }
+}
+
+/* Only a proxy that runs gets replies. */
+static void begin_measuring(struct core *core, struct session *proxy)
+{
+    if (proxy->unread.is_measured) return;
+    proxy->unread.is_measured = true;
+    list_remove(&proxy->all);
+    list_append(core->proxies.next, &proxy->all); /* Before the first one. */
 }
 
 /* Hundreds of clients of one follower, each with a moderate share, are more than one connection holds. */
@@ -286,6 +301,7 @@ void core_serve_clients(struct core *core)
         if (run_session(core, session, &work, commands_max)) core->more = true;
         sessions_mark_waiting(core, session);
         if (session_is_proxy(session)) {
+            begin_measuring(core, session);
             /* Replies that wait for nothing leave at once. */
             proxy_release(core, session, core->shard.retired_seen, core->shard.confirmed_seen);
         } else if (session_end(session) != end || session->is_eof) {
