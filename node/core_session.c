@@ -93,6 +93,8 @@ static void flush_session(struct core *core, struct session *session)
             core->more = true;
         }
         forward_credit(core, session);
+    } else if (session->clogged) {
+        unread_count(core, session, 0); /* Replies go on gathering behind a full socket. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));
     if (is_done && session->sent == session_end(session) && session->forward_count == 0) {

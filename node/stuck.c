@@ -51,6 +51,28 @@ void stuck_close_over(struct core *core)
     }
 }
 
+/* All get room step by step, and leave enough for one to get all that it may need: with a part each, they could wait
+ * for each other for ever. False: there is none now. */
+static bool give_room(struct core *core, struct unread *unread, bool is_first)
+{
+    struct unreads *unreads = &core->unreads;
+    const uint64_t room_max = core->config->output_limit_size;
+    const uint64_t wanted = ROOM_FACTOR * unread->room;
+    const uint64_t room = wanted < room_max ? wanted : room_max;
+    const uint64_t promised = (uint64_t)unreads->count * OUTPUT_PAUSE_SIZE + unreads->reserved;
+    const uint64_t more = room - unread->room;
+    if (unreads->reserved + more <= unread_max(core) / 2 &&
+        promised + more + room_max <= unread_max(core)) {
+        unread_set_room(core, unread, room);
+        return true;
+    }
+    if (!is_first) return false;
+    if (unreads->favoured == NULL) unreads->favoured = unread;
+    if (unreads->favoured != unread && promised + room_max > unread_max(core)) return false;
+    unread_set_room(core, unread, room_max);
+    return true;
+}
+
 void stuck_tick(struct core *core, struct session *session, bool *first)
 {
     struct unread *unread = &session->unread;
@@ -61,11 +83,7 @@ void stuck_tick(struct core *core, struct session *session, bool *first)
         if (stuck_ms >= GIVE_UP_MS) close_stuck(core, session);
         return;
     }
-    const uint64_t wanted = ROOM_FACTOR * unread->room;
-    const uint64_t room = wanted < room_max ? wanted : room_max;
-    const uint64_t reserved = core->unreads.reserved + room - unread->room;
-    if (*first || reserved <= unread_max(core) / 2) {
-        unread_set_room(core, unread, room);
+    if (give_room(core, unread, *first)) {
         forward_credit(core, session);
         sessions_mark_ready(core, session);
         core->more = true;
@@ -82,7 +100,7 @@ void stuck_turn(struct core *core)
     struct unreads *unreads = &core->unreads;
     const bool is_wanted = unreads->wanted_ms == core->now_ms;
     const bool is_over = unread_all(core) > unread_max(core);
-    const uint64_t most = is_over ? unread_max(core) : unread_max(core) / 2;
+    const uint64_t most = is_over ? unread_max(core) : unreads->wanted_size;
     if (!is_over && !is_wanted) return;
     const uint64_t share = most / unreads->count;
     LIST_EACH(struct session, session, &unreads->clients, unread.all) {

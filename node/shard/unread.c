@@ -31,6 +31,8 @@ void unread_set_room(struct core *core, struct unread *unread, uint64_t room)
 {
     core->unreads.reserved += room - unread->room;
     unread->room = room;
+    if (room == OUTPUT_PAUSE_SIZE && core->unreads.favoured == unread)
+        core->unreads.favoured = NULL;
 }
 
 static void leave(struct core *core, struct unread *unread)
@@ -77,18 +79,31 @@ static uint64_t *unread_there(struct core *core, const struct session *proxy)
     return peer == NULL ? NULL : &core->proxy_unread[peer - core->peers.list];
 }
 
+/* Up to how many unread bytes of all a large value is read for @session. */
+static uint64_t room_for(const struct core *core, const struct session *session)
+{
+    const uint64_t half = unread_max(core) / 2;
+    const uint64_t least = core->config->output_limit_size;
+    if (session_end(session) == session->sent) return half;
+    return half - half / 8 > least ? half - half / 8 : least;
+}
+
 bool unread_admits(struct core *core, struct session *session, uint64_t size)
 {
     struct unread *unread = &session->unread;
     struct unreads *unreads = &core->unreads;
-    const uint64_t room = unread_max(core) / 2;
+    const uint64_t room = room_for(core, session);
     uint64_t *there = session_is_proxy(session) ? unread_there(core, session) : NULL;
     const uint64_t used = there != NULL ? *there : unreads->size + unreads->admitted;
     if (unread->admitted > 0) return true;
     /* A single large one always fits in the end. */
-    if (used + size > room && used > room / 2) {
+    const uint64_t used_max = size < room / 2 ? room - size : room / 2;
+    if (used > used_max) {
         if (unread->asked_ms == 0) unread->asked_ms = core->now_ms;
-        if (there == NULL) unreads->wanted_ms = core->now_ms;
+        if (there == NULL) {
+            unreads->wanted_ms = core->now_ms;
+            unreads->wanted_size = used_max;
+        }
         if (core->now_ms - unread->asked_ms < GIVE_UP_WAITING_MS) return false;
     }
     unread->admitted = size;

@@ -5,12 +5,13 @@
  * own commands wait is given more room, up to the option output-limit, and gives it back once it has taken all.
  *
  *   half of max-output   room beyond OUTPUT_PAUSE_SIZE, of all clients together; who finds none waits for the others,
- *                        and the oldest connection that waits always gets its room
+ *                        and the oldest connection that waits gets all its room, one after the other
  *   max-output           all that waits for clients; beyond it those are closed that took nothing for the longest time,
  *                        but for those whose part is no more than an equal share
  *
  * A large value is read for a client only while the replies of all others leave room for it in that half, or of all
  * clients of the node that asks; else its command waits a while, and who holds the room without taking anything goes.
+ * The last eighth of the half is kept for clients that have taken what they were sent.
  *
  * Who cannot be given more and takes nothing is closed after a while, with a line in the log: both sides would wait
  * for ever. max-output counts as twice output-limit when it is less. */
@@ -48,8 +49,11 @@ struct unreads {
     uint64_t size;     /* Bytes that wait, but for */
     uint64_t messages; /* those of messages that are held, each counted once. */
     uint64_t admitted;
-    uint64_t wanted_ms; /* When a command found no room last; 0: never. */
-    uint64_t reserved;  /* Room beyond OUTPUT_PAUSE_SIZE. */
+    uint64_t wanted_ms;   /* When a command found no room last; 0: never. */
+    uint64_t wanted_size; /* It would have, had only so many bytes waited. */
+    uint64_t reserved;    /* Room beyond OUTPUT_PAUSE_SIZE. */
+    /* The one that has room whether there is any or not; NULL: none. */
+    const struct unread *favoured;
 };
 
 void unread_init(struct unread *unread);

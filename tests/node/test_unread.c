@@ -215,7 +215,7 @@ TEST(unread, many_that_write_first_take_turns)
             }
         }
         fixture_run(&f, 1);
-        EXPECT_TRUE(all_unread(&f) < 24 * MIB);
+        EXPECT_TRUE(all_unread(&f) <= f.config.max_output_size);
     }
     fixture_run(&f, 1000);
     for (int at = 0; at < 8; at++) {
@@ -263,6 +263,64 @@ TEST(unread, large_values_are_read_for_as_many_as_there_is_room_for)
         EXPECT_EQ(f.clients[at].out.size, size + strlen("$3145728\r\n\r\n"));
     EXPECT_EQ(f.core->unreads.admitted, 0);
     buf_close(&text);
+    fixture_close(&f);
+}
+
+/* Seven clients ask for a value of @size bytes without end, and take nothing. */
+static void never_read(struct fixture *f, uint64_t size)
+{
+    struct buf text = {0};
+    f->config.output_limit_size = 8 * MIB;
+    f->config.max_output_size = 32 * MIB;
+    buf_printf(&text, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%llu\r\n", (unsigned long long)size);
+    for (uint64_t i = 0; i < size; i += 8) buf_u64(&text, i * 0x9e3779b97f4a7c15u);
+    buf_text(&text, "\r\n");
+    (void)fixture_ask(f, 7, text.data, text.size);
+    fixture_run(f, 200);
+    text.size = 0;
+    while (text.size < 300 * KIB) buf_text(&text, "GET k\r\n");
+    for (int at = 0; at < 7; at++) {
+        fixture_client(f, at)->take_max = 0;
+        core_client_bytes(f->core, f->clients[at].session, text.data, text.size);
+    }
+    buf_close(&text);
+    fixture_run(f, 1000);
+}
+
+TEST(unread, f33_replies_that_gather_behind_a_full_socket_are_counted)
+{
+    struct fixture f;
+    uint64_t waiting = 0;
+    fixture_open(&f);
+    never_read(&f, VALUE_SIZE);
+    LIST_EACH(const struct session, session, &f.core->sessions, all) {
+        waiting += session_end(session) - session->sent;
+    }
+    EXPECT_EQ(all_unread(&f), waiting);
+    EXPECT_TRUE(waiting <= f.config.max_output_size);
+    fixture_close(&f);
+}
+
+TEST(unread, f33_who_reads_gets_a_large_value_beside_those_who_do_not)
+{
+    struct fixture f;
+    fixture_open(&f);
+    never_read(&f, MIB);
+    fixture_put(&f, 7, "GET k\r\n");
+    fixture_run(&f, 100);
+    EXPECT_TRUE(f.clients[7].out.size > MIB);
+    fixture_close(&f);
+}
+
+TEST(unread, f33_who_holds_the_room_for_large_values_goes_after_ten_seconds)
+{
+    struct fixture f;
+    fixture_open(&f);
+    never_read(&f, MIB);
+    fixture_run(&f, 8000);
+    EXPECT_EQ(f.core->stats.max_output_closed, 0);
+    fixture_run(&f, 2000);
+    EXPECT_TRUE(f.core->stats.max_output_closed > 0);
     fixture_close(&f);
 }
 
