@@ -7,6 +7,7 @@
 #include "node/core_inner.h"
 #include "node/shard/warm.h"
 #include "node/stuck.h"
+#include "storage/base/mem.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -17,6 +18,8 @@
 #define INPUT_PAUSE_SIZE                                                                           \
     (256u * KIB) /* unread input at which reading stops while the session waits */
 #define BULK_SLACK (64u * KIB)
+#define IDLE_MS 1000u      /* after which a session gives its buffers back, */
+#define IDLE_TICK_MAX 512u /* as do at most so many in one tick */
 
 /* ---- input -------------------------------------------------------------------------------------------- */
 
@@ -341,11 +344,39 @@ static bool is_forsaken(struct session *session)
     return forward != NULL && forward->is_patient;
 }
 
+/* Buffers are kept from command to command, which a pool of thousands of idle connections cannot afford. True: it
+ * gave some back. */
+static bool trim_idle(const struct core *core, struct session *session)
+{
+    if (core->now_ms - session->active_ms < IDLE_MS) return false;
+    if (session->in.capacity + session->out.capacity + session->parser.arg_capacity == 0)
+        return false;
+    if (session->in.size + session->out.size + session->wait_count + session->forward_count > 0)
+        return false;
+    if (session->parser.too_big) return false; /* It is in the middle of what it drops. */
+    resp_parser_close(&session->parser);
+    buf_close(&session->in);
+    buf_close(&session->out);
+    buf_trim(&session->forwarded, 0);
+    mem_free(session->waits);
+    session->waits = NULL;
+    session->wait_capacity = session->wait_first = 0;
+    mem_free(session->forwards);
+    session->forwards = NULL;
+    session->forward_capacity = session->forward_first = 0;
+    return true;
+}
+
 void core_tick_clients(struct core *core)
 {
     const bool is_led = shard_ready(&core->shard) || leader_peer(core) != NULL;
     bool is_first = true;
+    uint32_t trimmed = 0;
+    LIST_EACH(struct session, proxy, &core->proxies, all) {
+        if (trimmed < IDLE_TICK_MAX && trim_idle(core, proxy)) trimmed++;
+    }
     LIST_EACH(struct session, session, &core->sessions, all) {
+        if (trimmed < IDLE_TICK_MAX && trim_idle(core, session)) trimmed++;
         regulate(core, session);
         /* What a connection waited for the last leader does not count when the next one is lost. */
         if (is_led) session->parked_ms = 0;

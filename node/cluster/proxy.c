@@ -85,6 +85,7 @@ static enum err take_requests(struct core *core, const struct wire_frame *frame)
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
+    proxy->active_ms = core->now_ms;
     core->stats.forwarded_in_total += count;
     buf_append(&proxy->in, reader.at, (uint64_t)(reader.end - reader.at));
     sessions_mark_ready(core, proxy);
