@@ -244,15 +244,24 @@ static void regulate(struct core *core, struct session *session)
     count_requests(core, session);
     const bool blocked = !list_empty(&session->ready) || !may_run(session) ||
                          session->head.lock != NULL;
-    /* Thousands that wait hold much together. */
-    const bool is_much = core->request_size > core->config->max_inflight_size;
-    const uint64_t input_max = is_much ? INPUT_PAUSE_SIZE / 16 : INPUT_PAUSE_SIZE;
+    const uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE
+                                                             : INPUT_PAUSE_SIZE;
     const bool pause = (blocked && session_input(session) >= input_max) || is_over(core, session);
     if (pause == session->paused) return;
-    if (!pause && session_input(session) > INPUT_PAUSE_SIZE / 2 && blocked) return;
+    if (!pause && session_input(session) > input_max / 2 && blocked) return;
     session->paused = pause;
     if (pause) core->stats.paused_total++;
     core->net->client_pause(core->net->context, session->connection, pause);
+}
+
+/* Until its turn comes a socket may give a megabyte, and so may each of a thousand. */
+void core_note_input(struct core *core, struct session *session)
+{
+    const struct resp_parser *parser = &session->parser;
+    if (session_input(session) < SESSIONS_CROWDED_SIZE) return;
+    /* A large argument is of no use before it is whole: is_over() bounds those. */
+    if (parser->bulk_expected >= (int64_t)INPUT_PAUSE_SIZE) return;
+    if (sessions_crowd(core, session)) regulate(core, session);
 }
 
 /* Those who wait for others to hold less. */

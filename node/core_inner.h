@@ -172,6 +172,7 @@ struct core_link {
 };
 
 /* core_session.c, core_client.c */
+void core_note_input(struct core *core, struct session *session); /* It has grown. */
 void core_serve_clients(struct core *core); /* parses and runs what is ready */
 void core_flush_clients(struct core *core); /* sends what is released */
 void core_tick_clients(struct core *core);  /* timeouts */

@@ -52,6 +52,7 @@ void core_client_bytes(struct core *core, struct session *session, const uint8_t
     if (session->closing) return; /* Nothing after QUIT or a protocol error is read. */
     buf_append(&session->in, data, size);
     sessions_mark_ready(core, session);
+    core_note_input(core, session);
 }
 
 void core_client_writable(struct core *core, struct session *session)

@@ -90,6 +90,11 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
     if (session->forward_count > 0 && session->forward_node != node) {
         return false; /* First the answers of the former leader, or its loss. */
     }
+    /* Both nodes hold what is forwarded, and the leader cannot stop reading it. */
+    if (sessions_crowd(core, session) &&
+        session->forwarded.size - session->forwarded_start >= SESSIONS_CROWDED_SIZE) {
+        return false;
+    }
     if (session->forward_count == 0) {
         /* As long as nothing broke the leader still knows the session of the last epoch. */
         if (session->forward_node != node || session->forward_losses != core->forward_losses) {

@@ -225,14 +225,24 @@ struct session_forward *session_last_forward(struct session *session)
     return session_forward_at(session, session->forward_count - 1);
 }
 
+/* Drops the first @size bytes. Under a flood a buffer never becomes empty, and would stay as large as it ever was. */
+static void shift_requests(struct buf *requests, uint64_t size)
+{
+    buf_shift(requests, size);
+    if (requests->capacity <= 64 * KIB || requests->size > requests->capacity / 8) return;
+    struct buf smaller = {0};
+    buf_append(&smaller, requests->data, requests->size);
+    buf_close(requests);
+    *requests = smaller;
+}
+
 void session_drop_forward(struct session *session)
 {
     CHECK(session->forward_count > 0);
     session->forwarded_start += session->forwards[session->forward_first].size;
     if (session->forwarded_start * 2 > session->forwarded.size) {
-        buf_shift(&session->forwarded, session->forwarded_start);
+        shift_requests(&session->forwarded, session->forwarded_start);
         session->forwarded_start = 0;
-        buf_trim(&session->forwarded, 64 * KIB);
     }
     session->forward_first = (session->forward_first + 1) & (session->forward_capacity - 1);
     session->forward_count--;
@@ -251,8 +261,8 @@ void session_consume(struct session *session, uint64_t size)
         session->in_start = 0;
         session->in.size = 0;
         buf_trim(&session->in, 64 * KIB);
-    } else if (session->in_start > 64 * KIB && session->in_start > session->in.size / 2) {
-        buf_shift(&session->in, session->in_start);
+    } else if (session->in_start > 8 * KIB && session->in_start > session->in.size / 2) {
+        shift_requests(&session->in, session->in_start);
         session->in_start = 0;
     }
 }

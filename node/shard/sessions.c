@@ -32,3 +32,9 @@ uint64_t sessions_max(const struct core *core)
     const uint64_t wanted = core->config->max_connections;
     return core->connection_room < wanted ? core->connection_room : wanted;
 }
+
+bool sessions_crowd(const struct core *core, const struct session *session)
+{
+    /* Buffers take several times what is in them. */
+    return core->request_size - session->request_counted > core->config->max_inflight_size / 4;
+}

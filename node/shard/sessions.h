@@ -2,7 +2,12 @@
 #ifndef KV_SHARD_SESSIONS_H
 #define KV_SHARD_SESSIONS_H
 
+#include <stdbool.h>
 #include <stdint.h>
+
+#include "storage/base/limits.h"
+
+#define SESSIONS_CROWDED_SIZE (16u * KIB)
 
 struct core;
 struct session;
@@ -15,6 +20,9 @@ void sessions_mark_ready(struct core *core, struct session *session);
 void sessions_mark_dirty(struct core *core, struct session *session);
 /* It has replies that may not leave yet, if it does. */
 void sessions_mark_waiting(struct core *core, struct session *session);
+/* The commands of the others take so much memory that @session gets no further ahead than SESSIONS_CROWDED_SIZE, in
+ * what is read and in what is forwarded. */
+bool sessions_crowd(const struct core *core, const struct session *session);
 /* How many there may be. */
 uint64_t sessions_max(const struct core *core);
 
