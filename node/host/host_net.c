@@ -1,6 +1,7 @@
 #include "node/host/host_net.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
@@ -360,6 +361,10 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
         net->listeners[i].give_way = give_way;
         net->listeners[i].owner = net;
     }
+    /* libuv looks names up on half of its threads, which it starts for the first name. With its usual four, two names
+     * that hang would keep us from dialling anybody else. */
+    STATIC_CHECK(2 * PEERS_MAX <= 32, "each peer has a thread for its name");
+    (void)setenv("UV_THREADPOOL_SIZE", "32", 0);
     host_peers_init(&net->peers, net, seed);
 }
 

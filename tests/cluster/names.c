@@ -1,13 +1,18 @@
 /* names.c - host names as a test wants them, for a program that is started with this library in LD_PRELOAD.
  *
  * $NAMES_HOSTS is a file with lines "NAME ADDRESS...", read at every look-up. A name without an address is one that no
- * name server answers for; a name that is not in the file is looked up as usual. */
+ * name server answers for; a name that is not in the file is looked up as usual. While the address is "hangs", a
+ * look-up says so on standard error and does not return, for ten minutes at most. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
+
+#define HANG_STEP_US 50000
+#define HANG_STEPS_MAX 12000
 
 typedef int look_up(const char *, const char *, const struct addrinfo *, struct addrinfo **);
 
@@ -36,6 +41,11 @@ int getaddrinfo(const char *name, const char *service, const struct addrinfo *hi
     if (next == NULL) next = (look_up *)dlsym(RTLD_NEXT, "getaddrinfo");
     if (name == NULL || !find_line(name, line, sizeof line)) return next(name, service, hints, all);
     *all = NULL;
+    for (int step = 0; strcmp(line, " hangs\n") == 0; step++) {
+        if (step == 0) (void)fprintf(stderr, "names: the look-up of %s hangs\n", name);
+        (void)usleep(HANG_STEP_US);
+        if (step == HANG_STEPS_MAX || !find_line(name, line, sizeof line)) return EAI_AGAIN;
+    }
     for (char *address = strtok_r(line, " \n", &rest); address != NULL;
          address = strtok_r(NULL, " \n", &rest)) {
         const int code = next(address, service, hints, end);

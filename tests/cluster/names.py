@@ -4,6 +4,8 @@ import os
 
 import faultio
 
+HANGS = ["hangs"]  # in place of addresses: look-ups do not return until the name is set anew
+
 
 class Names:
     """`names.set(db1=["127.0.0.1", "::1"])`; no address: nobody knows the name yet."""
