@@ -325,6 +325,7 @@ static const struct command *find_listed(struct slice name, const struct subcomm
 void cmd_command_info(struct eval *eval)
 {
     const uint32_t all = eval->count <= 2 ? command_count() : eval->count - 2;
+    if (!eval_names_fit(eval, 2)) return;
     resp_put_array(eval->out, all);
     for (uint32_t i = 0; i < all; i++) {
         const struct subcommand *part = NULL;
@@ -463,6 +464,7 @@ void cmd_command_docs(struct eval *eval)
         for (uint32_t i = 0; i < command_count(); i++) put_docs(eval, command_at(i));
         return;
     }
+    if (!eval_names_fit(eval, 2)) return;
     for (uint32_t i = 2; i < eval->count; i++) found += find_listed(eval->args[i], &part) != NULL;
     resp_put_map(eval->out, found, eval->protocol);
     for (uint32_t i = 2; i < eval->count; i++) {
@@ -535,6 +537,7 @@ void cmd_command_list(struct eval *eval)
         return;
     }
     if (filter.by_pattern && !eval_pattern_fits(eval, filter.value)) return;
+    if (!eval_names_fit(eval, 2)) return;
     for (uint32_t i = 0; i < command_count(); i++) {
         const struct command *command = command_at(i);
         const struct subcommand *part = NULL;

@@ -96,6 +96,7 @@ void cmd_config_get(struct eval *eval)
     for (uint32_t i = 2; i < eval->count; i++) {
         if (!eval_pattern_fits(eval, eval->args[i])) return;
     }
+    if (!eval_names_fit(eval, 2)) return;
     for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
         count += get_text(eval, &pairs, redis_options[i].name, slice_text(redis_options[i].value));
     }

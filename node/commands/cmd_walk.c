@@ -1,5 +1,6 @@
 /* cmd_walk.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED). */
 #include "node/clients/glob.h"
+#include "node/core_inner.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "storage/base/limits.h"
@@ -11,6 +12,9 @@
 #define SCAN_STEPS_MAX (512u * KIB) /* of comparing keys with its pattern, likewise */
 #define KEYS_STEP 100000u
 #define KEYS_STEPS_MAX (4u * MIB) /* in a transaction, which has one turn for all of it */
+#define STEPS_PER_COMMAND 256u    /* that cost as much as a small command, */
+#define VISITS_PER_COMMAND 8u     /* and keys that are looked at */
+#define STEPS_PER_KEY 512u
 #define RANDOM_TRIES 100u
 
 void cmd_dbsize(struct eval *eval)
@@ -108,6 +112,17 @@ static void visit(void *context, const struct keydir_entry *entry)
     found->count++;
 }
 
+/* A walk that finds nothing has a short reply, and has taken its share of the turn all the same. */
+static void count_work(const struct found *found)
+{
+    found->eval->core->turn_served += found->visited / VISITS_PER_COMMAND +
+                                      found->steps / STEPS_PER_COMMAND;
+    /* In a transaction, keys that take long to compare count as several. */
+    uint64_t *left = &found->eval->shard->walk_left;
+    const uint64_t keys = found->steps / STEPS_PER_KEY;
+    if (found->eval->whole != NULL && keys > found->visited) *left -= keys < *left ? keys : *left;
+}
+
 static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
 {
     for (uint32_t i = 2; i < eval->count; i += 2) {
@@ -156,6 +171,7 @@ void cmd_scan(struct eval *eval)
         /* A part of the table that is empty ends it too: many keys were removed. */
     } while (next != 0 && found.visited > before && found.visited < wanted &&
              found.size < SCAN_SIZE_MAX && found.steps < SCAN_STEPS_MAX);
+    count_work(&found);
     resp_put_array(eval->out, 2);
     resp_put_decimal(eval->out, next);
     resp_put_array(eval->out, found.count);
@@ -175,6 +191,7 @@ void cmd_keys(struct eval *eval)
     do {
         cursor = keydir_scan(store_keys(eval->shard->store), cursor, KEYS_STEP, visit, &found);
     } while (cursor != 0 && found.keys.size <= limit && found.steps <= found.steps_max);
+    count_work(&found);
     if (found.steps > found.steps_max) {
         eval_error(eval, "TOOBIG to compare all keys with this pattern takes too long for a "
                          "transaction: do this outside");

@@ -16,6 +16,8 @@
 #include "storage/store_disk.h"
 #include "storage/store_value.h"
 
+#define NAMES_COUNT_MAX 1024u
+#define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u         /* A flush counts as a look at so many keys. */
 #define DIGEST_SIZE_MAX (256u * MIB) /* of a transaction: some 40 ms */
 #define ERROR_SIZE_MAX (CONFIG_MESSAGE_SIZE + 256u)
@@ -544,6 +546,18 @@ bool eval_pattern_fits(struct eval *eval, struct slice pattern)
     if (pattern.size <= PATTERN_SIZE_MAX) return true;
     return eval_errorf(eval, "TOOBIG a pattern has at most %u bytes, this one has %" PRIu64,
                        PATTERN_SIZE_MAX, pattern.size);
+}
+
+bool eval_names_fit(struct eval *eval, uint32_t first)
+{
+    uint64_t size = 0;
+    for (uint32_t i = first; i < eval->count; i++) size += eval->args[i].size;
+    if (eval->count > first + NAMES_COUNT_MAX || size > NAMES_SIZE_MAX) {
+        return eval_errorf(eval, "TOOBIG at most %u names or patterns, of %u bytes together",
+                           NAMES_COUNT_MAX, (unsigned)NAMES_SIZE_MAX);
+    }
+    eval->core->turn_served += size; /* Each byte is compared with hundreds of names. */
+    return true;
 }
 
 /* ---- commands within commands ------------------------------------------------------------------------ */

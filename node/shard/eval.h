@@ -116,6 +116,8 @@ bool eval_key_fits(struct eval *eval, struct slice key);
 bool eval_value_fits(struct eval *eval, uint64_t size);
 /* A pattern that is compared with many keys: its size. */
 bool eval_pattern_fits(struct eval *eval, struct slice pattern);
+/* The arguments from @first on name options or commands, or are patterns for them: their number and size. */
+bool eval_names_fit(struct eval *eval, uint32_t first);
 /* So many bytes of effects, if they need a file of their own; false: no space (an error was replied). */
 bool eval_fits_disk(struct eval *eval, uint64_t size);
 
