@@ -18,6 +18,7 @@
 #define INPUT_PAUSE_SIZE                                                                           \
     (256u * KIB) /* unread input at which reading stops while the session waits */
 #define BULK_SLACK (64u * KIB)
+#define BULKY_MS 2000u     /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u      /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u /* as do at most so many in one tick */
 
@@ -117,7 +118,10 @@ static bool is_loaded(struct core *core, const struct session *session)
     if (!session_is_proxy(session)) return false;
     const struct peer *peer = peers_find(&core->peers, session->origin_node);
     if (peer == NULL) return false;
-    return core->proxy_load[peer - core->peers.list] >= CORE_FORWARD_SHARE_SIZE ||
+    /* Those with large replies leave room, or a small request would wait for a reply to each of them. */
+    const bool is_bulky = core->now_ms < session->unread.bulky_ms;
+    const uint64_t load_max = CORE_FORWARD_SHARE_SIZE / (is_bulky ? 2 : 1);
+    return core->proxy_load[peer - core->peers.list] >= load_max ||
            core->proxy_size[peer - core->peers.list] >= CORE_REPLIES_SIZE_MAX;
 }
 
@@ -314,6 +318,8 @@ void core_serve_clients(struct core *core)
         sessions_mark_waiting(core, session);
         if (session_is_proxy(session)) {
             begin_measuring(core, session);
+            if (session_end(session) >= end + UNREAD_LARGE_SIZE)
+                session->unread.bulky_ms = core->now_ms + BULKY_MS;
             /* Replies that wait for nothing leave at once. */
             proxy_release(core, session, core->shard.retired_seen, core->shard.confirmed_seen);
         } else if (session_end(session) != end || session->is_eof) {

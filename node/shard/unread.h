@@ -38,6 +38,7 @@ struct unread {
     uint64_t taken_ms; /* When its socket took something last, or nothing waited. */
     uint64_t admitted; /* Bytes of a large value that its command is about to reply; 0: none. */
     uint64_t asked_ms; /* Since when such a command waits for room; 0: not. */
+    uint64_t bulky_ms; /* Until then a proxy counts as one that has large replies. */
     /* A proxy that may have replies on their way: these are first in core.proxies. */
     bool is_measured;
 };

@@ -252,6 +252,35 @@ TEST(forward, many_modest_clients_of_one_follower_do_not_overfill_the_connection
     trio_close(&trio);
 }
 
+TEST(forward, f33_a_small_request_does_not_wait_for_a_large_reply_to_each_of_the_others)
+{
+    struct trio trio;
+    struct buf big = {0};
+    static struct fixture_client clients[60];
+    trio_open(&trio);
+    for (int i = 0; i < 3; i++) trio.members[i].core->config->max_value_size = MIB;
+    buf_text(&big, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048576\r\n");
+    memset(buf_extend(&big, MIB), 'x', MIB);
+    buf_text(&big, "\r\n");
+    say_bytes(&trio, 1, big.data, big.size);
+    trio_run(&trio, 200);
+    EXPECT_TEXT(heard(&trio, 1), "+OK\r\n");
+    big.size = 0;
+    for (int i = 0; i < 20; i++) buf_text(&big, "GET k\r\n");
+    for (int i = 0; i < 60; i++) {
+        clients[i] = (struct fixture_client){.take_max = UINT64_MAX};
+        clients[i].session = core_client_open(trio.members[1].core, &clients[i], CORE_FACE_CLIENT,
+                                              "127.0.0.1:2");
+        core_client_bytes(trio.members[1].core, clients[i].session, big.data, big.size);
+    }
+    trio.members[0].to[1].rate = 256 * KIB; /* A reply to each takes 240 ms. */
+    trio_run(&trio, 300);
+    EXPECT_TEXT(trio_ask(&trio, 1, "INCR n\r\n", 40), ":1\r\n");
+    trio_close(&trio);
+    for (int i = 0; i < 60; i++) buf_close(&clients[i].out);
+    buf_close(&big);
+}
+
 /* Those that the sweeper has not come to are gone by what the log says of the time. */
 TEST(forward, what_has_expired_for_the_leader_is_gone_for_who_asks_another_node)
 {
