@@ -248,21 +248,30 @@ static void move_bucket(struct hashdir *dir)
     table_leave(dir, &dir->old, dir->old_moved);
 }
 
+/* The entries of a bucket lie anywhere. Read one after the other, each would be waited for. */
+static void warm_next_bucket(const struct hashdir *dir)
+{
+    if (dir->old.bucket_count >= POSITIONS / TAGS) return; /* walk_position() reads none. */
+    struct walk walk = walk_of(bucket_at(&dir->old, dir->old_moved));
+    while (walk_next(dir, &walk)) __builtin_prefetch(walk_entry(dir, &walk));
+}
+
 static void grow(struct hashdir *dir)
 {
     if (dir->old.segments == NULL) {
         if (dir->count < dir->table.bucket_count * HASHDIR_LOAD_MAX) return;
         dir->old = dir->table;
         dir->old_moved = 0;
+        dir->insertions = 0;
         dir->table = table_open(dir, dir->old.bucket_count + dir->old.bucket_count / 3);
     }
-    /* The old table is moved long before the new one can be full: it has room for more than one
-     * more entry for each bucket of the old one. */
-    STATIC_CHECK(HASHDIR_MOVE_BUCKETS * HASHDIR_LOAD_MAX / 4 > 1,
-                 "moving ends before the next growth");
-    for (uint32_t i = 0; i < HASHDIR_MOVE_BUCKETS; i++) {
-        if (dir->old_moved < dir->old.bucket_count) move_bucket(dir);
+    /* As slowly as there is room for, so that a turn with thousands of insertions stays short. */
+    STATIC_CHECK(HASHDIR_MOVE_EVERY <= HASHDIR_LOAD_MAX / 3, "moving ends before the next growth");
+    if (++dir->insertions % HASHDIR_MOVE_EVERY != 0) {
+        warm_next_bucket(dir);
+        return;
     }
+    move_bucket(dir);
     if (dir->old_moved == dir->old.bucket_count) table_close(dir, &dir->old);
 }
 

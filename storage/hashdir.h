@@ -3,8 +3,8 @@
  * The position of a key is the upper 32 bits of its hash, and bucket i of n holds the positions
  * whose product with n lies in [i, i + 1) * 2^32: buckets are in the order of the hash for any
  * n, not only for powers of two. Growing therefore is one walk from the lowest position to the
- * highest: below a boundary everything is in the new table, from there on in the old one. Each
- * insertion moves a few buckets; segments of the old table are freed as the boundary passes
+ * highest: below a boundary everything is in the new table, from there on in the old one. Every
+ * other insertion moves a bucket; segments of the old table are freed as the boundary passes
  * them, and those of the new table are allocated as it reaches them, so that no step costs more
  * than one segment, and at any time there is only as much table as the entries need.
  *
@@ -30,7 +30,7 @@
 #define HASHDIR_SEGMENT_BUCKETS 512u /* 32 KiB */
 #define HASHDIR_BUCKETS_MIN 8u
 #define HASHDIR_LOAD_MAX 8u     /* entries per bucket, on average, before the table grows */
-#define HASHDIR_MOVE_BUCKETS 2u /* moved by each insertion while the table grows */
+#define HASHDIR_MOVE_EVERY 2u   /* insertions that move one bucket while the table grows */
 #define HASHDIR_CURSOR_BITS 48u /* of a position in a scan; the lower 16 of ours are zero */
 
 struct hashdir_bucket {
@@ -67,6 +67,7 @@ struct hashdir {
     struct hashdir_table table;
     struct hashdir_table old; /* While growing only: what the boundary has not passed. */
     uint64_t old_moved;       /* Buckets of @old that were moved: the boundary. */
+    uint64_t insertions;      /* Since it began to grow. */
 };
 
 void hashdir_init(struct hashdir *dir, struct slab *slab, uint64_t seed);

@@ -95,6 +95,28 @@ TEST(hashdir, crowded_bucket_keeps_all_its_entries)
 }
 
 /* Closing in every state of growth gives everything back. */
+/* A turn applies thousands of insertions, and moving a bucket reads each of its entries. */
+TEST(hashdir, growth_is_spread_over_most_insertions_and_ends_in_time)
+{
+    struct hashdir dir;
+    struct slab slab;
+    char text[32];
+    uint64_t growing = 0; /* insertions since the table began to grow */
+    slab_init(&slab);
+    hashdir_init(&dir, &slab, 1);
+    for (uint32_t i = 0; i < 20000; i++) {
+        (void)snprintf(text, sizeof text, "%u", i);
+        hashdir_insert(&dir, hashdir_hash(&dir, slice_text(text)),
+                       entry_of(&slab, slice_text(text)));
+        growing = dir.old.segments != NULL ? growing + 1 : 0;
+        if (growing > 0) EXPECT_LE(dir.old_moved, growing / 2);
+        EXPECT_LE(dir.count, dir.table.bucket_count * HASHDIR_LOAD_MAX);
+    }
+    hashdir_check(&dir);
+    hashdir_close(&dir);
+    slab_close(&slab);
+}
+
 TEST(hashdir, closes_in_the_middle_of_growth)
 {
     const uint64_t used = mem_used();
