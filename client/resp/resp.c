@@ -56,9 +56,8 @@ static enum resp_status bad(struct resp_parser *parser, const char *what)
     return RESP_BAD;
 }
 
-static void args_reserve(struct resp_parser *parser)
+static void args_grow(struct resp_parser *parser)
 {
-    if (parser->arg_count < parser->arg_capacity) return;
     uint64_t capacity = parser->arg_capacity * 2;
     if (capacity < ARGS_CAPACITY_MIN) capacity = ARGS_CAPACITY_MIN;
     parser->arg_list = mem_resize(parser->arg_list, capacity * sizeof *parser->arg_list);
@@ -66,9 +65,9 @@ static void args_reserve(struct resp_parser *parser)
     parser->arg_capacity = capacity;
 }
 
-static void args_add(struct resp_parser *parser, uint64_t offset, uint64_t size)
+static inline void args_add(struct resp_parser *parser, uint64_t offset, uint64_t size)
 {
-    args_reserve(parser);
+    if (parser->arg_count >= parser->arg_capacity) args_grow(parser);
     parser->arg_list[parser->arg_count++] = (struct resp_arg){.offset = offset, .size = size};
     parser->bulk_total += size;
 }
@@ -199,7 +198,7 @@ static enum resp_status find_line(const struct resp_parser *parser,
 }
 
 /* Redis' strict decimal numbers, with the short way for the usual one to four digits. */
-static bool parse_number(const uint8_t *text, uint64_t size, int64_t *value)
+static inline bool parse_number(const uint8_t *text, uint64_t size, int64_t *value)
 {
     if (size == 0 || size > NUMBER_SIZE_MAX) return false;
     if (size > 4 || text[0] < '1') return slice_int64(slice_of(text, size), value);

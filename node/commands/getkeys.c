@@ -30,7 +30,7 @@ static void add(struct buf *keys, struct slice key, const struct command *comman
     buf_append(keys, &found, sizeof found);
 }
 
-static bool take_count(const struct range *range, uint32_t at, uint32_t *count)
+static inline bool take_count(const struct range *range, uint32_t at, uint32_t *count)
 {
     int64_t number = 0;
     if (at >= range->count || !slice_int64(range->args[at], &number)) return false;

@@ -5,7 +5,7 @@
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */
 
 /* Takes "<type><digits>\r\n" off the start of @input. False: it does not begin so, or not all of it is there. */
-static bool take_count(struct slice *input, uint8_t type, uint64_t *count)
+static inline bool take_count(struct slice *input, uint8_t type, uint64_t *count)
 {
     uint64_t at = 1;
     uint64_t value = 0;
