@@ -29,6 +29,20 @@ MUTANTS = [
         ["test_feed"],
     ),
     (
+        "wire: the checksum of a frame is not compared",
+        "raft/wire.c",
+        "    if (get_u64(at + AT_CHECKSUM) != checksum_of(at, body_size)) return ERR_CORRUPT;\n",
+        "",
+        ["test_wire"],
+    ),
+    (
+        "past: keys are read as they were an entry later",
+        "storage/store_past.c",
+        "    past_open(&past->keys, revision, from, to, is_reverse);\n",
+        "    past_open(&past->keys, revision + revision_of(1, 0), from, to, is_reverse);\n",
+        ["test_store_past"],
+    ),
+    (
         "feed: the change behind which it goes on is told again",
         "node/clients/feed_tell.c",
         "if (revision <= feed->told || ",

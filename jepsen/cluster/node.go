@@ -64,7 +64,10 @@ func (n *Node) dataPath() string {
 }
 
 // Start starts its process.
-func (n *Node) Start() error {
+func (n *Node) Start() error { return n.StartWith() }
+
+// StartWith starts its process with more options, which the next start forgets.
+func (n *Node) StartWith(options ...string) error {
 	if n.Runs() {
 		return fmt.Errorf("%s runs already", n.Name)
 	}
@@ -83,7 +86,7 @@ func (n *Node) Start() error {
 		program, "--name", n.Name, "--data", n.dataPath(),
 		"--client", n.ClientAddress(), "--peer", n.PeerAddress(),
 	}, ordinary...)
-	arguments = append(arguments, n.options...)
+	arguments = append(append(arguments, n.options...), options...)
 	if n.machine.remote != "" {
 		arguments = n.machine.detached(arguments)
 	}

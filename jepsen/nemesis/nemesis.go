@@ -53,12 +53,14 @@ func allFaults() []*fault {
 	preload := (*cluster.Cluster).HasPreload
 	cables := (*cluster.Cluster).HasCables
 	room := (*cluster.Cluster).HasRoom
+	outvoted := func(c *cluster.Cluster) bool { return c.HasLinks() && len(c.Nodes()) >= 3 }
 	return []*fault{
 		{"kill", "process", nil, (*Nemesis).kill},
 		{"partition", "links", links, (*Nemesis).partition},
 		{"pause", "process", nil, (*Nemesis).pause},
 		{"kill-all", "process", nil, (*Nemesis).killAll},
 		{"transfer", "leader", nil, (*Nemesis).transfer},
+		{"two-leaders", "process links leader members", outvoted, (*Nemesis).twoLeaders},
 		{"clock", "clock", preload, (*Nemesis).clock},
 		{"stop", "process stop", nil, (*Nemesis).stop},
 		{"lossy", "links", links, (*Nemesis).lossy},

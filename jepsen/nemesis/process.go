@@ -69,29 +69,3 @@ func (n *Nemesis) upgrade() (*trouble, error) {
 		return true, each(nodes, restart(tested))
 	}}, err
 }
-
-// leaderLimit is for an election.
-const leaderLimit = 3 * time.Second
-
-// transfer lets the leader hand over to another node.
-func (n *Nemesis) transfer() (*trouble, error) {
-	leader := n.cluster.Leader()
-	for deadline := time.Now().Add(leaderLimit); leader == nil && time.Now().Before(deadline); {
-		leader = n.cluster.Leader()
-	}
-	nodes := n.running()
-	if leader == nil || len(nodes) < 2 {
-		return nil, nil
-	}
-	next := nodes[0]
-	if next == leader {
-		next = nodes[1]
-	}
-	// A refusal is no fault of the cluster: the next one may be behind, or be gone.
-	_, err := leader.Ask(serveLimit, "KV.TRANSFER", next.Name)
-	text := "the first hands over to the second"
-	if err != nil {
-		text = err.Error()
-	}
-	return &trouble{nodes: []*cluster.Node{leader, next}, text: text, end: func() (bool, error) { return err == nil, nil }}, nil
-}

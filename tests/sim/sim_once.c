@@ -105,7 +105,7 @@ static void ask(struct sim *sim, struct sim_once_client *client)
 
 /* ---- answers ------------------------------------------------------------------------------------------ */
 
-static void take_count(struct sim *sim, struct sim_once_client *client, int64_t number)
+static inline void take_count(struct sim *sim, struct sim_once_client *client, int64_t number)
 {
     struct sim_once *once = &sim->once;
     if (!client->is_open) {
