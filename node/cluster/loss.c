@@ -138,6 +138,10 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     err = loss->is_running ? peering_reincarnate(shard->core) : OK;
     if (err == OK) err = note(shard, &fault);
     if (err == OK) err = make_empty(shard);
+    if (err == ERR_NOSPACE) {
+        return err_say(err, message, "%s: %s; a quarantine cannot begin: %s", fault.file,
+                       fault.what, err_name(err));
+    }
     if (err == OK) err = shard_open_store(shard, &fault, message);
     return err;
 }

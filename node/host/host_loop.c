@@ -36,8 +36,9 @@
 #define CLOCKS_APART_MS 10u
 #define MEASURE_NS 500000u
 #define LISTEN_AGAIN_MS 500u
-#define LISTEN_SAY_MS 5000u /* a line at once, the next one after this, then ever more rarely, */
-#define LISTEN_SAY_MAX_MS 600000u /* but not less than that */
+#define SPACE_AGAIN_MS 2000u
+#define WAIT_SAY_MS 5000u /* a line at once, the next one after this, then ever more rarely, */
+#define WAIT_SAY_MAX_MS 600000u /* but not less than that */
 
 struct host {
     struct host_options *options;
@@ -422,7 +423,7 @@ static enum err listen_all(struct host *host, char *message)
     enum err err = listen_once(host, message);
     const bool has_waited = err == ERR_AGAIN;
     while (err == ERR_AGAIN) {
-        if (pace_due(&pace, uv_hrtime() / 1000000, LISTEN_SAY_MS, LISTEN_SAY_MAX_MS)) {
+        if (pace_due(&pace, uv_hrtime() / 1000000, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
             host_log_printf(2, "%s; the node waits until that changes", message);
         }
         uv_sleep(LISTEN_AGAIN_MS);
@@ -433,6 +434,26 @@ static enum err listen_all(struct host *host, char *message)
                         (unsigned)((uv_hrtime() - since_ns) / 1000000000));
     }
     return err;
+}
+
+/* A start may need more space than the reserve gives, as for a quarantine. That is waited for, too: no supervisor starts a
+ * node again that has refused its directory. */
+static enum err start_core(struct host *host, uint64_t seed, char *message, int *code)
+{
+    struct pace pace = {0};
+    for (;;) {
+        host->core = core_create(host->config, &host->disk.disk, &host->net.net, seed++);
+        uv_update_time(&host->loop);
+        const uint64_t now_ms = uv_now(&host->loop);
+        const enum err err = core_start(host->core, now_ms, wall_ms(), message, code);
+        if (err != ERR_NOSPACE) return err;
+        core_destroy(host->core);
+        if (pace_due(&pace, now_ms, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
+            host_log_printf(3, "%s; the node waits: free or add space for %s", message,
+                            host->config->data);
+        }
+        uv_sleep(SPACE_AGAIN_MS);
+    }
 }
 
 /* Opens ports, directory and core. Gives the exit code and one line in @message, or 0. */
@@ -451,9 +472,7 @@ static int start(struct host *host, uint64_t seed, char *message)
         (void)snprintf(message, 512, "cannot start the disk's threads: %s", strerror(errno));
         return EXIT_BAD_CONFIG;
     }
-    host->core = core_create(config, &host->disk.disk, &host->net.net, seed);
-    uv_update_time(&host->loop);
-    err = core_start(host->core, uv_now(&host->loop), wall_ms(), message, &code);
+    err = start_core(host, seed, message, &code);
 #ifdef __GLIBC__
     (void)malloc_trim(TRIM_SIZE / 4); /* What it took to make the keydir. */
 #endif

@@ -4,12 +4,14 @@ everything is as before within seconds when there is space again."""
 
 import contextlib
 import itertools
+import os
 import unittest
 
 import data
 import harness
 from harness import SMALL, Cluster, Mount, ReplyError, wait_until
 from history import Load
+from test_damage import flip, shard
 
 
 def refused(node):
@@ -191,6 +193,33 @@ class ThreeNodes(unittest.TestCase):
         for node in cluster.nodes:
             data.verify(node, "early", 198, 4000, start=2)
             data.verify(node, "late", 100, 4000)
+
+
+class Damaged(unittest.TestCase):
+    def test_f11_a_start_that_finds_damage_waits_for_space(self):
+        """What jepsen/run found with bit-flip and disk-full at one node. On tmpfs, which can be full to the last block."""
+        others = [harness.work_directory(f"-other{number}") for number in range(2)]
+        with Mount(harness.work_directory("-mount"), "tmpfs", 48 << 20) as mount, \
+                Cluster(data_root=[mount.path, *others], **SMALL) as cluster:
+            node = cluster.nodes[0]
+            data.fill(node, "early", 300, 4000)
+            wait_until("a segment is sealed", lambda: os.path.exists(shard(node, "MANIFEST")))
+            self.assertEqual(0, node.terminate())
+            flip(shard(node, "MANIFEST"), 40)
+            mount.balloon(-4096)
+
+            def start_and_wait():
+                said = len(node.log())
+                node.start()
+                wait_until("it says why it waits", lambda: "the node waits: free or add space" in node.log()[said:])
+            start_and_wait()
+            self.assertIn("MANIFEST: its checksum is wrong; a quarantine cannot begin: no space", node.log())
+            self.assertEqual(0, node.terminate())
+            start_and_wait()
+            mount.burst()
+            wait_until("it has the state of the others", lambda: "the quarantine is over" in node.log(), 60)
+            cluster.wait_converged()
+            data.verify(node, "early", 300, 4000)
 
 
 if __name__ == "__main__":
