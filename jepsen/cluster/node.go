@@ -140,9 +140,12 @@ func (n *Node) signal(which syscall.Signal) error {
 	return n.command.Process.Signal(which)
 }
 
-// Kill ends its process as a crash does. It returns whether there was one.
+// Crash sends its process SIGKILL. It returns whether there was one.
+func (n *Node) Crash() bool { return n.signal(syscall.SIGKILL) == nil }
+
+// Kill is Crash, and waits until the process has ended.
 func (n *Node) Kill() bool {
-	if n.signal(syscall.SIGKILL) != nil {
+	if !n.Crash() {
 		return false
 	}
 	<-n.ended

@@ -17,14 +17,22 @@ func (n *Nemesis) kill() (*trouble, error) { return killThese(n.victims()), nil 
 
 func (n *Nemesis) killAll() (*trouble, error) { return killThese(n.running()), nil }
 
+// killThese does not wait for their ends, which take a tenth of a second each: they die together, and when the history says.
 func killThese(nodes []*cluster.Node) *trouble {
 	killed := 0
 	for _, node := range nodes {
-		if node.Kill() {
+		if node.Crash() {
 			killed++
 		}
 	}
-	return &trouble{nodes: nodes, end: func() (bool, error) { return killed > 0, each(nodes, startAgain) }}
+	return &trouble{nodes: nodes, end: func() (bool, error) {
+		for _, node := range nodes {
+			if _, err := node.WaitEnd(serveLimit); err != nil {
+				return true, err
+			}
+		}
+		return killed > 0, each(nodes, startAgain)
+	}}
 }
 
 func (n *Nemesis) pause() (*trouble, error) {
