@@ -436,8 +436,8 @@ static enum err listen_all(struct host *host, char *message)
     return err;
 }
 
-/* A start may need more space than the reserve gives, as for a quarantine. That is waited for, too: no supervisor starts a
- * node again that has refused its directory. */
+/* A start may need more space than the reserve gives, as for a quarantine. That is waited for, too: no supervisor
+ * starts a node again that has refused its directory. */
 static enum err start_core(struct host *host, uint64_t seed, char *message, int *code)
 {
     struct pace pace = {0};
