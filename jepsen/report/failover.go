@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"flashkv/jepsen/check"
 	"flashkv/jepsen/history"
 )
 
@@ -113,7 +114,8 @@ func newPicture(h *history.History, found failover) *picture {
 	unknown := 0
 	for i := range h.Ops {
 		op := &h.Ops[i]
-		if op.End < begin || op.End >= end || !asks(op) {
+		// A feed goes on at any node without a leader, which would make the time without one look shorter.
+		if op.End < begin || op.End >= end || !asks(op) || op.Kind == check.FeedOpen {
 			continue
 		}
 		at := (op.End - begin) / pictureSlice

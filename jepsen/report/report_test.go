@@ -118,7 +118,10 @@ func TestOddHistoriesHaveAPage(t *testing.T) {
 
 func TestAFailoverIsDrawn(t *testing.T) {
 	var picture strings.Builder
-	if err := Failover(&picture, steady()); err != nil {
+	h := steady()
+	without := h.Events[1].Time + second/3 // a leader
+	h.Ops = append(h.Ops, history.Op{Kind: check.FeedOpen, Begin: without, End: without, Outcome: history.OK})
+	if err := Failover(&picture, h); err != nil {
 		t.Fatal(err)
 	}
 	want(t, picture.String(), "n1: kill", "n2 leads 1.00 s later", "nothing is acknowledged for 1.00 s")
