@@ -523,6 +523,11 @@ bool core_quarantined(const struct core *core)
     return loss_quarantined(&core->shard);
 }
 
+bool core_begun(const struct core *core)
+{
+    return core->identity.is_begun;
+}
+
 bool core_refused(const struct core *core)
 {
     return core->peers.self_refused;

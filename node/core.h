@@ -94,6 +94,8 @@ struct store *core_store(struct core *core); /* NULL before start, while being r
 struct replica *core_replica(struct core *core); /* likewise */
 /* True while linearizable commands are served here or by a leader we can reach; else @reason (64 bytes). */
 bool core_serving(const struct core *core, char *reason);
+/* Its directory has held a log. It may be asked after a start that failed, too. */
+bool core_begun(const struct core *core);
 /* This node is in quarantine: it has lost something and gets its state from the others. */
 bool core_quarantined(const struct core *core);
 /* Another node takes its data directory for an older copy or a wrong one: it elects nobody. */

@@ -437,7 +437,7 @@ static enum err listen_all(struct host *host, char *message)
 }
 
 /* A start may need more space than the reserve gives, as for a quarantine. That is waited for, too: no supervisor
- * starts a node again that has refused its directory. */
+ * starts a node again that has refused its directory. A first start is refused: somebody is setting it up. */
 static enum err start_core(struct host *host, uint64_t seed, char *message, int *code)
 {
     struct pace pace = {0};
@@ -446,7 +446,7 @@ static enum err start_core(struct host *host, uint64_t seed, char *message, int 
         uv_update_time(&host->loop);
         const uint64_t now_ms = uv_now(&host->loop);
         const enum err err = core_start(host->core, now_ms, wall_ms(), message, code);
-        if (err != ERR_NOSPACE) return err;
+        if (err != ERR_NOSPACE || !core_begun(host->core)) return err;
         core_destroy(host->core);
         if (pace_due(&pace, now_ms, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
             host_log_printf(3, "%s; the node waits: free or add space for %s", message,
