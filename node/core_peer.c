@@ -70,7 +70,7 @@ void core_peer_up(struct core *core, uint64_t node_id)
 {
     struct peer *peer = peers_find(&core->peers, node_id);
     outage_note(core, node_id, "it takes a connection, but does not answer");
-    peering_announce_promise(core);
+    peering_prepare_greeting(core);
     if (peer != NULL) peer_up(&core->peers, peer);
 }
 
@@ -320,7 +320,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     for (;;) {
         const bool is_handshake = inner->from == 0;
         const uint64_t before = is_handshake ? peering_known(core) : 0;
-        if (is_handshake) peering_announce_promise(core);
+        if (is_handshake) peering_prepare_greeting(core);
         err = link_next(&core->peers, inner, core->now_ms, &frame, message);
         if (is_handshake && inner->from != 0) {
             const enum err saved = greet_link(core, link, before);

@@ -5,6 +5,7 @@
 #include "node/cluster/follow.h"
 #include "node/cluster/forward.h"
 #include "node/core_inner.h"
+#include "node/shard/level.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
@@ -84,12 +85,14 @@ void peering_announce_start(struct core *core)
     memcpy(peers->self_past, identity->past, sizeof peers->self_past);
 }
 
-void peering_announce_promise(struct core *core)
+void peering_prepare_greeting(struct core *core)
 {
     struct store *store = core->shard.store;
     struct peer_promise *promise = &core->peers.self_promise;
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
+    const bool has_members = level_logged(&core->shard) >= WIRE_LEVEL_MEMBERS;
+    core->peers.level_needed = has_members ? WIRE_LEVEL_MEMBERS : 0;
     promise->term = store_term(store);
     promise->vote = store_voted_for(store);
     promise->last_index = store_last_index(store);

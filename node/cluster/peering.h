@@ -16,10 +16,10 @@ enum err peering_save(struct core *core);
 enum err peering_reincarnate(struct core *core);
 /* Breaks our connections to the others, so that they hear who we are again. */
 void peering_greet_again(struct core *core);
-/* Lets the next frames say which start this is, */
+/* Lets the next frames say which start this is. */
 void peering_announce_start(struct core *core);
-/* and the next greetings what we have promised. */
-void peering_announce_promise(struct core *core);
+/* Before each handshake: what we have promised, and the level that the other one needs. */
+void peering_prepare_greeting(struct core *core);
 
 /* A number that changes when what we know of the others' directories does. */
 uint64_t peering_known(const struct core *core);

@@ -235,7 +235,6 @@ void steward_turn(struct core *core)
     if (core->now_ms < steward->look_ms) return;
     steward->look_ms = core->now_ms + LOOK_MS;
     const bool has_members = level_logged(shard) >= WIRE_LEVEL_MEMBERS;
-    core->peers.level_needed = has_members ? WIRE_LEVEL_MEMBERS : 0;
     if (!has_members || loss_quarantined(shard)) return;
     if (enrolment_find(core, core->identity.node_id, &own)) {
         steward->is_leaving = own.state == ENROLMENT_LEAVING || own.state == ENROLMENT_GONE;
