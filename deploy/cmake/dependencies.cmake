@@ -16,6 +16,7 @@ endfunction()
 
 # The client library needs only its headers.
 kv_need(UV libuv 1.42 libuv)
+kv_need(SSL openssl 3.0 OpenSSL)
 if(NOT KV_SERVER)
   return()
 endif()
@@ -29,6 +30,7 @@ if(NOT RAFT_FOUND OR RAFT_VERSION VERSION_LESS 0.22)
   message(FATAL_ERROR "libraft 0.22 or newer is needed, found ${RAFT_VERSION}: on Debian 12 run deploy/deps")
 endif()
 kv_need(XXHASH libxxhash 0.8 libxxhash)
+kv_need(SODIUM libsodium 1.0.18 libsodium)
 kv_need(LZ4 liblz4 1.9 liblz4)
 # Line editing in kvctl's shell; without it the shell reads plain lines.
 pkg_check_modules(EDIT QUIET IMPORTED_TARGET libedit)

@@ -124,6 +124,11 @@ static enum err next_argument(const struct host_options *options, int *at,
         argument->value = equals + 1;
         return OK;
     }
+    const bool is_alone = *at == options->argc || strncmp(options->argv[*at], "--", 2) == 0;
+    if (is_alone && config_is_flag(slice_text(argument->name))) {
+        argument->value = "yes";
+        return OK;
+    }
     if (*at == options->argc) {
         argument->value = "";
         if (!is_known(argument->name)) return OK; /* That is what will be complained of. */

@@ -3,163 +3,9 @@
 #include <stddef.h>
 #include <stdio.h>
 
+#include "node/setup/config_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
-
-enum kind {
-    KIND_NAME,
-    KIND_PATH,
-    KIND_LISTENER,  /* struct config_address, or off */
-    KIND_ADVERTISE, /* host:port as text, empty until config_finish */
-    KIND_CLUSTER,
-    KIND_JOIN,
-    KIND_NETWORKS,
-    KIND_MS,
-    KIND_COUNT,
-    KIND_US, /* microseconds; -1: never, which is kept as UINT64_MAX */
-    KIND_SIZE,
-    KIND_FLAG,
-    KIND_WORD, /* an enum whose values are the places of its words */
-    KIND_EVENTS,
-};
-
-struct row {
-    struct config_option option;
-    enum kind kind;
-    size_t offset; /* of the field in struct config */
-    size_t size;
-    uint64_t min;
-    uint64_t max;
-    const char *words[5]; /* of a KIND_WORD, and then NULL */
-};
-
-#define NAME_VALUES "1 to 63 letters, digits, '.', '_' or '-'"
-#define ADDRESS_VALUES "host:port, [v6]:port or :port"
-#define ADVERTISE_VALUES "host:port that others can reach"
-/* The values that are allowed, and what else there is to say of them, come last. */
-#define ROW(field, kind_, name_, fallback_, description_, ...)                                     \
-    {                                                                                              \
-        .kind = (kind_), .offset = offsetof(struct config, field),                                 \
-        .size = sizeof(((struct config *)0)->field), .option.name = (name_),                       \
-        .option.fallback = (fallback_), .option.description = (description_),                      \
-        .option.values = __VA_ARGS__                                                               \
-    }
-#define LIVE(...) ROW(__VA_ARGS__, .option.is_live = true)
-
-static const struct row rows[] = {
-    ROW(name, KIND_NAME, "name", "host name", "this node's name, unique in the cluster",
-        NAME_VALUES),
-    ROW(data, KIND_PATH, "data", "./data", "data directory, locked while in use",
-        "a path of at most 1023 bytes"),
-    ROW(client, KIND_LISTENER, "client", "127.0.0.1:6379",
-        "listener for ordinary clients: any node takes any command", ADDRESS_VALUES " or off"),
-    ROW(cluster_client, KIND_LISTENER, "cluster-client", "off",
-        "listener for Redis Cluster clients: answers MOVED", ADDRESS_VALUES " or off"),
-    ROW(peer, KIND_LISTENER, "peer", "127.0.0.1:7379", "listener for the other nodes",
-        ADDRESS_VALUES),
-    ROW(http, KIND_LISTENER, "http", "127.0.0.1:8379", "metrics, health, web page",
-        ADDRESS_VALUES " or off"),
-    ROW(advertise_client, KIND_ADVERTISE, "advertise-client", "as the listener",
-        "address that clients are told", ADVERTISE_VALUES),
-    ROW(advertise_cluster_client, KIND_ADVERTISE, "advertise-cluster-client", "as the listener",
-        "address that Redis Cluster clients are told", ADVERTISE_VALUES),
-    ROW(advertise_peer, KIND_ADVERTISE, "advertise-peer", "as the listener",
-        "address that other nodes are told", ADVERTISE_VALUES),
-    ROW(internal_clients, KIND_NETWORKS, "internal-clients", "none",
-        "networks whose clients are told members by the host of their peer address, and this "
-        "node's port, in place of what is advertised",
-        "networks such as 10.0.0.0/8,fd00::/8"),
-    ROW(members, KIND_CLUSTER, "cluster", "this node alone",
-        "the members, made at the first start of an empty data directory; addresses may change "
-        "later",
-        "name=peer-address,... with at most 16 members, each name and address once"),
-    ROW(join, KIND_JOIN, "join", "none",
-        "client addresses of a running cluster that an empty data directory joins, once `kvctl "
-        "member add` has named this node; afterwards without meaning",
-        "host:port,..."),
-    ROW(cluster_token, KIND_NAME, "cluster-token", "flashkv",
-        "clusters with different tokens refuse each other's connections", NAME_VALUES),
-    ROW(sentinel_master, KIND_NAME, "sentinel-master", "mymaster",
-        "name by which Sentinel clients ask for the leader", NAME_VALUES),
-    LIVE(reads, KIND_WORD, "reads", "quorum",
-         "quorum: linearizable; local: this node's state, may be old", "quorum or local",
-         .words = {"quorum", "local"}),
-    LIVE(park_ms, KIND_MS, "park", "2000",
-         "milliseconds that commands wait for a leader before CLUSTERDOWN", "0 to 60000",
-         .max = 60000),
-    LIVE(drain_ms, KIND_MS, "drain", "1000",
-         "milliseconds that a stopping node goes on finishing and forwarding", "0 to 60000",
-         .max = 60000),
-    ROW(election_timeout_ms, KIND_MS, "election-timeout", "1000",
-        "milliseconds without a leader until a node stands for election", "50 to 60000", .min = 50,
-        .max = 60000),
-    ROW(heartbeat_ms, KIND_MS, "heartbeat", "100", "milliseconds between a leader's signs of life",
-        "5 to 10000", .min = 5, .max = 10000),
-    LIVE(max_connections, KIND_COUNT, "max-connections", "10000", "client connections at a time",
-         "1 to 1000000", .min = 1, .max = 1000000),
-    ROW(max_value_size, KIND_SIZE, "max-value", "8mb", "size of the largest value", "1kb to 64mb",
-        .min = KIB, .max = VALUE_SIZE_MAX),
-    LIVE(compress_above_size, KIND_SIZE, "compress-above", "1kb",
-         "larger values are stored compressed when that saves at least 12 %; 0: none are",
-         "0 to 64mb", .max = VALUE_SIZE_MAX),
-    LIVE(max_index_memory, KIND_SIZE, "max-index-memory", "0",
-         "memory for the index of keys, beyond which writes are refused; 0: no limit", "0 to 24gb",
-         .max = 24ull * 1024 * MIB),
-    LIVE(max_inflight_size, KIND_SIZE, "max-inflight", "64mb",
-         "bytes of commands taken and not yet answered, of all clients together", "1mb to 64gb",
-         .min = MIB, .max = 64ull * 1024 * MIB),
-    LIVE(output_limit_size, KIND_SIZE, "output-limit", "64mb",
-         "replies that one client may leave unread, beside one value, before it is closed",
-         "1mb to 64gb", .min = MIB, .max = 64ull * 1024 * MIB),
-    LIVE(max_output_size, KIND_SIZE, "max-output", "256mb",
-         "replies and messages that all clients together may leave unread, at least twice "
-         "output-limit, before the slowest are closed",
-         "1mb to 64gb", .min = MIB, .max = 64ull * 1024 * MIB),
-    LIVE(once_retention_ms, KIND_MS, "once-retention", "600000",
-         "milliseconds that KV.ONCE remembers a client after its last command",
-         "1000 to 2592000000", .min = 1000, .max = 2592000000u),
-    LIVE(retention_size, KIND_SIZE, "retention", "256mb",
-         "sealed log kept readable for lagging nodes", "0 to 1024gb", .max = 1024ull * 1024 * MIB),
-    LIVE(ship_rate, KIND_SIZE, "ship-rate", "64mb",
-         "bytes a second of the files that nodes which lag too far are sent; 0: no limit",
-         "0 or 256kb to 64gb", .max = 64ull * 1024 * MIB),
-    LIVE(compaction_rate, KIND_SIZE, "compaction-rate", "16mb",
-         "bytes a second for giving space back, besides what writes need; 0: never", "0 to 64gb",
-         .max = 64ull * 1024 * MIB),
-    ROW(segment_size, KIND_SIZE, "segment-size", "32mb", "size of one file of the log",
-        "64kb to 1gb, in steps of 4kb", .min = 64ull * KIB, .max = 1024ull * MIB),
-    LIVE(scrub_rate, KIND_SIZE, "scrub-rate", "5mb",
-         "bytes of sealed files that are read and verified each second; 0: none", "0 to 1gb",
-         .max = 1024ull * MIB),
-    LIVE(check_interval_ms, KIND_MS, "check-interval", "60000",
-         "milliseconds between comparisons of the nodes' states; 0: none", "0 to 86400000",
-         .max = 86400000),
-    LIVE(keep_damaged, KIND_FLAG, "keep-damaged", "no",
-         "keep what was set aside after the state was restored from the others", "yes or no"),
-    LIVE(notify_events, KIND_EVENTS, "notify-keyspace-events", "none",
-         "which changes of keys are told on channels __keyspace@0__ and __keyevent@0__",
-         "none, or letters of KEg$lshzxetdnmA as in Redis"),
-    LIVE(idle_timeout_ms, KIND_MS, "idle-timeout", "0",
-         "milliseconds until a client that neither asks nor waits is closed; 0: never",
-         "0 to 86400000", .max = 86400000),
-    LIVE(handshake_timeout_ms, KIND_MS, "handshake-timeout", "10000",
-         "milliseconds for a node's greeting, and for the rest of a command that has begun",
-         "100 to 600000", .min = 100, .max = 600000),
-    LIVE(slowlog_us, KIND_US, "slowlog-log-slower-than", "10000",
-         "microseconds of its own work from which a command is told by SLOWLOG; -1: none is",
-         "-1 to 3600000000", .max = 3600000000u),
-    LIVE(slowlog_max, KIND_COUNT, "slowlog-max-len", "128", "commands that SLOWLOG remembers",
-         "0 to 10000", .max = 10000),
-    LIVE(latency_threshold_ms, KIND_MS, "latency-monitor-threshold", "100",
-         "milliseconds from which LATENCY tells what took so long; 0: nothing", "0 to 60000",
-         .max = 60000),
-    LIVE(log_level, KIND_WORD, "log-level", "info", "least grave lines that are logged",
-         "debug, info, warn or error", .words = {"debug", "info", "warn", "error"}),
-    ROW(log_format, KIND_WORD, "log-format", "text", "format of the log on standard error",
-        "text or json", .words = {"text", "json"}),
-};
-#define ROW_COUNT ((uint32_t)(sizeof rows / sizeof rows[0]))
-STATIC_CHECK(ROW_COUNT <= CONFIG_OPTIONS_MAX, "config_set_file counts them");
 
 /* ---- values --------------------------------------------------------------------------------------------- */
 
@@ -389,6 +235,10 @@ static bool set_value(struct config *config, const struct row *row, struct slice
     switch (row->kind) {
     case KIND_NAME: return name_valid(text) && copy_text(field, row->size, text);
     case KIND_PATH: return text.size > 0 && copy_text(field, row->size, text);
+    case KIND_FILE:
+        if (slice_equal_fold(text, "none") || slice_equal_fold(text, "off")) text.size = 0;
+        return copy_text(field, row->size, text);
+    case KIND_SECRET: return copy_text(field, row->size, text);
     case KIND_LISTENER:
         return set_listener(field, text, row->offset != offsetof(struct config, peer), refusal);
     case KIND_ADVERTISE:
@@ -421,13 +271,15 @@ uint32_t config_find(struct slice name)
 {
     char folded[40] = ""; /* longer than every name */
     name = input_trim(name);
-    if (name.size >= sizeof folded) return ROW_COUNT;
+    if (name.size >= sizeof folded) return config_row_count;
     for (uint64_t i = 0; i < name.size; i++) {
         const char byte = (char)name.data[i];
         folded[i] = byte == '_' || byte == ' ' ? '-' : byte;
     }
     uint32_t at = 0;
-    while (at < ROW_COUNT && !slice_equal_fold(slice_text(folded), rows[at].option.name)) at++;
+    while (at < config_row_count &&
+           !slice_equal_fold(slice_text(folded), config_rows[at].option.name))
+        at++;
     return at;
 }
 
@@ -455,7 +307,8 @@ static enum err refuse_name(struct slice name, char *message)
     if (word.size > 7 && slice_equal_fold(slice_of(word.data, 7), "kvnode_")) {
         word = slice_of(word.data + 7, word.size - 7);
     }
-    for (uint32_t i = 0; i < ROW_COUNT; i++) input_guess(&guess, word, rows[i].option.name);
+    for (uint32_t i = 0; i < config_row_count; i++)
+        input_guess(&guess, word, config_rows[i].option.name);
     if (here == NULL && guess.word == NULL) here = config_foreign(name, true);
     if (here != NULL) {
         return err_say(ERR_INVALID, message, "unknown option '%s': %s", shown(name, room), here);
@@ -477,8 +330,8 @@ enum err config_set_slice(struct config *config, struct slice name, struct slice
     char room[65];
     const struct slice given = value;
     const uint32_t at = config_find(name);
-    if (at == ROW_COUNT) return refuse_name(name, message);
-    const struct row *row = &rows[at];
+    if (at == config_row_count) return refuse_name(name, message);
+    const struct row *row = &config_rows[at];
     const char *wrong = input_value(given, &value);
     struct refusal refusal = {.part = value, .why = wrong != NULL ? wrong : ""};
     const bool has_zero = value.size > 0 && memchr(value.data, 0, value.size) != NULL;
@@ -489,6 +342,7 @@ enum err config_set_slice(struct config *config, struct slice name, struct slice
         }
         return OK;
     }
+    if (row->kind == KIND_SECRET) refusal.part = slice_text(CONFIG_HIDDEN);
     return err_say(ERR_INVALID, message, "%s: '%s' is not allowed%s%s; it takes %s%s",
                    row->option.name, shown(refusal.part, room), refusal.why[0] != 0 ? ": " : "",
                    refusal.why, row->option.values, units_of(row->kind));
@@ -503,10 +357,10 @@ void config_defaults(struct config *config, const char *host_name)
 {
     char message[CONFIG_MESSAGE_SIZE];
     *config = (struct config){.member_count = 0};
-    for (uint32_t i = 0; i < ROW_COUNT; i++) {
-        const struct row *row = &rows[i];
+    for (uint32_t i = 0; i < config_row_count; i++) {
+        const struct row *row = &config_rows[i];
         if (row->kind == KIND_ADVERTISE || row->kind == KIND_CLUSTER || row->kind == KIND_JOIN ||
-            row->kind == KIND_NETWORKS) {
+            row->kind == KIND_NETWORKS || row->kind == KIND_SECRET) {
             continue; /* empty; the fallback only describes it */
         }
         if (row->offset == offsetof(struct config, name)) continue;
@@ -615,9 +469,9 @@ enum err config_finish(struct config *config, char *message)
 
 enum err config_change(struct config *config, uint32_t at, struct slice value, char *message)
 {
-    CHECK(at < ROW_COUNT);
-    CHECK(rows[at].option.is_live);
-    return config_set_slice(config, slice_text(rows[at].option.name), value, message);
+    CHECK(at < config_row_count);
+    CHECK(config_rows[at].option.is_live);
+    return config_set_slice(config, slice_text(config_rows[at].option.name), value, message);
 }
 
 enum err config_related(const struct config *config, char *message)
@@ -629,22 +483,22 @@ enum err config_related(const struct config *config, char *message)
 
 void config_take_live(struct config *config, const struct config *fresh)
 {
-    for (uint32_t i = 0; i < ROW_COUNT; i++) {
-        const uint64_t offset = rows[i].offset;
-        if (!rows[i].option.is_live) continue;
-        memcpy((uint8_t *)config + offset, (const uint8_t *)fresh + offset, rows[i].size);
+    for (uint32_t i = 0; i < config_row_count; i++) {
+        const uint64_t offset = config_rows[i].offset;
+        if (!config_rows[i].option.is_live) continue;
+        memcpy((uint8_t *)config + offset, (const uint8_t *)fresh + offset, config_rows[i].size);
     }
 }
 
 void config_waiting(const struct config *config, const struct config *fresh, struct buf *names)
 {
-    for (uint32_t i = 0; i < ROW_COUNT; i++) {
+    for (uint32_t i = 0; i < config_row_count; i++) {
         struct buf is = {0};
         struct buf wanted = {0};
-        config_get(config, rows[i].option.name, &is);
-        config_get(fresh, rows[i].option.name, &wanted);
-        if (!rows[i].option.is_live && !slice_equal(buf_slice(&is), buf_slice(&wanted))) {
-            buf_printf(names, "%s%s", names->size > 0 ? ", " : "", rows[i].option.name);
+        config_get(config, config_rows[i].option.name, &is);
+        config_get(fresh, config_rows[i].option.name, &wanted);
+        if (!config_rows[i].option.is_live && !slice_equal(buf_slice(&is), buf_slice(&wanted))) {
+            buf_printf(names, "%s%s", names->size > 0 ? ", " : "", config_rows[i].option.name);
         }
         buf_close(&is);
         buf_close(&wanted);
@@ -655,7 +509,13 @@ void config_waiting(const struct config *config, const struct config *fresh, str
 
 const struct config_option *config_option(uint32_t at)
 {
-    return at < ROW_COUNT ? &rows[at].option : NULL;
+    return at < config_row_count ? &config_rows[at].option : NULL;
+}
+
+bool config_is_flag(struct slice name)
+{
+    const uint32_t at = config_find(name);
+    return at < config_row_count && config_rows[at].kind == KIND_FLAG;
 }
 
 static void get_size(struct buf *out, uint64_t size)
@@ -680,12 +540,14 @@ static void get_path(struct buf *out, const char *path)
 void config_get(const struct config *config, const char *option, struct buf *out)
 {
     const uint32_t at = config_find(slice_text(option));
-    if (at == ROW_COUNT) return;
-    const struct row *row = &rows[at];
+    if (at == config_row_count) return;
+    const struct row *row = &config_rows[at];
     const void *field = (const uint8_t *)config + row->offset;
     const struct config_address *address = field;
     switch (row->kind) {
+    case KIND_FILE:
     case KIND_PATH: get_path(out, field); return;
+    case KIND_SECRET: buf_text(out, *(const char *)field != 0 ? CONFIG_HIDDEN : ""); return;
     case KIND_NAME:
     case KIND_ADVERTISE:
     case KIND_JOIN:

@@ -14,7 +14,9 @@
 #include "storage/base/limits.h"
 
 #define CONFIG_PATH_MAX 1024u
-#define CONFIG_OPTIONS_MAX 64u               /* in the table, at the most */
+#define CONFIG_SECRET_MAX 512u
+#define CONFIG_HIDDEN "(hidden)"             /* what is shown of a secret */
+#define CONFIG_OPTIONS_MAX 96u               /* in the table, at the most */
 #define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* room that every @message below has */
 
 struct config_address {
@@ -28,6 +30,7 @@ struct config_member {
 };
 
 enum config_reads { CONFIG_READS_QUORUM, CONFIG_READS_LOCAL };
+enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY_YES };
 enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };
 
@@ -60,6 +63,19 @@ struct config {
     uint32_t member_count;                       /* 0: this node alone */
     char join[CONFIG_PATH_MAX];                  /* host:port,...; empty: none */
     char cluster_token[NAME_SIZE_MAX + 1];
+    char join_user[NAME_SIZE_MAX + 1];
+    char join_password[CONFIG_SECRET_MAX + 1];
+    char requirepass[CONFIG_SECRET_MAX + 1];
+    char acl_file[CONFIG_PATH_MAX];
+    char audit[CONFIG_PATH_MAX];
+    bool insecure; /* The host sets it, too, for a directory of a release without this option. */
+    char http_password[CONFIG_SECRET_MAX + 1];
+    char tls_cert_file[CONFIG_PATH_MAX], tls_key_file[CONFIG_PATH_MAX];
+    char tls_ca_file[CONFIG_PATH_MAX], tls_crl_file[CONFIG_PATH_MAX];
+    enum config_certify tls_auth_clients;
+    char peer_cert_file[CONFIG_PATH_MAX], peer_key_file[CONFIG_PATH_MAX];
+    char peer_ca_file[CONFIG_PATH_MAX], peer_crl_file[CONFIG_PATH_MAX];
+    bool allow_plain_clients, allow_plain_peers;
     char sentinel_master[NAME_SIZE_MAX + 1];
     enum config_reads reads;
     uint32_t notify_events; /* enum config_event, and those that never happen here */
@@ -120,7 +136,9 @@ struct config_option {
     bool is_live;            /* It may change while the node runs. */
 };
 const struct config_option *config_option(uint32_t at);
-/* The value of an option as text, as config_set would take it. */
+/* Whether it takes yes or no: on a command line its name alone is yes. */
+bool config_is_flag(struct slice name);
+/* The value of an option as text, as config_set would take it; CONFIG_HIDDEN for a secret. */
 void config_get(const struct config *config, const char *option, struct buf *out);
 
 /* CONFIG SET and SIGHUP. Place in the table of an option in any case, or a place past its end. */

@@ -59,6 +59,7 @@ void session_destroy(struct session *session)
     buf_close(&session->forwarded);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
+    mem_free(session->certified);
     mem_free(session->name);
     mem_free(session->library);
     mem_free(session->library_version);

@@ -84,6 +84,8 @@ struct session {
     void *connection;                       /* The host's; NULL for a proxy. */
     char address[64];                       /* Of the client, as text. */
     char *name, *library, *library_version; /* CLIENT SETNAME, SETINFO; NULL: not said */
+    char *certified; /* The name in its verified certificate (owned); NULL: none. */
+    bool is_tls;
     bool is_internal; /* It stands where members reach each other (node/clients/standpoint.h). */
     uint8_t protocol; /* 2 or 3 */
     uint8_t face;     /* enum core_face */

@@ -1,0 +1,43 @@
+/* config_inner.h - the table of options (config_table.c), as config.c reads it. */
+#ifndef KV_SETUP_CONFIG_INNER_H
+#define KV_SETUP_CONFIG_INNER_H
+
+#include <stddef.h>
+
+#include "node/setup/config.h"
+
+#define ADVERTISE_VALUES "host:port that others can reach"
+
+enum kind {
+    KIND_NAME,
+    KIND_PATH,
+    KIND_FILE,      /* a path; empty: none */
+    KIND_SECRET,    /* never shown; empty: none */
+    KIND_LISTENER,  /* struct config_address, or off */
+    KIND_ADVERTISE, /* host:port as text, empty until config_finish */
+    KIND_CLUSTER,
+    KIND_JOIN,
+    KIND_NETWORKS,
+    KIND_MS,
+    KIND_COUNT,
+    KIND_US, /* microseconds; -1: never, which is kept as UINT64_MAX */
+    KIND_SIZE,
+    KIND_FLAG,
+    KIND_WORD, /* an enum whose values are the places of its words */
+    KIND_EVENTS,
+};
+
+struct row {
+    struct config_option option;
+    enum kind kind;
+    size_t offset; /* of the field in struct config */
+    size_t size;
+    uint64_t min;
+    uint64_t max;
+    const char *words[5]; /* of a KIND_WORD, and then NULL */
+};
+
+extern const struct row config_rows[];
+extern const uint32_t config_row_count;
+
+#endif
