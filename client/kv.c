@@ -119,6 +119,18 @@ bool kv_options_take(const struct kv_options *options, struct kv_options *taken)
     return true;
 }
 
+void kv_options_forget(struct kv_options *options)
+{
+    options->nodes = NULL;
+    options->tls_ca_file = NULL;
+    options->tls_cert_file = NULL;
+    options->tls_key_file = NULL;
+    options->tls_server_name = NULL;
+    options->user = NULL;
+    options->password = NULL;
+    options->password_file = NULL;
+}
+
 static struct kv *create(const struct kv_options *options)
 {
     const struct kv_allocator allocator = options->allocator;
@@ -134,13 +146,19 @@ static struct kv *create(const struct kv_options *options)
     return kv;
 }
 
-enum kv_err kv_handle_create(const struct kv_options *options, struct kv **kv)
+enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access *access,
+                             struct kv **kv)
 {
     struct kv_options taken;
     const bool known = kv_options_take(options, &taken);
     *kv = create(&taken);
     if (*kv == NULL) return KV_ERR_NOMEM;
     if (!known) return kv_say(*kv, KV_ERR_INVALID, "kv_options_init() was not called");
+    (*kv)->async->access = kv_access_share(access);
+    if (access == NULL) {
+        const enum kv_err err = kv_access_create(&taken, &(*kv)->async->access, (*kv)->message);
+        if (err != KV_OK) return err;
+    }
     if (!kv_once_init(&(*kv)->async->once, taken.once != 0)) {
         return kv_say(*kv, KV_ERR_INVALID, "the system gives no random numbers");
     }
@@ -149,7 +167,7 @@ enum kv_err kv_handle_create(const struct kv_options *options, struct kv **kv)
 
 enum kv_err kv_connect(const struct kv_options *options, struct kv **kv)
 {
-    enum kv_err err = kv_handle_create(options, kv);
+    enum kv_err err = kv_handle_create(options, NULL, kv);
     if (*kv != NULL && err == KV_OK) err = kv_reach(*kv);
     if (err == KV_ERR_NOMEM) {
         kv_close(*kv);

@@ -1,6 +1,6 @@
 /* kv.h - libkvclient, the client of a FlashKV cluster: this header is all a program includes. Here are the calls that
  * wait for their result; kv_pool.h has handles for many threads, kv_lock.h locks, kv_cluster.h the state of the nodes,
- * kv_async.h change feeds and a client for a program with an event loop.
+ * kv_async.h change feeds and a client for a program with an event loop, kv_secure.h TLS and users.
  *
  *     struct kv_options options;
  *     struct kv *kv = NULL;
@@ -142,11 +142,21 @@ struct kv_options {
     /* Not NULL: is told in one line what calls get over: nodes that cannot be reached, repetitions. */
     void (*log)(void *context, const char *line);
     void *log_context;
+    /* TLS and users: kv_secure.h. Files are in PEM form. */
+    int tls;                     /* not 0: TLS; each of the next four says so, too */
+    const char *tls_ca_file;     /* the authorities to trust; NULL: those of the system */
+    const char *tls_cert_file;   /* our certificate, for nodes that want one */
+    const char *tls_key_file;    /* its key; NULL: it is in tls_cert_file */
+    const char *tls_server_name; /* sent as SNI, and expected in place of each node's host */
+    const char *user;            /* NULL: "default" */
+    const char *password;        /* at most 4096 bytes */
+    const char *password_file;   /* in its place: a file with one line */
 };
 
 #define KV_OPTIONS_INIT                                                                            \
     {                                                                                              \
-        sizeof(struct kv_options), "127.0.0.1:6379", 5000, 1000, 536870912, {0, 0}, 0, 0, 0        \
+        sizeof(struct kv_options), "127.0.0.1:6379", 5000, 1000, 536870912, {0, 0}, 0, 0, 0, 0, 0, \
+            0, 0, 0, 0, 0, 0                                                                       \
     }
 
 /* What kv_options_init() calls; for programs in other languages. */
@@ -158,10 +168,10 @@ static inline void kv_options_init(struct kv_options *options)
 }
 
 /* Connects to one of the nodes and looks for the leader.
- *   KV_ERR_INVALID  options.nodes is malformed, or the options were not initialised.
+ *   KV_ERR_INVALID  options.nodes is malformed, a file of the options is of no use, or they were not initialised.
  *   KV_ERR_REFUSED  on every node nobody listens; this is known at once, without waiting for the deadline.
  *   KV_ERR_TIMEOUT  no node answered; kv_message() says so of one, also when what answers there is no node.
- *   KV_ERR_FAILED   a node answered, but does not want us.
+ *   KV_ERR_FAILED   a node answered, but does not want us, or no node's certificate can be trusted.
  *   KV_ERR_NOMEM
  * Gives *@kv in every case but KV_ERR_NOMEM (then it is NULL), so that kv_message() can be asked; after REFUSED and
  * TIMEOUT it may be used all the same, each call tries to connect again. End it with kv_close(). */
@@ -288,7 +298,7 @@ enum kv_command_flags {
 };
 
 /* Runs one command, such as {"STRLEN", "k"}. *@reply (may be NULL): the reply, also a KV_ERROR, when there is one.
- * KV_ERR_INVALID for commands that change the state of the connection (HELLO, RESET, QUIT, MULTI, EXEC, DISCARD,
+ * KV_ERR_INVALID for commands that change the state of the connection (HELLO, AUTH, RESET, QUIT, MULTI, EXEC, DISCARD,
  * WATCH, UNWATCH, SUBSCRIBE and its like, MONITOR, CLIENT REPLY): connections are the library's own. */
 KV_API enum kv_err kv_command(struct kv *kv, unsigned flags, const struct kv_bytes *args,
                               size_t count, const struct kv_reply **reply);
@@ -359,5 +369,6 @@ KV_API enum kv_err kv_txn(struct kv *kv, const struct kv_txn *txn, int *held,
 #include "client/kv_cluster.h"
 #include "client/kv_lock.h"
 #include "client/kv_pool.h"
+#include "client/kv_secure.h"
 
 #endif

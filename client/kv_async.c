@@ -16,7 +16,7 @@ struct kv_async *kv_engine_create(const struct kv_options *options)
                               .log = {.tell = options->log, .context = options->log_context},
                               .timer_ms = KV_NEVER,
                               .waker = -1};
-    made->options.nodes = NULL; /* borrowed */
+    kv_options_forget(&made->options);
     made->random = kv_random_seed(made);
     made->process = kv_process();
     for (uint32_t i = 0; i < KV_ONCE_SLOTS; i++) made->once_free[made->once_free_count++] = i;
@@ -36,8 +36,10 @@ enum kv_err kv_async_create(const struct kv_options *options, struct uv_loop_s *
     if (made == NULL) return KV_ERR_NOMEM;
     enum kv_err err = kv_nodes_parse(&made->nodes, taken.nodes, made->why);
     if (err == KV_OK && !kv_once_init(&made->once, taken.once != 0)) err = KV_ERR_INVALID;
+    if (err == KV_OK) err = kv_access_create(&taken, &made->access, made->why);
     if (err == KV_OK) err = kv_uv_open(made, loop);
     if (err != KV_OK) {
+        kv_access_release(made->access);
         (void)taken.allocator.resize(taken.allocator.context, made, 0);
         return err;
     }

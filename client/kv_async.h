@@ -46,7 +46,7 @@ struct kv_async;
 
 /* A client on @loop, which the caller runs. Does not wait: the first operation connects. Until it is closed the client
  * keeps the loop alive.
- *   KV_ERR_INVALID  options.nodes is malformed, the options were not initialised, or libuv is not linked.
+ *   KV_ERR_INVALID  the options make no sense (kv_options_check() says why), or libuv is not linked.
  *   KV_ERR_NOMEM
  * Gives *@async only with KV_OK. */
 KV_API enum kv_err kv_async_create(const struct kv_options *options, struct uv_loop_s *loop,

@@ -51,12 +51,13 @@ struct addrinfo;
 
 enum kv_socket_status {
     KV_SOCKET_OK,
-    KV_SOCKET_NOBODY,  /* nobody listens there, or there is no such host */
-    KV_SOCKET_LOST,    /* the connection broke */
-    KV_SOCKET_STRANGE, /* what came is not the protocol */
-    KV_SOCKET_TIMEOUT, /* the deadline passed */
-    KV_SOCKET_NOMEM,   /* no memory for the replies */
-    KV_SOCKET_TOO_BIG, /* the replies are larger than reply_size_max */
+    KV_SOCKET_NOBODY,   /* nobody listens there, or there is no such host */
+    KV_SOCKET_LOST,     /* the connection broke */
+    KV_SOCKET_STRANGE,  /* what came is not the protocol */
+    KV_SOCKET_TIMEOUT,  /* the deadline passed */
+    KV_SOCKET_NOMEM,    /* no memory for the replies */
+    KV_SOCKET_TOO_BIG,  /* the replies are larger than reply_size_max */
+    KV_SOCKET_DISTRUST, /* TLS with this node fails, and will again */
 };
 
 /* Takes "host:port", "host" or "[v6]:port" apart; false: malformed. @host has KV_ADDRESS_SIZE bytes. */

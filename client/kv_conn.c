@@ -7,8 +7,9 @@
 
 #define PARTS_MAX 256u /* operations whose commands are sent together */
 #define READ_SIZE (64u * 1024u)
-#define READ_SIZE_MIN (16u * 1024u)
-#define READS_MAX 4u /* of one event: others have their turn too */
+#define READ_SIZE_MIN KV_TLS_RECORD_SIZE
+#define READS_MAX 4u  /* of one event: others have their turn too */
+#define TLS_ALERT 21u /* the first byte of such a record, and of no reply */
 #define SIZE_KEPT (1024u * 1024u)
 
 static void complain(struct kv_conn *conn, const char *what)
@@ -22,11 +23,46 @@ static void greet(struct kv_conn *conn)
 {
     conn->state = KV_CONN_GREETING;
     conn->greeting.state = KV_OP_SENT;
-    if (!kv_greeting_add(&conn->greeting.batch) || !kv_questions_add(&conn->greeting.batch) ||
+    if (!kv_access_hello(conn->async->access, &conn->greeting.batch, &conn->async->log) ||
+        !kv_greeting_add(&conn->greeting.batch) || !kv_questions_add(&conn->greeting.batch) ||
         !kv_batch_prepare(&conn->greeting.batch) ||
         !kv_conn_put(conn, &conn->greeting, conn->greeting.batch.count)) {
         complain(conn, "no memory");
         kv_conn_close(conn, KV_SOCKET_NOMEM);
+    }
+}
+
+/* It may hold the password. */
+static void wipe_greeting(struct kv_conn *conn)
+{
+    const struct kv_buffer *out = &conn->greeting.batch.out;
+    if (out->size > 0) explicit_bzero(out->data, out->size);
+}
+
+static void shake(struct kv_conn *conn)
+{
+    const enum kv_socket_status status = kv_tls_shake(conn->tls, &conn->is_full);
+    if (status == KV_SOCKET_OK) {
+        greet(conn);
+    } else if (status != KV_SOCKET_TIMEOUT) {
+        kv_conn_close(conn, status);
+    }
+}
+
+static void connected(struct kv_conn *conn)
+{
+    struct kv_async *async = conn->async;
+    if (async->access == NULL || !async->access->has_tls) {
+        greet(conn);
+        return;
+    }
+    conn->state = KV_CONN_SHAKING;
+    const enum kv_socket_status status = kv_tls_create(async->access, conn->fd, conn->address,
+                                                       conn->why, &async->log, &conn->tls);
+    if (status == KV_SOCKET_OK) {
+        shake(conn);
+    } else {
+        kv_conn_close(conn, status);
     }
 }
 
@@ -51,7 +87,7 @@ static void dial(struct kv_conn *conn)
         return;
     }
     conn->state = KV_CONN_DIALING;
-    if (status == KV_SOCKET_OK) greet(conn);
+    if (status == KV_SOCKET_OK) connected(conn);
     kv_conn_watch(conn);
 }
 
@@ -118,7 +154,7 @@ static void dialled(struct kv_conn *conn)
     const enum kv_socket_status status = kv_socket_dialled(conn->fd, &error);
     if (status == KV_SOCKET_TIMEOUT) return;
     if (status == KV_SOCKET_OK) {
-        greet(conn);
+        connected(conn);
         return;
     }
     complain(conn, strerror_r(error, text, sizeof text));
@@ -288,6 +324,7 @@ static ssize_t send_parts(struct kv_conn *conn)
     struct iovec parts[PARTS_MAX];
     const struct msghdr message = {.msg_iov = parts, .msg_iovlen = gather(conn, parts)};
     const int flags = MSG_NOSIGNAL | MSG_DONTWAIT;
+    if (conn->tls != NULL) return kv_tls_send(conn->tls, parts, message.msg_iovlen);
     return message.msg_iovlen == 1 ? send(conn->fd, parts[0].iov_base, parts[0].iov_len, flags)
                                    : sendmsg(conn->fd, &message, flags);
 }
@@ -297,7 +334,8 @@ static bool has_unsent(struct kv_conn *conn)
     while (conn->sent_count < conn->put_count && place(conn, conn->sent_count)->op == NULL) {
         conn->sent_count++;
     }
-    return conn->sent_count < conn->put_count || conn->rest.size > 0;
+    return conn->sent_count < conn->put_count || conn->rest.size > 0 ||
+           (conn->tls != NULL && kv_tls_has_unsent(conn->tls));
 }
 
 void kv_conn_flush(struct kv_conn *conn)
@@ -306,7 +344,7 @@ void kv_conn_flush(struct kv_conn *conn)
     conn->is_full = false;
     while (!conn->deaf && !conn->is_full && has_unsent(conn)) {
         const ssize_t size = send_parts(conn);
-        if (size > 0) {
+        if (size >= 0) {
             note_sent(conn, (size_t)size);
         } else if (errno == EAGAIN || errno == EWOULDBLOCK) {
             conn->is_full = true;
@@ -337,7 +375,10 @@ static void end_try(struct kv_conn *conn, struct kv_op *op)
     conn->live_count--;
     hand_over(conn, op);
     kv_op_settle(op, KV_SOCKET_OK);
-    if (op == &conn->greeting) kv_route_greeted(conn);
+    if (op == &conn->greeting) {
+        wipe_greeting(conn);
+        kv_route_greeted(conn);
+    }
     if (op == &async->question) kv_route_answered(async);
     if (op->kind == KV_OP_WATCH) kv_feed_watched(conn->feed, op);
 }
@@ -408,6 +449,11 @@ static void take_replies(struct kv_conn *conn)
     while (conn->parsed < conn->in.size && conn->state != KV_CONN_CLOSED && !is_paused(conn)) {
         const size_t begin = conn->parsed;
         const struct slice left = slice_of(conn->in.data + begin, conn->in.size - begin);
+        if (conn->state == KV_CONN_GREETING && *left.data == TLS_ALERT) {
+            complain(conn, "this port wants TLS");
+            kv_conn_close(conn, KV_SOCKET_DISTRUST);
+            return;
+        }
         const enum resp_status status = resp_scan(&conn->scan, left);
         if (status == RESP_MORE) break;
         if (status != RESP_OK) {
@@ -451,6 +497,25 @@ void kv_conn_go_on(struct kv_conn *conn)
     if (conn->state == KV_CONN_READY) take_replies(conn);
 }
 
+/* As recv(), into the *@size bytes behind conn->in. KV_SOCKET_TIMEOUT: nothing came. */
+static enum kv_socket_status read_some(struct kv_conn *conn, size_t *size)
+{
+    uint8_t *room = conn->in.data + conn->in.size;
+    if (conn->tls != NULL) return kv_tls_receive(conn->tls, room, size);
+    const ssize_t got = recv(conn->fd, room, *size, MSG_DONTWAIT);
+    *size = got > 0 ? (size_t)got : 0;
+    if (got > 0) return KV_SOCKET_OK;
+    if (got < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) {
+        return KV_SOCKET_TIMEOUT;
+    }
+    if (conn->state == KV_CONN_GREETING) {
+        kv_greeting_failed(conn->why, conn->address, KV_SOCKET_LOST, "");
+    } else {
+        complain(conn, "the connection broke");
+    }
+    return KV_SOCKET_LOST;
+}
+
 /* False: there is nothing more at the moment. */
 static bool receive(struct kv_conn *conn)
 {
@@ -461,27 +526,22 @@ static bool receive(struct kv_conn *conn)
         return false;
     }
     if (!kv_buffer_reserve(&conn->async->allocator, in, READ_SIZE_MIN) &&
-        in->size == in->capacity) {
+        (in->size == in->capacity || conn->tls != NULL)) {
         complain(conn, "no memory for the reply");
         kv_conn_close(conn, KV_SOCKET_NOMEM);
         return false;
     }
-    const size_t room = in->capacity - in->size;
-    const ssize_t size = recv(conn->fd, in->data + in->size, room, MSG_DONTWAIT);
-    if (size > 0) {
-        in->size += (size_t)size;
-        conn->heard_ms = kv_now_ms();
-        take_replies(conn);
-        return conn->state != KV_CONN_CLOSED && (size_t)size == room;
+    const size_t room = conn->tls != NULL ? KV_TLS_RECORD_SIZE : in->capacity - in->size;
+    size_t size = room;
+    const enum kv_socket_status status = read_some(conn, &size);
+    if (status != KV_SOCKET_OK) {
+        if (status != KV_SOCKET_TIMEOUT) kv_conn_close(conn, status);
+        return false;
     }
-    if (size < 0 && (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR)) return false;
-    if (conn->state == KV_CONN_GREETING) {
-        kv_greeting_failed(conn->why, conn->address, KV_SOCKET_LOST, "");
-    } else {
-        complain(conn, "the connection broke");
-    }
-    kv_conn_close(conn, KV_SOCKET_LOST);
-    return false;
+    in->size += size;
+    conn->heard_ms = kv_now_ms();
+    take_replies(conn);
+    return conn->state != KV_CONN_CLOSED && size == room;
 }
 
 void kv_conn_event(struct kv_conn *conn, bool readable, bool writable, bool failed)
@@ -490,6 +550,11 @@ void kv_conn_event(struct kv_conn *conn, bool readable, bool writable, bool fail
     if (conn->state == KV_CONN_DIALING) {
         if (writable || failed) dialled(conn);
         if (conn->state != KV_CONN_CLOSED) kv_conn_watch(conn);
+        return;
+    }
+    if (conn->state == KV_CONN_SHAKING) {
+        shake(conn);
+        kv_conn_watch(conn);
         return;
     }
     if (conn->state == KV_CONN_CLOSED) return;
@@ -518,10 +583,7 @@ static void note_refusal(struct kv_conn *conn)
     const struct kv_batch *batch = &conn->greeting.batch;
     if (conn->state != KV_CONN_GREETING || batch->count == 0 || !batch->items[0].answered) return;
     if (!kv_batch_error(&conn->greeting.batch, 0, &text)) return;
-    conn->is_unwelcome = kv_unwelcome(text);
-    (void)snprintf(conn->why, sizeof conn->why, "%s%s%.*s", conn->is_unwelcome ? "" : conn->address,
-                   conn->is_unwelcome ? "" : ": ", (int)(text.size < 200 ? text.size : 200),
-                   (const char *)text.data);
+    conn->is_unwelcome = kv_access_refused(conn->async->access, conn->address, text, conn->why);
 }
 
 void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)
@@ -533,6 +595,9 @@ void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)
         hand_over(conn, asked->op);
     }
     note_refusal(conn);
+    wipe_greeting(conn);
+    kv_tls_destroy(conn->tls);
+    conn->tls = NULL;
     if (!conn->leaving) kv_nodes_missed(&conn->async->nodes, conn->address);
     conn->state = KV_CONN_CLOSED;
     if (conn->lookup != NULL) kv_loop_unresolve(conn);

@@ -333,14 +333,16 @@ void kv_op_settle(struct kv_op *op, enum kv_socket_status status)
 {
     struct kv_async *async = op->async;
     struct kv_conn *conn = op->conn;
+    const struct kv_log silent = {0}; /* The answer to a greeting may quote the password. */
     struct kv_attempt attempt = {.batch = &op->batch,
                                  .first = op->first,
                                  .end = op->end,
                                  .status = status != KV_SOCKET_OK ? status : op->status,
                                  .address = conn->address,
                                  .nodes = async->stays ? NULL : &async->nodes,
+                                 .names_user = kv_access_names_user(async->access),
                                  .message = op->message,
-                                 .log = &async->log};
+                                 .log = op == &conn->greeting ? &silent : &async->log};
     op->first = kv_attempt_settle(&attempt);
     attempt.first = op->first;
     kv_once_correct(&async->once, &attempt);
@@ -394,6 +396,10 @@ static void wake(struct kv_op *op, int64_t now)
     struct kv_async *async = op->async;
     if (now >= op->deadline_ms) {
         if (op->state == KV_OP_SENT) suspect(op);
+        if (op->state == KV_OP_PENDING && async->distrust.try_count > 0) {
+            kv_op_abandon(op, KV_ERR_FAILED, async->distrust.why);
+            return;
+        }
         const bool is_refused = async->main == NULL && async->nobody_count >= async->nodes.count;
         kv_op_abandon(op, is_refused ? KV_ERR_REFUSED : KV_ERR_TIMEOUT,
                       async->why[0] != 0 ? async->why : "no node could be reached in time");
@@ -421,7 +427,13 @@ static void let_time_pass(struct kv_async *async, int64_t now)
 {
     for (struct kv_conn *conn = async->conns; conn != NULL; conn = conn->next) {
         if (conn->state == KV_CONN_CLOSED || now < conn->until_ms) continue;
-        (void)snprintf(conn->why, sizeof conn->why, "%s: no answer in time", conn->address);
+        (void)snprintf(conn->why, sizeof conn->why, "%s: no answer in time%s", conn->address,
+                       conn->state == KV_CONN_SHAKING
+                           ? " to the TLS handshake; does this port speak TLS?"
+                           : "");
+        if (conn->state == KV_CONN_GREETING && kv_access_names_user(async->access)) {
+            async->slow_count++;
+        }
         kv_conn_close(conn, KV_SOCKET_TIMEOUT);
     }
     /* Behind that, since what ends here tells why no node could be reached. */
@@ -538,6 +550,7 @@ void kv_engine_free(struct kv_async *async)
     }
     while (async->scans != NULL) kv_async_scan_close(async->scans);
     kv_op_clear(&async->question);
+    kv_access_release(async->access);
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
         if (lists[i] != NULL) (void)allocator.resize(allocator.context, lists[i], 0);
     }

@@ -17,7 +17,7 @@
 
 #include <netdb.h>
 
-#include "client/kv_inner.h"
+#include "client/kv_access.h"
 
 /* ---- operations ------------------------------------------------------------------------------ */
 
@@ -89,6 +89,7 @@ struct kv_op_list {
 enum kv_conn_state {
     KV_CONN_RESOLVING,
     KV_CONN_DIALING,
+    KV_CONN_SHAKING, /* the handshake of TLS */
     KV_CONN_GREETING,
     KV_CONN_READY,
     KV_CONN_CLOSED,
@@ -103,7 +104,8 @@ struct kv_asked {
 struct kv_conn {
     struct kv_async *async;
     struct kv_conn *next;
-    int fd; /* -1: none */
+    int fd;             /* -1: none */
+    struct kv_tls *tls; /* NULL: plain */
     char address[KV_ADDRESS_SIZE];
     enum kv_conn_state state;
     bool leaving; /* takes nothing more; closed when nobody waits for an answer */
@@ -140,7 +142,8 @@ struct kv_conn {
 
 struct kv_async {
     struct kv_allocator allocator;
-    struct kv_options options;
+    struct kv_options options; /* without texts */
+    struct kv_access *access;  /* NULL: neither TLS nor a user */
     struct kv_log log;
     struct kv_nodes nodes;
     bool stays;     /* kv_stay(): nobody else is asked */
@@ -176,7 +179,9 @@ struct kv_async {
     struct kv_op question;
     uint32_t dial_failures; /* without a success */
     uint32_t nobody_count;  /* of them, the last ones where nobody listened */
-    int64_t dial_ready_ms;  /* not before */
+    uint32_t slow_count;    /* log-ins that took too long, since the last one that did not */
+    struct kv_distrust distrust;
+    int64_t dial_ready_ms; /* not before */
     bool
         is_seeking; /* a main one is wanted though no operation waits, to hear who the members are */
     int64_t leader_check_ms;

@@ -55,6 +55,7 @@ void kv_conn_go_on(struct kv_conn *conn); /* reads on what lies there since a fe
 void kv_conn_free(struct kv_conn *conn);
 
 /* kv_route.c: which node */
+int64_t kv_route_connect_ms(const struct kv_async *async);   /* how long one try may take */
 void kv_route_ensure(struct kv_async *async);                /* a connection, or one under way */
 void kv_route_greeted(struct kv_conn *conn);                 /* its greeting is answered */
 void kv_route_answered(struct kv_async *async);              /* the question about the leader is */

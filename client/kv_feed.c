@@ -36,6 +36,7 @@ struct kv_feed {
     size_t event_capacity;
     uint32_t node; /* to ask next, modulo the number of nodes */
     uint32_t try;
+    struct kv_distrust distrust;
     int64_t ready_ms; /* when to dial */
     int64_t heard_ms; /* when a node served it last */
     bool paused;
@@ -183,8 +184,7 @@ static void dial(struct kv_feed *feed, int64_t now)
     const char *address = kv_nodes_choose(&async->nodes, &feed->node);
     feed->node++;
     feed->state = FEED_DIALED;
-    feed->conn = kv_conn_create(async, address, kv_after(now, async->options.connect_timeout_ms),
-                                feed);
+    feed->conn = kv_conn_create(async, address, kv_after(now, kv_route_connect_ms(async)), feed);
     if (feed->conn != NULL) {
         kv_conn_begin(feed->conn);
     } else {
@@ -220,6 +220,7 @@ static bool add_watch(struct kv_feed *feed)
 void kv_feed_greeted(struct kv_feed *feed)
 {
     feed->watch.status = KV_SOCKET_OK;
+    feed->distrust.try_count = 0;
     /* The answer to KV.WATCH may take as long as a read. */
     feed->heard_ms = feed->heard_ms > 0 ? feed->heard_ms : kv_now_ms();
     if (!add_watch(feed)) end(feed, KV_ERR_NOMEM, "no memory for the feed");
@@ -303,6 +304,8 @@ void kv_feed_lost(struct kv_feed *feed, enum kv_socket_status status)
     conn->feed = NULL;
     if (status == KV_SOCKET_TOO_BIG || conn->is_unwelcome) {
         end(feed, KV_ERR_FAILED, conn->why);
+    } else if (kv_nodes_distrusted(&feed->async->nodes, &feed->distrust, status, conn->why)) {
+        end(feed, KV_ERR_FAILED, feed->distrust.why);
     } else if (status == KV_SOCKET_NOMEM) {
         end(feed, KV_ERR_NOMEM, conn->why);
     } else {
@@ -409,12 +412,14 @@ static bool take_closed(struct kv_feed *feed, const struct kv_reply *message)
         return false;
     }
     (void)snprintf(why, sizeof why, "%s %s", items[2].data, items[3].data);
+    const bool is_locked_out = is_text(&items[2], "NOAUTH") &&
+                               !kv_access_names_user(feed->async->access);
     if (is_text(&items[2], "COMPACTED")) {
         if (message->count < 5 || !kv_reply_uint(&items[4], &feed->oldest)) {
             feed->oldest = last_number(why);
         }
         end(feed, KV_ERR_COMPACTED, why);
-    } else if (is_text(&items[2], "NOPERM") || is_text(&items[2], "NOAUTH") ||
+    } else if (is_text(&items[2], "NOPERM") || is_locked_out ||
                is_text(&items[2], "TOOBIG")) { /* Another node would say the same. */
         end(feed, KV_ERR_FAILED, why);
     } else {

@@ -22,8 +22,10 @@ struct kv {
 
 enum kv_err kv_say(struct kv *kv, enum kv_err err, const char *format, ...)
     __attribute__((format(printf, 3, 4))); /* gives @err */
-/* A handle that is not connected yet. Gives *@kv in every case but KV_ERR_NOMEM, as kv_connect(). */
-enum kv_err kv_handle_create(const struct kv_options *options, struct kv **kv);
+/* A handle that is not connected yet. Gives *@kv in every case but KV_ERR_NOMEM, as kv_connect(). It shares
+ * @access; with NULL it makes its own of @options. */
+enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access *access,
+                             struct kv **kv);
 /* How long the call that begins may take. One that asks several times keeps its end in kv->until_ms. */
 int64_t kv_time_left(struct kv *kv);
 /* A connection to the leader if there is one, else to any node. KV_ERR_REFUSED at once when nobody listens. */

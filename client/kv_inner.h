@@ -39,6 +39,14 @@ void kv_nodes_missed(struct kv_nodes *nodes, const char *address); /* another on
 /* How long to try one node when @left_ms are left: the others need time as well. */
 int64_t kv_nodes_patience(const struct kv_nodes *nodes, int64_t connect_timeout_ms,
                           int64_t left_ms);
+/* Tries to connect since one failed for TLS. One node with a bad certificate must not keep a client from the others. */
+struct kv_distrust {
+    uint32_t try_count; /* 0: none did */
+    char why[KV_MESSAGE_SIZE];
+};
+/* Notes a try that failed. True: all nodes had theirs since, and distrust->why is the reason to give up. */
+bool kv_nodes_distrusted(const struct kv_nodes *nodes, struct kv_distrust *distrust,
+                         enum kv_socket_status status, const char *why);
 /* How long to wait before the next try. */
 int64_t kv_backoff_ms(uint64_t *state, uint32_t try);
 uint64_t kv_random_next(uint64_t *state); /* for waits, not for secrets */
@@ -47,8 +55,8 @@ uint64_t kv_random_next(uint64_t *state); /* for waits, not for secrets */
 void kv_nodes_members(struct kv_nodes *nodes, const struct kv_reply *reply, bool is_current);
 /* The address in the reply to KV.LEADER, empty when nobody leads; false: the node does not know the question. */
 bool kv_leader_address(const struct kv_reply *reply, char *address);
-/* What is said on a new connection, then (with @questions) KV.LEADER and KV.MEMBERS; false: no memory. */
-#define KV_GREETING_COUNT 3u
+/* What is said on a new connection behind kv_access_hello(), then KV.LEADER and KV.MEMBERS; false: no memory. */
+#define KV_GREETING_COUNT 3u /* with HELLO */
 bool kv_greeting_add(struct kv_batch *batch);
 bool kv_questions_add(struct kv_batch *batch);
 
@@ -65,6 +73,7 @@ struct kv_attempt {
     char *message;          /* KV_MESSAGE_SIZE: about the first item that failed */
     const struct kv_log *log;
     uint64_t sequence; /* not 0: the cluster takes times from this one on, see kv_once.c */
+    bool names_user;   /* a new connection would log in */
     bool moved;        /* it named another node */
     bool leave;        /* another node may know better */
 };
@@ -140,6 +149,8 @@ bool kv_cursor_entry(const struct kv_cursor *cursor, const struct kv_reply *item
 
 /* Fills in what a program built with an older header does not know; false: @options were never initialised. */
 bool kv_options_take(const struct kv_options *options, struct kv_options *taken);
+/* Takes the texts, which are borrowed, out of a copy that is kept. */
+void kv_options_forget(struct kv_options *options);
 void *kv_resize_with_libc(void *context, void *pointer, size_t size);
 
 /* ---- kv_words.c: commands and answers -------------------------------------------------------- */

@@ -39,7 +39,8 @@ void kv_greeting_failed(char *why, const char *address, enum kv_socket_status st
                        strange);
     } else if (status == KV_SOCKET_LOST) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
-                       "%s: it was closed from there without an answer: a node that ends, or not "
+                       "%s: it was closed from there without an answer: a node that ends, a port "
+                       "that wants TLS, or not "
                        "a port for clients",
                        address);
     } else {
@@ -124,6 +125,14 @@ static enum kv_err judge_error(struct kv_attempt *attempt, struct kv_item *item,
         follow_move(attempt, text);
         attempt->leave = true;
         return KV_ERR_REFUSED;
+    }
+    if (kv_begins(text, "NOAUTH") && attempt->names_user) { /* A new connection logs in anew. */
+        attempt->leave = true;
+        return KV_ERR_REFUSED;
+    }
+    if (kv_unwelcome(text) && item->doubt) { /* An earlier try may have had the right. */
+        item->stale = true;
+        return KV_ERR_UNKNOWN;
     }
     if (kv_begins(text, "TRYAGAIN")) return KV_ERR_REFUSED;
     if (kv_begins(text, "CLUSTERDOWN") || kv_begins(text, "LOADING") ||

@@ -89,6 +89,20 @@ int64_t kv_nodes_patience(const struct kv_nodes *nodes, int64_t connect_timeout_
     return patience_ms < connect_timeout_ms ? patience_ms : connect_timeout_ms;
 }
 
+bool kv_nodes_distrusted(const struct kv_nodes *nodes, struct kv_distrust *distrust,
+                         enum kv_socket_status status, const char *why)
+{
+    if (status == KV_SOCKET_DISTRUST) {
+        (void)snprintf(distrust->why, sizeof distrust->why, "%s", why);
+    } else if (distrust->try_count == 0) {
+        return false;
+    }
+    /* Two rounds: in the first one kv_nodes_choose() passes over nodes that failed some time ago. */
+    if (++distrust->try_count < 2 * nodes->count - 1) return false;
+    distrust->try_count = 0;
+    return true;
+}
+
 uint64_t kv_random_next(uint64_t *state)
 {
     *state ^= *state << 13;
@@ -196,10 +210,9 @@ static bool add_words(struct kv_batch *batch, const char *const *words, size_t c
 
 bool kv_greeting_add(struct kv_batch *batch)
 {
-    static const char *const hello[] = {"HELLO", "3"};
     static const char *const name[] = {"CLIENT", "SETINFO", "LIB-NAME", "kvclient"};
     static const char *const version[] = {"CLIENT", "SETINFO", "LIB-VER", KV_VERSION};
-    return add_words(batch, hello, 2) && add_words(batch, name, 4) && add_words(batch, version, 4);
+    return add_words(batch, name, 4) && add_words(batch, version, 4);
 }
 
 bool kv_questions_add(struct kv_batch *batch)

@@ -15,7 +15,8 @@ struct waiter {
 
 struct kv_pool {
     struct kv_options options;
-    char *nodes; /* options.nodes, our own copy */
+    char *nodes;              /* options.nodes, our own copy */
+    struct kv_access *access; /* of all its handles */
     struct kv_guard guard;
     uint32_t process; /* that used it last */
     size_t handles_max;
@@ -52,10 +53,12 @@ enum kv_err kv_pool_create(const struct kv_options *options, size_t handles_max,
         return KV_ERR_NOMEM;
     }
     memcpy(made->nodes, taken.nodes, size);
+    kv_options_forget(&made->options);
     made->options.nodes = made->nodes;
     /* The first handle tells whether the options are any good. */
     struct kv *first = NULL;
-    const enum kv_err err = kv_handle_create(&made->options, &first);
+    const enum kv_err err = kv_handle_create(&taken, NULL, &first);
+    if (first != NULL) made->access = kv_access_share(first->async->access);
     if (first != NULL) made->idle[made->idle_count++] = first;
     made->handle_count = made->idle_count;
     if (err != KV_OK) {
@@ -73,6 +76,7 @@ void kv_pool_destroy(struct kv_pool *pool)
     while (pool->idle != NULL && pool->idle_count > 0) kv_close(pool->idle[--pool->idle_count]);
     if (pool->nodes != NULL) (void)resize(pool, pool->nodes, 0);
     if (pool->idle != NULL) (void)resize(pool, pool->idle, 0);
+    kv_access_release(pool->access);
     kv_guard_close(&pool->guard);
     (void)allocator.resize(allocator.context, pool, 0);
 }
@@ -171,7 +175,8 @@ enum kv_err kv_pool_take(struct kv_pool *pool, int64_t timeout_ms, struct kv **k
     unlock(pool);
     *kv = waiter.kv;
     if (waiter.kv == NULL && !found) return KV_ERR_TIMEOUT;
-    const enum kv_err err = waiter.kv != NULL ? KV_OK : kv_handle_create(&pool->options, kv);
+    const enum kv_err err = waiter.kv != NULL ? KV_OK
+                                              : kv_handle_create(&pool->options, pool->access, kv);
     if (err == KV_OK) {
         (*kv)->taker = kv_process();
         return KV_OK;

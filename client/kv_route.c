@@ -8,6 +8,7 @@
 #define LEADER_CHECK_NEVER_MS 60000 /* the node does not know the question */
 #define REST_MS 60000               /* so much rarer when no operation waits */
 #define REST_PATIENCE_MS 10000      /* for an answer that nothing stands before */
+#define DOUBLINGS_MAX 3u
 #define AVOID_MS 30000 /* a leader's address that swallows what is sent is left alone */
 
 /* Ends what waits for a connection: there will be none. */
@@ -23,11 +24,21 @@ static int64_t left_ms(const struct kv_async *async, int64_t now)
     return op != NULL ? op->deadline_ms - now : async->options.timeout_ms;
 }
 
+/* Passwords wait in a queue to be hashed. Clients that all gave up too soon, again and again, would keep it full. */
+int64_t kv_route_connect_ms(const struct kv_async *async)
+{
+    int64_t wait_ms = async->options.connect_timeout_ms;
+    for (uint32_t i = 0; i < async->slow_count && i < DOUBLINGS_MAX; i++) {
+        wait_ms = kv_after(wait_ms, wait_ms);
+    }
+    return wait_ms;
+}
+
 /* Until when one node may take its time: the others need some as well. */
 static int64_t patience_end_ms(const struct kv_async *async, int64_t now)
 {
-    return kv_after(now, kv_nodes_patience(&async->nodes, async->options.connect_timeout_ms,
-                                           left_ms(async, now)));
+    return kv_after(
+        now, kv_nodes_patience(&async->nodes, kv_route_connect_ms(async), left_ms(async, now)));
 }
 
 static void begin(struct kv_async *async, const char *address, int64_t until_ms)
@@ -95,12 +106,15 @@ void kv_route_greeted(struct kv_conn *conn)
     struct kv_async *async = conn->async;
     struct slice text = {0};
     if (conn->state != KV_CONN_GREETING) return;
-    if (kv_batch_error(&conn->greeting.batch, 0, &text) && kv_unwelcome(text)) {
+    /* Behind a log-in that failed, for whatever reason, commands would run as another user. */
+    if (kv_batch_error(&conn->greeting.batch, 0, &text) &&
+        (kv_unwelcome(text) || kv_access_names_user(async->access))) {
         kv_conn_close(conn, KV_SOCKET_LOST);
         return;
     }
     conn->state = KV_CONN_READY;
     conn->until_ms = KV_NEVER;
+    async->slow_count = 0;
     kv_nodes_met(&async->nodes, conn->address);
     if (conn->feed != NULL) {
         char leader[KV_ADDRESS_SIZE];
@@ -116,6 +130,7 @@ void kv_route_greeted(struct kv_conn *conn)
     async->dialed = NULL;
     async->dial_failures = 0;
     async->nobody_count = 0;
+    async->distrust.try_count = 0;
     async->is_seeking = false;
     async->why[0] = 0;
     if (old != NULL) kv_conn_leave(old);
@@ -216,7 +231,9 @@ void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
     async->dialed = NULL;
     if (async->main != NULL) { /* It was to be a shorter way. */
         async->leader_check_ms = now + LEADER_CHECK_SOON_MS;
-        if (status != KV_SOCKET_TIMEOUT) return;
+        const bool is_refusal = status == KV_SOCKET_DISTRUST || conn->is_unwelcome;
+        if (is_refusal) kv_log(&async->log, "%s", conn->why);
+        if (status != KV_SOCKET_TIMEOUT && !is_refusal) return;
         memcpy(async->avoid, conn->address, sizeof async->avoid);
         async->avoid_until_ms = now + AVOID_MS;
         return;
@@ -236,7 +253,10 @@ void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
     const bool is_nobody = async->nobody_count >= async->nodes.count || async->asks_once;
     const struct kv_op *op = async->pending.first;
     if (conn->is_unwelcome) { /* It makes no sense to wait for another answer. */
+        async->is_seeking = false;
         give_up(async, KV_ERR_FAILED, conn->why);
+    } else if (kv_nodes_distrusted(&async->nodes, &async->distrust, status, conn->why)) {
+        give_up(async, KV_ERR_FAILED, async->distrust.why);
     } else if (status == KV_SOCKET_NOMEM) {
         give_up(async, KV_ERR_NOMEM, conn->why);
     } else if (is_nobody && op != NULL && op->batch.count == 0) {
@@ -252,6 +272,7 @@ void kv_route_stay(struct kv_async *async, const char *address)
     async->stays = true;
     async->nodes = (struct kv_nodes){.count = 0};
     async->dial_ready_ms = 0;
+    async->distrust.try_count = 0;
     kv_nodes_add(&async->nodes, address, strlen(address));
     async->nodes.given_count = 1;
 }

@@ -17,6 +17,8 @@ struct node_texts {
     char role[16];
     char version[40];
     char health[512];
+    char warnings[2048]; /* texts with their zero bytes, one behind the other */
+    size_t warning_count;
 };
 
 struct kv_overview {
@@ -101,6 +103,18 @@ static uint64_t number_of(const struct kv_reply *reply, const char *field)
     return kv_reply_uint(field_of(reply, field), &value) ? value : 0;
 }
 
+static void read_warnings(struct node_texts *texts, const struct kv_reply *list)
+{
+    size_t size = 0;
+    texts->warning_count = 0;
+    if (list->type != KV_ARRAY) return;
+    for (size_t i = 0; i < list->count && size + 1 < sizeof texts->warnings; i++) {
+        copy_text(texts->warnings + size, sizeof texts->warnings - size, &list->items[i]);
+        size += strlen(texts->warnings + size) + 1;
+        texts->warning_count++;
+    }
+}
+
 static void read_status(struct kv_overview *overview, size_t at, const struct kv_reply *reply)
 {
     struct kv_node *node = &overview->nodes[at];
@@ -114,6 +128,7 @@ static void read_status(struct kv_overview *overview, size_t at, const struct kv
     copy_text(texts->health, sizeof texts->health, field_of(reply, "health"));
     if (texts->name[0] == 0) copy_text(texts->name, sizeof texts->name, field_of(reply, "name"));
     if (texts->peer[0] == 0) copy_text(texts->peer, sizeof texts->peer, field_of(reply, "peer"));
+    read_warnings(texts, field_of(reply, "warnings"));
     node->term = number_of(reply, "term");
     node->committed = number_of(reply, "committed");
     node->applied = number_of(reply, "applied");
@@ -141,7 +156,7 @@ static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t 
     options.nodes = address;
     options.once = 0;
     options.log = NULL;
-    enum kv_err err = kv_handle_create(&options, &node);
+    enum kv_err err = kv_handle_create(&options, kv->async->access, &node);
     if (err == KV_OK) {
         (void)kv_stay(node, address);
         node->async->asks_once = true;
@@ -247,6 +262,16 @@ enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster)
     if (err != KV_OK) return err;
     give(overview, cluster);
     return KV_OK;
+}
+
+const char *kv_status_warning(const struct kv *kv, size_t node, size_t at)
+{
+    if (kv->overview == NULL || node >= kv->overview->count) return NULL;
+    const struct node_texts *texts = &kv->overview->texts[node];
+    const char *text = texts->warnings;
+    if (at >= texts->warning_count) return NULL;
+    for (; at > 0; at--) text += strlen(text) + 1;
+    return text;
 }
 
 static enum kv_err ask_leader(struct kv *kv, struct kv_overview *overview)

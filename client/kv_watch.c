@@ -59,6 +59,7 @@ enum kv_err kv_watch_open(struct kv *kv, const struct kv_feed_options *options,
         return kv_say(kv, err, "no memory for a feed");
     }
     made->async->nodes = kv->async->nodes;
+    made->async->access = kv_access_share(kv->async->access);
     err = kv->async->nodes.count > 0 ? KV_OK : KV_ERR_INVALID;
     if (!open_waker(made)) err = KV_ERR_NOMEM;
     if (err == KV_OK) err = kv_feed_open(made->async, options, heard, made, &made->feed);

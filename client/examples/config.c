@@ -58,9 +58,13 @@ static enum kv_err list(struct kv *kv)
 
 int main(int argc, char **argv)
 {
-    struct kv_options options;
+    struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
-    kv_options_init(&options);
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK) {
+        fprintf(stderr, "usage: config [OPTION...] [NODES]\n");
+        return 2;
+    }
     if (argc > 1) options.nodes = argv[1];
     enum kv_err err = kv_connect(&options, &kv);
     if (err == KV_OK) err = write_all(kv);

@@ -15,14 +15,14 @@ static int complain(const struct kv *kv, enum kv_err err)
 
 int main(int argc, char **argv)
 {
-    struct kv_options options;
+    struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
     int64_t count = 0;
-    if (argc != 3) {
-        fprintf(stderr, "usage: counter NODES KEY\n");
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc != 3) {
+        fprintf(stderr, "usage: counter [OPTION...] NODES KEY\n");
         return 2;
     }
-    kv_options_init(&options);
     options.nodes = argv[1];
     options.timeout_ms = 3000;
     enum kv_err err = kv_connect(&options, &kv);

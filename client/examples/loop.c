@@ -74,8 +74,12 @@ int main(int argc, char **argv)
 {
     struct program program = {.written = 0};
     const struct kv_callback then = {.done = was_written, .context = &program};
-    struct kv_options options;
-    kv_options_init(&options);
+    struct kv_options options = KV_OPTIONS_INIT;
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK) {
+        fprintf(stderr, "usage: loop [OPTION...] [NODES]\n");
+        return 2;
+    }
     if (argc > 1) options.nodes = argv[1];
     enum kv_err err = kv_async_create(&options, uv_default_loop(), &program.async);
     /* All of them are under way together, in few packets. */
@@ -85,7 +89,9 @@ int main(int argc, char **argv)
         err = kv_async_set(program.async, kv_text(key), kv_text("value"), NULL, 0, &then);
     }
     if (err != KV_OK) {
-        fprintf(stderr, "%s\n", kv_err_name(err));
+        char why[512];
+        kv_options_check(&options, why, sizeof why);
+        fprintf(stderr, "%s: %s\n", kv_err_name(err), why);
         return 1;
     }
     uv_run(uv_default_loop(), UV_RUN_DEFAULT);

@@ -105,8 +105,9 @@ int main(int argc, char **argv)
     struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
     uint64_t revision = 0;
-    if (argc != 4) {
-        fprintf(stderr, "usage: mirror NODES PREFIX CHANGES\n");
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc != 4) {
+        fprintf(stderr, "usage: mirror [OPTION...] NODES PREFIX CHANGES\n");
         return 2;
     }
     options.nodes = argv[1];

@@ -29,19 +29,21 @@ static void *work(void *unused)
 int main(int argc, char **argv)
 {
     pthread_t threads[THREADS];
-    struct kv_options options;
+    struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
     int64_t sum = 0;
-    if (argc != 3) {
-        fprintf(stderr, "usage: threads NODES KEY\n");
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc != 3) {
+        fprintf(stderr, "usage: threads [OPTION...] NODES KEY\n");
         return 2;
     }
-    kv_options_init(&options);
     options.nodes = argv[1];
     key = argv[2];
     enum kv_err err = kv_pool_create(&options, 3, &pool); /* fewer handles than threads */
     if (err != KV_OK) {
-        fprintf(stderr, "%s\n", kv_err_name(err));
+        char why[512];
+        kv_options_check(&options, why, sizeof why);
+        fprintf(stderr, "%s: %s\n", kv_err_name(err), why);
         return 1;
     }
     for (int i = 0; i < THREADS; i++) {

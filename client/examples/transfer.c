@@ -50,16 +50,16 @@ static enum kv_err move(struct kv *kv, const char *from, const char *to, int64_t
 
 int main(int argc, char **argv)
 {
-    struct kv_options options;
+    struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
     struct account a = {0};
     struct account b = {0};
     int done = 0;
-    if (argc != 4) {
-        fprintf(stderr, "usage: transfer NODES FROM TO\n");
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc != 4) {
+        fprintf(stderr, "usage: transfer [OPTION...] NODES FROM TO\n");
         return 2;
     }
-    kv_options_init(&options);
     options.nodes = argv[1];
     enum kv_err err = kv_connect(&options, &kv);
     for (int try = 0; err == KV_OK && !done && try < 100; try++) {

@@ -55,14 +55,14 @@ static void heard(void *context, const struct kv_feed_news *news)
 
 int main(int argc, char **argv)
 {
-    struct kv_options options;
+    struct kv_options options = KV_OPTIONS_INIT;
     struct kv_feed_options range = {.silence_ms = 30000};
     struct kv_feed *feed = NULL;
-    if (argc < 3) {
-        fprintf(stderr, "usage: watch NODES PREFIX [COUNT [FROM]]\n");
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc < 3) {
+        fprintf(stderr, "usage: watch [OPTION...] NODES PREFIX [COUNT [FROM]]\n");
         return 2;
     }
-    kv_options_init(&options);
     options.nodes = argv[1];
     range.prefix = kv_text(argv[2]);
     if (argc > 3) left = strtoul(argv[3], NULL, 10);
@@ -70,7 +70,9 @@ int main(int argc, char **argv)
     enum kv_err err = kv_async_create(&options, uv_default_loop(), &async);
     if (err == KV_OK) err = kv_feed_open(async, &range, heard, &feed, &feed);
     if (err != KV_OK) {
-        fprintf(stderr, "%s\n", kv_err_name(err));
+        char why[512];
+        kv_options_check(&options, why, sizeof why);
+        fprintf(stderr, "%s: %s\n", kv_err_name(err), why);
         return 1;
     }
     uv_run(uv_default_loop(), UV_RUN_DEFAULT);

@@ -1,26 +1,30 @@
 # The client library: flashkv::kvclient for CMake projects, kvclient for pkg-config. It holds nothing that may abort, so of
 # the server's code only the reading of replies.
 file(GLOB client_sources CONFIGURE_DEPENDS client/kv*.c client/resp/resp_read.c)
-list(REMOVE_ITEM client_sources ${PROJECT_SOURCE_DIR}/client/kv_async_static.c)
-set(kvclient_headers client/kv.h client/kv_async.h client/kv_cluster.h client/kv_lock.h client/kv_pool.h)
+list(REMOVE_ITEM client_sources ${PROJECT_SOURCE_DIR}/client/kv_async_static.c
+  ${PROJECT_SOURCE_DIR}/client/kv_ssl_linked.c)
+set(kvclient_headers client/kv.h client/kv_async.h client/kv_cluster.h client/kv_lock.h client/kv_pool.h
+  client/kv_secure.h)
 
 add_library(kvclient_objects OBJECT ${client_sources})
 target_compile_options(kvclient_objects PRIVATE -fvisibility=hidden)
 add_library(kvclient_linked OBJECT client/kv_async_static.c)
-foreach(objects kvclient_objects kvclient_linked)
+add_library(kvclient_ssl OBJECT client/kv_ssl_linked.c)
+foreach(objects kvclient_objects kvclient_linked kvclient_ssl)
   target_link_libraries(${objects} PRIVATE kv_flags)
-  # Headers only: libuv's functions are weak in the library (client/kv_async_uv.c).
+  # Headers only: libuv's functions are weak in the library (client/kv_async_uv.c), OpenSSL's in a table.
   target_include_directories(${objects} PRIVATE
-    $<TARGET_PROPERTY:PkgConfig::UV,INTERFACE_INCLUDE_DIRECTORIES>)
+    $<TARGET_PROPERTY:PkgConfig::UV,INTERFACE_INCLUDE_DIRECTORIES>
+    $<TARGET_PROPERTY:PkgConfig::SSL,INTERFACE_INCLUDE_DIRECTORIES>)
   # Names can be made local, as below, in finished code only.
   target_compile_options(${objects} PRIVATE -fno-lto)
   set_target_properties(${objects} PROPERTIES INTERPROCEDURAL_OPTIMIZATION OFF)
 endforeach()
 add_library(kvclient_shared SHARED $<TARGET_OBJECTS:kvclient_objects>)
-target_link_libraries(kvclient_shared PRIVATE kv_flags Threads::Threads)
 
 # The archive holds one object whose hidden names are local: a program may have a resp_read of its own. A second one,
-# which needs libuv, comes with kv_async_create() (client/kv_async_static.c).
+# which needs libuv, comes with kv_async_create() (client/kv_async_static.c). A third one, which needs OpenSSL, comes
+# when the linker is asked for it (client/kv_ssl.h); for an installed archive flashkv-config.cmake asks.
 set(kvclient_object ${PROJECT_BINARY_DIR}/kvclient.o)
 add_custom_command(OUTPUT ${kvclient_object}
   COMMAND ${CMAKE_LINKER} -r -o ${kvclient_object} $<TARGET_OBJECTS:kvclient_objects>
@@ -28,8 +32,9 @@ add_custom_command(OUTPUT ${kvclient_object}
     --redefine-sym kv_async_create=kv_async_create_linked ${kvclient_object}
   DEPENDS kvclient_objects $<TARGET_OBJECTS:kvclient_objects> COMMAND_EXPAND_LISTS VERBATIM)
 set_source_files_properties(${kvclient_object} PROPERTIES EXTERNAL_OBJECT TRUE GENERATED TRUE)
-add_library(kvclient_static STATIC ${kvclient_object} $<TARGET_OBJECTS:kvclient_linked>)
-target_link_libraries(kvclient_static PUBLIC Threads::Threads)
+add_library(kvclient_static STATIC ${kvclient_object} $<TARGET_OBJECTS:kvclient_linked> $<TARGET_OBJECTS:kvclient_ssl>)
+target_link_libraries(kvclient_static PUBLIC Threads::Threads ${CMAKE_DL_LIBS} $<BUILD_INTERFACE:PkgConfig::SSL>)
+target_link_options(kvclient_static INTERFACE $<BUILD_INTERFACE:LINKER:-u,kv_ssl_linked>)
 set_target_properties(kvclient_static PROPERTIES LINKER_LANGUAGE C)
 
 # Others get the public headers on their include path, and no other folder of these sources.
@@ -46,7 +51,8 @@ foreach(library kvclient_shared kvclient_static)
 endforeach()
 if(NOT KV_INSTALL)
   # Only what somebody links is built.
-  set_target_properties(kvclient_objects kvclient_linked kvclient_shared kvclient_static PROPERTIES EXCLUDE_FROM_ALL ON)
+  set_target_properties(kvclient_objects kvclient_linked kvclient_ssl kvclient_shared kvclient_static
+    PROPERTIES EXCLUDE_FROM_ALL ON)
 endif()
 add_library(flashkv::kvclient_static ALIAS kvclient_static)
 if(PROJECT_IS_TOP_LEVEL OR BUILD_SHARED_LIBS)
@@ -58,6 +64,8 @@ endif()
 # Only kv_* leaves the library. SOVERSION changes when a program has to be compiled again.
 set(kvclient_map ${PROJECT_SOURCE_DIR}/deploy/cmake/kvclient.map)
 function(kv_export library)
+  target_sources(${library} PRIVATE $<TARGET_OBJECTS:kvclient_ssl>)
+  target_link_libraries(${library} PRIVATE kv_flags Threads::Threads PkgConfig::SSL ${CMAKE_DL_LIBS})
   target_link_options(${library} PRIVATE -Wl,--version-script=${kvclient_map} -Wl,--gc-sections)
   set_target_properties(${library} PROPERTIES LINK_DEPENDS ${kvclient_map})
 endfunction()
@@ -70,7 +78,6 @@ endif()
 
 # The same under its name of version 0.1: programs that were linked with that need not be compiled again.
 add_library(kvclient_shared_0 SHARED $<TARGET_OBJECTS:kvclient_objects>)
-target_link_libraries(kvclient_shared_0 PRIVATE kv_flags Threads::Threads)
 target_link_options(kvclient_shared_0 PRIVATE -Wl,-soname,libkvclient.so.0)
 set_target_properties(kvclient_shared_0 PROPERTIES OUTPUT_NAME kvclient SUFFIX .so.0 NO_SONAME ON)
 kv_export(kvclient_shared_0)

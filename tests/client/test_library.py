@@ -27,7 +27,8 @@ kv_command kv_connect kv_del kv_err_name kv_feed_close kv_feed_open kv_feed_paus
 kv_leader_transfer kv_lock kv_lock_left kv_lock_renew kv_members kv_message kv_next_timeout kv_options_init_sized kv_pipeline_add kv_pipeline_count kv_pipeline_create
 kv_pipeline_destroy kv_pipeline_execute kv_pipeline_result kv_pool_create kv_pool_destroy kv_pool_give kv_pool_take
 kv_result_at kv_scan_close kv_scan_next kv_scan_open kv_set kv_set_timeout kv_status kv_stay kv_ttl kv_txn kv_unlock kv_version
-kv_version_number kv_watch_close kv_watch_next kv_watch_open kv_watch_wake
+kv_version_number kv_watch_close kv_watch_next kv_watch_open kv_watch_wake kv_options_check kv_options_from_args
+kv_status_warning
 """.split()
 
 # What each example is called with behind the nodes, and what it links beside the library.
@@ -69,8 +70,8 @@ class Library(unittest.TestCase):
         archive = os.path.join(library_folder(), "libkvclient.a")
         lines = self.check("nm", "-g", "--defined-only", archive).splitlines()
         names = [line.split()[2] for line in lines if len(line.split()) == 3]
-        # The two objects of the archive meet at one name more (client/kv_async_static.c).
-        self.assertEqual(sorted([*EXPORTED, "kv_async_create_linked"]),
+        # The objects of the archive meet at two names more (client/kv_async_static.c, client/kv_ssl.h).
+        self.assertEqual(sorted([*EXPORTED, "kv_async_create_linked", "kv_ssl_linked"]),
                          sorted(name for name in names if not name.startswith("__odr_asan")))
 
     def test_soname_and_what_it_needs(self):
@@ -112,7 +113,7 @@ class Library(unittest.TestCase):
         found = [os.path.relpath(os.path.join(folder, name), prefix)
                  for folder, _, names in os.walk(prefix) for name in names]
         for name in ("include/client/kv.h", "include/client/kv_async.h", "include/client/kv_cluster.h",
-                     "include/client/kv_lock.h", "include/client/kv_pool.h", "share/man/man3/kv.3"):
+                     "include/client/kv_lock.h", "include/client/kv_pool.h", "include/client/kv_secure.h", "share/man/man3/kv.3"):
             self.assertIn(name, found)
         self.assertTrue(any(name.endswith("/kv.html") for name in found), found)
         folder = next(os.path.join(prefix, os.path.dirname(name)) for name in found if name.endswith("kvclient.pc"))

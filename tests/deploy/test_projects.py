@@ -50,12 +50,13 @@ class Projects(unittest.TestCase):
         return done.stdout
 
     def modules(self):
-        """Finds libuv, and nothing else that the server needs."""
+        """Finds libuv and OpenSSL, and nothing else that the server needs."""
         folder = os.path.join(self.folder, "modules")
         if not os.path.exists(folder):
             os.makedirs(folder)
-            command = ("pkg-config", "--variable=pcfiledir", "libuv")
-            shutil.copy(self.run_in(folder, *command).strip() + "/libuv.pc", folder)
+            for name in ("libuv", "openssl", "libssl", "libcrypto"):
+                found = self.run_in(folder, "pkg-config", "--variable=pcfiledir", name)
+                shutil.copy(f"{found.strip()}/{name}.pc", folder)
         return folder
 
     def built_alone(self):

@@ -1,0 +1,225 @@
+#include "client/kv_access.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#define GREETING_SIZE 1024u /* more than all of it beside user and password */
+#define REFUSAL_SIZE_MAX 200u
+
+static bool is_given(const char *text)
+{
+    return text != NULL && text[0] != 0;
+}
+
+/* ---- the file with the password -------------------------------------------------------------- */
+
+/* The password among the @size bytes of a file, as editors save it. Gives what is wrong, or NULL. */
+static const char *take_password(const char *bytes, size_t size, char *password)
+{
+    if (size >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0) {
+        bytes += 3;
+        size -= 3;
+    }
+    while (size > 0 && (bytes[size - 1] == '\n' || bytes[size - 1] == '\r')) size--;
+    if (size == 0) return "it is empty";
+    if (memchr(bytes, 0, size) != NULL) return "it has zero bytes, as UTF-16 has; save it as UTF-8";
+    if (memchr(bytes, '\n', size) != NULL) return "it has several lines; write the password alone";
+    if (size >= KV_PASSWORD_SIZE) return "a password has at most 4096 bytes";
+    explicit_bzero(password, KV_PASSWORD_SIZE);
+    memcpy(password, bytes, size);
+    return NULL;
+}
+
+/* False with @why: the password stays what it was. */
+static bool read_password(struct kv_access *access, char *why)
+{
+    char bytes[KV_PASSWORD_SIZE + 8];
+    char text[128];
+    size_t size = 0;
+    const int fd = open(access->password_file, O_RDONLY | O_CLOEXEC | O_NOCTTY);
+    int error = fd < 0 ? errno : 0;
+    while (fd >= 0 && error == 0 && size < sizeof bytes) {
+        const ssize_t got = read(fd, bytes + size, sizeof bytes - size);
+        if (got == 0) break;
+        if (got > 0) size += (size_t)got;
+        if (got < 0 && errno != EINTR) error = errno;
+    }
+    if (fd >= 0) (void)close(fd);
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    const char *wrong = error != 0 ? strerror_r(error, text, sizeof text)
+                                   : take_password(bytes, size, access->password);
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    explicit_bzero(bytes, sizeof bytes);
+    if (wrong == NULL) return true;
+    (void)snprintf(why, KV_MESSAGE_SIZE, "the password file %s: %s", access->password_file, wrong);
+    return false;
+}
+
+/* A pipe has told all that it had. */
+static void renew_password(struct kv_access *access, const struct kv_log *log)
+{
+    char why[KV_MESSAGE_SIZE];
+    struct stat file;
+    if (access->password_file == NULL) return;
+    if (stat(access->password_file, &file) == 0 && !S_ISREG(file.st_mode)) return;
+    if (!read_password(access, why)) kv_log(log, "%s; what was read before is used", why);
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+static size_t size_of(const char *text)
+{
+    return is_given(text) ? strlen(text) + 1 : 0;
+}
+
+static const char *keep(char **room, const char *text)
+{
+    if (!is_given(text)) return NULL;
+    const char *kept = memcpy(*room, text, size_of(text));
+    *room += size_of(text);
+    return kept;
+}
+
+static const char *contradiction(const struct kv_options *options)
+{
+    if (is_given(options->password) && is_given(options->password_file)) {
+        return "both a password and a password file are given; give one of them";
+    }
+    if (size_of(options->password) > KV_PASSWORD_SIZE) return "a password has at most 4096 bytes";
+    if (size_of(options->tls_server_name) > 256) return "a server name has at most 255 bytes";
+    if (is_given(options->tls_key_file) && !is_given(options->tls_cert_file)) {
+        return "a key is given without its certificate; give both";
+    }
+    return NULL;
+}
+
+static bool load(struct kv_access *access, const struct kv_options *options, char *why)
+{
+    const char *wrong = contradiction(options);
+    if (wrong != NULL) {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "%s", wrong);
+        return false;
+    }
+    if (is_given(options->password)) {
+        memcpy(access->password, options->password, size_of(options->password));
+    }
+    if (access->password_file != NULL && !read_password(access, why)) return false;
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    const bool done = !access->has_tls || kv_trust_renew(access, why);
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    return done;
+}
+
+enum kv_err kv_access_create(const struct kv_options *options, struct kv_access **access, char *why)
+{
+    const struct kv_allocator allocator = options->allocator;
+    const size_t tls_size = size_of(options->tls_ca_file) + size_of(options->tls_cert_file) +
+                            size_of(options->tls_key_file) + size_of(options->tls_server_name);
+    const size_t login_size = size_of(options->user) + size_of(options->password_file);
+    const bool has_tls = options->tls != 0 || tls_size > 0;
+    const bool has_login = is_given(options->password) || login_size > 0;
+    *access = NULL;
+    if (!has_tls && !has_login) return KV_OK;
+    struct kv_access *made = allocator.resize(allocator.context, NULL,
+                                              sizeof *made + tls_size + login_size);
+    if (made == NULL) {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "no memory for the options");
+        return KV_ERR_NOMEM;
+    }
+    *made = (struct kv_access){
+        .allocator = allocator, .owner_count = 1, .has_tls = has_tls, .has_login = has_login};
+    char *room = made->texts;
+    made->ca_file = keep(&room, options->tls_ca_file);
+    made->cert_file = keep(&room, options->tls_cert_file);
+    made->key_file = keep(&room, options->tls_key_file);
+    made->server_name = keep(&room, options->tls_server_name);
+    made->user = keep(&room, options->user);
+    made->password_file = keep(&room, options->password_file);
+    if (made->key_file == NULL) made->key_file = made->cert_file;
+    if (made->user == NULL) made->user = "default";
+    kv_guard_init(&made->guard);
+    *access = made;
+    return load(made, options, why) ? KV_OK : KV_ERR_INVALID;
+}
+
+struct kv_access *kv_access_share(struct kv_access *access)
+{
+    if (access != NULL) access->owner_count++;
+    return access;
+}
+
+void kv_access_release(struct kv_access *access)
+{
+    if (access == NULL || --access->owner_count > 0) return;
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    kv_trust_close(access);
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    kv_guard_close(&access->guard);
+    explicit_bzero(access->password, sizeof access->password);
+    (void)access->allocator.resize(access->allocator.context, access, 0);
+}
+
+/* ---- logging in ------------------------------------------------------------------------------ */
+
+bool kv_access_names_user(const struct kv_access *access)
+{
+    return access != NULL && (access->has_login || access->cert_file != NULL);
+}
+
+bool kv_access_hello(struct kv_access *access, struct kv_batch *batch, const struct kv_log *log)
+{
+    char password[KV_PASSWORD_SIZE];
+    struct kv_bytes args[5] = {KV_TEXT("HELLO"), KV_TEXT("3"), KV_TEXT("AUTH")};
+    if (access == NULL || !access->has_login) return kv_batch_add(batch, true, args, 2) == KV_OK;
+    renew_password(access, log);
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    memcpy(password, access->password, sizeof password);
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    args[3] = kv_text(access->user);
+    args[4] = kv_text(password);
+    /* A buffer that grew later would leave the password behind in freed memory. */
+    const bool done = kv_buffer_reserve(batch->allocator, &batch->out,
+                                        args[3].size + args[4].size + GREETING_SIZE) &&
+                      kv_batch_add(batch, true, args, 5) == KV_OK;
+    explicit_bzero(password, sizeof password);
+    return done;
+}
+
+static bool repeats_password(struct kv_access *access, struct slice text)
+{
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    const size_t size = strlen(access->password);
+    const bool repeats = size > 0 && memmem(text.data, text.size, access->password, size) != NULL;
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    return repeats;
+}
+
+bool kv_access_refused(struct kv_access *access, const char *address, struct slice text, char *why)
+{
+    const bool has_login = access != NULL && access->has_login;
+    const bool is_final = kv_unwelcome(text);
+    if (has_login && kv_begins(text, "WRONGPASS")) {
+        (void)snprintf(why, KV_MESSAGE_SIZE,
+                       "WRONGPASS %s does not let the user %.64s in: the password is wrong, or the "
+                       "user is unknown or off",
+                       address, access->user);
+        return true;
+    }
+    if (!has_login && kv_begins(text, "NOAUTH")) {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "NOAUTH %s wants a user and a password", address);
+        return true;
+    }
+    /* Servers quote the arguments of a command that they do not know. */
+    if (has_login && (kv_begins(text, "ERR unknown") || kv_begins(text, "NOPROTO"))) {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "%s: the server cannot log in with HELLO 3", address);
+        return true;
+    }
+    if (has_login && repeats_password(access, text)) text = slice_text("the log-in was refused");
+    (void)snprintf(why, KV_MESSAGE_SIZE, "%s%s%.*s", is_final ? "" : address, is_final ? "" : ": ",
+                   (int)(text.size < REFUSAL_SIZE_MAX ? text.size : REFUSAL_SIZE_MAX),
+                   (const char *)text.data);
+    return is_final;
+}

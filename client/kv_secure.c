@@ -1,0 +1,65 @@
+/* The options for TLS and users, taken from a command line and checked. */
+#include "client/kv_handle.h"
+
+#include <stdio.h>
+
+/* Where the value of the option belongs that the first @size bytes of @word name; NULL: it is not ours. */
+static const char **place_of(struct kv_options *options, const char *word, size_t size)
+{
+    const struct {
+        const char *name;
+        const char **place;
+    } rows[] = {
+        {"--cacert", &options->tls_ca_file},
+        {"--cert", &options->tls_cert_file},
+        {"--key", &options->tls_key_file},
+        {"--sni", &options->tls_server_name},
+        {"--user", &options->user},
+        {"--pass", &options->password},
+        {"--pass-file", &options->password_file},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        if (strlen(rows[i].name) == size && memcmp(rows[i].name, word, size) == 0) {
+            return rows[i].place;
+        }
+    }
+    return NULL;
+}
+
+enum kv_err kv_options_from_args(struct kv_options *options, int *argc, char **argv)
+{
+    int kept = 1;
+    int at = 1;
+    if (options->struct_size <= offsetof(struct kv_options, password_file) || *argc < 1) {
+        return KV_ERR_INVALID;
+    }
+    for (; at < *argc && strcmp(argv[at], "--") != 0; at++) {
+        char *word = argv[at];
+        const size_t size = strcspn(word, "=");
+        const char **place = place_of(options, word, size);
+        if (strcmp(word, "--tls") == 0) {
+            options->tls = 1;
+        } else if (place == NULL) {
+            argv[kept++] = word;
+        } else if (word[size] == 0 && at + 1 == *argc) {
+            return KV_ERR_INVALID;
+        } else {
+            *place = word[size] != 0 ? word + size + 1 : argv[++at];
+            /* --cacert "$UNSET" must not mean a plain connection. */
+            if (place == &options->tls_ca_file) options->tls = 1;
+        }
+    }
+    while (at < *argc) argv[kept++] = argv[at++];
+    if (kept < *argc) argv[kept] = NULL;
+    *argc = kept;
+    return KV_OK;
+}
+
+enum kv_err kv_options_check(const struct kv_options *options, char *message, size_t size)
+{
+    struct kv *kv = NULL;
+    const enum kv_err err = kv_handle_create(options, NULL, &kv);
+    (void)snprintf(message, size, "%s", kv_message(kv));
+    kv_close(kv);
+    return err;
+}

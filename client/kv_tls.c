@@ -1,0 +1,313 @@
+/* TLS on one connection: the handshake, records, and what to tell people when either fails. */
+#include "client/kv_access.h"
+
+#include <errno.h>
+#include <stdio.h>
+
+#include "client/kv_ssl.h"
+
+struct kv_tls {
+    struct kv_access *access;
+    struct kv_guard guard;
+    SSL *ssl;
+    int fd;
+    uint32_t process; /* that made it */
+    const char *address;
+    char *why;
+    bool is_open;               /* The handshake is done, and nothing has failed. */
+    bool is_heard;              /* Data came: the node has accepted our certificate. */
+    bool is_deaf;               /* The node takes no more. */
+    char name[KV_ADDRESS_SIZE]; /* that its certificate must have */
+    size_t out_size; /* of the record that is being sent: OpenSSL wants to be given it again */
+    uint8_t out[KV_TLS_RECORD_SIZE];
+};
+
+/* ---- the socket, as OpenSSL sees it: its own way to write would raise SIGPIPE ----------------- */
+
+static bool must_wait(void)
+{
+    return errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR;
+}
+
+static int write_socket(BIO *bio, const char *data, int size)
+{
+    struct kv_tls *tls = kv_ssl.BIO_get_data(bio);
+    kv_ssl.BIO_clear_flags(bio, BIO_FLAGS_RWS | BIO_FLAGS_SHOULD_RETRY);
+    if (tls->is_deaf) return size;
+    const ssize_t sent = send(tls->fd, data, (size_t)size, MSG_NOSIGNAL | MSG_DONTWAIT);
+    if (sent >= 0) return (int)sent;
+    if (must_wait()) {
+        kv_ssl.BIO_set_flags(bio, BIO_FLAGS_WRITE | BIO_FLAGS_SHOULD_RETRY);
+        return -1;
+    }
+    /* OpenSSL is not told: it must still read the answers or the alert that came before the end. */
+    tls->is_deaf = true;
+    return size;
+}
+
+static int read_socket(BIO *bio, char *room, int size)
+{
+    const struct kv_tls *tls = kv_ssl.BIO_get_data(bio);
+    kv_ssl.BIO_clear_flags(bio, BIO_FLAGS_RWS | BIO_FLAGS_SHOULD_RETRY);
+    const ssize_t got = recv(tls->fd, room, (size_t)size, MSG_DONTWAIT);
+    if (got < 0 && must_wait()) kv_ssl.BIO_set_flags(bio, BIO_FLAGS_READ | BIO_FLAGS_SHOULD_RETRY);
+    return (int)got;
+}
+
+static long control_socket(BIO *bio, int command, long number, void *pointer)
+{
+    (void)bio;
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+static bool attach_socket(struct kv_tls *tls)
+{
+    struct kv_access *access = tls->access;
+    if (access->method == NULL) {
+        access->method = kv_ssl.BIO_meth_new(BIO_TYPE_SOURCE_SINK, "kvclient");
+        if (access->method == NULL) return false;
+        (void)kv_ssl.BIO_meth_set_write(access->method, write_socket); /* These cannot fail. */
+        (void)kv_ssl.BIO_meth_set_read(access->method, read_socket);
+        (void)kv_ssl.BIO_meth_set_ctrl(access->method, control_socket);
+    }
+    BIO *bio = kv_ssl.BIO_new(access->method);
+    if (bio == NULL) return false;
+    kv_ssl.BIO_set_data(bio, tls);
+    kv_ssl.BIO_set_init(bio, 1);
+    kv_ssl.SSL_set_bio(tls->ssl, bio, bio);
+    return true;
+}
+
+/* ---- life ------------------------------------------------------------------------------------ */
+
+/* False: it is no name. For OpenSSL an empty one is any name, and one with a dot in front any below it. */
+static bool choose_name(struct kv_tls *tls)
+{
+    char port[8];
+    if (tls->access->server_name != NULL) {
+        (void)snprintf(tls->name, sizeof tls->name, "%s", tls->access->server_name);
+    } else if (!kv_address_parse(tls->address, tls->name, port)) {
+        return false;
+    }
+    /* Certificates have neither the zone of an IPv6 address nor the dot at the end of a name. */
+    size_t size = strcspn(tls->name, "%");
+    if (size > 0 && tls->name[size - 1] == '.') size--;
+    tls->name[size] = 0;
+    return size > 0 && tls->name[0] != '.';
+}
+
+static bool expect_name(struct kv_tls *tls)
+{
+    X509_VERIFY_PARAM *rules = kv_ssl.SSL_get0_param(tls->ssl);
+    if (kv_ssl.X509_VERIFY_PARAM_set1_ip_asc(rules, tls->name) == 1) return true; /* no SNI */
+    kv_ssl.X509_VERIFY_PARAM_set_hostflags(rules, X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS);
+    return kv_ssl.X509_VERIFY_PARAM_set1_host(rules, tls->name, 0) == 1 &&
+           kv_ssl.SSL_ctrl(tls->ssl, SSL_CTRL_SET_TLSEXT_HOSTNAME, TLSEXT_NAMETYPE_host_name,
+                           tls->name) == 1;
+}
+
+static enum kv_socket_status begin(struct kv_tls *tls, const struct kv_log *log)
+{
+    struct kv_access *access = tls->access;
+    if (!choose_name(tls)) {
+        (void)snprintf(tls->why, KV_MESSAGE_SIZE, "%s: the server name is no host name",
+                       tls->address);
+        return KV_SOCKET_DISTRUST;
+    }
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    const bool is_current = kv_trust_renew(access, tls->why);
+    const bool has_context = access->context != NULL;
+    if (has_context) tls->ssl = kv_ssl.SSL_new(access->context);
+    const bool done = tls->ssl != NULL && attach_socket(tls) && expect_name(tls);
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    if (!has_context) return KV_SOCKET_DISTRUST;
+    if (!is_current) kv_log(log, "%s; what was read before is used", tls->why);
+    return done ? KV_SOCKET_OK : KV_SOCKET_NOMEM;
+}
+
+enum kv_socket_status kv_tls_create(struct kv_access *access, int fd, const char *address,
+                                    char *why, const struct kv_log *log, struct kv_tls **tls)
+{
+    enum kv_socket_status status = KV_SOCKET_NOMEM;
+    struct kv_tls *made = access->allocator.resize(access->allocator.context, NULL, sizeof *made);
+    if (made != NULL) {
+        *made = (struct kv_tls){
+            .access = access, .fd = fd, .process = kv_process(), .address = address, .why = why};
+        kv_guard_init(&made->guard);
+        status = begin(made, log);
+    }
+    if (status == KV_SOCKET_NOMEM) (void)snprintf(why, KV_MESSAGE_SIZE, "no memory for TLS");
+    if (status != KV_SOCKET_OK) kv_tls_destroy(made);
+    *tls = status == KV_SOCKET_OK ? made : NULL;
+    return status;
+}
+
+/* SSL_get_error() is right only when the thread had no errors before the call. */
+static void enter(struct kv_tls *tls)
+{
+    (void)pthread_mutex_lock(&tls->guard.mutex);
+    if (kv_ssl.ERR_peek_error() != 0) kv_ssl.ERR_clear_error();
+}
+
+/* The program may use OpenSSL too, and must not find our errors. */
+static void leave(struct kv_tls *tls)
+{
+    if (kv_ssl.ERR_peek_error() != 0) kv_ssl.ERR_clear_error();
+    (void)pthread_mutex_unlock(&tls->guard.mutex);
+}
+
+void kv_tls_destroy(struct kv_tls *tls)
+{
+    if (tls == NULL) return;
+    const struct kv_allocator allocator = tls->access->allocator;
+    if (tls->ssl != NULL) {
+        enter(tls);
+        /* The farewell of a child process would end the connection of its parent. */
+        if (tls->is_open && tls->out_size == 0 && tls->process == kv_process()) {
+            (void)kv_ssl.SSL_shutdown(tls->ssl);
+        }
+        kv_ssl.SSL_free(tls->ssl);
+        leave(tls);
+    }
+    kv_guard_close(&tls->guard);
+    explicit_bzero(tls->out, tls->out_size);
+    (void)allocator.resize(allocator.context, tls, 0);
+}
+
+/* ---- failures -------------------------------------------------------------------------------- */
+
+static void explain_certificate(const struct kv_tls *tls, long verdict)
+{
+    const char *reason = kv_ssl.X509_verify_cert_error_string(verdict);
+    const char *file = tls->access->ca_file;
+    if (verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
+        (void)snprintf(tls->why, KV_MESSAGE_SIZE,
+                       "%s: its certificate is not valid for %s; dial a name that it has, or give "
+                       "one as the server name (SNI)",
+                       tls->address, tls->name);
+    } else if (verdict == X509_V_ERR_CERT_HAS_EXPIRED || verdict == X509_V_ERR_CERT_NOT_YET_VALID) {
+        (void)snprintf(tls->why, KV_MESSAGE_SIZE,
+                       "%s: its %s; renew it, or set this machine's clock", tls->address, reason);
+    } else {
+        (void)snprintf(tls->why, KV_MESSAGE_SIZE,
+                       "%s: its certificate is not trusted by the authorities of %s (%s); give the "
+                       "file of the cluster's authority",
+                       tls->address, file != NULL ? file : "the system", reason);
+    }
+}
+
+/* What OpenSSL's @reason says of a node that will fail the same way next time; NULL: it may be passing. */
+static const char *lasting_cause(const struct kv_tls *tls, int reason)
+{
+    switch (reason) {
+    case SSL_R_WRONG_VERSION_NUMBER:
+    case SSL_R_PACKET_LENGTH_TOO_LONG: return "this port does not speak TLS";
+    case SSL_R_UNSUPPORTED_PROTOCOL:
+    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION: return "it speaks no version of TLS that we do";
+    case SSL_R_TLSV1_UNRECOGNIZED_NAME: return "it does not know the server name (SNI)";
+    case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE:
+        return "it wants a client certificate, or ciphers that we do not offer";
+    case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
+    case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
+    case SSL_R_SSLV3_ALERT_UNSUPPORTED_CERTIFICATE:
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
+    case SSL_R_SSLV3_ALERT_CERTIFICATE_UNKNOWN:
+    case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
+    case SSL_R_TLSV1_ALERT_ACCESS_DENIED:
+    case SSL_R_TLSV1_ALERT_DECRYPT_ERROR:
+        return tls->access->cert_file != NULL
+                   ? "it refuses our client certificate"
+                   : "it wants a client certificate; give one and its key";
+    default: return NULL;
+    }
+}
+
+/* Of a call that SSL_get_error() judged as @error. In TLS 1.3 a refusal of our certificate comes behind the handshake. */
+static enum kv_socket_status judge(struct kv_tls *tls, int error)
+{
+    if (error == SSL_ERROR_NONE) return KV_SOCKET_OK;
+    if (error == SSL_ERROR_WANT_READ || error == SSL_ERROR_WANT_WRITE) return KV_SOCKET_TIMEOUT;
+    const long verdict = kv_ssl.SSL_get_verify_result(tls->ssl);
+    const unsigned long code = kv_ssl.ERR_peek_error();
+    const char *reason = code != 0 ? kv_ssl.ERR_reason_error_string(code) : NULL;
+    const char *passing =
+        tls->is_open
+            ? "the connection broke"
+            : "the TLS handshake broke off: a node that ends or is full, or a port without TLS";
+    const bool may_last = !tls->is_heard && ERR_GET_LIB(code) == ERR_LIB_SSL;
+    const char *lasting = may_last ? lasting_cause(tls, ERR_GET_REASON(code)) : NULL;
+    tls->is_open = false;
+    if (verdict != X509_V_OK) {
+        explain_certificate(tls, verdict);
+        return KV_SOCKET_DISTRUST;
+    }
+    (void)snprintf(tls->why, KV_MESSAGE_SIZE, "%s: %s (%s)", tls->address,
+                   lasting != NULL ? lasting : passing,
+                   reason != NULL ? reason : "closed from there");
+    return lasting != NULL ? KV_SOCKET_DISTRUST : KV_SOCKET_LOST;
+}
+
+/* ---- handshake and records ------------------------------------------------------------------- */
+
+enum kv_socket_status kv_tls_shake(struct kv_tls *tls, bool *is_full)
+{
+    enter(tls);
+    const int error = kv_ssl.SSL_get_error(tls->ssl, kv_ssl.SSL_connect(tls->ssl));
+    const enum kv_socket_status status = judge(tls, error);
+    leave(tls);
+    tls->is_open = status == KV_SOCKET_OK;
+    *is_full = error == SSL_ERROR_WANT_WRITE;
+    return status;
+}
+
+static size_t fill_record(struct kv_tls *tls, const struct iovec *parts, size_t count)
+{
+    for (size_t i = 0; i < count && tls->out_size < sizeof tls->out; i++) {
+        const size_t room = sizeof tls->out - tls->out_size;
+        const size_t size = parts[i].iov_len < room ? parts[i].iov_len : room;
+        memcpy(tls->out + tls->out_size, parts[i].iov_base, size);
+        tls->out_size += size;
+    }
+    return tls->out_size;
+}
+
+ssize_t kv_tls_send(struct kv_tls *tls, const struct iovec *parts, size_t count)
+{
+    const size_t taken = tls->out_size == 0 ? fill_record(tls, parts, count) : 0;
+    enter(tls);
+    const int result = kv_ssl.SSL_write(tls->ssl, tls->out, (int)tls->out_size);
+    const int error = kv_ssl.SSL_get_error(tls->ssl, result);
+    const enum kv_socket_status status = judge(tls, error);
+    leave(tls);
+    if (tls->is_deaf || (status != KV_SOCKET_OK && status != KV_SOCKET_TIMEOUT)) {
+        errno = EPIPE; /* Nobody can read a part of a record: it was not sent. */
+        return -1;
+    }
+    if (status == KV_SOCKET_OK) {
+        explicit_bzero(tls->out, tls->out_size); /* It may have held the password. */
+        tls->out_size = 0;
+    } else if (taken == 0) {
+        errno = EAGAIN;
+        return -1;
+    }
+    return (ssize_t)taken;
+}
+
+bool kv_tls_has_unsent(const struct kv_tls *tls)
+{
+    return tls->out_size > 0;
+}
+
+enum kv_socket_status kv_tls_receive(struct kv_tls *tls, uint8_t *room, size_t *size)
+{
+    enter(tls);
+    const int result = kv_ssl.SSL_read(tls->ssl, room, KV_TLS_RECORD_SIZE);
+    const enum kv_socket_status status = judge(tls, kv_ssl.SSL_get_error(tls->ssl, result));
+    leave(tls);
+    *size = result > 0 ? (size_t)result : 0;
+    if (result > 0) tls->is_heard = true;
+    return status;
+}

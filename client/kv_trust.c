@@ -1,0 +1,121 @@
+/* Authorities, certificate and key: OpenSSL's context, made anew when one of their files is another. */
+#include "client/kv_access.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "client/kv_ssl.h"
+
+#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20" /* of TLS 1.2; all of 1.3 are AEAD */
+#define NO_PEM "it must be a file in PEM form, with -----BEGIN CERTIFICATE-----"
+
+static struct kv_stamp stamp_of(const char *path)
+{
+    struct stat file;
+    if (path == NULL || stat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
+        return (struct kv_stamp){0};
+    }
+    return (struct kv_stamp){.inode = file.st_ino,
+                             .size = file.st_size,
+                             .changed_s = file.st_ctim.tv_sec,
+                             .changed_ns = file.st_ctim.tv_nsec};
+}
+
+/* OpenSSL would ask on the program's terminal. */
+static int no_passphrase(char *room, int size, int is_writing, void *context)
+{
+    (void)is_writing;
+    (void)context;
+    if (size > 0) room[0] = 0;
+    return -1;
+}
+
+/* Gives false. @advice is for a file that can be read. */
+static bool complain(char *why, const char *what, const char *path, const char *advice)
+{
+    char text[128];
+    const char *reason = kv_ssl.ERR_reason_error_string(kv_ssl.ERR_peek_error());
+    if (faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) != 0) {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "the %s %s: %s", what, path,
+                       strerror_r(errno, text, sizeof text));
+    } else {
+        (void)snprintf(why, KV_MESSAGE_SIZE, "the %s %s: %s (%s)", what, path, advice,
+                       reason != NULL ? reason : "unreadable");
+    }
+    return false;
+}
+
+static bool read_files(const struct kv_access *access, SSL_CTX *context, char *why)
+{
+    if (access->ca_file == NULL) {
+        (void)kv_ssl.SSL_CTX_set_default_verify_paths(context); /* Without any nobody is trusted. */
+    } else if (kv_ssl.SSL_CTX_load_verify_file(context, access->ca_file) != 1) {
+        return complain(why, "authorities' file", access->ca_file, NO_PEM);
+    }
+    if (access->cert_file == NULL) return true;
+    /* The key comes first: then one that does not fit is told from one that cannot be read. */
+    if (kv_ssl.SSL_CTX_use_PrivateKey_file(context, access->key_file, SSL_FILETYPE_PEM) != 1) {
+        return access->key_file == access->cert_file
+                   ? complain(why, "certificate", access->cert_file,
+                              "it holds no key; give the key's file too")
+                   : complain(why, "key", access->key_file,
+                              "it must be a private key in PEM form, without a passphrase");
+    }
+    if (kv_ssl.SSL_CTX_use_certificate_chain_file(context, access->cert_file) != 1) {
+        return complain(why, "certificate", access->cert_file, NO_PEM);
+    }
+    if (kv_ssl.SSL_CTX_check_private_key(context) == 1) return true;
+    (void)snprintf(why, KV_MESSAGE_SIZE, "the key %s does not belong to the certificate %s",
+                   access->key_file, access->cert_file);
+    return false;
+}
+
+static bool set_rules(SSL_CTX *context)
+{
+    kv_ssl.SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
+    kv_ssl.SSL_CTX_set_default_passwd_cb(context, no_passphrase);
+    (void)kv_ssl.SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
+    /* The system's configuration may ask for more. */
+    if (kv_ssl.SSL_CTX_ctrl(context, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, NULL) < TLS1_2_VERSION &&
+        kv_ssl.SSL_CTX_ctrl(context, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL) != 1) {
+        return false;
+    }
+    return kv_ssl.SSL_CTX_set_cipher_list(context, CIPHERS) == 1;
+}
+
+bool kv_trust_renew(struct kv_access *access, char *why)
+{
+    /* Taken before reading: what changes meanwhile is read again the next time. */
+    const struct kv_stamp stamps[] = {stamp_of(access->ca_file), stamp_of(access->cert_file),
+                                      stamp_of(access->key_file)};
+    if (access->context != NULL && memcmp(stamps, access->stamps, sizeof stamps) == 0) return true;
+    if (!kv_ssl_load()) {
+        (void)snprintf(
+            why, KV_MESSAGE_SIZE,
+            "TLS needs OpenSSL %d: install it, or link with pkg-config --static --libs kvclient",
+            OPENSSL_VERSION_MAJOR);
+        return false;
+    }
+    kv_ssl.ERR_clear_error();
+    SSL_CTX *context = kv_ssl.SSL_CTX_new(kv_ssl.TLS_client_method());
+    const bool is_made = context != NULL && set_rules(context);
+    if (!is_made)
+        (void)snprintf(why, KV_MESSAGE_SIZE, "OpenSSL cannot be set up for TLS 1.2 or newer");
+    const bool done = is_made && read_files(access, context, why);
+    kv_ssl.ERR_clear_error();
+    /* Open connections hold on to the old one. */
+    kv_ssl.SSL_CTX_free(done ? access->context : context);
+    if (!done) return false;
+    access->context = context;
+    memcpy(access->stamps, stamps, sizeof stamps);
+    return true;
+}
+
+void kv_trust_close(struct kv_access *access)
+{
+    if (access->context != NULL) kv_ssl.SSL_CTX_free(access->context);
+    if (access->method != NULL) kv_ssl.BIO_meth_free(access->method);
+}
