@@ -560,18 +560,6 @@ static enum err span_taken(struct store *store)
     return job->span.size < job->span_size ? span_read(store) : OK;
 }
 
-static enum err created(struct store *store)
-{
-    struct store_compact *job = &store->compact;
-    if (job->op.result != OK)
-        return job->op.result; /* A number that is taken: the next job has another. */
-    job->output = shelf_add_aside(&store->shelf, &job->table.file);
-    job->output->state = SHELF_MAKING;
-    job->output->handle = job->op.file;
-    job->output->size = job->op.size;
-    return OK;
-}
-
 /* A disk that fails to write what it should keep is not to be trusted with anything. */
 static enum err written(struct store *store)
 {
@@ -579,6 +567,18 @@ static enum err written(struct store *store)
     if (op->result == OK || op->result == ERR_NOSPACE) return op->result;
     fatal(EXIT_DISK, "%s/%08u.tab: cannot be written: %s", store->config.folder,
           store->compact.table.file.number, err_name(op->result));
+}
+
+static enum err created(struct store *store)
+{
+    struct store_compact *job = &store->compact;
+    if (job->op.result == ERR_EXISTS) return ERR_EXISTS; /* The next job has another number. */
+    if (job->op.result != OK) return written(store);
+    job->output = shelf_add_aside(&store->shelf, &job->table.file);
+    job->output->state = SHELF_MAKING;
+    job->output->handle = job->op.file;
+    job->output->size = job->op.size;
+    return OK;
 }
 
 enum err store_compact_result(struct store *store)

@@ -2,6 +2,7 @@
 """F01, F04, F08, F09, F10: disks that fail. A failed call ends the node and loses nothing; what only looks like a failure
 is no reason to stop. Full disks: test_disk_full.py; slow, frozen and read-only ones: test_disk_slow.py."""
 
+import contextlib
 import errno
 import os
 import unittest
@@ -40,6 +41,25 @@ class FailingDisk(unittest.TestCase):
 
     def test_f08_sync_fails_with_eio(self):
         self.fail_once_each(faultio.SYNC | faultio.SYNC_NEW, (1, 2, 7), errno.EIO)
+
+    def test_f08_each_sync_of_a_compaction_fails(self):
+        with Cluster(1, start=False, **{**SMALL, "retention": 0, "compaction_rate": 0}) as cluster:
+            node = cluster.nodes[0]
+            faults = faultio.Faults(node)
+            for countdown in range(1, 7):  # table, hint and manifest, each with its folder
+                node.start(environment=faults.environment).wait_serving()
+                data.fill(node, "stays", 5, 8000, 5 * countdown)
+                for _ in range(10):
+                    data.fill(node, "changes", 10, 8000)
+                self.assertEqual(harness.EXIT_CLEAN, node.terminate())
+                node.start(environment=faults.environment).wait_serving()
+                faults.arm(faultio.SYNC_NEW, faultio.ERROR, countdown, errno.EIO)
+                with contextlib.suppress(harness.Lost, harness.Unsent):
+                    node.call("KV.COMPACT")
+                self.assertEqual(EXIT_DISK, node.wait_exit(5), node.log_tail())
+                faults.disarm()
+            node.start().wait_serving()
+            data.verify(node, "changes", 10, 8000)
 
     def test_f09_write_fails_with_eio(self):
         self.fail_once_each(faultio.WRITE, (1, 2, 7) if harness.LONG else (1, 7), errno.EIO)
