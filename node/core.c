@@ -72,6 +72,12 @@ static void introduce(struct core *core)
     (void)snprintf(self.client_address, sizeof self.client_address, "%s", config->advertise_client);
     (void)snprintf(self.cluster_client_address, sizeof self.cluster_client_address, "%s",
                    config->advertise_cluster_client);
+    (void)snprintf(self.tls_client_address, sizeof self.tls_client_address, "%s",
+                   config_takes_tls(config, CONFIG_CLIENT) ? config->advertise_client
+                                                           : config->advertise_tls_client);
+    (void)snprintf(self.tls_cluster_address, sizeof self.tls_cluster_address, "%s",
+                   config_takes_tls(config, CONFIG_CLUSTER) ? config->advertise_cluster_client
+                                                            : config->advertise_tls_cluster_client);
     if (config->http.host[0] != 0) {
         (void)snprintf(self.http_address, sizeof self.http_address, "%.240s:%u", config->http.host,
                        config->http.port);
@@ -536,6 +542,11 @@ bool core_refused(const struct core *core)
 bool core_repairing(const struct core *core)
 {
     return repair_records_active(&core->shard);
+}
+
+struct core_tls *core_tls(struct core *core)
+{
+    return &core->tls;
 }
 
 void core_set_room(struct core *core, uint64_t connections)

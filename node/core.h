@@ -55,6 +55,11 @@ uint32_t core_peer_count(const struct core *core);
 void core_peer_get(const struct core *core, uint32_t at, uint64_t *node_id, const char **address);
 
 void core_peer_up(struct core *core, uint64_t node_id);
+/* The same over TLS. @certified: the members that its certificate names, with commas between them (keeps until
+ * core_peer_down). When it is none of them it is sent nothing, and the connection is closed. */
+void core_peer_up_certified(struct core *core, uint64_t node_id, const char *certified);
+/* TLS with it failed, which an operator has to put right. */
+void core_peer_distrusted(struct core *core, uint64_t node_id, const char *why);
 /* An attempt to dial it failed: @why in a few words, for the log and /status. */
 void core_peer_missed(struct core *core, uint64_t node_id, const char *why);
 /* Where the node itself says that it is; NULL: it has not said so since our start. */
@@ -66,6 +71,8 @@ void core_peer_writable(struct core *core, uint64_t node_id);
 /* ---- incoming peers ---------------------------------------------------------------------------------- */
 
 struct link *core_link_open(struct core *core, void *connection); /* NULL: refused, close it */
+/* Before its first bytes: it came over TLS. @certified as above (keeps until the link is closed). */
+void core_link_secure(struct link *link, const char *certified);
 void core_link_bytes(struct core *core, struct link *link, const uint8_t *data, uint64_t size);
 void core_link_closed(struct core *core, struct link *link);
 
@@ -74,12 +81,30 @@ void core_link_closed(struct core *core, struct link *link);
 /* @address: of the client, for CLIENT LIST. NULL: close it; it was sent an error, or the node is closing. */
 struct session *core_client_open(struct core *core, void *connection, enum core_face face,
                                  const char *address);
+/* Before its first bytes: it came over TLS. @user: whom its verified certificate names; NULL: nobody. */
+void core_client_secure(struct core *core, struct session *session, const char *user);
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
                        uint64_t size);
 void core_client_writable(struct core *core, struct session *session);
 /* The client sends nothing more (a half-closed connection): what it asked is answered, then it is closed. */
 void core_client_eof(struct core *core, struct session *session);
 void core_client_closed(struct core *core, struct session *session);
+
+/* ---- TLS, which the host speaks ------------------------------------------------------------------------- */
+
+enum core_side { CORE_SIDE_CLIENTS, CORE_SIDE_PEERS, CORE_SIDE_COUNT };
+
+/* The host writes it; status and metrics tell it. */
+struct core_tls {
+    struct {
+        uint64_t
+            end_s; /* of the certificate or authority that ends first, since the epoch; 0: no TLS */
+        char ending[ERR_MESSAGE_SIZE]; /* a warning that this is soon; empty: it is not */
+        char stale[ERR_MESSAGE_SIZE];  /* why the files are not in force; empty: they are */
+    } sides[CORE_SIDE_COUNT];
+    uint64_t handshakes_total, refused_total, reloads_total;
+};
+struct core_tls *core_tls(struct core *core);
 
 /* ---- time ---------------------------------------------------------------------------------------------- */
 

@@ -156,6 +156,7 @@ struct core {
     uint64_t stage_ms; /* End of this stage at the latest. */
     struct core_stats stats;
     struct core_rates rates;
+    struct core_tls tls;
     struct latency rounds; /* Processor time of the host's rounds; short ones count together. */
     struct errors errors;
     struct meter meter;

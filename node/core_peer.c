@@ -53,6 +53,18 @@ static struct core_said *said_of(struct core *core, struct core_said *list, uint
     return peer != NULL ? &list[peer - core->peers.list] : &core->stranger_said;
 }
 
+/* A certificate is held against the name that the log has for an id. A member may have become known here by its id
+ * alone, before its row was applied. */
+static void learn_names(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        struct peer *peer = &core->peers.list[i];
+        struct enrolment row;
+        if (!peer_exists(peer) || !enrolment_find(core, peer->identity.node_id, &row)) continue;
+        if (row.name[0] != 0) memcpy(peer->identity.name, row.name, sizeof row.name);
+    }
+}
+
 /* ---- outgoing ------------------------------------------------------------------------------------------- */
 
 void core_peer_missed(struct core *core, uint64_t node_id, const char *why)
@@ -92,6 +104,32 @@ static void give_up_peer(struct core *core, struct peer *peer, const char *why)
     core->net->peer_close(core->net->context, node_id);
 }
 
+void core_peer_up_certified(struct core *core, uint64_t node_id, const char *certified)
+{
+    char why[128];
+    struct peer *peer = peers_find(&core->peers, node_id);
+    if (peer == NULL) return;
+    learn_names(core);
+    if (!handshake_certifies(&core->peers, peer, certified)) {
+        (void)snprintf(why, sizeof why, "its certificate is that of another member, %.63s",
+                       certified);
+        give_up_peer(core, peer, why);
+        return;
+    }
+    core_peer_up(core, node_id);
+    peer->certified = certified;
+}
+
+void core_peer_distrusted(struct core *core, uint64_t node_id, const char *why)
+{
+    const struct peer *peer = peers_find(&core->peers, node_id);
+    if (peer == NULL) return;
+    outage_note(core, node_id, why);
+    if (!may_say(core, said_of(core, core->dial_said, node_id), why)) return;
+    logger_write(core, CONFIG_WARN, "%s (%s): %s", peer->identity.name, peer->identity.peer_address,
+                 why);
+}
+
 void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, uint64_t size)
 {
     char message[256] = "";
@@ -111,7 +149,8 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
     }
     if (peer->is_connected && !was_connected) {
         core->dial_said[peer - core->peers.list].text = 0;
-        logger_write(core, CONFIG_INFO, "connected to %s", peer->identity.name);
+        logger_write(core, CONFIG_INFO, "connected to %s%s", peer->identity.name,
+                     peer->certified != NULL ? " over TLS" : "");
         if (strcmp(peer->identity.peer_address, peer->listed_address) != 0) {
             logger_write(
                 core, CONFIG_WARN,
@@ -158,6 +197,11 @@ struct link *core_link_open(struct core *core, void *connection)
     list_append(&core->links, &link->all);
     core->link_count++;
     return &link->link;
+}
+
+void core_link_secure(struct link *link, const char *certified)
+{
+    link->certified = certified;
 }
 
 static struct core_link *outer(struct link *link)
@@ -316,6 +360,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
         turn_away_client(core, link);
         return;
     }
+    if (inner->from == 0 && inner->certified != NULL) learn_names(core);
     link_feed(inner, slice_of(data, size));
     for (;;) {
         const bool is_handshake = inner->from == 0;

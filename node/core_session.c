@@ -6,6 +6,7 @@
 #include "node/cluster/forward.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
+#include "storage/base/mem.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */
 
@@ -42,6 +43,13 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
     core->session_count++;
     core->stats.connections_total++;
     return session;
+}
+
+void core_client_secure(struct core *core, struct session *session, const char *user)
+{
+    (void)core;
+    session->is_tls = true;
+    if (user != NULL) session->certified = mem_copy(user, strlen(user) + 1);
 }
 
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,

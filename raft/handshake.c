@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "raft/guard.h"
+#include "storage/base/input.h"
 
 #define MESSAGE_SIZE 256u
 #define OLDER_COPY "its data directory is an older copy than the one seen before"
@@ -31,6 +32,31 @@ void handshake_flags(struct peer *peer, uint8_t flags)
     peer->level = flags >> WIRE_LEVEL_SHIFT;
 }
 
+static void put_last_text(const struct peer_identity *self, struct buf *out)
+{
+    struct buf text = {0};
+    const bool has_tls = self->tls_client_address[0] != 0 || self->tls_cluster_address[0] != 0;
+    buf_text(&text, self->http_address);
+    for (uint32_t i = 0; has_tls && i < 2; i++) {
+        const char *tls = peer_client_address(self, i == 1, true);
+        const bool is_same = strcmp(tls, peer_client_address(self, i == 1, false)) == 0;
+        buf_printf(&text, " %s", is_same ? "=" : tls);
+    }
+    if (text.size > ADDRESS_SIZE_MAX) buf_shift(&text, strlen(self->http_address));
+    buf_sized(out, buf_slice(&text));
+    buf_close(&text);
+}
+
+/* Moves the last word of @text, if a blank is before it, to @tls. */
+static void take_tls_address(char *text, const char *plain, char *tls)
+{
+    char *blank = strrchr(text, ' ');
+    if (blank == NULL) return;
+    const char *address = strcmp(blank, " =") == 0 ? plain : blank + 1;
+    memmove(tls, address, strlen(address) + 1);
+    *blank = 0;
+}
+
 void handshake_write(const struct peers *peers, uint64_t to, uint8_t type, struct buf *out)
 {
     const struct peer_identity *self = &peers->self;
@@ -49,7 +75,7 @@ void handshake_write(const struct peers *peers, uint64_t to, uint8_t type, struc
     buf_sized(out, slice_text(self->peer_address));
     buf_sized(out, slice_text(self->client_address));
     buf_sized(out, slice_text(self->cluster_client_address));
-    buf_sized(out, slice_text(self->http_address));
+    put_last_text(self, out);
     if (peers->self_change.index > 0) {
         buf_u64(out, peers->self_change.index);
         buf_sized(out, buf_slice(&peers->self_change.payload));
@@ -184,6 +210,39 @@ static const char *objection(const struct peers *peers, const struct wire_frame 
     return NULL;
 }
 
+static bool is_taken(const struct peers *peers, struct slice name)
+{
+    for (uint32_t i = 0; i < peers->count; i++) {
+        if (slice_equal(name, slice_text(peers->list[i].identity.name))) return true;
+    }
+    return slice_equal(name, slice_text(peers->self.name));
+}
+
+static bool may_be_called(const struct peers *peers, const struct peer *peer, struct slice name)
+{
+    if (peer->identity.name[0] == 0) return !is_taken(peers, name);
+    return slice_equal(name, slice_text(peer->identity.name));
+}
+
+bool handshake_certifies(const struct peers *peers, const struct peer *peer, const char *certified)
+{
+    for (struct slice rest = slice_text(certified); rest.size > 0;) {
+        if (may_be_called(peers, peer, input_item(&rest))) return true;
+    }
+    return false;
+}
+
+/* @peer: whose id it uses; NULL: nobody's that we know. */
+static bool is_impostor(const struct peers *peers, const struct peer *peer, struct slice name,
+                        const char *certified)
+{
+    if (peer != NULL && !may_be_called(peers, peer, name)) return true;
+    for (struct slice rest = slice_text(certified); rest.size > 0;) {
+        if (slice_equal(input_item(&rest), name)) return false;
+    }
+    return true;
+}
+
 /* Who knows of a later change of the members than we do has been awake for longer. */
 static void note_change(struct peers *peers, const struct wire_frame *frame,
                         const struct introduction *from)
@@ -199,8 +258,8 @@ static void note_change(struct peers *peers, const struct wire_frame *frame,
     buf_append(&peers->heard.payload, from->change.data, from->change.size);
 }
 
-enum err handshake_read(struct peers *peers, const struct wire_frame *frame, char *message,
-                        enum handshake_refusal *kind)
+enum err handshake_read(struct peers *peers, const struct wire_frame *frame, const char *certified,
+                        char *message, enum handshake_refusal *kind)
 {
     struct introduction from;
     struct peer *peer = peers_find(peers, frame->from);
@@ -209,6 +268,12 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, cha
         snprintf(message, MESSAGE_SIZE, "the handshake of node %016llx is malformed",
                  (unsigned long long)frame->from);
         return ERR_CORRUPT;
+    }
+    if (certified != NULL && is_impostor(peers, peer, slice_text(from.identity.name), certified)) {
+        snprintf(message, MESSAGE_SIZE,
+                 "%s refuses node %016llx: its certificate is that of another member, %.63s",
+                 peers->self.name, (unsigned long long)frame->from, certified);
+        return ERR_FOREIGN;
     }
     note_change(peers, frame, &from);
     const char *why = objection(peers, frame, from.token_hash, peer);
@@ -221,7 +286,10 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, cha
                  from.identity.name, (unsigned long long)frame->from, why);
         return ERR_FOREIGN;
     }
-    peer->identity = from.identity;
+    struct peer_identity *said = &from.identity;
+    take_tls_address(said->http_address, said->cluster_client_address, said->tls_cluster_address);
+    take_tls_address(said->http_address, said->client_address, said->tls_client_address);
+    peer->identity = *said;
     if (frame->type == WIRE_HELLO) note_promise(&peer->memory, &from.promise);
     peer->is_known = true;
     handshake_flags(peer, frame->flags);

@@ -7,10 +7,15 @@
  *   48  u32 count of past starts (0 to 16)                  52  u32 zero
  *   56  their u64 start ids, the newest first
  *    .  five texts, each u32 size and bytes: name, peer, client, cluster-client and http address
+ *       A node with TLS for clients adds two addresses to the last text, which earlier versions do not use: those for
+ *       ordinary and for Cluster clients, each behind a blank. "=" stands for the address without TLS.
  *    .  only once the members are not the first ones any more: u64 index of the newest change that is known to be
  *       committed, and its payload (u32 size and bytes; guard.h)
  *
  * Body of REFUSE: a text (u32 size and bytes) for the log of the other side, u32 kind (enum handshake_refusal).
+ *
+ * Over TLS the other side is "certified": the names of members in its certificate, with commas between them; NULL on a
+ * plain connection. The name that it says must be among them, and be the one that we know for its id.
  *
  * An older copy of a data directory has forgotten votes and acknowledgements. It is known by
  *
@@ -26,6 +31,7 @@
 
 /* Sixteen members with the longest addresses among it. */
 #define HANDSHAKE_FRAME_SIZE_MAX (WIRE_HEADER_SIZE + 8u * KIB)
+#define HANDSHAKE_TLS_BYTE 0x16u /* begins TLS, and no frame, command or HTTP request */
 
 enum handshake_refusal {
     HANDSHAKE_OTHER = 0,
@@ -39,12 +45,14 @@ struct wire_frame handshake_frame(const struct peers *peers, uint64_t to, uint8_
 void handshake_flags(struct peer *peer, uint8_t flags);
 /* Appends our HELLO or WELCOME to @out. */
 void handshake_write(const struct peers *peers, uint64_t to, uint8_t type, struct buf *out);
+/* May who is @certified be @peer? While we do not know its name yet, any will do that is no other member's. */
+bool handshake_certifies(const struct peers *peers, const struct peer *peer, const char *certified);
 /* Checks a HELLO or WELCOME and takes over what it says about its sender.
  *   ERR_CORRUPT  the body is malformed
  *   ERR_FOREIGN  a node that we must not talk to: @message (256 bytes) says why
- * A newer change of the members is noted in either case, if the node is of our cluster. */
-enum err handshake_read(struct peers *peers, const struct wire_frame *frame, char *message,
-                        enum handshake_refusal *kind);
+ * A newer change of the members is noted in either case, if the node is of our cluster and no impostor. */
+enum err handshake_read(struct peers *peers, const struct wire_frame *frame, const char *certified,
+                        char *message, enum handshake_refusal *kind);
 /* Appends a REFUSE with @text to @out. */
 void handshake_refuse(const struct peers *peers, uint64_t to, const char *text,
                       enum handshake_refusal kind, struct buf *out);

@@ -49,7 +49,7 @@ static enum err greet(struct peers *peers, struct link *link, const struct wire_
         return refuse(peers, link, frame->from, ERR_CORRUPT, message);
     }
     enum handshake_refusal kind;
-    const enum err err = handshake_read(peers, frame, message, &kind);
+    const enum err err = handshake_read(peers, frame, link->certified, message, &kind);
     if (err != OK) {
         handshake_refuse(peers, frame->from, message, kind, &link->out);
         link->refused = true;
@@ -94,7 +94,10 @@ enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
         }
         if (err == ERR_MORE) return ERR_MORE;
         if (err != OK) {
-            if (link->from == 0) {
+            if (link->from == 0 && input.data[0] == HANDSHAKE_TLS_BYTE) {
+                snprintf(message, MESSAGE_SIZE,
+                         "it speaks TLS, and peer-cert-file is not given here");
+            } else if (link->from == 0) {
                 snprintf(message, MESSAGE_SIZE,
                          "what it sent is no greeting of a node (is it a client, at the wrong "
                          "port?)");

@@ -8,9 +8,10 @@
 struct link {
     struct buf in;
     uint64_t in_start;
-    struct buf out; /* the WELCOME or REFUSE to send; the owner sends and empties it */
-    uint64_t from;  /* node id, 0 until the handshake is done */
-    bool refused;   /* close once out is sent */
+    struct buf out;        /* the WELCOME or REFUSE to send; the owner sends and empties it */
+    uint64_t from;         /* node id, 0 until the handshake is done */
+    const char *certified; /* see handshake.h */
+    bool refused;          /* close once out is sent */
     struct fragment_part parts[FRAGMENT_CLASS_COUNT];
 };
 void link_init(struct link *link);

@@ -373,6 +373,12 @@ bool peer_send(struct peers *peers, struct peer *peer, uint8_t type, struct slic
     return peer_frame_end(peer, start);
 }
 
+const char *peer_client_address(const struct peer_identity *node, bool is_cluster, bool is_tls)
+{
+    if (is_tls) return is_cluster ? node->tls_cluster_address : node->tls_client_address;
+    return is_cluster ? node->cluster_client_address : node->client_address;
+}
+
 void peer_up(struct peers *peers, struct peer *peer)
 {
     peer_down(peer);
@@ -383,6 +389,7 @@ void peer_up(struct peers *peers, struct peer *peer)
 void peer_down(struct peer *peer)
 {
     peer->is_connected = false;
+    peer->certified = NULL;
     peer->in.size = 0;
     peer->out.size = 0;
     peer->out_start = 0;
@@ -425,7 +432,7 @@ static enum err answer_read(struct peers *peers, struct peer *peer, const struct
         return ERR_FOREIGN;
     }
     enum handshake_refusal kind; /* We do not talk to it then; it hears why when it dials us. */
-    const enum err err = handshake_read(peers, frame, message, &kind);
+    const enum err err = handshake_read(peers, frame, peer->certified, message, &kind);
     if (err != OK) return err;
     peer->is_connected = true;
     note_refusal(peers, peer, "", HANDSHAKE_OTHER);

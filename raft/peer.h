@@ -40,7 +40,10 @@ struct peer_identity {
     char client_address[ADDRESS_SIZE_MAX + 1];
     char cluster_client_address[ADDRESS_SIZE_MAX + 1]; /* empty: off */
     char http_address[ADDRESS_SIZE_MAX + 1];           /* empty: off */
+    /* Where clients with TLS are taken, be it one of the above; empty: nowhere. */
+    char tls_client_address[ADDRESS_SIZE_MAX + 1], tls_cluster_address[ADDRESS_SIZE_MAX + 1];
 };
+const char *peer_client_address(const struct peer_identity *node, bool is_cluster, bool is_tls);
 
 /* What a node has promised, as its disk has it. */
 struct peer_promise {
@@ -74,6 +77,7 @@ struct peer {
     bool refuses;     /* it takes our data directory for an older copy, or another one */
     char refusal
         [256]; /* why it does not talk to us, in its own words; empty: it does, or was never met */
+    const char *certified; /* of our outgoing connection, see handshake.h */
     struct peer_memory memory;
     uint64_t heard_ms;  /* monotonic time of its last valid frame; 0 never */
     struct buf in;      /* bytes from the acceptor of our outgoing connection, incomplete frame */

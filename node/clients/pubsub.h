@@ -62,7 +62,14 @@ void pubsub_drop_all(struct core *core, struct push *push);
 /* To the clients of this node: at once, or as far as a turn allows and then in the order of the messages. */
 void pubsub_tell(struct core *core, struct slice channel, struct slice text);
 /* Only to those who stand there (standpoint.h). */
-enum pubsub_audience { PUBSUB_ALL, PUBSUB_INTERNAL, PUBSUB_EXTERNAL };
+enum pubsub_audience {
+    PUBSUB_ALL,
+    PUBSUB_INTERNAL,
+    PUBSUB_EXTERNAL,
+    PUBSUB_INTERNAL_TLS,
+    PUBSUB_EXTERNAL_TLS
+};
+enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls);
 void pubsub_tell_some(struct core *core, struct slice channel, struct slice text,
                       enum pubsub_audience audience);
 /* To those of all nodes. True: it was told here, to @count clients. False: that is going on; head.publish of

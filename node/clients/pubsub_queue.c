@@ -77,10 +77,16 @@ static struct push_text *make_text(struct core *core, const struct message *mess
     return text;
 }
 
+enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls)
+{
+    if (is_tls) return is_internal ? PUBSUB_INTERNAL_TLS : PUBSUB_EXTERNAL_TLS;
+    return is_internal ? PUBSUB_INTERNAL : PUBSUB_EXTERNAL;
+}
+
 static bool is_for(const struct message *message, const struct session *session)
 {
     return message->audience == PUBSUB_ALL ||
-           session->is_internal == (message->audience == PUBSUB_INTERNAL);
+           message->audience == pubsub_audience_of(session->is_internal, session->is_tls);
 }
 
 static void tell_one(struct core *core, struct push *push, struct message *message)

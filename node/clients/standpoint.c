@@ -11,17 +11,17 @@ bool standpoint_is_internal(const struct core *core, const char *address)
 
 struct standpoint standpoint_of(const struct session *session, bool is_cluster)
 {
-    return (struct standpoint){.is_internal = session->is_internal, .is_cluster = is_cluster};
+    return (struct standpoint){
+        .is_internal = session->is_internal, .is_cluster = is_cluster, .is_tls = session->is_tls};
 }
 
 bool standpoint_find(const struct core *core, struct standpoint standpoint,
                      const struct peer_identity *member, struct config_address *address)
 {
     struct config_address peer;
-    const struct config_address *own = standpoint.is_cluster ? &core->config->cluster_client
-                                                             : &core->config->client;
-    const char *advertised = standpoint.is_cluster ? member->cluster_client_address
-                                                   : member->client_address;
+    const struct config_address *own = config_listener_address(
+        core->config, config_listener_for(core->config, standpoint.is_cluster, standpoint.is_tls));
+    const char *advertised = peer_client_address(member, standpoint.is_cluster, standpoint.is_tls);
     if (!config_parse_address(advertised, address)) return false;
     if (!standpoint.is_internal || own->host[0] == 0) return true;
     if (!config_parse_address(member->peer_address, &peer)) return true;

@@ -18,6 +18,7 @@ struct session;
 struct standpoint {
     bool is_internal; /* It comes from such a network, */
     bool is_cluster;  /* and wants listeners for Redis Cluster clients. */
+    bool is_tls;      /* It speaks TLS. */
 };
 
 /* Of a client that has just come from @address, host:port. */

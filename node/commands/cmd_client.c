@@ -106,7 +106,7 @@ struct chosen {
 static const char *listener_of(const struct core *core, const struct session *session)
 {
     const bool is_cluster = session->face == CORE_FACE_CLUSTER;
-    return is_cluster ? core->config->advertise_cluster_client : core->config->advertise_client;
+    return peer_client_address(&core->peers.self, is_cluster, session->is_tls);
 }
 
 static bool is_chosen(const struct core *core, const struct session *session,

@@ -89,9 +89,11 @@ void cmd_cluster_shards(struct eval *eval)
     resp_put_array(eval->out, topology.count);
     for (uint32_t i = 0; i < topology.count; i++) {
         const struct cmd_node *node = &topology.nodes[i];
-        resp_put_map(eval->out, 7, eval->protocol);
+        resp_put_map(eval->out, eval->session->is_tls ? 8 : 7, eval->protocol);
         eval_field(eval, "id", node->id);
         eval_field_int(eval, "port", node->port);
+        /* Clients with TLS read the one or the other. */
+        if (eval->session->is_tls) eval_field_int(eval, "tls-port", node->port);
         eval_field(eval, "ip", node->host);
         eval_field(eval, "endpoint", node->host);
         eval_field(eval, "role", node->leads ? "master" : "replica");

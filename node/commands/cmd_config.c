@@ -270,6 +270,7 @@ void cmd_config_resetstat(struct eval *eval)
     struct core *core = eval->core;
     core->stats = (struct core_stats){.turns_total = core->stats.turns_total};
     core->rates = (struct core_rates){.at_ms = 0};
+    core->tls.handshakes_total = core->tls.refused_total = core->tls.reloads_total = 0;
     core->rounds = (struct latency){.count = 0};
     core->shard.expired_count = 0;
     memset(core->errors.codes, 0, sizeof core->errors.codes);

@@ -113,7 +113,7 @@ void cmd_kv_status(struct eval *eval)
     struct status status;
     char client[ADDRESS_SIZE_MAX + 1];
     status_of(eval->core, &status);
-    resp_put_map(eval->out, 16, eval->protocol);
+    resp_put_map(eval->out, 17, eval->protocol);
     eval_field(eval, "name", status.name);
     eval_field(eval, "id", status.id);
     eval_field(eval, "role", status.role);
@@ -131,6 +131,11 @@ void cmd_kv_status(struct eval *eval)
     eval_field(eval, "peer", status.peer);
     eval_field(eval, "cluster", status.cluster);
     eval_field_int(eval, "level", status.level);
+    resp_put_text(eval->out, "warnings");
+    resp_put_array(eval->out, status.warning_count);
+    for (uint32_t i = 0; i < status.warning_count; i++) {
+        resp_put_text(eval->out, status.warnings[i]);
+    }
 }
 
 void cmd_kv_leader(struct eval *eval)

@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "node/cluster/steward_view.h"
+#include "node/commands/status.h"
 #include "node/core_inner.h"
 #include "node/setup/admission.h"
 #include "node/shard/eval.h"
@@ -605,10 +606,10 @@ static void put_member(struct wish *wish, const struct guard_member *member)
         if (node->id != member->id) continue;
         struct enrolment row = row_of(wish, node);
         const char *note = steward_why(core, row.id);
-        const char *client = peer != NULL ? peer->identity.client_address : "";
+        const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
         if (row.state == ENROLMENT_LEAVING && note[0] == 0) note = "is being removed";
         (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-        put_row(wish->eval, &row, is_self ? core->peers.self.client_address : client,
+        put_row(wish->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
                 member->role == GUARD_VOTER ? "voter" : "learner", node->is_connected, note);
     }
 }

@@ -208,7 +208,7 @@ static bool tell_switch(struct core *core, struct standpoint standpoint)
     (void)snprintf(text, sizeof text, "%s %s %u %s %u", core->config->sentinel_master, old.host,
                    old.port, new.host, new.port);
     pubsub_tell_some(core, slice_text("+switch-master"), slice_text(text),
-                     standpoint.is_internal ? PUBSUB_INTERNAL : PUBSUB_EXTERNAL);
+                     pubsub_audience_of(standpoint.is_internal, standpoint.is_tls));
     return true;
 }
 
@@ -216,7 +216,9 @@ void cmd_sentinel_turn(struct core *core)
 {
     const uint64_t leader = replica_leader(core->shard.replica);
     if (leader == 0 || leader == core->leader_told || !leader_in_reach(core)) return;
-    if (!tell_switch(core, (struct standpoint){.is_internal = false})) return;
-    (void)tell_switch(core, (struct standpoint){.is_internal = true});
-    core->leader_told = leader;
+    bool is_told = tell_switch(core, (struct standpoint){.is_internal = false});
+    is_told |= tell_switch(core, (struct standpoint){.is_internal = true});
+    is_told |= tell_switch(core, (struct standpoint){.is_internal = false, .is_tls = true});
+    is_told |= tell_switch(core, (struct standpoint){.is_internal = true, .is_tls = true});
+    if (is_told) core->leader_told = leader;
 }

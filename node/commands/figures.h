@@ -84,6 +84,8 @@ struct figures_node {
     uint64_t room, write_pending_ms, install_size, install_total;
     bool is_cluster, leads, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
     bool is_full, is_full_here, is_index_full, hangs;
+    uint64_t tls_end_s, peer_tls_end_s;
+    bool is_tls_ending, is_tls_stale;
     struct replica_stats raft;
     struct latency log_writes;
     uint32_t refused_by, members, members_in_reach, level;

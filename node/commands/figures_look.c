@@ -11,7 +11,7 @@
 #include "storage/store_ship.h"
 
 /* A standalone client may write to any node: each one is a master to it. */
-static void look_at_roles(struct core *core, struct figures_node *node)
+static void look_at_roles(struct core *core, bool is_tls, struct figures_node *node)
 {
     const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
     struct config_address master = {0};
@@ -22,7 +22,9 @@ static void look_at_roles(struct core *core, struct figures_node *node)
         node->followers += core->peers.list[i].is_known && core->peers.list[i].is_connected;
     }
     if (node->leads || !node->is_cluster) return;
-    if (leader != NULL) (void)config_parse_address(leader->identity.client_address, &master);
+    if (leader != NULL) {
+        (void)config_parse_address(peer_client_address(&leader->identity, false, is_tls), &master);
+    }
     (void)snprintf(node->host, sizeof node->host, "%s", master.host);
     node->redis_role = "slave";
     node->followers = FIGURE_UNKNOWN;
@@ -72,6 +74,16 @@ static void look_at_keys(const struct shard *shard, struct figures_node *node)
                             : 100;
 }
 
+static void look_at_tls(const struct core_tls *tls, struct figures_node *node)
+{
+    uint64_t *ends[CORE_SIDE_COUNT] = {&node->tls_end_s, &node->peer_tls_end_s};
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        *ends[i] = tls->sides[i].end_s != 0 ? tls->sides[i].end_s : FIGURE_UNKNOWN;
+        node->is_tls_ending |= tls->sides[i].ending[0] != 0;
+        node->is_tls_stale |= tls->sides[i].stale[0] != 0;
+    }
+}
+
 static void look_at_node(struct figures *figures)
 {
     struct core *core = figures->core;
@@ -85,7 +97,10 @@ static void look_at_node(struct figures *figures)
     meter_tick(core);
     node->is_cluster = figures->session != NULL && figures->session->face == CORE_FACE_CLUSTER;
     node->mode = node->is_cluster ? "cluster" : "standalone";
-    node->port = node->is_cluster ? config->cluster_client.port : config->client.port;
+    const bool is_tls = figures->session != NULL && figures->session->is_tls;
+    node->port = config_listener_address(config,
+                                         config_listener_for(config, node->is_cluster, is_tls))
+                     ->port;
     node->run_id = core->run_id;
     node->time_us = shard->now.wall_ms * 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
@@ -108,7 +123,8 @@ static void look_at_node(struct figures *figures)
     node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
     look_at_replica(shard, node);
     look_at_keys(shard, node);
-    look_at_roles(core, node);
+    look_at_roles(core, is_tls, node);
+    look_at_tls(&core->tls, node);
 }
 
 static void look_at_store(struct figures *figures)

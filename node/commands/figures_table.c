@@ -467,6 +467,31 @@ static const struct figure latencystats[] = {
           .help = "One line for each command: what 50, 99 and 99.9 % of calls did not exceed.")},
 };
 
+static const struct figure tls[] = {
+    {GAUGE(.info = "tls_certificate_end", .metric = "tls_certificate_end_timestamp_seconds",
+           NODE(tls_end_s),
+           .help = "When the first certificate or authority for clients ends, in seconds since "
+                   "1970. Left out without TLS.")},
+    {GAUGE(.info = "tls_peer_certificate_end",
+           .metric = "tls_peer_certificate_end_timestamp_seconds", NODE(peer_tls_end_s),
+           .help = "When the first certificate or authority for nodes ends, in seconds since 1970. "
+                   "Left out without TLS.")},
+    {GAUGE(.info = "tls_certificate_ending", .metric = "tls_certificate_ending",
+           NODE(is_tls_ending),
+           .help = "1 while a certificate or authority ends within 30 days, or has ended.",
+           .act = "it is 1: `kvctl status` names the file to renew")},
+    {GAUGE(.info = "tls_files_refused", .metric = "tls_files_refused", NODE(is_tls_stale),
+           .help = "1 while changed files of TLS cannot be used, so that earlier ones are.",
+           .act = "it stays 1: the next start may fail; `kvctl status` says why")},
+    {COUNTER(.info = "tls_reloads", .metric = "tls_reloads_total", CORE(tls.reloads_total),
+             .help = "Times that files of TLS were read again and taken.")},
+    {COUNTER(.info = "tls_handshakes", .metric = "tls_handshakes_total", CORE(tls.handshakes_total),
+             .help = "Incoming connections that finished a TLS handshake.")},
+    {COUNTER(.info = "tls_refused", .metric = "tls_refused_total", CORE(tls.refused_total),
+             .help = "Incoming connections that were plain, too slow, or failed the handshake.",
+             .act = "it grows: the log names addresses and reasons")},
+};
+
 static const struct figure cluster[] = {
     {GAUGE(.info = "cluster_enabled", NODE(is_cluster),
            .help = "1 on the listener `cluster-client`, else 0.")},
@@ -487,6 +512,7 @@ static const struct figures_section sections[] = {
     {"Stats", ROWS(stats)},
     {"Replication", ROWS(replication)},
     {"Raft", ROWS(raft)},
+    {"TLS", ROWS(tls)},
     {"CPU", ROWS(cpu)},
     {"Commandstats", ROWS(commandstats), .is_extra = true},
     {"Errorstats", ROWS(errorstats)},

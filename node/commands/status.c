@@ -14,6 +14,39 @@ static const char *role_of(const struct core *core)
     return (core->peers.self_votes & PEER_VOTES_NEWEST) != 0 ? "follower" : "learner";
 }
 
+/* An empty @text is none. It may hold a path, and ends in JSON and HTML. */
+static void warn(struct status *status, const char *text)
+{
+    if (text[0] == 0 || status->warning_count == STATUS_WARNINGS_MAX) return;
+    char *warning = status->warnings[status->warning_count++];
+    (void)snprintf(warning, STATUS_WARNING_SIZE, "%s", text);
+    for (char *at = warning; *at != 0; at++) {
+        if (*at < ' ' || *at > '~' || strchr("\"\\<>&", *at) != NULL) *at = '?';
+    }
+}
+
+/* Every warning of KV.STATUS, /status and the web page is added here. */
+static void add_warnings(const struct core *core, struct status *status)
+{
+    const struct config *config = core->config;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        warn(status, core->tls.sides[i].ending);
+        warn(status, core->tls.sides[i].stale);
+    }
+    if (config->allow_plain_clients && config->tls_cert_file[0] != 0) {
+        warn(status, "allow-plain-clients is on: turn it off when all clients speak TLS");
+    }
+    if (config->allow_plain_peers && config->peer_cert_file[0] != 0) {
+        warn(status, "allow-plain-peers is on: turn it off when all nodes speak TLS");
+    }
+}
+
+const char *status_client(const struct peer_identity *member, bool is_cluster)
+{
+    const char *ordinary = peer_client_address(member, is_cluster, false);
+    return ordinary[0] != 0 ? ordinary : peer_client_address(member, is_cluster, true);
+}
+
 void status_of(struct core *core, struct status *status)
 {
     const struct replica *replica = core->shard.replica;
@@ -31,12 +64,13 @@ void status_of(struct core *core, struct status *status)
         .keys = keydir_visible(keys) - keydir_due(keys, core->shard.now),
         .disk_size = store_stats(store).disk_size,
         .version = KV_VERSION,
-        .client = core->peers.self.client_address,
+        .client = status_client(&core->peers.self, false),
         .peer = core->peers.self.peer_address,
         .cluster = core->config->cluster_token,
         .level = level_logged(&core->shard),
     };
     (void)snprintf(status->id, sizeof status->id, "%016" PRIx64, core->identity.node_id);
+    add_warnings(core, status);
     const bool serving = leader_serves(core, reason);
     loss_describe(&core->shard, status->health, sizeof status->health);
     if (loss_quarantined(&core->shard)) return;
@@ -77,6 +111,11 @@ static void status_json(const struct core *core, const struct status *status, st
                status->committed, status->applied, status->last, status->keys, status->disk_size,
                status->version, status->health, status->client, status->peer, status->cluster,
                status->level);
+    buf_printf(body, ",\"tls_client\":\"%s\",\"warnings\":[", core->peers.self.tls_client_address);
+    for (uint32_t i = 0; i < status->warning_count; i++) {
+        buf_printf(body, "%s\"%s\"", i > 0 ? "," : "", status->warnings[i]);
+    }
+    buf_text(body, "]");
     outage_json(core, body);
     buf_text(body, "}\n");
 }
@@ -115,7 +154,11 @@ static void status_page(const struct core *core, const struct status *status, st
                "1em;text-align:left}</style><h1>FlashKV, %s</h1><p>",
                status->name, status->name);
     put_role(body, status);
-    buf_printf(body, ". Health: %s</p><table>", status->health);
+    buf_printf(body, ". Health: %s</p>", status->health);
+    for (uint32_t i = 0; i < status->warning_count; i++) {
+        buf_printf(body, "<p><strong>Warning:</strong> %s</p>", status->warnings[i]);
+    }
+    buf_text(body, "<table>");
     buf_printf(body,
                "<tr><th>term<td>%" PRIu64 "<tr><th>committed<td>%" PRIu64
                "<tr><th>applied<td>%" PRIu64 "<tr><th>keys<td>%" PRIu64 "<tr><th>size on disk<td>",
@@ -138,9 +181,9 @@ static void status_page(const struct core *core, const struct status *status, st
 
 void status_deny_client(const struct core *core, const char *whose, struct buf *out)
 {
+    const char *client = status_client(&core->peers.self, false);
     buf_printf(out, "-DENIED this port is for %s; clients are served at %s\r\n", whose,
-               core->config->advertise_client[0] != 0 ? core->config->advertise_client
-                                                      : core->config->advertise_cluster_client);
+               client[0] != 0 ? client : status_client(&core->peers.self, true));
 }
 
 int status_http(struct core *core, const char *path, struct buf *body, const char **type)

@@ -7,6 +7,9 @@
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 
+/* Both travel in one text of a node's greeting (raft/handshake.h). */
+#define ADVERTISE_TLS_SIZE_MAX (ADDRESS_SIZE_MAX - 15u)
+
 /* ---- values --------------------------------------------------------------------------------------------- */
 
 static bool copy_text(char *to, uint64_t capacity, struct slice text)
@@ -413,11 +416,14 @@ static bool collide(const struct config_address *a, const struct config_address 
 
 static const char *bad_relation(const struct config *config)
 {
-    const struct config_address *listeners[] = {&config->client, &config->cluster_client,
-                                                &config->peer, &config->http};
-    for (uint32_t i = 0; i < 4; i++) {
-        for (uint32_t j = i + 1; j < 4; j++) {
-            if (!collide(listeners[i], listeners[j])) continue;
+    for (enum config_listener i = 0; i < CONFIG_LISTENER_COUNT; i++) {
+        for (enum config_listener j = i + 1; j < CONFIG_LISTENER_COUNT; j++) {
+            if (!collide(config_listener_address(config, i), config_listener_address(config, j)))
+                continue;
+            if (j >= CONFIG_TLS_CLIENT) {
+                return "tls-client, tls-cluster-client and tls-http: each takes a port of its own; "
+                       "without them the ordinary ports speak TLS";
+            }
             return "client, cluster-client, peer and http: two of them have the same address; each "
                    "takes a port of its own";
         }
@@ -429,6 +435,17 @@ static const char *bad_relation(const struct config *config)
         return "max-inflight: it must be at least max-value";
     }
     return NULL;
+}
+
+/* A TLS listener on the address of its @ordinary one is reached at the host that is @advertised for that. */
+static struct config_address beside(const struct config_address *tls,
+                                    const struct config_address *ordinary, const char *advertised)
+{
+    struct config_address told;
+    if (tls->host[0] == 0 || !config_parse_address(advertised, &told)) return *tls;
+    if (!host_any(tls->host) && strcmp(tls->host, ordinary->host) != 0) return *tls;
+    told.port = tls->port;
+    return told;
 }
 
 enum err config_finish(struct config *config, char *message)
@@ -446,6 +463,10 @@ enum err config_finish(struct config *config, char *message)
         (void)copy_text(config->advertise_peer, sizeof config->advertise_peer,
                         slice_text(self->address));
     }
+    const struct config_address tls_client = beside(&config->tls_client, &config->client,
+                                                    config->advertise_client);
+    const struct config_address tls_cluster = beside(
+        &config->tls_cluster_client, &config->cluster_client, config->advertise_cluster_client);
     const struct {
         const char *name;
         char *advertise;
@@ -454,6 +475,8 @@ enum err config_finish(struct config *config, char *message)
         {"client", config->advertise_client, &config->client},
         {"cluster-client", config->advertise_cluster_client, &config->cluster_client},
         {"peer", config->advertise_peer, &config->peer},
+        {"tls-client", config->advertise_tls_client, &tls_client},
+        {"tls-cluster-client", config->advertise_tls_cluster_client, &tls_cluster},
     };
     for (uint32_t i = 0; i < sizeof told / sizeof told[0]; i++) {
         if (fill_advertise(told[i].advertise, told[i].listener, alone)) continue;
@@ -461,6 +484,13 @@ enum err config_finish(struct config *config, char *message)
             ERR_INVALID, message,
             "advertise-%s: it is needed because %s listens on all addresses; it takes %s",
             told[i].name, told[i].name, ADVERTISE_VALUES);
+    }
+    if (strlen(config->advertise_tls_client) + strlen(config->advertise_tls_cluster_client) >
+        ADVERTISE_TLS_SIZE_MAX) {
+        return err_say(ERR_INVALID, message,
+                       "advertise-tls-client and advertise-tls-cluster-client: together they take "
+                       "at most %u bytes",
+                       ADVERTISE_TLS_SIZE_MAX);
     }
     return OK;
 }
@@ -477,7 +507,7 @@ enum err config_change(struct config *config, uint32_t at, struct slice value, c
 enum err config_related(const struct config *config, char *message)
 {
     const char *relation = bad_relation(config);
-    if (relation == NULL) return OK;
+    if (relation == NULL) return config_tls_related(config, message);
     return err_say(ERR_INVALID, message, "%s", relation);
 }
 

@@ -53,6 +53,9 @@ struct config {
     struct config_address cluster_client; /* default off */
     struct config_address peer;
     struct config_address http;
+    struct config_address tls_client, tls_cluster_client, tls_http; /* default off */
+    char advertise_tls_client[ADDRESS_SIZE_MAX + 1];
+    char advertise_tls_cluster_client[ADDRESS_SIZE_MAX + 1];
     char advertise_client[ADDRESS_SIZE_MAX +
                           1]; /* host:port; filled from the listener when not given */
     char advertise_cluster_client[ADDRESS_SIZE_MAX + 1];
@@ -126,6 +129,25 @@ enum err config_finish(struct config *config, char *message);
 /* Whether connections from other machines can reach this listener; false when it is off. A name other
  * than localhost counts as reachable. */
 bool config_address_public(const struct config_address *address);
+
+enum config_listener {
+    CONFIG_CLIENT,
+    CONFIG_CLUSTER,
+    CONFIG_PEER,
+    CONFIG_HTTP,
+    CONFIG_TLS_CLIENT,
+    CONFIG_TLS_CLUSTER,
+    CONFIG_TLS_HTTP,
+    CONFIG_LISTENER_COUNT
+};
+const char *config_listener_name(enum config_listener listener); /* of its option */
+const struct config_address *config_listener_address(const struct config *config,
+                                                     enum config_listener listener);
+/* Which connections a listener takes now. It may be both kinds; one that is off takes neither. */
+bool config_takes_plain(const struct config *config, enum config_listener listener);
+bool config_takes_tls(const struct config *config, enum config_listener listener);
+/* The one by which such a client comes. */
+enum config_listener config_listener_for(const struct config *config, bool is_cluster, bool is_tls);
 
 /* The options as a table, for --help, CONFIG GET and docs: NULL past the end. */
 struct config_option {

@@ -40,4 +40,7 @@ struct row {
 extern const struct row config_rows[];
 extern const uint32_t config_row_count;
 
+/* ERR_INVALID: an option of TLS lacks another one, as @message says. */
+enum err config_tls_related(const struct config *config, char *message);
+
 #endif
