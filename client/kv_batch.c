@@ -24,8 +24,15 @@ static void release(const struct kv_batch *batch, void *pointer)
     if (pointer != NULL) (void)batch->allocator->resize(batch->allocator->context, pointer, 0);
 }
 
+void kv_batch_wipe(struct kv_batch *batch)
+{
+    if (batch->has_secret) explicit_bzero(batch->out.data, batch->out.size);
+    batch->has_secret = false;
+}
+
 void kv_batch_close(struct kv_batch *batch)
 {
+    kv_batch_wipe(batch);
     kv_buffer_close(batch->allocator, &batch->out);
     kv_buffer_close(batch->allocator, &batch->in);
     release(batch, batch->items);
@@ -43,6 +50,7 @@ void kv_batch_trim(struct kv_batch *batch)
 void kv_batch_clear(struct kv_batch *batch)
 {
     const struct kv_buffer in = batch->in;
+    kv_batch_wipe(batch);
     if (batch->out.capacity > SIZE_KEPT ||
         batch->reply_capacity * sizeof *batch->replies > SIZE_KEPT ||
         batch->capacity * sizeof *batch->items > SIZE_KEPT) {
@@ -121,6 +129,7 @@ static enum kv_err add(struct kv_batch *batch, bool read, bool once, const struc
     at += put_head(at, '*', count + (once ? 3 : 0));
     if (once) item->stamp = put_once(batch, &at);
     batch->once_count += once;
+    batch->has_secret = batch->has_secret || kv_is_secret(args[0]);
     for (size_t i = 0; i < count; i++) at = put_bulk(at, args[i]);
     batch->out.size = (size_t)(at - batch->out.data);
     item->end = batch->out.size;

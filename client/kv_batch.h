@@ -100,7 +100,8 @@ struct kv_batch {
     struct kv_item *items;
     size_t count;
     size_t capacity;
-    size_t once_count;      /* commands with an id */
+    bool has_secret;   /* out may hold a password: it is wiped before it is used again or freed */
+    size_t once_count; /* commands with an id */
     struct resp_reply flat; /* the reply that was read last */
     bool cut;               /* its texts have zero bytes behind them, where the CR was */
     struct kv_reply *replies;
@@ -111,6 +112,7 @@ void kv_batch_init(struct kv_batch *batch, const struct kv_allocator *allocator)
 void kv_batch_close(struct kv_batch *batch);
 /* Begins a new list. What the last one was answered is there until this one is prepared: it may be an argument. */
 void kv_batch_clear(struct kv_batch *batch);
+void kv_batch_wipe(struct kv_batch *batch); /* its commands, if one may hold a password */
 void kv_batch_trim(struct kv_batch *batch); /* gives back the memory of a large reply */
 /* KV_ERR_INVALID: no argument, too many, or too long. */
 enum kv_err kv_batch_add(struct kv_batch *batch, bool read, const struct kv_bytes *args,

@@ -39,8 +39,8 @@ struct kv_cluster {
 
 /* Asks every node for its status; those that do not answer are "down". */
 KV_API enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster);
-/* After kv_status(): warning @at (from 0) of cluster->nodes[@node], such as of a certificate that ends soon; NULL behind
- * the last one. What kv_status() gave stays valid. */
+/* After kv_status(): warning @at (from 0) of cluster->nodes[@node], such as of a certificate that ends soon; NULL
+ * behind the last one. What kv_status() gave stays valid. */
 KV_API const char *kv_status_warning(const struct kv *kv, size_t node, size_t at);
 /* The members as the node knows them that the handle talks to. */
 KV_API enum kv_err kv_members(struct kv *kv, struct kv_cluster *cluster);

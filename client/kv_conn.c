@@ -32,13 +32,6 @@ static void greet(struct kv_conn *conn)
     }
 }
 
-/* It may hold the password. */
-static void wipe_greeting(struct kv_conn *conn)
-{
-    const struct kv_buffer *out = &conn->greeting.batch.out;
-    if (out->size > 0) explicit_bzero(out->data, out->size);
-}
-
 static void shake(struct kv_conn *conn)
 {
     const enum kv_socket_status status = kv_tls_shake(conn->tls, &conn->is_full);
@@ -376,7 +369,7 @@ static void end_try(struct kv_conn *conn, struct kv_op *op)
     hand_over(conn, op);
     kv_op_settle(op, KV_SOCKET_OK);
     if (op == &conn->greeting) {
-        wipe_greeting(conn);
+        kv_batch_wipe(&conn->greeting.batch);
         kv_route_greeted(conn);
     }
     if (op == &async->question) kv_route_answered(async);
@@ -595,7 +588,7 @@ void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)
         hand_over(conn, asked->op);
     }
     note_refusal(conn);
-    wipe_greeting(conn);
+    kv_batch_wipe(&conn->greeting.batch);
     kv_tls_destroy(conn->tls);
     conn->tls = NULL;
     if (!conn->leaving) kv_nodes_missed(&conn->async->nodes, conn->address);

@@ -180,6 +180,7 @@ enum kv_err kv_txn_words(const struct kv_allocator *allocator, const struct kv_t
 bool kv_txn_read(const struct kv_reply *reply, int64_t *held, const struct kv_reply **replies);
 /* Commands after which a connection is no longer what the library takes it for. */
 bool kv_changes_connection(const struct kv_bytes *args, size_t count);
+bool kv_is_secret(struct kv_bytes name);                    /* commands that may hold a password */
 bool kv_is_lock(const struct kv_bytes *args, size_t count); /* KV.LOCK, with or without WAIT */
 int64_t kv_lock_wait_ms(const struct kv_bytes *args,
                         size_t count); /* what is behind WAIT, else 0 */

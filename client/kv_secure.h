@@ -18,8 +18,8 @@
  * Without TLS the password crosses the network readably. It is in no message and no line of the log hook, and the
  * library wipes its copies.
  *
- * Renewal. A new connection uses the files as they are then: authorities, certificate, key and password. While they make
- * no sense, such as a new certificate beside the old key, it uses what was read before and tells the log hook.
+ * Renewal. A new connection uses the files as they are then: authorities, certificate, key and password. While they
+ * make no sense, such as a new certificate beside the old key, it uses what was read before and tells the log hook.
  *
  * Linking. The shared library brings OpenSSL 3 with it. The static one loads the system's when TLS is first used, so it
  * needs nothing more on the link line. "pkg-config --static" and CMake link OpenSSL into the program instead.

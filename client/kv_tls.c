@@ -225,7 +225,7 @@ static const char *lasting_cause(const struct kv_tls *tls, int reason)
     }
 }
 
-/* Of a call that SSL_get_error() judged as @error. In TLS 1.3 a refusal of our certificate comes behind the handshake. */
+/* Of a call that SSL_get_error() judged as @error. In TLS 1.3 a refusal of our certificate follows the handshake. */
 static enum kv_socket_status judge(struct kv_tls *tls, int error)
 {
     if (error == SSL_ERROR_NONE) return KV_SOCKET_OK;

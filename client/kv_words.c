@@ -241,6 +241,11 @@ int64_t kv_lock_wait_ms(const struct kv_bytes *args, size_t count)
     return wait_ms;
 }
 
+bool kv_is_secret(struct kv_bytes name)
+{
+    return is_word(name, "HELLO") || is_word(name, "ACL") || is_word(name, "CONFIG");
+}
+
 bool kv_changes_connection(const struct kv_bytes *args, size_t count)
 {
     static const char *const names[] = {

@@ -53,6 +53,9 @@ enum ctl_option {
     CTL_WAIT,
     CTL_LEARNER,
     CTL_DRY_RUN,
+    CTL_GENERATE,
+    CTL_CERT_ONLY,
+    CTL_KEEP,
     CTL_OPTION_COUNT,
 };
 
@@ -189,6 +192,7 @@ void ctl_json_decimal(const char *name, const char *text);
 void ctl_json_true(const char *name);
 void ctl_json_bool(const char *name, bool value);
 void ctl_json_list_begin(const char *name); /* objects may follow */
+void ctl_json_item(const char *text);       /* or texts */
 void ctl_json_list_end(void);
 
 /* Columns as wide as their longest cell. The first row is the head. */

@@ -16,6 +16,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_files.h"
 #include "storage/backup.h"
 
@@ -217,13 +218,9 @@ static enum job_result ask_index(struct job *job, uint64_t *index)
 
 static enum job_result connect_node(struct job *job)
 {
-    struct kv_options settings;
     kv_close(job->kv);
     job->kv = NULL;
-    kv_options_init(&settings);
-    settings.nodes = job->node->client;
-    settings.timeout_ms = job->ctl->timeout_ms;
-    enum kv_err err = kv_connect(&settings, &job->kv);
+    enum kv_err err = ctl_access_connect(job->ctl, job->node->client, &job->kv);
     if (job->kv == NULL) return fail(job, CTL_REFUSED, "no_memory", "no memory");
     if (err == KV_OK) err = kv_stay(job->kv, job->node->client);
     return err == KV_OK ? JOB_DONE : judge(job, job->kv, err);

@@ -38,7 +38,7 @@ static uint64_t ask_level(struct ctl *ctl)
     return err == KV_OK ? ctl_field_number(reply, "level") : 0;
 }
 
-static void put_status_json(const struct kv_cluster *cluster, uint64_t level)
+static void put_status_json(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level)
 {
     ctl_json_begin();
     ctl_json_text("cluster", cluster->cluster);
@@ -61,6 +61,11 @@ static void put_status_json(const struct kv_cluster *cluster, uint64_t level)
         ctl_json_uint("disk_bytes", node->disk_bytes);
         ctl_json_text("version", node->version);
         ctl_json_text("health", node->health);
+        ctl_json_list_begin("warnings");
+        for (size_t at = 0; kv_status_warning(ctl->kv, i, at) != NULL; at++) {
+            ctl_json_item(kv_status_warning(ctl->kv, i, at));
+        }
+        ctl_json_list_end();
         ctl_json_end();
     }
     ctl_json_list_end();
@@ -93,6 +98,19 @@ static void put_status_row(struct ctl_table *table, const struct kv_node *node)
     ctl_table_cell(table, 9, CTL_PLAIN, "%s", node->version);
 }
 
+static void put_warnings(const struct ctl *ctl, const struct kv_cluster *cluster)
+{
+    for (size_t i = 0; i < cluster->node_count; i++) {
+        for (size_t at = 0; kv_status_warning(ctl->kv, i, at) != NULL; at++) {
+            (void)fputs(ctl->colour ? "\033[33mwarning\033[0m: " : "warning: ", stdout);
+            ctl_put_text(kv_text(cluster->nodes[i].name), true);
+            (void)fputs(": ", stdout);
+            ctl_put_text(kv_text(kv_status_warning(ctl->kv, i, at)), true);
+            (void)fputc('\n', stdout);
+        }
+    }
+}
+
 static void put_status_text(const struct ctl *ctl, const struct kv_cluster *cluster, uint64_t level)
 {
     static const char *const names[] = {"NAME", "ROLE", "CLIENT", "TERM",    "COMMITTED", "APPLIED",
@@ -106,6 +124,7 @@ static void put_status_text(const struct ctl *ctl, const struct kv_cluster *clus
     if (level > 0) (void)printf(", level %" PRIu64, level);
     (void)fputc('\n', stdout);
     ctl_table_print(&table, ctl->colour);
+    put_warnings(ctl, cluster);
 }
 
 enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
@@ -116,7 +135,7 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
     if (err != KV_OK) return ctl_failed(ctl, err);
     const uint64_t level = ask_level(ctl);
     if (ctl->json) {
-        put_status_json(&cluster, level);
+        put_status_json(ctl, &cluster, level);
     } else {
         put_status_text(ctl, &cluster, level);
     }

@@ -4,6 +4,8 @@
 #include <stdlib.h>
 #include <strings.h>
 
+#include "client/kvctl/ctl_access.h"
+
 #define ANSWER_TIMEOUT_MS 300
 
 static void offer(struct ctl_offers *offers, const char *text, const char *candidate)
@@ -18,6 +20,12 @@ static void offer(struct ctl_offers *offers, const char *text, const char *candi
 
 /* ---- what the cluster knows ------------------------------------------------------------------ */
 
+/* A tab must not ask for a password. */
+static bool is_connected(struct ctl *ctl)
+{
+    return ctl_access_settle(ctl, false) == CTL_DONE && ctl_connect(ctl) == CTL_DONE;
+}
+
 /* Keys that begin with @text; those that would need quotes are left out. */
 static void offer_keys(struct ctl *ctl, struct ctl_offers *offers, const char *text)
 {
@@ -25,7 +33,7 @@ static void offer_keys(struct ctl *ctl, struct ctl_offers *offers, const char *t
         .prefix = kv_text(text), .limit = CTL_OFFERS_MAX, .keys_only = 1};
     struct kv_scan *scan = NULL;
     struct kv_entry entry;
-    if (ctl_connect(ctl) != CTL_DONE) return;
+    if (!is_connected(ctl)) return;
     kv_set_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
     enum kv_err err = kv_scan_open(ctl->kv, &options, &scan);
     while (err == KV_OK && (err = kv_scan_next(scan, &entry)) == KV_OK) {
@@ -43,12 +51,24 @@ static void offer_keys(struct ctl *ctl, struct ctl_offers *offers, const char *t
 static void offer_members(struct ctl *ctl, struct ctl_offers *offers, const char *text)
 {
     struct kv_cluster cluster;
-    if (ctl_connect(ctl) != CTL_DONE) return;
+    if (!is_connected(ctl)) return;
     kv_set_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
     if (kv_members(ctl->kv, &cluster) == KV_OK) {
         for (size_t i = 0; i < cluster.node_count; i++) offer(offers, text, cluster.nodes[i].name);
     }
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
+}
+
+static void offer_users(struct ctl *ctl, struct ctl_offers *offers, const char *text)
+{
+    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("USERS")};
+    const struct kv_reply *names = NULL;
+    if (!is_connected(ctl)) return;
+    kv_next_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
+    if (kv_command(ctl->kv, KV_READ, words, 2, &names) != KV_OK) return;
+    for (size_t i = 0; i < names->count; i++) {
+        if (names->items[i].type == KV_STRING) offer(offers, text, names->items[i].data);
+    }
 }
 
 /* ---- what the tables say --------------------------------------------------------------------- */
@@ -72,6 +92,12 @@ static bool takes_member(const struct ctl_command *command, const char *second)
             command->run != ctl_member_add);
 }
 
+static bool takes_user(const struct ctl_command *command, const char *second)
+{
+    return second[0] != 0 && (command->run == ctl_user_rules || command->run == ctl_user_password ||
+                              command->run == ctl_user_remove);
+}
+
 /* Second and later words of the command @name. */
 static void offer_arguments(struct ctl *ctl, struct ctl_offers *offers, const char *text,
                             const char *name, const char *second)
@@ -90,6 +116,7 @@ static void offer_arguments(struct ctl *ctl, struct ctl_offers *offers, const ch
         }
         if (text[0] != '-' && strncmp(command->usage, "KEY", 3) == 0) offer_keys(ctl, offers, text);
         if (text[0] != '-' && takes_member(command, second)) offer_members(ctl, offers, text);
+        if (text[0] != '-' && takes_user(command, second)) offer_users(ctl, offers, text);
     }
     if (strcasecmp(name, "help") == 0) offer_names(ctl, offers, text);
 }
@@ -112,6 +139,9 @@ static void offer_globals(struct ctl_offers *offers, const char *text)
     for (size_t i = 0; text[0] == '-' && i < sizeof globals / sizeof globals[0]; i++) {
         offer(offers, text, globals[i]);
     }
+    for (size_t i = 0; text[0] == '-' && ctl_access_option_at(i) != NULL; i++) {
+        offer(offers, text, ctl_access_option_at(i));
+    }
 }
 
 /* The value of an option. Files are left to the shell, which offers them when it hears nothing. */
@@ -126,6 +156,17 @@ static void offer_value(struct ctl *ctl, struct ctl_offers *offers, const char *
     }
 }
 
+/* An option of the line that says how to reach the cluster. A bad one shows when the line is run. */
+static void note_option(struct ctl *ctl, const char *word, const char *value)
+{
+    char name[32];
+    const size_t size = strcspn(word, "=");
+    (void)snprintf(name, sizeof name, "%.*s", (int)size, word);
+    if (word[size] == '=') value = word + size + 1;
+    if (strcasecmp(name, "--nodes") == 0) ctl->nodes = value;
+    if (ctl_access_is_option(name)) (void)ctl_access_set(ctl, name, value);
+}
+
 enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
 {
     struct ctl_offers offers = {0};
@@ -137,10 +178,11 @@ enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
     for (size_t i = 0; i + 1 < args->count; i++) {
         const char *word = args->words[i].data;
         if (option != NULL) {
-            if (strcasecmp(option, "--nodes") == 0) ctl->nodes = word;
+            note_option(ctl, option, word);
             option = NULL;
         } else if (word[0] == '-') {
             option = ctl_takes_value(word) ? word : NULL;
+            if (option == NULL) note_option(ctl, word, "");
         } else if (count < 2) {
             names[count++] = word;
         }

@@ -5,6 +5,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "client/kvctl/ctl_access.h"
+
 #define MUCH_BYTES (1u << 20) /* written, from which on a ratio means something */
 #define NODES_MAX 64u
 #define NAME_SIZE 64u
@@ -48,12 +50,8 @@ static enum ctl_exit find_nodes(struct ctl *ctl, const struct ctl_args *args, st
 /* A connection to one node and no other; NULL: it was complained about. */
 static struct kv *connect_node(const struct ctl *ctl, const char *name, const char *address)
 {
-    struct kv_options settings;
     struct kv *kv = NULL;
-    kv_options_init(&settings);
-    settings.nodes = address;
-    settings.timeout_ms = ctl->timeout_ms;
-    enum kv_err err = address[0] != 0 ? kv_connect(&settings, &kv) : KV_ERR_REFUSED;
+    enum kv_err err = address[0] != 0 ? ctl_access_connect(ctl, address, &kv) : KV_ERR_REFUSED;
     if (err == KV_OK) err = kv_stay(kv, address);
     if (err == KV_OK) return kv;
     (void)ctl_complain(ctl, CTL_NO_ANSWER, kv_err_name(err), "%s: %s", name,

@@ -7,6 +7,8 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_access.h"
+
 #define LINE_WIDTH 80u
 
 /* ---- text ------------------------------------------------------------------------------------ */
@@ -323,6 +325,13 @@ void ctl_json_list_begin(const char *name)
     comma = false;
 }
 
+void ctl_json_item(const char *text)
+{
+    if (comma) (void)fputc(',', stdout);
+    put_json_string(stdout, kv_text(text));
+    comma = true;
+}
+
 void ctl_json_list_end(void)
 {
     (void)fputc(']', stdout);
@@ -392,7 +401,8 @@ enum ctl_exit ctl_failed(const struct ctl *ctl, enum kv_err err)
         return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err),
                             "there is no leader, which takes a majority of the nodes; %s", message);
     }
-    return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err), "%s", message);
+    return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err), "%s%s", message,
+                        ctl_access_hint(message));
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */

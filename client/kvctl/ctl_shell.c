@@ -7,6 +7,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_access.h"
+
 #ifdef KV_LIBEDIT
 #include <editline/readline.h>
 #include <sys/stat.h>
@@ -39,6 +41,7 @@ static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
     const char *wrong = NULL;
     char *memory = NULL;
     enum ctl_exit exit = CTL_DONE;
+    const size_t size = strlen(line);
     const struct ctl before = *ctl;
     const int count = ctl_split(line, words, columns, &memory, &wrong);
     const char *first = count > 0 ? words[0].data : "";
@@ -63,6 +66,7 @@ static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
     ctl->timeout_ms = before.timeout_ms;
     ctl->has_timeout = before.has_timeout;
     ctl->nodes = before.nodes;
+    if (memory != NULL) explicit_bzero(memory, size);
     free(memory);
     return exit;
 }
@@ -157,8 +161,9 @@ static enum ctl_exit run_terminal(struct ctl *ctl)
             break;
         }
         /* As in other shells a line that begins with a space is not kept: it may hold a secret. */
-        if (line[0] != 0 && line[0] != ' ') (void)add_history(line);
+        if (line[0] != 0 && line[0] != ' ' && !ctl_secret_is_in_line(line)) (void)add_history(line);
         (void)run_line(ctl, line, &over);
+        explicit_bzero(line, strlen(line));
         free(line);
     }
     if (remember) {

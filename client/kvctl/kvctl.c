@@ -6,6 +6,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_access.h"
 #include "storage/base/input.h"
 
 #define TIMEOUT_MAX_MS 86400000
@@ -76,6 +77,19 @@ static const struct ctl_command commands[] = {
     {"member", "address", "NAME PEER-ADDRESS [--dry-run]",
      "tell the others where a member has its peer listener now", 2, 2, BIT(CTL_DRY_RUN),
      ctl_member_address, false},
+    {"user", "list", "", "the users and their rules", 0, 0, 0, ctl_user_list, false},
+    {"user", "add", "NAME [RULE...] [--generate | --cert-only]",
+     "a new user, with rules as of ACL SETUSER: '~app:*' +@read +@write; the password is asked "
+     "for, or read from the standard input; --generate makes and prints one; --cert-only: only a "
+     "client certificate logs in",
+     1, CTL_WORDS_MAX, BIT(CTL_GENERATE) | BIT(CTL_CERT_ONLY), ctl_user_add, false},
+    {"user", "rules", "NAME RULE...",
+     "apply rules to a user, on top of those it has: off, -@write, resetkeys", 2, CTL_WORDS_MAX, 0,
+     ctl_user_rules, false},
+    {"user", "password", "NAME [--generate] [--keep]",
+     "a new password, given as for user add; --keep: the old ones stay valid", 1, 1,
+     BIT(CTL_GENERATE) | BIT(CTL_KEEP), ctl_user_password, false},
+    {"user", "remove", "NAME", "delete a user", 1, 1, 0, ctl_user_remove, false},
     {"check", NULL, "", "compare what the nodes hold, every key counted anew; 1 if they differ", 0,
      0, 0, ctl_check, false},
     {"disk", NULL, "[NAME]", "the files of each node: what lives in them, and what is garbage", 0,
@@ -132,6 +146,9 @@ static const struct {
     [CTL_WAIT] = {"--wait", true, "member"},
     [CTL_LEARNER] = {"--learner", false, NULL},
     [CTL_DRY_RUN] = {"--dry-run", false, NULL},
+    [CTL_GENERATE] = {"--generate", false, NULL},
+    [CTL_CERT_ONLY] = {"--cert-only", false, NULL},
+    [CTL_KEEP] = {"--keep", false, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -155,7 +172,7 @@ bool ctl_takes_value(const char *word)
     for (size_t i = 0; i < CTL_OPTION_COUNT; i++) {
         if (strcasecmp(options[i].name, word) == 0) return options[i].value;
     }
-    return is_global(word);
+    return is_global(word) || ctl_access_takes_value(word);
 }
 
 /* ---- help ------------------------------------------------------------------------------------ */
@@ -200,24 +217,57 @@ void ctl_help(const char *name)
         "  --help, --version\n"
         "  --                          what follows is no option\n"
         "\n"
+        "TLS and users:\n"
+        "  --tls                       speak TLS; each of the next four says so, too\n"
+        "  --cacert FILE               the authorities to trust; default: the system's\n"
+        "  --cert FILE                 a client certificate\n"
+        "  --key FILE                  its key\n"
+        "  --sni NAME                  the name that the nodes' certificates have;\n"
+        "                              default: the host of each address\n"
+        "  --user NAME                 log in as this user; default: default; on a\n"
+        "                              terminal a missing password is asked for\n"
+        "  --pass-file FILE            a file that holds the password\n"
+        "  --pass PASSWORD             the password; ps shows it until kvctl has started\n"
+        "\n"
+        "Their defaults are the environment's KVCTL_TLS (yes or no), KVCTL_CACERT,\n"
+        "KVCTL_CERT, KVCTL_KEY, KVCTL_SNI, KVCTL_USER, KVCTL_PASS_FILE and KVCTL_PASS.\n"
+        "\n"
         "Exit codes: 0 done, 1 refused or not found, 2 usage, 3 no leader or no answer,\n"
         "4 outcome unknown: a write that may have happened.");
 }
 
 /* What etcdctl, redis-cli and shells call it, and what it is here: docs/etcd.md has more. */
 static const char *const foreign[][2] = {
-    {"put", "set"},         {"delete", "del"},
-    {"remove", "del"},      {"rm", "del"},
-    {"keys", "scan"},       {"list", "scan"},
-    {"ls", "scan"},         {"range", "scan"},
-    {"subscribe", "watch"}, {"endpoint", "status"},
-    {"health", "status"},   {"info", "status"},
-    {"ping", "status"},     {"move-leader", "leader transfer"},
-    {"snapshot", "backup"}, {"compaction", "compact"},
-    {"defrag", "compact"},  {"--endpoints", "--nodes"},
-    {"--host", "--nodes"},  {"--port", "--nodes"},
-    {"-p", "--nodes"},      {"--write-out", "-o"},
-    {"-w", "-o"},           {"--lease", "--ttl"},
+    {"put", "set"},
+    {"delete", "del"},
+    {"remove", "del"},
+    {"rm", "del"},
+    {"keys", "scan"},
+    {"list", "scan"},
+    {"ls", "scan"},
+    {"range", "scan"},
+    {"subscribe", "watch"},
+    {"endpoint", "status"},
+    {"health", "status"},
+    {"info", "status"},
+    {"ping", "status"},
+    {"move-leader", "leader transfer"},
+    {"snapshot", "backup"},
+    {"compaction", "compact"},
+    {"defrag", "compact"},
+    {"--endpoints", "--nodes"},
+    {"--host", "--nodes"},
+    {"--port", "--nodes"},
+    {"-p", "--nodes"},
+    {"--write-out", "-o"},
+    {"-w", "-o"},
+    {"--lease", "--ttl"},
+    {"acl", "user"},
+    {"role", "user rules"},
+    {"auth", "--user"},
+    {"-a", "--pass"},
+    {"--password", "--pass"},
+    {"--askpass", "--user"},
 };
 
 static void guess_foreign(struct input_guess *guess, const char *name)
@@ -258,14 +308,19 @@ static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args)
 
 /* ---- arguments ------------------------------------------------------------------------------- */
 
-/* An option begins with "-"; "-5" is a number and "-" a word. */
-static bool is_option(const char *word)
+/* An option begins with "-"; "-5" is a number and "-" a word, and so are the rules of a user: -@write. */
+static bool is_option(const char *word, const struct ctl_args *args)
 {
+    const bool may_be_rule = args->count >= 3 && strcasecmp(args->words[0].data, "user") == 0;
+    if (may_be_rule && strncmp(word, "--", 2) != 0) {
+        return strcmp(word, "-o") == 0 || strncmp(word, "-o=", 3) == 0;
+    }
     return word[0] == '-' && word[1] != 0 && !(word[1] >= '0' && word[1] <= '9');
 }
 
 static enum ctl_exit set_global(struct ctl *ctl, const char *name, const char *value)
 {
+    if (ctl_access_is_option(name)) return ctl_access_set(ctl, name, value);
     if (strcasecmp(name, "--nodes") == 0) {
         ctl->nodes = value;
     } else if (strcasecmp(name, "--timeout") == 0) {
@@ -282,17 +337,21 @@ static enum ctl_exit set_global(struct ctl *ctl, const char *name, const char *v
     return CTL_DONE;
 }
 
-static enum ctl_exit complain_of_option(const struct ctl *ctl, const char *name, const char *word)
+/* Its value is not repeated: it may be a password. */
+static enum ctl_exit complain_of_option(const struct ctl *ctl, const char *name)
 {
     struct input_guess guess = {0};
     for (size_t i = 0; i < CTL_OPTION_COUNT; i++) {
         input_guess(&guess, slice_text(name), options[i].name);
     }
+    for (size_t i = 0; ctl_access_option_at(i) != NULL; i++) {
+        input_guess(&guess, slice_text(name), ctl_access_option_at(i));
+    }
     input_guess(&guess, slice_text(name), "--nodes");
     input_guess(&guess, slice_text(name), "--timeout");
     guess_foreign(&guess, name);
     return ctl_complain(ctl, CTL_USAGE, "usage",
-                        "there is no option %s; %s%s%sput -- before words that begin with -", word,
+                        "there is no option %s; %s%s%sput -- before words that begin with -", name,
                         guess.word != NULL ? "did you mean " : "",
                         guess.word != NULL ? guess.word : "", guess.word != NULL ? "? " : "");
 }
@@ -315,10 +374,10 @@ static enum ctl_exit take_option(struct ctl *ctl, struct ctl_args *args,
     size_t option = 0;
     (void)snprintf(name, sizeof name, "%.*s", (int)size, word);
     while (option < CTL_OPTION_COUNT && strcasecmp(options[option].name, name) != 0) option++;
-    const bool global = is_global(name);
-    if (!global && option == CTL_OPTION_COUNT) return complain_of_option(ctl, name, word);
+    const bool global = is_global(name) || ctl_access_is_option(name);
+    if (!global && option == CTL_OPTION_COUNT) return complain_of_option(ctl, name);
     struct kv_bytes value = kv_text("");
-    if (global || takes_value(option, args)) {
+    if (global ? ctl_takes_value(name) : takes_value(option, args)) {
         if (equals != NULL) {
             value = kv_text(equals + 1);
         } else if (*at + 1 < count) {
@@ -342,7 +401,7 @@ static enum ctl_exit read_args(struct ctl *ctl, struct ctl_args *args, const str
         const char *word = words[i].data != NULL ? words[i].data : "";
         if (!options_over && strcmp(word, "--") == 0) {
             options_over = true;
-        } else if (!options_over && is_option(word)) {
+        } else if (!options_over && is_option(word, args)) {
             const enum ctl_exit exit = take_option(ctl, args, words, count, &i);
             if (exit != CTL_DONE) return exit;
         } else if (args->count == CTL_WORDS_MAX) {
@@ -410,28 +469,32 @@ static enum ctl_exit check_args(const struct ctl *ctl, const struct ctl_command 
 
 static enum kv_err connect_to(struct ctl *ctl, const char *nodes)
 {
-    struct kv_options settings;
-    kv_options_init(&settings);
-    settings.nodes = nodes;
-    settings.timeout_ms = ctl->timeout_ms;
     kv_close(ctl->kv);
-    return kv_connect(&settings, &ctl->kv);
+    return ctl_access_connect(ctl, nodes, &ctl->kv);
 }
 
-/* Nobody said where the cluster is: the first of the usual places where a FlashKV node answers. */
-static enum kv_err connect_to_defaults(struct ctl *ctl)
+/* Nobody said where the cluster is: the first of the usual places where a FlashKV node answers. Complains. */
+static enum ctl_exit connect_to_defaults(struct ctl *ctl)
 {
-    const size_t count = sizeof default_nodes / sizeof default_nodes[0];
+    char refusal[512] = ""; /* of the last one that did not let us in */
     enum kv_err err = KV_ERR_REFUSED;
-    for (size_t i = 0; i < count && err != KV_OK; i++) {
+    for (size_t i = 0; i < sizeof default_nodes / sizeof default_nodes[0]; i++) {
         const char *name = NULL;
         const char *client = NULL;
         err = connect_to(ctl, default_nodes[i]);
+        if (err == KV_ERR_INVALID) return ctl_failed(ctl, err);
+        if (err == KV_ERR_FAILED)
+            (void)snprintf(refusal, sizeof refusal, "%s", kv_message(ctl->kv));
         if (err != KV_OK) continue;
         err = kv_leader(ctl->kv, &name, &client);
-        if (err == KV_ERR_NOT_FOUND) err = KV_OK; /* It knows the question. */
+        if (err == KV_OK || err == KV_ERR_NOT_FOUND) return CTL_DONE; /* It knows the question. */
     }
-    return err;
+    if (refusal[0] != 0) {
+        return ctl_complain(ctl, CTL_REFUSED, "failed", "%s%s", refusal, ctl_access_hint(refusal));
+    }
+    return ctl_complain(ctl, CTL_NO_ANSWER, kv_err_name(err),
+                        "no FlashKV node answers on 127.0.0.1:6379 or 7001 to 7003; say where "
+                        "with --nodes HOST:PORT");
 }
 
 /* KVCTL_NODES; files of variables often have quotes around their values. */
@@ -452,16 +515,15 @@ enum ctl_exit ctl_connect(struct ctl *ctl)
     const char *nodes = ctl->nodes;
     if (ctl->kv != NULL) return CTL_DONE;
     if (nodes == NULL) nodes = nodes_of_environment();
-    const enum kv_err err = nodes != NULL ? connect_to(ctl, nodes) : connect_to_defaults(ctl);
-    if (err == KV_OK) return CTL_DONE;
-    enum ctl_exit exit;
+    enum ctl_exit exit = ctl_access_settle(ctl, true);
+    if (exit != CTL_DONE) return exit;
     if (nodes != NULL) {
-        exit = ctl_failed(ctl, err);
+        const enum kv_err err = connect_to(ctl, nodes);
+        if (err != KV_OK) exit = ctl_failed(ctl, err);
     } else {
-        exit = ctl_complain(ctl, CTL_NO_ANSWER, kv_err_name(err),
-                            "no FlashKV node answers on 127.0.0.1:6379 or 7001 to 7003; say where "
-                            "with --nodes HOST:PORT");
+        exit = connect_to_defaults(ctl);
     }
+    if (exit == CTL_DONE) return exit;
     kv_close(ctl->kv);
     ctl->kv = NULL;
     return exit;
@@ -501,8 +563,8 @@ static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
         return complain_of_part(ctl, args);
     }
     if (command == NULL) {
-        return complain_of_command(ctl, args->words[0].data,
-                                   args->count > 1 ? args->words[1].data : "");
+        const bool has_second = args->count > 1 && !ctl_secret_is_in_line(args->words[0].data);
+        return complain_of_command(ctl, args->words[0].data, has_second ? args->words[1].data : "");
     }
     args->count -= taken;
     memmove(args->words, args->words + taken, args->count * sizeof args->words[0]);
@@ -554,16 +616,34 @@ static bool answer_questions(int argc, char **argv)
     return false;
 }
 
+/* Copies of the @count words, in one piece of *@size bytes. Passwords are wiped where other processes can read them. */
+static struct kv_bytes *take_words(char **given, size_t count, size_t *size)
+{
+    *size = (count + 1) * sizeof(struct kv_bytes);
+    for (size_t i = 0; i < count; i++) *size += strlen(given[i]) + 1;
+    struct kv_bytes *words = calloc(1, *size);
+    if (words == NULL) return NULL;
+    char *room = (char *)(words + count + 1);
+    for (size_t i = 0; i < count; i++) {
+        words[i] = kv_text(memcpy(room, given[i], strlen(given[i]) + 1));
+        room += words[i].size + 1;
+        if (ctl_secret_is_word(words, i)) explicit_bzero(given[i], words[i].size);
+    }
+    return words;
+}
+
 int main(int argc, char **argv)
 {
     struct ctl ctl = {.timeout_ms = 5000, .colour = wants_colour()};
     const size_t count = argc > 1 ? (size_t)argc - 1 : 0;
     if (answer_questions(argc, argv)) return fflush(stdout) == 0 ? CTL_DONE : CTL_REFUSED;
-    struct kv_bytes *words = calloc(count + 1, sizeof *words);
+    size_t size = 0;
+    struct kv_bytes *words = take_words(argv + 1, count, &size);
     if (words == NULL) return CTL_REFUSED;
-    for (size_t i = 0; i < count; i++) words[i] = kv_text(argv[i + 1]);
     const enum ctl_exit exit = ctl_run_line(&ctl, words, count);
     kv_close(ctl.kv);
+    ctl_access_close();
+    explicit_bzero(words, size);
     free(words);
     return (int)exit;
 }

@@ -284,10 +284,11 @@ TEST(kvctl, status_and_members)
         "{\"cluster\":\"token\",\"leader\":\"node1\",\"nodes\":["
         "{\"name\":\"node1\",\"id\":\"0000000000000001\",\"client\":\"%s\",\"peer\":\"p:1\","
         "\"role\":\"leader\",\"term\":3,\"committed\":90,\"applied\":88,\"lag\":2,"
-        "\"keys\":12,\"disk_bytes\":0,\"version\":\"0.1.0\",\"health\":\"ok\"},"
+        "\"keys\":12,\"disk_bytes\":0,\"version\":\"0.1.0\",\"health\":\"ok\",\"warnings\":[]},"
         "{\"name\":\"node2\",\"id\":\"0000000000000002\",\"client\":\"%s\",\"peer\":\"p:2\","
         "\"role\":\"down\",\"term\":0,\"committed\":0,\"applied\":0,\"lag\":0,"
-        "\"keys\":0,\"disk_bytes\":0,\"version\":\"\",\"health\":\"%s: Connection refused\"}"
+        "\"keys\":0,\"disk_bytes\":0,\"version\":\"\",\"health\":\"%s: Connection "
+        "refused\",\"warnings\":[]}"
         "]}\n",
         fake.address, gone.address, gone.address);
     expect(&result, 0, want, "");
@@ -683,7 +684,7 @@ TEST(kvctl, words_of_etcdctl_and_redis_cli_are_told_what_they_are_here)
            "kvctl: there is no command 'Move-Leader node2'; did you mean 'leader transfer'?\n");
     result = RUN(&fake, "get", "k", "--endpoints=127.0.0.1:1");
     expect(&result, 2, "",
-           "kvctl: there is no option --endpoints=127.0.0.1:1; did you mean --nodes? put -- before "
+           "kvctl: there is no option --endpoints; did you mean --nodes? put -- before "
            "words that begin with -\n");
     result = RUN(&fake, "get", "--prefix", "k");
     expect(&result, 2, "",

@@ -1,0 +1,125 @@
+/* Passwords: read, typed or made; and where they may stand in a line. They never pass through the buffers of stdio's
+ * input, which cannot be wiped. */
+#include "client/kvctl/ctl_access.h"
+
+#include <errno.h>
+#include <signal.h>
+#include <stdio.h>
+#include <strings.h>
+#include <sys/random.h>
+#include <termios.h>
+#include <unistd.h>
+
+#include "storage/base/input.h"
+
+#define GENERATED_SIZE 32u /* random bytes, as ACL GENPASS takes */
+
+static const char *take_line(struct slice text, char *password)
+{
+    struct slice line = {0};
+    if (text.size >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0) {
+        text = slice_of(text.data + 3, text.size - 3);
+    }
+    if (!input_line(&text, &line)) return NULL;
+    if (input_trim(text).size > 0) return "it has several lines; write the password alone";
+    if (line.size >= CTL_PASSWORD_SIZE) return "a password has at most 4096 bytes";
+    if (memchr(line.data, 0, line.size) != NULL) {
+        return "it has zero bytes, as UTF-16 has; save it as UTF-8";
+    }
+    memcpy(password, line.data, line.size);
+    password[line.size] = 0;
+    return NULL;
+}
+
+const char *ctl_secret_read(int fd, char *password)
+{
+    uint8_t bytes[CTL_PASSWORD_SIZE + 8];
+    size_t size = 0;
+    ssize_t got = 0;
+    const bool is_terminal = isatty(fd) == 1; /* It gives one line at a time, and has no end. */
+    password[0] = 0;
+    do {
+        got = read(fd, bytes + size, sizeof bytes - size);
+        if (got > 0) size += (size_t)got;
+    } while (got > 0 && size < sizeof bytes && !is_terminal);
+    const char *wrong = got < 0 ? strerror(errno) : take_line(slice_of(bytes, size), password);
+    explicit_bzero(bytes, sizeof bytes);
+    return wrong;
+}
+
+static struct termios usual; /* the terminal as it was */
+
+/* Who ends the program at the prompt gets the echo back. */
+static void end_at_prompt(int number)
+{
+    (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &usual);
+    (void)signal(number, SIG_DFL);
+    (void)raise(number);
+}
+
+const char *ctl_secret_ask(const char *prompt, char *password)
+{
+    static const int numbers[] = {SIGINT, SIGTERM, SIGQUIT};
+    const struct sigaction action = {.sa_handler = end_at_prompt};
+    struct sigaction before[sizeof numbers / sizeof numbers[0]];
+    const size_t count = sizeof numbers / sizeof numbers[0];
+    const char *wrong = "the terminal cannot hide it";
+    if (tcgetattr(STDIN_FILENO, &usual) != 0) return wrong;
+    struct termios silent = usual;
+    silent.c_lflag = (silent.c_lflag & ~(tcflag_t)ECHO) | ICANON;
+    silent.c_cc[VSUSP] = _POSIX_VDISABLE; /* The job would come back with an echo. */
+    for (size_t i = 0; i < count; i++) (void)sigaction(numbers[i], &action, &before[i]);
+    if (tcsetattr(STDIN_FILENO, TCSADRAIN, &silent) == 0) {
+        (void)fputs(prompt, stderr);
+        wrong = ctl_secret_read(STDIN_FILENO, password);
+        (void)tcsetattr(STDIN_FILENO, TCSADRAIN, &usual);
+        (void)fputc('\n', stderr);
+    }
+    for (size_t i = 0; i < count; i++) (void)sigaction(numbers[i], &before[i], NULL);
+    return wrong;
+}
+
+const char *ctl_secret_generate(char *password)
+{
+    uint8_t bytes[GENERATED_SIZE];
+    if (getrandom(bytes, sizeof bytes, 0) != (ssize_t)sizeof bytes) {
+        return "the system gives no random numbers";
+    }
+    for (size_t i = 0; i < sizeof bytes; i++) (void)snprintf(password + 2 * i, 3, "%02x", bytes[i]);
+    explicit_bzero(bytes, sizeof bytes);
+    return NULL;
+}
+
+bool ctl_secret_is_word(const struct kv_bytes *words, size_t at)
+{
+    const char *word = words[at].data;
+    if (strncasecmp(word, "--pass=", 7) == 0) return true;
+    if (at > 0 && strcasecmp(words[at - 1].data, "--pass") == 0) return true;
+    if (strspn(word, "><#!") == 0) return false; /* the rules with passwords and their hashes */
+    for (size_t i = 0; i < at; i++) {
+        if (strcasecmp(words[i].data, "user") == 0) return true;
+    }
+    return false;
+}
+
+/* Without regard to quotes: the line may be one that cannot be split. */
+static bool has_word(const char *line, const char *word)
+{
+    while (*line != 0) {
+        const size_t size = strcspn(line, " \t\"'");
+        if (size == strlen(word) && strncasecmp(line, word, size) == 0) return true;
+        line += size > 0 ? size : 1;
+    }
+    return false;
+}
+
+bool ctl_secret_is_in_line(const char *line)
+{
+    /* The last three are what people type out of habit from redis-cli. */
+    static const char *const signs[] = {"password", "passwd", "auth", "setuser", "requirepass"};
+    for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
+        if (has_word(line, signs[i])) return true;
+    }
+    if (strcasestr(line, "--pass") != NULL) return true;
+    return has_word(line, "user") && (has_word(line, "add") || strpbrk(line, "><#!") != NULL);
+}

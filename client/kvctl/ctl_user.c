@@ -1,0 +1,240 @@
+/* kvctl's commands about users: ACL, with passwords that stand on no command line. */
+#include "client/kvctl/ctl_access.h"
+
+#include <stdio.h>
+#include <strings.h>
+#include <unistd.h>
+
+#include "storage/base/bytes.h"
+
+/* ---- the list -------------------------------------------------------------------------------- */
+
+struct listed {
+    struct slice name;
+    bool is_on;
+    bool takes_any; /* nopass */
+    uint32_t password_count;
+    struct buf rules; /* the others, without hashes */
+};
+
+static struct slice next_word(const char **at)
+{
+    const struct slice word = slice_of(*at, strcspn(*at, " "));
+    *at += word.size;
+    *at += strspn(*at, " ");
+    return word;
+}
+
+/* "user NAME on #HASH ~app:* +@read"; the caller closes its rules. */
+static struct listed read_listed(const struct kv_reply *line)
+{
+    const char *at = line->type == KV_STRING ? line->data : "";
+    (void)next_word(&at); /* "user" */
+    struct listed user = {.name = next_word(&at)};
+    while (*at != 0) {
+        const struct slice word = next_word(&at);
+        if (word.data[0] == '#') {
+            user.password_count++;
+        } else if (slice_equal_fold(word, "on")) {
+            user.is_on = true;
+        } else if (slice_equal_fold(word, "nopass")) {
+            user.takes_any = true;
+        } else if (!slice_equal_fold(word, "off")) {
+            if (user.rules.size > 0) buf_u8(&user.rules, ' ');
+            buf_append(&user.rules, word.data, word.size);
+        }
+    }
+    return user;
+}
+
+static void put_list_json(const struct kv_reply *lines)
+{
+    ctl_json_begin();
+    ctl_json_list_begin("users");
+    for (size_t i = 0; i < lines->count; i++) {
+        struct listed user = read_listed(&lines->items[i]);
+        ctl_json_begin();
+        ctl_json_bytes("name", kv_bytes_of(user.name.data, user.name.size));
+        ctl_json_bool("enabled", user.is_on);
+        ctl_json_bool("nopass", user.takes_any);
+        ctl_json_uint("passwords", user.password_count);
+        ctl_json_bytes("rules", kv_bytes_of(user.rules.data, user.rules.size));
+        ctl_json_end();
+        buf_close(&user.rules);
+    }
+    ctl_json_list_end();
+    ctl_json_end();
+    (void)fputc('\n', stdout);
+}
+
+/* No struct ctl_table: it would cut long rules and long lists. */
+static void put_list_text(const struct kv_reply *lines)
+{
+    int width = 4;
+    for (size_t i = 0; i < lines->count; i++) {
+        struct listed user = read_listed(&lines->items[i]);
+        if ((int)user.name.size > width) width = (int)user.name.size;
+        buf_close(&user.rules);
+    }
+    (void)printf("%-*s  STATE  PASSWORDS   RULES\n", width, "NAME");
+    for (size_t i = 0; i < lines->count; i++) {
+        char count[16];
+        struct listed user = read_listed(&lines->items[i]);
+        (void)snprintf(count, sizeof count, "%u", user.password_count);
+        ctl_put_text(kv_bytes_of(user.name.data, user.name.size), true);
+        (void)printf("%*s  %-5s  %-10s  ", width - (int)user.name.size, "",
+                     user.is_on ? "on" : "off", user.takes_any ? "not needed" : count);
+        ctl_put_text(kv_bytes_of(user.rules.data, user.rules.size), true);
+        (void)fputc('\n', stdout);
+        buf_close(&user.rules);
+    }
+}
+
+enum ctl_exit ctl_user_list(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("LIST")};
+    const struct kv_reply *lines = NULL;
+    (void)args;
+    const enum kv_err err = kv_command(ctl->kv, KV_READ, words, 2, &lines);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if (ctl->json) {
+        put_list_json(lines);
+    } else {
+        put_list_text(lines);
+    }
+    return CTL_DONE;
+}
+
+/* ---- changes --------------------------------------------------------------------------------- */
+
+static enum ctl_exit no_such_user(const struct ctl *ctl, struct kv_bytes name)
+{
+    return ctl_complain(ctl, CTL_REFUSED, "not_found", "there is no user %s; see user list",
+                        (const char *)name.data);
+}
+
+/* ACL SETUSER both makes and changes: a slip in a name would give rights to somebody else. */
+static enum ctl_exit expect_user(struct ctl *ctl, struct kv_bytes name, bool exists)
+{
+    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("GETUSER"), name};
+    const struct kv_reply *reply = NULL;
+    const enum kv_err err = kv_command(ctl->kv, KV_READ, words, 3, &reply);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if ((reply->type != KV_NIL) == exists) return CTL_DONE;
+    if (exists) return no_such_user(ctl, name);
+    return ctl_complain(ctl, CTL_REFUSED, "exists",
+                        "the user %s exists; change it with user rules or user password",
+                        (const char *)name.data);
+}
+
+/* A @generated password stands alone on the standard output, so that it can go into a file. */
+static void put_result(const struct ctl *ctl, struct kv_bytes name, bool is_done,
+                       const char *generated)
+{
+    if (!ctl->json) {
+        (void)puts(generated != NULL ? generated : "OK");
+        return;
+    }
+    ctl_json_begin();
+    ctl_json_bool("ok", is_done);
+    ctl_json_bytes("user", name);
+    if (generated != NULL) ctl_json_text("password", generated);
+    ctl_json_end();
+    (void)fputc('\n', stdout);
+}
+
+/* ACL SETUSER with the rule @first, those of @args, and the rule with a password; either may be NULL. */
+static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, const char *first,
+                              const char *secret)
+{
+    struct kv_bytes words[CTL_WORDS_MAX + 4] = {kv_text("ACL"), kv_text("SETUSER"), args->words[0]};
+    size_t count = 3;
+    const bool is_generated = secret != NULL && args->options[CTL_GENERATE].data != NULL;
+    if (first != NULL) words[count++] = kv_text(first);
+    for (size_t i = 1; i < args->count; i++) words[count++] = args->words[i];
+    if (secret != NULL) words[count++] = kv_text(secret);
+    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, NULL);
+    /* When the outcome is unknown, this may be the only password that still lets anybody in. */
+    if (err == KV_OK || (err == KV_ERR_UNKNOWN && is_generated)) {
+        put_result(ctl, args->words[0], err == KV_OK, is_generated ? secret + 1 : NULL);
+    }
+    return err == KV_OK ? CTL_DONE : ctl_failed(ctl, err);
+}
+
+static const char *new_password(const struct ctl *ctl, const struct ctl_args *args, char *password)
+{
+    char again[CTL_PASSWORD_SIZE];
+    if (args->options[CTL_GENERATE].data != NULL) return ctl_secret_generate(password);
+    if (isatty(STDIN_FILENO) != 1) {
+        return ctl->in_shell ? "the standard input holds the shell's commands; give --generate"
+                             : ctl_secret_read(STDIN_FILENO, password);
+    }
+    const char *wrong = ctl_secret_ask("New password: ", password);
+    if (wrong != NULL || password[0] == 0) return wrong;
+    wrong = ctl_secret_ask("Once more: ", again);
+    if (wrong == NULL && strcmp(password, again) != 0)
+        wrong = "the two differ; nothing was changed";
+    explicit_bzero(again, sizeof again);
+    return wrong;
+}
+
+static enum ctl_exit set_with_password(struct ctl *ctl, const struct ctl_args *args,
+                                       const char *first)
+{
+    char secret[1 + CTL_PASSWORD_SIZE] = ">";
+    const char *wrong = new_password(ctl, args, secret + 1);
+    if (wrong == NULL && secret[1] == 0) {
+        wrong = "it is empty; type it, give it on the standard input, or give --generate";
+    }
+    const enum ctl_exit exit = wrong == NULL ? set_user(ctl, args, first, secret)
+                                             : ctl_complain(ctl, CTL_USAGE, "usage",
+                                                            "the new password: %s", wrong);
+    explicit_bzero(secret, sizeof secret);
+    return exit;
+}
+
+/* Does the command line say how the user logs in? */
+static bool settles_password(const struct ctl_args *args)
+{
+    for (size_t i = 1; i < args->count; i++) {
+        const char *rule = args->words[i].data;
+        if (rule[0] == '>' || rule[0] == '#' || strcasecmp(rule, "nopass") == 0) return true;
+    }
+    return args->options[CTL_CERT_ONLY].data != NULL;
+}
+
+enum ctl_exit ctl_user_add(struct ctl *ctl, const struct ctl_args *args)
+{
+    const bool is_settled = settles_password(args);
+    if (is_settled && args->options[CTL_GENERATE].data != NULL) {
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "--generate goes with neither --cert-only nor a rule about passwords");
+    }
+    const enum ctl_exit exit = expect_user(ctl, args->words[0], false);
+    if (exit != CTL_DONE) return exit;
+    return is_settled ? set_user(ctl, args, "on", NULL) : set_with_password(ctl, args, "on");
+}
+
+enum ctl_exit ctl_user_rules(struct ctl *ctl, const struct ctl_args *args)
+{
+    const enum ctl_exit exit = expect_user(ctl, args->words[0], true);
+    return exit == CTL_DONE ? set_user(ctl, args, NULL, NULL) : exit;
+}
+
+enum ctl_exit ctl_user_password(struct ctl *ctl, const struct ctl_args *args)
+{
+    const enum ctl_exit exit = expect_user(ctl, args->words[0], true);
+    if (exit != CTL_DONE) return exit;
+    return set_with_password(ctl, args, args->options[CTL_KEEP].data != NULL ? NULL : "resetpass");
+}
+
+enum ctl_exit ctl_user_remove(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("DELUSER"), args->words[0]};
+    const struct kv_reply *reply = NULL;
+    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, 3, &reply);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if (reply->integer == 0) return no_such_user(ctl, args->words[0]);
+    put_result(ctl, args->words[0], true, NULL);
+    return CTL_DONE;
+}
