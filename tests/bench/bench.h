@@ -15,6 +15,7 @@
 #include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
+#include <sys/types.h>
 
 #include "tests/bench/bench_histogram.h"
 
@@ -26,6 +27,7 @@
 #define BENCH_INFLIGHT_SIZE_MAX (1024u * 1024u * 1024u)
 #define BENCH_POOL_SIZE (64u * 1024u) /* values begin at any of so many places of a random text */
 #define BENCH_ERROR_SIZE 160u
+#define BENCH_PASSWORD_SIZE 4104u /* with a byte order mark and a line end */
 #define BENCH_DIGITS 12u
 #define BENCH_KEY_SIZE (4u + BENCH_DIGITS) /* "key:" and the digits */
 
@@ -61,6 +63,10 @@ struct bench_options {
     bool allow_remote;
     bool header; /* CSV: names of the columns first */
     char label[64];
+    bool has_tls;
+    bool has_login;
+    const char *ca_file, *cert_file, *key_file, *server_name, *user, *password_file; /* or NULL */
+    char password[BENCH_PASSWORD_SIZE]; /* until all connections are open */
 };
 
 /* Owned bytes that are appended at the end and consumed from the start. */
@@ -81,6 +87,8 @@ struct bench_etcd; /* the HTTP/2 side of a connection, see bench_etcd.c */
 
 struct bench_conn {
     int fd;
+    struct ssl_st *tls;    /* NULL: plain */
+    bool holds_input;      /* TLS has read more than it gave: epoll will not tell */
     bool waits_for_room;   /* epoll watches for writing too */
     uint32_t inflight_max; /* requests that may be outstanding */
     uint32_t inflight;
@@ -100,6 +108,7 @@ struct bench {
     struct bench_conn *conns;
     uint32_t conn_count;
     int epoll_fd;
+    struct ssl_ctx_st *tls;
     enum bench_phase phase;
     uint64_t random; /* state of the generator of keys */
     uint64_t now_ns; /* as of the last return of epoll_wait or the last read */
@@ -145,6 +154,16 @@ void bench_complete(struct bench *bench, struct bench_conn *conn, uint64_t sent_
                     enum bench_outcome outcome, const char *error, size_t error_size);
 void bench_bytes_put(struct bench_bytes *bytes, const void *data, size_t size);
 uint8_t *bench_bytes_reserve(struct bench_bytes *bytes, size_t size); /* the caller adds to size */
+
+/* ---- bench_secure.c: TLS and logging in -------------------------------------------------------------------- */
+
+void bench_secure_open(struct bench *bench);
+void bench_secure_open_conn(struct bench *bench, struct bench_conn *conn,
+                            const struct bench_target *target);
+/* As send() and recv(), with TLS or without. */
+ssize_t bench_secure_send(struct bench_conn *conn, const void *data, size_t size);
+ssize_t bench_secure_receive(struct bench_conn *conn, uint8_t *room, size_t size);
+void bench_secure_close(struct bench *bench);
 
 /* ---- the protocols: the same three calls ------------------------------------------------------------------ */
 

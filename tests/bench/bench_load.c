@@ -143,6 +143,7 @@ static int connect_to(const struct bench_target *target)
         /* Bounds connect() as well: a server that is stopped accepts nothing. */
         const struct timeval limit = {.tv_sec = CONNECT_SECONDS};
         setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
+        setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &limit, sizeof limit);
         if (connect(fd, at->ai_addr, at->ai_addrlen) == 0) break;
         error = errno;
         close(fd);
@@ -153,7 +154,6 @@ static int connect_to(const struct bench_target *target)
         bench_die("cannot connect to %s:%s: %s", target->host, target->port, strerror(error));
     const int on = 1;
     setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
-    if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0) bench_die("fcntl: %s", strerror(errno));
     return fd;
 }
 
@@ -161,7 +161,10 @@ static void open_conn(struct bench *bench, uint32_t at)
 {
     struct bench_conn *conn = &bench->conns[at];
     const struct bench_options *options = &bench->options;
-    conn->fd = connect_to(&options->targets[at % options->target_count]);
+    const struct bench_target *target = &options->targets[at % options->target_count];
+    conn->fd = connect_to(target);
+    bench_secure_open_conn(bench, conn, target);
+    if (fcntl(conn->fd, F_SETFL, O_NONBLOCK) != 0) bench_die("fcntl: %s", strerror(errno));
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = conn};
     if (epoll_ctl(bench->epoll_fd, EPOLL_CTL_ADD, conn->fd, &event) != 0) {
         bench_die("epoll_ctl: %s", strerror(errno));
@@ -211,11 +214,14 @@ void bench_load_open(struct bench *bench)
             (uint8_t) "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"[letter];
     }
     if (options->protocol == BENCH_RESP) bench_resp_open(bench);
+    bench_secure_open(bench);
     for (uint32_t i = 0; i < bench->conn_count; i++) open_conn(bench, i);
+    explicit_bzero(bench->options.password, sizeof bench->options.password);
 }
 
 void bench_load_close(struct bench *bench)
 {
+    bench_secure_close(bench);
     for (uint32_t i = 0; i < bench->conn_count; i++) {
         struct bench_conn *conn = &bench->conns[i];
         if (conn->etcd != NULL) bench_etcd_close_conn(conn);
@@ -260,7 +266,8 @@ static void flush(struct bench *bench, struct bench_conn *conn)
     struct bench_bytes *out = &conn->out;
     if (conn->etcd != NULL) bench_etcd_flush(conn);
     while (out->start < out->size) {
-        const ssize_t sent = send(conn->fd, out->data + out->start, out->size - out->start, 0);
+        const ssize_t sent = bench_secure_send(conn, out->data + out->start,
+                                               out->size - out->start);
         if (sent >= 0) {
             out->start += (size_t)sent;
         } else if (errno == EAGAIN) {
@@ -314,7 +321,7 @@ static void receive(struct bench *bench, struct bench_conn *conn)
     /* The common buffer stays in the caches; only the beginning of an unfinished reply is copied. */
     const size_t kept = conn->rest.size;
     if (kept > 0) memcpy(bench->input, conn->rest.data, kept);
-    const ssize_t got = recv(conn->fd, bench->input + kept, bench->input_size - kept, 0);
+    const ssize_t got = bench_secure_receive(conn, bench->input + kept, bench->input_size - kept);
     if (got == 0) {
         bench_die("the server closed a connection%s%s", bench->first_error[0] ? " after: " : "",
                   bench->first_error);
@@ -396,6 +403,7 @@ void bench_load_run(struct bench *bench)
         for (int i = 0; i < count; i++) {
             struct bench_conn *conn = events[i].data.ptr;
             if (events[i].events & (EPOLLIN | EPOLLERR | EPOLLHUP)) receive(bench, conn);
+            while (conn->holds_input) receive(bench, conn);
             if (window || conn->inflight == 0) issue(bench, conn);
             flush(bench, conn);
         }

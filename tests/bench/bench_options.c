@@ -21,6 +21,15 @@ static const char usage[] =
     "127.0.0.1:6379)\n"
     "  --allow-remote             servers on other machines too; without it only this machine's "
     "loopback\n"
+    "TLS and users, for the Redis protocol\n"
+    "  --tls                      speak TLS; each of the next four says so, too\n"
+    "  --cacert FILE              the authorities to trust (default: the system's)\n"
+    "  --cert FILE                a client certificate\n"
+    "  --key FILE                 its key\n"
+    "  --sni NAME                 the name in the servers' certificates (default: their host)\n"
+    "  --user NAME                log in as this user, before measuring\n"
+    "  --pass-file FILE           a file that holds the password\n"
+    "  --pass PASSWORD            the password; ps shows it until kvbench has started\n"
     "With what\n"
     "  --operation NAME           set (default), get (linearizable where the server offers it), "
     "mix, ping\n"
@@ -165,6 +174,13 @@ static void finish(struct bench_options *options)
         bench_die("fill sets every key once: --requests, --seconds and --warmup do not go with it");
     }
     if (options->rate > 0 && options->protocol == BENCH_ETCD) bench_die("etcd has no --rate");
+    if ((options->has_tls || options->has_login) && options->protocol == BENCH_ETCD) {
+        bench_die("TLS and users are for --protocol resp");
+    }
+    if (options->key_file != NULL && options->cert_file == NULL) bench_die("--key needs --cert");
+    if (options->password[0] != 0 && options->password_file != NULL) {
+        bench_die("--pass and --pass-file exclude each other");
+    }
     if (fill) options->requests = options->keys;
     if (options->requests == 0 && options->seconds <= 0) options->requests = 100000;
     if (options->warmup_s >= options->timeout_s) bench_die("--warmup leaves no time of --timeout");
@@ -205,6 +221,14 @@ enum flag {
     LABEL,
     HELP,
     VERSION,
+    TLS,
+    CACERT,
+    CERT,
+    KEY,
+    SNI,
+    USER,
+    PASS,
+    PASS_FILE,
 };
 
 /* In the order of enum flag. */
@@ -219,10 +243,13 @@ static const struct flag_row {
     {"keys", true},      {"seed", true},         {"requests", true},
     {"seconds", true},   {"warmup", true},       {"timeout", true},
     {"format", true},    {"no-header", false},   {"label", true},
-    {"help", false},     {"version", false},
+    {"help", false},     {"version", false},     {"tls", false},
+    {"cacert", true},    {"cert", true},         {"key", true},
+    {"sni", true},       {"user", true},         {"pass", true},
+    {"pass-file", true},
 };
 #define FLAG_COUNT (sizeof flag_rows / sizeof flag_rows[0])
-_Static_assert(FLAG_COUNT == VERSION + 1, "a row for each flag");
+_Static_assert(FLAG_COUNT == PASS_FILE + 1, "a row for each flag");
 
 static void set_load(struct bench_options *options, enum flag flag, const char *value)
 {
@@ -270,6 +297,26 @@ static void set_rest(struct bench_options *options, enum flag flag, const char *
     }
 }
 
+static void set_secure(struct bench_options *options, enum flag flag, char *value)
+{
+    options->has_tls = options->has_tls || flag < USER;
+    options->has_login = options->has_login || flag >= USER;
+    switch (flag) {
+    case CACERT: options->ca_file = value; break;
+    case CERT: options->cert_file = value; break;
+    case KEY: options->key_file = value; break;
+    case SNI: options->server_name = value; break;
+    case USER: options->user = value; break;
+    case PASS_FILE: options->password_file = value; break;
+    case PASS:
+        if (strlen(value) >= sizeof options->password) bench_die("--pass is too long");
+        memcpy(options->password, value, strlen(value) + 1);
+        explicit_bzero(value, strlen(value)); /* Other processes can read it there. */
+        break;
+    default: break;
+    }
+}
+
 void bench_options_parse(struct bench_options *options, int argc, char **argv)
 {
     *options = (struct bench_options){
@@ -300,6 +347,8 @@ void bench_options_parse(struct bench_options *options, int argc, char **argv)
         if (found == '?') bench_die("kvbench --help lists the options");
         if (found <= SEED) {
             set_load(options, (enum flag)found, optarg);
+        } else if (found >= TLS) {
+            set_secure(options, (enum flag)found, optarg);
         } else {
             set_rest(options, (enum flag)found, optarg);
         }

@@ -161,7 +161,7 @@ class FlashKV(System):
     def version(self):
         return version_of([os.path.join(self.options.bin, "kvnode"), "--version"], r"(\d+\.\d+\S*)")
 
-    def start(self):
+    def start(self, options_of=lambda name: ()):
         ports = free_ports(9)
         self.ports = ports[0:3]
         members = ",".join(f"node{n + 1}=127.0.0.1:{ports[3 + n]}" for n in range(3))
@@ -170,7 +170,7 @@ class FlashKV(System):
                 os.path.join(self.options.bin, "kvnode"), "--name", f"node{n + 1}", "--cluster", members,
                 "--data", os.path.join(self.directory, f"node{n + 1}"),
                 "--client", f"127.0.0.1:{ports[n]}", "--peer", f"127.0.0.1:{ports[3 + n]}",
-                "--http", f"127.0.0.1:{ports[6 + n]}", *self.options.kvnode_option])
+                "--http", f"127.0.0.1:{ports[6 + n]}", *self.options.kvnode_option, *options_of(f"node{n + 1}")])
         for port in self.ports:
             wait_for(lambda port=port: self.serves(port), 30, f"FlashKV does not serve on port {port}")
 
@@ -245,13 +245,13 @@ class Redis(System):
     def version(self):
         return version_of(["redis-server", "--version"], r"v=(\S+)")
 
-    def start(self):
+    def start(self, more=()):
         self.port = free_ports(1)[0]
         os.makedirs(self.directory)
         # No rewrite of the append-only file in the background: that would take processor time from Redis here.
         self.spawn("redis", [
             "redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--dir", self.directory,
-            "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0"])
+            "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", *more])
         wait_for(self.serves, 20, "Redis does not serve")
 
     def serves(self):
