@@ -26,6 +26,9 @@ var ordinary = []string{
 	"--segment-size", "256kb", "--max-value", "64kb", "--retention", "16mb", "--http", "off", "--check-interval", "5000",
 }
 
+// The nodes listen beyond loopback, without TLS and users. It is a variable, since the release before refuses the option.
+const insecure = "KVNODE_INSECURE=yes"
+
 // trouble is what no log may hold.
 var trouble = []string{
 	"ERROR: AddressSanitizer", "runtime error:", "kvnode: bug:", "WARNING: ThreadSanitizer", "Segmentation fault",
@@ -88,13 +91,14 @@ func (n *Node) StartWith(options ...string) error {
 	}, ordinary...)
 	arguments = append(append(arguments, n.options...), options...)
 	if n.machine.remote != "" {
-		arguments = n.machine.detached(arguments)
+		arguments = n.machine.detached(append([]string{"env", insecure}, arguments...))
 	}
 	command := n.machine.command(arguments...)
 	command.Stdout, command.Stderr = log, log
 	if command.Env, err = n.environment(); err != nil {
 		return err
 	}
+	command.Env = append(command.Env, insecure)
 	// The network is entered by the process that becomes kvnode, so it can be signalled by this id.
 	if err := startProcess(command); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)

@@ -12,7 +12,7 @@ from harness import SMALL, Cluster, wait_until
 from history import Load
 from network import Network, Relay
 
-OPTIONS = {**SMALL, "election_timeout": 500, "heartbeat": 100, "park": 500}
+OPTIONS = {**SMALL, "election_timeout": 500, "heartbeat": 100, "park": 500, "insecure": "yes"}
 
 
 def others(cluster, node):
