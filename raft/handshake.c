@@ -306,6 +306,14 @@ void handshake_refuse(const struct peers *peers, uint64_t to, const char *text,
     wire_end(out, start);
 }
 
+void handshake_refuse_stranger(const char *text, struct buf *out)
+{
+    const uint64_t start = wire_begin(out, &(struct wire_frame){.type = WIRE_REFUSE});
+    buf_sized(out, slice_text(text));
+    buf_u32(out, HANDSHAKE_OTHER);
+    wire_end(out, start);
+}
+
 enum handshake_refusal handshake_refusal(const struct wire_frame *frame, char *message)
 {
     struct reader reader = reader_of(frame->body);

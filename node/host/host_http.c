@@ -2,12 +2,23 @@
 
 #include <stdio.h>
 
+#include "node/host/host_access.h"
 #include "storage/base/check.h"
+#include "storage/base/input.h"
 #include "storage/base/mem.h"
+
+/* The pages run no script and load nothing, and no other site may frame or embed them. */
+static const char careful_headers[] =
+    "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
+    "Content-Security-Policy: default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; "
+    "form-action 'none'; frame-ancestors 'none'\r\n"
+    "X-Frame-Options: DENY\r\nReferrer-Policy: no-referrer\r\n"
+    "Cross-Origin-Resource-Policy: same-origin\r\nCross-Origin-Opener-Policy: same-origin\r\n";
 
 struct http_connection {
     struct host_socket socket; /* first */
     struct host_http *http;
+    struct host_caller caller;
     uint64_t deadline_ms;
     struct list all;
     struct buf out;     /* the whole response */
@@ -78,6 +89,20 @@ static enum err parse_line(struct slice line, struct host_http_request *request)
     return OK;
 }
 
+static void parse_headers(struct slice rest, struct host_http_request *request)
+{
+    for (struct slice line, name; cut(&rest, '\n', &line);) {
+        if (!cut(&line, ':', &name)) continue;
+        const struct slice value = input_trim(line);
+        const bool is_mozilla = value.size >= 8 && memcmp(value.data, "Mozilla/", 8) == 0;
+        if (slice_equal_fold(name, "host")) request->host = value;
+        if (slice_equal_fold(name, "authorization")) request->authorization = value;
+        /* In some browsers a script can change the first. */
+        request->is_browser |= slice_equal_fold(name, "user-agent") && is_mozilla;
+        request->is_browser |= slice_equal_fold(name, "accept-language");
+    }
+}
+
 enum err host_http_parse(struct slice input, struct host_http_request *request)
 {
     struct slice line;
@@ -88,7 +113,9 @@ enum err host_http_parse(struct slice input, struct host_http_request *request)
         if (!is_method(slice_of(input.data, i + 1))) return ERR_INVALID;
     }
     if (head_end(input) == 0) return input.size < HOST_HTTP_REQUEST_MAX ? ERR_MORE : ERR_TOO_BIG;
+    input.size = head_end(input);
     if (!cut(&input, '\n', &line)) return ERR_INVALID;
+    parse_headers(input, request);
     return parse_line(line, request);
 }
 
@@ -97,6 +124,7 @@ enum err host_http_parse(struct slice input, struct host_http_request *request)
 static void on_closed(uv_handle_t *handle)
 {
     struct http_connection *connection = handle->data;
+    host_socket_close(&connection->socket);
     buf_close(&connection->out);
     mem_free(connection);
 }
@@ -105,6 +133,7 @@ static void close_now(struct http_connection *connection)
 {
     if (uv_is_closing((const uv_handle_t *)&connection->socket.tcp)) return;
     list_remove(&connection->all);
+    host_door_leave(&connection->caller);
     connection->http->count--;
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
@@ -138,6 +167,8 @@ static const char *reason_of(int status)
     switch (status) {
     case 200: return "OK";
     case 400: return "Bad Request";
+    case 401: return "Unauthorized";
+    case 403: return "Forbidden";
     case 404: return "Not Found";
     case 405: return "Method Not Allowed";
     case 431: return "Request Header Fields Too Large";
@@ -150,26 +181,25 @@ static void send_more(struct http_connection *connection)
 {
     struct host_socket *socket = &connection->socket;
     const struct buf *out = &connection->out;
-    connection->sent_size += host_socket_send(socket, out->data + connection->sent_size,
-                                              out->size - connection->sent_size, 65536);
+    if (connection->sent_size < out->size) {
+        connection->sent_size += host_socket_send(socket, out->data + connection->sent_size,
+                                                  out->size - connection->sent_size, 65536);
+    }
     if (socket->is_broken) {
         close_now(connection);
         return;
     }
     if (connection->sent_size < out->size || host_socket_is_writing(socket)) return;
-    if (connection->is_deserted) {
-        close_now(connection);
-        return;
-    }
     connection->is_ended = true; /* The client closes, or the time runs out. */
     host_socket_finish(socket);
+    if (connection->is_deserted) close_now(connection);
 }
 
 static void on_written(struct host_socket *socket)
 {
     struct http_connection *connection = (struct http_connection *)(void *)socket;
     socket->is_clogged = false;
-    send_more(connection);
+    if (connection->is_answered) send_more(connection);
 }
 
 static void respond(struct http_connection *connection, int status, const char *type,
@@ -177,12 +207,11 @@ static void respond(struct http_connection *connection, int status, const char *
 {
     struct buf *out = &connection->out;
     connection->is_answered = true;
-    buf_printf(out,
-               "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %llu\r\n%s"
-               "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
-               "Connection: close\r\n\r\n",
-               status, reason_of(status), type, (unsigned long long)body.size,
-               status == 405 ? "Allow: GET, HEAD\r\n" : "");
+    buf_printf(out, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %llu\r\n", status,
+               reason_of(status), type, (unsigned long long)body.size);
+    if (status == 401) buf_text(out, "WWW-Authenticate: Basic realm=\"kv\", charset=\"UTF-8\"\r\n");
+    if (status == 405) buf_text(out, "Allow: GET, HEAD\r\n");
+    buf_printf(out, "%sConnection: close\r\n\r\n", careful_headers);
     if (!is_head) buf_append(out, body.data, body.size);
     send_more(connection);
 }
@@ -192,7 +221,19 @@ static void answer(struct http_connection *connection, const struct host_http_re
     struct host_http *http = connection->http;
     struct buf body = {0};
     const char *type = "text/plain; charset=utf-8";
-    const int status = http->answer(http->context, request->path, &body, &type);
+    const char *why = "";
+    const struct host_tls *tls = connection->socket.tls;
+    const struct host_access_visitor visitor = {
+        .is_loopback = host_socket_is_loopback(&connection->socket),
+        .is_tls = tls != NULL,
+        .is_certified = tls != NULL && tls->is_certified && !host_tls_is_revoked(tls),
+    };
+    int status = host_access_judge(http->config, request, visitor, &why);
+    if (status == 200) {
+        status = http->answer(http->context, request->path, &body, &type);
+    } else {
+        buf_printf(&body, "%s\n", why);
+    }
     if (body.size == 0) buf_printf(&body, "%s\n", reason_of(status));
     respond(connection, status, type, buf_slice(&body), request->is_head);
     buf_close(&body);
@@ -216,6 +257,32 @@ static void turn_away_client(struct http_connection *connection)
     send_more(connection);
 }
 
+/* False: *@bytes are not yet those of a request, or never will be. */
+static bool unwrap(struct http_connection *connection, struct slice *bytes)
+{
+    if (connection->caller.door == NULL) {
+        if (host_socket_receive(&connection->socket, bytes) != HOST_TLS_FAILED) return true;
+        close_now(connection);
+        return false;
+    }
+    const enum host_door_verdict verdict = host_door_read(&connection->caller, bytes);
+    if (verdict == HOST_DOOR_PLAIN && bytes->data[0] == '*') {
+        turn_away_client(connection);
+    } else if (verdict == HOST_DOOR_PLAIN) {
+        respond(connection, 400, "text/plain; charset=utf-8",
+                slice_text("this port takes only TLS: use https://\n"), false);
+    } else if (verdict == HOST_DOOR_REFUSED) {
+        connection->is_answered = true; /* by an alert, which a reset would overtake */
+        send_more(connection);
+    }
+    return verdict == HOST_DOOR_ENTER;
+}
+
+static void on_expelled(struct host_socket *socket, bool is_plain)
+{
+    if (!is_plain) close_now((struct http_connection *)(void *)socket);
+}
+
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct http_connection *connection = handle->data;
@@ -224,13 +291,15 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     if (connection->is_answered) connection->in_size = 0;
     *buffer = uv_buf_init((char *)connection->in + connection->in_size,
                           (unsigned)(sizeof connection->in - connection->in_size));
+    STATIC_CHECK(HOST_DOOR_READ_SIZE <= HOST_HTTP_REQUEST_MAX, "the door's reads fit");
+    if (connection->caller.door != NULL) buffer->len = host_door_read_size(&connection->caller);
 }
 
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     struct http_connection *connection = socket->data;
     struct host_http_request request;
-    (void)buffer;
+    if (size == UV_ENOBUFS) return; /* on_alloc(): more of it in the next turn. */
     if (size < 0) {
         /* A client that only ended its own half still gets its answer. */
         (void)uv_read_stop(socket);
@@ -239,7 +308,12 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
         return;
     }
     if (size == 0 || connection->is_answered) return;
-    connection->in_size += (uint32_t)size;
+    struct slice bytes = slice_of(buffer->base, (uint64_t)size);
+    if (!unwrap(connection, &bytes) || bytes.size == 0) return;
+    const uint64_t room = sizeof connection->in - connection->in_size;
+    if (bytes.size > room) bytes.size = room;
+    memmove(connection->in + connection->in_size, bytes.data, bytes.size);
+    connection->in_size += (uint32_t)bytes.size;
     if (connection->in[0] == '*') {
         turn_away_client(connection);
         return;
@@ -274,6 +348,10 @@ static void accept_one(struct host_listener *listener)
         close_now(connection);
         return;
     }
+    const enum config_listener kind = listener == &http->listener ? CONFIG_HTTP : CONFIG_TLS_HTTP;
+    host_socket_note_far(&connection->socket);
+    connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
+    if (config_takes_tls(http->config, kind)) host_door_come(&http->door, &connection->caller);
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
 }
 
@@ -285,23 +363,49 @@ void host_http_init(struct host_http *http, uv_loop_t *loop)
     list_init(&http->connections);
     http->listener.accept = accept_one;
     http->listener.owner = http;
+    http->tls_listener = http->listener;
+    host_door_init(&http->door, loop);
     CHECK(uv_timer_init(loop, &http->timer) == 0);
     http->timer.data = http;
 }
 
-enum err host_http_listen(struct host_http *http, struct config_address *address, char *message)
+enum err host_http_listen(struct host_http *http, struct config *config, char *message)
 {
-    return host_listener_open(&http->listener, http->loop, "http", address, message);
+    http->config = config;
+    const enum err err = host_listener_open(&http->listener, http->loop, "http", &config->http,
+                                            message);
+    if (err != OK) return err;
+    return host_listener_open(&http->tls_listener, http->loop, "tls-http", &config->tls_http,
+                              message);
+}
+
+void host_http_secure(struct host_http *http, const struct host_trust *trust, struct core_tls *told)
+{
+    /* Never demanded: probes of health have no certificate. */
+    const bool is_asked = http->config->tls_auth_clients != CONFIG_CERTIFY_NO;
+    http->door.setup = (struct host_door_setup){
+        .config = http->config,
+        .trust = trust,
+        .told = told,
+        .certify = is_asked ? CONFIG_CERTIFY_OPTIONAL : CONFIG_CERTIFY_NO,
+        .count_max = http->count_max * 3 / 4,
+        .expel = on_expelled,
+    };
 }
 
 void host_http_turn(struct host_http *http)
 {
-    host_listener_turn(&http->listener);
+    host_door_turn(&http->door);
+    host_door_listen(config_takes_tls(http->config, CONFIG_HTTP) ? &http->door : NULL,
+                     &http->listener);
+    host_door_listen(&http->door, &http->tls_listener);
 }
 
 void host_http_close(struct host_http *http)
 {
     host_listener_close(&http->listener);
+    host_listener_close(&http->tls_listener);
+    host_door_close(&http->door);
     while (!list_empty(&http->connections)) {
         close_now(LIST_ITEM(http->connections.next, struct http_connection, all));
     }

@@ -8,6 +8,7 @@
 
 #include <uv.h>
 
+#include "node/host/host_door.h"
 #include "node/host/host_listen.h"
 #include "node/host/host_socket.h"
 #include "storage/base/bytes.h"
@@ -23,6 +24,8 @@
 struct host_http_request {
     char path[HOST_HTTP_PATH_MAX + 1]; /* without the query; begins with '/' */
     bool is_head;                      /* HEAD: what GET answers, without the body */
+    struct slice host, authorization;  /* values of these headers, borrowed from the input */
+    bool is_browser;                   /* by its headers */
 };
 
 /* Reads the head of a request. Returns
@@ -37,7 +40,9 @@ enum err host_http_parse(struct slice input, struct host_http_request *request);
 
 struct host_http {
     uv_loop_t *loop;
-    struct host_listener listener;
+    const struct config *config;
+    struct host_listener listener, tls_listener;
+    struct host_door door;
     struct list connections; /* oldest first, which is also the order of their deadlines */
     uint32_t count;
     uint32_t count_max;
@@ -49,8 +54,11 @@ struct host_http {
 };
 
 void host_http_init(struct host_http *http, uv_loop_t *loop);
-/* Errors as host_listener_open. Nobody is served before answer is set and host_http_turn was called. */
-enum err host_http_listen(struct host_http *http, struct config_address *address, char *message);
+/* Keeps @config. Errors as host_listener_open. Nobody is served before answer is set and host_http_turn was called. */
+enum err host_http_listen(struct host_http *http, struct config *config, char *message);
+/* Before the first turn, if a listener has TLS. Keeps both. */
+void host_http_secure(struct host_http *http, const struct host_trust *trust,
+                      struct core_tls *told);
 void host_http_turn(struct host_http *http); /* after each turn: accepts who waits */
 void host_http_close(struct host_http *http);
 

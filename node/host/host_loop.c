@@ -46,6 +46,7 @@ struct host {
     struct config *given; /* as it was read at the start */
     uv_loop_t loop;
     struct host_disk disk;
+    struct host_certs certs;
     struct host_net net;
     struct host_http http;
     struct core *core;
@@ -103,7 +104,8 @@ static void say_ready(struct host *host)
     struct buf peer = {0};
     if (host->is_ready_logged || !core_serving(host->core, reason)) return;
     host->is_ready_logged = true;
-    config_get(host->config, "client", &client);
+    const bool is_off = host->config->client.host[0] == 0;
+    config_get(host->config, is_off ? "tls-client" : "client", &client);
     config_get(host->config, "peer", &peer);
     host_log_always("ready: %s, clients on %.*s, peers on %.*s", host->config->name,
                     (int)client.size, (const char *)client.data, (int)peer.size,
@@ -281,6 +283,7 @@ static void on_reload(uv_signal_t *handle, int number)
     char message[HOST_OPTIONS_MESSAGE_SIZE];
     struct config *fresh = mem_alloc(sizeof *fresh);
     (void)number;
+    host_certs_reload(&host->certs);
     if (host_options_load(host->options, fresh, message) == OK) {
         core_reload(host->core, fresh);
         say_reloaded(host, fresh);
@@ -392,6 +395,9 @@ static void tell_ports(struct config *config, const struct config *before)
         {&before->client, &config->client, config->advertise_client},
         {&before->cluster_client, &config->cluster_client, config->advertise_cluster_client},
         {&before->peer, &config->peer, config->advertise_peer},
+        {&before->tls_client, &config->tls_client, config->advertise_tls_client},
+        {&before->tls_cluster_client, &config->tls_cluster_client,
+         config->advertise_tls_cluster_client},
     };
     for (uint32_t i = 0; i < sizeof told / sizeof told[0]; i++) {
         const char *advertise = told[i].advertise;
@@ -408,7 +414,7 @@ static enum err listen_once(struct host *host, char *message)
     char other[ERR_MESSAGE_SIZE] = "";
     const enum err err = host_net_listen(&host->net, host->config, message);
     if (err != OK && err != ERR_AGAIN) return err;
-    const enum err http = host_http_listen(&host->http, &host->config->http, other);
+    const enum err http = host_http_listen(&host->http, host->config, other);
     if (http == OK || (http == ERR_AGAIN && err == ERR_AGAIN)) return err;
     memcpy(message, other, sizeof other);
     return http;
@@ -462,6 +468,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     struct config *config = host->config;
     int code = EXIT_BAD_DATA;
     host->given = mem_copy(config, sizeof *config);
+    if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
     if (err != OK) return EXIT_BAD_CONFIG;
@@ -481,11 +488,13 @@ static int start(struct host *host, uint64_t seed, char *message)
 
 static void log_listeners(const struct config *config)
 {
-    static const char *const names[] = {"client", "cluster-client", "peer", "http"};
     struct buf text = {0};
-    for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
-        buf_printf(&text, "%s%s ", i > 0 ? ", " : "", names[i]);
-        config_get(config, names[i], &text);
+    for (enum config_listener i = 0; i < CONFIG_LISTENER_COUNT; i++) {
+        const bool is_tls = config_takes_tls(config, i);
+        if (i >= CONFIG_TLS_CLIENT && !is_tls) continue;
+        buf_printf(&text, "%s%s ", i > 0 ? ", " : "", config_listener_name(i));
+        config_get(config, config_listener_name(i), &text);
+        if (is_tls) buf_text(&text, config_takes_plain(config, i) ? " (TLS and plain)" : " (TLS)");
     }
     host_log_printf(1, "listening: %.*s", (int)text.size, (const char *)text.data);
     buf_close(&text);
@@ -497,8 +506,11 @@ static void serve(struct host *host)
     host->reserved = reserved;
     warn_of_open_doors(host);
     host_folder_warn(host->disk.folder, host->config->data);
-    host_net_start(&host->net, host->core, reserved / 4);
+    host_certs_start(&host->certs, &host->loop, core_tls(host->core));
+    host_net_start(&host->net, host->core, &host->certs, reserved / 4);
     if (reserved / 4 < host->http.count_max) host->http.count_max = reserved / 4;
+    host_http_secure(&host->http, &host->certs.sides[CORE_SIDE_CLIENTS].trust,
+                     core_tls(host->core));
     host->http.answer = answer_http;
     host->http.context = host;
     start_signals(host);
@@ -523,6 +535,7 @@ static void stop(struct host *host)
     const bool is_removed = core_removed(host->core);
     core_destroy(host->core);
     if (is_removed) host_join_leave(&host->disk.disk, host->config->name);
+    host_certs_stop(&host->certs);
     host_net_close(&host->net);
     host_http_close(&host->http);
     host_disk_close(&host->disk);
@@ -537,6 +550,7 @@ static void stop(struct host *host)
     }
     while (uv_run(&host->loop, UV_RUN_DEFAULT) != 0) continue;
     CHECK(uv_loop_close(&host->loop) == 0);
+    host_certs_close(&host->certs);
     host_net_free(&host->net);
     host_log_line(1, "stopped");
 }

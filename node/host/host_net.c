@@ -1,16 +1,34 @@
 #include "node/host/host_net.h"
 
-#include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "node/host/host_log.h"
+#include "raft/handshake.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define KEEPALIVE_S 60u
+#define PLAIN_CLIENT "-DENIED this port takes only TLS: connect with --tls, or rediss://\r\n"
+#define PLAIN_PEER                                                                                 \
+    "it takes only TLS: give this node peer-cert-file, or set allow-plain-peers there"
+
+static const enum config_listener listener_of[HOST_FACE_COUNT] = {
+    [HOST_FACE_CLIENT] = CONFIG_CLIENT,
+    [HOST_FACE_CLUSTER] = CONFIG_CLUSTER,
+    [HOST_FACE_LINK] = CONFIG_PEER,
+    [HOST_FACE_TLS_CLIENT] = CONFIG_TLS_CLIENT,
+    [HOST_FACE_TLS_CLUSTER] = CONFIG_TLS_CLUSTER,
+};
+
+/* NULL: that listener has no TLS. */
+static struct host_door *door_of(struct host_net *net, enum host_face face)
+{
+    if (!config_takes_tls(net->config, listener_of[face])) return NULL;
+    return &net->doors[face == HOST_FACE_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
+}
 
 static struct host_connection *connection_of(struct host_socket *socket)
 {
@@ -21,6 +39,7 @@ static struct host_connection *connection_of(struct host_socket *socket)
 
 static void on_closed(uv_handle_t *handle)
 {
+    host_socket_close(handle->data);
     mem_free(handle->data);
 }
 
@@ -29,6 +48,7 @@ static void close_now(struct host_connection *connection)
     struct host_net *net = connection->net;
     if (uv_is_closing((const uv_handle_t *)&connection->socket.tcp)) return;
     if (connection->linger_ms != 0) net->closing_count--;
+    host_door_leave(&connection->caller);
     list_remove(&connection->all);
     list_remove(&connection->broken);
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
@@ -99,6 +119,64 @@ static void close_gently(struct host_connection *connection)
     if (!host_socket_is_writing(&connection->socket)) send_end(connection);
 }
 
+/* ---- coming in ------------------------------------------------------------------------------------------ */
+
+/* Tells the core of it, which may refuse it. */
+static void enter(struct host_connection *connection)
+{
+    struct core *core = connection->net->core;
+    const struct host_tls *tls = connection->socket.tls;
+    const bool is_link = connection->face == HOST_FACE_LINK;
+    if (is_link) {
+        connection->session = core_link_open(core, connection);
+    } else {
+        char address[HOST_SOCKET_NAME_SIZE];
+        const bool is_cluster = connection->face == HOST_FACE_CLUSTER ||
+                                connection->face == HOST_FACE_TLS_CLUSTER;
+        host_socket_name(&connection->socket, address);
+        connection->session = core_client_open(
+            core, connection, is_cluster ? CORE_FACE_CLUSTER : CORE_FACE_CLIENT, address);
+    }
+    if (connection->session == NULL) {
+        close_gently(connection);
+    } else if (tls != NULL && is_link) {
+        core_link_secure(connection->session, tls->names);
+    } else if (tls != NULL) {
+        core_client_secure(core, connection->session, tls->names);
+    }
+}
+
+static void tell_plain(struct host_connection *connection, struct slice said)
+{
+    struct buf text = {0};
+    if (connection->face != HOST_FACE_LINK) {
+        buf_text(&text, PLAIN_CLIENT);
+    } else if (said.data[0] == '*') {
+        buf_text(&text, "-DENIED this port is for the other nodes\r\n");
+    } else {
+        handshake_refuse_stranger(PLAIN_PEER, &text);
+    }
+    (void)host_socket_send(&connection->socket, text.data, text.size, text.size);
+    buf_close(&text);
+}
+
+static void read_at_door(struct host_connection *connection, struct slice *bytes)
+{
+    const enum host_door_verdict verdict = host_door_read(&connection->caller, bytes);
+    if (verdict == HOST_DOOR_ENTER) enter(connection);
+    if (verdict == HOST_DOOR_PLAIN) tell_plain(connection, *bytes);
+    if (verdict == HOST_DOOR_PLAIN || verdict == HOST_DOOR_REFUSED) close_gently(connection);
+}
+
+static void on_expelled(struct host_socket *socket, bool is_plain)
+{
+    if (is_plain) {
+        enter(connection_of(socket));
+    } else {
+        close_now(connection_of(socket));
+    }
+}
+
 /* ---- bytes in ------------------------------------------------------------------------------------------- */
 
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
@@ -109,6 +187,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     const uint64_t left = is_link ? net->read_peers_left : net->read_clients_left;
     unsigned size = is_link ? HOST_READ_SIZE : HOST_READ_CLIENT_SIZE;
     if (left == 0) size = connection->read_turn == net->turn ? 0 : HOST_READ_LATE_SIZE;
+    if (connection->caller.door != NULL) size = host_door_read_size(&connection->caller);
     connection->read_turn = net->turn;
     (void)suggested;
     *buffer = uv_buf_init((char *)net->read_buffer, size);
@@ -120,6 +199,18 @@ static void note_read(struct host_connection *connection, uint64_t size)
     uint64_t *left = connection->face == HOST_FACE_LINK ? &net->read_peers_left
                                                         : &net->read_clients_left;
     *left -= size < *left ? size : *left;
+}
+
+/* TLS has its own ways to end. */
+static void follow_tls(struct host_connection *connection)
+{
+    const enum host_tls_state state = connection->socket.tls->state;
+    if (state == HOST_TLS_ENDED && connection->face != HOST_FACE_LINK) {
+        core_client_eof(connection->net->core, connection->session);
+    } else if (state != HOST_TLS_OPEN || connection->socket.is_broken) {
+        report_closed(connection);
+        close_gently(connection);
+    }
 }
 
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
@@ -137,13 +228,20 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
         close_now(connection);
         return;
     }
-    if (size == 0 || connection->session == NULL) return;
-    const uint8_t *data = (const uint8_t *)buffer->base;
-    if (connection->face == HOST_FACE_LINK) {
-        core_link_bytes(net->core, connection->session, data, (uint64_t)size);
-    } else {
-        core_client_bytes(net->core, connection->session, data, (uint64_t)size);
+    if (size == 0) return;
+    struct slice bytes = slice_of(buffer->base, (uint64_t)size);
+    if (connection->caller.door != NULL) {
+        read_at_door(connection, &bytes);
+    } else if (connection->session != NULL) {
+        (void)host_socket_receive(&connection->socket, &bytes); /* follow_tls() */
     }
+    if (connection->session == NULL) return;
+    if (bytes.size > 0 && connection->face == HOST_FACE_LINK) {
+        core_link_bytes(net->core, connection->session, bytes.data, bytes.size);
+    } else if (bytes.size > 0) {
+        core_client_bytes(net->core, connection->session, bytes.data, bytes.size);
+    }
+    if (connection->socket.tls != NULL && connection->session != NULL) follow_tls(connection);
 }
 
 static void start_reading(struct host_connection *connection)
@@ -262,30 +360,10 @@ static void on_written(struct host_socket *socket)
 
 /* ---- accepting ------------------------------------------------------------------------------------------ */
 
-/* "address:port" of the other side. */
-static void name_of(const struct host_connection *connection, char *text, size_t size)
-{
-    struct sockaddr_storage address;
-    char host[64] = "?";
-    int address_size = (int)sizeof address;
-    if (uv_tcp_getpeername(&connection->socket.tcp, (struct sockaddr *)&address, &address_size) !=
-        0) {
-        (void)snprintf(text, size, "?");
-        return;
-    }
-    const struct sockaddr_in6 *v6 = (const struct sockaddr_in6 *)&address;
-    const struct sockaddr_in *v4 = (const struct sockaddr_in *)&address;
-    const bool is_v6 = address.ss_family == AF_INET6;
-    (void)(is_v6 ? uv_ip6_name(v6, host, sizeof host) : uv_ip4_name(v4, host, sizeof host));
-    (void)snprintf(text, size, is_v6 ? "[%s]:%u" : "%s:%u", host,
-                   ntohs(is_v6 ? v6->sin6_port : v4->sin_port));
-}
-
 static void accept_one(struct host_listener *listener)
 {
     struct host_net *net = listener->owner;
     struct host_connection *connection = mem_zero(sizeof *connection);
-    char address[96];
     connection->net = net;
     connection->face = (enum host_face)(listener - net->listeners);
     list_init(&connection->all);
@@ -302,16 +380,16 @@ static void accept_one(struct host_listener *listener)
     }
     host_socket_options(&connection->socket, KEEPALIVE_S, is_link ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&net->open, &connection->all);
-    if (is_link) {
-        connection->session = core_link_open(net->core, connection);
-    } else {
-        const enum core_face face = connection->face == HOST_FACE_CLUSTER ? CORE_FACE_CLUSTER
-                                                                          : CORE_FACE_CLIENT;
-        name_of(connection, address, sizeof address);
-        connection->session = core_client_open(net->core, connection, face, address);
-    }
+    host_socket_note_far(&connection->socket);
     start_reading(connection);
-    if (connection->session == NULL) close_gently(connection);
+    connection->caller = (struct host_caller){.socket = &connection->socket,
+                                              .listener = listener_of[connection->face]};
+    struct host_door *door = door_of(net, connection->face);
+    if (door != NULL) {
+        host_door_come(door, &connection->caller);
+    } else {
+        enter(connection);
+    }
 }
 
 /* The youngest client goes. */
@@ -324,6 +402,37 @@ static void give_way(struct host_listener *listener)
         report_closed(connection);
         close_now(connection);
         return;
+    }
+}
+
+/* When files were read again or allow-plain-* has changed, who would not be let in any more goes. */
+static void judge_open(struct host_net *net)
+{
+    const struct config *config = net->config;
+    const uint64_t rules = net->certs->taken_count << 2 | (config->allow_plain_clients ? 2u : 0u) |
+                           (config->allow_plain_peers ? 1u : 0u);
+    uint32_t plain_count = 0;
+    uint32_t revoked_count = 0;
+    if (rules == net->rules) return;
+    net->rules = rules;
+    host_peers_judge(&net->peers);
+    LIST_EACH(struct host_connection, connection, &net->open, all) {
+        const struct host_tls *tls = connection->socket.tls;
+        if (connection->session == NULL || !list_empty(&connection->broken)) continue;
+        if (tls == NULL && !config_takes_plain(config, connection->caller.listener)) {
+            plain_count++;
+        } else if (host_tls_is_revoked(tls)) {
+            revoked_count++;
+        } else {
+            continue;
+        }
+        list_append(&net->broken, &connection->broken);
+    }
+    if (plain_count > 0) {
+        host_log_printf(2, "plain connections are not allowed any more: %u closed", plain_count);
+    }
+    if (revoked_count > 0) {
+        host_log_printf(2, "connections whose certificate was revoked: %u closed", revoked_count);
     }
 }
 
@@ -361,6 +470,7 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
         net->listeners[i].give_way = give_way;
         net->listeners[i].owner = net;
     }
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_init(&net->doors[i], loop);
     /* libuv looks names up on half of its threads, which it starts for the first name. With its usual four, two names
      * that hang would keep us from dialling anybody else. */
     STATIC_CHECK(2 * PEERS_MAX <= 32, "each peer has a thread for its name");
@@ -370,33 +480,49 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
 
 enum err host_net_listen(struct host_net *net, struct config *config, char *message)
 {
-    const struct {
-        const char *option;
-        struct config_address *address;
-    } faces[HOST_FACE_COUNT] = {
-        [HOST_FACE_CLIENT] = {"client", &config->client},
-        [HOST_FACE_CLUSTER] = {"cluster-client", &config->cluster_client},
-        [HOST_FACE_LINK] = {"peer", &config->peer},
+    struct config_address *addresses[HOST_FACE_COUNT] = {
+        [HOST_FACE_CLIENT] = &config->client,
+        [HOST_FACE_CLUSTER] = &config->cluster_client,
+        [HOST_FACE_LINK] = &config->peer,
+        [HOST_FACE_TLS_CLIENT] = &config->tls_client,
+        [HOST_FACE_TLS_CLUSTER] = &config->tls_cluster_client,
     };
     enum err result = OK;
     net->config = config;
     for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) {
-        const enum err err = host_listener_open(&net->listeners[i], net->loop, faces[i].option,
-                                                faces[i].address, message);
+        const enum err err = host_listener_open(&net->listeners[i], net->loop,
+                                                config_listener_name(listener_of[i]), addresses[i],
+                                                message);
         if (err != OK) result = err;
         if (err != OK && err != ERR_AGAIN) break;
     }
     return result;
 }
 
-void host_net_start(struct host_net *net, struct core *core, uint32_t closing_max)
+void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,
+                    uint32_t closing_max)
 {
     net->core = core;
     net->closing_max = closing_max;
+    net->certs = certs;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        const bool is_peer = i == CORE_SIDE_PEERS;
+        const uint32_t count_max = is_peer ? HOST_HANDSHAKES_PEER_MAX : HOST_HANDSHAKES_CLIENT_MAX;
+        net->doors[i].setup = (struct host_door_setup){
+            .config = net->config,
+            .trust = &certs->sides[i].trust,
+            .told = core_tls(core),
+            .certify = is_peer ? CONFIG_CERTIFY_YES : net->config->tls_auth_clients,
+            .count_max = count_max < closing_max ? count_max : closing_max,
+            .is_patient = !is_peer,
+            .expel = on_expelled,
+        };
+    }
 }
 
 bool host_net_turn(struct host_net *net)
 {
+    judge_open(net);
     bool reported = host_peers_turn(&net->peers);
     net->turn++;
     net->read_clients_left = HOST_TURN_SIZE;
@@ -409,14 +535,18 @@ bool host_net_turn(struct host_net *net)
         close_now(connection);
         reported = true;
     }
-    for (uint32_t i = 0; i < HOST_FACE_COUNT; i++) host_listener_turn(&net->listeners[i]);
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_turn(&net->doors[i]);
+    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
+        host_door_listen(door_of(net, face), &net->listeners[face]);
+    }
     return reported;
 }
 
 void host_net_refuse(struct host_net *net)
 {
-    host_listener_close(&net->listeners[HOST_FACE_CLIENT]);
-    host_listener_close(&net->listeners[HOST_FACE_CLUSTER]);
+    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
+        if (face != HOST_FACE_LINK) host_listener_close(&net->listeners[face]);
+    }
 }
 
 bool host_net_flushed(const struct host_net *net)
@@ -437,6 +567,7 @@ void host_net_close(struct host_net *net)
         close_now(LIST_ITEM(net->closing.next, struct host_connection, all));
     }
     uv_close((uv_handle_t *)&net->linger_timer, NULL);
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_close(&net->doors[i]);
     host_peers_close(&net->peers);
 }
 

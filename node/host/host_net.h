@@ -13,6 +13,8 @@
 #include <uv.h>
 
 #include "node/core.h"
+#include "node/host/host_certs.h"
+#include "node/host/host_door.h"
 #include "node/host/host_listen.h"
 #include "node/host/host_peer.h"
 #include "node/host/host_socket.h"
@@ -29,14 +31,24 @@
  * that each gets on. */
 #define HOST_TURN_SIZE (1u * MIB)
 #define HOST_READ_LATE_SIZE (4u * KIB)
+#define HOST_HANDSHAKES_CLIENT_MAX 512u /* at a time */
+#define HOST_HANDSHAKES_PEER_MAX 64u
 
-enum host_face { HOST_FACE_CLIENT, HOST_FACE_CLUSTER, HOST_FACE_LINK, HOST_FACE_COUNT };
+enum host_face {
+    HOST_FACE_CLIENT,
+    HOST_FACE_CLUSTER,
+    HOST_FACE_LINK,
+    HOST_FACE_TLS_CLIENT,
+    HOST_FACE_TLS_CLUSTER,
+    HOST_FACE_COUNT
+};
 
 /* One incoming connection. */
 struct host_connection {
     struct host_socket socket; /* first */
     struct host_net *net;
     enum host_face face;
+    struct host_caller caller; /* While it waits at a door the core does not know of it. */
     void *session;  /* struct session or struct link of the core; NULL: the core is done with it */
     bool is_paused; /* the core wants no more bytes for now */
     bool is_lingering;  /* we have sent the end */
@@ -63,14 +75,19 @@ struct host_net {
     uint64_t read_clients_left; /* HOST_TURN_SIZE, what of it is left in this turn */
     uint64_t read_peers_left;
     struct host_peers peers;
+    const struct host_certs *certs;
+    struct host_door doors[CORE_SIDE_COUNT];
+    uint64_t rules; /* by which the open connections were judged last */
 };
 
 void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed);
 /* Opens the listeners of @config that are not open yet and writes chosen ports into it. Errors as
  * host_listener_open; with ERR_AGAIN the others are open. */
 enum err host_net_listen(struct host_net *net, struct config *config, char *message);
-/* From here on connections reach @core (keeps). @closing_max: handles that closing connections may hold. */
-void host_net_start(struct host_net *net, struct core *core, uint32_t closing_max);
+/* From here on connections reach @core. Keeps it and @certs. @closing_max: handles that closing connections may hold,
+ * and those at a door. */
+void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,
+                    uint32_t closing_max);
 /* After each core_turn(). True: something was reported to the core, which wants another turn. */
 bool host_net_turn(struct host_net *net);
 /* No clients are taken any more: who comes is refused by the system. */

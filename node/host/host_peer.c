@@ -7,6 +7,7 @@
 #include "node/host/host_net.h"
 #include "node/host/host_socket.h"
 #include "node/setup/config.h"
+#include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -16,6 +17,7 @@
 struct host_dial {
     struct host_socket socket; /* first */
     uv_connect_t connect;
+    bool is_plain;
     struct host_peer *peer; /* NULL: given up, only its closing is awaited */
 };
 
@@ -26,11 +28,13 @@ struct host_resolve {
 };
 
 static void dial(struct host_peer *peer);
+static void dial_next(struct host_peer *peer);
 
 /* ---- ending --------------------------------------------------------------------------------------------- */
 
 static void on_closed(uv_handle_t *handle)
 {
+    host_socket_close(handle->data);
     mem_free(handle->data);
 }
 
@@ -87,17 +91,67 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     *buffer = uv_buf_init((char *)connection->peer->net->read_buffer, HOST_READ_SIZE);
 }
 
+static void come_up(struct host_peer *peer)
+{
+    const struct host_tls *tls = peer->dial->socket.tls;
+    (void)uv_timer_stop(&peer->timer);
+    peer->is_up = true;
+    peer->up_ms = uv_now(peer->net->loop);
+    if (tls != NULL) {
+        core_peer_up_certified(peer->net->core, peer->id, tls->names);
+    } else {
+        core_peer_up(peer->net->core, peer->id);
+    }
+}
+
+/* It has answered our TLS with a plain frame. */
+static void meet_plain(struct host_peer *peer)
+{
+    if (!peer->net->config->allow_plain_peers) {
+        pause_then_dial(peer);
+        core_peer_distrusted(
+            peer->net->core, peer->id,
+            "it speaks no TLS: give it peer-cert-file, or set allow-plain-peers here");
+        return;
+    }
+    drop_dial(peer);
+    peer->is_plain = true;
+    peer->found_at--;
+    dial_next(peer);
+}
+
+static void receive(struct host_peer *peer, struct slice bytes)
+{
+    struct host_socket *socket = &peer->dial->socket; /* It lasts until its handle is closed. */
+    const bool is_first = socket->tls != NULL && socket->tls->handshake_size == 0;
+    if (is_first && bytes.size > 0 && bytes.data[0] == (WIRE_MAGIC & 0xffu)) {
+        meet_plain(peer);
+        return;
+    }
+    const enum host_tls_state state = host_socket_receive(socket, &bytes);
+    if (state == HOST_TLS_HANDSHAKE) return;
+    if (state == HOST_TLS_OPEN && !peer->is_up) come_up(peer);
+    /* Of one whose certificate the core has just refused nothing is taken. */
+    if (peer->is_up && !socket->is_broken && bytes.size > 0) {
+        core_peer_bytes(peer->net->core, peer->id, bytes.data, bytes.size);
+    }
+    if (state != HOST_TLS_OPEN) pause_then_dial(peer);
+    if (state == HOST_TLS_FAILED) core_peer_distrusted(peer->net->core, peer->id, socket->tls->why);
+}
+
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     const struct host_dial *connection = socket->data;
     struct host_peer *peer = connection->peer;
     if (peer == NULL || size == 0) return;
-    if (connection->socket.is_broken) return; /* The core has given it up already. */
+    if (peer->is_up && connection->socket.is_broken) return; /* The core has given it up already. */
     if (size < 0) {
+        if (!peer->is_up)
+            core_peer_missed(peer->net->core, peer->id, "it hangs up in the TLS handshake");
         pause_then_dial(peer);
         return;
     }
-    core_peer_bytes(peer->net->core, peer->id, (const uint8_t *)buffer->base, (uint64_t)size);
+    receive(peer, slice_of(buffer->base, (uint64_t)size));
 }
 
 static void on_written(struct host_socket *socket)
@@ -124,6 +178,18 @@ void host_peers_break(struct host_peers *peers, uint64_t id)
     for (uint32_t i = 0; i < PEERS_MAX; i++) {
         const struct host_peer *peer = &peers->list[i];
         if (peer->id == id && peer->is_up) peer->dial->socket.is_broken = true;
+    }
+}
+
+void host_peers_judge(struct host_peers *peers)
+{
+    for (uint32_t i = 0; i < PEERS_MAX; i++) {
+        const struct host_peer *peer = &peers->list[i];
+        if (!peer->is_up) continue;
+        struct host_socket *socket = &peer->dial->socket;
+        const bool is_barred = socket->tls == NULL &&
+                               !config_takes_plain(peer->net->config, CONFIG_PEER);
+        if (is_barred || host_tls_is_revoked(socket->tls)) socket->is_broken = true;
     }
 }
 
@@ -158,6 +224,8 @@ static void on_share_over(uv_timer_t *timer);
 static bool dial_address(struct host_peer *peer, const struct sockaddr_storage *address)
 {
     struct host_dial *attempt = mem_zero(sizeof *attempt);
+    attempt->is_plain = peer->is_plain || !config_takes_tls(peer->net->config, CONFIG_PEER);
+    peer->is_plain = false;
     int code = host_socket_init(&attempt->socket, peer->net->loop, on_written);
     if (code != 0) {
         mem_free(attempt);
@@ -208,12 +276,16 @@ static void on_connect(uv_connect_t *connect, int status)
         dial_next(peer);
         return;
     }
-    (void)uv_timer_stop(&peer->timer);
     host_socket_options(&attempt->socket, KEEPALIVE_S, HOST_PEER_GIVE_UP_MS);
-    peer->is_up = true;
-    peer->up_ms = uv_now(peer->net->loop);
     (void)uv_read_start((uv_stream_t *)&attempt->socket.tcp, on_alloc, on_read);
-    core_peer_up(peer->net->core, peer->id);
+    if (attempt->is_plain && config_takes_plain(peer->net->config, CONFIG_PEER)) {
+        come_up(peer);
+        return;
+    }
+    const struct host_trust *trust = &peer->net->certs->sides[CORE_SIDE_PEERS].trust;
+    attempt->socket.tls = host_tls_create(trust, CONFIG_CERTIFY_YES, true);
+    (void)uv_timer_start(&peer->timer, on_share_over, HOST_TLS_HANDSHAKE_MS, 0);
+    receive(peer, (struct slice){0});
 }
 
 /* A name may be that of several machines, or have an address at which somebody else answers: each attempt begins with

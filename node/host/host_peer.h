@@ -3,7 +3,10 @@
  * An attempt gets HOST_DIAL_MS, of which each address of a name has its share, one after the other. A node that moved
  * and told us where it is now is tried there in every other attempt. Between attempts there is a pause that doubles
  * from HOST_PAUSE_MIN_MS to HOST_PAUSE_MAX_MS, give or take a random part, and begins anew once a connection lasted
- * HOST_GOOD_MS. Names are looked up on libuv's threads, which nothing else uses, for as long as the resolver takes. */
+ * HOST_GOOD_MS. Names are looked up on libuv's threads for as long as the resolver takes.
+ *
+ * With peer-cert-file each attempt begins with TLS. A node that answers with a plain frame is dialled again at once
+ * without TLS, if allow-plain-peers is on. */
 #ifndef KV_HOST_HOST_PEER_H
 #define KV_HOST_HOST_PEER_H
 
@@ -39,6 +42,7 @@ struct host_peer {
     struct host_dial *dial;       /* the attempt or the connection; NULL: none */
     struct host_resolve *resolve; /* the look-up under way; NULL: none */
     bool is_up;                   /* the core was told so */
+    bool is_plain;                /* the next address is dialled without TLS */
     uint64_t pause_ms;            /* the next pause, before its random part */
     uint64_t up_ms;               /* when it came up */
 };
@@ -56,6 +60,8 @@ bool host_peers_flushed(const struct host_peers *peers);
 uint64_t host_peers_send(struct host_peers *peers, uint64_t id, const uint8_t *data, uint64_t size);
 /* Ends the connection; the core is told in the next turn, and the peer dialled again after a pause. */
 void host_peers_break(struct host_peers *peers, uint64_t id);
+/* Breaks the connections that are plain and must not be, or whose certificate is revoked. */
+void host_peers_judge(struct host_peers *peers);
 /* Closes every handle without telling the core. A look-up that cannot be cancelled stays in lookup_count. */
 void host_peers_close(struct host_peers *peers);
 

@@ -2,25 +2,49 @@
 
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/socket.h>
 
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define PEER_UNSENT_SIZE (128u * 1024u) /* of bytes that the kernel takes before it can send them */
 #define TRY_SIZE_MAX                                                                               \
     (1u << 20) /* of one attempt: a huge reply must not hold up everybody else's turn */
+#define LATER_SIZE_MAX (16u * KIB)
+
+/* Of all sockets with TLS, each for one call: what it received, and what it sends. */
+static struct buf plain;
+static struct buf wire;
 
 int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
                      void (*written)(struct host_socket *socket))
 {
     socket->copy = NULL;
+    socket->tls = NULL;
+    socket->later = (struct buf){0};
+    socket->is_finishing = false;
     socket->is_clogged = false;
     socket->is_broken = false;
     socket->written = written;
     return uv_tcp_init(loop, &socket->tcp);
 }
+
+void host_socket_close(struct host_socket *socket)
+{
+    host_tls_destroy(socket->tls);
+    buf_close(&socket->later);
+}
+
+static void send_end(const struct host_socket *socket)
+{
+    int file;
+    if (uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0) (void)shutdown(file, SHUT_WR);
+}
+
+static void send_records(struct host_socket *socket, struct slice records);
 
 static void on_write(uv_write_t *write, int status)
 {
@@ -29,7 +53,16 @@ static void on_write(uv_write_t *write, int status)
     socket->copy = NULL;
     if (uv_is_closing((const uv_handle_t *)&socket->tcp)) return;
     if (status < 0) socket->is_broken = true;
-    socket->written(socket);
+    if (socket->later.size > 0) {
+        send_records(socket, buf_slice(&socket->later));
+        buf_close(&socket->later);
+        if (host_socket_is_writing(socket)) return;
+    }
+    if (socket->is_finishing) {
+        send_end(socket);
+    } else {
+        socket->written(socket);
+    }
 }
 
 static uv_buf_t buffer_of(const uint8_t *data, uint64_t size)
@@ -40,17 +73,22 @@ static uv_buf_t buffer_of(const uint8_t *data, uint64_t size)
     return uv_buf_init(base, (unsigned)size);
 }
 
-uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint64_t size,
-                          uint64_t copy_max)
+static void send_copy(struct host_socket *socket, const uint8_t *data, uint64_t size)
 {
-    uv_stream_t *handle = (uv_stream_t *)&socket->tcp;
-    if (socket->is_broken || size == 0) return size;
-    if (host_socket_is_writing(socket)) {
-        socket->is_clogged = true;
-        return 0;
-    }
-    uv_buf_t buffer = buffer_of(data, size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX);
-    const int taken = uv_try_write(handle, &buffer, 1);
+    socket->copy = mem_copy(data, (size_t)size);
+    socket->write.data = socket;
+    const uv_buf_t buffer = buffer_of(socket->copy, size);
+    if (uv_write(&socket->write, (uv_stream_t *)&socket->tcp, &buffer, 1, on_write) == 0) return;
+    mem_free(socket->copy);
+    socket->copy = NULL;
+    socket->is_broken = true;
+}
+
+static uint64_t send_bytes(struct host_socket *socket, const uint8_t *data, uint64_t size,
+                           uint64_t copy_max)
+{
+    const uv_buf_t buffer = buffer_of(data, size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX);
+    const int taken = uv_try_write((uv_stream_t *)&socket->tcp, &buffer, 1);
     if (taken < 0 && taken != UV_EAGAIN) {
         socket->is_broken = true;
         return size;
@@ -58,17 +96,67 @@ uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint6
     const uint64_t sent = taken > 0 ? (uint64_t)taken : 0;
     if (sent == size) return size;
     const uint64_t rest = size - sent < copy_max ? size - sent : copy_max;
-    socket->copy = mem_copy(data + sent, (size_t)rest);
-    socket->write.data = socket;
-    buffer = buffer_of(socket->copy, rest);
-    if (uv_write(&socket->write, handle, &buffer, 1, on_write) != 0) {
-        mem_free(socket->copy);
-        socket->copy = NULL;
-        socket->is_broken = true;
-        return size;
-    }
-    socket->is_clogged = sent + rest < size;
+    send_copy(socket, data + sent, rest);
     return sent + rest;
+}
+
+/* Records are numbered, so each one that was made has to leave. */
+static void send_records(struct host_socket *socket, struct slice records)
+{
+    if (records.size == 0 || socket->is_broken) return;
+    if (!host_socket_is_writing(socket)) {
+        (void)send_bytes(socket, records.data, records.size, records.size);
+    } else if (socket->later.size + records.size <= LATER_SIZE_MAX) {
+        buf_append(&socket->later, records.data, records.size);
+    } else {
+        socket->is_broken = true; /* It asks for answers and reads none. */
+    }
+}
+
+/* Piece by piece, so that no more is encrypted than may be copied. */
+static uint64_t send_encrypted(struct host_socket *socket, const uint8_t *data, uint64_t size,
+                               uint64_t copy_max)
+{
+    uint64_t taken = 0;
+    while (taken < size && !socket->is_broken && !host_socket_is_writing(socket)) {
+        const uint64_t piece = size - taken < copy_max ? size - taken : copy_max;
+        wire.size = 0;
+        if (!host_tls_send(socket->tls, slice_of(data + taken, piece), &wire)) {
+            socket->is_broken = true;
+        } else if (taken < TRY_SIZE_MAX) {
+            send_records(socket, buf_slice(&wire));
+        } else {
+            send_copy(socket, wire.data, wire.size); /* Its completion asks for more. */
+        }
+        taken += piece;
+    }
+    return taken;
+}
+
+uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint64_t size,
+                          uint64_t copy_max)
+{
+    if (socket->is_broken || size == 0) return size;
+    if (host_socket_is_writing(socket)) {
+        socket->is_clogged = true;
+        return 0;
+    }
+    const uint64_t taken = socket->tls != NULL ? send_encrypted(socket, data, size, copy_max)
+                                               : send_bytes(socket, data, size, copy_max);
+    if (socket->is_broken) return size;
+    socket->is_clogged = taken < size;
+    return taken;
+}
+
+enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice *bytes)
+{
+    if (socket->tls == NULL) return HOST_TLS_OPEN;
+    plain.size = 0;
+    wire.size = 0;
+    host_tls_receive(socket->tls, *bytes, &plain, &wire);
+    send_records(socket, buf_slice(&wire));
+    *bytes = buf_slice(&plain);
+    return socket->tls->state;
 }
 
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms)
@@ -86,7 +174,55 @@ void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsig
 
 void host_socket_finish(struct host_socket *socket)
 {
-    int file;
     CHECK(!host_socket_is_writing(socket));
-    if (uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0) (void)shutdown(file, SHUT_WR);
+    socket->is_finishing = true;
+    if (socket->tls != NULL) {
+        wire.size = 0;
+        host_tls_end(socket->tls, &wire);
+        send_records(socket, buf_slice(&wire));
+    }
+    if (!host_socket_is_writing(socket)) send_end(socket);
+}
+
+/* ---- the other side ------------------------------------------------------------------------------------- */
+
+void host_socket_note_far(struct host_socket *socket)
+{
+    int size = (int)sizeof socket->far;
+    if (uv_tcp_getpeername(&socket->tcp, &socket->far.any, &size) == 0) return;
+    memset(&socket->far, 0, sizeof socket->far);
+}
+
+void host_socket_name(const struct host_socket *socket, char *text)
+{
+    char host[64] = "?";
+    const bool is_v6 = socket->far.any.sa_family == AF_INET6;
+    if (socket->far.any.sa_family == AF_UNSPEC) {
+        (void)snprintf(text, HOST_SOCKET_NAME_SIZE, "?");
+        return;
+    }
+    (void)(is_v6 ? uv_ip6_name(&socket->far.v6, host, sizeof host)
+                 : uv_ip4_name(&socket->far.v4, host, sizeof host));
+    (void)snprintf(text, HOST_SOCKET_NAME_SIZE, is_v6 ? "[%s]:%u" : "%s:%u", host,
+                   ntohs(is_v6 ? socket->far.v6.sin6_port : socket->far.v4.sin_port));
+}
+
+/* Its four bytes, also at a listener for all addresses; NULL: it is of IPv6. */
+static const uint8_t *far_v4(const struct host_socket *socket)
+{
+    const struct in6_addr *v6 = &socket->far.v6.sin6_addr;
+    if (socket->far.any.sa_family != AF_INET6) return (const uint8_t *)&socket->far.v4.sin_addr;
+    return IN6_IS_ADDR_V4MAPPED(v6) ? v6->s6_addr + 12 : NULL;
+}
+
+uint64_t host_socket_origin(const struct host_socket *socket)
+{
+    const uint8_t *v4 = far_v4(socket);
+    return v4 != NULL ? hash64(v4, 4) : hash64(&socket->far.v6.sin6_addr, 8);
+}
+
+bool host_socket_is_loopback(const struct host_socket *socket)
+{
+    const uint8_t *v4 = far_v4(socket);
+    return v4 != NULL ? v4[0] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&socket->far.v6.sin6_addr);
 }

@@ -1,4 +1,4 @@
-/* host_socket.h - the sending half of a TCP connection, shared by clients, peers and HTTP.
+/* host_socket.h - sending on a TCP connection, and TLS over it, shared by clients, peers and HTTP.
  *
  * Sending tries the socket at once; what it does not take is copied, up to a bound, and sent when there is
  * room. While such a copy is under way nothing more is accepted. An error while sending is not reported
@@ -11,11 +11,23 @@
 
 #include <uv.h>
 
+#include "node/host/host_tls.h"
+
+#define HOST_SOCKET_NAME_SIZE 96u
+
 /* First member of its owner's struct. */
 struct host_socket {
     uv_tcp_t tcp;
     uv_write_t write;
-    uint8_t *copy;   /* under way; NULL: none */
+    union {
+        struct sockaddr any;
+        struct sockaddr_in v4;
+        struct sockaddr_in6 v6;
+    } far;                /* of one that was accepted */
+    uint8_t *copy;        /* under way; NULL: none */
+    struct host_tls *tls; /* NULL: plain. The owner sets it, and the socket takes it. */
+    struct buf later;     /* what TLS itself has to say, behind the copy */
+    bool is_finishing;    /* the end follows the copy */
     bool is_clogged; /* something was not accepted: the owner is to be told when there is room */
     bool is_broken;  /* sending failed; everything further is accepted and dropped */
     /* The copy was sent (or dropped, when the socket broke). Not called for a socket being closed. */
@@ -25,6 +37,10 @@ struct host_socket {
 /* Gives libuv's error, or 0. */
 int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
                      void (*written)(struct host_socket *socket));
+/* When its handle is closed. */
+void host_socket_close(struct host_socket *socket);
+/* *@bytes were read, and become what they say, until the next call for any socket. A plain one is always open. */
+enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice *bytes);
 /* Accepts up to what the socket takes plus @copy_max bytes; returns how much that was. */
 uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint64_t size,
                           uint64_t copy_max);
@@ -37,5 +53,12 @@ static inline bool host_socket_is_writing(const struct host_socket *socket)
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms);
 /* Tells the other side that nothing more comes; it may still be read from. */
 void host_socket_finish(struct host_socket *socket);
+
+/* When it is accepted: the system forgets the other side's address once that has hung up. */
+void host_socket_note_far(struct host_socket *socket);
+/* The other side: as "address:port" in HOST_SOCKET_NAME_SIZE bytes; a hash of its address, or its network of IPv6. */
+void host_socket_name(const struct host_socket *socket, char *text);
+uint64_t host_socket_origin(const struct host_socket *socket);
+bool host_socket_is_loopback(const struct host_socket *socket);
 
 #endif

@@ -56,14 +56,16 @@ class Unsent(Exception):
 
 
 class Client:
-    """One RESP2 connection. Calls raise ReplyError, Lost or Unsent."""
+    """One RESP2 connection. Calls raise ReplyError, Lost or Unsent. `tls` is an ssl.SSLContext (certs.py)."""
 
-    def __init__(self, port, timeout=5.0, host="127.0.0.1", source=None):
+    def __init__(self, port, timeout=5.0, host="127.0.0.1", source=None, tls=None):
         self.timeout = timeout
         self.buffer = bytearray()
         try:
             self.socket = socket.create_connection((host, port), timeout=timeout,
                                                    source_address=(source, 0) if source else None)
+            if tls:
+                self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         except OSError as error:
             raise Unsent(str(error)) from error
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -255,6 +257,7 @@ class Node:
         self.options = dict(options)
         self.environment = environment or {}
         self.host = "127.0.0.1"
+        self.tls = None  # the ssl.SSLContext with which it is asked
         self.prefix = []  # what the command begins with
         self.bin = None  # where its program is, when that is another than the one under test
         self.client_port = free_port()
@@ -315,7 +318,7 @@ class Node:
         self.process.send_signal(signal.SIGCONT)
 
     def client(self, timeout=5.0):
-        return Client(self.client_port, timeout * SLOW, self.host)
+        return Client(self.client_port, timeout * SLOW, self.host, tls=self.tls)
 
     def call(self, *arguments, timeout=5.0):
         with self.client(timeout) as client:
@@ -327,10 +330,11 @@ class Node:
         text = [item.decode() if isinstance(item, bytes) else item for item in reply]
         return dict(zip(text[::2], text[1::2]))
 
-    def http(self, path, timeout=3.0):
+    def http(self, path, timeout=3.0, headers=""):
         """(status, body) of a GET on the HTTP port."""
-        with socket.create_connection((self.host, self.http_port), timeout=timeout) as connection:
-            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+        plain = socket.create_connection((self.host, self.http_port), timeout=timeout)
+        with self.tls.wrap_socket(plain, server_hostname=self.host) if self.tls else plain as connection:
+            connection.sendall(f"GET {path} HTTP/1.1\r\nHost: x\r\n{headers}Connection: close\r\n\r\n".encode())
             data = b""
             while True:
                 more = connection.recv(65536)

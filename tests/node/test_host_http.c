@@ -73,7 +73,7 @@ TEST(host_http, limits)
 struct fixture {
     uv_loop_t loop;
     struct host_http http;
-    struct config_address address;
+    struct config config;
 };
 
 static char message[512];
@@ -97,9 +97,10 @@ static void start(struct fixture *fixture)
     EXPECT_EQ(uv_loop_init(&fixture->loop), 0);
     host_http_init(&fixture->http, &fixture->loop);
     fixture->http.answer = answer;
-    EXPECT_TRUE(config_parse_address("127.0.0.1:0", &fixture->address));
-    EXPECT_EQ(host_http_listen(&fixture->http, &fixture->address, message), OK);
-    EXPECT_NE(fixture->address.port, 0);
+    config_defaults(&fixture->config, "node");
+    EXPECT_TRUE(config_parse_address("127.0.0.1:0", &fixture->config.http));
+    EXPECT_EQ(host_http_listen(&fixture->http, &fixture->config, message), OK);
+    EXPECT_NE(fixture->config.http.port, 0);
 }
 
 static void stop(struct fixture *fixture)
@@ -112,7 +113,8 @@ static void stop(struct fixture *fixture)
 
 static int open_client(const struct fixture *fixture)
 {
-    struct sockaddr_in address = {.sin_family = AF_INET, .sin_port = htons(fixture->address.port)};
+    struct sockaddr_in address = {.sin_family = AF_INET,
+                                  .sin_port = htons(fixture->config.http.port)};
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     const int client = socket(AF_INET, SOCK_STREAM, 0);
     EXPECT_TRUE(client >= 0);
@@ -242,7 +244,7 @@ TEST(host_http, port_in_use_is_one_clear_line)
     struct host_http second;
     start(&fixture);
     host_http_init(&second, &fixture.loop);
-    EXPECT_EQ(host_http_listen(&second, &fixture.address, message), ERR_IN_USE);
+    EXPECT_EQ(host_http_listen(&second, &fixture.config, message), ERR_IN_USE);
     EXPECT_TRUE(strstr(message, "http: 127.0.0.1:") == message);
     EXPECT_TRUE(strstr(message, "is in use by another program") != NULL);
     host_http_close(&second);

@@ -1,0 +1,75 @@
+#include "node/host/host_access.h"
+
+#include <openssl/evp.h>
+#include <openssl/sha.h>
+
+#include "storage/base/check.h"
+#include "storage/base/input.h"
+
+/* Hashes are compared, so that the time does not tell how much of a guess was right. */
+static bool is_password(struct slice given, const char *password)
+{
+    uint8_t hashes[2][SHA256_DIGEST_LENGTH];
+    CHECK(SHA256(given.data, given.size, hashes[0]) != NULL);
+    CHECK(SHA256((const uint8_t *)password, strlen(password), hashes[1]) != NULL);
+    return CRYPTO_memcmp(hashes[0], hashes[1], sizeof hashes[0]) == 0;
+}
+
+/* @coded: "user:password" in Base64. Any user will do. */
+static bool is_basic_password(struct slice coded, const char *password)
+{
+    uint8_t pair[HOST_HTTP_REQUEST_MAX];
+    if (coded.size < 4 || coded.size > sizeof pair) return false;
+    const int padding = (coded.data[coded.size - 1] == '=') + (coded.data[coded.size - 2] == '=');
+    const int size = EVP_DecodeBlock(pair, coded.data, (int)coded.size) - padding;
+    const uint8_t *colon = size > 0 ? memchr(pair, ':', (size_t)size) : NULL;
+    const bool is_right = colon != NULL &&
+                          is_password(slice_of(colon + 1, (uint64_t)(pair + size - colon - 1)),
+                                      password);
+    OPENSSL_cleanse(pair, coded.size);
+    return is_right;
+}
+
+static bool is_authorized(struct slice header, const char *password)
+{
+    const uint8_t *blank = header.size > 0 ? memchr(header.data, ' ', header.size) : NULL;
+    if (blank == NULL) return false;
+    const struct slice scheme = slice_of(header.data, (uint64_t)(blank - header.data));
+    const struct slice rest = input_trim(slice_of(blank, header.size - scheme.size));
+    if (slice_equal_fold(scheme, "bearer")) return is_password(rest, password);
+    return slice_equal_fold(scheme, "basic") && is_basic_password(rest, password);
+}
+
+/* The owner of a site can let its name stand for 127.0.0.1, and a browser then lets the site read our pages (DNS
+ * rebinding). No stranger has an address as such, a name without a dot, or one that the operator gave us. */
+static bool is_our_host(const struct config *config, struct slice header)
+{
+    char host[ADDRESS_SIZE_MAX + 1] = "";
+    if (header.size >= sizeof host) return false;
+    if (header.size > 0) memcpy(host, header.data, header.size);
+    host[strcspn(host, ":")] = 0;
+    const char *dot = strrchr(host, '.');
+    if (dot == NULL || host[strspn(host, "0123456789.")] == 0) return true;
+    return strcasecmp(dot, ".localhost") == 0 || strcasecmp(host, config->http.host) == 0 ||
+           strcasecmp(host, config->name) == 0;
+}
+
+int host_access_judge(const struct config *config, const struct host_http_request *request,
+                      struct host_access_visitor visitor, const char **why)
+{
+    if (strcmp(request->path, "/healthz") == 0 || strcmp(request->path, "/readyz") == 0) return 200;
+    if (visitor.is_certified) return 200;
+    if (config->http_password[0] != 0) {
+        *why = "this page needs http-password: as Basic with any user, or as Bearer";
+        return is_authorized(request->authorization, config->http_password) ? 200 : 401;
+    }
+    if (config->insecure) return 200;
+    if (!visitor.is_loopback) {
+        *why = "other machines need a client certificate, or http-password, which is not set";
+        return 403;
+    }
+    if (visitor.is_tls || !request->is_browser || is_our_host(config, request->host)) return 200;
+    *why =
+        "a browser gets this page at localhost or an IP address; for other names set http-password";
+    return 403;
+}

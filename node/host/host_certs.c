@@ -1,0 +1,195 @@
+#include "node/host/host_certs.h"
+
+#include <stdio.h>
+#include <sys/stat.h>
+#include <time.h>
+
+#include "node/host/host_log.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+
+#define DAY_S 86400u
+#define RETRY_LOOKS                                                                                \
+    10u /* Files that were refused may become good as they are: valid, or readable. */
+
+static bool is_on(const struct host_certs_side *side)
+{
+    return side->files.paths[HOST_TRUST_CERT][0] != 0;
+}
+
+/* ---- on a thread ---------------------------------------------------------------------------------------- */
+
+static uint64_t stamp_of(const struct host_trust_files *files)
+{
+    uint64_t stamp = 0;
+    for (uint32_t i = 0; i < HOST_TRUST_PARTS; i++) {
+        struct stat file;
+        if (files->paths[i][0] == 0 || stat(files->paths[i], &file) != 0) continue;
+        const int64_t facts[] = {(int64_t)file.st_ino, file.st_size,        file.st_mtim.tv_sec,
+                                 file.st_mtim.tv_nsec, file.st_ctim.tv_sec, file.st_ctim.tv_nsec};
+        stamp = hash64_seeded(facts, sizeof facts, stamp);
+    }
+    return stamp;
+}
+
+static void read_again(struct host_certs_side *side)
+{
+    struct host_trust *fresh = &side->fresh;
+    side->refusal[0] = 0;
+    if (host_trust_open(fresh, &side->files, side->refusal) != OK) return;
+    if (!fresh->is_early && !fresh->is_over) return;
+    /* When it is the one in force, new authorities and lists still count. */
+    const X509 *own = SSL_CTX_get0_certificate(side->trust.context);
+    if (X509_cmp(own, SSL_CTX_get0_certificate(fresh->context)) == 0) return;
+    (void)snprintf(side->refusal, sizeof side->refusal, "%s %.200s: it %s",
+                   side->files.options[HOST_TRUST_CERT], side->files.paths[HOST_TRUST_CERT],
+                   fresh->is_over ? "has expired" : "is not valid yet");
+    host_trust_close(fresh);
+}
+
+static void on_look(uv_work_t *look)
+{
+    struct host_certs *certs = look->data;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        struct host_certs_side *side = &certs->sides[i];
+        if (!is_on(side)) continue;
+        const uint64_t stamp = stamp_of(&side->files);
+        const bool is_retry = side->refusal[0] != 0 && certs->look_count % RETRY_LOOKS == 0;
+        const bool is_due = stamp == side->seen && (stamp != side->tried || is_retry);
+        side->seen = stamp;
+        if (!is_due && !certs->is_forced) continue;
+        side->tried = stamp;
+        read_again(side);
+        OPENSSL_thread_stop(); /* libuv's threads end after OpenSSL has. */
+    }
+}
+
+/* ---- on the loop ---------------------------------------------------------------------------------------- */
+
+/* The log has a line for each new @text. */
+static void set_warning(char *warning, const char *text)
+{
+    if (text[0] != 0 && strcmp(warning, text) != 0) host_log_line(2, text);
+    memcpy(warning, text, strlen(text) + 1);
+}
+
+/* It counts days, so that it is logged once a day. */
+static void describe_end(const struct host_certs_side *side, char *text)
+{
+    const struct host_trust *trust = &side->trust;
+    const time_t end = (time_t)trust->end_s;
+    const time_t left_s = end - time(NULL);
+    struct tm parts;
+    char date[32] = "";
+    char when[48] = "has expired";
+    if (left_s > HOST_CERTS_WARN_DAYS * (time_t)DAY_S) return;
+    if (gmtime_r(&end, &parts) != NULL) (void)strftime(date, sizeof date, "%F %R UTC", &parts);
+    if (left_s > 0) {
+        const long long days = (left_s + DAY_S - 1) / DAY_S;
+        (void)snprintf(when, sizeof when, "expires within %lld day%s", days, days > 1 ? "s" : "");
+    }
+    (void)snprintf(text, ERR_MESSAGE_SIZE, "%s %.200s: a certificate in it %s (%s): renew it",
+                   side->files.options[trust->end_part], side->files.paths[trust->end_part], when,
+                   date);
+}
+
+static void tell(const struct host_certs *certs, uint32_t at)
+{
+    const struct host_certs_side *side = &certs->sides[at];
+    char ending[ERR_MESSAGE_SIZE] = "";
+    char stale[ERR_MESSAGE_SIZE] = "";
+    if (!is_on(side)) return;
+    describe_end(side, ending);
+    if (side->refusal[0] != 0) {
+        (void)snprintf(stale, sizeof stale, "%.460s; the files as read before stay in force",
+                       side->refusal);
+    }
+    if (certs->is_forced) certs->told->sides[at].stale[0] = 0; /* Who asks is answered. */
+    certs->told->sides[at].end_s = side->trust.end_s;
+    set_warning(certs->told->sides[at].ending, ending);
+    set_warning(certs->told->sides[at].stale, stale);
+}
+
+static void on_timer(uv_timer_t *timer);
+
+static void look_done(uv_work_t *look, int status)
+{
+    struct host_certs *certs = look->data;
+    (void)status;
+    certs->is_looking = false;
+    if (certs->told == NULL) return;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        struct host_certs_side *side = &certs->sides[i];
+        if (side->fresh.context != NULL) {
+            host_trust_close(&side->trust);
+            side->trust = side->fresh;
+            side->fresh = (struct host_trust){.context = NULL};
+            certs->taken_count++;
+            certs->told->reloads_total++;
+            host_log_printf(1, "certificates for %s read again",
+                            i == CORE_SIDE_PEERS ? "nodes" : "clients");
+        }
+        tell(certs, i);
+    }
+    (void)uv_timer_start(&certs->timer, on_timer, certs->is_asked ? 0 : HOST_CERTS_LOOK_MS, 0);
+}
+
+static void on_timer(uv_timer_t *timer)
+{
+    struct host_certs *certs = timer->data;
+    if (!is_on(&certs->sides[CORE_SIDE_CLIENTS]) && !is_on(&certs->sides[CORE_SIDE_PEERS])) return;
+    certs->is_looking = true;
+    certs->is_forced = certs->is_asked;
+    certs->is_asked = false;
+    certs->look_count++;
+    CHECK(uv_queue_work(timer->loop, &certs->look, on_look, look_done) == 0);
+}
+
+enum err host_certs_open(struct host_certs *certs, const struct config *config, char *message)
+{
+    *certs = (struct host_certs){.told = NULL};
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        struct host_certs_side *side = &certs->sides[i];
+        side->files = host_trust_files(config, i == CORE_SIDE_PEERS);
+        if (!is_on(side)) continue;
+        side->seen = side->tried = stamp_of(&side->files);
+        if (host_trust_open(&side->trust, &side->files, message) != OK) {
+            host_certs_close(certs);
+            return ERR_INVALID;
+        }
+        if (!side->trust.is_early) continue;
+        host_log_printf(2, "%s %s: it is not valid yet: look at this machine's clock",
+                        side->files.options[HOST_TRUST_CERT], side->files.paths[HOST_TRUST_CERT]);
+    }
+    return OK;
+}
+
+void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls *told)
+{
+    certs->told = told;
+    CHECK(uv_timer_init(loop, &certs->timer) == 0);
+    certs->timer.data = certs;
+    certs->look.data = certs;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) tell(certs, i);
+    on_timer(&certs->timer);
+}
+
+void host_certs_reload(struct host_certs *certs)
+{
+    certs->is_asked = true;
+    if (!certs->is_looking) (void)uv_timer_start(&certs->timer, on_timer, 0, 0);
+}
+
+void host_certs_stop(struct host_certs *certs)
+{
+    certs->told = NULL;
+    uv_close((uv_handle_t *)&certs->timer, NULL);
+}
+
+void host_certs_close(struct host_certs *certs)
+{
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        host_trust_close(&certs->sides[i].trust);
+        host_trust_close(&certs->sides[i].fresh);
+    }
+}

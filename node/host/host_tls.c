@@ -1,0 +1,208 @@
+#include "node/host/host_tls.h"
+
+#include <stdio.h>
+
+#include <openssl/err.h>
+
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+/* ---- what OpenSSL has in place of a socket -------------------------------------------------------------- */
+
+static int edge_read(BIO *edge, char *data, size_t room, size_t *size)
+{
+    struct host_tls *tls = BIO_get_data(edge);
+    BIO_clear_retry_flags(edge);
+    *size = room < tls->input.size ? room : (size_t)tls->input.size;
+    if (tls->state == HOST_TLS_HANDSHAKE) tls->handshake_size += *size;
+    if (*size == 0 || tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
+        BIO_set_retry_read(edge);
+        return 0;
+    }
+    memcpy(data, tls->input.data, *size);
+    tls->input = slice_of(tls->input.data + *size, tls->input.size - *size);
+    return 1;
+}
+
+static int edge_write(BIO *edge, const char *data, size_t size, size_t *written)
+{
+    const struct host_tls *tls = BIO_get_data(edge);
+    buf_append(tls->wire, data, size);
+    *written = size;
+    return 1;
+}
+
+static long edge_control(BIO *edge, int command, long number, void *pointer)
+{
+    (void)edge;
+    (void)number;
+    (void)pointer;
+    return command == BIO_CTRL_FLUSH;
+}
+
+static BIO *edge_create(struct host_tls *tls)
+{
+    static BIO_METHOD *method;
+    if (method == NULL) {
+        method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "flashkv");
+        CHECK(method != NULL);
+        (void)BIO_meth_set_read_ex(method, edge_read);
+        (void)BIO_meth_set_write_ex(method, edge_write);
+        (void)BIO_meth_set_ctrl(method, edge_control);
+    }
+    BIO *edge = BIO_new(method);
+    CHECK(edge != NULL);
+    BIO_set_data(edge, tls);
+    BIO_set_init(edge, 1);
+    return edge;
+}
+
+/* ---- the handshake -------------------------------------------------------------------------------------- */
+
+/* For each certificate of a chain, the other side's own last. */
+static int on_verify(int is_good, X509_STORE_CTX *check)
+{
+    const SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
+    struct host_tls *tls = SSL_get_app_data(ssl);
+    X509 *certificate = X509_STORE_CTX_get_current_cert(check);
+    if (!is_good) return 0;
+    if (host_trust_revokes(tls->trust, certificate)) {
+        X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
+        return 0;
+    }
+    if (X509_STORE_CTX_get_error_depth(check) > 0) return 1;
+    mem_free(tls->names);
+    tls->names = host_trust_names(certificate, tls->trust->token);
+    if (tls->names != NULL || tls->trust->token == NULL) return 1;
+    X509_STORE_CTX_set_error(check, X509_V_ERR_HOSTNAME_MISMATCH);
+    return 0;
+}
+
+static void fail(struct host_tls *tls, const char *what, const char *detail)
+{
+    tls->state = HOST_TLS_FAILED;
+    (void)snprintf(tls->why, sizeof tls->why, "%s: %s", what, detail);
+}
+
+static void fail_as_told(struct host_tls *tls)
+{
+    const long verified = SSL_get_verify_result(tls->ssl);
+    const char *reason = host_trust_reason();
+    const char *alert = strstr(reason, " alert ");
+    if (verified == X509_V_ERR_HOSTNAME_MISMATCH) {
+        fail(tls, "its certificate is refused", "it names no member with our cluster-token");
+    } else if (verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
+               verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN) {
+        fail(tls, "its certificate is refused", "its authority is not trusted here");
+    } else if (verified != X509_V_OK) {
+        fail(tls, "its certificate is refused", X509_verify_cert_error_string(verified));
+    } else if (alert != NULL) {
+        fail(tls, "it refuses TLS with this node", alert + strlen(" alert "));
+    } else {
+        fail(tls, "TLS failed", reason);
+    }
+}
+
+static void shake_hands(struct host_tls *tls)
+{
+    ERR_clear_error();
+    const int result = SSL_do_handshake(tls->ssl);
+    if (tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
+        fail(tls, "TLS failed", "its handshake is too long");
+    } else if (result != 1) {
+        if (SSL_get_error(tls->ssl, result) != SSL_ERROR_WANT_READ) fail_as_told(tls);
+    } else if (host_tls_is_revoked(tls)) { /* since it was verified */
+        fail(tls, "its certificate is refused", "certificate revoked");
+    } else {
+        tls->state = HOST_TLS_OPEN;
+        tls->is_certified = SSL_get0_peer_certificate(tls->ssl) != NULL;
+        if (tls->trust->token != NULL) CHECK(tls->names != NULL);
+    }
+    ERR_clear_error(); /* What stayed would be taken for an error of the next connection that reads. */
+}
+
+struct host_tls *host_tls_create(const struct host_trust *trust, enum config_certify certify,
+                                 bool is_dialling)
+{
+    static const int modes[] = {
+        [CONFIG_CERTIFY_NO] = SSL_VERIFY_NONE,
+        [CONFIG_CERTIFY_OPTIONAL] = SSL_VERIFY_PEER,
+        [CONFIG_CERTIFY_YES] = SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
+    };
+    if (is_dialling || trust->token != NULL) CHECK(certify == CONFIG_CERTIFY_YES);
+    struct host_tls *tls = mem_zero(sizeof *tls);
+    BIO *edge = edge_create(tls);
+    tls->trust = trust;
+    tls->ssl = SSL_new(trust->context);
+    CHECK(tls->ssl != NULL);
+    CHECK(SSL_set_app_data(tls->ssl, tls) == 1);
+    SSL_set_bio(tls->ssl, edge, edge);
+    SSL_set_verify(tls->ssl, modes[certify], on_verify);
+    if (is_dialling) {
+        SSL_set_connect_state(tls->ssl);
+    } else {
+        SSL_set_accept_state(tls->ssl);
+    }
+    return tls;
+}
+
+void host_tls_destroy(struct host_tls *tls)
+{
+    if (tls == NULL) return;
+    SSL_free(tls->ssl);
+    mem_free(tls->names);
+    mem_free(tls);
+}
+
+bool host_tls_is_revoked(const struct host_tls *tls)
+{
+    if (tls == NULL) return false;
+    STACK_OF(X509) *chain = SSL_get0_verified_chain(tls->ssl);
+    for (int i = 0; i < sk_X509_num(chain); i++) {
+        if (host_trust_revokes(tls->trust, sk_X509_value(chain, i))) return true;
+    }
+    return false;
+}
+
+/* ---- records -------------------------------------------------------------------------------------------- */
+
+void host_tls_receive(struct host_tls *tls, struct slice input, struct buf *plain, struct buf *wire)
+{
+    tls->input = input;
+    tls->wire = wire;
+    if (tls->state == HOST_TLS_HANDSHAKE) shake_hands(tls);
+    /* OpenSSL does not read ahead, and there is room for a whole record: without input nothing is left to fetch. */
+    while (tls->state == HOST_TLS_OPEN && tls->input.size > 0) {
+        size_t size = 0;
+        uint8_t *room = buf_reserve(plain, SSL3_RT_MAX_PLAIN_LENGTH);
+        if (SSL_read_ex(tls->ssl, room, SSL3_RT_MAX_PLAIN_LENGTH, &size) == 1) {
+            plain->size += size;
+            continue;
+        }
+        const int error = SSL_get_error(tls->ssl, 0);
+        if (error == SSL_ERROR_ZERO_RETURN) {
+            tls->state = HOST_TLS_ENDED;
+        } else if (error != SSL_ERROR_WANT_READ) {
+            fail_as_told(tls);
+        }
+    }
+    tls->input = (struct slice){0};
+}
+
+bool host_tls_send(struct host_tls *tls, struct slice plain, struct buf *wire)
+{
+    size_t size = 0;
+    CHECK(tls->state != HOST_TLS_HANDSHAKE);
+    if (tls->state == HOST_TLS_FAILED) return false;
+    tls->wire = wire;
+    if (SSL_write_ex(tls->ssl, plain.data, plain.size, &size) == 1) return true;
+    fail_as_told(tls);
+    return false;
+}
+
+void host_tls_end(struct host_tls *tls, struct buf *wire)
+{
+    if (tls->state != HOST_TLS_OPEN && tls->state != HOST_TLS_ENDED) return;
+    tls->wire = wire;
+    if (SSL_shutdown(tls->ssl) < 0) ERR_clear_error();
+}

@@ -1,0 +1,291 @@
+"""TLS on the ports of clients and HTTP, and the files that it needs."""
+
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import ssl
+import subprocess
+import time
+import unittest
+
+import harness
+from certs import NODES, Certs, figure, wait_log
+from harness import Client, Lost, ReplyError, Unsent, wait_until
+
+
+def get(port, path, tls=None, headers="Host: localhost\r\n"):
+    """The whole response."""
+    with Client(port, 5 * harness.SLOW, tls=tls) as client:
+        client.send_raw(f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode())
+        with client.socket.makefile("rb") as file:
+            return file.read().decode()
+
+
+def client_hello(context):
+    wire = ssl.MemoryBIO()
+    with contextlib.suppress(ssl.SSLWantReadError):
+        context.wrap_bio(ssl.MemoryBIO(), wire, server_hostname="localhost").do_handshake()
+    return wire.read()
+
+
+def serial(node):
+    with node.client() as client:
+        return client.socket.getpeercert()["serialNumber"]
+
+
+def warnings(node):
+    return b"\n".join(node.status()["warnings"]).decode()
+
+
+class Connections(unittest.TestCase):
+    def test_bad_certificates_are_refused_on_each_port(self):
+        certs = Certs("node1", "--user", "good", "--user", "gone")
+        certs.run("--revoke", "user-gone")
+        name = "URI:flashkv:user:good"
+        bad = [(certs / "user-gone", "REVOKED"), (certs / "node1-peer", "UNKNOWN_CA"),
+               (Certs("--user", "good") / "user-good", "UNKNOWN_CA"),
+               (certs.issue("old", "ca", name, (-2, -1)), "EXPIRED"),
+               (certs.issue("early", "ca", name, (1, 2)), "BAD_CERTIFICATE"),
+               (certs.issue("server", "ca", name, more="extendedKeyUsage=serverAuth"), "UNSUPPORTED_CERTIFICATE")]
+        with certs.cluster(1, tls_auth_clients="yes") as cluster:
+            node = cluster.nodes[0]
+            for version in (ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2):
+                for own, alert in [*bad, (None, "CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE")]:
+                    context = certs.context(own)
+                    context.maximum_version = version
+                    for port in [node.client_port, node.cluster_client_port] + [node.http_port] * bool(own):
+                        with self.assertRaisesRegex((Lost, Unsent), alert), Client(port, tls=context) as client:
+                            client.call("SET", "k", "bad")
+                node.tls = certs.context(certs / "user-good")
+                node.tls.maximum_version = version
+                self.assertIsNone(node.call("GET", "k"))
+            self.assertEqual(figure(node, "tls_refused"), 2 * (3 * len(bad) + 2))
+            self.assertRegex(node.log(), r"http: connection from 127.0.0.1:\d+ refused: .* certificate has expired")
+            self.assertEqual(node.log().count("client: connection from"), 20)
+            self.assertIn("200 OK", get(node.http_port, "/readyz", certs.context()))
+            node.tls.set_ciphers("ECDHE-ECDSA-AES128-SHA256")
+            self.assertRaisesRegex(Unsent, "HANDSHAKE_FAILURE", node.client)
+            self.assertEqual(node.terminate(), 0)
+
+    def test_plain_clients_are_told_or_allowed(self):
+        with Certs("node1").cluster(1) as cluster, cluster.nodes[0].client() as secure:
+            node = cluster.nodes[0]
+            for port in (node.client_port, node.cluster_client_port):
+                with Client(port) as plain:
+                    self.assertRaisesRegex(ReplyError, "takes only TLS", plain.call, "PING")
+            self.assertRegex(get(node.http_port, "/"), "(?s)400 Bad Request.*https://")
+            secure.call("CONFIG", "SET", "allow-plain-clients", "yes")
+            self.assertIn("allow-plain-clients is on", get(node.http_port, "/"))
+            with Client(node.client_port) as plain, Client(node.client_port) as silent:
+                self.assertEqual(plain.call("CONFIG", "SET", "allow-plain-clients", "no"), "OK")
+                self.assertRaisesRegex(Lost, "closed by the server", plain.read)
+                self.assertRaises((ReplyError, Lost), silent.call, "PING")
+            self.assertEqual(secure.call("PING"), "PONG")
+
+    def test_silence_ends_a_handshake_but_no_plain_connection(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        with Certs("node1").cluster(1, allow_plain_clients="yes") as cluster:
+            node = cluster.nodes[0]
+            begin = time.monotonic()
+            with Client(node.client_port) as idle, Client(node.client_port, 20) as slow:
+                slow.send_raw(client_hello(node.tls)[:20])
+                self.assertRaisesRegex(Lost, "closed by the server", slow.read)
+                self.assertGreater(time.monotonic() - begin, 4.5)
+                self.assertEqual(idle.call("PING"), "PONG")
+
+    def test_one_address_cannot_take_all_handshakes(self):
+        with Certs("node1").cluster(1) as cluster, contextlib.ExitStack() as stack:
+            node = cluster.nodes[0]
+            hello = client_hello(node.tls)
+            doors = [(node.http_port, 100)] + [(node.client_port, 700)] * harness.LONG
+            for port, count in doors:
+                before = figure(node, "tls_refused")
+                first = stack.enter_context(Client(port))
+                for _ in range(count):
+                    stack.enter_context(Client(port, source="127.0.0.2")).send_raw(hello)
+                wait_until("callers make room", lambda before=before: figure(node, "tls_refused") >= before + 50)
+                node.tls.wrap_socket(first.socket, server_hostname="localhost").close()
+                self.assertEqual(node.http("/healthz")[0], 200)
+            self.assertRegex(node.log(), r"127.0.0.2:\d+ refused: too many TLS handshakes")
+
+    def test_idle_connections_hold_no_buffers(self):
+        if harness.SLOW > 1:
+            self.skipTest("a sanitizer keeps what is freed")
+        with Certs("node1").cluster(1) as cluster, contextlib.ExitStack() as stack:
+            node = cluster.nodes[0]
+            for has_spoken in (False, True):
+                before = node.memory()
+                for _ in range(150):
+                    client = stack.enter_context(node.client())
+                    if has_spoken:
+                        client.call("PING")
+                self.assertLess((node.memory() - before) / 150, 24 * 1024)
+
+    def test_large_values_reach_a_slow_reader_that_has_sent_its_end(self):
+        value = os.urandom(5 << 20)
+        with Certs(*NODES).cluster() as cluster, cluster.followers()[0].client(20) as client:
+            client.call("SET", "big", value)
+            client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
+            client.socket.suppress_ragged_eofs = False
+            client.send_raw(client.encode(["GET", "big"]) * 4)
+            socket.socket.shutdown(client.socket, socket.SHUT_WR)
+            for _ in range(4):
+                time.sleep(0.05)
+                self.assertTrue(client.read() == value)
+            self.assertRaisesRegex(Lost, "closed by the server", client.read)
+
+    def test_separate_ports_lead_to_ports_of_their_kind(self):
+        certs = Certs(*NODES)
+        tls = certs.context()
+        cluster = certs.cluster(2)
+        kinds = ("tls-client", "tls-cluster-client", "tls-http")
+        ports = {node: [harness.free_port() for _ in kinds] for node in cluster.nodes}
+        for node in cluster.nodes:
+            node.tls = None
+            node.options.update({kind: f"127.0.0.1:{port}" for kind, port in zip(kinds, ports[node])})
+        ordinary = {node: [node.client_port, node.cluster_client_port, node.http_port] for node in cluster.nodes}
+        with cluster, contextlib.ExitStack() as stack:
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            listeners = []
+            for context, of in ((tls, ports), (None, ordinary)):
+                client, smart = (stack.enter_context(Client(port, 10, tls=context)) for port in of[follower][:2])
+                self.assertRaisesRegex(ReplyError, f"MOVED .*:{of[leader][1]}$", smart.call, "GET", "k")
+                self.assertEqual(smart.call("CLUSTER", "SLOTS")[0][2][1], of[leader][1])
+                shard = smart.call("CLUSTER", "SHARDS")[0][3][0]
+                self.assertEqual(shard[shard.index(b"tls-port" if context else b"port") + 1], of[leader][1])
+                self.assertEqual(int(client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1]), of[leader][0])
+                self.assertEqual(client.call("KV.LEADER")[1].decode(), f"127.0.0.1:{of[leader][0]}")
+                self.assertIn(b"127.0.0.1:%d" % of[follower][0], client.call("KV.STATUS"))
+                self.assertIn("200 OK", get(of[follower][2], "/status", context))
+                client.call("SUBSCRIBE", "+switch-master")
+                listeners.append((client, f"mymaster 127.0.0.1 {of[leader][0]} 127.0.0.1 {of[follower][0]}"))
+            leader.call("KV.TRANSFER", follower.name)
+            for client, told in listeners:
+                self.assertEqual(client.read()[2].decode(), told)
+
+    def test_pages_need_the_password_or_a_certificate(self):
+        certs = Certs("node1")
+        with certs.cluster(1, tls_auth_clients="optional", http_password="open sesame") as cluster:
+            node, anybody = cluster.nodes[0], certs.context()
+            for path in ("/", "/status", "/metrics"):
+                refusal = get(node.http_port, path, anybody)
+                self.assertRegex(refusal, "(?s)401 Unauthorized.*WWW-Authenticate: Basic")
+                self.assertNotIn("node1", refusal)
+                page = get(node.http_port, path, anybody, "Authorization: Bearer open sesame\r\n")
+                self.assertRegex(page, "(?s)200 OK.*Content-Security-Policy: default-src 'none'")
+                self.assertEqual(node.http(path)[0], 200)
+            self.assertIn("431", get(node.http_port, "/", anybody, f"Long: {'x' * 40000}\r\n"))
+
+
+class Files(unittest.TestCase):
+    def test_a_start_names_what_is_wrong(self):
+        certs = Certs("node1", "node2")
+        pem = (certs / "node1.crt").read_text()
+        certs.openssl("pkey -in node1.key -aes128 -passout pass:secret -out locked")
+        certs.openssl("x509 -in node1.crt -outform der -out der")
+        for name, text in (("empty", ""), ("half", pem + pem[:200]), ("line", pem.replace("\n", "\\n"))):
+            (certs / name).write_text(text)
+        files = [("tls-key-file", "locked", "encrypted"), ("tls-key-file", "node2.key", "not the key of"),
+                 ("tls-key-file", "node1.crt", "no private key"), ("tls-cert-file", "node1.key", "no certificate"),
+                 ("tls-cert-file", "der", "DER"), ("tls-cert-file", "missing", "No such file"),
+                 ("tls-cert-file", "line", "line breaks"), ("tls-ca-cert-file", "half", "cut off"),
+                 ("tls-ca-cert-file", ".", "no regular file"), ("peer-crl-file", "empty", "empty"),
+                 ("peer-crl-file", "ca.crl", "trusted authority")]
+        cases = [({option: certs / name}, f"{option} /.*: .*{why}") for option, name, why in files] + [
+            ({"tls-key-file": None}, "needs tls-key-file"), ({"peer-ca-cert-file": None}, "needs peer-ca-cert-file"),
+            ({"cluster-token": "other"}, "URI:flashkv:member:other:node1"),
+            (certs.for_peers("node2"), "URI:flashkv:member:flashkv:node1"),
+            ({"peer-ca-cert-file": certs / "ca.crt", "peer-crl-file": None}, "must be signed by")]
+        with certs.cluster(1, start=False) as cluster:
+            node = cluster.nodes[0]
+            for options, why in cases:
+                done = subprocess.run(node.command(options), capture_output=True, text=True, timeout=20, check=False)
+                self.assertRegex(done.stderr, f"^kvnode: .*{why}.*\n$")
+                self.assertEqual(done.returncode, harness.EXIT_CONFIG)
+            self.assertFalse(os.path.exists(node.data))
+
+    def test_chains_and_files_as_editors_save_them(self):
+        certs = Certs("node1")
+        certs.issue("middle", "ca", "DNS:middle", more="basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign")
+        certs.issue("leaf", "middle", "IP:127.0.0.1")
+        cluster = certs.cluster(1, tls_auth_clients="yes")
+
+        def saved(encoding, end, *names):
+            return b"".join((certs / name).read_text().replace("\n", end).encode(encoding) for name in names)
+        (certs / "node1.crt").write_bytes(saved("utf-8-sig", "\r\n", "leaf.key", "leaf.crt", "middle.crt"))
+        (certs / "node1.key").write_bytes(saved("utf-16", "\r\n", "leaf.key"))
+        (certs / "ca.crt").write_bytes(saved("utf-8", " \n  ", "peer-ca.crt", "ca.crt").rstrip())
+        with cluster:
+            self.assertIn(serial(cluster.nodes[0]), certs.openssl("x509 -in leaf.crt -noout -serial"))
+
+    def test_a_swapped_link_is_noticed_and_bad_files_are_not_taken(self):
+        certs = Certs("node1", "--days", "10")
+        cluster = certs.cluster(1)
+        node = cluster.nodes[0]
+
+        def mount(version, certificate, key):
+            """As Kubernetes does it."""
+            (certs / version).mkdir()
+            shutil.copy(certs / certificate, certs / version / "cert")
+            shutil.copy(certs / key, certs / version / "key")
+            (certs / "..next").symlink_to(version)
+            (certs / "..next").rename(certs / "..data")
+        mount("first", "node1.crt", "node1.key")
+        for part in ("cert", "key"):
+            (certs / part).symlink_to(f"..data/{part}")
+            node.options[f"tls-{part}-file"] = certs / part
+        with cluster, node.client() as client:
+            first = serial(node)
+            self.assertRegex(warnings(node), "tls-cert-file .* within 10 days.*\npeer-cert-file .* within 10 days")
+            self.assertEqual(json.loads(node.http("/status")[1])["warnings"], warnings(node).split("\n"))
+            self.assertIn(b"\nflashkv_tls_certificate_ending 1", node.http("/metrics")[1])
+            self.assertAlmostEqual(figure(node, "tls_certificate_end"), time.time() + 10 * 86400, delta=7200)
+            certs.issue("old", "ca", "IP:127.0.0.1", (-2, -1))
+            (certs / "half").write_text((certs / "node1.crt").read_text()[:300])
+            for certificate, why in (("half", "cut off"), ("node1.crt", "not the key"), ("old.crt", "has expired")):
+                mount(why[:3], certificate, "old.key")
+                node.process.send_signal(signal.SIGHUP)
+                wait_log(node, why)
+                self.assertIn(why, warnings(node))
+                self.assertEqual((serial(node), figure(node, "tls_files_refused")), (first, 1))
+            certs.run("node1")
+            mount("good", "node1.crt", "node1.key")
+            wait_until("the new files are taken", lambda: warnings(node) == "")
+            self.assertNotEqual(serial(node), first)
+            self.assertEqual(node.log().count("within 10 days"), 2)
+            self.assertEqual(client.call("PING"), "PONG")
+
+    def test_revoking_closes_that_connection_only(self):
+        certs = Certs("node1", "--user", "a", "--user", "b")
+        with certs.cluster(1, tls_auth_clients="optional") as cluster:
+            node = cluster.nodes[0]
+            with node.client() as kept, Client(node.client_port, 15, tls=certs.context(certs / "user-a")) as gone:
+                gone.call("PING")
+                certs.run("--revoke", "user-a.crt", "--revoke", "user-b.crt", "--user", "a")
+                node.process.send_signal(signal.SIGHUP)
+                self.assertRaisesRegex(Lost, "closed by the server|EOF", gone.read)
+                self.assertEqual(kept.call("PING"), "PONG")
+            node.tls = certs.context(certs / "user-a")
+            self.assertEqual(node.call("PING"), "PONG")
+
+    def test_deploy_certs_keeps_what_it_made(self):
+        certs = Certs("--token=blue", "a=kv.example, 10.0.0.1")
+        authority = (certs / "ca.crt").read_text()
+        certs.run("a")
+        self.assertRegex(certs.openssl("x509 -in a.crt -noout -text"), "DNS:kv.example.*IP Address:10.0.0.1")
+        self.assertIn("URI:flashkv:member:blue:a", certs.openssl("x509 -in a-peer.crt -noout -text"))
+        for words, why in (("ca", "could replace"), ("../a", "no name"), ("a=h:1", "without a port"),
+                           ("a --days 0", "--days takes"), ("--revoke b", "no file"), ("--revoke ca", "an authority")):
+            done = certs.attempt(*words.split())
+            self.assertEqual(done.returncode, 1)
+            self.assertIn(why, done.stderr)
+        self.assertEqual((certs / "ca.crt").read_text(), authority)
+        self.assertEqual({key.stat().st_mode & 0o777 for key in certs.directory.glob("*.key")}, {0o600})
+
+
+if __name__ == "__main__":
+    harness.main()
