@@ -368,8 +368,9 @@ static void leave(struct core *core)
 static void fail(struct core *core, enum err err, const char *message)
 {
     logger_write(core, CONFIG_ERROR, "%s", message[0] != 0 ? message : err_name(err));
-    /* What a running node lacked space for is done by a start that finds some: it may be tried again. */
-    core->failed = err == ERR_IO || err == ERR_NOSPACE ? EXIT_DISK : EXIT_BAD_DATA;
+    /* What a running node lacked space or handles for is done by a start that finds some: it may be tried again. */
+    core->failed = err == ERR_IO || err == ERR_NOSPACE || err == ERR_HANDLES ? EXIT_DISK
+                                                                             : EXIT_BAD_DATA;
 }
 
 /* A turn while the log is being repaired: there are only the other nodes. */

@@ -47,14 +47,20 @@ static void shut(struct host_files *files, struct host_file *file)
     file->handle = -1;
 }
 
-/* Closes one that was not used for a while. False: none may be. */
-static bool shut_one(struct host_files *files)
+static bool is_writable(int flags)
+{
+    return (flags & O_ACCMODE) != O_RDONLY;
+}
+
+/* Closes one that was not used for a while; a writable one only if it @may_be_writable. False: none may be. */
+static bool shut_one(struct host_files *files, bool may_be_writable)
 {
     for (uint64_t i = 0; i < 2 * (uint64_t)files->count; i++) {
         files->hand = files->hand + 1 < files->count ? files->hand + 1 : 0;
         struct host_file *file = &files->list[files->hand];
         const bool is_idle = file->name != NULL && file->handle >= 0 && file->users == 0;
         if (!is_idle || file->is_nameless || file->is_unsynced) continue;
+        if (!may_be_writable && is_writable(file->flags)) continue;
         if (!file->is_recent) {
             shut(files, file);
             return true;
@@ -64,18 +70,25 @@ static bool shut_one(struct host_files *files)
     return false;
 }
 
-int host_files_openat(struct host_files *files, const char *name, int flags)
+/* A handle that is given up while there are none may not come back, and a write that fails ends the node. So a writable
+ * file makes way only for what @is_urgent: another one of its kind that the store has open. */
+static int open_making_way(struct host_files *files, const char *name, int flags, bool is_urgent)
 {
     for (;;) {
         const int handle = openat(files->folder, name, flags, 0600);
         if (handle >= 0 || (errno != EMFILE && errno != ENFILE)) return handle;
         const int code = errno;
         (void)pthread_mutex_lock(&files->mutex);
-        const bool is_freed = shut_one(files);
+        const bool is_freed = shut_one(files, is_urgent);
         (void)pthread_mutex_unlock(&files->mutex);
         errno = code;
         if (!is_freed) return -1;
     }
+}
+
+int host_files_openat(struct host_files *files, const char *name, int flags)
+{
+    return open_making_way(files, name, flags, false);
 }
 
 /* ---- files of the store --------------------------------------------------------------------------------- */
@@ -113,7 +126,7 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
         .inode = status.st_ino,
         .is_recent = true,
     };
-    if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files);
+    if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files, true);
     (void)pthread_mutex_unlock(&files->mutex);
     *file = (disk_file)at;
     return OK;
@@ -139,7 +152,7 @@ static enum err open_again(struct host_files *files, disk_file file)
     char *name = mem_copy(one->name, strlen(one->name) + 1);
     const int flags = one->flags;
     (void)pthread_mutex_unlock(&files->mutex);
-    const int handle = host_files_openat(files, name, flags);
+    const int handle = open_making_way(files, name, flags, is_writable(flags));
     enum err err = handle >= 0 ? OK : err_of_errno(errno);
     mem_free(name);
     if (err == OK && fstat(handle, &status) != 0) err = ERR_IO;
@@ -149,7 +162,7 @@ static enum err open_again(struct host_files *files, disk_file file)
     if (err == ERR_NOT_FOUND) err = ERR_IO; /* Somebody took it away. */
     if (err == OK && one->handle < 0) {
         one->handle = handle;
-        if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files);
+        if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files, true);
     } else if (handle >= 0) {
         (void)close(handle);
     }

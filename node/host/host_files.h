@@ -40,7 +40,7 @@ struct host_files {
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max);
 void host_files_destroy(struct host_files *files);
-/* openat(), which closes others when there is no handle left. Negative: see errno. */
+/* openat(), which closes files that are only read when there is no handle left. Negative: see errno. */
 int host_files_openat(struct host_files *files, const char *name, int flags);
 /* @handle (takes) is the file @name, opened with @flags. ERR_IO: it cannot be looked at, and is closed. */
 enum err host_files_add(struct host_files *files, const char *name, int flags, int handle,

@@ -306,6 +306,7 @@ class Crowds(unittest.TestCase):
             resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, (8, usual[1]))
             data.fill(leader, "few", 300, 8000)
             wait_until("it says so", lambda: "no more files can be opened" in node.log())
+            time.sleep(1.5)  # The leader has no log for it any more, and offers its files.
             self.assertIsNone(node.process.poll())
             resource.prlimit(node.process.pid, resource.RLIMIT_NOFILE, usual)
             cluster.wait_converged()

@@ -619,6 +619,27 @@ TEST(host_disk, short_write_goes_on_and_its_error_is_reported)
     wipe(fixture.path);
 }
 
+TEST(host_disk, file_being_written_keeps_its_handle_when_there_are_no_more)
+{
+    struct fixture fixture;
+    start(&fixture);
+    struct disk *disk = fixture.disk;
+    disk_file file = -1;
+    disk_file other = -1;
+    struct rlimit before;
+    EXPECT_EQ(disk->create(disk->context, "log", 4096, text("x"), &file), OK);
+    EXPECT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
+    EXPECT_EQ(setrlimit(RLIMIT_NOFILE, &(struct rlimit){.rlim_max = before.rlim_max}), 0);
+    const enum err created = disk->create(disk->context, "next", 4096, text("x"), &other);
+    const enum err written = disk->write_sync(disk->context, file, 1, text("y"));
+    EXPECT_EQ(setrlimit(RLIMIT_NOFILE, &before), 0);
+    EXPECT_EQ(created, ERR_HANDLES);
+    EXPECT_EQ(written, OK);
+    disk->close(disk->context, file);
+    stop(&fixture);
+    wipe(fixture.path);
+}
+
 /* It must not look like a disk that fails, for which a node gives up what it has. */
 TEST(host_disk, too_many_open_files_are_not_taken_for_a_failing_disk)
 {

@@ -143,13 +143,14 @@ TEST(host_files, another_file_under_the_name_is_not_taken_for_it)
     stop(&f);
 }
 
-/* Fewer than files.open_max: what is idle makes way for what is opened. */
+/* Fewer than files.open_max: what is idle, and only read, makes way for what is opened. */
 TEST(host_files, the_system_gives_fewer_handles_than_expected)
 {
     struct fixture f;
     struct rlimit before;
     start(&f);
     f.files.open_max = COUNT;
+    for (int i = 0; i < COUNT; i++) f.files.list[f.list[i]].flags = O_RDONLY | O_CLOEXEC;
     for (int i = 0; i < COUNT; i++) EXPECT_EQ(number_in(&f, i), i);
     EXPECT_EQ(f.files.open_count, COUNT);
     EXPECT_EQ(getrlimit(RLIMIT_NOFILE, &before), 0);
