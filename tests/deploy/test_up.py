@@ -109,6 +109,32 @@ class Up(unittest.TestCase):
         self.assertEqual(0, done.returncode, done.stderr)
         self.assertFalse(os.path.exists(self.dir))
 
+    def follow_hint(self, done):
+        """Types the first thing that deploy/up proposes."""
+        hint = done.stdout.partition("Try:\n")[2].splitlines()[0]
+        typed = subprocess.run(["bash", "-c", hint], capture_output=True, text=True, cwd=harness.TOP, timeout=60,
+                               check=False, env=harness.clean_environment())
+        self.assertEqual(["hello"], typed.stdout.splitlines()[-1:], hint + typed.stderr)
+
+    def test_tls_and_a_password_last_while_nodes_come_and_go(self):
+        password = "grüne 'Wiese' $HOME"
+        done = self.up("--tls", "--nodes", "2", *self.ports, "--", "--requirepass", password)
+        self.assertNotIn("Wiese", done.stdout)
+        self.assertEqual(0o600, os.stat(os.path.join(self.dir, "cluster.password")).st_mode & 0o777)
+        with self.assertRaises((harness.Lost, harness.ReplyError)):
+            self.call(1, "AUTH", password)
+        self.assertIn("WRONGPASS", self.up("--", "--requirepass=another password", ok=False).stderr)
+        self.follow_hint(self.up("--nodes", "3"))
+        self.assertIn("removing node3", self.up("--nodes", "2").stdout)
+        self.assertIn("Stopped 2 of 2", self.down("--wipe").stdout)
+        self.assertFalse(os.path.exists(self.dir))
+
+    def test_tls_for_a_cluster_that_had_none(self):
+        self.up("--nodes", "1", *self.ports, "--", "--cluster-token=mine")
+        self.assertIn("runs without TLS", self.up("--tls", ok=False).stderr)
+        self.down()
+        self.follow_hint(self.up("--tls", "--", "--cluster-token=mine", "--tls-auth-clients", "yes"))
+
     def test_all_nodes_are_killed_and_started_again(self):
         self.up(*self.ports)
         for number in range(50):
