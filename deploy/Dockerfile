@@ -17,7 +17,7 @@ USER 7379:7379
 WORKDIR /data
 VOLUME /data
 # Each option of docs/options.md is a variable. Inside a container loopback reaches nobody: listen everywhere, and publish
-# only the ports that are wanted.
+# only the ports that are wanted. So a new node needs certificates and users, or KVNODE_INSECURE=yes.
 ENV PATH=/usr/bin \
     LANG=C.UTF-8 \
     KVNODE_DATA=/data \
@@ -25,6 +25,5 @@ ENV PATH=/usr/bin \
     KVNODE_PEER=0.0.0.0:7379 \
     KVNODE_HTTP=0.0.0.0:8379
 EXPOSE 6379 7379 8379
-HEALTHCHECK --interval=2s --timeout=2s --start-period=20s CMD ["bash", "-c", \
-    "exec 3<>/dev/tcp/127.0.0.1/8379 && printf 'GET /readyz HTTP/1.0\\r\\n\\r\\n' >&3 && read -r answer <&3 && [[ $answer == *' 200'* ]]"]
+HEALTHCHECK --interval=2s --timeout=2s --start-period=20s CMD ["flashkv-ready"]
 ENTRYPOINT ["kvnode"]

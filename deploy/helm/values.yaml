@@ -10,6 +10,22 @@ replicas: 3
 # How many began the cluster. The same as replicas when it is installed; never change it afterwards.
 firstMembers: 3
 
+# Names of secrets. docs/install.md has the commands that make them.
+tls:
+  # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.
+  secret: ""
+  # Between the nodes: peer-ca.crt, and POD-peer.crt and POD-peer.key for each pod.
+  peerSecret: ""
+users:
+  # Its key `password` is that of `admin`.
+  secret: ""
+  # Another key of that secret, with a file of users (the option aclfile). It must have `admin` and `default`.
+  file: ""
+  # As whom pods join, jobs change members, and kvctl runs in a pod. Without `file` it is `default`.
+  admin: default
+# true: any of the three secrets may be missing. Whoever reaches a port without them owns the data.
+insecure: false
+
 storage:
   size: 10Gi
   className: "" # the default class. It must keep what was synced: no file system in memory or on the network
@@ -23,16 +39,17 @@ options: {}
 # Options whose values are in secrets.
 secretOptions: {}
 #  cluster-token: { name: my-secret, key: token }
-# Secrets whose files the nodes see, such as certificates and users: name of the secret and folder.
+#  http-password: { name: my-secret, key: metrics }
+# Secrets whose files the nodes see, such as revocation lists: name of the secret and folder.
 secretFiles: {}
-#  flashkv-tls: /etc/flashkv-tls
+#  revoked: /etc/revoked
 
 service:
   type: ClusterIP
   annotations: {}
 
-# There is no authentication in this version: only who is named here reaches the ports for clients. Entries are those of
-# `from` in a NetworkPolicy; these are all pods of the namespace.
+# Only who is named here reaches the ports for clients. Entries are those of `from` in a NetworkPolicy;
+# these are all pods of the namespace.
 networkPolicy:
   enabled: true
   clients:

@@ -4,6 +4,7 @@ etcd, kube-apiserver and the controllers decide which pods there are. Machine ru
 as a kubelet would: in the files of the image, with the pod's own network, volumes, user and environment. It asks its
 probes and tells the control plane. All of it is in a private network, and needs root."""
 
+import base64
 import json
 import os
 import re
@@ -31,15 +32,16 @@ USER = 7379
 PROBE_SECONDS = 0.5
 MOUNTS = """
 set -e
-root=$1 data=$2 hosts=$3 scripts=$4
+root=$1 data=$2 hosts=$3 scripts=$4 secrets=$5
 mount --bind "$root" "$root"
 mount -o remount,bind,ro "$root"
 mount --bind "$data" "$root/data"
 mount --bind "$hosts" "$root/etc/hosts"
 mount --bind "$scripts" "$root/etc/flashkv"
+mount --bind "$secrets" "$root/secrets"
 mount --rbind /dev "$root/dev"
 mount --rbind /proc "$root/proc"
-shift 4
+shift 5
 exec env -i "$@"
 """
 
@@ -204,6 +206,25 @@ class Pod:
             )
         return [f"{name}={value}" for name, value in values.items()]
 
+    def secrets(self):
+        """A folder with what the pod mounts under /secrets, owned as fsGroup has it."""
+        folder = os.path.join(self.machine.folder, self.told["metadata"]["uid"])
+        os.makedirs(folder, exist_ok=True)
+        volumes = {one["name"]: one.get("secret") for one in self.told["spec"]["volumes"]}
+        for mount in self.container["volumeMounts"]:
+            if not (secret := volumes[mount["name"]]):
+                continue
+            place = os.path.join(folder, os.path.relpath(mount["mountPath"], "/secrets"))
+            os.makedirs(place, exist_ok=True)
+            path = f"{self.machine.path}/secrets/{secret['secretName']}"
+            data = self.machine.control.call("GET", path)["data"]
+            for item in secret.get("items") or [{"key": key, "path": key} for key in data]:
+                with open(os.path.join(place, item["path"]), "wb") as file:
+                    file.write(base64.b64decode(data[item["key"]]))
+                    os.fchown(file.fileno(), 0, USER)
+                    os.fchmod(file.fileno(), secret["defaultMode"])
+        return folder
+
     def start(self):
         scripts = self.machine.scripts(self.told["spec"]["volumes"])
         data = self.machine.volume(self.told["spec"]["volumes"])
@@ -226,6 +247,7 @@ class Pod:
                 data,
                 self.machine.hosts,
                 scripts,
+                self.secrets(),
                 *self.environment(),
                 *command,
             ],
@@ -266,9 +288,12 @@ class Pod:
         ):
             return
         self.probed = time.monotonic()
+        get = self.container["readinessProbe"]["httpGet"]
         try:
             with urllib.request.urlopen(
-                f"http://{self.host}:8379/readyz", timeout=1
+                f"{get['scheme'].lower()}://{self.host}:8379{get['path']}",
+                timeout=1,
+                context=self.machine.control.context,  # a kubelet verifies nothing
             ) as answer:
                 is_ready = answer.status == 200
         except OSError:
@@ -312,7 +337,7 @@ class Machine:
         self.domain = f"{namespace}.svc"
         self.folder = harness.work_directory("-machine")
         self.root = tools.root_of_image(os.path.join(self.folder, "root"))
-        for name in ("data", "dev", "proc", "etc/flashkv"):
+        for name in ("data", "dev", "proc", "etc/flashkv", "secrets"):
             os.makedirs(os.path.join(self.root, name))
         open(os.path.join(self.root, "etc/hosts"), "wb").close()
         self.hosts = os.path.join(self.folder, "hosts")

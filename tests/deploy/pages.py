@@ -21,7 +21,8 @@ def _section(heading):
 
 def commands(heading):
     """The lines that are to be typed, without comments."""
-    lines = re.findall(r"^    (\S.*)$", _section(heading), re.MULTILINE)
+    text = re.sub(r"\\\n +", "", _section(heading))
+    lines = re.findall(r"^    (\S.*)$", text, re.MULTILINE)
     return [line.split("  #")[0].rstrip() for line in lines]
 
 

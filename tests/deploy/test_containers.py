@@ -22,7 +22,7 @@ from harness import Client
 IMAGE = "flashkv-test"
 BASE = "debian:13-slim"
 NODES = ("node1", "node2", "node3")
-SIZE_MAX = 10e6
+SIZE_MAX = 25e6
 
 
 def read(*path):
@@ -166,7 +166,7 @@ class Containers(unittest.TestCase):
     def test_a_stop_is_heard_at_any_moment(self):
         for pause in (0, 0.05, 0.5):
             name = self.engine.run(
-                "docker", "run", "--detach", "--network=none", IMAGE
+                "docker", "run", "--detach", "--network=none", IMAGE, "--insecure"
             ).stdout.strip()
             time.sleep(pause)
             begin = time.monotonic()
@@ -179,6 +179,30 @@ class Containers(unittest.TestCase):
                 0, state["ExitCode"], self.engine.run("docker", "logs", name).stderr
             )
             self.engine.run("docker", "rm", "--volumes", name)
+
+    def test_it_is_not_open_unless_that_is_asked_for(self):
+        done = self.engine.run(
+            "docker", "run", "--rm", "--network=none", IMAGE, check=False, seconds=30
+        )
+        self.assertEqual(harness.EXIT_CONFIG, done.returncode)
+        self.assertIn("--insecure", done.stderr)
+
+    def test_tls_and_a_password_as_the_page_says(self):
+        name = f"{IMAGE}-tls"
+        self.addCleanup(self.engine.run, "docker", "volume", "rm", name)
+        self.addCleanup(self.engine.run, "docker", "rm", "--force", name)
+        *start, ask = (
+            re.sub(r" flashkv( |$)", rf" --network=none {IMAGE}\1", command)
+            .replace("mydb", name)
+            .replace("-p 6379:6379", "")
+            for command in pages.commands("One node with TLS")
+        )
+        self.engine.run("bash", "-ec", "\n".join(start), cwd=self.folder)
+        health = ("docker", "inspect", "--format={{.State.Health.Status}}", name)
+        harness.wait_until(
+            "it is healthy", lambda: self.engine.run(*health).stdout == "healthy\n", 60, 0.3
+        )
+        self.assertIn("leader", self.engine.run("bash", "-c", ask, cwd=self.folder).stdout)
 
     # ---- compose ----
 

@@ -14,6 +14,8 @@ import harness  # noqa: E402
 # Shown with an example instead of a default, which depends on the machine.
 EXAMPLES = {"name", "cluster", "advertise-client", "advertise-cluster-client", "advertise-peer",
             "internal-clients"}
+# Shown without a value: any word would be a password.
+SECRETS = {"requirepass", "join-password", "http-password"}
 NOT_YET = {"join"}
 
 
@@ -49,11 +51,11 @@ class Documents(unittest.TestCase):
             for at, name in enumerate(names):
                 table.setdefault(name, values[at] if values else row.group(2))
         self.assertEqual(options, {name: table.get(name) for name in options})
-        file = dict(re.findall(r"^# ([a-z-]+) = (.*)$", read("deploy/kvnode.conf"), re.MULTILINE))
+        file = dict(re.findall(r"^# ([a-z-]+) = ?(.*)$", read("deploy/kvnode.conf"), re.MULTILINE))
         for name in options.keys() - NOT_YET:
             self.assertIn(name, file)
             if name not in EXAMPLES:
-                self.assertEqual(options[name], file[name], name)
+                self.assertEqual("" if name in SECRETS else options[name], file[name], name)
         self.assertEqual(set(), file.keys() - options.keys())
 
 

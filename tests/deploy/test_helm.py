@@ -1,9 +1,12 @@
 #!/usr/bin/env python3
 """The Helm chart, installed into a real control plane. The commands of its pods run as processes: see kubernetes.py."""
 
+import base64
 import json
 import os
+import pathlib
 import re
+import ssl
 import subprocess
 import sys
 import unittest
@@ -22,6 +25,7 @@ HELM = ("helm", "kubernetes-helm")
 CHART = os.path.join(harness.TOP, "deploy", "helm")
 # So that a member is lost by its volume, and not by the time that its log takes.
 SETTINGS = ("--set", "options.retention=16mb", "--set", "options.segment-size=1mb")
+INSECURE = ("--set", "insecure=true")
 
 
 def helm(*arguments, **more):
@@ -38,7 +42,7 @@ def helm(*arguments, **more):
 class Templates(unittest.TestCase):
     def render(self, *arguments, **more):
         return helm(
-            "template", "db", CHART, "--kube-version", "1.34.0", *arguments, **more
+            "template", "db", CHART, "--kube-version", "1.34.0", *INSECURE, *arguments, **more
         )
 
     def test_values_of_a_file_arrive(self):
@@ -51,13 +55,23 @@ class Templates(unittest.TestCase):
         for name in names:
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
+    def test_insecure_with_the_values_of_an_older_chart(self):
+        text = self.render("--set", "tls=null,users=null").stdout
+        self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
+        self.assertEqual(3, text.count("scheme: HTTP }"))
+        self.assertNotIn("/secrets/", text)
+
     def test_lint(self):
-        done = helm("lint", "--strict", CHART)
+        done = helm("lint", "--strict", CHART, *INSECURE)
         self.assertEqual(0, done.returncode, done.stdout + done.stderr)
 
     def test_what_cannot_work_is_refused(self):
         for arguments, words in (
             (["--set", "replicas=5"], "replicas and firstMembers"),
+            (["--set", "insecure=false"], "--set insecure=true"),
+            (["--set", "insecure=false,tls.secret=a,users.secret=b"], "tls.peerSecret"),
+            (["--set", "users.secret=a,users.admin=root"], "users.file"),
+            (["--set", "tls.secret=a,options.tls-key-file=b"], "itself sets 'tls-key-file'"),
             (["--set", "replica=3"], "replica"),
             (["--set", "options.name=x"], "the chart itself sets 'name'"),
             (["--set", "options.Retention=1"], "Retention"),
@@ -70,6 +84,8 @@ class Templates(unittest.TestCase):
 # Each setting that adds something to the objects.
 EVERYTHING = {
     "imagePullSecrets": [{"name": "registry"}],
+    "tls": {"secret": "tls", "peerSecret": "peers"},
+    "users": {"secret": "users", "file": "users.acl", "admin": "root"},
     "storage": {"className": "fast"},
     "options": {"retention": "1gb", "park": 1000, "keep-damaged": True},
     "secretOptions": {"cluster-token": {"name": "secret", "key": "token"}},
@@ -121,8 +137,27 @@ class Release(unittest.TestCase):
             },
         )
         cls.machine = kubernetes.Machine(cls.control, net, "prod")
-        _, *install = pages.commands("Kubernetes")[0].split()
+        *preparing, install, _ = pages.commands("Kubernetes")
+        cls.make_secrets(preparing)
+        _, *install = install.split()
         cls.change(*(CHART if w == "deploy/helm" else w for w in install), *SETTINGS)
+
+    @classmethod
+    def make_secrets(cls, commands):
+        """Types the commands of the page, and does what kubectl would."""
+        folder = pathlib.Path(cls.machine.folder)
+        (folder / "deploy").symlink_to(os.path.dirname(CHART))
+        script = "\n".join(['kubectl() { echo "$@"; }', *commands])
+        said = subprocess.check_output(["bash", "-ec", script], cwd=folder, text=True)
+        for name, rest in re.findall(r"create secret generic (\S+) (.*)", said):
+            data = {
+                key or os.path.basename(path): base64.b64encode((folder / path).read_bytes()).decode()
+                for key, path in re.findall(r"--from-file=(?:(\S+)=)?(\S+)", rest)
+            }
+            secret = {"metadata": {"name": name}, "data": data}
+            cls.control.call("POST", f"{cls.machine.path}/secrets", secret)
+        cls.password = (folder / "password").read_text().strip()
+        cls.trust = ssl.create_default_context(cafile=folder / "certs" / "ca.crt")
 
     def setUp(self):
         self.scale(3)
@@ -134,8 +169,10 @@ class Release(unittest.TestCase):
         """The answer of a pod's node; None: there is none now."""
         try:
             with Client(6379, 10, self.pods()[name].host) as client:
+                client.socket = self.trust.wrap_socket(client.socket, server_hostname="db")
+                client.call("AUTH", self.password)
                 return client.call(*command)
-        except (KeyError, ReplyError, Lost, Unsent):
+        except (KeyError, OSError, ReplyError, Lost, Unsent):
             return None
 
     def roles(self):
@@ -222,6 +259,37 @@ class Release(unittest.TestCase):
         self.assertEqual(
             before, after, "another number of members restarted the first ones"
         )
+
+    def roll(self, settings):
+        before = set(self.machine.pods)
+        self.change("upgrade", "db", CHART, "--reuse-values", "--set", settings)
+        self.machine.until("all pods are new", lambda: not before & self.machine.pods.keys(), 180)
+        self.wait_ready()
+
+    def wait_ready(self):
+        self.machine.until("three serve", lambda: sum(pod.is_ready for pod in self.pods().values()) == 3)
+
+    def test_securing_an_open_release(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.change("uninstall", "db")
+        claims = f"{self.machine.path}/persistentvolumeclaims"
+        self.control.call("DELETE", claims)
+        self.machine.until("it is gone", lambda: not self.pods() and not self.control.call("GET", claims)["items"])
+        self.change("install", "db", CHART, *INSECURE, *SETTINGS)
+        self.wait_ready()
+        with Client(6379, 10, self.pods()["db-0"].host) as client:
+            client.call("SET", "k", "open")
+        page = pathlib.Path(harness.TOP, "docs", "securing.md").read_text(encoding="utf-8")
+        for settings in re.findall(r"^\| \d \| `(.*)` \|$", page, re.MULTILINE):
+            self.roll(settings)
+        self.assertEqual(b"open", self.call("db-1", "GET", "k"))
+        # Then users from a file. Only the new one may let a member in.
+        users = f"user default on >{self.password} ~* +@all -kv.join\nuser root on >password-of-root ~* &* +@all\n"
+        secret = {"metadata": {"name": "file"}, "stringData": {"password": "password-of-root\r\n", "acl": users}}
+        self.control.call("POST", f"{self.machine.path}/secrets", secret)
+        self.roll("users.secret=file,users.file=acl,users.admin=root")
+        self.scale(4)
 
     def test_a_lost_volume(self):
         self.assertEqual("OK", self.call("db-0", "SET", "k", "lost"))

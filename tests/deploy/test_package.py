@@ -160,12 +160,16 @@ class Packages(unittest.TestCase):
             f"name = mine\nclient = 127.0.0.1:{port}\n"
             f"peer = 127.0.0.1:{harness.free_port()}\nhttp = 127.0.0.1:{harness.free_port()}\n"
         )
+        root.run("flashkv-certs --out /srv mine")
+        root.run("chgrp flashkv /srv/mine.key && chmod 640 /srv/mine.key")
+        secure = f"127.0.0.1:{harness.free_port()}"
+        conf += f"tls-client = {secure}\ntls-cert-file = /srv/mine.crt\ntls-key-file = /srv/mine.key\n"
         root.write("/etc/flashkv/kvnode.conf", conf)
         root.run(enable.replace(" --now", ""))  # Nothing is there that could start it.
         self.assertTrue(root.exists(UNIT))
 
         node = self.start(root, port)
-        root.run(f"kvctl --nodes 127.0.0.1:{port} set greeting hello")
+        root.run(f"kvctl --nodes {secure} --cacert /srv/ca.crt set greeting hello")
         self.stop(node)
         shutil.copy(self.package("flashkv"), root.path + "/tmp/packages/")
         root.run(install)

@@ -51,7 +51,8 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{- /* Where the scripts of files/ find the cluster. */ -}}
+{{- /* Where the scripts of files/ find the cluster, and how kvctl gets in. With --reuse-values `tls` and `users` may be
+missing: hence the parentheses. */ -}}
 {{- define "flashkv.environment" -}}
 - name: FLASHKV_PODS
   value: {{ .Release.Name }}
@@ -59,6 +60,22 @@ securityContext:
   value: {{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
 - name: FLASHKV_SERVICE
   value: {{ .Release.Name }}.{{ .Release.Namespace }}.svc:6379
+{{- if (.Values.tls).secret }}
+- { name: KVCTL_CACERT, value: /secrets/tls/ca.crt }
+{{- if include "flashkv.showsCertificate" . }}
+- { name: KVCTL_CERT, value: /secrets/tls/tls.crt }
+- { name: KVCTL_KEY, value: /secrets/tls/tls.key }
+{{- end }}
+{{- end }}
+{{- if (.Values.users).secret }}
+- { name: KVCTL_USER, value: {{ .Values.users.admin | default "default" | quote }} }
+- { name: KVCTL_PASS_FILE, value: /secrets/users/password }
+{{- end }}
+{{- end }}
+
+{{- /* Not empty when the nodes ask every client for a certificate. To YAML a bare yes is true. */ -}}
+{{- define "flashkv.showsCertificate" -}}
+{{- if has (get (.Values.options | default dict) "tls-auth-clients" | toString) (list "yes" "true") }}yes{{ end }}
 {{- end }}
 
 {{- /* The volume of a secret, whose own name may have dots, be too long, or be that of another volume. */ -}}

@@ -4,7 +4,40 @@
 {{- if and .Release.IsInstall (ne (int .Values.replicas) (int .Values.firstMembers)) }}
 {{- fail "replicas and firstMembers are the same number at the installation: all nodes begin the cluster together" }}
 {{- end }}
-{{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" }}
+{{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
+{{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
+{{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
+{{- fail "name the secrets tls.secret, tls.peerSecret and users.secret (docs/install.md), or --set insecure=true to run without TLS or passwords" }}
+{{- end }}
+{{- if and (.Values.users).file (not $secrets.users) }}
+{{- fail "users.file is a key of users.secret: name that secret" }}
+{{- end }}
+{{- if and (ne ((.Values.users).admin | default "default") "default") (not (.Values.users).file) }}
+{{- fail "users.admin is a user of users.file: name that key of the secret" }}
+{{- end }}
+{{- /* The options that follow from those values. files/start adds the password. */}}
+{{- $own := dict }}
+{{- $scheme := "HTTP" }}
+{{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+{{- if .Values.insecure }}
+{{- $own = merge $own (dict "insecure" "yes") }}
+{{- end }}
+{{- if $secrets.tls }}
+{{- $own = merge $own (dict "tls-cert-file" "/secrets/tls/tls.crt" "tls-key-file" "/secrets/tls/tls.key" "tls-ca-cert-file" "/secrets/tls/ca.crt") }}
+{{- $reserved = concat $reserved (list "tls-client" "tls-cluster-client" "tls-http") }}
+{{- $scheme = "HTTPS" }}
+{{- $annotations = merge $annotations (dict "prometheus.io/scheme" "https") }}
+{{- end }}
+{{- if $secrets.peers }}
+{{- $own = merge $own (dict "peer-cert-file" "/secrets/peers/$(KVNODE_NAME)-peer.crt" "peer-key-file" "/secrets/peers/$(KVNODE_NAME)-peer.key" "peer-ca-cert-file" "/secrets/peers/peer-ca.crt") }}
+{{- end }}
+{{- if $secrets.users }}
+{{- $reserved = concat $reserved (list "requirepass" "aclfile" "join-user" "join-password") }}
+{{- with .Values.users.file }}
+{{- $own = merge $own (dict "aclfile" (print "/secrets/users/" .)) }}
+{{- end }}
+{{- end }}
+{{- $reserved = concat $reserved (keys $own) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -24,7 +57,7 @@ spec:
     metadata:
       labels:
         {{- include "flashkv.selector" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
+      {{- with $annotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
@@ -78,9 +111,19 @@ spec:
               value: $(KVNODE_NAME).$(FLASHKV_DOMAIN):6380
             - name: KVNODE_ADVERTISE_PEER
               value: $(KVNODE_NAME).$(FLASHKV_DOMAIN):7379
+            {{- if $secrets.tls }}
+            # For `kubectl exec`: the certificate need not name loopback.
+            - name: KVCTL_NODES
+              value: $(KVNODE_ADVERTISE_CLIENT)
+            {{- end }}
+            {{- range $option, $value := $own }}
+            - name: KVNODE_{{ $option | upper | replace "-" "_" }}
+              value: {{ $value | quote }}
+            {{- end }}
             {{- range $option, $value := .Values.options }}
             {{- if has $option $reserved }}{{ fail (printf "options: the chart itself sets '%s'" $option) }}{{ end }}
             - name: KVNODE_{{ $option | upper | replace "-" "_" }}
+              {{- if kindIs "bool" $value }}{{ $value = ternary "yes" "no" $value }}{{ end }}
               {{- /* A number from a file is a float, and a large one would be written as 1e+06. */}}
               value: {{ kindIs "float64" $value | ternary (toJson $value) (toString $value) | quote }}
             {{- end }}
@@ -98,16 +141,16 @@ spec:
             - { name: http, containerPort: 8379 }
           # A node that waits to be let in, or reads many keys, may take long. Nobody restarts it for that within an hour.
           startupProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
             failureThreshold: 1800
           livenessProbe:
-            httpGet: { path: /healthz, port: http }
+            httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: http }
+            httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
             timeoutSeconds: 2
             failureThreshold: 2
@@ -120,7 +163,18 @@ spec:
             {{- range $secret, $folder := .Values.secretFiles }}
             - { name: {{ include "flashkv.volume" $secret }}, mountPath: {{ $folder | quote }}, readOnly: true }
             {{- end }}
+            {{- range $name, $secret := $secrets }}
+            {{- if $secret }}
+            - { name: {{ $name }}, mountPath: /secrets/{{ $name }}, readOnly: true }
+            {{- end }}
+            {{- end }}
       volumes:
+        {{- range $name, $secret := $secrets }}
+        {{- if $secret }}
+        - name: {{ $name }}
+          secret: { secretName: {{ $secret | quote }}, defaultMode: 0440 }
+        {{- end }}
+        {{- end }}
         - name: scripts
           configMap:
             name: {{ .Release.Name }}-scripts
