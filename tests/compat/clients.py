@@ -5,6 +5,8 @@ to work, `load` writes every 20 ms and counts what failed and how long the longe
 fetched from the language's own registry, once, into build/compat; a language that is not installed here, or a registry
 that cannot be reached, skips its tests with the reason.
 
+With DRIVER_CA, DRIVER_USER and DRIVER_PASSWORD in its environment a program speaks TLS and logs in.
+
     clients.py prepare    fetches and builds everything, side by side
 """
 
@@ -17,6 +19,7 @@ import subprocess
 import sys
 import threading
 import time
+import unittest
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
@@ -135,6 +138,18 @@ def prepare(name):
     return os.path.join(BUILD, name)
 
 
+def import_redis_py():
+    """The module, for a test that calls it by itself."""
+    try:
+        folder = prepare("python")
+    except Missing as missing:
+        raise unittest.SkipTest(f"redis-py: {missing}") from None
+    version = f"python{sys.version_info.major}.{sys.version_info.minor}"
+    sys.path.insert(0, os.path.join(folder, "environment", "lib", version, "site-packages"))
+    import redis  # pylint: disable=import-outside-toplevel
+    return redis
+
+
 def node_major():
     return int(run("node", "--version", folder=HERE).lstrip("v").split(".")[0])
 
@@ -161,14 +176,14 @@ class Driver:
     def ports(face, nodes):
         return ",".join(str(node.cluster_client_port if face == "cluster" else node.client_port) for node in nodes)
 
-    def start(self, mode, face, nodes, seconds=0):
+    def start(self, mode, face, nodes, seconds=0, access=None):
         return subprocess.Popen([*self.command, self.name, mode, face, self.ports(face, nodes), str(seconds)],
                                 cwd=self.folder, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
-                                stderr=subprocess.PIPE, text=True)
+                                stderr=subprocess.PIPE, text=True, env={**os.environ, **(access or {})})
 
-    def check(self, face, nodes):
+    def check(self, face, nodes, access=None):
         """The error, empty when everything works."""
-        process = self.start("check", face, nodes)
+        process = self.start("check", face, nodes, access=access)
         try:
             output, errors = process.communicate(timeout=40 * harness.SLOW)
         except subprocess.TimeoutExpired:
@@ -181,9 +196,9 @@ class Driver:
 class Load:
     """A driver that writes, in one face; counts() waits for its end."""
 
-    def __init__(self, driver, face, nodes, seconds):
+    def __init__(self, driver, face, nodes, seconds, access=None):
         self.face = face
-        self.process = driver.start("load", face, nodes, seconds)
+        self.process = driver.start("load", face, nodes, seconds, access)
         self.running = threading.Event()
         self.output = []
         self.errors = []

@@ -21,14 +21,7 @@ from harness import Cluster  # noqa: E402
 class RedisPy(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        try:
-            folder = clients.prepare("python")
-        except clients.Missing as missing:
-            raise unittest.SkipTest(f"redis-py: {missing}") from None
-        version = f"python{sys.version_info.major}.{sys.version_info.minor}"
-        sys.path.insert(0, os.path.join(folder, "environment", "lib", version, "site-packages"))
-        import redis  # pylint: disable=import-outside-toplevel
-        cls.redis = redis
+        cls.redis = clients.import_redis_py()
 
     def connect(self, node, **more):
         return self.redis.Redis(port=node.client_port, decode_responses=True, socket_timeout=10, **more)

@@ -45,6 +45,20 @@ static void expect_next(const char *what, const char *want)
     expect(what, reply, want);
 }
 
+/* Without TLS, which hiredis has from version 1 on. */
+static redisContext *open_port(int port)
+{
+    const char *user = getenv("DRIVER_USER");
+    redisContext *made = redisConnect("127.0.0.1", port);
+    if (made == NULL) fail("connect", "no memory");
+    if (made->err != 0) fail("connect", made->errstr);
+    if (user == NULL) return made;
+    redisReply *reply = redisCommand(made, "AUTH %s %s", user, getenv("DRIVER_PASSWORD"));
+    if (reply == NULL) fail("AUTH", made->errstr);
+    expect("AUTH", reply, "OK");
+    return made;
+}
+
 static void check(int port)
 {
     static const char bytes[] = {0, (char)255, 13, 10, (char)128};
@@ -80,7 +94,7 @@ static void check(int port)
     EXPECT("QUEUED", "INCR {c}t");
     EXPECT("array 2", "EXEC");
     EXPECT("2", "GET {c}t");
-    redisContext *other = redisConnect("127.0.0.1", port);
+    redisContext *other = open_port(port);
     EXPECT("OK", "WATCH {c}t");
     freeReplyObject(redisCommand(other, "SET {c}t changed"));
     EXPECT("OK", "MULTI");
@@ -131,9 +145,7 @@ int main(int count, char **args)
 {
     if (count < 5) return 2;
     const int port = (int)strtol(args[4], NULL, 10); /* the first */
-    context = redisConnect("127.0.0.1", port);
-    if (context == NULL) fail("connect", "no memory");
-    if (context->err != 0) fail("connect", context->errstr);
+    context = open_port(port);
     if (strcmp(args[2], "check") == 0) {
         check(port);
         (void)puts("ok");

@@ -5,6 +5,8 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -153,14 +155,25 @@ func main() {
 	for _, port := range strings.Split(os.Args[4], ",") {
 		addresses = append(addresses, "127.0.0.1:"+port)
 	}
+	user, password := os.Getenv("DRIVER_USER"), os.Getenv("DRIVER_PASSWORD")
+	var trust *tls.Config
+	if path := os.Getenv("DRIVER_CA"); path != "" {
+		authority, err := os.ReadFile(path)
+		must(err)
+		trust = &tls.Config{RootCAs: x509.NewCertPool()}
+		equal("authority", true, trust.RootCAs.AppendCertsFromPEM(authority))
+	}
 	var client redis.UniversalClient
 	switch face {
 	case "cluster":
-		client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses})
+		client = redis.NewClusterClient(&redis.ClusterOptions{Addrs: addresses, TLSConfig: trust, Username: user, Password: password})
 	case "sentinel":
-		client = redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses})
+		client = redis.NewFailoverClient(&redis.FailoverOptions{
+			MasterName: "mymaster", SentinelAddrs: addresses, TLSConfig: trust,
+			Username: user, Password: password, SentinelUsername: user, SentinelPassword: password,
+		})
 	default:
-		client = redis.NewClient(&redis.Options{Addr: addresses[0]})
+		client = redis.NewClient(&redis.Options{Addr: addresses[0], TLSConfig: trust, Username: user, Password: password})
 	}
 	if mode == "check" {
 		check(client, face)

@@ -1,5 +1,8 @@
 // Jedis, as clients.py starts it:
 //   java Driver jedis check|load standalone|sentinel|cluster PORT,PORT,... [SECONDS]
+import java.io.FileInputStream;
+import java.security.KeyStore;
+import java.security.cert.CertificateFactory;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -9,6 +12,9 @@ import java.util.Objects;
 import java.util.Set;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
+import javax.net.ssl.SSLContext;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.TrustManagerFactory;
 import redis.clients.jedis.AbstractPipeline;
 import redis.clients.jedis.AbstractTransaction;
 import redis.clients.jedis.DefaultJedisClientConfig;
@@ -28,8 +34,25 @@ public class Driver {
         if (!Objects.deepEquals(want, got)) throw new IllegalStateException(what + ": want " + want + ", got " + got);
     }
 
-    static UnifiedJedis open(String face, Set<HostAndPort> nodes) {
-        DefaultJedisClientConfig config = DefaultJedisClientConfig.builder().build();
+    static DefaultJedisClientConfig config() throws Exception {
+        if (System.getenv("DRIVER_CA") == null) return DefaultJedisClientConfig.builder().build();
+        KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
+        store.load(null, null);
+        try (FileInputStream file = new FileInputStream(System.getenv("DRIVER_CA"))) {
+            store.setCertificateEntry("ca", CertificateFactory.getInstance("X.509").generateCertificate(file));
+        }
+        TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+        trust.init(store);
+        SSLContext context = SSLContext.getInstance("TLS");
+        context.init(null, trust.getTrustManagers(), null);
+        SSLParameters names = new SSLParameters();
+        names.setEndpointIdentificationAlgorithm("HTTPS");
+        return DefaultJedisClientConfig.builder().ssl(true).sslSocketFactory(context.getSocketFactory()).sslParameters(names)
+            .user(System.getenv("DRIVER_USER")).password(System.getenv("DRIVER_PASSWORD")).build();
+    }
+
+    static UnifiedJedis open(String face, Set<HostAndPort> nodes) throws Exception {
+        DefaultJedisClientConfig config = config();
         switch (face) {
         case "cluster": return new JedisCluster(nodes, config);
         case "sentinel": return new JedisSentineled("mymaster", config, nodes, config);

@@ -2,19 +2,24 @@
 //   node driver.js LIBRARY check|load standalone|sentinel|cluster PORT,PORT,... [SECONDS]
 'use strict';
 const assert = require('assert');
+const fs = require('fs');
 
 const [library, mode, face, portList, seconds] = process.argv.slice(2);
 const ports = portList.split(',').map(Number);
 const nodes = ports.map((port) => ({ host: '127.0.0.1', port }));
+const { DRIVER_CA: authority, DRIVER_USER: username, DRIVER_PASSWORD: password } = process.env;
+const tls = authority && { ca: fs.readFileSync(authority) };
 const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 // What differs between the libraries: connecting, a plain command, a pipeline, a transaction, messages.
 async function openIoredis(version) {
   const Redis = require(`ioredis${version}`);
+  const access = tls ? { tls, username, password } : {};
+  const sentinel = tls && { enableTLSForSentinelMode: true, sentinelTLS: tls, sentinelUsername: username, sentinelPassword: password };
   const make = () => {
-    if (face === 'cluster') return new Redis.Cluster(nodes, { lazyConnect: false });
-    if (face === 'sentinel') return new Redis({ sentinels: nodes, name: 'mymaster' });
-    return new Redis(nodes[0]);
+    if (face === 'cluster') return new Redis.Cluster(nodes, { lazyConnect: false, redisOptions: access });
+    if (face === 'sentinel') return new Redis({ sentinels: nodes, name: 'mymaster', ...access, ...sentinel });
+    return new Redis({ ...nodes[0], ...access });
   };
   const client = make();
   client.on('error', () => {});
@@ -56,10 +61,13 @@ async function openIoredis(version) {
 
 async function openNodeRedis(version) {
   const { createClient, createCluster, createSentinel } = require(`redis${version}`);
+  const access = tls && { socket: { tls: true, ...tls }, username, password };
   const make = () => {
-    if (face === 'cluster') return createCluster({ rootNodes: nodes.map((node) => ({ socket: node })) });
-    if (face === 'sentinel') return createSentinel({ name: 'mymaster', sentinelRootNodes: nodes });
-    return createClient({ socket: nodes[0] });
+    if (face === 'cluster') return createCluster({ rootNodes: nodes.map((node) => ({ socket: node })), defaults: access });
+    if (face === 'sentinel') {
+      return createSentinel({ name: 'mymaster', sentinelRootNodes: nodes, nodeClientOptions: access, sentinelClientOptions: access });
+    }
+    return createClient({ ...access, socket: { ...nodes[0], ...access?.socket } });
   };
   const client = make();
   client.on('error', () => {});

@@ -2,6 +2,7 @@
     driver.py redis-py check|load standalone|sentinel|cluster PORT,PORT,... [SECONDS]"""
 
 import json
+import os
 import sys
 import time
 
@@ -11,12 +12,16 @@ from redis.sentinel import Sentinel
 
 
 def connect(face, ports):
+    options = {"decode_responses": True}
+    if "DRIVER_CA" in os.environ:
+        options.update(ssl=True, ssl_ca_certs=os.environ["DRIVER_CA"], username=os.environ["DRIVER_USER"],
+                       password=os.environ["DRIVER_PASSWORD"])
     if face == "cluster":
-        return redis.RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports], decode_responses=True)
+        return redis.RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports], **options)
     if face == "sentinel":
-        sentinel = Sentinel([("127.0.0.1", port) for port in ports], decode_responses=True)
-        return sentinel.master_for("mymaster", decode_responses=True)
-    return redis.Redis(port=ports[0], decode_responses=True)
+        sentinel = Sentinel([("127.0.0.1", port) for port in ports], sentinel_kwargs=options)
+        return sentinel.master_for("mymaster", **options)
+    return redis.Redis(port=ports[0], **options)
 
 
 def check(client, face):
