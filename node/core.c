@@ -545,7 +545,7 @@ bool core_repairing(const struct core *core)
     return repair_records_active(&core->shard);
 }
 
-struct core_tls *core_tls(struct core *core)
+struct core_tls *core_tls_of(struct core *core)
 {
     return &core->tls;
 }

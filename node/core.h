@@ -104,7 +104,7 @@ struct core_tls {
     } sides[CORE_SIDE_COUNT];
     uint64_t handshakes_total, refused_total, reloads_total;
 };
-struct core_tls *core_tls(struct core *core);
+struct core_tls *core_tls_of(struct core *core);
 
 /* ---- time ---------------------------------------------------------------------------------------------- */
 

@@ -230,6 +230,8 @@ class Tidy:
                 header = system.group(1)
                 if header == "uv.h" and folder not in ("node/host", "tests") and path not in UV_ALSO and "/examples/" not in path:
                     self.problem(path, number, "include", "<uv.h> only in node/host/")
+                if header.startswith("openssl/") and not path.startswith(("node/host/", "client/", "tests/")):
+                    self.problem(path, number, "include", "of the server only node/host/ uses OpenSSL")
                 if (header == "raft.h" or header.startswith("raft/")) and folder not in ("raft", "tests"):
                     self.problem(path, number, "include", "<raft.h> only in raft/")
                 if header == "assert.h":
@@ -353,6 +355,7 @@ PLANTED = [
     ("prefix", "raft/raft.c", "int raft_own(void)\n{\n    return 1;\n}\n"),
     ("recursion", "storage/log.c", "int log_deep(int n)\n{\n    return log_deep(n - 1);\n}\n"),
     ("include", "storage/log.c", "#include <uv.h>\n"),
+    ("include", "storage/log.c", "#include <openssl/ssl.h>\n"),
     ("include", "node/core.c", "#include <raft.h>\n"),
     ("include", "storage/log.c", "#include <assert.h>\n"),
     ("include", "storage/log.c", '#include "log.h"\n'),

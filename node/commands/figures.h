@@ -84,7 +84,7 @@ struct figures_node {
     uint64_t room, write_pending_ms, install_size, install_total;
     bool is_cluster, leads, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
     bool is_full, is_full_here, is_index_full, hangs;
-    uint64_t tls_end_s, peer_tls_end_s;
+    uint64_t tls_end_ms, peer_tls_end_ms;
     bool is_tls_ending, is_tls_stale;
     struct replica_stats raft;
     struct latency log_writes;

@@ -76,9 +76,9 @@ static void look_at_keys(const struct shard *shard, struct figures_node *node)
 
 static void look_at_tls(const struct core_tls *tls, struct figures_node *node)
 {
-    uint64_t *ends[CORE_SIDE_COUNT] = {&node->tls_end_s, &node->peer_tls_end_s};
+    uint64_t *ends[CORE_SIDE_COUNT] = {&node->tls_end_ms, &node->peer_tls_end_ms};
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
-        *ends[i] = tls->sides[i].end_s != 0 ? tls->sides[i].end_s : FIGURE_UNKNOWN;
+        *ends[i] = tls->sides[i].end_s != 0 ? tls->sides[i].end_s * 1000 : FIGURE_UNKNOWN;
         node->is_tls_ending |= tls->sides[i].ending[0] != 0;
         node->is_tls_stale |= tls->sides[i].stale[0] != 0;
     }

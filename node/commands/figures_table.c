@@ -4,6 +4,7 @@
 
 #include "node/commands/cmd_latency.h"
 #include "node/commands/figures.h"
+#include "node/commands/status.h"
 #include "node/core_inner.h"
 #include "node/version.h"
 
@@ -46,7 +47,7 @@ static void put_followers(struct core *core, struct buf *out)
         const struct peer *peer = &core->peers.list[i];
         struct config_address client = {0};
         if (!peer->is_known || !peer->is_connected) continue;
-        (void)config_parse_address(peer->identity.client_address, &client);
+        (void)config_parse_address(status_client(&peer->identity, false), &client);
         buf_printf(out, "slave%u:ip=%s,port=%u,state=online,offset=%" PRIu64 "\r\n", count++,
                    client.host, client.port,
                    replica_match(core->shard.replica, peer->identity.node_id));
@@ -468,13 +469,13 @@ static const struct figure latencystats[] = {
 };
 
 static const struct figure tls[] = {
-    {GAUGE(.info = "tls_certificate_end", .metric = "tls_certificate_end_timestamp_seconds",
-           NODE(tls_end_s),
-           .help = "When the first certificate or authority for clients ends, in seconds since "
+    {GAUGE(.info = "tls_certificate_end_ms", MS, .metric = "tls_certificate_end_timestamp_seconds",
+           NODE(tls_end_ms),
+           .help = "When the first certificate or authority for clients ends, since "
                    "1970. Left out without TLS.")},
-    {GAUGE(.info = "tls_peer_certificate_end",
-           .metric = "tls_peer_certificate_end_timestamp_seconds", NODE(peer_tls_end_s),
-           .help = "When the first certificate or authority for nodes ends, in seconds since 1970. "
+    {GAUGE(.info = "tls_peer_certificate_end_ms", MS,
+           .metric = "tls_peer_certificate_end_timestamp_seconds", NODE(peer_tls_end_ms),
+           .help = "When the first certificate or authority for nodes ends, since 1970. "
                    "Left out without TLS.")},
     {GAUGE(.info = "tls_certificate_ending", .metric = "tls_certificate_ending",
            NODE(is_tls_ending),

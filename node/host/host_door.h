@@ -45,7 +45,7 @@ struct host_door_setup {
     enum config_certify certify;
     uint32_t count_max;
     bool is_patient;
-    /* It cannot wait any longer: close it, unless @is_plain. That is who has said nothing where plain ones are taken. */
+    /* Its wait is over: close it, unless @is_plain. That is who has said nothing where plain ones are taken. */
     void (*expel)(struct host_socket *socket, bool is_plain);
 };
 

@@ -506,11 +506,11 @@ static void serve(struct host *host)
     host->reserved = reserved;
     warn_of_open_doors(host);
     host_folder_warn(host->disk.folder, host->config->data);
-    host_certs_start(&host->certs, &host->loop, core_tls(host->core));
+    host_certs_start(&host->certs, &host->loop, core_tls_of(host->core));
     host_net_start(&host->net, host->core, &host->certs, reserved / 4);
     if (reserved / 4 < host->http.count_max) host->http.count_max = reserved / 4;
     host_http_secure(&host->http, &host->certs.sides[CORE_SIDE_CLIENTS].trust,
-                     core_tls(host->core));
+                     core_tls_of(host->core));
     host->http.answer = answer_http;
     host->http.context = host;
     start_signals(host);

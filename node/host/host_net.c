@@ -511,7 +511,7 @@ void host_net_start(struct host_net *net, struct core *core, const struct host_c
         net->doors[i].setup = (struct host_door_setup){
             .config = net->config,
             .trust = &certs->sides[i].trust,
-            .told = core_tls(core),
+            .told = core_tls_of(core),
             .certify = is_peer ? CONFIG_CERTIFY_YES : net->config->tls_auth_clients,
             .count_max = count_max < closing_max ? count_max : closing_max,
             .is_patient = !is_peer,

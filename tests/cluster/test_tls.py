@@ -243,7 +243,7 @@ class Files(unittest.TestCase):
             self.assertRegex(warnings(node), "tls-cert-file .* within 10 days.*\npeer-cert-file .* within 10 days")
             self.assertEqual(json.loads(node.http("/status")[1])["warnings"], warnings(node).split("\n"))
             self.assertIn(b"\nflashkv_tls_certificate_ending 1", node.http("/metrics")[1])
-            self.assertAlmostEqual(figure(node, "tls_certificate_end"), time.time() + 10 * 86400, delta=7200)
+            self.assertAlmostEqual(figure(node, "tls_certificate_end_ms") / 1000, time.time() + 864000, delta=7200)
             certs.issue("old", "ca", "IP:127.0.0.1", (-2, -1))
             (certs / "half").write_text((certs / "node1.crt").read_text()[:300])
             for certificate, why in (("half", "cut off"), ("node1.crt", "not the key"), ("old.crt", "has expired")):

@@ -1,9 +1,23 @@
-/* Any bytes given to the HTTP port's parser, whole and cut anywhere: it must answer the same. */
+/* Any bytes given to the HTTP port's parser, whole and cut anywhere: it must answer the same. Without the
+ * password no page but those of health is shown. */
 #include <stddef.h>
 #include <stdint.h>
 
-#include "node/host/host_http.h"
+#include "node/host/host_access.h"
 #include "storage/base/check.h"
+
+static void judge(const struct host_http_request *request)
+{
+    static const struct config open = {.name = "node"};
+    /* No header can hold it, and its Base64 is not guessed. */
+    static const struct config locked = {.http_password = "a long\npassword"};
+    const struct host_access_visitor visitor = {.is_loopback = true};
+    const bool is_health = strcmp(request->path, "/healthz") == 0 ||
+                           strcmp(request->path, "/readyz") == 0;
+    const char *why = NULL;
+    CHECK(host_access_judge(&locked, request, visitor, &why) == (is_health ? 200 : 401));
+    if (host_access_judge(&open, request, visitor, &why) != 200) CHECK(request->is_browser);
+}
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -13,6 +27,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(whole == OK || whole == ERR_MORE || whole == ERR_INVALID || whole == ERR_AGAIN ||
           whole == ERR_TOO_BIG);
     if (whole == OK) {
+        judge(&request);
         CHECK(request.path[0] == '/');
         CHECK(strlen(request.path) <= HOST_HTTP_PATH_MAX);
     }

@@ -61,6 +61,8 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"scrub-rate", "2mb"},
                                             {"check-interval", "900"},
                                             {"keep-damaged", "yes"},
+                                            {"allow-plain-clients", "yes"},
+                                            {"allow-plain-peers", "yes"},
                                             {"idle-timeout", "250"},
                                             {"handshake-timeout", "300"},
                                             {"notify-keyspace-events", "gK"},
@@ -150,9 +152,8 @@ TEST(cmd_config, names_and_values_as_people_type_them)
     EXPECT_TEXT(value_of(&fixture, "keep-damaged"), "yes");
     SAYS("CONFIG SET timeout 5m", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "idle-timeout"), "300000");
-    SAYS("CONFIG SET requirepass x",
-         "-ERR Unknown option or number of arguments for CONFIG SET - 'requirepass' (there are no "
-         "passwords in this version; listen where only trusted machines reach it)\r\n");
+    SAYS("CONFIG SET cert-file x", "-ERR Unknown option or number of arguments for CONFIG SET - "
+                                   "'cert-file' (here it is tls-cert-file)\r\n");
     SAYS("COMMAND LIST FILTERBY PATTERN GETDE*", "*1\r\n$6\r\ngetdel\r\n");
     fixture_close(&fixture);
 }

@@ -308,8 +308,7 @@ TEST(config, file_lines_comments_and_errors)
                                                "answers clients of Sentinel, for the name in "
                                                "sentinel-master"},
         {"parc 5", "line 1: unknown option 'parc'; did you mean 'park'? kvnode --help lists all"},
-        {"requirepass a=b", "line 1: unknown option 'requirepass': there are no passwords in this "
-                            "version; listen where only trusted machines reach it"},
+        {"maxclients a=b", "line 1: unknown option 'maxclients': here it is max-connections"},
         {"data = /a ;b", "line 1: data: what follows the ';' may be a comment or a part of the "
                          "path; put the path in quotes"},
         {"data = \"/a", "line 1: data: '\"/a' is not allowed: its quote is not closed; it takes a "
@@ -368,7 +367,7 @@ TEST(config, options_of_redis_and_etcd_name_ours)
 {
     expect_refused("port", "1", "unknown option 'port': it is a part of client = host:port");
     expect_refused("maxclients", "1", "here it is max-connections");
-    expect_refused("RequirePass", "x", "there are no passwords");
+    expect_refused("MasterAuth", "x", "join-password");
     expect_refused("hash-max-listpack-entries", "1", "the values of keys are strings");
     expect_refused("data-dir", "x", "here it is data");
     expect_refused("DATA_DIR", "x", "here it is data");
@@ -468,4 +467,23 @@ TEST(config, advertised_addresses_come_from_the_listener_or_the_member_list)
     set(&config, "advertise-client", "h1:7000");
     EXPECT_EQ(config_finish(&config, message), OK);
     EXPECT_TEXT(config.advertise_client, "h1:7000");
+}
+
+TEST(config, tls_listener_leaves_the_ordinary_one_plain_and_is_advertised_beside_it)
+{
+    struct config config = defaults();
+    const char *file = "client = :1\nadvertise-client = kv.example:11\ntls-client = :2\n"
+                       "tls-cert-file = c\ntls-key-file = k\n";
+    EXPECT_EQ(config_set_file(&config, slice_text(file), message), OK);
+    EXPECT_EQ(config_finish(&config, message), OK);
+    EXPECT_TEXT(config.advertise_tls_client, "kv.example:2");
+    EXPECT_TRUE(config_takes_plain(&config, CONFIG_CLIENT));
+    EXPECT_FALSE(config_takes_tls(&config, CONFIG_CLIENT));
+    EXPECT_FALSE(config_takes_plain(&config, CONFIG_HTTP));
+    config.allow_plain_clients = true;
+    EXPECT_TRUE(config_takes_plain(&config, CONFIG_HTTP));
+    EXPECT_FALSE(config_takes_plain(&config, CONFIG_TLS_CLIENT));
+    EXPECT_FALSE(config_takes_plain(&config, CONFIG_CLUSTER)); /* It is off. */
+    config.tls_client.port = 1;
+    EXPECT_EQ(config_related(&config, message), ERR_INVALID);
 }

@@ -642,3 +642,49 @@ TEST(peer, what_depends_on_the_number_of_voters_must_be_true_whichever_configura
         peers_close(&a);
     }
 }
+
+TEST(peer, certificate_greeting_and_id_must_be_of_one_member)
+{
+    static const struct {
+        const char *known, *said, *certified;
+        bool is_taken;
+    } cases[] = {
+        {"node1", "node1", "node1", true},
+        {"node1", "node1", "node3,node1", true},
+        {"node1", "node1", "node3", false},
+        {"node1", "node1", "node10", false},
+        {"node1", "node3", "node3", false},
+        /* It has joined, and only its id is known here. */
+        {"", "node1", "node1", true},
+        {"", "node1", "node3", false},
+        {"", "node3", "node3", false},
+        {"", "node2", "node2", false},
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct pair pair;
+        const bool is_taken = cases[i].is_taken;
+        pair_open(&pair);
+        EXPECT_EQ(peers_add(&pair.b, 3, "node3", "host3:7000"), OK);
+        snprintf(pair.b.list[0].identity.name, NAME_SIZE_MAX, "%s", cases[i].known);
+        snprintf(pair.a.self.name, NAME_SIZE_MAX, "%s", cases[i].said);
+        EXPECT_EQ(handshake_certifies(&pair.b, &pair.b.list[0], cases[i].certified), is_taken);
+        pair.link.certified = cases[i].certified;
+        expect_dial(&pair, is_taken ? ERR_MORE : ERR_FOREIGN, is_taken ? OK : ERR_FOREIGN);
+        EXPECT_EQ(pair.b.list[0].is_known, is_taken);
+        pair_close(&pair);
+    }
+}
+
+TEST(peer, addresses_for_tls_travel_even_beside_a_long_one_for_http)
+{
+    struct pair pair;
+    pair_open(&pair);
+    memset(pair.a.self.http_address, 'h', ADDRESS_SIZE_MAX - 5);
+    snprintf(pair.a.self.tls_client_address, ADDRESS_SIZE_MAX, "host1:6000");
+    snprintf(pair.a.self.tls_cluster_address, ADDRESS_SIZE_MAX, "host1:6001");
+    expect_dial(&pair, ERR_MORE, OK);
+    EXPECT_TEXT(peer_client_address(&pair.b.list[0].identity, false, true), "host1:6000");
+    EXPECT_TEXT(peer_client_address(&pair.b.list[0].identity, true, true), "host1:6001");
+    EXPECT_TEXT(peer_client_address(&pair.peer->identity, false, true), "");
+    pair_close(&pair);
+}
