@@ -7,6 +7,7 @@
 #include "client/kvctl/ctl_access.h"
 
 #define ANSWER_TIMEOUT_MS 300
+#define CONNECT_TIMEOUT_MS 1000 /* A password is hashed at the first node, and at the leader. */
 
 static void offer(struct ctl_offers *offers, const char *text, const char *candidate)
 {
@@ -174,7 +175,7 @@ enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
     const char *option = NULL; /* whose value comes next */
     size_t count = 0;
     const char *text = args->count > 0 ? args->words[args->count - 1].data : "";
-    ctl->timeout_ms = ANSWER_TIMEOUT_MS;
+    ctl->timeout_ms = CONNECT_TIMEOUT_MS;
     for (size_t i = 0; i + 1 < args->count; i++) {
         const char *word = args->words[i].data;
         if (option != NULL) {

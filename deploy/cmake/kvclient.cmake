@@ -120,6 +120,8 @@ install(FILES deploy/cmake/flashkv-config.cmake ${PROJECT_BINARY_DIR}/flashkv-co
 # pkg-config. The prefix follows from where the file lies, so that `cmake --install --prefix` and moved trees are right.
 file(RELATIVE_PATH up ${CMAKE_INSTALL_FULL_LIBDIR}/pkgconfig ${CMAKE_INSTALL_PREFIX})
 string(REGEX REPLACE "/$" "" up "${up}")
+# No Requires.private: it would make OpenSSL's headers a need of everybody who links the shared library.
+list(JOIN SSL_STATIC_LDFLAGS " " KV_PC_SSL)
 set(KV_PC_PREFIX "\${pcfiledir}/${up}")
 set(KV_PC_LIBDIR "\${pcfiledir}/..")
 set(KV_PC_INCLUDEDIR "\${prefix}/${CMAKE_INSTALL_INCLUDEDIR}")

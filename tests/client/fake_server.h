@@ -48,6 +48,7 @@ struct fake {
     char leader[256];
     char members[1024];
     const char *refusal; /* not NULL: what it answers to HELLO */
+    bool plays_hello;    /* HELLO is noted and takes a step, as other commands */
     bool greets;         /* false: takes connections and says nothing, as a stopped process does */
     /* Answers a command by itself instead of the script; false: it does not know the command. */
     bool (*handler)(const struct slice *args, uint32_t count, struct buf *out);
@@ -107,7 +108,7 @@ static inline bool fake_small_talk(struct fake *fake, struct fake_connection *co
 {
     const struct slice *args = connection->parser.args;
     const char *text = NULL;
-    if (slice_equal_fold(args[0], "hello")) {
+    if (slice_equal_fold(args[0], "hello") && !fake->plays_hello) {
         text = fake->refusal != NULL ? fake->refusal : "%1\r\n+proto\r\n:3\r\n";
     }
     if (slice_equal_fold(args[0], "client")) text = "+OK\r\n";

@@ -54,6 +54,9 @@ TEST(abi, options_grow_at_their_end_only)
     AT(struct kv_options, once, 56);
     AT(struct kv_options, log, 64); /* behind the padding: 64 was the size of an older program's */
     AT(struct kv_options, log_context, 72);
+    AT(struct kv_options, tls, 80);
+    AT(struct kv_options, user, 120);
+    AT(struct kv_options, password_file, 136);
     AT(struct kv_set_options, if_revision, 24);
     AT(struct kv_scan_options, keys_only, 68);
     AT(struct kv_txn, otherwise_count, 48);

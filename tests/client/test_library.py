@@ -2,6 +2,7 @@
 """libkvclient as a program sees it: what is exported, what it needs, what is installed, the examples against a cluster."""
 
 import glob
+import json
 import os
 import re
 import select
@@ -85,6 +86,20 @@ class Library(unittest.TestCase):
         text = self.check("readelf", "-d", os.path.join(harness.BIN, "kvctl"))
         self.assertNotIn("libuv", " ".join(re.findall(r"NEEDED.*\[(.*)\]", text)))
 
+    def test_programs_and_library_are_hardened(self):
+        build = os.path.dirname(harness.BIN)
+        if os.path.basename(build) != "release":
+            return
+        paths = [os.path.join(harness.BIN, name) for name in ("kvnode", "kvctl", "kvbench")]
+        for path in (*paths, os.path.join(library_folder(), "libkvclient.so")):
+            text = self.check("readelf", "-hdlW", "--dyn-syms", path)
+            for sign in (r"Type: +DYN", "GNU_RELRO", "BIND_NOW", r"GNU_STACK.* RW ", "__stack_chk_fail", "printf_chk"):
+                self.assertTrue(re.search(sign, text), f"{path}: {sign}")
+        # What leaves no such sign.
+        with open(os.path.join(build, "compile_commands.json"), encoding="utf-8") as file:
+            for source in json.load(file):
+                self.assertRegex(source["command"], "-D_FORTIFY_SOURCE=3 .*-fstack-clash-protection")
+
     def test_every_public_name_is_in_the_reference(self):
         man = os.path.join(os.path.dirname(harness.BIN), "reference", "kv.3")
         page = os.path.join(os.path.dirname(harness.BIN), "reference", "kv.html")
@@ -153,6 +168,7 @@ class Installed(unittest.TestCase):
         unit_path = os.path.join(prefix, "lib", "systemd", "system", "kvnode.service")
         with open(unit_path, encoding="utf-8") as file:
             unit = file.read()
+        self.assertIn("usage: flashkv-certs", run(os.path.join(prefix, "bin", "flashkv-certs"), "--help").stdout)
         conf = os.path.join(prefix, "etc", "flashkv", "kvnode.conf")
         self.assertIn(f"ExecStart={prefix}/bin/kvnode --config {conf} --data /var/lib/flashkv\n", unit)
         self.assertTrue(unit.startswith(f"# A FlashKV node, as {conf} says.\n"), unit[:200])

@@ -126,11 +126,12 @@ class Projects(unittest.TestCase):
         prefix = self.built_alone()
         text = pages.cmake("With find_package")
         self.project("found", text, f"-DCMAKE_PREFIX_PATH={prefix}")
-        self.project(
+        build = self.project(
             "archive",
             text.replace("::kvclient", "::kvclient_static"),
             f"-DCMAKE_PREFIX_PATH={prefix}",
         )
+        self.assertIn("libssl", self.run_in(build, "readelf", "-d", "program"))
 
     def test_pkg_config(self):
         libraries = os.path.dirname(
@@ -152,6 +153,15 @@ class Projects(unittest.TestCase):
             command,
             PKG_CONFIG_PATH=libraries,
         )
+        # A program that is static as a whole cannot load OpenSSL: it has to be inside.
+        names = self.run_in(
+            os.path.join(self.folder, "listed"),
+            "sh",
+            "-c",
+            "cc -static counter.c $(pkg-config --static --cflags --libs kvclient) -o whole && nm whole",
+            PKG_CONFIG_PATH=libraries,
+        )
+        self.assertTrue(" T SSL_connect\n" in names)
 
     def test_fetch_content(self):
         if not os.path.exists(os.path.join(harness.TOP, ".git")):
