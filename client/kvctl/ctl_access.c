@@ -117,6 +117,14 @@ enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_ask)
                          : ctl_complain(ctl, CTL_USAGE, "usage", "the password: %s", wrong);
 }
 
+bool ctl_access_is_used(void)
+{
+    for (size_t i = CACERT; i < SETTING_COUNT; i++) {
+        if (values[i] != NULL) return true;
+    }
+    return has_tls;
+}
+
 enum kv_err ctl_access_connect(const struct ctl *ctl, const char *nodes, struct kv **kv)
 {
     struct kv_options settings = KV_OPTIONS_INIT;

@@ -17,6 +17,7 @@ enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char
 /* Before the first connection: adds what the environment says. With @may_ask a missing password is asked for on the
  * terminal. Only the first call does anything. Complains. */
 enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_ask);
+bool ctl_access_is_used(void); /* TLS, or a user */
 /* As kv_connect(), with these settings. */
 enum kv_err ctl_access_connect(const struct ctl *ctl, const char *nodes, struct kv **kv);
 /* Which options help against the library's @message, as the end of a sentence; "": none. */

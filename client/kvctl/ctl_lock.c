@@ -182,10 +182,12 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool agai
         (void)signal(SIGTERM, note_signal);
         result = start(&held, args);
         const bool is_done = result != CTL_DONE || attend(&held);
-        (void)kv_unlock(ctl->kv, held.name, &held.lock);
+        /* What refused the renewals, such as a right that was taken, refuses this too. */
+        const bool is_refused = kv_unlock(ctl->kv, held.name, &held.lock) == KV_ERR_FAILED;
         if (result != CTL_DONE) return result;
         if (is_done) return exit_of(&held);
-        (void)ctl_complain(ctl, CTL_REFUSED, "lost", "the lock was lost, the command was ended");
+        (void)ctl_complain(ctl, CTL_REFUSED, "lost", "the lock was lost, the command was ended%s%s",
+                           is_refused ? ": " : "", is_refused ? kv_message(ctl->kv) : "");
         if (!again || signal_to_pass != 0) return CTL_REFUSED;
     }
 }

@@ -2,7 +2,7 @@
  *
  * A node takes the wish for a change, and whoever leads fulfils it step by step (node/cluster/steward.h). So the answer
  * says that the change was accepted, and the list of members when it is done. */
-#include "client/kvctl/ctl.h"
+#include "client/kvctl/ctl_access.h"
 
 #include <stdio.h>
 #include <strings.h>
@@ -392,6 +392,9 @@ static void put_start(const struct ctl *ctl, const struct change *change)
     (void)printf("%s:\n\n  kvnode --name %s --peer %s --client HOST:PORT --data DIR --join %s\n",
                  change->text, change->name, address[0] != 0 ? address : "HOST:PORT",
                  kv_address(ctl->kv));
+    if (!ctl_access_is_used()) return;
+    (void)puts("\nGive it certificates as the others have them, and with users the options "
+               "join-user\nand join-password: docs/security.md");
 }
 
 static void put_done(const struct change *change, const struct members *members)

@@ -300,6 +300,19 @@ class WithCluster(AnyServer, Secured):
     def test_a_plain_client_hears_of_tls(self):
         self.refused("--tls", self.kvctl("set", "k", "v"))
 
+    def test_a_port_without_tls_is_named(self):
+        with Cluster(1) as plain:
+            self.refused("does not speak TLS", plain.kvctl(*self.trust, "set", "k", "v"))
+
+    def test_a_lock_ends_when_its_right_is_taken(self):
+        login = self.login("lou", self.user("add", "lou", "--generate", "~lou:*", "+@read", "+@write"))
+        process, path = self.start("lock", program("kvctl"), "--nodes", self.nodes, *login, "lock", "lou:door", "--ttl", "4s",
+                                   "--", "sh", "-c", "echo held; exec sleep 100")
+        wait_until("the lock is held", lambda: "held" in path.read_text())
+        self.user("rules", "lou", "resetkeys")
+        self.assertEqual(1, process.wait(60))
+        self.assertIn("was ended: NOPERM", path.read_text())
+
     def test_status_shows_warnings(self):
         warnings = {one["name"]: one["warnings"] for one in self.settle()["nodes"]}
         self.assertEqual([], warnings["node1"])
