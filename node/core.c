@@ -49,6 +49,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     list_init(&core->unreads.clients);
     feeds_init(&core->feeds);
     pubsub_init(&core->pubsub, config->notify_events);
+    core_access_open(core);
     return core;
 }
 
@@ -118,6 +119,7 @@ static enum err open_shard(struct core *core, uint64_t now_ms, char *message)
     if (is_begun && !core->identity.is_begun) err = identity_begin(core->disk, &core->identity);
     if (err == OK && !core->identity.is_new) err = peering_save(core);
     if (err != OK) return err;
+    core_access_turn(core);
     logger_write(core, CONFIG_INFO,
                  "%s, id %016" PRIx64 ", cluster %016" PRIx64 ", start %" PRIu64 ": log %" PRIu64
                  "..%" PRIu64 ", %" PRIu64 " keys up to index %" PRIu64,
@@ -154,6 +156,7 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
     }
     if (err == OK) err = core->disk->make_folder(core->disk->context, "shard-0000");
     if (err == OK) {
+        users_open(&core->users, core->disk);
         backups_init(&core->backups, core->seed);
         core->shard = (struct shard){.core = core,
                                      .integrity = &core->integrity,
@@ -182,10 +185,13 @@ void core_destroy(struct core *core)
         txn_drop(core, session);
         push_drop(core, session);
         query_drop(session);
+        login_close(core, session);
         session_destroy(session);
     }
     while (!list_empty(&core->proxies)) {
-        session_destroy(LIST_ITEM(core->proxies.next, struct session, all));
+        struct session *proxy = LIST_ITEM(core->proxies.next, struct session, all);
+        login_close(core, proxy);
+        session_destroy(proxy);
     }
     while (!list_empty(&core->links)) {
         core_link_free(core, LIST_ITEM(core->links.next, struct core_link, all));
@@ -197,6 +203,7 @@ void core_destroy(struct core *core)
     if (core->shard.core != NULL) integrity_close(&core->shard);
     if (core->started) peers_close(&core->peers);
     roster_close(&core->roster);
+    core_access_close(core);
     meter_close(&core->meter);
     buf_close(&core->errors.noted);
     mem_free(core);
@@ -417,6 +424,7 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core->query_left = QUERY_TURN_UNITS;
     spikes_turn(core);
     if (shard->lost) lose_leadership(core);
+    core_access_turn(core);
     release_replies(core);
     readindex_turn(core);
     locks_turn(core);
@@ -430,6 +438,7 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
         fail(core, err, message);
         return;
     }
+    core_access_turn(core);
     integrity_turn(shard, now_ms);
     release_replies(core);
     stuck_close_over(core);
@@ -444,6 +453,7 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (now_ms >= core->tick_ms) {
         core->tick_ms = now_ms + TICK_MS;
         core_tick_clients(core);
+        core_access_tick(core);
         core_tick_links(core);
         meter_tick(core);
         backups_tick(&core->backups, shard->store, now_ms);

@@ -106,6 +106,12 @@ struct core_tls {
 };
 struct core_tls *core_tls_of(struct core *core);
 
+/* ---- users ----------------------------------------------------------------------------------------------- */
+
+/* Those of the options: requirepass, and @file, the bytes of aclfile. ERR_INVALID: @message; nothing has changed. */
+enum err core_configure_users(struct core *core, struct slice file, char *message);
+bool core_is_open(const struct core *core); /* The user default needs no password. */
+
 /* ---- time ---------------------------------------------------------------------------------------------- */
 
 void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms);

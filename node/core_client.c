@@ -16,7 +16,8 @@
 #define ARGS_PER_COMMAND 2u    /* arguments that cost as much as a small command, */
 #define SIZE_PER_COMMAND 1024u /* and bytes of a request or a reply */
 #define INPUT_PAUSE_SIZE                                                                           \
-    (256u * KIB) /* unread input at which reading stops while the session waits */
+    (256u * KIB)                  /* unread input at which reading stops while the session waits */
+#define STRANGER_SIZE (16u * KIB) /* of an argument, of input that waits, and of unread replies */
 #define BULK_SLACK (64u * KIB)
 #define BULKY_MS 2000u     /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u      /* after which a session gives its buffers back, */
@@ -33,6 +34,17 @@ static struct resp_limits limits_of(const struct core *core)
                                 .inline_max = COMMAND_INLINE_SIZE_MAX};
 }
 
+/* What is enough to log in. */
+static const struct resp_limits stranger_limits = {.args_max = 10,
+                                                   .bulk_max = STRANGER_SIZE,
+                                                   .request_max = 2 * STRANGER_SIZE,
+                                                   .inline_max = STRANGER_SIZE};
+
+static bool is_stranger(const struct session *session)
+{
+    return session->user == NULL && !session_is_proxy(session);
+}
+
 static bool may_run(const struct session *session)
 {
     if (session->closing) return false;
@@ -42,7 +54,8 @@ static bool may_run(const struct session *session)
         const uint64_t waiting = session_end(session) - session->sent;
         return session->answered_bytes + waiting < session->credit + OUTPUT_PAUSE_SIZE;
     }
-    return session_end(session) - session->sent < session->unread.room;
+    return session_end(session) - session->sent <
+           (session->user != NULL ? session->unread.room : STRANGER_SIZE);
 }
 
 /* Requests the memory that the next commands will need: of @session, and of those in @work behind it. */
@@ -125,10 +138,14 @@ static bool is_loaded(struct core *core, const struct session *session)
            core->proxy_size[peer - core->peers.list] >= CORE_REPLIES_SIZE_MAX;
 }
 
-/* The transaction ends with EXEC: what it was becomes a command like any other. */
-static void become_exec(struct core *core, struct session *session)
+/* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. */
+static void succeed(struct core *core, struct session *session)
 {
     struct buf request = {0};
+    if (core->successor.size > 0) {
+        session_unread(session, &core->successor);
+        return;
+    }
     session->exec = (struct session_exec){0};
     txn_request(core, session, &request);
     txn_drop(core, session);
@@ -171,7 +188,8 @@ static bool run_session(struct core *core, struct session *session, const struct
             core->warm_left--;
         }
         const struct slice input = session_input_bytes(session);
-        const enum resp_status status = resp_parse(parser, &limits, input);
+        const enum resp_status status = resp_parse(
+            parser, is_stranger(session) ? &stranger_limits : &limits, input);
         if (status == RESP_MORE) {
             if (session->begun_ms == 0) session->begun_ms = core->now_ms;
             return false;
@@ -207,7 +225,7 @@ static bool run_session(struct core *core, struct session *session, const struct
                              (size + session_end(session) - end) / SIZE_PER_COMMAND;
         session_consume(session, size);
         resp_parser_next(parser);
-        if (result == CORE_EXEC) become_exec(core, session);
+        if (result == CORE_EXEC) succeed(core, session);
         /* Who has had its turn to read goes behind those that wait for theirs. */
         if (size > INPUT_PAUSE_SIZE) list_remove(&session->hog);
         if (core->turn_work >= CORE_TURN_WORK_MAX || core->turn_served >= TURN_SERVED_MAX) break;
@@ -248,8 +266,8 @@ static void regulate(struct core *core, struct session *session)
     count_requests(core, session);
     const bool blocked = !list_empty(&session->ready) || !may_run(session) ||
                          session->head.lock != NULL;
-    const uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE
-                                                             : INPUT_PAUSE_SIZE;
+    uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE : INPUT_PAUSE_SIZE;
+    if (session->user == NULL) input_max = STRANGER_SIZE;
     const bool pause = (blocked && session_input(session) >= input_max) || is_over(core, session);
     if (pause == session->paused) return;
     if (!pause && session_input(session) > input_max / 2 && blocked) return;
@@ -262,6 +280,7 @@ static void regulate(struct core *core, struct session *session)
 void core_note_input(struct core *core, struct session *session)
 {
     const struct resp_parser *parser = &session->parser;
+    if (session->user == NULL) regulate(core, session);
     if (session_input(session) < SESSIONS_CROWDED_SIZE) return;
     /* A large argument is of no use before it is whole: is_over() bounds those. */
     if (parser->bulk_expected >= (int64_t)INPUT_PAUSE_SIZE) return;

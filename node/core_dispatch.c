@@ -5,6 +5,9 @@
 #include "node/clients/push.h"
 #include "node/clients/query.h"
 #include "node/cluster/forward.h"
+#include "node/commands/access.h"
+#include "node/commands/audited.h"
+#include "node/commands/cmd_acl.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/subcommand.h"
@@ -108,6 +111,11 @@ static enum core_result go_away(struct core *core, struct session *session, cons
         core_reply_elsewhere(core, session, ask->command, ask->args, ask->count, leader);
         return CORE_DONE;
     }
+    /* Such a leader would remember the answer as one of default, where the next one does not look. */
+    if (leader->level < WIRE_LEVEL_USERS && ask->command->kind == COMMAND_KV_ONCE &&
+        session->login->name != NULL) {
+        return fail(session, ACL_TOO_OLD_TEXT);
+    }
     if (session->forward_count >= FORWARD_COUNT_MAX) return CORE_LATER;
     if (request.size > FORWARD_SIZE_MAX) {
         return fail(session, "TOOBIG the command is too long to travel to the leader: it was not "
@@ -139,6 +147,7 @@ static enum core_result run_local(struct shard *shard, struct session *session,
     ask->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
     shard->core->meter.seen |= METER_RAN;
+    if (shard->core->successor.size > 0) return CORE_EXEC;
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
 }
@@ -353,6 +362,30 @@ static enum core_result refuse_count(struct core *core, struct session *session,
     return result;
 }
 
+/* Its user may not, as far as this node knows. */
+static enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
+                             struct access_verdict verdict)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const bool is_behind = users_are_behind(&core->users);
+    if (session->head.query != NULL) { /* A part of its reply may have left. */
+        query_drop(session);
+        access_dismiss(core, session);
+        return CORE_DONE;
+    }
+    if (session_is_proxy(session)) {
+        if (!shard_ready(group_of(core))) return send_back(session);
+        /* A follower may apply an entry before the leader does. */
+        if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
+    } else if (session->forward_count > 0 ||
+               ((session->user != NULL || is_behind) && !access_catch_up(core, session))) {
+        return CORE_LATER;
+    }
+    if (ask->command->kind == COMMAND_EXEC) txn_drop(core, session);
+    return fail_all(session, access_refuse(core, session, verdict,
+                                           txn_is_open(session) ? "multi" : "toplevel", text));
+}
+
 static enum core_result dispatch(struct core *core, struct session *session, const struct ask *ask)
 {
     char text[REFUSAL_SIZE_MAX];
@@ -365,12 +398,30 @@ static enum core_result dispatch(struct core *core, struct session *session, con
         const char *unfit = subcommand_refusal(command, ask->args, ask->count, text, sizeof text);
         if (unfit != NULL) return fail_all(session, unfit);
     }
+    if (!session->is_unrestricted) {
+        const struct access_verdict verdict = access_check(&core->catalog, session->user, command,
+                                                           ask->args, ask->count);
+        if (verdict.reason != DENIAL_NONE) return deny(core, session, ask, verdict);
+    }
     if (session->push != NULL) {
         const char *refusal = push_refusal(session, command, text);
         if (refusal != NULL) return fail(session, refusal);
     }
     return is_for_transaction(session, command) ? in_transaction(core, session, ask)
                                                 : carry_out(core, session, ask);
+}
+
+/* It is over, and its reply begins at @end. */
+static void note_audited(struct core *core, struct session *session, const struct ask *ask,
+                         uint64_t end, enum core_result result)
+{
+    const uint64_t size = session_end(session) - end;
+    const struct slice reply = size > 0
+                                   ? slice_of(session->out.data + (end - session->out_base), size)
+                                   : slice_text("");
+    if (result == CORE_DONE && !session->moved)
+        audited_note(core, session, ask->args, ask->count, reply);
+    audited_wipe(ask->args, ask->count);
 }
 
 /* Carries out a command, and notes that and how long it took. */
@@ -388,7 +439,7 @@ static enum core_result run_noted(struct core *core, struct session *session,
     const bool is_timed = meter_begin(meter, row, session, count, request.size);
     const uint64_t begun_ns = is_timed ? meter_now(core) : 0;
     const enum core_result result = dispatch(core, session, &ask);
-    if (!is_timed && meter->seen == METER_RAN) {
+    if (!is_timed && meter->seen == METER_RAN && (ask.command->flags & CMD_AUDITED) == 0) {
         row->calls++;
         return result;
     }
@@ -400,6 +451,8 @@ static enum core_result run_noted(struct core *core, struct session *session,
                                     .begun_ns = begun_ns,
                                     .is_done = result == CORE_DONE};
     meter_end(core, session, &call);
+    if (result != CORE_LATER && ask.command != NULL && (ask.command->flags & CMD_AUDITED) != 0)
+        note_audited(core, session, &ask, end, result);
     return result;
 }
 
@@ -449,6 +502,9 @@ void core_refuse_big(struct core *core, struct session *session)
     txn_break(session);
     if (session->forward_count > 0) {
         (void)session_add_forward(session, (struct slice){0}, false, answer);
+    } else if (session->user == NULL) {
+        core_reply_error(session,
+                         users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
     } else {
         core_reply_error(session, forward_answer(answer));
         errors_count(core, slice_text(forward_answer(answer)));

@@ -17,6 +17,7 @@
 #include "node/cluster/readindex.h"
 #include "node/cluster/skew.h"
 #include "node/cluster/steward.h"
+#include "node/commands/catalog.h"
 #include "node/commands/meter.h"
 #include "node/commands/spikes.h"
 #include "node/core.h"
@@ -29,6 +30,9 @@
 #include "node/shard/session.h"
 #include "node/shard/sessions.h"
 #include "node/shard/shard.h"
+#include "node/users/denials.h"
+#include "node/users/login.h"
+#include "node/users/users.h"
 #include "raft/link.h"
 #include "raft/peer.h"
 #include "storage/latency.h"
@@ -161,6 +165,12 @@ struct core {
     struct errors errors;
     struct meter meter;
     struct spikes spikes;
+    struct buf successor; /* What the local command that has just run becomes; else empty. */
+    struct users users;
+    struct catalog catalog;
+    struct logins logins;
+    struct passwords passwords;
+    struct denials denials;
 };
 
 /* An incoming connection of a peer. */
@@ -177,11 +187,17 @@ void core_note_input(struct core *core, struct session *session); /* It has grow
 void core_serve_clients(struct core *core); /* parses and runs what is ready */
 void core_flush_clients(struct core *core); /* sends what is released */
 void core_tick_clients(struct core *core);  /* timeouts */
+/* core_access.c */
+void core_access_open(struct core *core);
+void core_access_close(struct core *core);
+void core_access_turn(struct core *core); /* after entries were applied */
+void core_access_tick(struct core *core);
+void core_access_make_room(struct core *core); /* for a client, if strangers have too much */
 /* core_dispatch.c */
 enum core_result {
     CORE_DONE,  /* Answered or on its way: consume it. */
     CORE_LATER, /* Not now: the session stays ready and tries again when something changed. */
-    CORE_EXEC,  /* Consume it; what the transaction holds is the next command. */
+    CORE_EXEC, /* Consume it; core.successor, or what the transaction holds, is the next command. */
 };
 /* Carries out the head command of @session, whose bytes are @request, or refuses it. */
 enum core_result core_run(struct core *core, struct session *session, const struct slice *args,

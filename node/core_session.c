@@ -23,12 +23,14 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
 {
     if (repair_records_active(&core->shard)) {
         char line[512] = "-LOADING ";
+        if (!core_is_open(core)) return refuse(core, connection, "-LOADING ask another node\r\n");
         repair_records_describe(&core->shard, line + 9, sizeof line - 11);
         const uint64_t size = strlen(line);
         (void)snprintf(line + size, sizeof line - size, "\r\n");
         return refuse(core, connection, line);
     }
     if (core_closing(core)) return refuse(core, connection, "");
+    if (core->session_count >= sessions_max(core)) core_access_make_room(core);
     if (core->session_count >= sessions_max(core)) {
         return refuse(core, connection, "-ERR max number of clients reached\r\n");
     }
@@ -42,14 +44,15 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
     *chain = session;
     core->session_count++;
     core->stats.connections_total++;
+    login_open(core, session);
     return session;
 }
 
 void core_client_secure(struct core *core, struct session *session, const char *user)
 {
-    (void)core;
     session->is_tls = true;
     if (user != NULL) session->certified = mem_copy(user, strlen(user) + 1);
+    (void)login_resolve(core, session); /* It has chosen no user yet that could be gone. */
 }
 
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,

@@ -27,8 +27,9 @@
 enum wire_level {
     WIRE_LEVEL_CLOCK = 1,   /* CLOCK, and keys that expire by the wall clock (storage/moment.h) */
     WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/gate.h) */
+    WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
 };
-#define WIRE_LEVEL WIRE_LEVEL_MEMBERS /* our own */
+#define WIRE_LEVEL WIRE_LEVEL_USERS /* our own */
 #define WIRE_LEVEL_SHIFT 3
 #define WIRE_LEVEL_MAX 31u
 
@@ -58,6 +59,7 @@ enum wire_type {
     WIRE_FORWARD_REPLY = 65,
     WIRE_FORWARD_CLOSE = 66,
     WIRE_FORWARD_CREDIT = 67,
+    WIRE_FORWARD_LOGIN = 90,
     /* Comparing and repairing, see node/cluster/audit.h and node/cluster/repair_values.h. */
     WIRE_CHECK_ASK = 68,
     WIRE_CHECK_TELL = 69,

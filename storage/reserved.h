@@ -18,4 +18,12 @@ static inline bool reserved_key(struct slice key)
            memcmp(key.data, RESERVED_PREFIX, RESERVED_PREFIX_SIZE) == 0;
 }
 
+/* Keys of users (node/users/users.h) hold the hashes of passwords: no tool shows them. */
+#define RESERVED_USER RESERVED_PREFIX "user:"
+static inline bool reserved_is_user(struct slice key)
+{
+    const uint64_t size = sizeof RESERVED_USER - 1;
+    return key.size >= size && memcmp(key.data, RESERVED_USER, size) == 0;
+}
+
 #endif

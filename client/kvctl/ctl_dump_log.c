@@ -9,6 +9,7 @@
 #include "storage/compress.h"
 #include "storage/effect.h"
 #include "storage/moment.h"
+#include "storage/reserved.h"
 #include "storage/segment.h"
 #include "storage/table.h"
 
@@ -52,7 +53,12 @@ static void put_value(struct ctl_dump *dump, const struct ctl_dump_change *chang
 void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change)
 {
     ctl_dump_begin(dump, 2, change->offset, change_name(change->kind));
-    if (change->key.size > 0) ctl_dump_bytes(dump, "key", change->key, KEY_SHOWN);
+    struct slice key = change->key;
+    if (reserved_is_user(key)) { /* Its name, without its rules. */
+        key.size = RESERVED_PREFIX_SIZE + strnlen((const char *)key.data + RESERVED_PREFIX_SIZE,
+                                                  key.size - RESERVED_PREFIX_SIZE);
+    }
+    if (key.size > 0) ctl_dump_bytes(dump, "key", key, KEY_SHOWN);
     if (change->key.size > KEY_SHOWN) ctl_dump_number(dump, "key_bytes", change->key.size);
     ctl_dump_number(dump, "revision", change->revision);
     if (change->kind == EFFECT_PUT) ctl_dump_number(dump, "bytes", change->value_size);

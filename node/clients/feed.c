@@ -123,6 +123,16 @@ bool feed_close(struct core *core, struct push *push, uint64_t id)
     return false;
 }
 
+bool feed_all_pass(const struct push *push,
+                   bool (*may)(const struct user *user, struct slice from, struct slice to))
+{
+    LIST_EACH(const struct feed, feed, &push->watches, own) {
+        if (!may(push->session->user, buf_slice(&feed->span.from), buf_slice(&feed->span.to)))
+            return false;
+    }
+    return true;
+}
+
 void feed_drop_all(struct core *core, struct push *push)
 {
     while (!list_empty(&push->watches)) {

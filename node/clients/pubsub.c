@@ -2,7 +2,7 @@
 #include "node/clients/pubsub_inner.h"
 #include "node/core_inner.h"
 
-#include "node/clients/glob.h"
+#include "node/shard/glob.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
@@ -161,6 +161,19 @@ struct slice pubsub_first(const struct push *push, bool is_pattern)
     return buf_slice(&LIST_ITEM(own->next, struct subscription, of_session)->channel->name);
 }
 
+bool pubsub_all_pass(const struct push *push,
+                     bool (*may)(const struct user *user, struct slice name, bool is_pattern))
+{
+    const struct list *const all[] = {&push->channels, &push->patterns};
+    for (uint32_t i = 0; i < 2; i++) {
+        LIST_EACH(const struct subscription, one, all[i], of_session) {
+            if (!may(push->session->user, buf_slice(&one->channel->name), one->channel->is_pattern))
+                return false;
+        }
+    }
+    return true;
+}
+
 void pubsub_drop_all(struct core *core, struct push *push)
 {
     struct list *const all[] = {&push->channels, &push->patterns};
@@ -179,15 +192,16 @@ uint64_t pubsub_listeners(const struct core *core, struct slice channel)
     return named == NULL ? 0 : named->count;
 }
 
-bool pubsub_list(const struct core *core, const struct slice *pattern, uint64_t *count,
-                 struct buf *out)
+bool pubsub_list(const struct core *core, const struct user *user, const struct slice *pattern,
+                 uint64_t *count, struct buf *out)
 {
     uint64_t steps = 0;
     *count = 0;
     for (uint32_t i = 0; i < PUBSUB_BUCKETS && steps <= LIST_STEPS_MAX; i++) {
         const struct channel *channel = core->pubsub.buckets[i];
         for (; channel != NULL && steps <= LIST_STEPS_MAX; channel = channel->next) {
-            if (channel->is_pattern) continue;
+            if (channel->is_pattern || !user_sees_channel(user, buf_slice(&channel->name), false))
+                continue;
             if (pattern != NULL &&
                 !glob_match_counting(*pattern, buf_slice(&channel->name), &steps)) {
                 continue;

@@ -58,12 +58,18 @@ bool pubsub_remove(struct core *core, struct push *push, struct slice name, bool
 /* The name of the first one, borrowed; data is NULL when there is none. */
 struct slice pubsub_first(const struct push *push, bool is_pattern);
 void pubsub_drop_all(struct core *core, struct push *push);
+/* Whether its user @may have each of its subscriptions. */
+bool pubsub_all_pass(const struct push *push,
+                     bool (*may)(const struct user *user, struct slice name, bool is_pattern));
 
 /* To the clients of this node: at once, or as far as a turn allows and then in the order of the messages. */
 void pubsub_tell(struct core *core, struct slice channel, struct slice text);
-/* Only to those who stand there (standpoint.h). */
+/* Only to those who stand there (standpoint.h), or who read the key that the channel or the text names. */
+#define PUBSUB_KEYSPACE_PREFIX "__keyspace@0__:"
 enum pubsub_audience {
     PUBSUB_ALL,
+    PUBSUB_KEYSPACE,
+    PUBSUB_KEYEVENT,
     PUBSUB_INTERNAL,
     PUBSUB_EXTERNAL,
     PUBSUB_INTERNAL_TLS,
@@ -95,7 +101,7 @@ void pubsub_work(struct core *core);
 uint64_t pubsub_listeners(const struct core *core, struct slice channel);
 /* The @count channels that match, in an order of no meaning, as bulk strings; NULL: all. False: to compare them with
  * this pattern would take too long. */
-bool pubsub_list(const struct core *core, const struct slice *pattern, uint64_t *count,
-                 struct buf *out);
+bool pubsub_list(const struct core *core, const struct user *user, const struct slice *pattern,
+                 uint64_t *count, struct buf *out);
 
 #endif

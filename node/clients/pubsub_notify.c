@@ -6,12 +6,13 @@
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 
-static void publish(struct core *core, const char *prefix, struct slice name, struct slice message)
+static void publish(struct core *core, enum pubsub_audience way, struct slice name,
+                    struct slice message)
 {
     struct buf channel = {0};
-    buf_text(&channel, prefix);
+    buf_text(&channel, way == PUBSUB_KEYSPACE ? PUBSUB_KEYSPACE_PREFIX : "__keyevent@0__:");
     buf_append(&channel, name.data, name.size);
-    pubsub_tell(core, buf_slice(&channel), message);
+    pubsub_tell_some(core, buf_slice(&channel), message, way);
     buf_close(&channel);
 }
 
@@ -20,10 +21,10 @@ static void tell(struct core *core, uint32_t class, const char *event, struct sl
     const uint32_t events = core->pubsub.events;
     if ((events & class) == 0) return;
     if ((events & CONFIG_EVENT_KEYSPACE) != 0) {
-        publish(core, "__keyspace@0__:", key, slice_text(event));
+        publish(core, PUBSUB_KEYSPACE, key, slice_text(event));
     }
     if ((events & CONFIG_EVENT_KEYEVENT) != 0) {
-        publish(core, "__keyevent@0__:", slice_text(event), key);
+        publish(core, PUBSUB_KEYEVENT, slice_text(event), key);
     }
 }
 

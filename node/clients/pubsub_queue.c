@@ -7,7 +7,7 @@
 #include "node/clients/pubsub_inner.h"
 #include "node/core_inner.h"
 
-#include "node/clients/glob.h"
+#include "node/shard/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -85,6 +85,12 @@ enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls)
 
 static bool is_for(const struct message *message, const struct session *session)
 {
+    const uint64_t before = sizeof PUBSUB_KEYSPACE_PREFIX - 1;
+    if (message->audience == PUBSUB_KEYEVENT) return user_sees_key(session->user, message->text);
+    if (message->audience == PUBSUB_KEYSPACE) {
+        return user_sees_key(session->user, slice_of(message->channel.data + before,
+                                                     message->channel.size - before));
+    }
     return message->audience == PUBSUB_ALL ||
            message->audience == pubsub_audience_of(session->is_internal, session->is_tls);
 }

@@ -17,6 +17,7 @@
 struct command;
 struct core;
 struct session;
+struct user;
 
 /* A message as it leaves, for as many as wait for it. */
 struct push_text {

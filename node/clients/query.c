@@ -3,9 +3,9 @@
 #include <inttypes.h>
 
 #include "client/resp/slot.h"
-#include "node/clients/glob.h"
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
+#include "node/shard/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
@@ -372,7 +372,7 @@ static enum err put_element(struct query *query, struct eval *eval,
         uint64_t steps = 0;
         const bool fits = query->is_every || glob_match_counting(pattern, info.key, &steps);
         *budget -= (int64_t)(steps / GLOB_UNIT);
-        if (!fits) return OK;
+        if (!fits || !user_sees_key(eval->session->user, info.key)) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
         query->done++;

@@ -82,6 +82,7 @@ static void begin_epoch(struct core *core, struct session *session, uint64_t nod
     session->forward_answered = 0;
     session->forward_bytes = 0;
     session->forward_credit = 0;
+    session->login->is_told = false;
 }
 
 bool forward_send(struct core *core, struct session *session, uint64_t node, struct slice request,
@@ -189,13 +190,29 @@ static bool send_some(struct core *core, struct session *session, struct peer *p
     return true;
 }
 
+/* Whose requests follow. False: that cannot leave now. */
+static bool tell_login(struct core *core, struct session *session, struct peer *peer)
+{
+    uint64_t start = 0;
+    if (session->login->is_told || peer->level < WIRE_LEVEL_USERS) return true;
+    struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD_LOGIN, &start);
+    if (out == NULL) return false;
+    buf_u64(out, session->id);
+    buf_u32(out, session->forward_epoch);
+    buf_u64(out, session->forward_number);
+    login_encode(session, out);
+    CHECK(peer_frame_end(peer, start));
+    session->login->is_told = true;
+    return true;
+}
+
 /* The requests of @session that are not sent yet, as far as there is room. */
 static void send_unsent(struct core *core, struct session *session)
 {
     struct peer *peer = peers_find(&core->peers, session->forward_node);
     if (peer == NULL) return;
     while (session->forward_unsent > 0 && peer_queued(peer) < CORE_FORWARD_SHARE_SIZE) {
-        if (!send_some(core, session, peer)) return;
+        if (!tell_login(core, session, peer) || !send_some(core, session, peer)) return;
     }
 }
 

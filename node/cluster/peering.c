@@ -91,8 +91,8 @@ void peering_prepare_greeting(struct core *core)
     struct peer_promise *promise = &core->peers.self_promise;
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
-    const bool has_members = level_logged(&core->shard) >= WIRE_LEVEL_MEMBERS;
-    core->peers.level_needed = has_members ? WIRE_LEVEL_MEMBERS : 0;
+    const uint8_t level = level_logged(&core->shard);
+    core->peers.level_needed = level >= WIRE_LEVEL_MEMBERS ? level : 0;
     promise->term = store_term(store);
     promise->vote = store_voted_for(store);
     promise->last_index = store_last_index(store);

@@ -35,6 +35,7 @@ static void drop(struct core *core, struct session *proxy)
     while (*at != proxy) at = &(*at)->table_next;
     *at = proxy->table_next;
     core->proxy_count--;
+    login_close(core, proxy);
     session_destroy(proxy);
 }
 
@@ -56,7 +57,37 @@ static struct session *make(struct core *core, uint64_t node, uint64_t id, uint3
     *chain = proxy;
     list_append(&core->proxies, &proxy->all);
     core->proxy_count++;
+    login_open(core, proxy);
     return proxy;
+}
+
+/* The proxy for requests from @number on; NULL: nobody waits for them. */
+static struct session *meet(struct core *core, const struct wire_frame *frame, uint64_t id,
+                            uint32_t epoch, uint64_t number)
+{
+    struct session *proxy = find(core, frame->from, id);
+    const bool is_reborn = proxy != NULL && proxy->origin_incarnation != frame->incarnation;
+    if (proxy != NULL && !is_reborn) {
+        if (epoch == proxy->origin_epoch) return proxy;
+        if (epoch < proxy->origin_epoch)
+            return NULL; /* Overtaken by a newer epoch of the same process. */
+    }
+    if (proxy != NULL) drop(core, proxy);
+    if (number != 0) return NULL; /* Its beginning was lost with a connection: the origin knows. */
+    proxy = make(core, frame->from, id, epoch);
+    proxy->origin_incarnation = frame->incarnation;
+    return proxy;
+}
+
+static enum err take_login(struct core *core, const struct wire_frame *frame)
+{
+    struct reader reader = reader_of(frame->body);
+    const uint64_t id = reader_u64(&reader);
+    const uint32_t epoch = reader_u32(&reader);
+    const uint64_t number = reader_u64(&reader);
+    if (reader.bad) return ERR_CORRUPT;
+    struct session *proxy = meet(core, frame, id, epoch, number);
+    return proxy == NULL || login_decode(core, proxy, &reader) ? OK : ERR_CORRUPT;
 }
 
 static enum err take_requests(struct core *core, const struct wire_frame *frame)
@@ -68,20 +99,11 @@ static enum err take_requests(struct core *core, const struct wire_frame *frame)
     const uint32_t count = reader_u32(&reader);
     const uint8_t protocol = reader_u8(&reader);
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
-    struct session *proxy = find(core, frame->from, id);
-    const bool is_reborn = proxy != NULL && proxy->origin_incarnation != frame->incarnation;
-    if (is_reborn || (proxy != NULL && proxy->origin_epoch != epoch)) {
-        /* Overtaken by a newer epoch of the same process: nobody waits for it. */
-        if (!is_reborn && epoch < proxy->origin_epoch) return OK;
-        drop(core, proxy);
-        proxy = NULL;
-    }
-    if (proxy == NULL) {
-        if (number != 0)
-            return OK; /* Its beginning was lost with a connection: the origin knows. */
-        proxy = make(core, frame->from, id, epoch);
-        proxy->origin_incarnation = frame->incarnation;
-    }
+    /* A connection may break between a login and its requests. They are not taken for those of default. */
+    const bool tells_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
+                              core->peers.self_level >= WIRE_LEVEL_USERS;
+    struct session *proxy = meet(core, frame, id, epoch, tells_logins ? UINT64_MAX : number);
+    if (proxy == NULL) return OK;
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
@@ -116,6 +138,7 @@ enum err proxy_receive(struct core *core, const struct wire_frame *frame)
 {
     switch (frame->type) {
     case WIRE_FORWARD: return take_requests(core, frame);
+    case WIRE_FORWARD_LOGIN: return take_login(core, frame);
     case WIRE_FORWARD_CLOSE: return take_close(core, frame);
     case WIRE_FORWARD_CREDIT: return take_credit(core, frame);
     default: return ERR_CORRUPT;

@@ -9,8 +9,6 @@
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
 
-#define USER "default" /* the only one */
-
 /* ---- names ---------------------------------------------------------------------------------------------- */
 
 static bool is_printable(struct slice text)
@@ -83,6 +81,7 @@ void cmd_client_gone(struct core *core, struct session *session)
     push_drop(core, session);
     query_drop(session);
     unread_drop(core, session);
+    login_close(core, session);
     session_destroy(session);
 }
 
@@ -98,8 +97,8 @@ void cmd_client_close(struct core *core, struct session *session)
 struct chosen {
     const struct slice *ids; /* NULL: any */
     uint32_t id_count;
-    struct slice address, listener; /* data NULL: any */
-    const char *type;               /* NULL: any */
+    struct slice address, listener, user; /* data NULL: any */
+    const char *type;                     /* NULL: any */
     bool skips_self;
 };
 
@@ -129,7 +128,8 @@ static bool is_chosen(const struct core *core, const struct session *session,
         !slice_equal(chosen->listener, slice_text(listener_of(core, session)))) {
         return false;
     }
-    return found;
+    return found && (chosen->user.data == NULL ||
+                     slice_equal(chosen->user, slice_text(login_name(session))));
 }
 
 static const char *text_of(const char *text)
@@ -137,7 +137,7 @@ static const char *text_of(const char *text)
     return text != NULL ? text : "";
 }
 
-static void describe(const struct core *core, const struct session *session, struct buf *out)
+void cmd_client_describe(const struct core *core, const struct session *session, struct buf *out)
 {
     const struct push *push = session->push;
     const bool is_multi = txn_is_open(session);
@@ -158,7 +158,7 @@ static void describe(const struct core *core, const struct session *session, str
                is_multi ? (int)txn_count(session) : -1, session_input(session),
                push == NULL ? 0 : push->held_count, unread,
                session->in.capacity + session->out.capacity,
-               session->last_command != NULL ? session->last_command : "NULL", USER,
+               session->last_command != NULL ? session->last_command : "NULL", login_name(session),
                session->protocol, text_of(session->library), text_of(session->library_version));
 }
 
@@ -166,7 +166,7 @@ static void put_list(struct eval *eval, const struct chosen *chosen)
 {
     struct buf text = {0};
     LIST_EACH(const struct session, session, &eval->core->sessions, all) {
-        if (is_chosen(eval->core, session, chosen)) describe(eval->core, session, &text);
+        if (is_chosen(eval->core, session, chosen)) cmd_client_describe(eval->core, session, &text);
     }
     eval_page(eval, &text);
 }
@@ -174,7 +174,7 @@ static void put_list(struct eval *eval, const struct chosen *chosen)
 void cmd_client_info(struct eval *eval)
 {
     struct buf text = {0};
-    describe(eval->core, eval->session, &text);
+    cmd_client_describe(eval->core, eval->session, &text);
     eval_page(eval, &text);
 }
 
@@ -239,7 +239,8 @@ static bool parse_filters(struct eval *eval, struct chosen *chosen)
         } else if (slice_equal_fold(name, "laddr")) {
             chosen->listener = value;
         } else if (slice_equal_fold(name, "user")) {
-            if (slice_equal(value, slice_text(USER))) continue;
+            chosen->user = value;
+            if (users_find(&eval->core->users, value) != NULL) continue;
             return eval_errorf(eval, "ERR No such user '%.*s'",
                                value.size < 32 ? (int)value.size : 32, (const char *)value.data);
         } else if (slice_equal_fold(name, "skipme") && slice_equal_fold(value, "yes")) {

@@ -1,13 +1,14 @@
 /* cmd_command.c - COMMAND: what the command table and manual.h say of the commands, in the shapes of Redis 7.2. */
 #include <stdio.h>
 
-#include "node/clients/glob.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/commands/syntax.h"
+#include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/glob.h"
 #include "storage/base/check.h"
 
 #define WORDS_MAX 9u
@@ -59,17 +60,6 @@ static void put_list(struct eval *eval, const char *text, bool is_simple)
     }
 }
 
-/* What a table says of the first group of commands that has @command; NULL: none has. */
-struct group {
-    const char *words;
-    const char *names;
-};
-static const char *words_of(const struct group *groups, const struct command *command)
-{
-    while (groups->names != NULL && !is_any(command, groups->names)) groups++;
-    return groups->words;
-}
-
 /* ---- INFO ------------------------------------------------------------------------------------------------- */
 
 static void put_flags(struct eval *eval, const struct command *command)
@@ -93,66 +83,20 @@ static void put_flags(struct eval *eval, const struct command *command)
     put_words(eval, &words);
 }
 
-static struct words categories_of(const struct command *command, const struct subcommand *part)
+static uint32_t categories_of(const struct eval *eval, const struct command *command,
+                              const struct subcommand *part)
 {
-    static const struct {
-        const char *group;
-        const char *category;
-    } groups[] = {{"string", "@string"},
-                  {"generic", "@keyspace"},
-                  {"pubsub", "@pubsub"},
-                  {"connection", "@connection"},
-                  {"kv", "@kv"},
-                  {"scripting", "@scripting"},
-                  {"transactions", "@transaction"}};
-    const uint32_t flags = command->flags;
-    const bool is_container = part == NULL && subcommand_has(command);
-    const bool is_connection = is_any(command, "asking command readonly readwrite wait waitaof");
-    const bool is_help = part != NULL && strcmp(part->name, "help") == 0;
-    const bool is_mine = !is_container || is_connection;
-    struct words words = {.count = 0};
-    if (is_connection) word_if(&words, true, "@connection");
-    for (uint32_t i = 0; i < sizeof groups / sizeof groups[0] && is_mine && !is_connection; i++) {
-        if (is_help && is_in_group(command, "pubsub")) continue;
-        word_if(&words, is_in_group(command, groups[i].group), groups[i].category);
-    }
-    word_if(&words, is_any(command, "dbsize flushall flushdb swapdb"), "@keyspace");
-    if (part == NULL && !is_container) {
-        word_if(&words, (flags & CMD_WRITE) != 0, "@write");
-        word_if(&words, (flags & CMD_READ) != 0 && (flags & CMD_BLOCKS) == 0, "@read");
-        word_if(&words, (flags & CMD_BLOCKS) != 0, "@blocking");
-    }
-    const bool is_admin = part != NULL ? (part->flags & SUBCOMMAND_ADMIN) != 0
-                                       : is_any(command, "kv.compact kv.transfer role");
-    word_if(&words, part != NULL && (part->flags & SUBCOMMAND_KEY) != 0, "@read");
-    word_if(&words, is_admin, "@admin");
-    const bool is_dangerous = is_any(command, "flushall flushdb info keys role swapdb");
-    word_if(&words, (part != NULL && is_admin) || is_dangerous, "@dangerous");
-    const bool is_fast = part == NULL && !is_container && (flags & CMD_FAST) != 0;
-    word_if(&words, true, is_fast ? "@fast" : "@slow");
-    return words;
+    return eval->core->catalog.words.list[catalog_place(command, part)].categories;
 }
 
-/* What becomes of the keys: of the first one, or of the others if @is_other. */
-static const char *key_flags(const struct command *command, bool is_other)
+static void put_categories(struct eval *eval, const struct command *command,
+                           const struct subcommand *part)
 {
-    static const struct group writes[] = {
-        {"OW insert", "msetnx setnx"},
-        {"OW update", "mset psetex setex"},
-        {"RM delete", "del delex delifeq kv.unlock unlink"},
-        {"RO access", "copy"},
-        {"RW access delete", "getdel rename renamenx"},
-        {"RW access update variable_flags", "set"},
-        {"RW insert", "append"},
-        {"RW update", "expire expireat kv.renew persist pexpire pexpireat setrange"},
-        {"RW access update", NULL},
-    };
-    static const struct group reads[] = {
-        {"RO", "exists memory object strlen touch type watch"},
-        {"RO access", NULL},
-    };
-    if (is_other) return is_any(command, "renamenx") ? "OW insert" : "OW update";
-    return words_of((command->flags & CMD_WRITE) != 0 ? writes : reads, command);
+    const uint32_t categories = categories_of(eval, command, part);
+    resp_put_set(eval->out, (uint64_t)__builtin_popcount(categories), eval->protocol);
+    for (uint32_t at = 0; rules_category(at) != NULL; at++) {
+        if ((categories >> at & 1) != 0) buf_printf(eval->out, "+@%s\r\n", rules_category(at));
+    }
 }
 
 enum spec { SPEC_RANGE, SPEC_COUNTED, SPEC_UNKNOWN };
@@ -172,7 +116,7 @@ static void put_key_spec(struct eval *eval, const struct command *command, enum 
 {
     resp_put_map(eval->out, 3, eval->protocol);
     resp_put_text(eval->out, "flags");
-    put_list(eval, key_flags(command, is_other), true);
+    put_list(eval, catalog_key_flags(command, is_other), true);
     if (spec == SPEC_UNKNOWN) {
         put_spec_type(eval, "begin_search", "unknown", 0);
         put_spec_type(eval, "find_keys", "unknown", 0);
@@ -214,7 +158,7 @@ static void put_key_specs(struct eval *eval, const struct command *command)
 /* What clients and proxies that know several shards do with it, in Redis' words. */
 static const char *tips_of(const struct command *command)
 {
-    static const struct group rows[] = {
+    static const struct manual_group rows[] = {
         {"nondeterministic_output", "pttl time ttl"},
         {"nondeterministic_output_order", "command"},
         {"nondeterministic_output request_policy:all_shards response_policy:special", "info"},
@@ -229,7 +173,7 @@ static const char *tips_of(const struct command *command)
         {"request_policy:multi_shard response_policy:all_succeeded", "mset"},
         {"", NULL},
     };
-    return words_of(rows, command);
+    return manual_words(rows, command);
 }
 
 static const char *full_name(const struct subcommand *part, char name[NAME_SIZE])
@@ -245,7 +189,6 @@ static void put_subcommand(struct eval *eval, const struct command *command,
     char name[NAME_SIZE];
     const bool has_key = (part->flags & SUBCOMMAND_KEY) != 0;
     const bool is_local = (command->flags & CMD_LOCAL) != 0 || strcmp(part->name, "help") == 0;
-    const struct words categories = categories_of(command, part);
     struct words flags = {.count = 0};
     word_if(&flags, has_key, "readonly");
     word_if(&flags, (part->flags & SUBCOMMAND_ADMIN) != 0, "admin");
@@ -259,7 +202,7 @@ static void put_subcommand(struct eval *eval, const struct command *command,
     resp_put_int(eval->out, has_key ? 2 : 0);
     resp_put_int(eval->out, has_key ? 2 : 0);
     resp_put_int(eval->out, has_key ? 1 : 0);
-    put_words(eval, &categories);
+    put_categories(eval, command, part);
     put_list(eval, part->tips != NULL ? part->tips : "", false);
     resp_put_array(eval->out, has_key ? 1 : 0);
     if (has_key) put_key_spec(eval, command, SPEC_RANGE, 2, 2, false);
@@ -288,7 +231,6 @@ static void put_command(struct eval *eval, const struct command *command)
 {
     const struct subcommand *part = NULL;
     const bool is_container = subcommand_has(command);
-    const struct words categories = categories_of(command, NULL);
     resp_put_array(eval->out, 10);
     resp_put_text(eval->out, command->name);
     resp_put_int(eval->out, command->arity);
@@ -296,7 +238,7 @@ static void put_command(struct eval *eval, const struct command *command)
     resp_put_int(eval->out, is_container ? 0 : command->key_first);
     resp_put_int(eval->out, is_container ? 0 : command->key_last);
     resp_put_int(eval->out, is_container ? 0 : command->key_step);
-    put_words(eval, &categories);
+    put_categories(eval, command, NULL);
     put_list(eval, tips_of(command), false);
     if (is_container) {
         resp_put_array(eval->out, 0);
@@ -494,7 +436,8 @@ void cmd_command_getkeys(struct eval *eval)
         resp_put_bulk(eval->out, found.key);
         if (!with_flags) continue;
         put_list(eval,
-                 found.command == NULL ? "RO access" : key_flags(found.command, found.is_other),
+                 found.command == NULL ? "RO access"
+                                       : catalog_key_flags(found.command, found.is_other),
                  true);
     }
     buf_close(&keys);
@@ -507,17 +450,13 @@ struct filter {
     struct slice value;
 };
 
-static bool passes(const struct filter *filter, const struct command *command,
-                   const struct subcommand *part, const char *name)
+static bool passes(const struct eval *eval, const struct filter *filter,
+                   const struct command *command, const struct subcommand *part, const char *name)
 {
     if (filter->by_module) return false; /* There are no modules. */
     if (filter->by_pattern) return glob_match_fold(filter->value, name);
     if (!filter->by_category) return true;
-    const struct words words = categories_of(command, part);
-    for (uint32_t i = 0; i < words.count; i++) {
-        if (slice_equal_fold(filter->value, words.list[i] + 1)) return true;
-    }
-    return false;
+    return (categories_of(eval, command, part) & rules_category_bit(filter->value)) != 0;
 }
 
 /* COMMAND LIST [FILTERBY MODULE name | ACLCAT category | PATTERN pattern] */
@@ -542,12 +481,12 @@ void cmd_command_list(struct eval *eval)
         const struct command *command = command_at(i);
         const struct subcommand *part = NULL;
         char name[NAME_SIZE];
-        if (passes(&filter, command, NULL, command->name)) {
+        if (passes(eval, &filter, command, NULL, command->name)) {
             resp_put_text(&names, command->name);
             count++;
         }
         for (uint32_t at = 0; (part = next_listed(command, &at)) != NULL;) {
-            if (!passes(&filter, command, part, full_name(part, name))) continue;
+            if (!passes(eval, &filter, command, part, full_name(part, name))) continue;
             resp_put_text(&names, name);
             count++;
         }

@@ -2,19 +2,19 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/clients/glob.h"
+#include "node/commands/cmd_acl.h"
 #include "node/commands/cmd_config.h"
 #include "node/commands/cmd_latency.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/store_space.h"
 
-#define OPTIONS_MAX 64u
 #define VALUE_SIZE 32u
 
 /* ---- Redis' own names --------------------------------------------------------------------------------------- */
@@ -121,7 +121,7 @@ void cmd_config_get(struct eval *eval)
 /* What CONFIG SET was asked for, until all of it is known to be right. */
 struct settings {
     struct config config;
-    bool is_set[OPTIONS_MAX];
+    bool is_set[CONFIG_OPTIONS_MAX];
 };
 
 static void refuse(struct eval *eval, struct slice name, const char *why)
@@ -193,7 +193,7 @@ static bool set_option(struct eval *eval, struct slice name, struct slice value,
 {
     char text[CONFIG_MESSAGE_SIZE];
     const uint32_t at = config_find(name);
-    CHECK(at < OPTIONS_MAX);
+    CHECK(at < CONFIG_OPTIONS_MAX);
     if (!config_option(at)->is_live) {
         refuse_fixed(eval, name, false);
         return false;
@@ -296,6 +296,10 @@ void cmd_config_set(struct eval *eval)
     struct core *core = eval->core;
     if (eval->count % 2 != 0) {
         eval_error(eval, "ERR wrong number of arguments for 'config|set' command");
+        return;
+    }
+    if (eval->count == 4 && slice_equal_fold(eval->args[2], "requirepass")) {
+        cmd_acl_require(eval, eval->args[3]);
         return;
     }
     struct settings *settings = mem_zero(sizeof *settings);

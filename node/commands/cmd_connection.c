@@ -2,6 +2,8 @@
 #include <inttypes.h>
 
 #include "node/clients/push.h"
+#include "node/commands/access.h"
+#include "node/commands/cmd_acl.h"
 #include "node/commands/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
@@ -28,27 +30,7 @@ void cmd_echo(struct eval *eval)
     resp_put_bulk(eval->out, eval->args[1]);
 }
 
-/* ---- HELLO, AUTH ------------------------------------------------------------------------------------------ */
-
-/* This version knows one user, default, without a password: exactly what Redis does out of the box. */
-static bool user_is_default(struct eval *eval, struct slice user)
-{
-    if (slice_equal(user, slice_text("default"))) return true;
-    return eval_error(eval, "WRONGPASS invalid username-password pair or user is disabled.");
-}
-
-void cmd_auth(struct eval *eval)
-{
-    if (eval->count > 3) {
-        eval_syntax_error(eval);
-    } else if (eval->count == 2) {
-        eval_error(eval, "ERR AUTH <password> called without any password configured for the "
-                         "default user. Are you "
-                         "sure your configuration is correct?");
-    } else if (user_is_default(eval, eval->args[1])) {
-        eval_ok(eval);
-    }
-}
+/* ---- HELLO ------------------------------------------------------------------------------------------------ */
 
 static void reply_hello(struct eval *eval)
 {
@@ -73,6 +55,7 @@ void cmd_hello(struct eval *eval)
 {
     int64_t version = eval->session->protocol;
     struct slice name = {0};
+    const struct slice *login = NULL;
     if (eval->count > 1) {
         if (!slice_int64(eval->args[1], &version)) {
             eval_error(eval, "ERR Protocol version is not an integer or out of range");
@@ -92,7 +75,7 @@ void cmd_hello(struct eval *eval)
     for (uint32_t i = 2; i < eval->count; i++) {
         const uint32_t more = eval->count - i - 1;
         if (slice_equal_fold(eval->args[i], "auth") && more >= 2) {
-            if (!user_is_default(eval, eval->args[i + 1])) return;
+            login = &eval->args[i + 1];
             i += 2;
         } else if (slice_equal_fold(eval->args[i], "setname") && more >= 1) {
             name = eval->args[i + 1];
@@ -104,6 +87,17 @@ void cmd_hello(struct eval *eval)
                         (const char *)eval->args[i].data);
             return;
         }
+    }
+    if (login != NULL && !cmd_auth_login(eval, login[0], login[1])) return;
+    if (eval->session->user == NULL) {
+        eval_error(
+            eval,
+            users_are_behind(&eval->core->users)
+                ? ACCESS_BEHIND_TEXT
+                : "NOAUTH HELLO must be called with the client already authenticated, otherwise "
+                  "the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the "
+                  "client and select the RESP protocol version at the same time");
+        return;
     }
     if (name.data != NULL) cmd_client_set_text(&eval->session->name, name);
     eval->session->protocol = (uint8_t)version;
@@ -138,5 +132,6 @@ void cmd_reset(struct eval *eval)
     eval->session->is_readonly = false;
     eval->session->redirects = false;
     eval->session->mute = SESSION_REPLIES;
+    login_set(eval->core, eval->session, NULL, LOGIN_NOPASS);
     resp_put_simple(eval->out, "RESET");
 }

@@ -19,6 +19,8 @@ struct session;
 bool cmd_client_text_fits(struct eval *eval, struct slice value, const char *what);
 /* Keeps a copy of @value in @text, one of the three such texts of a session; an empty one is none. */
 void cmd_client_set_text(char **text, struct slice value);
+/* Its line of CLIENT LIST. */
+void cmd_client_describe(const struct core *core, const struct session *session, struct buf *out);
 /* Closes the connection at once, and frees the session. */
 void cmd_client_close(struct core *core, struct session *session);
 /* The connection is closed: frees the session. */

@@ -16,6 +16,7 @@
 #include "node/shard/eval_reserved.h"
 #include "node/shard/once_timed.h"
 #include "node/shard/shard.h"
+#include "node/users/login.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 
@@ -281,6 +282,12 @@ void cmd_kv_once(struct eval *eval)
     uint64_t sequence = 0;
     if (!arguments_fit(eval, &sequence)) return;
     eval_reserved_key(&key, "once:", eval->args[1]);
+    if (eval->session->login->name != NULL) {
+        /* Each user has ids of its own: longer ones than default can name. */
+        for (uint64_t size = eval->args[1].size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(&key, 0);
+        buf_u8(&key, (uint8_t)eval->args[1].size);
+        buf_text(&key, eval->session->login->name);
+    }
     run(eval, buf_slice(&key), &once, sequence);
     buf_close(&once.bytes);
     buf_close(&key);

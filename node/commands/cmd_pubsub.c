@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/clients/pubsub.h"
+#include "node/commands/access.h"
 #include "node/commands/cmd_push.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
@@ -116,6 +117,16 @@ static bool is_decided(const struct eval *eval)
            (exec->batch <= eval->shard->retired_seen && exec->read <= eval->shard->confirmed_seen);
 }
 
+/* A client can spell the name of the internal command, too. */
+static bool may_publish(struct eval *eval, const struct slice *message)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const struct slice args[] = {slice_text("publish"), message[0], message[1]};
+    return message[0].size <= PUBSUB_CHANNEL_SIZE_MAX &&
+           message[0].size + message[1].size <= PUBLISH_SIZE_MAX &&
+           access_part_refusal(eval->core, eval->session, args, 3, "multi", text) == NULL;
+}
+
 void cmd_publish_all(struct eval *eval)
 {
     uint32_t *next = &eval->session->head.publish.next;
@@ -133,6 +144,7 @@ void cmd_publish_all(struct eval *eval)
             eval->is_later = true;
             return;
         }
+        if (!may_publish(eval, message)) continue;
         (void)pubsub_publish(eval->core, NULL, message[0], message[1], &count); /* In its time. */
     }
 }
@@ -151,7 +163,7 @@ void cmd_pubsub_channels(struct eval *eval)
     } else if (slice_equal_fold(sub, "shardchannels")) {
         resp_put_array(eval->out, 0); /* There are none. */
     } else if (pattern == NULL || eval_pattern_fits(eval, *pattern)) {
-        if (pubsub_list(eval->core, pattern, &count, &list)) {
+        if (pubsub_list(eval->core, eval->session->user, pattern, &count, &list)) {
             resp_put_array(eval->out, count);
             buf_append(eval->out, list.data, list.size);
         } else {
@@ -171,7 +183,10 @@ void cmd_pubsub_numsub(struct eval *eval)
     const bool is_shard = slice_equal_fold(eval->args[1], "shardnumsub");
     resp_put_array(eval->out, 2 * (eval->count - 2));
     for (uint32_t i = 2; i < eval->count; i++) {
-        const uint64_t listeners = is_shard ? 0 : pubsub_listeners(eval->core, eval->args[i]);
+        const bool is_seen = user_sees_channel(eval->session->user, eval->args[i], false);
+        const uint64_t listeners = is_shard || !is_seen
+                                       ? 0
+                                       : pubsub_listeners(eval->core, eval->args[i]);
         resp_put_bulk(eval->out, eval->args[i]);
         resp_put_int(eval->out, (int64_t)listeners);
     }

@@ -2,6 +2,7 @@
  *
  * There is no Lua here. The scripts that these libraries send are known by the SHA-1 of their text, and what each of
  * them does is done natively, at one moment and in one entry like any command. Everything else is refused. */
+#include "node/commands/access.h"
 #include "node/commands/eval_nested.h"
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
@@ -413,10 +414,29 @@ static bool arguments_fit(struct eval *eval, struct run *run)
     return eval_error(eval, "ERR value is not an integer or out of range");
 }
 
+/* As in Redis the user needs the commands that the script calls. */
+static bool is_allowed(struct eval *eval, const struct run *run)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const bool deletes = run->op == OP_DELETE_OWN || run->op == OP_DELETE_TELL ||
+                         run->op == OP_DELETE_ALL;
+    const char *name = ops[run->op].adds ? "set" : deletes ? "del" : "pexpire";
+    const char *refusal = NULL;
+    for (uint32_t i = 0; i < run->key_count && refusal == NULL; i++) {
+        const struct slice get[] = {slice_text("get"), run->keys[i]};
+        const struct slice change[] = {slice_text(name), run->keys[i], slice_text("0")};
+        refusal = access_part_refusal(eval->core, eval->session, get, 2, "lua", text);
+        if (refusal != NULL || ops[run->op].is_read) continue;
+        refusal = access_part_refusal(eval->core, eval->session, change, deletes ? 2 : 3, "lua",
+                                      text);
+    }
+    return refusal == NULL || eval_error(eval, refusal);
+}
+
 static void run_script(struct eval *eval, enum op op)
 {
     struct run run = {.eval = eval, .op = op};
-    if (!read_count(eval, &run) || !arguments_fit(eval, &run)) return;
+    if (!read_count(eval, &run) || !arguments_fit(eval, &run) || !is_allowed(eval, &run)) return;
     if ((eval->command->flags & CMD_WRITE) == 0 && !ops[run.op].is_read) {
         eval_error(eval, "ERR Write commands are not allowed from read-only scripts.");
         return;

@@ -1,6 +1,7 @@
 /* cmd_txn.c - MULTI, WATCH and what EXEC becomes. See txn.h. */
 #include "node/commands/cmd_txn.h"
 
+#include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/txn.h"
@@ -218,6 +219,28 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
     return true;
 }
 
+/* The rules may have changed since its commands were queued. Then nothing of it is carried out. */
+static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t watches,
+                       const struct cmd_parts *parts)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const char *refusal = NULL;
+    if (eval->session->is_unrestricted) return true;
+    for (uint32_t i = 0; i < watches && refusal == NULL; i++) {
+        const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
+        refusal = access_part_refusal(eval->core, eval->session, watch, 2, "multi", text);
+    }
+    for (uint32_t at = parts->first; at < parts->end && refusal == NULL;) {
+        struct cmd_part part;
+        CHECK(cmd_parts_next(eval, parts, &at, &part));
+        if (part.count == 0) continue;
+        refusal = access_part_refusal(eval->core, eval->session, part.args, part.count, "multi",
+                                      text);
+    }
+    return refusal == NULL ||
+           eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);
+}
+
 static void exec_parts(struct eval *eval, struct unpacked *unpacked)
 {
     struct cmd_parts parts;
@@ -229,6 +252,7 @@ static void exec_parts(struct eval *eval, struct unpacked *unpacked)
         eval_error(eval, "ERR this is no transaction");
         return;
     }
+    if (!is_allowed(eval, watched, watches, &parts)) return;
     for (uint32_t i = 0; i < watches && holds; i++) {
         const struct txn_token token = txn_token_get(watched[2 * i + 1].data);
         holds = is_unchanged(eval, watched[2 * i], &token);

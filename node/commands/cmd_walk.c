@@ -1,7 +1,7 @@
 /* cmd_walk.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED). */
-#include "node/clients/glob.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/glob.h"
 #include "node/shard/shard.h"
 #include "storage/base/limits.h"
 #include "storage/reserved.h"
@@ -59,6 +59,10 @@ void cmd_randomkey(struct eval *eval)
         }
         if (entry == NULL) break;
         const struct keydir_info info = keydir_info(entry);
+        if (!user_sees_key(eval->session->user, info.key)) {
+            entry = NULL;
+            continue;
+        }
         if (!moment_passed(eval->gone, info.expiry_ms)) {
             resp_put_bulk(eval->out, info.key);
             return;
@@ -100,6 +104,7 @@ static void visit(void *context, const struct keydir_entry *entry)
     found->visited++;
     found->size += info.key.size;
     if (found->no_type || found->no_pattern || reserved_key(info.key)) return;
+    if (!user_sees_key(found->eval->session->user, info.key)) return;
     if (moment_passed(found->eval->gone, info.expiry_ms)) {
         eval_note_expired(found->eval, &info);
         return;

@@ -3,6 +3,7 @@
 
 #include <stddef.h>
 
+#include "node/commands/cmd_acl.h"
 #include "node/commands/manual.h"
 #include "node/commands/txn.h"
 
@@ -14,7 +15,7 @@ static const struct command table[] = {
 #define COMMAND(name_, function_, ...) {.name = (name_), .function = (function_), __VA_ARGS__},
 #include "node/commands/commands.def"
 };
-#define HIDDEN_COUNT 4u /* the last ones */
+#define HIDDEN_COUNT 5u /* the last ones */
 
 uint32_t command_all(void)
 {

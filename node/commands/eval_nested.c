@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "node/commands/access.h"
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
@@ -50,7 +51,7 @@ static bool is_at_one_moment(struct eval *part)
 
 bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, struct buf *out)
 {
-    char text[192];
+    char text[ACCESS_TEXT_SIZE];
     CHECK(eval->root != NULL);
     CHECK(count > 0);
     const struct command *command = command_find_again(args[0], eval->part);
@@ -68,6 +69,8 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
     if (unfit == NULL && depth_of(&part) > DEPTH_MAX) {
         unfit = "ERR transactions within transactions are not allowed";
     }
+    if (unfit == NULL)
+        unfit = access_part_refusal(eval->core, eval->session, args, count, "multi", text);
     if (unfit != NULL) {
         eval_error(&part, unfit);
         return true;

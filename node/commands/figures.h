@@ -85,7 +85,7 @@ struct figures_node {
     bool is_cluster, leads, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
     bool is_full, is_full_here, is_index_full, hangs;
     uint64_t tls_end_ms, peer_tls_end_ms;
-    bool is_tls_ending, is_tls_stale;
+    bool is_tls_ending, is_tls_stale, is_insecure, is_open;
     struct replica_stats raft;
     struct latency log_writes;
     uint32_t refused_by, members, members_in_reach, level;

@@ -5,6 +5,7 @@
 #include "node/commands/figures.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/setup/exposure.h"
 #include "node/shard/level.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
@@ -125,6 +126,9 @@ static void look_at_node(struct figures *figures)
     look_at_keys(shard, node);
     look_at_roles(core, is_tls, node);
     look_at_tls(&core->tls, node);
+    char warning[ERR_MESSAGE_SIZE];
+    node->is_open = users_are_open(&core->users);
+    node->is_insecure = exposure_warning(config, node->is_open, warning);
 }
 
 static void look_at_store(struct figures *figures)

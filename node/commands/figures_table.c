@@ -468,6 +468,33 @@ static const struct figure latencystats[] = {
           .help = "One line for each command: what 50, 99 and 99.9 % of calls did not exceed.")},
 };
 
+static const struct figure security[] = {
+    {GAUGE(.info = "insecure", .metric = "insecure", NODE(is_insecure),
+           .help = "1 while other machines may connect without TLS or without a password.",
+           .act = "it is 1: `kvctl status` names the listeners")},
+    {GAUGE(.info = "acl_default_open", .metric = "acl_default_open", NODE(is_open),
+           .help = "1 while the user default needs no password on this node.",
+           .act = "nodes differ: so do their options `requirepass` or `aclfile`")},
+    {GAUGE(.info = "acl_version", .metric = "acl_version", CORE(users.version),
+           .help = "Changes of users that this node has applied.")},
+    {COUNTER(.info = "acl_access_denied_auth", .metric = "acl_denied_auth_total",
+             CORE(denials.totals[DENIAL_AUTH]), .help = "Log-ins that failed.")},
+    {COUNTER(.info = "acl_access_denied_cmd", .metric = "acl_denied_command_total",
+             CORE(denials.totals[DENIAL_COMMAND]),
+             .help = "Commands that their user may not run.")},
+    {COUNTER(.info = "acl_access_denied_key", .metric = "acl_denied_key_total",
+             CORE(denials.totals[DENIAL_KEY]), .help = "Commands refused for a key.")},
+    {COUNTER(.info = "acl_access_denied_channel", .metric = "acl_denied_channel_total",
+             CORE(denials.totals[DENIAL_CHANNEL]), .help = "Commands refused for a channel.")},
+    {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
+             CORE(passwords.hash_count), .help = "Passwords hashed with Argon2id.")},
+    {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
+           CORE(logins.stranger_count), .help = "Connections that have to log in.")},
+    {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
+             CORE(logins.closed_count),
+             .help = "Those of them that were closed as too slow or too many.")},
+};
+
 static const struct figure tls[] = {
     {GAUGE(.info = "tls_certificate_end_ms", MS, .metric = "tls_certificate_end_timestamp_seconds",
            NODE(tls_end_ms),
@@ -513,6 +540,7 @@ static const struct figures_section sections[] = {
     {"Stats", ROWS(stats)},
     {"Replication", ROWS(replication)},
     {"Raft", ROWS(raft)},
+    {"Security", ROWS(security)},
     {"TLS", ROWS(tls)},
     {"CPU", ROWS(cpu)},
     {"Commandstats", ROWS(commandstats), .is_extra = true},

@@ -7,12 +7,6 @@
 
 #define ONCE_COMMAND_AT 3u /* behind KV.ONCE, the client's id and the sequence */
 
-/* A command among the arguments. */
-struct range {
-    const struct slice *args;
-    uint32_t count;
-};
-
 bool getkeys_counts(const struct command *command)
 {
     return command->kind == COMMAND_SCRIPT;
@@ -30,7 +24,7 @@ static void add(struct buf *keys, struct slice key, const struct command *comman
     buf_append(keys, &found, sizeof found);
 }
 
-static inline bool take_count(const struct range *range, uint32_t at, uint32_t *count)
+static inline bool take_count(const struct getkeys_part *range, uint32_t at, uint32_t *count)
 {
     int64_t number = 0;
     if (at >= range->count || !slice_int64(range->args[at], &number)) return false;
@@ -40,7 +34,8 @@ static inline bool take_count(const struct range *range, uint32_t at, uint32_t *
 }
 
 /* The keys of a script whose count is wrong are none, as in Redis. */
-static void counted(const struct range *range, const struct command *command, struct buf *keys)
+static void counted(const struct getkeys_part *range, const struct command *command,
+                    struct buf *keys)
 {
     uint32_t count = 0;
     if (!take_count(range, 2, &count) || count > range->count - 3) return;
@@ -48,7 +43,7 @@ static void counted(const struct range *range, const struct command *command, st
 }
 
 /* The conditions of KV.TXN, at @at. False: they are malformed. */
-static bool conditions(const struct range *range, uint32_t *at, struct buf *keys)
+static bool conditions(const struct getkeys_part *range, uint32_t *at, struct buf *keys)
 {
     uint32_t count = 0;
     if (!take_count(range, ++*at, &count)) return false;
@@ -70,7 +65,7 @@ static bool conditions(const struct range *range, uint32_t *at, struct buf *keys
 }
 
 /* The operations of KV.TXN, at @at: they are commands to be looked at later. */
-static bool operations(const struct range *range, uint32_t *at, struct buf *ranges)
+static bool operations(const struct getkeys_part *range, uint32_t *at, struct buf *ranges)
 {
     uint32_t count = 0;
     if (!take_count(range, ++*at, &count)) return false;
@@ -78,14 +73,14 @@ static bool operations(const struct range *range, uint32_t *at, struct buf *rang
         uint32_t size = 0;
         if (!take_count(range, *at, &size)) return false;
         if (size == 0 || size > range->count - *at - 1) return false;
-        const struct range operation = {.args = range->args + *at + 1, .count = size};
+        const struct getkeys_part operation = {.args = range->args + *at + 1, .count = size};
         buf_append(ranges, &operation, sizeof operation);
         *at += 1 + size;
     }
     return true;
 }
 
-static bool transaction(const struct range *range, struct buf *keys, struct buf *ranges)
+static bool transaction(const struct getkeys_part *range, struct buf *keys, struct buf *ranges)
 {
     uint32_t at = 1;
     if (at < range->count && slice_equal_fold(range->args[at], "if")) {
@@ -101,7 +96,8 @@ static bool transaction(const struct range *range, struct buf *keys, struct buf 
 }
 
 /* Keys at fixed places. False: the arguments end before them. */
-static bool placed(const struct range *range, const struct command *command, struct buf *keys)
+static bool placed(const struct getkeys_part *range, const struct command *command,
+                   struct buf *keys)
 {
     const int64_t count = range->count;
     const bool is_pair = command->key_first == 1 && command->key_last == 2;
@@ -113,7 +109,7 @@ static bool placed(const struct range *range, const struct command *command, str
     return true;
 }
 
-static bool has_keys(const struct command *command, const struct range *range)
+static bool has_keys(const struct command *command, const struct getkeys_part *range)
 {
     const struct subcommand *part = NULL;
     if (subcommand_has(command)) {
@@ -124,7 +120,7 @@ static bool has_keys(const struct command *command, const struct range *range)
     return command->key_first != 0 || getkeys_moves(command);
 }
 
-static const char *known(const struct range *range, const struct command **found)
+static const char *known(const struct getkeys_part *range, const struct command **found)
 {
     char text[192];
     const struct command *command = command_find(range->args[0]);
@@ -143,7 +139,7 @@ static const char *known(const struct range *range, const struct command **found
 }
 
 /* One command; those within it go to @ranges. */
-static bool look(const struct range *range, const struct command *command, struct buf *keys,
+static bool look(const struct getkeys_part *range, const struct command *command, struct buf *keys,
                  struct buf *ranges)
 {
     if (getkeys_counts(command)) {
@@ -152,22 +148,29 @@ static bool look(const struct range *range, const struct command *command, struc
     }
     if (command->kind == COMMAND_KV_TXN) return transaction(range, keys, ranges);
     if (command->kind != COMMAND_KV_ONCE) return placed(range, command, keys);
-    const struct range rest = {.args = range->args + ONCE_COMMAND_AT,
-                               .count = range->count - ONCE_COMMAND_AT};
+    const struct getkeys_part rest = {.args = range->args + ONCE_COMMAND_AT,
+                                      .count = range->count - ONCE_COMMAND_AT};
     buf_append(ranges, &rest, sizeof rest);
     return true;
+}
+
+void getkeys_within(const struct getkeys_part *whole, const struct command *command,
+                    struct buf *keys, struct buf *parts)
+{
+    if (command->kind != COMMAND_KV_TXN && command->kind != COMMAND_KV_ONCE) return;
+    (void)look(whole, command, keys, parts); /* What is malformed is refused when it runs. */
 }
 
 const char *getkeys_find(const struct slice *args, uint32_t count, struct buf *keys)
 {
     struct buf ranges = {0};
     const struct command *command = NULL;
-    const struct range whole = {.args = args, .count = count};
+    const struct getkeys_part whole = {.args = args, .count = count};
     const char *error = known(&whole, &command);
     bool is_fine = error != NULL || look(&whole, command, keys, &ranges);
     /* Each lies within the one that it was found in, so this ends. */
     for (uint64_t at = 0; is_fine && at < ranges.size; at += sizeof whole) {
-        struct range range;
+        struct getkeys_part range;
         memcpy(&range, ranges.data + at, sizeof range);
         command = command_find(range.args[0]);
         if (command == NULL || command->syntax[0] == 0) {

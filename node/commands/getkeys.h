@@ -20,4 +20,13 @@ bool getkeys_counts(const struct command *command);
 /* Appends one struct getkeys_key for each. NULL, or why that cannot be said, in Redis' words. */
 const char *getkeys_find(const struct slice *args, uint32_t count, struct buf *keys);
 
+/* A command among the arguments. */
+struct getkeys_part {
+    const struct slice *args;
+    uint32_t count;
+};
+/* Of KV.TXN and KV.ONCE: appends the commands right within it to @parts, and the keys of its conditions to @keys. */
+void getkeys_within(const struct getkeys_part *whole, const struct command *command,
+                    struct buf *keys, struct buf *parts);
+
 #endif

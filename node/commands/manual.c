@@ -78,7 +78,6 @@ static const struct manual_family families[] = {
      "spublish ssubscribe sunsubscribe"},
     {"Copies of keys", "keys are not moved between servers by commands, kvctl backup saves all",
      "dump migrate restore restore-asking"},
-    {"Users", "there are no users yet", "acl"},
     {"Saving", "nothing is to be saved, what is acknowledged is on disk; kvctl backup makes copies",
      "bgrewriteaof bgsave lastsave save"},
     {"Replication of Redis",
@@ -119,4 +118,11 @@ const char *manual_missing(struct slice name)
         if (manual_lists(families[i].names, name)) return families[i].reason;
     }
     return NULL;
+}
+
+const char *manual_words(const struct manual_group *groups, const struct command *command)
+{
+    while (groups->names != NULL && !manual_lists(groups->names, slice_text(command->name)))
+        groups++;
+    return groups->words;
 }

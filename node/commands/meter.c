@@ -65,6 +65,7 @@ void meter_close(struct meter *meter)
 static uint32_t place_of(const struct meter *meter, const struct command *command,
                          const struct slice *args, uint32_t count)
 {
+    if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
     if (command->name[0] == '\r') {
         const bool is_publish = slice_equal(slice_text(command->name), slice_text(TXN_PUBLISH));
         command = command_find(slice_text(is_publish ? "publish" : "exec"));
@@ -207,7 +208,12 @@ static void log_slow(struct core *core, const struct session *session,
     char texts[SLOWLOG_ARGS_MAX][48];
     const struct slice *args = call->args;
     uint32_t count = call->count;
-    if (call->command->name[0] == '\r') {
+    if (call->command->kind == COMMAND_ACL_CHANGE) {
+        names[0] = slice_text("ACL");
+        memcpy(names + 1, args + 1, 2 * sizeof *args);
+        args = names;
+        count = 3;
+    } else if (call->command->name[0] == '\r') {
         const uint32_t parts = (meter->seen & METER_PARTS) != 0 ? (uint32_t)meter->parts.size / 2
                                                                 : 0;
         for (uint32_t i = 0; i < parts && i + 1 < SLOWLOG_ARGS_MAX; i++) {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/resp/resp.h"
+#include "node/commands/audited.h"
 #include "storage/base/mem.h"
 
 #define REDACTED "(redacted)"
@@ -44,16 +45,6 @@ static void put_arg(struct buf *out, struct slice arg)
     buf_close(&text);
 }
 
-/* Passwords do not stay in memory, and are nobody's business: those of AUTH and HELLO ... AUTH. */
-static bool is_secret(const struct slice *args, uint32_t at)
-{
-    if (at == 0) return false;
-    if (slice_equal_fold(args[0], "auth")) return true;
-    if (!slice_equal_fold(args[0], "hello")) return false;
-    return slice_equal_fold(args[at - 1], "auth") ||
-           (at > 1 && slice_equal_fold(args[at - 2], "auth"));
-}
-
 void slowlog_add(struct slowlog *slowlog, uint64_t wall_s, uint64_t us, const struct slice *args,
                  uint32_t count, const char *address, const char *name)
 {
@@ -66,7 +57,7 @@ void slowlog_add(struct slowlog *slowlog, uint64_t wall_s, uint64_t us, const st
     entry->us = us;
     resp_put_array(&entry->rest, shown + (is_long ? 1 : 0));
     for (uint32_t i = 0; i < shown; i++) {
-        put_arg(&entry->rest, is_secret(args, i) ? slice_text(REDACTED) : args[i]);
+        put_arg(&entry->rest, audited_is_secret(args, i) ? slice_text(REDACTED) : args[i]);
     }
     if (is_long) {
         (void)snprintf(more, sizeof more, "... (%u more arguments)", count - shown);

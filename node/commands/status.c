@@ -5,6 +5,7 @@
 
 #include "node/commands/figures.h"
 #include "node/core_inner.h"
+#include "node/setup/exposure.h"
 #include "node/shard/level.h"
 #include "node/version.h"
 
@@ -29,6 +30,8 @@ static void warn(struct status *status, const char *text)
 static void add_warnings(const struct core *core, struct status *status)
 {
     const struct config *config = core->config;
+    char text[ERR_MESSAGE_SIZE];
+    if (exposure_warning(config, users_are_open(&core->users), text)) warn(status, text);
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         warn(status, core->tls.sides[i].ending);
         warn(status, core->tls.sides[i].stale);

@@ -1,4 +1,4 @@
-/* subcommand.h - the commands that are several: CLIENT, CLUSTER, COMMAND, CONFIG, LATENCY, MEMORY, OBJECT, PUBSUB,
+/* subcommand.h - the commands that are several: ACL, CLIENT, CLUSTER, COMMAND, CONFIG, LATENCY, MEMORY, OBJECT, PUBSUB,
  * SCRIPT, SENTINEL and SLOWLOG, part by part. What is not in the table is refused before the command's function sees
  * it, also while it is queued in a transaction; HELP and COMMAND tell what is in it. */
 #ifndef KV_COMMANDS_SUBCOMMAND_H

@@ -1,5 +1,7 @@
 #include "node/commands/txn.h"
 
+#include "node/commands/access.h"
+#include "node/commands/audited.h"
 #include "node/commands/cmd_push.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
@@ -299,7 +301,11 @@ static void answer_here(struct core *core, struct session *session, const struct
     struct eval eval = eval_begin(&core->shard, session, command, parser.args, parser.arg_count);
     eval.out = &reply;
     const uint8_t mute = session->mute;
-    if (command->kind == COMMAND_PUBLISH) {
+    char text[ACCESS_TEXT_SIZE];
+    const char *refusal = access_part_refusal(core, session, eval.args, eval.count, "multi", text);
+    if (refusal != NULL) {
+        resp_put_error(&reply, refusal);
+    } else if (command->kind == COMMAND_PUBLISH) {
         note_message(&eval, messages);
     } else if (out->size <= ANSWERS_SIZE_MAX) {
         command->function(&eval);
@@ -313,6 +319,8 @@ static void answer_here(struct core *core, struct session *session, const struct
         reply.size = 0;
         resp_put_error(&reply, "TOOBIG the reply is too long inside a transaction");
     }
+    if ((command->flags & CMD_AUDITED) != 0)
+        audited_note(core, session, eval.args, eval.count, buf_slice(&reply));
     resp_put_bulk(out, buf_slice(&reply));
     resp_parser_close(&parser);
     buf_close(&request);

@@ -11,7 +11,9 @@
 #include "node/host/host_folder.h"
 #include "node/host/host_log.h"
 #include "node/setup/admission.h"
+#include "node/setup/exposure.h"
 #include "node/setup/removal.h"
+#include "node/users/users.h"
 #include "raft/wire.h"
 
 #define ASK_AGAIN_MS 1000u
@@ -45,6 +47,25 @@ static const char *without_code(const char *why)
     return strncmp(why, "WAIT ", 5) == 0 ? why + 5 : why;
 }
 
+static const char *if_given(const char *text)
+{
+    return text[0] != 0 ? text : NULL;
+}
+
+/* The others are taken to be set up as this node is. */
+static void introduce(const struct config *config, struct kv_options *options)
+{
+    options->password = if_given(config->join_password[0] != 0 ? config->join_password
+                                                               : config->requirepass);
+    if (options->password != NULL) options->user = config->join_user;
+    if (config->tls_cert_file[0] == 0) return;
+    options->tls = 1;
+    options->tls_ca_file = if_given(config->tls_ca_file);
+    if (config->tls_auth_clients != CONFIG_CERTIFY_YES) return;
+    options->tls_cert_file = config->tls_cert_file;
+    options->tls_key_file = if_given(config->tls_key_file);
+}
+
 static enum err ask_until_admitted(const struct config *config, uint64_t directory_id,
                                    struct buf *admission)
 {
@@ -55,6 +76,7 @@ static enum err ask_until_admitted(const struct config *config, uint64_t directo
     const char *why = "";
     kv_options_init(&options);
     options.nodes = config->join;
+    introduce(config, &options);
     host_log_printf(1, "joining the cluster at %s as %s, peers at %s", config->join, config->name,
                     config->advertise_peer);
     if (kv_connect(&options, &kv) == KV_ERR_NOMEM) return ERR_IO;
@@ -77,6 +99,9 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     struct buf admission = {0};
     enum err err = admission_begin(disk, random, &directory_id);
     if (err == OK) err = ask_until_admitted(config, directory_id, &admission);
+    if (err == OK) err = exposure_guard(disk);
+    /* An empty log has no users, and would let everybody in. */
+    if (err == OK && config->join_password[0] != 0) err = users_save(disk, USERS_ANY_VERSION);
     if (err == OK) err = admission_take(disk, config->name, directory_id, buf_slice(&admission));
     buf_close(&admission);
     if (err == OK) {

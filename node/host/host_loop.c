@@ -17,6 +17,8 @@
 #include "node/core.h"
 #include "node/host/host_disk.h"
 #include "node/host/host_folder.h"
+#include "node/host/host_guard.h"
+#include "node/host/host_hash.h"
 #include "node/host/host_http.h"
 #include "node/host/host_join.h"
 #include "node/host/host_log.h"
@@ -286,9 +288,13 @@ static void on_reload(uv_signal_t *handle, int number)
     host_certs_reload(&host->certs);
     if (host_options_load(host->options, fresh, message) == OK) {
         core_reload(host->core, fresh);
+        host_guard_reload(fresh);
+        memcpy(host->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
+        memcpy(host->given->acl_file, fresh->acl_file, sizeof fresh->acl_file);
         say_reloaded(host, fresh);
     } else {
         host_log_printf(2, "options not read again: %s", message);
+        host_guard_reload(NULL);
     }
     mem_free(fresh);
 }
@@ -344,34 +350,15 @@ static uint32_t divide_files(const struct config *config, uint64_t files)
     return reserved;
 }
 
-static void warn_of_open_doors(const struct host *host)
+static void warn_of_names(const struct config *config)
 {
-    const struct config *config = host->config;
-    const struct host_listener *net = host->net.listeners;
-    const struct {
-        const char *name;
-        const struct config_address *address;
-        const struct host_listener *listener;
-    } listeners[] = {
-        {"client", &config->client, &net[HOST_FACE_CLIENT]},
-        {"cluster-client", &config->cluster_client, &net[HOST_FACE_CLUSTER]},
-        {"peer", &config->peer, &net[HOST_FACE_LINK]},
-        {"http", &config->http, &host->http.listener},
-    };
-    for (uint32_t i = 0; i < sizeof listeners / sizeof listeners[0]; i++) {
-        if (!config_address_public(listeners[i].address)) continue;
-        if (listeners[i].listener->is_loopback) {
-            host_log_printf(2,
-                            "%s: '%s' is an address for this machine alone here: others cannot "
-                            "connect (look at /etc/hosts)",
-                            listeners[i].name, listeners[i].address->host);
-            continue;
-        }
+    for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
+        const struct config_address *address = config_listener_address(config, at);
+        if (!config_address_public(address) || (config->public_listeners >> at & 1) != 0) continue;
         host_log_printf(2,
-                        "%s: listens on %s:%u, which other machines can reach, and there is no "
-                        "authentication in this version: only a firewall keeps strangers out",
-                        listeners[i].name, listeners[i].address->host,
-                        (unsigned)listeners[i].address->port);
+                        "%s: '%s' is an address for this machine alone here: others cannot connect "
+                        "(look at /etc/hosts)",
+                        config_listener_name(at), address->host);
     }
 }
 
@@ -468,6 +455,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     struct config *config = host->config;
     int code = EXIT_BAD_DATA;
     host->given = mem_copy(config, sizeof *config);
+    if (config->is_excepted) host->given->insecure = false;
     if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
@@ -483,7 +471,9 @@ static int start(struct host *host, uint64_t seed, char *message)
 #ifdef __GLIBC__
     (void)malloc_trim(TRIM_SIZE / 4); /* What it took to make the keydir. */
 #endif
-    return err == OK ? 0 : code;
+    if (err != OK) return code;
+    err = host_guard_start(host->core, &host->disk.disk, message);
+    return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
 }
 
 static void log_listeners(const struct config *config)
@@ -504,7 +494,7 @@ static void serve(struct host *host)
 {
     const uint32_t reserved = divide_files(host->config, host->file_limit);
     host->reserved = reserved;
-    warn_of_open_doors(host);
+    warn_of_names(host->config);
     host_folder_warn(host->disk.folder, host->config->data);
     host_certs_start(&host->certs, &host->loop, core_tls_of(host->core));
     host_net_start(&host->net, host->core, &host->certs, reserved / 4);
@@ -533,6 +523,7 @@ static void serve(struct host *host)
 static void stop(struct host *host)
 {
     const bool is_removed = core_removed(host->core);
+    host_hash_stop();
     core_destroy(host->core);
     if (is_removed) host_join_leave(&host->disk.disk, host->config->name);
     host_certs_stop(&host->certs);
@@ -562,6 +553,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     bool is_over = false;
     host_log_setup((int)config->log_level, config->log_format == CONFIG_JSON);
     (void)umask(077);
+    if (host_guard_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
     const int code = host_join_run(config, seed ^ 2, &is_over, message);
     if (is_over) return 0;
     if (code != 0) return fail_start(code, message);
@@ -573,6 +565,8 @@ int host_loop_run(struct host_options *options, struct config *config)
     CHECK(uv_loop_init(&host->loop) == 0);
     host_net_init(&host->net, &host->loop, seed ^ 1);
     host_http_init(&host->http, &host->loop);
+    host_hash_start(&host->loop);
+    host_guard_bind(&host->net.net);
     host->file_limit = raise_file_limit();
     host->exit_code = start(host, seed, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */

@@ -19,11 +19,11 @@
 
 /* ---- the file ------------------------------------------------------------------------------------------- */
 
-static enum err read_file(const char *path, struct buf *text, char *message)
+enum err host_options_read(const char *option, const char *path, struct buf *text, char *message)
 {
     const int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (file < 0) {
-        SAY("config: cannot open %s: %s", path, strerror(errno));
+        SAY("%s: cannot open %s: %s", option, path, strerror(errno));
         return ERR_INVALID;
     }
     enum err err = OK;
@@ -35,7 +35,7 @@ static enum err read_file(const char *path, struct buf *text, char *message)
         text->size += got > 0 ? (uint64_t)got : 0;
         if (got > 0 && text->size <= FILE_SIZE_MAX) continue;
         err = ERR_INVALID;
-        SAY("config: cannot read %s: %s", path, got < 0 ? strerror(errno) : "it is too long");
+        SAY("%s: cannot read %s: %s", option, path, got < 0 ? strerror(errno) : "it is too long");
         break;
     }
     (void)close(file);
@@ -46,7 +46,7 @@ static enum err load_file(struct config *config, const char *path, char *message
 {
     struct buf text = {0};
     char reason[CONFIG_MESSAGE_SIZE];
-    enum err err = read_file(path, &text, message);
+    enum err err = host_options_read("config", path, &text, message);
     if (err == OK) {
         err = config_set_file(config, buf_slice(&text), reason);
         if (err != OK) SAY("%s: %s", path, reason);

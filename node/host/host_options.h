@@ -27,6 +27,9 @@ struct host_options {
  * operator. When @options->wish is not HOST_WISH_RUN afterwards only that is to be done. */
 enum err host_options_load(struct host_options *options, struct config *config, char *message);
 
+/* Appends the file that @option names. Errors as above. */
+enum err host_options_read(const char *option, const char *path, struct buf *text, char *message);
+
 /* What is wished for instead of a node, to standard output. */
 void host_options_tell(enum host_wish wish);
 

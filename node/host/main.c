@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "node/host/host_guard.h"
 #include "node/host/host_loop.h"
 #include "node/host/host_options.h"
 #include "node/host/host_rescue.h"
@@ -16,7 +17,7 @@ int main(int argc, char **argv)
     if (host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
     host_signal_begin();
     options.argc = argc;
-    options.argv = argv;
+    options.argv = host_guard_hide(argc, argv);
     if (host_options_load(&options, &config, message) != OK) {
         fprintf(stderr, "kvnode: %s\n", message);
         return EXIT_BAD_CONFIG;

@@ -548,6 +548,12 @@ bool config_is_flag(struct slice name)
     return at < config_row_count && config_rows[at].kind == KIND_FLAG;
 }
 
+bool config_is_secret(struct slice name)
+{
+    const uint32_t at = config_find(name);
+    return at < config_row_count && config_rows[at].kind == KIND_SECRET;
+}
+
 static void get_size(struct buf *out, uint64_t size)
 {
     static const char *const units[] = {"", "kb", "mb", "gb"};

@@ -71,7 +71,9 @@ struct config {
     char requirepass[CONFIG_SECRET_MAX + 1];
     char acl_file[CONFIG_PATH_MAX];
     char audit[CONFIG_PATH_MAX];
-    bool insecure; /* The host sets it, too, for a directory of a release without this option. */
+    bool insecure;
+    bool is_excepted;          /* The host has set insecure by itself (exposure.h), */
+    uint32_t public_listeners; /* and found that other machines reach these: a bit for each. */
     char http_password[CONFIG_SECRET_MAX + 1];
     char tls_cert_file[CONFIG_PATH_MAX], tls_key_file[CONFIG_PATH_MAX];
     char tls_ca_file[CONFIG_PATH_MAX], tls_crl_file[CONFIG_PATH_MAX];
@@ -160,6 +162,7 @@ struct config_option {
 const struct config_option *config_option(uint32_t at);
 /* Whether it takes yes or no: on a command line its name alone is yes. */
 bool config_is_flag(struct slice name);
+bool config_is_secret(struct slice name);
 /* The value of an option as text, as config_set would take it; CONFIG_HIDDEN for a secret. */
 void config_get(const struct config *config, const char *option, struct buf *out);
 

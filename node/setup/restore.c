@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/setup/exposure.h"
 #include "raft/guard.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -214,7 +215,8 @@ enum err restore_finish(struct restore *restore, char *message)
                        err_name(err));
     }
     store_release(restore);
-    err = identity_save(restore->disk, identity);
+    err = exposure_guard(restore->disk);
+    if (err == OK) err = identity_save(restore->disk, identity);
     if (err == OK) err = restore->disk->remove(restore->disk->context, IDENTITY_RESTORING_FILE);
     if (err == OK) return OK;
     return err_say(err, message, "the directory cannot be completed: %s", err_name(err));

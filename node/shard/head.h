@@ -28,6 +28,13 @@ struct head_publish {
     uint32_t next;   /* Of several messages those before it went out (TXN_PUBLISH). */
 };
 
+/* It waits for users to be up to date, or for its turn to try a password. */
+struct head_access {
+    uint64_t since_ms;
+    bool is_asking, is_caught_up, is_current; /* access_catch_up(); current: the leader said so */
+    uint8_t paid;                             /* paces at which it counts as a failure */
+};
+
 /* All zero before it was looked at, and once it is over. */
 struct head {
     uint64_t applied_batch;  /* It waits until that is applied (CMD_APPLIED); 0: not. */
@@ -39,6 +46,7 @@ struct head {
     struct head_acks acks;   /* It waits for followers, */
     struct head_read read;   /* for what it must see of the log, */
     struct head_publish publish; /* or until its message is told. */
+    struct head_access access;
 };
 
 #endif

@@ -84,7 +84,10 @@ struct session {
     void *connection;                       /* The host's; NULL for a proxy. */
     char address[64];                       /* Of the client, as text. */
     char *name, *library, *library_version; /* CLIENT SETNAME, SETINFO; NULL: not said */
-    char *certified; /* The name in its verified certificate (owned); NULL: none. */
+    char *certified;         /* The name in its verified certificate (owned); NULL: none. */
+    struct login *login;     /* node/users/login.h */
+    const struct user *user; /* NULL: a stranger */
+    bool is_unrestricted;    /* as its user is */
     bool is_tls;
     bool is_internal; /* It stands where members reach each other (node/clients/standpoint.h). */
     uint8_t protocol; /* 2 or 3 */

@@ -33,6 +33,9 @@ enum command_flag {
     /* Its form. */
     CMD_SUBCOMMANDS = 1 << 17, /* Its first argument says which of several it is (subcommand.h). */
     CMD_FAST = 1 << 18,        /* For COMMAND INFO: constant or logarithmic time. */
+    /* For users. */
+    CMD_AUDITED =
+        1 << 19, /* May go to the audit log, or hold a password (node/commands/audited.h). */
 };
 
 /* What it reads when it is carried out in slices (node/clients/query.h); its function is for who cannot wait. */
@@ -55,6 +58,7 @@ enum command_kind {
     COMMAND_SCRIPT, /* Its third argument is the count of its keys, which follow. */
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
+    COMMAND_ACL_CHANGE, /* What ACL SETUSER and DELUSER become (node/commands/cmd_acl.h). */
 };
 
 struct command {

@@ -11,6 +11,7 @@
 #include "node/core_inner.h"
 #include "storage/base/check.h"
 #include "tests/sim/sim_disk.h"
+#include "tests/sim/sim_hash.h"
 
 struct fixture_client {
     struct session *session;
@@ -123,6 +124,7 @@ static inline void fixture_open_sized(struct fixture *fixture, uint64_t segment_
                                 .peer_close = fixture_no_peer_close,
                                 .link_send = fixture_no_link,
                                 .link_close = fixture_no_link_close,
+                                .hash = sim_hash,
                                 .log = fixture_log};
     for (int i = 0; i < 8; i++) fixture->clients[i].take_max = UINT64_MAX;
     fixture->config.segment_size = segment_size;

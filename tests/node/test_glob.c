@@ -1,4 +1,4 @@
-#include "node/clients/glob.h"
+#include "node/shard/glob.h"
 
 #include "tests/test.h"
 

@@ -232,6 +232,7 @@ static inline struct net trio_net(struct member *member)
                         .peer_close = trio_peer_close,
                         .link_send = trio_link_send,
                         .link_close = trio_link_close,
+                        .hash = sim_hash,
                         .log = fixture_log};
 }
 

@@ -556,6 +556,7 @@ void sim_destroy(struct sim *sim)
     sim_bank_close(sim);
     sim_feed_close(sim);
     sim_once_close(sim);
+    buf_close(&sim->users.in);
     sim_lives_close(sim);
     sim_member_close(sim);
     check_member_close(&sim->member);

@@ -26,13 +26,15 @@
 #include "tests/sim/sim_member.h"
 #include "tests/sim/sim_net.h"
 #include "tests/sim/sim_once.h"
+#include "tests/sim/sim_users.h"
 
 #define SIM_MS 1000u /* microseconds: the unit of all times here */
 #define SIM_SECOND 1000000u
 /* Clients are numbered through all their kinds. */
 #define SIM_LIVES_FIRST                                                                            \
     (SIM_CLIENT_LIMIT + SIM_BANK_CLIENTS + SIM_FEED_CLIENTS + SIM_ONCE_CLIENTS + 1)
-#define SIM_OPERATOR (SIM_LIVES_FIRST + SIM_LIVES_CLIENTS)
+#define SIM_USERS_FIRST (SIM_LIVES_FIRST + SIM_LIVES_CLIENTS)
+#define SIM_OPERATOR (SIM_USERS_FIRST + SIM_USERS_CLIENTS)
 #define SIM_MACHINES_FIRST (SIM_OPERATOR + 1)
 
 enum sim_event_kind {
@@ -111,7 +113,7 @@ struct sim_counts {
     uint64_t faults, freezes, partitions, disk_full, jumps, stops, rots, refusals;
     uint64_t transfers, transfers_not, bank_reads;
     uint64_t feed_messages, feed_changes, feed_resumes, feeds_gone, feed_previous;
-    uint64_t once_sequences, once_repeats, once_unknown, locks;
+    uint64_t once_sequences, once_repeats, once_unknown, locks, revocations;
     uint64_t lives, lives_by_wall, quiets;
     uint64_t ranges, past_keys, histories, ranges_gone, flushes;
     uint64_t ops_ok, ops_failed, ops_unknown, keys_checked, entries, resets, dials, frames_changed;
@@ -137,6 +139,7 @@ struct sim {
     struct sim_bank bank;
     struct sim_feeds feeds;
     struct sim_once once;
+    struct sim_users users;
     struct sim_lives lives;
     struct sim_members members;
     uint64_t quiet_until; /* Nobody but these asks for anything. */

@@ -179,6 +179,7 @@ static void print_counts(const struct sim_counts *c)
            c->feed_changes, c->feed_resumes, c->feed_previous, c->feeds_gone, c->once_sequences,
            c->once_repeats, c->once_unknown, c->locks, c->flushes, c->lives, c->lives_by_wall,
            c->quiets);
+    printf("%" PRIu64 " users were refused after their rights had gone\n", c->revocations);
     if (c->joins == 0) return;
     printf("%" PRIu64 " nodes joined, %" PRIu64 " set their data aside; agreed: %" PRIu64
            " to come, %" PRIu64 " to come back, %" PRIu64 " to go, %" PRIu64 " to vote, %" PRIu64
@@ -200,7 +201,8 @@ static bool all_happened(const struct sim_counts *c)
         c->transfers,   c->transfers_not, c->bank_reads,     c->ranges,        c->past_keys,
         c->histories,   c->ranges_gone,   c->feed_messages,  c->feed_changes,  c->feed_resumes,
         c->feeds_gone,  c->feed_previous, c->once_sequences, c->once_repeats,  c->once_unknown,
-        c->locks,       c->flushes,       c->lives,          c->lives_by_wall, c->quiets};
+        c->locks,       c->flushes,       c->lives,          c->lives_by_wall, c->quiets,
+        c->revocations};
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) {
         if (floors[i] == 0) return false;
     }

@@ -9,6 +9,7 @@
 #include "storage/base/mem.h"
 #include "tests/sim/check_member.h"
 #include "tests/sim/sim.h"
+#include "tests/sim/sim_hash.h"
 
 #define REDIAL_MIN (20u * SIM_MS)
 #define REDIAL_MAX (250u * SIM_MS)
@@ -331,6 +332,7 @@ struct net sim_net_of(struct sim_node *node)
                         .peer_close = do_peer_close,
                         .link_send = do_conn_send,
                         .link_close = do_conn_close,
+                        .hash = sim_hash,
                         .log = do_log};
 }
 

@@ -176,6 +176,7 @@ void sim_run_settle(struct sim *sim)
 {
     sim_bank_finish(sim);
     sim_once_finish(sim);
+    sim->users.is_final = true;
     serve(sim);
     /* A node that lags may wait for longer than a client does: first everybody has everything. */
     sim->clients.is_quiet = true;
@@ -219,6 +220,7 @@ static void settle_lost(struct sim *sim)
     sim_fault_end(sim);
     sim_bank_finish(sim);
     sim_once_finish(sim);
+    sim->users.is_final = true;
     sim_run_for(sim, 2 * HEAL_MS);
     const uint64_t before = sim->clients.failed_count + sim->clients.unknown_count;
     sim_client_finish(sim);
@@ -241,6 +243,7 @@ static void count(struct sim *sim)
         counts->transfers_not = sim->bank.aborted;
         counts->bank_reads = sim->bank.reads;
     }
+    counts->revocations = sim->users.refused;
     if (sim->once.checked) {
         counts->once_sequences = sim->once.answer_count;
         counts->once_repeats = sim->once.repeats;
@@ -292,6 +295,7 @@ bool sim_run(struct sim *sim)
     sim_bank_start(sim);
     sim_feed_start(sim);
     sim_once_start(sim);
+    sim_users_start(sim);
     sim_lives_start(sim);
     sim_member_start(sim);
     sim_fault_start(sim);

@@ -2,8 +2,8 @@
  *
  * Nothing is tried twice: whatever the input, it takes at most (256 x pattern + pattern x text / 64) steps of about a
  * nanosecond, and usually no more than the pattern is long. */
-#ifndef KV_CLIENTS_GLOB_H
-#define KV_CLIENTS_GLOB_H
+#ifndef KV_SHARD_GLOB_H
+#define KV_SHARD_GLOB_H
 
 #include <stdbool.h>
 

@@ -1,0 +1,282 @@
+#include "node/commands/access.h"
+
+#include <stdio.h>
+
+#include "node/commands/cmd_face.h"
+#include "node/commands/command.h"
+#include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
+#include "node/commands/subcommand.h"
+#include "node/core_inner.h"
+
+#define ALLOWED ((struct access_verdict){.reason = DENIAL_NONE})
+
+/* One command, without those within it. */
+struct call {
+    const struct command *command;
+    const struct slice *args;
+    uint32_t count;
+    struct catalog_row row;
+};
+
+static struct access_verdict denied_unless(bool may, enum denial_reason reason, struct slice object)
+{
+    return (struct access_verdict){.reason = may ? DENIAL_NONE : reason, .object = object};
+}
+
+/* ---- one selector ----------------------------------------------------------------------------------------- */
+
+/* SET with GET, or with a condition on the value. */
+static bool set_reads(const struct call *call)
+{
+    for (uint32_t at = 3; at < call->count; at++) {
+        const struct slice word = call->args[at];
+        if (slice_equal_fold(word, "get")) return true;
+        if (word.size > 2 && slice_equal_fold(slice_of(word.data, 2), "if")) return true;
+    }
+    return false;
+}
+
+static inline struct access_verdict check_keys(const struct user_selector *selector,
+                                               const struct call *call)
+{
+    const struct command *command = call->command;
+    const int64_t count = call->count;
+    const int64_t last = command->key_last < 0 ? count + command->key_last : command->key_last;
+    uint8_t need = call->row.reach == CATALOG_SET && set_reads(call) ? USER_BOTH : call->row.need;
+    for (int64_t at = command->key_first; at > 0 && at <= last && at < count;
+         at += command->key_step) {
+        if (!user_has_key(selector, call->args[at], need))
+            return denied_unless(false, DENIAL_KEY, call->args[at]);
+        need = call->row.other;
+    }
+    return ALLOWED;
+}
+
+static struct access_verdict check_counted(const struct user_selector *selector,
+                                           const struct call *call)
+{
+    int64_t count = 0;
+    if (!slice_int64(call->args[2], &count)) return ALLOWED; /* No script runs. */
+    for (uint32_t at = 3; at < call->count && count > 0; at++, count--) {
+        if (!user_has_key(selector, call->args[at], call->row.need))
+            return denied_unless(false, DENIAL_KEY, call->args[at]);
+    }
+    return ALLOWED;
+}
+
+static bool has_feed(const struct user_selector *selector, const struct call *call)
+{
+    const struct slice *args = call->args;
+    if (slice_equal_fold(args[1], "key")) return user_has_key(selector, args[2], USER_READ);
+    if (slice_equal_fold(args[1], "range") && call->count > 3)
+        return user_has_range(selector, args[2], args[3]);
+    return user_has_prefix(selector, args[2], USER_READ);
+}
+
+/* Clients of Sentinel learn there who leads. */
+static bool is_of_sentinel(struct slice channel)
+{
+    return manual_lists("+switch-master +replica-reconf-done +slave-reconf-done +sentinel",
+                        channel);
+}
+
+static struct access_verdict check_channels(const struct user_selector *selector,
+                                            const struct call *call)
+{
+    const uint32_t end = call->row.reach == CATALOG_CHANNEL ? 2 : call->count;
+    for (uint32_t at = 1; at < end; at++) {
+        if (call->row.reach != CATALOG_CHANNEL && is_of_sentinel(call->args[at])) continue;
+        if (user_has_channel(selector, call->args[at], call->row.reach == CATALOG_PATTERNS))
+            continue;
+        return denied_unless(false, DENIAL_CHANNEL, call->args[at]);
+    }
+    return ALLOWED;
+}
+
+static struct access_verdict check_reach(const struct user_selector *selector,
+                                         const struct call *call)
+{
+    const struct slice *args = call->args;
+    switch ((enum catalog_reach)call->row.reach) {
+    case CATALOG_COUNTED: return check_counted(selector, call);
+    case CATALOG_RANGE:
+        return denied_unless(user_has_range(selector, args[1], args[2]), DENIAL_KEY, args[1]);
+    case CATALOG_FEED: return denied_unless(has_feed(selector, call), DENIAL_KEY, args[2]);
+    case CATALOG_EVERY_KEY:
+        return denied_unless(user_has_prefix(selector, slice_text(""), call->row.need), DENIAL_KEY,
+                             slice_text("*"));
+    case CATALOG_CHANNEL:
+    case CATALOG_CHANNELS:
+    case CATALOG_PATTERNS: return check_channels(selector, call);
+    case CATALOG_KEYS:
+    case CATALOG_SET:
+    case CATALOG_NESTED: break;
+    }
+    return check_keys(selector, call);
+}
+
+/* ---- a user ----------------------------------------------------------------------------------------------- */
+
+static struct access_verdict check_one(const struct catalog *catalog, const struct user *user,
+                                       const struct command *command, const struct slice *args,
+                                       uint32_t count)
+{
+    /* A change of users on its way needs what it needed when the client sent it. */
+    if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
+    const uint32_t place = catalog_place(command,
+                                         count > 1 ? subcommand_find(command, args[1]) : NULL);
+    const struct call call = {
+        .command = command, .args = args, .count = count, .row = catalog->rows[place]};
+    if (call.row.open == CATALOG_TO_ALL) return ALLOWED;
+    struct access_verdict verdict = {.reason = DENIAL_AUTH,
+                                     .object = slice_text(catalog->words.list[place].name)};
+    if (user == NULL) return verdict;
+    if (call.row.open == CATALOG_TO_USERS) return ALLOWED;
+    verdict.reason = DENIAL_COMMAND;
+    for (uint32_t i = 0; i < user->selector_count && verdict.reason != DENIAL_NONE; i++) {
+        if (user_has_command(&user->selectors[i], place))
+            verdict = check_reach(&user->selectors[i], &call);
+    }
+    return verdict;
+}
+
+/* Both branches of KV.TXN, whichever is taken: a refusal tells nothing of the conditions, and changes nothing. */
+static struct access_verdict check_within(const struct catalog *catalog, const struct user *user,
+                                          const struct slice *args, uint32_t count)
+{
+    struct buf conditions = {0};
+    struct buf parts = {0};
+    struct getkeys_part part = {.args = args, .count = count};
+    struct access_verdict verdict = ALLOWED;
+    buf_append(&parts, &part, sizeof part);
+    for (uint64_t at = 0; at < parts.size && verdict.reason == DENIAL_NONE; at += sizeof part) {
+        memcpy(&part, parts.data + at, sizeof part);
+        const struct command *command = command_find(part.args[0]);
+        if (command == NULL || !command_arity_fits(command, part.count))
+            continue; /* It never runs. */
+        verdict = check_one(catalog, user, command, part.args, part.count);
+        getkeys_within(&part, command, &conditions, &parts);
+    }
+    struct getkeys_key key;
+    for (uint64_t at = 0; at < conditions.size && verdict.reason == DENIAL_NONE; at += sizeof key) {
+        memcpy(&key, conditions.data + at, sizeof key);
+        verdict = denied_unless(user_sees_key(user, key.key), DENIAL_KEY, key.key);
+    }
+    buf_close(&conditions);
+    buf_close(&parts);
+    return verdict;
+}
+
+struct access_verdict access_check(const struct catalog *catalog, const struct user *user,
+                                   const struct command *command, const struct slice *args,
+                                   uint32_t count)
+{
+    const uint32_t place = (uint32_t)(command - catalog->first);
+    const struct catalog_row row = catalog->rows[place];
+    /* Nearly all that comes: one key, which the first selector allows. */
+    const bool is_plain = command->key_last == 1 &&
+                          (row.reach == CATALOG_KEYS || (row.reach == CATALOG_SET && count == 3));
+    if (is_plain && user != NULL && user_has_command(user->selectors, place) &&
+        user_has_key(user->selectors, args[1], row.need)) {
+        return ALLOWED;
+    }
+    if (row.reach == CATALOG_NESTED) return check_within(catalog, user, args, count);
+    return check_one(catalog, user, command, args, count);
+}
+
+/* ---- refusals --------------------------------------------------------------------------------------------- */
+
+void access_note(struct core *core, const struct session *session, struct access_verdict verdict,
+                 const char *context, struct slice name)
+{
+    struct denial *denial = denials_add(&core->denials, verdict.reason, context, verdict.object,
+                                        name, core->wall_ms);
+    cmd_client_describe(core, session, &denial->client);
+    denial->client.size--; /* the end of its line */
+}
+
+const char *access_refuse(struct core *core, const struct session *session,
+                          struct access_verdict verdict, const char *context, char *text)
+{
+    if (verdict.reason == DENIAL_AUTH)
+        return users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
+    access_note(core, session, verdict, context, slice_text(login_name(session)));
+    if (verdict.reason == DENIAL_KEY) return "NOPERM No permissions to access a key";
+    if (verdict.reason == DENIAL_CHANNEL) return "NOPERM No permissions to access a channel";
+    (void)snprintf(
+        text, ACCESS_TEXT_SIZE, "NOPERM User %.64s has no permissions to run the '%.*s' command",
+        login_name(session), (int)verdict.object.size, (const char *)verdict.object.data);
+    return text;
+}
+
+const char *access_part_refusal(struct core *core, const struct session *session,
+                                const struct slice *args, uint32_t count, const char *context,
+                                char *text)
+{
+    if (session->is_unrestricted) return NULL;
+    const struct command *command = command_find(args[0]);
+    if (command == NULL || !command_arity_fits(command, count)) return NULL;
+    const struct access_verdict verdict = access_check(&core->catalog, session->user, command, args,
+                                                       count);
+    return verdict.reason == DENIAL_NONE ? NULL
+                                         : access_refuse(core, session, verdict, context, text);
+}
+
+bool access_catch_up(struct core *core, struct session *session)
+{
+    struct head_access *head = &session->head.access;
+    if (head->is_caught_up) return true;
+    if (session->wait_count > 0 || session->forward_count > 0)
+        return false; /* It may be such a change. */
+    head->is_current = shard_ready(&core->shard);
+    if (!head->is_current && leader_peer(core) != NULL) {
+        if (!head->is_asking) session->head.read = (struct head_read){0};
+        head->is_asking = true;
+        const enum readindex_state state = readindex_ready(core, &session->head.read);
+        if (state == READINDEX_WAITS) return false;
+        head->is_current = state == READINDEX_OK;
+    }
+    head->is_caught_up = true;
+    return true;
+}
+
+/* ---- what goes on by itself ------------------------------------------------------------------------------- */
+
+static bool has_command(const struct user_selector *selector, const char *name)
+{
+    return user_has_command(selector, catalog_place(command_find(slice_text(name)), NULL));
+}
+
+static bool may_watch(const struct user *user, struct slice from, struct slice to)
+{
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (has_command(selector, "kv.watch") && user_has_range(selector, from, to)) return true;
+    }
+    return false;
+}
+
+static bool may_subscribe(const struct user *user, struct slice name, bool is_pattern)
+{
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (has_command(selector, is_pattern ? "psubscribe" : "subscribe") &&
+            (is_of_sentinel(name) || user_has_channel(selector, name, is_pattern)))
+            return true;
+    }
+    return false;
+}
+
+bool access_may_listen(const struct session *session)
+{
+    if (session->push == NULL || session->is_unrestricted) return true;
+    return feed_all_pass(session->push, may_watch) && pubsub_all_pass(session->push, may_subscribe);
+}
+
+void access_dismiss(struct core *core, struct session *session)
+{
+    push_drop(core, session);
+    session->closing = true;
+    sessions_mark_dirty(core, session);
+}

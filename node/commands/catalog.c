@@ -1,0 +1,155 @@
+#include "node/commands/catalog.h"
+
+#include <stdio.h>
+
+#include "node/commands/command.h"
+#include "node/commands/manual.h"
+#include "node/commands/subcommand.h"
+#include "node/commands/txn.h"
+#include "storage/base/check.h"
+
+/* They are in no category that an application is given, whatever they read or write. */
+#define OF_OPERATORS "kv.backup kv.check kv.compact kv.disk kv.join kv.member kv.transfer"
+#define OF_STRANGERS "auth hello quit reset"
+#define OF_ALL_USERS                                                                               \
+    "ping role asking readonly readwrite kv.leader kv.members kv.status kv.once kv.unwatch "       \
+    "acl|whoami client|capa "                                                                      \
+    "client|setinfo cluster|info cluster|myid cluster|nodes cluster|shards cluster|slots "         \
+    "sentinel|get-master-addr-by-name sentinel|master sentinel|masters sentinel|replicas "         \
+    "sentinel|sentinels sentinel|slaves"
+
+static bool is_any(const struct command *command, const char *names)
+{
+    return manual_lists(names, slice_text(command->name));
+}
+
+static uint32_t category_if(bool is_so, const char *name)
+{
+    return is_so ? rules_category_bit(slice_text(name)) : 0;
+}
+
+/* That of the command's kind. */
+static uint32_t kind_of(const struct command *command, const struct subcommand *part)
+{
+    const struct slice group = slice_text(command->group);
+    if (is_any(command, "asking command readonly readwrite wait waitaof"))
+        return category_if(true, "connection");
+    if (part == NULL && subcommand_has(command)) return 0;
+    if (part != NULL && strcmp(part->name, "help") == 0 && is_any(command, "pubsub")) return 0;
+    return rules_category_bit(group) |
+           category_if(slice_equal_fold(group, "transactions"), "transaction") |
+           category_if(slice_equal_fold(group, "generic") ||
+                           is_any(command, "dbsize flushall flushdb swapdb"),
+                       "keyspace");
+}
+
+static uint32_t categories_of(const struct command *command, const struct subcommand *part)
+{
+    const bool is_plain = part == NULL && !subcommand_has(command);
+    const uint32_t flags = is_plain ? command->flags : 0;
+    const uint32_t speed = category_if(true, (flags & CMD_FAST) != 0 ? "fast" : "slow");
+    const uint32_t admin = category_if(true, "admin") | category_if(true, "dangerous");
+    if (is_any(command, OF_OPERATORS)) return admin | speed;
+    const bool is_admin = part != NULL ? (part->flags & SUBCOMMAND_ADMIN) != 0
+                                       : is_any(command, "role");
+    const bool reads = (flags & (CMD_READ | CMD_BLOCKS)) == CMD_READ ||
+                       is_any(command, "kv.watch") ||
+                       (part != NULL && (part->flags & SUBCOMMAND_KEY) != 0);
+    return kind_of(command, part) | speed | (is_admin ? admin : 0) | category_if(reads, "read") |
+           category_if((flags & CMD_WRITE) != 0, "write") |
+           category_if((flags & CMD_BLOCKS) != 0, "blocking") |
+           category_if(is_any(command, "flushall flushdb info keys swapdb"), "dangerous");
+}
+
+const char *catalog_key_flags(const struct command *command, bool is_other)
+{
+    static const struct manual_group writes[] = {
+        {"OW insert", "msetnx setnx"},
+        {"OW update", "mset psetex setex"},
+        {"RM delete", "del delex delifeq kv.unlock unlink"},
+        {"RO access", "copy"},
+        {"RW access delete", "getdel rename renamenx"},
+        {"RW access update variable_flags", "set"},
+        {"RW insert", "append"},
+        {"RW update", "expire expireat kv.renew persist pexpire pexpireat setrange"},
+        {"RW access update", NULL},
+    };
+    static const struct manual_group reads[] = {
+        {"RO", "exists memory object strlen touch type watch"},
+        {"RO access", NULL},
+    };
+    if (is_other) return is_any(command, "renamenx") ? "OW insert" : "OW update";
+    return manual_words((command->flags & CMD_WRITE) != 0 ? writes : reads, command);
+}
+
+static uint8_t need_of(const struct command *command, bool is_other)
+{
+    const char *flags = catalog_key_flags(command, is_other);
+    if (is_any(command, "set flushall flushdb")) return USER_WRITE;
+    /* Who may compare a value can find it out. */
+    const bool reads = strstr(flags, "access") != NULL ||
+                       is_any(command, "delex delifeq kv.renew kv.unlock");
+    return (reads ? USER_READ : 0) | (strncmp(flags, "RO", 2) != 0 ? USER_WRITE : 0);
+}
+
+static uint8_t reach_of(const struct command *command)
+{
+    static const char *const names[] = {[CATALOG_SET] = "set",
+                                        [CATALOG_NESTED] = "kv.once kv.txn",
+                                        [CATALOG_RANGE] = "kv.range",
+                                        [CATALOG_FEED] = "kv.watch",
+                                        [CATALOG_EVERY_KEY] = "flushall flushdb kv.backup",
+                                        [CATALOG_CHANNEL] = "publish",
+                                        [CATALOG_CHANNELS] = "subscribe",
+                                        [CATALOG_PATTERNS] = "psubscribe"};
+    for (uint32_t reach = 0; reach < sizeof names / sizeof names[0]; reach++) {
+        if (names[reach] != NULL && is_any(command, names[reach])) return (uint8_t)reach;
+    }
+    return command->kind == COMMAND_SCRIPT ? CATALOG_COUNTED : CATALOG_KEYS;
+}
+
+static uint8_t open_of(const struct command *command, const char *name)
+{
+    /* What EXEC becomes is checked part by part, where it is carried out. Its messages have no reply, nor a refusal. */
+    if (is_any(command, OF_STRANGERS " " TXN_PUBLISH)) return CATALOG_TO_ALL;
+    if (command->kind == COMMAND_TRANSACTION) return CATALOG_TO_USERS;
+    return manual_lists(OF_ALL_USERS, slice_text(name)) ? CATALOG_TO_USERS : CATALOG_BY_RULE;
+}
+
+uint32_t catalog_place(const struct command *command, const struct subcommand *part)
+{
+    if (part == NULL) return (uint32_t)(command - command_at(0));
+    return command_all() + (uint32_t)(part - subcommand_row(0));
+}
+
+static void add(struct catalog *catalog, const struct command *command,
+                const struct subcommand *part)
+{
+    const uint32_t place = catalog->words.count++;
+    CHECK(place < USER_COMMANDS_MAX);
+    CHECK(place == catalog_place(command, part));
+    struct rules_word *word = &catalog->words.list[place];
+    const bool is_pair = command->key_first == 1 && command->key_last == 2;
+    const bool is_hidden = command->name[0] == '\r' ||
+                           (part != NULL && (part->flags & SUBCOMMAND_REFUSED) != 0);
+    const int size = snprintf(word->name, sizeof word->name, "%s%s%s", command->name,
+                              part != NULL ? "|" : "", part != NULL ? part->name : "");
+    CHECK(size < (int)sizeof word->name);
+    word->categories = is_hidden ? 0 : categories_of(command, part);
+    catalog->rows[place] = (struct catalog_row){.reach = reach_of(command),
+                                                .open = open_of(command, word->name),
+                                                .need = need_of(command, false),
+                                                .other = need_of(command, is_pair)};
+}
+
+void catalog_init(struct catalog *catalog)
+{
+    catalog->first = command_at(0);
+    catalog->words.missing = manual_missing;
+    catalog->words.count = 0;
+    for (uint32_t at = 0; at < command_all(); at++) add(catalog, &catalog->first[at], NULL);
+    for (uint32_t at = 0; subcommand_row(at) != NULL; at++) {
+        const struct subcommand *part = subcommand_row(at);
+        add(catalog, command_find(slice_text(part->container)), part);
+    }
+}

@@ -1,0 +1,98 @@
+/* core_access.c - users in the turn: sessions follow their changes, and strangers are kept within bounds. */
+#include "node/commands/access.h"
+#include "node/commands/cmd_face.h"
+#include "node/core_inner.h"
+
+#define STRANGERS_SHARE 4u /* a quarter of all connections, */
+#define HOST_SHARE 8u      /* and an eighth from one address, */
+#define GRACE_MS 1000u     /* but for those that have just come, as a pool of connections does */
+
+void core_access_open(struct core *core)
+{
+    catalog_init(&core->catalog);
+    users_init(&core->users, &core->catalog.words);
+    passwords_init(&core->passwords, core->net, core->seed);
+    list_init(&core->logins.strangers);
+}
+
+void core_access_close(struct core *core)
+{
+    users_close(&core->users);
+    passwords_close(&core->passwords);
+    denials_clear(&core->denials);
+}
+
+/* ---- changes ---------------------------------------------------------------------------------------------- */
+
+static void resolve_all(struct core *core)
+{
+    LIST_EACH(struct session, proxy, &core->proxies, all) {
+        (void)login_resolve(core, proxy); /* Its origin closes the connection. */
+    }
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        if (!login_resolve(core, session) || !access_may_listen(session))
+            access_dismiss(core, session);
+    }
+    core->more = true;
+}
+
+/* Whether what is applied here has all changes of users, whatever this node has seen before. */
+static bool is_current(struct core *core)
+{
+    if (!users_are_behind(&core->users) || !leader_in_reach(core)) return false;
+    return readindex_ready(core, &core->users.read) == READINDEX_OK;
+}
+
+void core_access_turn(struct core *core)
+{
+    struct users *users = &core->users;
+    const uint64_t applied = store_applied_index(core->shard.store);
+    if (applied == users->looked_index && users->version == users->saved) return;
+    users->looked_index = applied;
+    if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
+    if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
+    resolve_all(core);
+}
+
+enum err core_configure_users(struct core *core, struct slice file, char *message)
+{
+    const enum err err = users_configure(&core->users, file, core->config->requirepass, message);
+    if (err == OK) resolve_all(core);
+    return err;
+}
+
+bool core_is_open(const struct core *core)
+{
+    return users_are_open(&core->users);
+}
+
+/* ---- strangers -------------------------------------------------------------------------------------------- */
+
+static void turn_away(struct core *core, struct login *login)
+{
+    core->logins.closed_count++;
+    cmd_client_close(core, login->session);
+}
+
+void core_access_make_room(struct core *core)
+{
+    const struct logins *logins = &core->logins;
+    if (logins->stranger_count <= sessions_max(core) / STRANGERS_SHARE) return;
+    turn_away(core, LIST_ITEM(logins->strangers.next, struct login, stranger));
+}
+
+void core_access_tick(struct core *core)
+{
+    const struct logins *logins = &core->logins;
+    const uint64_t max = sessions_max(core);
+    LIST_EACH(struct login, login, &logins->strangers, stranger) {
+        if (login->stranger_ms == 0) login->stranger_ms = core->now_ms;
+        const uint64_t age_ms = core->now_ms - login->stranger_ms;
+        const uint32_t of_host = logins->strangers_of[login->host % LOGIN_SLOTS];
+        const bool is_crowded = logins->stranger_count > 1 &&
+                                (logins->stranger_count > max / STRANGERS_SHARE ||
+                                 of_host > max / HOST_SHARE);
+        if (age_ms >= core->config->handshake_timeout_ms || (is_crowded && age_ms >= GRACE_MS))
+            turn_away(core, login);
+    }
+}

@@ -1,0 +1,224 @@
+#include "node/host/host_guard.h"
+
+#include <netdb.h>
+#include <netinet/in.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "node/commands/catalog.h"
+#include "node/host/host_hash.h"
+#include "node/host/host_log.h"
+#include "node/host/host_options.h"
+#include "node/host/host_trail.h"
+#include "node/setup/exposure.h"
+#include "node/setup/identity.h"
+#include "node/users/trail.h"
+#include "node/users/users.h"
+#include "storage/base/mem.h"
+
+static struct {
+    struct config *config;
+    struct core *core;
+    bool may_be_excepted;
+} guard;
+
+/* ---- secrets ---------------------------------------------------------------------------------------------- */
+
+char **host_guard_hide(int argc, char **argv)
+{
+    char **copy = mem_zero(((size_t)argc + 1) * sizeof *copy);
+    for (int i = 0; i < argc; i++) copy[i] = mem_copy(argv[i], strlen(argv[i]) + 1);
+    for (int i = 1; i < argc; i++) {
+        const size_t size = strcspn(argv[i], "=");
+        if (strncmp(argv[i], "--", 2) != 0 || !config_is_secret(slice_of(argv[i] + 2, size - 2)))
+            continue;
+        char *value = argv[i][size] == '=' ? argv[i] + size + 1 : argv[i + 1];
+        if (value != NULL) memset(value, '*', strlen(value));
+    }
+    return copy;
+}
+
+/* No core dump, and no debugger but root's. */
+static void keep_secret(void *context)
+{
+    (void)context;
+    (void)prctl(PR_SET_DUMPABLE, 0);
+}
+
+static void keep_options_secret(const struct config *config)
+{
+    const char *const secrets[] = {config->requirepass,   config->acl_file,
+                                   config->join_password, config->http_password,
+                                   config->tls_key_file,  config->peer_key_file};
+    for (uint32_t i = 0; i < sizeof secrets / sizeof secrets[0]; i++) {
+        if (secrets[i][0] != 0) keep_secret(NULL);
+    }
+}
+
+/* ---- the users of the options ----------------------------------------------------------------------------- */
+
+/* Into the core, or for a trial into @users. */
+static enum err read_users(struct users *users, char *message)
+{
+    char reason[HOST_OPTIONS_MESSAGE_SIZE];
+    const struct config *config = guard.config;
+    struct buf file = {0};
+    enum err err = config->acl_file[0] == 0
+                       ? OK
+                       : host_options_read("aclfile", config->acl_file, &file, reason);
+    if (err != OK) {
+        (void)err_say(err, message, "%s", reason);
+    } else {
+        err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
+                            : core_configure_users(guard.core, buf_slice(&file), reason);
+        if (err != OK) (void)err_say(err, message, "aclfile: %.200s: %s", config->acl_file, reason);
+    }
+    password_wipe(buf_slice(&file));
+    buf_close(&file);
+    return err;
+}
+
+static enum err try_users(bool *is_open, char *message)
+{
+    struct users users;
+    struct catalog *catalog = mem_zero(sizeof *catalog);
+    catalog_init(catalog);
+    users_init(&users, &catalog->words);
+    const enum err err = read_users(&users, message);
+    *is_open = users_are_open(&users);
+    users_close(&users);
+    mem_free(catalog);
+    return err;
+}
+
+static bool load_users(void *context, char *message)
+{
+    (void)context;
+    return read_users(NULL, message) == OK;
+}
+
+void host_guard_reload(const struct config *fresh)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct config *config = guard.config;
+    const struct slice cause = slice_text("SIGHUP");
+    if (fresh != NULL) {
+        memcpy(config->requirepass, fresh->requirepass, sizeof config->requirepass);
+        memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
+        keep_options_secret(config);
+    }
+    if (config->audit[0] != 0 && host_trail_open(config->audit, message) != OK)
+        host_log_line(3, message);
+    const enum err err = read_users(NULL, message);
+    if (err != OK) host_log_printf(3, "%s; the users stay as they were", message);
+    trail_command(guard.core, NULL, "config", &cause, 1,
+                  slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
+}
+
+/* ---- what the core calls ---------------------------------------------------------------------------------- */
+
+static void hash(void *context, struct net_hash *job)
+{
+    keep_secret(context);
+    host_hash_submit(job);
+}
+
+static void draw(void *context, uint8_t *bytes, uint64_t size)
+{
+    (void)context;
+    randombytes_buf(bytes, size);
+}
+
+static void trail(void *context, const char *fields)
+{
+    (void)context;
+    host_trail_write(fields);
+}
+
+void host_guard_bind(struct net *net)
+{
+    net->hash = hash;
+    net->random = draw;
+    net->keep_secret = keep_secret;
+    net->load_users = load_users;
+    net->trail = guard.config->audit[0] != 0 ? trail : NULL;
+}
+
+/* ---- the start -------------------------------------------------------------------------------------------- */
+
+static bool is_loopback(const struct addrinfo *info)
+{
+    const struct sockaddr_in *v4 = (const void *)info->ai_addr;
+    const struct sockaddr_in6 *v6 = (const void *)info->ai_addr;
+    if (info->ai_family == AF_INET) return ntohl(v4->sin_addr.s_addr) >> 24 == 127;
+    return info->ai_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
+}
+
+/* A name that is not known yet may become anything. */
+static bool is_public(const struct config_address *address)
+{
+    struct addrinfo *found = NULL;
+    bool is_any = false;
+    if (address->host[0] == 0 || strcmp(address->host, "localhost") == 0) return false;
+    if (getaddrinfo(address->host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) !=
+        0)
+        return true;
+    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next)
+        is_any |= !is_loopback(at);
+    freeaddrinfo(found);
+    return is_any;
+}
+
+static bool has_file(const char *name)
+{
+    char path[CONFIG_PATH_MAX + 16];
+    (void)snprintf(path, sizeof path, "%s/%s", guard.config->data, name);
+    return access(path, F_OK) == 0;
+}
+
+static enum err judge(bool is_open, char *message)
+{
+    char text[EXPOSURE_TEXT_SIZE];
+    struct config *config = guard.config;
+    if (config->insecure || !exposure_find(config, is_open, text)) return OK;
+    config->insecure = config->is_excepted = guard.may_be_excepted;
+    if (config->is_excepted) return OK;
+    return err_say(ERR_INVALID, message,
+                   "%s: give tls-cert-file, peer-cert-file and requirepass or aclfile "
+                   "(docs/security.md), listen on 127.0.0.1, or say --insecure",
+                   text);
+}
+
+enum err host_guard_check(struct config *config, char *message)
+{
+    bool is_open = true;
+    guard.config = config;
+    guard.may_be_excepted = has_file(IDENTITY_FILE) && !has_file(EXPOSURE_FILE);
+    keep_options_secret(config);
+    for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
+        if (is_public(config_listener_address(config, at))) config->public_listeners |= 1u << at;
+    }
+    enum err err = try_users(&is_open, message);
+    /* The log of a node that has run, or of the cluster that it joins, may have users: that is seen later. */
+    if (err == OK)
+        err = judge(is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0, message);
+    if (err == OK && config->audit[0] != 0) err = host_trail_open(config->audit, message);
+    return err;
+}
+
+enum err host_guard_start(struct core *core, struct disk *disk, char *message)
+{
+    guard.core = core;
+    enum err err = read_users(NULL, message);
+    if (err == OK) err = judge(core_is_open(core), message);
+    const bool is_guarded = err == OK ? !guard.config->is_excepted : !guard.may_be_excepted;
+    /* On a full disk the next start does it. */
+    if (is_guarded && !has_file(EXPOSURE_FILE) && exposure_guard(disk) == ERR_IO) {
+        return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
+    }
+    if (err == OK && exposure_warning(guard.config, core_is_open(core), message))
+        host_log_line(2, message);
+    return err;
+}

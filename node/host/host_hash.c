@@ -1,0 +1,89 @@
+#include "node/host/host_hash.h"
+
+#include <sodium.h>
+
+#include "storage/base/check.h"
+
+#define THREADS 2u
+
+STATIC_CHECK(NET_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium takes no other");
+
+static struct {
+    uv_async_t async;
+    uv_mutex_t mutex;
+    uv_cond_t work;
+    uv_thread_t threads[THREADS];
+    uint32_t thread_count;
+    struct net_hash *first, *last; /* that wait */
+    struct net_hash *computed;     /* and those that the loop has not heard of */
+    bool is_ending;
+} pool;
+
+static void work(void *argument)
+{
+    (void)argument;
+    uv_mutex_lock(&pool.mutex);
+    for (;;) {
+        while (pool.first == NULL && !pool.is_ending) uv_cond_wait(&pool.work, &pool.mutex);
+        if (pool.is_ending) break;
+        struct net_hash *job = pool.first;
+        pool.first = job->next;
+        uv_mutex_unlock(&pool.mutex);
+        job->has_failed = crypto_pwhash(job->hash, sizeof job->hash, (const char *)job->plain,
+                                        job->size, job->salt, NET_HASH_PASSES,
+                                        (size_t)NET_HASH_KIB * 1024,
+                                        crypto_pwhash_ALG_ARGON2ID13) != 0;
+        sodium_memzero(job->plain, job->size);
+        uv_mutex_lock(&pool.mutex);
+        job->next = pool.computed;
+        pool.computed = job;
+        (void)uv_async_send(&pool.async);
+    }
+    uv_mutex_unlock(&pool.mutex);
+}
+
+static void on_computed(uv_async_t *async)
+{
+    (void)async;
+    uv_mutex_lock(&pool.mutex);
+    for (; pool.computed != NULL; pool.computed = pool.computed->next)
+        pool.computed->is_done = true;
+    uv_mutex_unlock(&pool.mutex);
+}
+
+void host_hash_start(uv_loop_t *loop)
+{
+    CHECK(sodium_init() >= 0);
+    CHECK(uv_mutex_init(&pool.mutex) == 0);
+    CHECK(uv_cond_init(&pool.work) == 0);
+    CHECK(uv_async_init(loop, &pool.async, on_computed) == 0);
+}
+
+void host_hash_submit(struct net_hash *job)
+{
+    if (pool.thread_count < THREADS &&
+        uv_thread_create(&pool.threads[pool.thread_count], work, NULL) == 0)
+        pool.thread_count++;
+    if (pool.thread_count == 0) {
+        sodium_memzero(job->plain, job->size);
+        job->has_failed = job->is_done = true;
+        return;
+    }
+    uv_mutex_lock(&pool.mutex);
+    job->next = NULL;
+    *(pool.first == NULL ? &pool.first : &pool.last->next) = job;
+    pool.last = job;
+    uv_cond_signal(&pool.work);
+    uv_mutex_unlock(&pool.mutex);
+}
+
+void host_hash_stop(void)
+{
+    uv_mutex_lock(&pool.mutex);
+    pool.is_ending = true;
+    uv_cond_broadcast(&pool.work);
+    uv_mutex_unlock(&pool.mutex);
+    for (uint32_t i = 0; i < pool.thread_count; i++) (void)uv_thread_join(&pool.threads[i]);
+    pool.computed = NULL;
+    uv_close((uv_handle_t *)&pool.async, NULL);
+}

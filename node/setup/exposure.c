@@ -1,0 +1,55 @@
+#include "node/setup/exposure.h"
+
+#include <stdio.h>
+
+#define OF_CLIENTS                                                                                 \
+    (1u << CONFIG_CLIENT | 1u << CONFIG_CLUSTER | 1u << CONFIG_TLS_CLIENT |                        \
+     1u << CONFIG_TLS_CLUSTER)
+
+bool exposure_has_clients(const struct config *config)
+{
+    return (config->public_listeners & OF_CLIENTS) != 0;
+}
+
+bool exposure_find(const struct config *config, bool is_open, char *text)
+{
+    text[0] = 0;
+    for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
+        const bool is_plain = config_takes_plain(config, at);
+        const bool is_certified = !is_plain && config->tls_auth_clients == CONFIG_CERTIFY_YES;
+        const bool is_free = is_open && !is_certified && (OF_CLIENTS >> at & 1) != 0;
+        const size_t size = strlen(text);
+        if ((config->public_listeners >> at & 1) == 0 || (!is_plain && !is_free)) continue;
+        (void)snprintf(text + size, EXPOSURE_TEXT_SIZE - size, "%s %s without %s",
+                       size > 0 ? "," : "other machines reach", config_listener_name(at),
+                       !is_free   ? "TLS"
+                       : is_plain ? "TLS or a password"
+                                  : "a password");
+    }
+    return text[0] != 0;
+}
+
+bool exposure_warning(const struct config *config, bool is_open, char *warning)
+{
+    char text[EXPOSURE_TEXT_SIZE];
+    /* Without the option they are not let in as an open user. */
+    const bool is_exposed = exposure_find(config, is_open && config->insecure, text);
+    const bool is_meant = config->insecure && !config->is_excepted;
+    warning[0] = 0;
+    if (is_exposed) {
+        (void)snprintf(
+            warning, ERR_MESSAGE_SIZE, "insecure: %s; %s", text,
+            is_meant
+                ? "--insecure allows that, so only a firewall keeps strangers out"
+                : "set up TLS and users (docs/securing.md), or say --insecure if this is meant");
+    } else if (config->insecure) {
+        (void)snprintf(warning, ERR_MESSAGE_SIZE,
+                       "insecure: no listener needs it; start this node again, without --insecure");
+    }
+    return warning[0] != 0;
+}
+
+enum err exposure_guard(struct disk *disk)
+{
+    return disk->replace(disk->context, EXPOSURE_FILE, slice_text(""));
+}

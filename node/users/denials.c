@@ -1,0 +1,55 @@
+#include "node/users/denials.h"
+
+#define TOGETHER_MS 60000u
+#define TEXT_SIZE_MAX 256u
+
+static void forget_last(struct denials *denials)
+{
+    struct denial *last = &denials->list[--denials->count];
+    buf_close(&last->object);
+    buf_close(&last->name);
+    buf_close(&last->client);
+}
+
+void denials_clear(struct denials *denials)
+{
+    while (denials->count > 0) forget_last(denials);
+}
+
+const char *denials_word(enum denial_reason reason)
+{
+    static const char *const words[DENIAL_COUNT] = {"", "command", "key", "channel", "auth"};
+    return words[reason];
+}
+
+struct denial *denials_add(struct denials *denials, enum denial_reason reason, const char *context,
+                           struct slice object, struct slice name, uint64_t wall_ms)
+{
+    uint32_t at = 0;
+    if (object.size > TEXT_SIZE_MAX) object.size = TEXT_SIZE_MAX;
+    if (name.size > TEXT_SIZE_MAX) name.size = TEXT_SIZE_MAX;
+    denials->totals[reason]++;
+    for (; at < denials->count; at++) {
+        const struct denial *one = &denials->list[at];
+        if (one->reason == reason && wall_ms - one->first_ms < TOGETHER_MS &&
+            strcmp(one->context, context) == 0 && slice_equal(buf_slice(&one->object), object) &&
+            slice_equal(buf_slice(&one->name), name)) {
+            break;
+        }
+    }
+    if (at == denials->count) {
+        if (denials->count == DENIALS_MAX) forget_last(denials);
+        at = denials->count++;
+        denials->list[at] = (struct denial){
+            .reason = reason, .context = context, .id = denials->next_id++, .first_ms = wall_ms};
+        buf_append(&denials->list[at].object, object.data, object.size);
+        buf_append(&denials->list[at].name, name.data, name.size);
+    }
+    struct denial found = denials->list[at];
+    found.count++;
+    found.last_ms = wall_ms;
+    found.client.size = 0;
+    memmove(denials->list + 1, denials->list, at * sizeof found);
+    denials->list[0] = found;
+    return &denials->list[0];
+}

@@ -1,0 +1,154 @@
+#include "node/users/login.h"
+
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "node/setup/exposure.h"
+#include "node/users/trail.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define LOOPBACK "127.0.0.0/8,::1/128"
+
+static void set_stranger(struct core *core, struct login *login, bool is_stranger)
+{
+    struct logins *logins = &core->logins;
+    uint32_t *of_host = &logins->strangers_of[login->host % LOGIN_SLOTS];
+    if (is_stranger != list_empty(&login->stranger)) return;
+    if (is_stranger) {
+        list_append(&logins->strangers, &login->stranger);
+        login->stranger_ms = 0; /* The next tick knows the time. */
+        logins->stranger_count++;
+        ++*of_host;
+    } else {
+        list_remove(&login->stranger);
+        logins->stranger_count--;
+        --*of_host;
+    }
+}
+
+void login_open(struct core *core, struct session *session)
+{
+    struct login *login = mem_zero(sizeof *login);
+    const char *port = strrchr(session->address, ':');
+    login->session = session;
+    login->host = hash64_seeded(session->address,
+                                port != NULL ? (uint64_t)(port - session->address) : 0, core->seed);
+    list_init(&login->stranger);
+    session->login = login;
+    (void)login_resolve(core, session); /* default is never gone. */
+}
+
+void login_close(struct core *core, struct session *session)
+{
+    struct login *login = session->login;
+    set_stranger(core, login, false);
+    user_destroy(login->own);
+    mem_free(login->name);
+    mem_free(login);
+    session->login = NULL;
+}
+
+const char *login_name(const struct session *session)
+{
+    return session->login->name != NULL ? session->login->name : USER_DEFAULT;
+}
+
+static void set_name(struct login *login, struct slice name)
+{
+    mem_free(login->name);
+    login->name = NULL;
+    if (slice_equal(name, slice_text(USER_DEFAULT))) return;
+    login->name = mem_zero(name.size + 1);
+    memcpy(login->name, name.data, name.size);
+}
+
+static void choose(struct login *login, const struct user *user, enum login_way way)
+{
+    set_name(login, slice_text(user != NULL ? user->name : USER_DEFAULT));
+    login->way = way;
+    login->is_chosen = user != NULL;
+    login->born = user != NULL ? user->born : 0;
+    login->is_configured = user != NULL && user->is_configured;
+}
+
+void login_set(struct core *core, struct session *session, const struct user *user,
+               enum login_way way)
+{
+    choose(session->login, user, way);
+    (void)login_resolve(core, session); /* It is there. */
+}
+
+bool login_is_open(const struct core *core, const struct session *session, const struct user *user)
+{
+    const struct config *config = core->config;
+    if (!user->is_nopass) return false;
+    if (config->insecure || !exposure_has_clients(config) || session_is_proxy(session)) return true;
+    if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
+    return config_networks_have(LOOPBACK, session->address);
+}
+
+static void choose_certified(struct core *core, struct session *session)
+{
+    const struct user *user = users_find(&core->users, slice_text(session->certified));
+    if (user == NULL || !user->is_on) return;
+    choose(session->login, user, LOGIN_PROVEN);
+    trail_login(core, session, slice_text(user->name), "certificate", "ok");
+}
+
+bool login_resolve(struct core *core, struct session *session)
+{
+    struct login *login = session->login;
+    const bool is_proxy = session_is_proxy(session);
+    if (!login->is_chosen && session->certified != NULL) choose_certified(core, session);
+    const struct slice name = slice_text(login_name(session));
+    const struct user *user = is_proxy ? users_find_logged(&core->users, name)
+                                       : users_find(&core->users, name);
+    if (login->own != NULL) user = login->own;
+    const bool is_same = user != NULL && user->born == login->born &&
+                         (!login->is_chosen || user->is_configured == login->is_configured);
+    const bool holds = is_same && user->is_on &&
+                       (login->way == LOGIN_PROVEN || login_is_open(core, session, user));
+    session->user = holds ? user : NULL;
+    session->is_unrestricted = holds && user->is_unrestricted;
+    login->is_told = false;
+    set_stranger(core, login, !holds && !is_proxy);
+    return is_same || !login->is_chosen;
+}
+
+void login_encode(const struct session *session, struct buf *out)
+{
+    struct buf rules = {0};
+    const struct user *user = session->user;
+    if (user == NULL) buf_text(&rules, "off");
+    if (user != NULL && user->is_configured) rules_describe(user, false, &rules);
+    buf_u8(out, (uint8_t)session->login->way);
+    buf_u64(out, session->login->born);
+    buf_sized(out, slice_text(login_name(session)));
+    buf_sized(out, slice_text(session->address));
+    buf_sized(out, buf_slice(&rules));
+    buf_close(&rules);
+}
+
+bool login_decode(struct core *core, struct session *proxy, struct reader *reader)
+{
+    struct login *login = proxy->login;
+    const uint8_t way = reader_u8(reader);
+    const uint64_t born = reader_u64(reader);
+    const struct slice name = reader_sized(reader);
+    const struct slice address = reader_sized(reader);
+    const struct slice rules = reader_sized(reader);
+    if (reader->bad || way > LOGIN_PROVEN || rules_name_refusal(name) != NULL) return false;
+    if (address.size >= sizeof proxy->address) return false;
+    struct user *own = rules.size > 0 ? rules_read(core->users.words, name, rules) : NULL;
+    if (rules.size > 0 && own == NULL) return false;
+    user_destroy(login->own);
+    login->own = own;
+    login->way = (enum login_way)way;
+    login->born = born;
+    set_name(login, name);
+    (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
+                   (const char *)address.data);
+    (void)login_resolve(core, proxy); /* Its origin closes the connection. */
+    return true;
+}

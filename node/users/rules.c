@@ -1,0 +1,415 @@
+#include "node/users/rules.h"
+
+#include <stdio.h>
+
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+#define SYNTAX "Syntax error"
+#define SHOWN_MAX 64u /* of a rule, in a message */
+
+/* A user in the making. Functions that give a text give NULL, or why the rule is wrong. */
+struct maker {
+    const struct rules_words *words;
+    struct user *user;
+    bool is_lenient;     /* Any command may be named. */
+    bool is_in_brackets; /* Rules are for the last selector. */
+};
+
+static const char *const categories[] = {
+    "keyspace", "read",        "write",      "set",         "sortedset", "list",  "hash", "string",
+    "bitmap",   "hyperloglog", "geo",        "stream",      "pubsub",    "admin", "fast", "slow",
+    "blocking", "dangerous",   "connection", "transaction", "scripting", "kv"};
+
+const char *rules_category(uint32_t at)
+{
+    return at < sizeof categories / sizeof categories[0] ? categories[at] : NULL;
+}
+
+uint32_t rules_category_bit(struct slice name)
+{
+    for (uint32_t at = 0; rules_category(at) != NULL; at++) {
+        if (slice_equal_fold(name, categories[at])) return 1u << at;
+    }
+    return 0;
+}
+
+/* ---- words ------------------------------------------------------------------------------------------------ */
+
+static bool is_blank(uint8_t byte)
+{
+    return byte == ' ' || byte == 0 || (byte >= '\t' && byte <= '\r');
+}
+
+static bool has_blank(struct slice text)
+{
+    for (uint64_t i = 0; i < text.size; i++) {
+        if (is_blank(text.data[i])) return true;
+    }
+    return false;
+}
+
+static struct slice behind(struct slice text, uint64_t size)
+{
+    return slice_of(text.data + size, text.size - size);
+}
+
+const char *rules_name_refusal(struct slice name)
+{
+    if (has_blank(name)) return "Usernames can't contain spaces or null characters";
+    return name.size == 0 || name.size > USER_NAME_MAX ? "Usernames have 1 to 255 bytes" : NULL;
+}
+
+bool rules_next(struct slice *rest, struct slice *word)
+{
+    while (rest->size > 0 && is_blank(rest->data[0])) *rest = behind(*rest, 1);
+    if (rest->size == 0) return false;
+    *word = slice_of(rest->data, 0);
+    while (word->size < rest->size && !is_blank(rest->data[word->size])) word->size++;
+    *rest = behind(*rest, word->size);
+    return true;
+}
+
+bool rules_is_secret(struct slice rule)
+{
+    return rule.size > 0 && memchr("><#!", rule.data[0], 4) != NULL;
+}
+
+static void add_rule(struct buf *rules, const char *sign, struct slice text)
+{
+    buf_text(rules, sign);
+    buf_append(rules, text.data, text.size);
+    buf_u8(rules, ' ');
+}
+
+/* @rule lies in @rules. */
+static void cut_rule(struct buf *rules, struct slice rule)
+{
+    const uint64_t at = (uint64_t)(rule.data - rules->data);
+    rules->size -= rule.size + 1;
+    memmove(rules->data + at, rule.data + rule.size + 1, rules->size - at);
+}
+
+/* ---- keys and channels ------------------------------------------------------------------------------------ */
+
+/* ~text, %R~text, &text. It grants nothing if it is malformed. */
+static struct user_pattern pattern_of(struct slice rule)
+{
+    struct user_pattern pattern = {.grants = USER_BOTH};
+    uint64_t at = 0;
+    if (rule.data[0] == '%') {
+        pattern.grants = 0;
+        for (at = 1; at < rule.size && memchr("RrWw", rule.data[at], 4) != NULL; at++) {
+            pattern.grants |= (rule.data[at] | 0x20) == 'r' ? USER_READ : USER_WRITE;
+        }
+        if (at == rule.size || rule.data[at] != '~') return (struct user_pattern){0};
+    }
+    pattern.text = behind(rule, at + 1);
+    at = 0;
+    while (at < pattern.text.size && memchr("*?[\\", pattern.text.data[at], 4) == NULL) at++;
+    pattern.is_prefix = at + 1 == pattern.text.size && pattern.text.data[at] == '*';
+    return pattern;
+}
+
+static bool is_everything(const struct buf *rules)
+{
+    return rules->size == 3 && rules->data[1] == '*';
+}
+
+static const char *add_pattern(struct buf *rules, struct slice rule)
+{
+    static const char *const signs[] = {
+        [USER_READ] = "%R~", [USER_WRITE] = "%W~", [USER_BOTH] = "~"};
+    struct user_pattern pattern = pattern_of(rule);
+    const bool is_channel = rule.data[0] == '&';
+    if (pattern.grants == 0) return SYNTAX;
+    if (pattern.text.size > PATTERN_SIZE_MAX) return "A pattern has at most 1024 bytes";
+    const bool is_star = slice_equal(pattern.text, slice_text("*"));
+    if (is_everything(rules) && !(is_star && pattern.grants == USER_BOTH)) {
+        return is_channel ? "Adding a pattern after the * pattern (or the 'allchannels' flag) is "
+                            "not valid and does not have any effect. Try 'resetchannels' to start "
+                            "with an empty list of channels"
+                          : "Adding a pattern after the * pattern (or the 'allkeys' flag) is not "
+                            "valid and does not have any effect. Try 'resetkeys' to start with an "
+                            "empty list of patterns";
+    }
+    struct slice word;
+    for (struct slice rest = buf_slice(rules); rules_next(&rest, &word);) {
+        const struct user_pattern other = pattern_of(word);
+        if (!slice_equal(other.text, pattern.text)) continue;
+        if ((other.grants & pattern.grants) == pattern.grants) return NULL;
+        pattern.grants |= other.grants;
+        cut_rule(rules, word);
+        break;
+    }
+    if (is_star && pattern.grants == USER_BOTH) rules->size = 0;
+    add_rule(rules, is_channel ? "&" : signs[pattern.grants], pattern.text);
+    return NULL;
+}
+
+static struct user_pattern *compile_patterns(const struct buf *rules, uint32_t *count)
+{
+    struct slice word;
+    uint32_t at = 0;
+    for (struct slice rest = buf_slice(rules); rules_next(&rest, &word);) ++*count;
+    struct user_pattern *patterns = mem_alloc((*count + 1) * sizeof *patterns);
+    for (struct slice rest = buf_slice(rules); rules_next(&rest, &word);)
+        patterns[at++] = pattern_of(word);
+    return patterns;
+}
+
+/* ---- commands --------------------------------------------------------------------------------------------- */
+
+/* Sets or clears the bits of what @name, in small letters, stands for. False: for nothing that is known. */
+static bool mark(const struct rules_words *words, struct slice name, bool is_allowed,
+                 uint64_t *bits)
+{
+    const bool is_all = slice_equal(name, slice_text("@all"));
+    const uint32_t category = name.data[0] == '@' ? rules_category_bit(behind(name, 1)) : 0;
+    bool is_known = category != 0;
+    if (slice_equal(name, slice_text("select|0"))) name = slice_text("select"); /* The only one. */
+    for (uint32_t at = 0; at < words->count; at++) {
+        const struct rules_word *word = &words->list[at];
+        const bool is_named = (uint8_t)word->name[0] == name.data[0] &&
+                              name.size < sizeof word->name &&
+                              memcmp(word->name, name.data, name.size) == 0 &&
+                              (word->name[name.size] == 0 || word->name[name.size] == '|');
+        if (!is_all && !is_named && (word->categories & category) == 0) continue;
+        bits[at / 64] &= ~(1ull << (at % 64));
+        bits[at / 64] |= (uint64_t)is_allowed << (at % 64);
+        is_known = true;
+    }
+    return is_known;
+}
+
+static const char *add_command(struct maker *maker, struct user_selector *selector,
+                               struct slice rule)
+{
+    uint8_t small[SHOWN_MAX];
+    struct buf *rules = &selector->command_rules;
+    const bool is_allowed = rule.data[0] == '+';
+    const char *unknown = "Unknown command or category name in ACL";
+    if (rule.size < 2 || rule.size > sizeof small) return unknown;
+    for (uint64_t i = 1; i < rule.size; i++) {
+        const uint8_t byte = rule.data[i];
+        small[i - 1] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
+    }
+    const struct slice name = slice_of(small, rule.size - 1);
+    const bool is_known = mark(maker->words, name, is_allowed, selector->commands);
+    if (!is_known && !maker->is_lenient && maker->words->missing(name) == NULL) return unknown;
+    if (slice_equal(name, slice_text("@all"))) rules->size = 0;
+    /* An earlier rule for the same has no effect any more. */
+    struct slice word;
+    for (struct slice rest = buf_slice(rules); rules_next(&rest, &word);) {
+        if (!slice_equal(behind(word, 1), name)) continue;
+        cut_rule(rules, word);
+        break;
+    }
+    add_rule(rules, is_allowed ? "+" : "-", name);
+    return NULL;
+}
+
+/* ---- selectors -------------------------------------------------------------------------------------------- */
+
+static const char *apply_to_selector(struct maker *maker, struct user_selector *selector,
+                                     struct slice rule)
+{
+    static const char *const aliases[][2] = {{"allkeys", "~*"},
+                                             {"allchannels", "&*"},
+                                             {"allcommands", "+@all"},
+                                             {"nocommands", "-@all"}};
+    if (has_blank(rule)) return SYNTAX;
+    for (uint32_t i = 0; i < sizeof aliases / sizeof aliases[0]; i++) {
+        if (slice_equal_fold(rule, aliases[i][0])) rule = slice_text(aliases[i][1]);
+    }
+    const uint8_t sign = rule.data[0];
+    if (sign == '~' || sign == '%') return add_pattern(&selector->key_rules, rule);
+    if (sign == '&') return add_pattern(&selector->channel_rules, rule);
+    if (sign == '+' || sign == '-') return add_command(maker, selector, rule);
+    if (slice_equal_fold(rule, "resetkeys")) {
+        selector->key_rules.size = 0;
+    } else if (slice_equal_fold(rule, "resetchannels")) {
+        selector->channel_rules.size = 0;
+    } else {
+        return SYNTAX;
+    }
+    return NULL;
+}
+
+static void add_selector(struct user *user)
+{
+    buf_text(&user->selectors[user->selector_count++].command_rules, "-@all ");
+}
+
+static void cut_selectors(struct user *user, uint32_t count)
+{
+    while (user->selector_count > count)
+        user_selector_close(&user->selectors[--user->selector_count]);
+}
+
+/* All or a part of "(rule rule)". */
+static const char *apply_in_brackets(struct maker *maker, struct slice text)
+{
+    struct user *user = maker->user;
+    if (!maker->is_in_brackets) {
+        if (user->selector_count == USER_SELECTORS_MAX) return "A user has at most 7 selectors";
+        add_selector(user);
+        text = behind(text, 1);
+    }
+    maker->is_in_brackets = text.size == 0 || text.data[text.size - 1] != ')';
+    if (!maker->is_in_brackets) text.size--;
+    const char *wrong = NULL;
+    for (struct slice rule; wrong == NULL && rules_next(&text, &rule);) {
+        /* It would end the selector when the rules are read again. */
+        if (rule.data[rule.size - 1] == ')') return SYNTAX;
+        wrong = apply_to_selector(maker, &user->selectors[user->selector_count - 1], rule);
+    }
+    return wrong;
+}
+
+/* ---- the user --------------------------------------------------------------------------------------------- */
+
+static const char *apply_password(struct user *user, struct slice rule)
+{
+    struct password password;
+    const uint8_t sign = rule.data[0];
+    if (rule.size > RULES_PASSWORD_SIZE_MAX + 1) return "A password has at most 1024 bytes";
+    if (sign == '>' || sign == '<') {
+        password_sha256(behind(rule, 1), &password);
+    } else if (!password_parse(behind(rule, 1), &password)) {
+        return "The password hash must be exactly 64 characters and contain only lowercase "
+               "hexadecimal characters";
+    }
+    uint32_t at = 0;
+    while (at < user->password_count && !password_equal(&user->passwords[at], &password)) at++;
+    if (sign == '<' || sign == '!') {
+        if (at == user->password_count)
+            return "The password you are trying to remove from the user does not exist";
+        user->passwords[at] = user->passwords[--user->password_count];
+        return NULL;
+    }
+    if (at == USER_PASSWORDS_MAX) return "A user has at most 8 passwords";
+    if (at == user->password_count) user->passwords[user->password_count++] = password;
+    user->is_nopass = false;
+    return NULL;
+}
+
+static const char *apply(struct maker *maker, struct slice rule)
+{
+    struct user *user = maker->user;
+    if (rule.size == 0) return NULL;
+    if (maker->is_in_brackets || rule.data[0] == '(') return apply_in_brackets(maker, rule);
+    if (rules_is_secret(rule)) return apply_password(user, rule);
+    if (slice_equal_fold(rule, "on") || slice_equal_fold(rule, "off")) {
+        user->is_on = slice_equal_fold(rule, "on");
+    } else if (slice_equal_fold(rule, "nopass") || slice_equal_fold(rule, "resetpass")) {
+        user->is_nopass = slice_equal_fold(rule, "nopass");
+        user->password_count = 0;
+    } else if (slice_equal_fold(rule, "clearselectors")) {
+        cut_selectors(user, 1);
+    } else if (slice_equal_fold(rule, "reset")) {
+        user->is_on = user->is_nopass = false;
+        user->password_count = 0;
+        cut_selectors(user, 0);
+        add_selector(user);
+    } else if (!slice_equal_fold(rule, "sanitize-payload") &&
+               !slice_equal_fold(rule, "skip-sanitize-payload")) {
+        /* Those two stand in the files that Redis writes, and concern its RESTORE. */
+        return apply_to_selector(maker, &user->selectors[0], rule);
+    }
+    return NULL;
+}
+
+/* Begins with what @text describes. False: nonsense. */
+static bool begin(struct maker *maker, struct slice name, struct slice text)
+{
+    bool is_fine = true;
+    maker->user = mem_zero(sizeof *maker->user);
+    memcpy(maker->user->name, name.data, name.size);
+    add_selector(maker->user);
+    maker->is_lenient = true;
+    for (struct slice rule; is_fine && rules_next(&text, &rule);)
+        is_fine = apply(maker, rule) == NULL;
+    maker->is_lenient = false;
+    return is_fine && !maker->is_in_brackets;
+}
+
+/* False: it has too many rules. */
+static bool finish(struct user *user)
+{
+    const struct user_selector *root = &user->selectors[0];
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < user->selector_count; i++) {
+        struct user_selector *selector = &user->selectors[i];
+        selector->keys = compile_patterns(&selector->key_rules, &selector->key_count);
+        selector->channels = compile_patterns(&selector->channel_rules, &selector->channel_count);
+        count += selector->key_count + selector->channel_count;
+    }
+    user->is_unrestricted = is_everything(&root->key_rules) &&
+                            is_everything(&root->channel_rules) &&
+                            slice_equal(buf_slice(&root->command_rules), slice_text("+@all "));
+    rules_describe(user, true, &user->rules);
+    return count <= RULES_COUNT_MAX && user->rules.size <= RULES_SIZE_MAX;
+}
+
+struct user *rules_read(const struct rules_words *words, struct slice name, struct slice text)
+{
+    struct maker maker = {.words = words};
+    if (rules_name_refusal(name) != NULL || text.size > RULES_SIZE_MAX) return NULL;
+    if (begin(&maker, name, text) && finish(maker.user)) return maker.user;
+    user_destroy(maker.user);
+    return NULL;
+}
+
+static struct user *refuse(struct maker *maker, char *message, const char *why)
+{
+    (void)snprintf(message, RULES_MESSAGE_SIZE, "%s", why);
+    user_destroy(maker->user);
+    return NULL;
+}
+
+struct user *rules_apply(const struct rules_words *words, struct slice name,
+                         const struct user *before, const struct slice *rules, uint32_t count,
+                         char *message)
+{
+    const char *too_many = "A user has at most 1024 rules, of 16384 bytes together";
+    struct maker maker = {.words = words};
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < count; i++) size += rules[i].size;
+    if (rules_name_refusal(name) != NULL) return refuse(&maker, message, rules_name_refusal(name));
+    if (count > RULES_COUNT_MAX || size > RULES_SIZE_MAX) return refuse(&maker, message, too_many);
+    CHECK(begin(&maker, name, before != NULL ? buf_slice(&before->rules) : slice_text("")));
+    for (uint32_t i = 0; i < count; i++) {
+        char text[RULES_MESSAGE_SIZE];
+        const char *wrong = apply(&maker, rules[i]);
+        if (wrong == NULL) continue;
+        const struct slice shown = rules_is_secret(rules[i]) ? slice_text("(password)") : rules[i];
+        (void)snprintf(text, sizeof text, "Error in ACL SETUSER modifier '%.*s': %s",
+                       (int)(shown.size < SHOWN_MAX ? shown.size : SHOWN_MAX),
+                       (const char *)shown.data, wrong);
+        return refuse(&maker, message, text);
+    }
+    if (maker.is_in_brackets)
+        return refuse(&maker, message, "Unmatched parenthesis in acl selector");
+    return finish(maker.user) ? maker.user : refuse(&maker, message, too_many);
+}
+
+void rules_describe(const struct user *user, bool with_passwords, struct buf *out)
+{
+    buf_text(out, user->is_on ? "on " : "off ");
+    if (user->is_nopass) buf_text(out, "nopass ");
+    for (uint32_t i = 0; with_passwords && i < user->password_count; i++) {
+        buf_u8(out, '#');
+        password_print(&user->passwords[i], out);
+        buf_u8(out, ' ');
+    }
+    for (uint32_t i = 0; i < user->selector_count; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (i > 0) buf_text(out, " (");
+        buf_append(out, selector->key_rules.data, selector->key_rules.size);
+        if (!is_everything(&selector->channel_rules)) buf_text(out, "resetchannels ");
+        buf_append(out, selector->channel_rules.data, selector->channel_rules.size);
+        buf_append(out, selector->command_rules.data, selector->command_rules.size - 1);
+        if (i > 0) buf_u8(out, ')');
+    }
+}

@@ -1,0 +1,75 @@
+/* users_file.c - the users that a node's options give: requirepass, and the lines of aclfile. */
+#include "node/users/users.h"
+#include "storage/base/input.h"
+#include "storage/base/mem.h"
+
+/* Why the line is wrong, which may lie in @room; NULL: it is not. */
+static const char *add_line(const struct users *users, struct users_table *table, struct slice line,
+                            char *room)
+{
+    struct slice word;
+    struct slice name;
+    uint32_t count = 0;
+    if (!rules_next(&line, &word) || word.data[0] == '#') return NULL;
+    if (!slice_equal_fold(word, "user") || !rules_next(&line, &name))
+        return "a line is: user NAME RULE...";
+    if (table->count == USERS_MAX) return "these are more than 4096 users";
+    if (line.size > 0 && memmem(line.data, line.size, "\xc2\xa0", 2) != NULL)
+        return "it has a no-break space, which may be meant as a space";
+    struct slice *rules = mem_alloc((RULES_COUNT_MAX + 1) * sizeof *rules);
+    /* A # that stands alone is no hash: a comment begins. */
+    while (count <= RULES_COUNT_MAX && rules_next(&line, &word) &&
+           !slice_equal(word, slice_text("#")))
+        rules[count++] = word;
+    struct user *user = rules_apply(users->words, name, NULL, rules, count, room);
+    mem_free(rules);
+    if (user == NULL) {
+        /* The word that is no rule is often a password without its >, and this goes to the log. */
+        const bool is_unknown = strstr(room, "': Syntax error") != NULL;
+        return is_unknown ? "one of its words is no rule; a password has > before it, and neither "
+                            "quotes nor blanks"
+                          : room;
+    }
+    user->is_configured = true;
+    if (users_table_add(table, user)) return NULL;
+    user_destroy(user);
+    return "this user is named by an earlier line, or by requirepass";
+}
+
+static void add_default(const struct users *users, struct users_table *table, const char *password)
+{
+    char room[RULES_MESSAGE_SIZE];
+    struct buf text = {0};
+    buf_printf(&text, ">%s", password);
+    const struct slice rule = buf_slice(&text);
+    struct user *user = rules_apply(users->words, slice_text(USER_DEFAULT), users->open, &rule, 1,
+                                    room);
+    user->is_configured = true;
+    (void)users_table_add(table, user); /* It is the first. */
+    password_wipe(rule);
+    buf_close(&text);
+}
+
+enum err users_configure(struct users *users, struct slice file, const char *requirepass,
+                         char *message)
+{
+    char room[RULES_MESSAGE_SIZE];
+    struct users_table table = {0};
+    struct buf decoded = {0};
+    struct slice text = {0};
+    uint32_t number = 1;
+    if (requirepass[0] != 0) add_default(users, &table, requirepass);
+    const char *wrong = file.size > 0 ? input_decode(file, &decoded, &text) : NULL;
+    for (struct slice line; wrong == NULL && input_line(&text, &line); number += wrong == NULL) {
+        wrong = add_line(users, &table, input_trim(line), room);
+    }
+    password_wipe(buf_slice(&decoded));
+    buf_close(&decoded);
+    if (wrong != NULL) {
+        users_table_close(&table);
+        return err_say(ERR_INVALID, message, "line %u: %s", number, wrong);
+    }
+    users_table_close(&users->configured);
+    users->configured = table;
+    return OK;
+}

@@ -1,0 +1,193 @@
+#!/usr/bin/env python3
+"""What users may do: every command, by every way that leads to it; and changes of their rules."""
+
+import hashlib
+import unittest
+
+import harness
+import permissions
+from harness import SMALL, Client, Cluster, Lost, ReplyError, wait_until
+
+PASSWORD = "correct horse battery"
+FOR_STRANGERS = {"auth", "hello", "quit", "reset"}
+FOR_ALL_USERS = FOR_STRANGERS | set("""
+    ping role asking readonly readwrite kv.leader kv.members kv.status kv.once kv.unwatch acl|whoami client|capa
+    client|setinfo cluster|info cluster|myid cluster|nodes cluster|shards cluster|slots sentinel|master sentinel|masters
+    sentinel|get-master-addr-by-name sentinel|replicas sentinel|sentinels sentinel|slaves""".split())
+
+
+def code(reply):
+    return reply.code if isinstance(reply, ReplyError) else None
+
+
+def ask(client, *command):
+    return client.pipeline([command])[0]
+
+
+class Users(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(Cluster(**SMALL, notify_keyspace_events="KEA", election_timeout=2000))
+        cls.leader, (cls.follower, cls.third) = cls.cluster.leader(), cls.cluster.followers()
+        cls.admin = cls.enterClassContext(cls.third.client(20))
+        wait_until("all members are known", lambda: cls.admin.call("CONFIG", "SET", "requirepass", PASSWORD))
+
+    def setUp(self):
+        self.admin.call("FLUSHALL")
+
+    def allow(self, *rules):
+        self.assertEqual("OK", self.admin.call("ACL", "SETUSER", "app", "reset", "on", ">" + PASSWORD, *rules))
+        for node in self.cluster.nodes:
+            with self.connect(node, "default") as client:
+                self.assertIn(b"app", client.call("ACL", "USERS"))  # It has applied the change then.
+
+    def connect(self, node, name="app"):
+        client = self.enterContext(node.client(20))
+        self.assertEqual("OK", client.call("AUTH", name, PASSWORD))
+        return client
+
+    def every_command(self):
+        for row in self.admin.call("COMMAND"):
+            for name, arity, *_ in row[9] or [row]:
+                words = name.decode().split("|")
+                yield name.decode(), words + ["0"] * (abs(arity) - len(words))
+
+    def expect_closed(self, client):
+        with self.assertRaisesRegex(Lost, "closed by the server|reset"):
+            client.read()
+
+    def test_every_command_needs_a_login_and_a_rule(self):
+        self.allow("allkeys", "allchannels")
+        for node in (self.leader, self.follower):
+            for name, command in self.every_command():
+                with self.subTest(name), node.client() as stranger, self.connect(node) as user:
+                    if name not in FOR_STRANGERS:
+                        self.assertEqual("NOAUTH", code(ask(stranger, *command)))
+                        self.assertEqual(name not in FOR_ALL_USERS, code(ask(user, *command)) == "NOPERM")
+            self.assertEqual("NOAUTH", code(ask(self.enterContext(node.client()), "HELLO", 3)))
+
+    def test_categories_of_applications_hold_nothing_of_operators(self):
+        self.allow("allkeys", "allchannels", "+@read", "+@write", "+@kv", "+@pubsub", "+@transaction")
+        for name, command in self.every_command():
+            if name.startswith(("kv.member|", "kv.join", "kv.backup", "kv.transfer", "config", "acl|setuser")):
+                self.assertIn(b"no permissions to run", self.admin.call("ACL", "DRYRUN", "app", *command))
+
+    def test_the_matrix_has_every_command_with_keys(self):
+        known = {call[0].lower() for call in permissions.CALLS}
+        rows = self.admin.call("COMMAND")
+        self.assertEqual(set(), {row[0].decode() for row in rows if any(one[8] for one in [row, *row[9]])} - known)
+
+    def test_keys_of_every_command_by_every_way(self):
+        self.allow(*permissions.RULES, "+@all")
+        for node in (self.leader, self.follower):
+            for number, (command, may) in enumerate(permissions.cases()):
+                ways = {"multi": [("MULTI",), command, ("EXEC",)],
+                        "txn": [("KV.TXN", "ELSE", 1, len(command), *command)],
+                        "once": [("KV.ONCE", f"{node.name}{number}", 1, *command)],
+                        "spelled": [("\r\nexec.w", "", 0, len(command), *command)],
+                        "direct": [command]}
+                with self.connect(node) as client:
+                    for way, commands in ways.items():
+                        replies = client.pipeline(commands)
+                        self.assertEqual(may, "NOPERM" not in repr(replies), (way, command, replies))
+                self.assertEqual(may, self.admin.call("ACL", "DRYRUN", "app", *command) == "OK", command)
+        self.assertEqual([], self.admin.call("KEYS", "other:*") + self.admin.call("KEYS", "r:*"))
+
+    def test_lists_name_only_what_is_read(self):
+        self.allow(*permissions.RULES, "+@all")
+        self.admin.call("MSET", "r:{a}", 1, "w:{a}", 1, "other:{a}", 1)
+        for node in (self.leader, self.follower):
+            client = self.connect(node)
+            lists = [("KEYS", "*"), ("SCAN", 0, "COUNT", 1000), ("RANDOMKEY",)]
+            for replies in (client.pipeline(lists), client.pipeline([("MULTI",), *lists, ("EXEC",)])[-1]):
+                self.assertEqual([[b"r:{a}"], [b"0", [b"r:{a}"]]], replies[:2])
+                self.assertIn(replies[2], (b"r:{a}", None))
+            for command in (("FLUSHALL",), ("KV.BACKUP", "BEGIN", 1), ("KV.RANGE", "r:", ""), ("KV.WATCH", "PREFIX", "r")):
+                self.assertEqual("NOPERM", code(ask(client, *command)))
+            with Client(node.cluster_client_port) as slots:
+                slots.call("AUTH", "app", PASSWORD)
+                self.assertEqual([b"r:{a}"], slots.call("CLUSTER", "GETKEYSINSLOT", slots.call("CLUSTER", "KEYSLOT", "a"), 9))
+                self.assertEqual(0, slots.call("ACL", "DELUSER", "nobody"))  # no MOVED
+
+    def test_notifications_name_only_what_is_read(self):
+        self.allow(*permissions.RULES, "allchannels", "+@all")
+        client = self.connect(self.follower)
+        client.call("PSUBSCRIBE", "*")
+        self.admin.call("MSET", "other:1", 1, "w:1", 1, "r:1", 1)
+        self.assertEqual([b"__keyspace@0__:r:1", b"set"], client.read()[2:])
+        self.assertEqual([b"__keyevent@0__:set", b"r:1"], client.read()[2:])
+
+    def test_channels(self):
+        self.allow("&mine.*", "+@all")
+        listener, client = self.connect(self.follower, "default"), self.connect(self.follower)
+        listener.pipeline([("SUBSCRIBE", "theirs"), ("SUBSCRIBE", "mine.1")])
+        for command in (("PUBLISH", "theirs", "x"), ("PUBLISH", "+switch-master", "x"), ("SUBSCRIBE", "mine.1", "theirs"),
+                        ("PSUBSCRIBE", "*"), ("PSUBSCRIBE", "mine.?")):
+            self.assertEqual("NOPERM", code(ask(client, *command)))
+        self.assertEqual([b"mine.1"], client.call("PUBSUB", "CHANNELS"))
+        client.pipeline([("MULTI",), ("PING",), ("EXEC",)])
+        client.send("\r\npublish", "theirs", "x", "mine." + "x" * 5000, "x", "mine.1", "first")
+        self.assertEqual([b"mine.1", b"first"], listener.read()[1:])
+        self.assertEqual(1, client.call("PSUBSCRIBE", "mine.*")[2])
+        self.assertEqual(2, client.call("SUBSCRIBE", "+switch-master")[2])
+
+    def test_script_needs_the_commands_that_it_calls(self):
+        self.allow("allkeys", "+@read", "+@scripting")
+        self.admin.call("SET", "lock", "me")
+        self.assertIn("'del' command", str(ask(self.connect(self.follower), "EVALSHA", permissions.UNLOCK, 1, "lock", "me")))
+        self.assertEqual(b"me", self.admin.call("GET", "lock"))
+
+    def test_one_selector_must_allow_all_of_a_command(self):
+        self.allow("~a*", "+mget", "(~b*", "+mget", "+set)")
+        replies = self.connect(self.follower).pipeline([("MGET", "b"), ("MGET", "a", "b"), ("SET", "a", 1), ("SET", "b", 1)])
+        self.assertEqual([None, "NOPERM", "NOPERM", None], [code(reply) for reply in replies])
+
+    def test_change_holds_on_open_connections(self):
+        self.allow("~a:*", "~b:*", "&c", "+@all")
+        plain, queued, feed, kept, subscriber = (self.connect(self.follower) for _ in range(5))
+        queued.pipeline([("MULTI",), ("SET", "b:0", 1), ("SET", "a:1", 1)])
+        feed.call("KV.WATCH", "PREFIX", "a:")
+        kept.call("KV.WATCH", "PREFIX", "b:")
+        subscriber.call("SUBSCRIBE", "c")
+        self.admin.call("ACL", "SETUSER", "app", "resetkeys", "resetchannels", "~b:*", "~c:*")
+        self.assertEqual([None, "NOPERM"], [code(reply) for reply in plain.pipeline([("GET", "c:1"), ("GET", "a:1")])])
+        self.assertEqual("EXECABORT", code(ask(queued, "EXEC")))
+        self.admin.call("MSET", "a:1", 1, "b:1", 1)
+        self.assertIn("b:1", repr(kept.read()))
+        self.expect_closed(feed)
+        self.expect_closed(subscriber)
+        self.admin.call("ACL", "SETUSER", "app", "off")
+        self.assertEqual("NOAUTH", code(ask(plain, "GET", "b:1")))
+        self.assertEqual([1, "OK"], self.admin.pipeline([("ACL", "DELUSER", "app", "app"),
+                                                         ("ACL", "SETUSER", "app", "on", "nopass", "allkeys", "+@all")]))
+        self.expect_closed(plain)
+
+    def test_passwords_come_and_go(self):
+        self.allow("+@all", ">second", "#" + hashlib.sha256(b"third").hexdigest(), ">second")
+        kept = self.admin.call("ACL", "GETUSER", "app")[3]
+        self.assertEqual([True, True, False], [one.startswith(b"$argon2id$v=19$m=19456,t=2,p=1$") for one in kept])
+        client = self.connect(self.follower)
+        self.assertEqual(["OK"] * 2, client.pipeline([("AUTH", "app", "second"), ("AUTH", "app", "third")]))
+        client.call("ACL", "SETUSER", "app", "<second", "<third")
+        self.assertEqual(kept[:1], client.call("ACL", "GETUSER", "app")[3])
+        self.assertEqual("WRONGPASS", code(ask(client, "HELLO", 2, "AUTH", "app", "second")))
+        entry = client.call("ACL", "LOG", 1)[0]
+        self.assertEqual([b"auth", b"toplevel", b"AUTH", b"app"], entry[3:10:2])
+        self.assertEqual(b"app", client.call("ACL", "WHOAMI"))
+        self.admin.call("ACL", "SETUSER", "copy", "on", b"#" + kept[0])
+        self.connect(self.follower, "copy")
+        self.assertEqual(1, client.call("CLIENT", "KILL", "USER", "copy"))
+        self.assertEqual("NOAUTH", code(client.pipeline([("RESET",), ("PING",)])[1]))
+
+    def test_wrong_rules_change_nothing(self):
+        self.allow("~a*")
+        before = self.admin.call("ACL", "LIST")
+        for rule in ("+nosuch", "+@nosuch", "%X~a", "~a b", "#abc", "<other", "(+get", "word", ">" + "x" * 1025, "~" + "x" * 1025):
+            self.assertEqual("ERR", code(ask(self.admin, "ACL", "SETUSER", "app", "+get", rule)), rule)
+        self.assertEqual("ERR", code(ask(self.admin, "ACL", "DELUSER", "app", "default")))
+        self.assertEqual("NOPERM", code(ask(self.connect(self.follower), "\r\nacl", "setuser", "app", "+@all")))
+        self.assertEqual(before, self.admin.call("ACL", "LIST"))
+
+
+if __name__ == "__main__":
+    harness.main()

@@ -1,0 +1,215 @@
+/* Users where time and order matter. What each command allows is tried in tests/cluster/test_users.py. */
+#include "tests/node/trio.h"
+#include "tests/test.h"
+
+#define NOAUTH "-NOAUTH Authentication required.\r\n"
+#define NOKEY "-NOPERM No permissions to access a key\r\n"
+#define EXPECT_BEGINS(text, beginning) EXPECT_EQ(strncmp((text), (beginning), strlen(beginning)), 0)
+
+static void open_closed(struct fixture *f)
+{
+    fixture_open_sized(f, MIB);
+    EXPECT_TEXT(fixture_say(f, "ACL SETUSER app on >pw ~a:* +@all"), "+OK\r\n");
+    EXPECT_TEXT(fixture_say(f, "ACL SETUSER default >root"), "+OK\r\n");
+}
+
+TEST(users, outlive_a_flush_and_a_power_cut)
+{
+    struct fixture f;
+    open_closed(&f);
+    EXPECT_TEXT(fixture_say(&f, "FLUSHALL\r\nACL SETUSER app ~b:*\r\nFLUSHALL\r\nDBSIZE"),
+                "+OK\r\n+OK\r\n+OK\r\n:0\r\n");
+    fixture_power_cut(&f);
+    EXPECT_TEXT(fixture_say(&f, "GET b:1"), NOAUTH);
+    EXPECT_TEXT(fixture_say(&f, "AUTH app pw\r\nGET b:1\r\nGET c"), "+OK\r\n$-1\r\n" NOKEY);
+    fixture_close(&f);
+}
+
+TEST(users, changes_that_come_together_all_count)
+{
+    struct fixture f;
+    fixture_open_sized(&f, MIB);
+    fixture_put(&f, 0, "ACL SETUSER u ~a\r\n");
+    fixture_put(&f, 1, "FLUSHALL\r\n");
+    fixture_put(&f, 2, "ACL SETUSER u ~b\r\n");
+    fixture_run(&f, 30);
+    EXPECT_TRUE(strstr(fixture_say(&f, "ACL LIST"), "user u off ~a ~b resetchannels -@all\r\n") !=
+                NULL);
+    fixture_close(&f);
+}
+
+TEST(users, range_is_allowed_only_within_a_prefix)
+{
+    static const struct {
+        const char *rule, *from, *to;
+        bool may;
+    } cases[] = {{"~a:*", "a:", "a;", true},      {"~a:*", "a:", "a;0", false},
+                 {"~a:*", "a", "a:z", false},     {"~a:*", "a:", "", false},
+                 {"~a\xff*", "a\xff", "b", true}, {"~a\xff*", "a\xff", "", false},
+                 {"~\xff*", "\xff", "", true},    {"%W~a*", "a", "b", false},
+                 {"%R~*", "", "", true},          {"~a*z", "az", "azz", false},
+                 {"~a\\*", "a\\", "a]", false}};
+    static struct catalog catalog;
+    catalog_init(&catalog);
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct user *user = rules_read(&catalog.words, slice_text("u"), slice_text(cases[i].rule));
+        EXPECT_EQ(
+            user_has_range(user->selectors, slice_text(cases[i].from), slice_text(cases[i].to)),
+            cases[i].may);
+        user_destroy(user);
+    }
+}
+
+TEST(users, range_under_way_ends_when_its_rights_do)
+{
+    static char value[20000];
+    struct fixture f;
+    open_closed(&f);
+    for (char i = 0; i < 100; i++) {
+        const char key[] = {'a', ':', i};
+        (void)fixture_ask_args(
+            &f, 0, 3,
+            (struct slice[]){slice_text("SET"), slice_of(key, 3), slice_of(value, sizeof value)});
+    }
+    EXPECT_TEXT(fixture_say_as(&f, 1, "AUTH app pw"), "+OK\r\n");
+    f.clients[1].take_max = 0;
+    (void)fixture_say_as(&f, 1, "KV.RANGE a: a;");
+    EXPECT_TEXT(fixture_say(&f, "ACL SETUSER app resetkeys"), "+OK\r\n");
+    f.clients[1].take_max = UINT64_MAX;
+    core_client_writable(f.core, f.clients[1].session);
+    fixture_run(&f, 50);
+    EXPECT_TRUE(f.clients[1].is_closed);
+    EXPECT_LT(f.clients[1].out.size, 100 * sizeof value);
+    fixture_close(&f);
+}
+
+TEST(users, failures_are_paced_and_hold_up_no_other_name)
+{
+    struct fixture f;
+    open_closed(&f);
+    EXPECT_TEXT(fixture_say_as(&f, 2, "AUTH root"), "+OK\r\n");
+    for (int i = 0; i < 100; i++) fixture_put(&f, 1, "AUTH app guess\r\n");
+    fixture_run(&f, 2000);
+    EXPECT_LE(10, f.core->denials.totals[DENIAL_AUTH]);
+    EXPECT_LE(f.core->denials.totals[DENIAL_AUTH], 15);
+    EXPECT_TEXT(fixture_say_as(&f, 3, "AUTH root"), "+OK\r\n");
+    fixture_close(&f);
+}
+
+static struct net_hash *held_job;
+
+static void hold_hash(void *context, struct net_hash *job)
+{
+    (void)context;
+    held_job = job;
+}
+
+TEST(users, many_log_ins_share_one_hash_and_keep_their_order)
+{
+    struct fixture f;
+    open_closed(&f);
+    fixture_restart(&f);
+    f.net.hash = hold_hash;
+    for (int i = 0; i < 8; i++) fixture_put(&f, i, "AUTH app pw\r\nGET a:1\r\n");
+    fixture_run(&f, 20);
+    EXPECT_TEXT(fixture_got(&f, 0), "");
+    core_client_closed(f.core, f.clients[0].session);
+    sim_hash(NULL, held_job);
+    fixture_run(&f, 20);
+    for (int i = 1; i < 8; i++) EXPECT_TEXT(fixture_got(&f, i), "+OK\r\n$-1\r\n");
+    EXPECT_EQ(f.core->passwords.hash_count, 1);
+    fixture_close(&f);
+}
+
+TEST(users, queue_of_hashes_is_bounded)
+{
+    struct fixture f;
+    struct password password = {0};
+    open_closed(&f);
+    f.net.hash = hold_hash;
+    for (uint32_t i = 0; i < PASSWORD_QUEUE_MAX; i++) {
+        EXPECT_EQ(passwords_hash(&f.core->passwords, slice_of(&i, sizeof i), f.now_ms, &password),
+                  PASSWORDS_WAITS);
+    }
+    EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH nobody guess"), "-TRYAGAIN");
+    sim_hash(NULL, held_job);
+    f.net.hash = sim_hash;
+    EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH nobody guess"), "-WRONGPASS");
+    fixture_close(&f);
+}
+
+TEST(users, stranger_that_does_not_read_is_paused_and_then_closed)
+{
+    struct fixture f;
+    open_closed(&f);
+    struct fixture_client *stranger = fixture_client(&f, 1);
+    stranger->take_max = 0;
+    for (int i = 0; i < 20000 && !stranger->is_paused; i++) {
+        fixture_put(&f, 1, "PING\r\n");
+        if (i % 100 == 0) fixture_run(&f, 1);
+    }
+    EXPECT_TRUE(stranger->is_paused);
+    EXPECT_LT(stranger->session->in.size + stranger->session->out.size, 64 * KIB);
+    fixture_run(&f, 10200);
+    EXPECT_TRUE(stranger->is_closed);
+    EXPECT_FALSE(f.clients[0].is_closed);
+    fixture_close(&f);
+}
+
+TEST(users, other_machines_need_a_password_unless_insecure)
+{
+    struct fixture f;
+    fixture_open_sized(&f, MIB);
+    f.config.public_listeners = 1u << CONFIG_CLIENT;
+    f.clients[1].session = core_client_open(f.core, &f.clients[1], CORE_FACE_CLIENT, "192.0.2.1:1");
+    EXPECT_TEXT(fixture_say_as(&f, 1, "PING"), NOAUTH);
+    EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH default any"), "-WRONGPASS");
+    EXPECT_TEXT(fixture_say(&f, "PING"), "+PONG\r\n");
+    f.config.insecure = true;
+    EXPECT_TEXT(fixture_say_as(&f, 1, "RESET\r\nPING"), "+RESET\r\n+PONG\r\n");
+    fixture_close(&f);
+}
+
+TEST(users, leader_refuses_what_a_follower_with_old_rules_forwards)
+{
+    struct trio trio;
+    trio_open(&trio);
+    EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app on >pw ~* +@all\r\n", 100), "+OK\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\nSET k 1\r\n", 100), "+OK\r\n+OK\r\n");
+    trio.members[0].to[1].rate = 1;
+    EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app resetkeys\r\n", 30), "+OK\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 1, "SET k 2\r\n", 10), "");
+    EXPECT_EQ(trio.members[1].core->users.version, 1);
+    trio.members[0].to[1].rate = 0;
+    trio_run(&trio, 100);
+    EXPECT_TEXT(heard(&trio, 1), NOKEY);
+    EXPECT_EQ(trio.members[0].core->denials.totals[DENIAL_KEY], 1);
+    trio_close(&trio);
+}
+
+TEST(users, login_and_once_ids_go_along_to_the_next_leader)
+{
+    struct trio trio;
+    trio_open(&trio);
+    EXPECT_TEXT(
+        trio_ask(&trio, 0, "ACL SETUSER app on >pw ~a* +@all\r\nKV.ONCE c 1 INCR b\r\n", 100),
+        "+OK\r\n:1\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 2, "AUTH app pw\r\nKV.ONCE c 1 INCR a\r\n", 100), "+OK\r\n:1\r\n");
+    trio_stop_first(&trio);
+    EXPECT_TRUE(trio_second_leads(&trio));
+    EXPECT_TEXT(trio_ask(&trio, 2, "KV.ONCE c 1 INCR a\r\nSCAN 0 COUNT 100\r\n", 300),
+                ":1\r\n*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n");
+    trio_close(&trio);
+}
+
+TEST(users, are_refused_while_a_member_would_not_know_them)
+{
+    struct trio trio;
+    trio_open(&trio);
+    trio.members[2].core->peers.self_level = WIRE_LEVEL_USERS - 1;
+    trio_run(&trio, 200);
+    EXPECT_BEGINS(trio_ask(&trio, 1, "ACL SETUSER default off\r\n", 100),
+                  "-ERR users need all members");
+    EXPECT_EQ(trio.members[0].core->users.version, 0);
+    trio_close(&trio);
+}
