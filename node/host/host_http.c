@@ -19,6 +19,7 @@ struct http_connection {
     struct host_socket socket; /* first */
     struct host_http *http;
     struct host_caller caller;
+    uint64_t origin; /* host_socket_origin() */
     uint64_t deadline_ms;
     struct list all;
     struct buf out;     /* the whole response */
@@ -327,6 +328,26 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     }
 }
 
+static uint32_t count_from(const struct host_http *http, uint64_t origin)
+{
+    uint32_t count = 0;
+    LIST_EACH(const struct http_connection, connection, &http->connections, all) {
+        count += connection->origin == origin;
+    }
+    return count;
+}
+
+/* There is one too many: @newest, unless another address has more. No stranger may keep the probes of health out. */
+static struct http_connection *surplus(struct http_connection *newest)
+{
+    const struct host_http *http = newest->http;
+    const uint32_t own = count_from(http, newest->origin);
+    LIST_EACH(struct http_connection, connection, &http->connections, all) {
+        if (count_from(http, connection->origin) > own) return connection;
+    }
+    return newest;
+}
+
 static void accept_one(struct host_listener *listener)
 {
     struct host_http *http = listener->owner;
@@ -344,15 +365,17 @@ static void accept_one(struct host_listener *listener)
     connection->deadline_ms = uv_now(http->loop) + HOST_HTTP_TIMEOUT_MS;
     if (was_empty) arm(http);
     const int code = host_listener_take(listener, &connection->socket.tcp);
-    if (code != 0 || http->count > http->count_max) {
+    if (code != 0) {
         close_now(connection);
         return;
     }
     const enum config_listener kind = listener == &http->listener ? CONFIG_HTTP : CONFIG_TLS_HTTP;
     host_socket_note_far(&connection->socket);
+    connection->origin = host_socket_origin(&connection->socket);
     connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
     if (config_takes_tls(http->config, kind)) host_door_come(&http->door, &connection->caller);
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
+    if (http->count > http->count_max) close_now(surplus(connection));
 }
 
 /* ---- life ----------------------------------------------------------------------------------------------- */

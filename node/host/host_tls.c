@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include <openssl/err.h>
+#include <uv.h>
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -15,7 +16,8 @@ static int edge_read(BIO *edge, char *data, size_t room, size_t *size)
     BIO_clear_retry_flags(edge);
     *size = room < tls->input.size ? room : (size_t)tls->input.size;
     if (tls->state == HOST_TLS_HANDSHAKE) tls->handshake_size += *size;
-    if (*size == 0 || tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
+    if (*size == 0 || tls->state == HOST_TLS_FAILED ||
+        tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
         BIO_set_retry_read(edge);
         return 0;
     }
@@ -103,6 +105,23 @@ static void fail_as_told(struct host_tls *tls)
     }
 }
 
+static void on_message(int is_ours, int version, int type, const void *data, size_t size, SSL *ssl,
+                       void *unused)
+{
+    (void)version;
+    (void)data;
+    (void)size;
+    (void)unused;
+    if (is_ours || type != SSL3_RT_HANDSHAKE) return;
+    struct host_tls *tls = SSL_get_app_data(ssl);
+    const uint64_t now_ms = uv_hrtime() / 1000000;
+    if (now_ms >= tls->updates_end_ms) {
+        tls->updates_end_ms = now_ms + HOST_TLS_UPDATES_MS;
+        tls->update_count = 0;
+    }
+    if (++tls->update_count > HOST_TLS_UPDATES_MAX) fail(tls, "TLS failed", "too many new keys");
+}
+
 static void shake_hands(struct host_tls *tls)
 {
     ERR_clear_error();
@@ -115,6 +134,7 @@ static void shake_hands(struct host_tls *tls)
         fail(tls, "its certificate is refused", "certificate revoked");
     } else {
         tls->state = HOST_TLS_OPEN;
+        SSL_set_msg_callback(tls->ssl, on_message);
         tls->is_certified = SSL_get0_peer_certificate(tls->ssl) != NULL;
         if (tls->trust->token != NULL) CHECK(tls->names != NULL);
     }

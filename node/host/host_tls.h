@@ -9,6 +9,9 @@
 
 #define HOST_TLS_HANDSHAKE_MS 5000u
 #define HOST_TLS_HANDSHAKE_SIZE_MAX (32u * KIB) /* of what the other side sends in it */
+/* Messages of TLS itself after the handshake, such as for new keys: few bytes each, and much work for us. */
+#define HOST_TLS_UPDATES_MAX 8u
+#define HOST_TLS_UPDATES_MS 10000u
 #define HOST_TLS_WHY_SIZE 160u
 
 enum host_tls_state {
@@ -26,8 +29,10 @@ struct host_tls {
     char *names; /* which has these, as host_trust_names() gives them. A node always has some. */
     char why[HOST_TLS_WHY_SIZE]; /* it failed */
     uint64_t handshake_size;
-    struct slice input; /* within a call: what OpenSSL has not read yet, */
-    struct buf *wire;   /* and where it writes */
+    uint32_t update_count;
+    uint64_t updates_end_ms; /* when counting them begins anew */
+    struct slice input;      /* within a call: what OpenSSL has not read yet, */
+    struct buf *wire;        /* and where it writes */
 };
 
 /* Gives. Keeps @trust, which may be opened anew in its place. @certify: must the other side show a certificate? Who

@@ -7,6 +7,7 @@ import shutil
 import signal
 import socket
 import ssl
+import struct
 import subprocess
 import time
 import unittest
@@ -14,6 +15,8 @@ import unittest
 import harness
 from certs import NODES, Certs, figure, wait_log
 from harness import Client, Lost, ReplyError, Unsent, wait_until
+
+SO_TIMESTAMP = 29
 
 
 def get(port, path, tls=None, headers="Host: localhost\r\n"):
@@ -29,6 +32,12 @@ def client_hello(context):
     with contextlib.suppress(ssl.SSLWantReadError):
         context.wrap_bio(ssl.MemoryBIO(), wire, server_hostname="localhost").do_handshake()
     return wire.read()
+
+
+def arrival(client):
+    """When the kernel got its next byte."""
+    stamp = socket.socket.recvmsg(client.socket, 1, 64)[1][0][2]
+    return struct.unpack("ll", stamp)
 
 
 def serial(node):
@@ -112,6 +121,30 @@ class Connections(unittest.TestCase):
                 self.assertEqual(node.http("/healthz")[0], 200)
             self.assertRegex(node.log(), r"127.0.0.2:\d+ refused: too many TLS handshakes")
 
+    def test_one_address_cannot_keep_probes_out(self):
+        with harness.Cluster(1) as cluster, contextlib.ExitStack() as stack:
+            for _ in range(80):
+                stack.enter_context(Client(cluster.nodes[0].http_port, source="127.0.0.2"))
+            self.assertEqual(cluster.nodes[0].http("/healthz")[0], 200)
+
+    def test_a_burst_of_handshakes_lets_others_be_served(self):
+        with Certs("node1").cluster(1) as cluster, contextlib.ExitStack() as stack:
+            node = cluster.nodes[0]
+            hello = client_hello(node.tls)
+            callers = [stack.enter_context(Client(node.client_port, 20)) for _ in range(200)]
+            for caller in callers:
+                caller.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+            client = stack.enter_context(node.client())
+            client.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
+            client.call("PING")
+            node.pause()
+            for caller in callers:
+                caller.send_raw(hello)
+            client.send("PING")
+            node.resume()
+            answered = arrival(client)
+            self.assertLess(sum(arrival(caller) < answered for caller in callers), 100)
+
     def test_idle_connections_hold_no_buffers(self):
         if harness.SLOW > 1:
             self.skipTest("a sanitizer keeps what is freed")
@@ -119,11 +152,11 @@ class Connections(unittest.TestCase):
             node = cluster.nodes[0]
             for has_spoken in (False, True):
                 before = node.memory()
-                for _ in range(150):
+                for _ in range(100):
                     client = stack.enter_context(node.client())
                     if has_spoken:
                         client.call("PING")
-                self.assertLess((node.memory() - before) / 150, 24 * 1024)
+                self.assertLess((node.memory() - before) / 100, 24 * 1024)
 
     def test_large_values_reach_a_slow_reader_that_has_sent_its_end(self):
         value = os.urandom(5 << 20)

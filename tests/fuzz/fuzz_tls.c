@@ -2,7 +2,7 @@
  *
  *   0  bytes from the wire, to who accepts or dials: no connection opens, and nothing comes out
  *   1  what a client says after a real handshake: it arrives as it was, at a node, and so do the replies
- *   2  the same with one bit changed on the wire: only a beginning arrives
+ *   2  the same with one bit changed on the wire: only a beginning arrives, as after too many new keys
  *   3  alternative names of a certificate, a line each: a name that is found was one of them, whole
  *   4  a file of authorities: it is taken, or refused in one line */
 #include <stdio.h>
@@ -136,14 +136,20 @@ static void try_talk(struct slice said, uint8_t cut, bool is_damaged)
     }
     CHECK(server.tls->is_certified);
     CHECK(strcmp(server.tls->names, "fuzz") == 0);
+    const uint32_t updates = (cut & 3) == 1 ? cut / 16u : 0;
+    for (uint32_t i = 0; i < updates; i++) {
+        CHECK(SSL_key_update(client.tls->ssl, SSL_KEY_UPDATE_REQUESTED) == 1);
+        CHECK(SSL_do_handshake(client.tls->ssl) == 1);
+    }
+    const bool is_whole = !is_damaged && updates <= HOST_TLS_UPDATES_MAX;
     CHECK(host_tls_send(client.tls, said, &client.wire));
     if (is_damaged) client.wire.data[client.wire.size - 1 - cut % (said.size + 16)] ^= 1;
     host_tls_end(client.tls, &client.wire);
     carry(&client, &server, cut);
-    CHECK(is_damaged ? server.plain.size < said.size : server.plain.size == said.size);
+    CHECK(is_whole ? server.plain.size == said.size : server.plain.size < said.size);
     CHECK(slice_equal(buf_slice(&server.plain), slice_of(said.data, server.plain.size)));
-    CHECK(is_damaged != (server.tls->state == HOST_TLS_ENDED));
-    if (!is_damaged) answer(&server, &client, cut);
+    CHECK(is_whole == (server.tls->state == HOST_TLS_ENDED));
+    if (is_whole) answer(&server, &client, cut);
     end_close(&client);
     end_close(&server);
 }
