@@ -17,20 +17,7 @@ struct net_process {
     uint64_t user_us, system_us; /* of processor time */
 };
 
-/* Argon2id of a password, with one lane. */
-#define NET_HASH_KIB 19456u
-#define NET_HASH_PASSES 2u
-#define NET_SALT_SIZE 16u
-#define NET_HASH_SIZE 32u
-struct net_hash {
-    uint8_t *plain; /* The host overwrites it. */
-    uint64_t size;
-    uint8_t salt[NET_SALT_SIZE];
-    uint8_t hash[NET_HASH_SIZE];
-    bool is_done;          /* Set on the core's thread, and a turn follows. */
-    bool has_failed;       /* for lack of memory */
-    struct net_hash *next; /* the host's */
-};
+struct password_work; /* node/users/password.h */
 
 struct net {
     void *context;
@@ -50,7 +37,7 @@ struct net {
     /* From now on lines below this level are left out; NULL: the level stays. */
     void (*log_level)(void *context, int level);
     /* Users. The host keeps @job until it is done. */
-    void (*hash)(void *context, struct net_hash *job);
+    void (*hash)(void *context, struct password_work *job);
     /* These may be NULL: what nobody can guess; an event for the audit log, as fields of a JSON object; memory holds
      * secrets from here on; aclfile is read again, or @message says why not. */
     void (*random)(void *context, uint8_t *bytes, uint64_t size);

@@ -52,7 +52,7 @@ static uint32_t categories_of(const struct command *command, const struct subcom
     if (is_any(command, OF_OPERATORS)) return admin | speed;
     const bool is_admin = part != NULL ? (part->flags & SUBCOMMAND_ADMIN) != 0
                                        : is_any(command, "role");
-    const bool reads = (flags & (CMD_READ | CMD_BLOCKS)) == CMD_READ ||
+    const bool reads = (flags & (CMD_READ | CMD_LEADER)) == CMD_READ ||
                        is_any(command, "kv.watch") ||
                        (part != NULL && (part->flags & SUBCOMMAND_KEY) != 0);
     return kind_of(command, part) | speed | (is_admin ? admin : 0) | category_if(reads, "read") |

@@ -1,7 +1,7 @@
 /* cmd_acl.h - what the commands about users share with others.
  *
  * ACL SETUSER and DELUSER begin on the node that the client talks to, which hashes the passwords. Then they become the
- * internal command ACL_CHANGE, with the same arguments but # and ! in place of > and <, which the leader carries out. */
+ * internal command ACL_CHANGE, with the same arguments but # and ! in place of > and <, for the leader. */
 #ifndef KV_COMMANDS_CMD_ACL_H
 #define KV_COMMANDS_CMD_ACL_H
 

@@ -119,7 +119,7 @@ void host_guard_reload(const struct config *fresh)
 
 /* ---- what the core calls ---------------------------------------------------------------------------------- */
 
-static void hash(void *context, struct net_hash *job)
+static void hash(void *context, struct password_work *job)
 {
     keep_secret(context);
     host_hash_submit(job);

@@ -6,7 +6,7 @@
 
 #define THREADS 2u
 
-STATIC_CHECK(NET_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium takes no other");
+STATIC_CHECK(PASSWORD_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium takes no other");
 
 static struct {
     uv_async_t async;
@@ -14,8 +14,8 @@ static struct {
     uv_cond_t work;
     uv_thread_t threads[THREADS];
     uint32_t thread_count;
-    struct net_hash *first, *last; /* that wait */
-    struct net_hash *computed;     /* and those that the loop has not heard of */
+    struct password_work *first, *last; /* that wait */
+    struct password_work *computed;     /* and those that the loop has not heard of */
     bool is_ending;
 } pool;
 
@@ -26,12 +26,12 @@ static void work(void *argument)
     for (;;) {
         while (pool.first == NULL && !pool.is_ending) uv_cond_wait(&pool.work, &pool.mutex);
         if (pool.is_ending) break;
-        struct net_hash *job = pool.first;
+        struct password_work *job = pool.first;
         pool.first = job->next;
         uv_mutex_unlock(&pool.mutex);
         job->has_failed = crypto_pwhash(job->hash, sizeof job->hash, (const char *)job->plain,
-                                        job->size, job->salt, NET_HASH_PASSES,
-                                        (size_t)NET_HASH_KIB * 1024,
+                                        job->size, job->salt, PASSWORD_HASH_PASSES,
+                                        (size_t)PASSWORD_HASH_KIB * 1024,
                                         crypto_pwhash_ALG_ARGON2ID13) != 0;
         sodium_memzero(job->plain, job->size);
         uv_mutex_lock(&pool.mutex);
@@ -59,7 +59,7 @@ void host_hash_start(uv_loop_t *loop)
     CHECK(uv_async_init(loop, &pool.async, on_computed) == 0);
 }
 
-void host_hash_submit(struct net_hash *job)
+void host_hash_submit(struct password_work *job)
 {
     if (pool.thread_count < THREADS &&
         uv_thread_create(&pool.threads[pool.thread_count], work, NULL) == 0)

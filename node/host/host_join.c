@@ -84,7 +84,11 @@ static enum err ask_until_admitted(const struct config *config, uint64_t directo
         const char *text = without_code(why);
         if (strncmp(said, text, sizeof said - 1) != 0) pace = (struct pace){0};
         if (pace_due(&pace, uv_hrtime() / 1000000, SAY_AGAIN_MS, SAY_AGAIN_MAX_MS)) {
-            host_log_printf(2, "waiting to join: %s", text);
+            const bool is_login = strstr(text, "NOAUTH") != NULL ||
+                                  strstr(text, "WRONGPASS") != NULL ||
+                                  strstr(text, "NOPERM") != NULL;
+            host_log_printf(2, "waiting to join: %s%s", text,
+                            is_login ? " (see the options join-user and join-password)" : "");
             (void)snprintf(said, sizeof said, "%s", text);
         }
         uv_sleep(ASK_AGAIN_MS); /* Signals end the wait (host_signal.h). */

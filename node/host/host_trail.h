@@ -1,4 +1,4 @@
-/* host_trail.h - where the audit log (node/users/trail.h) is written: a file, or standard error. One for each process. */
+/* host_trail.h - where the audit log (node/users/trail.h) is written: a file, or standard error. */
 #ifndef KV_HOST_HOST_TRAIL_H
 #define KV_HOST_HOST_TRAIL_H
 

@@ -2,6 +2,7 @@
 
 #include <sodium.h>
 
+#include "node/core_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -10,8 +11,8 @@
 #define SALT_LETTERS 22u
 #define HASH_LETTERS 43u
 
-STATIC_CHECK(NET_HASH_KIB == 19456 && NET_HASH_PASSES == 2, "ARGON_HEAD names them");
-STATIC_CHECK(NET_HASH_SIZE == crypto_hash_sha256_BYTES, "both kinds fit");
+STATIC_CHECK(PASSWORD_HASH_KIB == 19456 && PASSWORD_HASH_PASSES == 2, "ARGON_HEAD names them");
+STATIC_CHECK(PASSWORD_HASH_SIZE == crypto_hash_sha256_BYTES, "both kinds fit");
 
 /* ---- as text ---------------------------------------------------------------------------------------------- */
 
@@ -26,30 +27,32 @@ bool password_parse(struct slice text, struct password *password)
 {
     const char *at = (const char *)text.data;
     const size_t head = sizeof ARGON_HEAD - 1;
-    *password = (struct password){.is_argon = text.size != 2 * NET_HASH_SIZE};
+    *password = (struct password){.is_argon = text.size != 2 * PASSWORD_HASH_SIZE};
     if (!password->is_argon) {
         for (uint64_t i = 0; i < text.size; i++) {
             if (memchr("0123456789abcdef", at[i], 16) == NULL) return false;
         }
-        return sodium_hex2bin(password->hash, NET_HASH_SIZE, at, text.size, NULL, NULL, NULL) == 0;
+        return sodium_hex2bin(password->hash, PASSWORD_HASH_SIZE, at, text.size, NULL, NULL,
+                              NULL) == 0;
     }
     if (text.size != head + SALT_LETTERS + 1 + HASH_LETTERS) return false;
     return memcmp(at, ARGON_HEAD, head) == 0 && at[head + SALT_LETTERS] == '$' &&
-           from_base64(at + head, SALT_LETTERS, password->salt, NET_SALT_SIZE) &&
-           from_base64(at + head + SALT_LETTERS + 1, HASH_LETTERS, password->hash, NET_HASH_SIZE);
+           from_base64(at + head, SALT_LETTERS, password->salt, PASSWORD_SALT_SIZE) &&
+           from_base64(at + head + SALT_LETTERS + 1, HASH_LETTERS, password->hash,
+                       PASSWORD_HASH_SIZE);
 }
 
 void password_print(const struct password *password, struct buf *out)
 {
-    char text[2 * NET_HASH_SIZE + 1];
+    char text[2 * PASSWORD_HASH_SIZE + 1];
     if (!password->is_argon) {
-        buf_text(out, sodium_bin2hex(text, sizeof text, password->hash, NET_HASH_SIZE));
+        buf_text(out, sodium_bin2hex(text, sizeof text, password->hash, PASSWORD_HASH_SIZE));
         return;
     }
     buf_text(out, ARGON_HEAD);
-    buf_text(out, sodium_bin2base64(text, sizeof text, password->salt, NET_SALT_SIZE, BASE64));
+    buf_text(out, sodium_bin2base64(text, sizeof text, password->salt, PASSWORD_SALT_SIZE, BASE64));
     buf_u8(out, '$');
-    buf_text(out, sodium_bin2base64(text, sizeof text, password->hash, NET_HASH_SIZE, BASE64));
+    buf_text(out, sodium_bin2base64(text, sizeof text, password->hash, PASSWORD_HASH_SIZE, BASE64));
 }
 
 void password_sha256(struct slice plain, struct password *password)
@@ -60,7 +63,7 @@ void password_sha256(struct slice plain, struct password *password)
 
 bool password_equal(const struct password *a, const struct password *b)
 {
-    return a->is_argon == b->is_argon && sodium_memcmp(a->hash, b->hash, NET_HASH_SIZE) == 0;
+    return a->is_argon == b->is_argon && sodium_memcmp(a->hash, b->hash, PASSWORD_HASH_SIZE) == 0;
 }
 
 void password_wipe(struct slice plain)
@@ -110,13 +113,14 @@ void passwords_random(struct passwords *passwords, uint8_t *bytes, uint64_t size
 
 void passwords_salt(const struct passwords *passwords, struct slice name, uint8_t *salt)
 {
-    keyed(passwords, FOR_SALT, slice_text(""), name, salt, NET_SALT_SIZE);
+    keyed(passwords, FOR_SALT, slice_text(""), name, salt, PASSWORD_SALT_SIZE);
 }
 
 static void prove(const struct passwords *passwords, const uint8_t *salt, struct slice plain,
                   uint8_t *proof)
 {
-    keyed(passwords, FOR_PROOF, slice_of(salt, NET_SALT_SIZE), plain, proof, PASSWORD_PROOF_SIZE);
+    keyed(passwords, FOR_PROOF, slice_of(salt, PASSWORD_SALT_SIZE), plain, proof,
+          PASSWORD_PROOF_SIZE);
 }
 
 bool passwords_recognise(const struct passwords *passwords, const struct password *password,
@@ -171,7 +175,7 @@ enum passwords_state passwords_hash(struct passwords *passwords, struct slice pl
         *job = (struct password_job){
             .is_used = true, .work = {.plain = mem_alloc(plain.size + 1), .size = plain.size}};
         if (plain.size > 0) memcpy(job->work.plain, plain.data, plain.size);
-        memcpy(job->work.salt, password->salt, NET_SALT_SIZE);
+        memcpy(job->work.salt, password->salt, PASSWORD_SALT_SIZE);
         memcpy(job->proof, password->proof, PASSWORD_PROOF_SIZE);
         passwords->hash_count++;
         passwords->net->hash(passwords->net->context, &job->work);
@@ -182,7 +186,7 @@ enum passwords_state passwords_hash(struct passwords *passwords, struct slice pl
         job->is_used = false;
         return PASSWORDS_FULL;
     }
-    memcpy(password->hash, job->work.hash, NET_HASH_SIZE);
+    memcpy(password->hash, job->work.hash, PASSWORD_HASH_SIZE);
     password->is_argon = password->has_proof = true;
     return PASSWORDS_DONE;
 }

@@ -9,17 +9,33 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/net.h"
 #include "storage/base/bytes.h"
 
 #define PASSWORD_QUEUE_MAX 64u /* jobs that are not done */
 #define PASSWORD_JOBS_MAX 192u /* with those whose result may still be fetched */
 #define PASSWORD_PROOF_SIZE 32u
 
+struct net;
+
+/* Argon2id of a password, with one lane: what the host is given. */
+#define PASSWORD_HASH_KIB 19456u
+#define PASSWORD_HASH_PASSES 2u
+#define PASSWORD_SALT_SIZE 16u
+#define PASSWORD_HASH_SIZE 32u
+struct password_work {
+    uint8_t *plain; /* The host overwrites it. */
+    uint64_t size;
+    uint8_t salt[PASSWORD_SALT_SIZE];
+    uint8_t hash[PASSWORD_HASH_SIZE];
+    bool is_done;               /* Set on the core's thread, and a turn follows. */
+    bool has_failed;            /* for lack of memory */
+    struct password_work *next; /* the host's */
+};
+
 struct password {
     bool is_argon;
-    uint8_t salt[NET_SALT_SIZE];
-    uint8_t hash[NET_HASH_SIZE];
+    uint8_t salt[PASSWORD_SALT_SIZE];
+    uint8_t hash[PASSWORD_HASH_SIZE];
     /* Somebody has logged in with it on this node: the next one is compared with this, which takes a microsecond. It
      * is keyed by a secret of this process, and never leaves its memory. */
     bool has_proof;
@@ -27,7 +43,7 @@ struct password {
 };
 
 struct password_job {
-    struct net_hash work;
+    struct password_work work;
     bool is_used;
     uint8_t proof[PASSWORD_PROOF_SIZE];
     uint64_t asked_ms; /* last */

@@ -6,7 +6,7 @@
  *   user:NAME \0 RULES    u64 the version that made it
  *   users                 u64 version: counts the changes
  *
- * What is applied may go back: after a start, in a quarantine. The users must not, or a closed cluster would be open for
+ * What is applied may go back: after a start, in a quarantine. The users must not, or a closed node would be open for
  * a while. So the file `users` (node/setup/sealed.h) has the newest version that this node has seen, as a u64. Until it
  * has that again, or is sure to be up to date, nobody of the log is let in. */
 #ifndef KV_USERS_USERS_H
@@ -67,7 +67,7 @@ void users_propose(const struct users *users, struct shard *shard, const struct 
                    const struct user *after);
 void users_count_change(const struct users *users, struct shard *shard);
 
-/* users_file.c: the users of the options aclfile, whose bytes are @file, and requirepass take the place of those before.
+/* users_file.c: the users of the options aclfile, whose bytes are @file, and requirepass replace those before.
  * ERR_INVALID: nothing has changed, and @message says why. */
 enum err users_configure(struct users *users, struct slice file, const char *requirepass,
                          char *message);

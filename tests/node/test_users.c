@@ -96,9 +96,9 @@ TEST(users, failures_are_paced_and_hold_up_no_other_name)
     fixture_close(&f);
 }
 
-static struct net_hash *held_job;
+static struct password_work *held_job;
 
-static void hold_hash(void *context, struct net_hash *job)
+static void hold_hash(void *context, struct password_work *job)
 {
     (void)context;
     held_job = job;
@@ -180,7 +180,7 @@ TEST(users, leader_refuses_what_a_follower_with_old_rules_forwards)
     EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app resetkeys\r\n", 30), "+OK\r\n");
     EXPECT_TEXT(trio_ask(&trio, 1, "SET k 2\r\n", 10), "");
     EXPECT_EQ(trio.members[1].core->users.version, 1);
-    trio.members[0].to[1].rate = 0;
+    trio.members[0].to[1].rate = MIB;
     trio_run(&trio, 100);
     EXPECT_TEXT(heard(&trio, 1), NOKEY);
     EXPECT_EQ(trio.members[0].core->denials.totals[DENIAL_KEY], 1);

@@ -2,11 +2,11 @@
 #ifndef KV_TESTS_SIM_SIM_HASH_H
 #define KV_TESTS_SIM_SIM_HASH_H
 
-#include "node/net.h"
+#include "node/users/password.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hash.h"
 
-static inline void sim_hash(void *context, struct net_hash *job)
+static inline void sim_hash(void *context, struct password_work *job)
 {
     (void)context;
     put_u64(job->hash, hash64_seeded(job->plain, job->size, get_u64(job->salt)));

@@ -1,0 +1,199 @@
+#!/usr/bin/env python3
+"""A cluster that needs a log-in stays closed whatever happens to its nodes, keeps its secrets, and says who did what."""
+
+import json
+import os
+import pathlib
+import signal
+import unittest
+
+import harness
+from certs import wait_log
+from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Cluster, Lost, ReplyError, wait_until
+
+ROOT, SECRET = "root-1b6f0c7e", "app-93d2a4c8"
+
+
+def as_user(node, login, *command):
+    """The reply to the command, or the code of the first error."""
+    with node.client(10) as client:
+        replies = client.pipeline([("AUTH", *login), command] if login else [command])
+    return next((reply.code for reply in replies if isinstance(reply, ReplyError)), replies[-1])
+
+
+def wait_for(node, login, expected, *command):
+    wait_until(f"{node.name} answers {expected}", lambda: as_user(node, login, *command) == expected)
+
+
+def close(cluster):
+    wait_for(cluster.nodes[0], (), "OK", "ACL", "SETUSER", "app", "on", ">" + SECRET, "~app:*", "+@all", "-@admin")
+    cluster.nodes[0].call("CONFIG", "SET", "requirepass", ROOT)
+    for node in cluster.nodes:
+        wait_for(node, (), "NOAUTH", "PING")
+
+
+def files_of(folder):
+    return [path for path in pathlib.Path(folder).rglob("*") if path.is_file()]
+
+
+class StaysClosed(unittest.TestCase):
+    def expect_closed_from_the_start(self, node):
+        def knows_users():
+            answer = as_user(node, (), "CONFIG", "GET", "name")
+            self.assertIn(answer, ("NOAUTH", "LOADING"))
+            return answer == "NOAUTH"
+        wait_until(f"{node.name} knows the users", knows_users, 30, 0.002)
+        wait_for(node, ("app", SECRET), "OK", "SET", "app:1", 1)
+
+    def test_after_a_crash_a_loss_and_a_join(self):
+        with Cluster(**SMALL, election_timeout=400) as cluster:
+            close(cluster)
+            first, second, third = cluster.nodes
+            for node in cluster.nodes:
+                node.kill()
+            for path in files_of(os.path.join(first.data, "shard-0000")):
+                if path.suffix == ".log":
+                    path.unlink()
+            pathlib.Path(second.data, "users").write_bytes(b"damaged")
+            first.start()
+            wait_for(first, (), "LOADING", "PING")
+            for node in (second, third):
+                node.start()
+            for node in cluster.nodes:
+                self.expect_closed_from_the_start(node)
+            joiner = cluster.joiner("node4").start()
+            wait_log(joiner, "join-password")
+            joiner.kill()
+            add = ("KV.MEMBER", "ADD", "node4", f"127.0.0.1:{joiner.peer_port}", "LEARNER")
+            wait_until("it is expected", lambda: isinstance(as_user(third, (ROOT,), *add), list))
+            self.expect_closed_from_the_start(joiner.start({"join-password": ROOT}))
+
+    def test_after_a_restore(self):
+        with Cluster(1, **SMALL) as cluster:
+            node, backup = cluster.nodes[0], os.path.join(cluster.directory, "backup")
+            close(cluster)
+            self.assertEqual(0, cluster.kvctl("--pass", ROOT, "backup", "save", backup).returncode)
+            node.kill()
+            listing = cluster.kvctl("dump", "--values", backup, *files_of(os.path.join(node.data, "shard-0000"))).stdout
+            self.assertIn("user:app", listing)
+            self.assertNotIn("argon2", listing)
+            node.data += "-restored"
+            done = cluster.kvctl("backup", "restore", backup, "--data", node.data, "--name", node.name,
+                                 "--peer", f"127.0.0.1:{node.peer_port}")
+            self.assertEqual(0, done.returncode, done)
+            self.expect_closed_from_the_start(node.start())
+
+
+class Options(unittest.TestCase):
+    def test_users_of_a_file_hold_through_a_leader_without_it(self):
+        with Cluster(**SMALL) as cluster:
+            node, path = cluster.followers()[0], pathlib.Path(cluster.directory, "users.acl")
+            node.call("MSET", "a:1", 1, "b:1", 1)
+            node.kill()
+            path.write_bytes(f"# ours\r\nuser app on >{SECRET} ~a:* +@read +hget # why\r\n".encode("utf-16"))
+            node.start({"aclfile": path, "requirepass": ROOT})
+            wait_for(node, ("app", SECRET), b"1", "GET", "a:1")
+            self.assertNotIn(ROOT, pathlib.Path(f"/proc/{node.process.pid}/cmdline").read_text())
+            self.assertEqual("ERR", as_user(node, (ROOT,), "ACL", "DELUSER", "app"))
+            client = self.enterContext(node.client())
+            client.call("AUTH", "app", SECRET)
+            self.assertEqual([b"a:1"], client.call("SCAN", 0, "COUNT", 99)[1])
+            path.write_text(f"\ufeffuser app on >{SECRET} ~b:* +@read")
+            node.process.send_signal(signal.SIGHUP)
+            wait_until("the rules hold", lambda: client.call("SCAN", 0, "COUNT", 99)[1] == [b"b:1"])
+            path.write_text(f"\nuser app on {SECRET}\n")
+            node.process.send_signal(signal.SIGHUP)
+            wait_log(node, "users.acl: line 2: ")
+            self.assertEqual(b"1", client.call("GET", "b:1"))
+            path.write_text("")
+            self.assertEqual("OK", as_user(node, (ROOT,), "ACL", "LOAD"))
+            self.assertRaises(Lost, client.call, "PING")
+            self.assertEqual(EXIT_CLEAN, node.terminate())
+            path.unlink()
+            self.assertEqual(EXIT_CONFIG, node.start({"aclfile": path}).wait_exit())
+            self.assertNotIn(SECRET, node.log())
+
+    def test_requirepass_lets_in_who_has_locked_everybody_out(self):
+        with Cluster(1, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            node.call("ACL", "SETUSER", "default", "off")
+            node.kill()
+            node.start({"requirepass": ROOT})
+            wait_for(node, (ROOT,), "OK", "ACL", "SETUSER", "admin", "on", ">" + SECRET, "+@all")
+            self.assertEqual("PONG", as_user(node, ("admin", SECRET), "PING"))
+
+
+class Strangers(unittest.TestCase):
+    def test_they_keep_nobody_out_and_are_closed(self):
+        with Cluster(1, **SMALL, max_connections=80, handshake_timeout=3000) as cluster:
+            node = cluster.nodes[0]
+            close(cluster)
+            crowd = [self.enterContext(node.client(10)) for _ in range(100)]
+            value = "x" * 60_000  # right behind AUTH, and more than a stranger may send
+            self.assertEqual("OK", as_user(node, ("app", SECRET), "SET", "app:1", value))
+            self.assertEqual("NOAUTH", as_user(node, (), "SET", "app:1", value))
+            for stranger in crowd:
+                self.assertRaisesRegex(Lost, "closed by the server|reset", stranger.read)
+
+    def test_pool_logs_in_with_one_hash(self):
+        with Cluster(1, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            close(cluster)
+            node.kill()
+            wait_for(node.start(), (), "NOAUTH", "PING")
+            pool = [self.enterContext(node.client(10)) for _ in range(300)]
+            for client in pool:
+                client.send("AUTH", "app", SECRET)
+            self.assertEqual({"OK"}, {client.read() for client in pool})
+            self.assertIn(b"password_hashes:1\r\n", pool[0].call("INFO", "security"))
+
+
+class Audit(unittest.TestCase):
+    def test_events_are_json_and_no_secret_is_kept_anywhere(self):
+        name = 'x"\n\x1b[2J\u00e4\U0001f600'
+        cluster = Cluster(**SMALL, slowlog_log_slower_than=0, log_level="debug", election_timeout=2000)
+        for node in cluster.nodes:
+            node.options["audit"] = pathlib.Path(node.directory, "audit")
+
+        def events(node):
+            lines = [json.loads(line) for line in node.options["audit"].read_text("ascii").splitlines()]
+            self.assertTrue(all(line["address"].startswith("127.0.0.1:") for line in lines if "user" in line))
+            return [(line["event"], line.get("user"), " ".join(line.get("command", ())), line["outcome"]) for line in lines]
+
+        with cluster:
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            close(cluster)
+            as_user(follower, (name.encode() + b"\xff", SECRET), "PING")
+            as_user(follower, ("app", SECRET), "ACL", "SETUSER", "app", ">" + ROOT)
+            with follower.client() as client:
+                client.pipeline([("HELLO", 2, "AUTH", "default", ROOT), ("ACL", "SETUSER", "new", "on", ">" + SECRET),
+                                 ("ACL", "SETUSER", "new", SECRET), ("CONFIG", "SET", "park", 1, "requirepass", ROOT),
+                                 ("MULTI",), ("CONFIG", "SET", "park", 3000), ("EXEC",), ("KV.MEMBER", "REMOVE", "nobody")])
+            cluster.kvctl("--pass", ROOT, "backup", "save", os.path.join(cluster.directory, "backup"))
+            for event in (("login", name + "\\xff", "", "WRONGPASS"), ("login", "app", "", "ok"),
+                          ("users", "app", "ACL SETUSER app", "NOPERM"), ("config", "default", "CONFIG SET park 3000", "ok"),
+                          ("members", "default", "KV.MEMBER REMOVE nobody", "forwarded")):
+                self.assertIn(event, events(follower))
+            self.assertIn(("users", "default", "ACL SETUSER new on (redacted)", "ok"), events(leader))
+            self.assertIn("backup", [event[0] for node in cluster.nodes for event in events(node)])
+            follower.options["audit"].rename(os.path.join(follower.directory, "audit.1"))
+            follower.process.send_signal(signal.SIGHUP)
+            wait_until("a new file", lambda: events(follower) == [("config", None, "SIGHUP", "ok")])
+            told = repr([as_user(node, (ROOT,), *command.split()) for node in cluster.nodes
+                         for command in ("SLOWLOG GET 999", "CLIENT LIST", "CONFIG GET *", "ACL LOG", "ACL LIST", "INFO all")])
+            self.assertIn("(redacted)", told)
+            for node in cluster.nodes:
+                node.kill()
+            kept = b"".join(path.read_bytes() for path in files_of(cluster.directory)) + told.encode()
+            self.assertEqual([], [secret for secret in (ROOT, SECRET) if secret.encode() in kept])
+
+    def test_lines_that_a_full_disk_refuses_go_to_the_log(self):
+        with Cluster(1, start=False, audit="/dev/full", requirepass=ROOT) as cluster:
+            node = cluster.nodes[0].start()
+            wait_for(node, (ROOT,), "PONG", "PING")
+            self.assertIn("audit: the file cannot be written", node.log())
+            self.assertIn('"event":"login"', node.log())
+
+
+if __name__ == "__main__":
+    harness.main()
