@@ -77,7 +77,8 @@ static bool has_feed(const struct user_selector *selector, const struct call *ca
 /* Clients of Sentinel learn there who leads. */
 static bool is_of_sentinel(struct slice channel)
 {
-    return manual_lists("+switch-master +replica-reconf-done +slave-reconf-done +sentinel",
+    return manual_lists("+switch-master +replica-reconf-done +slave-reconf-done +sentinel +slave "
+                        "switch-master [-+]sdown [-+]odown",
                         channel);
 }
 

@@ -34,7 +34,7 @@ class LikeRedis(unittest.TestCase):
                 asked = [("ACL", "SETUSER", "u", "reset", *rules), *(("ACL", "DRYRUN", "u", *one) for one in COMMANDS)]
                 for command, *replies in zip(asked, theirs.pipeline(asked), ours.pipeline(asked)):
                     # The words of a refusal differ between versions of Redis.
-                    verdicts = [str(one) if isinstance(one, ReplyError) else one == "OK" for one in replies]
+                    verdicts = [str(one).split("': ")[0] if isinstance(one, ReplyError) else one == "OK" for one in replies]
                     self.assertEqual(*verdicts, (rules, command, replies))
 
 
