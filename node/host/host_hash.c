@@ -1,10 +1,12 @@
 #include "node/host/host_hash.h"
 
 #include <sodium.h>
+#include <sys/resource.h>
 
 #include "storage/base/check.h"
 
 #define THREADS 2u
+#define NICER 10
 
 STATIC_CHECK(PASSWORD_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium takes no other");
 
@@ -22,6 +24,8 @@ static struct {
 static void work(void *argument)
 {
     (void)argument;
+    /* Of this thread alone, on Linux: who is logged in goes first. Only a wish. */
+    (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICER);
     uv_mutex_lock(&pool.mutex);
     for (;;) {
         while (pool.first == NULL && !pool.is_ending) uv_cond_wait(&pool.work, &pool.mutex);

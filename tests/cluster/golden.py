@@ -64,6 +64,10 @@ def pack(folder, path):
                 archive.addfile(info, io.BytesIO(data))
 
 
+def has_users(path):
+    return os.path.basename(path) not in ("v1.tar.gz", "v2.tar.gz", "v3.tar.gz")
+
+
 def main():
     if len(sys.argv) != 3:
         print(__doc__, file=sys.stderr)
@@ -78,6 +82,8 @@ def main():
                 assert not isinstance(reply, harness.ReplyError), reply
             if "v1." not in sys.argv[2]:
                 client.call("KV.COMPACT")
+            if has_users(sys.argv[2]):
+                client.call("ACL", "SETUSER", "app", "on", ">golden", "~last", "+@read")
         time.sleep(2.5)  # for what goes on in the background
         with node.client(20) as client:
             client.call("SET", "last", "not marked")

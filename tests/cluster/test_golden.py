@@ -46,6 +46,10 @@ class Golden(unittest.TestCase):
                 way()
                 node.start().wait_serving()
                 self.expect_content(node, more)
+            if golden.has_users(path):
+                with node.client() as client:
+                    replies = client.pipeline([("AUTH", "app", "golden"), ("GET", "last"), ("GET", "more")])
+                self.assertEqual(["OK", b"not marked", "NOPERM"], [getattr(one, "code", one) for one in replies])
 
     def test_u8_directories_of_every_version(self):
         paths = sorted(glob.glob(os.path.join(FOLDER, "v*.tar.gz")))

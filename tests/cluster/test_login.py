@@ -4,12 +4,13 @@
 import json
 import os
 import pathlib
+import select
 import signal
 import unittest
 
 import harness
 from certs import wait_log
-from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Cluster, Lost, ReplyError, wait_until
+from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Client, Cluster, Lost, ReplyError, wait_until
 
 ROOT, SECRET = "root-1b6f0c7e", "app-93d2a4c8"
 
@@ -134,6 +135,23 @@ class Strangers(unittest.TestCase):
             self.assertEqual("NOAUTH", as_user(node, (), "SET", "app:1", value))
             for stranger in crowd:
                 self.assertRaisesRegex(Lost, "closed by the server|reset", stranger.read)
+
+    def test_f18_writes_do_not_wait_for_hashes(self):
+        with Cluster(1, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            close(cluster)
+            writer = self.enterContext(node.client())
+            writer.call("AUTH", "app", SECRET)
+            before = node.memory()
+            crowd = [self.enterContext(Client(node.client_port, source=f"127.0.1.{n}")) for n in range(1, 201)]
+            for number, client in enumerate(crowd):
+                client.send("AUTH", f"user{number}", "wrong")
+            for number in range(5):
+                self.assertEqual("OK", writer.call("SET", "app:1", number))
+            self.assertLess(node.memory() - before, (64 << 20) * harness.SLOW)
+            answered = select.select([client.socket for client in crowd], [], [], 0)[0]
+            self.assertLess(len(answered), len(crowd), "the writes came after all hashes")
+            self.assertIn("TRYAGAIN", {client.read().code for client in crowd if client.socket in answered})
 
     def test_pool_logs_in_with_one_hash(self):
         with Cluster(1, **SMALL) as cluster:
