@@ -31,7 +31,8 @@
  * that each gets on. */
 #define HOST_TURN_SIZE (1u * MIB)
 #define HOST_READ_LATE_SIZE (4u * KIB)
-#define HOST_HANDSHAKES_CLIENT_MAX 512u /* at a time */
+/* At a time. Some clients open a thousand connections before they finish the first handshake. */
+#define HOST_HANDSHAKES_CLIENT_MAX 1536u
 #define HOST_HANDSHAKES_PEER_MAX 64u
 
 enum host_face {

@@ -128,6 +128,9 @@ static void shake_hands(struct host_tls *tls)
     const int result = SSL_do_handshake(tls->ssl);
     if (tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
         fail(tls, "TLS failed", "its handshake is too long");
+    } else if (SSL_want_read(tls->ssl) && SSL_get_state(tls->ssl) == TLS_ST_SR_CLNT_HELLO) {
+        /* OpenSSL would hold the 128 KiB that nine bytes can announce. It waits elsewhere for a record's rest. */
+        fail(tls, "TLS failed", "its ClientHello is longer than its record");
     } else if (result != 1) {
         if (SSL_get_error(tls->ssl, result) != SSL_ERROR_WANT_READ) fail_as_told(tls);
     } else if (host_tls_is_revoked(tls)) { /* since it was verified */

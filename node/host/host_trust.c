@@ -133,7 +133,8 @@ static const char *read_pem(const char *path, BIO *pem)
     struct buf room = {0};
     struct slice text = {0};
     const char *why = read_file(path, &bytes);
-    if (why == NULL && bytes.data[0] == DER_BYTE && !has(buf_slice(&bytes), "-----BEGIN")) {
+    if (why == NULL && bytes.size > 0 && bytes.data[0] == DER_BYTE &&
+        !has(buf_slice(&bytes), "-----BEGIN")) {
         why = "it is DER or PKCS#12, not PEM: convert it, as by `openssl x509 -inform der`";
     }
     if (why == NULL) why = input_decode(buf_slice(&bytes), &room, &text);

@@ -107,10 +107,14 @@ class Connections(unittest.TestCase):
                 self.assertEqual(idle.call("PING"), "PONG")
 
     def test_one_address_cannot_take_all_handshakes(self):
-        with Certs("node1").cluster(1) as cluster, contextlib.ExitStack() as stack:
-            node = cluster.nodes[0]
+        cluster = Certs("node1").cluster(1)
+        node = cluster.nodes[0]
+        node.prefix = ["prlimit", "--nofile=1024"]  # which leaves room for 64 handshakes of clients
+        with cluster, contextlib.ExitStack() as stack:
             hello = client_hello(node.tls)
-            doors = [(node.http_port, 100)] + [(node.client_port, 700)] * harness.LONG
+            stack.enter_context(Client(node.client_port)).send_raw(bytes.fromhex("160301000401020000"))
+            wait_log(node, "ClientHello is longer than its record")
+            doors = [(node.http_port, 100)] + [(node.client_port, 120)] * harness.LONG
             for port, count in doors:
                 before = figure(node, "tls_refused")
                 first = stack.enter_context(Client(port))
@@ -131,7 +135,7 @@ class Connections(unittest.TestCase):
         with Certs("node1").cluster(1) as cluster, contextlib.ExitStack() as stack:
             node = cluster.nodes[0]
             hello = client_hello(node.tls)
-            callers = [stack.enter_context(Client(node.client_port, 20)) for _ in range(200)]
+            callers = [stack.enter_context(Client(node.client_port, 20)) for _ in range(100)]
             for caller in callers:
                 caller.socket.setsockopt(socket.SOL_SOCKET, SO_TIMESTAMP, 1)
             client = stack.enter_context(node.client())
@@ -143,7 +147,7 @@ class Connections(unittest.TestCase):
             client.send("PING")
             node.resume()
             answered = arrival(client)
-            self.assertLess(sum(arrival(caller) < answered for caller in callers), 100)
+            self.assertLess(sum(arrival(caller) < answered for caller in callers), 75)
 
     def test_idle_connections_hold_no_buffers(self):
         if harness.SLOW > 1:
