@@ -191,6 +191,7 @@ static bool may_go(const struct sim *sim, uint32_t node)
 /* A disk may be lost for good while all others have what was acknowledged, or will have. */
 static bool may_lose_disk(struct sim *sim)
 {
+    if (sim_member_has_lost(sim)) return false; /* It stands where its successor will. */
     for (uint32_t i = 0; i < sim->node_count; i++) {
         if (sim_disk_exists(&sim->nodes[i].disk, "shard-0000/QUARANTINE")) return false;
     }
