@@ -41,7 +41,7 @@ TEST(subcommand, rows_are_in_order_and_belong_to_commands)
         if (before != NULL) EXPECT_TRUE(subcommand_find(command, slice_text("help")) != NULL);
         EXPECT_TRUE(subcommand_find(command, slice_text("")) == NULL);
     }
-    EXPECT_EQ(containers, 12);
+    EXPECT_EQ(containers, 13);
     EXPECT_TRUE(rows > 80);
 }
 
@@ -121,7 +121,7 @@ TEST(subcommand, command_tells_of_them)
     fixture_open(&fixture);
     EXPECT_TEXT(fixture_say(&fixture, "COMMAND INFO config|set"),
                 "*1\r\n*10\r\n$10\r\nconfig|set\r\n:-4\r\n*3\r\n+admin\r\n+loading\r\n+stale\r\n"
-                ":0\r\n:0\r\n:0\r\n*3\r\n+@admin\r\n+@dangerous\r\n+@slow\r\n"
+                ":0\r\n:0\r\n:0\r\n*3\r\n+@admin\r\n+@slow\r\n+@dangerous\r\n"
                 "*2\r\n$24\r\nrequest_policy:all_nodes\r\n$29\r\nresponse_policy:all_succeeded\r\n"
                 "*0\r\n*0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "COMMAND INFO cluster|meet get|x config|"),
