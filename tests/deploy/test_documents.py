@@ -13,7 +13,7 @@ import harness  # noqa: E402
 
 # Shown with an example instead of a default, which depends on the machine.
 EXAMPLES = {"name", "cluster", "advertise-client", "advertise-cluster-client", "advertise-peer",
-            "internal-clients"}
+            "advertise-tls-client", "advertise-tls-cluster-client", "internal-clients"}
 # Shown without a value: any word would be a password.
 SECRETS = {"requirepass", "join-password", "http-password"}
 NOT_YET = {"join"}
