@@ -5,6 +5,7 @@ import os
 import shutil
 import signal
 import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -120,11 +121,14 @@ class Up(unittest.TestCase):
         password = "grüne 'Wiese' $HOME"
         done = self.up("--tls", "--nodes", "2", *self.ports, "--", "--requirepass", password)
         self.assertNotIn("Wiese", done.stdout)
-        self.assertEqual(0o600, os.stat(os.path.join(self.dir, "cluster.password")).st_mode & 0o777)
+        self.assertEqual(0o600, os.stat(os.path.join(self.dir, ".access", "requirepass")).st_mode & 0o777)
         with self.assertRaises((harness.Lost, harness.ReplyError)):
             self.call(1, "AUTH", password)
         self.assertIn("WRONGPASS", self.up("--", "--requirepass=another password", ok=False).stderr)
         self.follow_hint(self.up("--nodes", "3"))
+        trust = ssl.create_default_context(cafile=os.path.join(self.dir, "certs", "ca.crt"))
+        with Client(self.port + 2, tls=trust) as client, self.assertRaisesRegex(harness.ReplyError, "^NOAUTH"):
+            client.call("GET", "greeting")
         self.assertIn("removing node3", self.up("--nodes", "2").stdout)
         self.assertIn("Stopped 2 of 2", self.down("--wipe").stdout)
         self.assertFalse(os.path.exists(self.dir))
