@@ -55,6 +55,13 @@ class Secured(unittest.TestCase):
         status = call(node, ADMIN, "KV.STATUS")
         return status[status.index(b"role") + 1]
 
+    def wait_refused(self, who):
+        """A follower's log-ins go by a change a moment after it was acknowledged."""
+        wait_until(f"{who} is refused", lambda: is_refused(self.nodes[0], who))
+
+    def wait_taken(self, who):
+        wait_until(f"{who} is taken", lambda: call(self.nodes[0], who, "PING"), pause=0.25)
+
     def drive(self, library, faces=FACES):
         try:
             driver = Driver(library)
@@ -124,16 +131,18 @@ class Secured(unittest.TestCase):
         name = "V_OIDC-SOMEBODY@EXAMPLE.ORG_MY-ROLE_".ljust(100, "X")
         first, second = (name, "A1a-0123456789abcdef"), (name, "B2b-0123456789abcdef")
         self.assertEqual("OK", call(node, ADMIN, "ACL", "SETUSER", name, "ON", ">" + first[1], "~*", "+@read"))
+        self.wait_taken(first)
         self.assertIsNone(call(node, first, "GET", "vault"))
         with self.assertRaisesRegex(ReplyError, "^NOPERM"):
             call(node, first, "SET", "vault", "v")
         self.assertIn(b"flags", call(node, ADMIN, "ACL", "GETUSER", name))
         self.assertEqual("OK", call(node, ADMIN, "ACL", "SETUSER", name, "RESETPASS", ">" + second[1]))
+        self.wait_taken(second)
         self.assertIsNone(call(node, second, "GET", "vault"))
-        self.assertTrue(is_refused(node, first))
+        self.wait_refused(first)
         self.assertEqual(1, call(node, ADMIN, "ACL", "DELUSER", name))
+        self.wait_refused(second)
         self.assertIsNone(call(node, ADMIN, "ACL", "GETUSER", name))
-        self.assertTrue(is_refused(node, second))
 
     def test_acl_methods_of_redis_py(self):
         redis = import_redis_py()
@@ -153,6 +162,7 @@ class Secured(unittest.TestCase):
         self.assertTrue(client.acl_setuser("py", enabled=True, reset=True, passwords=["+" + password],
                                            hashed_passwords=["+" + hashed], categories=["+@read"], commands=["+set"],
                                            keys=["py:*", "%R~all:*"], channels=["news"]))
+        self.wait_taken(("py", other))
         user = client.acl_getuser("py")
         self.assertTrue(user["enabled"])
         self.assertEqual(2, len(user["passwords"]))
@@ -168,8 +178,9 @@ class Secured(unittest.TestCase):
         (entry,) = client.acl_log()
         self.assertEqual(("py", "key", "foreign"), (entry["username"], entry["reason"], entry["object"]))
         self.assertTrue(client.acl_setuser("py", enabled=True, passwords=["-" + password]))
-        self.assertTrue(is_refused(self.nodes[0], ("py", password)))
+        self.wait_refused(("py", password))
         self.assertEqual(1, client.acl_deluser("py", "nobody"))
+        self.wait_refused(("py", other))
         self.assertIsNone(client.acl_getuser("py"))
 
 

@@ -47,7 +47,8 @@ class Documents(unittest.TestCase):
         for line in read("docs/options.md").splitlines():
             row = re.match(r"\| (`[a-z-]+`(?:, `[a-z-]+`)*) \| (.*?) \| ", line)
             names = re.findall(r"`([a-z-]+)`", row.group(1)) if row else []
-            values = re.findall(r"`([^`]+)`", row.group(2)) if row else []
+            found = re.findall(r"(as )?`([^`]+)`", row.group(2)) if row else []
+            values = ["".join(parts) for parts in found] * (len(names) if len(found) == 1 else 1)
             for at, name in enumerate(names):
                 table.setdefault(name, values[at] if values else row.group(2))
         self.assertEqual(options, {name: table.get(name) for name in options})

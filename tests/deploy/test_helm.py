@@ -274,6 +274,7 @@ class Release(unittest.TestCase):
             self.skipTest("only with --long")
         self.change("uninstall", "db")
         claims = f"{self.machine.path}/persistentvolumeclaims"
+        self.control.call("DELETE", f"{self.machine.path}/pods")  # No collector of garbage runs.
         self.control.call("DELETE", claims)
         self.machine.until("it is gone", lambda: not self.pods() and not self.control.call("GET", claims)["items"])
         self.change("install", "db", CHART, *INSECURE, *SETTINGS)
