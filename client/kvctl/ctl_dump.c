@@ -116,11 +116,21 @@ static void put_reserve(struct ctl_dump *dump)
     ctl_dump_end(dump);
 }
 
-static void put_lock(struct ctl_dump *dump)
+static void put_empty(struct ctl_dump *dump, const char *kind)
 {
-    ctl_dump_begin(dump, 0, 0, "lock");
+    ctl_dump_begin(dump, 0, 0, kind);
     ctl_dump_end(dump);
     if (dump->size > 0) ctl_dump_damage(dump, 0, dump->size, "this file ought to be empty");
+}
+
+static void put_lock(struct ctl_dump *dump)
+{
+    put_empty(dump, "lock");
+}
+
+static void put_guarded(struct ctl_dump *dump)
+{
+    put_empty(dump, "guarded");
 }
 
 struct kind {
@@ -146,6 +156,7 @@ static const struct kind kinds[] = {
     {"KVBACKUP", 0, ".backup", ctl_dump_backup},
     {NULL, 0, "reserve", put_reserve},
     {NULL, 0, "LOCK", put_lock},
+    {NULL, 0, "guarded", put_guarded},
 };
 #define KIND_COUNT (sizeof kinds / sizeof kinds[0])
 
