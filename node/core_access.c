@@ -2,6 +2,7 @@
 #include "node/commands/access.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
+#include "node/setup/exposure.h"
 
 #define STRANGERS_SHARE 4u /* a quarter of all connections, */
 #define HOST_SHARE 8u      /* and an eighth from one address, */
@@ -52,6 +53,11 @@ void core_access_turn(struct core *core)
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
     if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
     resolve_all(core);
+    char text[ERR_MESSAGE_SIZE];
+    const bool is_opened = users_are_open(users) && !core->config->insecure &&
+                           core->stats.turns_total > 0;
+    if (is_opened && exposure_warning(core->config, true, text))
+        logger_write(core, CONFIG_WARN, "%s", text);
 }
 
 enum err core_configure_users(struct core *core, struct slice file, char *message)

@@ -22,6 +22,13 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "users: the leader believes the check of a follower",
+        "node/core_dispatch.c",
+        "    if (!session->is_unrestricted) {\n",
+        "    if (!session->is_unrestricted && !session_is_proxy(session)) {\n",
+        ["sim"],
+    ),
+    (
         "feed: what one transaction did leaves in several messages",
         "node/shard/eval.c",
         "        if (at->wrote) return EFFECT_FLAG_JOINED;\n",

@@ -128,7 +128,7 @@ static void look_at_node(struct figures *figures)
     look_at_tls(&core->tls, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(&core->users);
-    node->is_insecure = exposure_warning(config, node->is_open, warning);
+    node->is_insecure = exposure_warning(config, false, warning);
 }
 
 static void look_at_store(struct figures *figures)

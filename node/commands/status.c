@@ -32,6 +32,7 @@ static void add_warnings(const struct core *core, struct status *status)
     const struct config *config = core->config;
     char text[ERR_MESSAGE_SIZE];
     if (exposure_warning(config, users_are_open(&core->users), text)) warn(status, text);
+    if (login_warning(core, text)) warn(status, text);
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         warn(status, core->tls.sides[i].ending);
         warn(status, core->tls.sides[i].stale);

@@ -33,10 +33,9 @@ struct host_listener {
     struct host_listen_socket sockets[HOST_LISTEN_ADDRESSES];
     uint32_t socket_count;
     bool is_open;
-    bool is_waiting;  /* one of the sockets waits for the next turn */
-    bool is_loopback; /* all its addresses are: nobody else can connect */
-    uint32_t budget;  /* accepts left in this turn */
-    int accepted;     /* the connection that accept() is to take; -1: none */
+    bool is_waiting; /* one of the sockets waits for the next turn */
+    uint32_t budget; /* accepts left in this turn */
+    int accepted;    /* the connection that accept() is to take; -1: none */
     int spare; /* a file handle for want of others; -1: given up, taken again in the next turn */
     /* Takes one waiting connection by host_listener_take(). */
     void (*accept)(struct host_listener *listener);

@@ -6,11 +6,6 @@
     (1u << CONFIG_CLIENT | 1u << CONFIG_CLUSTER | 1u << CONFIG_TLS_CLIENT |                        \
      1u << CONFIG_TLS_CLUSTER)
 
-bool exposure_has_clients(const struct config *config)
-{
-    return (config->public_listeners & OF_CLIENTS) != 0;
-}
-
 bool exposure_find(const struct config *config, bool is_open, char *text)
 {
     text[0] = 0;
@@ -45,6 +40,10 @@ bool exposure_warning(const struct config *config, bool is_open, char *warning)
     } else if (config->insecure) {
         (void)snprintf(warning, ERR_MESSAGE_SIZE,
                        "insecure: no listener needs it; start this node again, without --insecure");
+    } else if (exposure_find(config, is_open, text)) {
+        (void)snprintf(warning, ERR_MESSAGE_SIZE,
+                       "the user default has no password: it is refused where other machines can "
+                       "connect, and so is the next start; give it one, or turn it off");
     }
     return warning[0] != 0;
 }

@@ -11,8 +11,6 @@
 #define EXPOSURE_FILE "guarded"
 #define EXPOSURE_TEXT_SIZE 320u
 
-/* Other machines reach a listener for clients. */
-bool exposure_has_clients(const struct config *config);
 /* True: there are such listeners, and @text names them. @is_open: the user default needs no password. */
 bool exposure_find(const struct config *config, bool is_open, char *text);
 /* What log and status say, in ERR_MESSAGE_SIZE bytes. False: nothing. */

@@ -3,12 +3,11 @@
 #include <stdio.h>
 
 #include "node/core_inner.h"
-#include "node/setup/exposure.h"
 #include "node/users/trail.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define LOOPBACK "127.0.0.0/8,::1/128"
+#define OPEN_MEMBER_MS 60000u
 
 static void set_stranger(struct core *core, struct login *login, bool is_stranger)
 {
@@ -83,9 +82,12 @@ bool login_is_open(const struct core *core, const struct session *session, const
 {
     const struct config *config = core->config;
     if (!user->is_nopass) return false;
-    if (config->insecure || !exposure_has_clients(config) || session_is_proxy(session)) return true;
+    if (config->insecure || session_is_proxy(session)) return true;
     if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
-    return config_networks_have(LOOPBACK, session->address);
+    /* Not by its address: a proxy on this machine makes everybody come from loopback. */
+    const enum config_listener listener = config_listener_for(
+        config, session->face == CORE_FACE_CLUSTER, session->is_tls);
+    return (config->public_listeners >> listener & 1) == 0;
 }
 
 static void choose_certified(struct core *core, struct session *session)
@@ -130,6 +132,30 @@ void login_encode(const struct session *session, struct buf *out)
     buf_close(&rules);
 }
 
+/* Our options close a door that those of the proxy's node leave open. */
+static void note_open_member(struct core *core, const struct session *proxy)
+{
+    char text[ERR_MESSAGE_SIZE];
+    const struct login *login = proxy->login;
+    if (proxy->user == NULL || login->way != LOGIN_NOPASS || login->name != NULL ||
+        users_are_open(&core->users))
+        return;
+    const bool is_said = login_warning(core, text);
+    core->logins.open_member = proxy->origin_node;
+    core->logins.open_until_ms = core->now_ms + OPEN_MEMBER_MS;
+    if (!is_said && login_warning(core, text)) logger_write(core, CONFIG_WARN, "%s", text);
+}
+
+bool login_warning(const struct core *core, char *text)
+{
+    if (core->now_ms >= core->logins.open_until_ms) return false;
+    (void)snprintf(text, ERR_MESSAGE_SIZE,
+                   "%s has served a client without a password: give it the requirepass or aclfile "
+                   "that this node has",
+                   peers_name(&core->peers, core->logins.open_member));
+    return true;
+}
+
 bool login_decode(struct core *core, struct session *proxy, struct reader *reader)
 {
     struct login *login = proxy->login;
@@ -150,5 +176,6 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
                    (const char *)address.data);
     (void)login_resolve(core, proxy); /* Its origin closes the connection. */
+    note_open_member(core, proxy);
     return true;
 }

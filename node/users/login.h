@@ -37,9 +37,10 @@ struct login {
 struct logins {
     struct list strangers; /* The oldest first. */
     uint32_t stranger_count;
-    uint32_t strangers_of[LOGIN_SLOTS]; /* by login.host */
-    uint64_t failed_ms[2][LOGIN_SLOTS]; /* node/commands/cmd_auth.c */
-    uint64_t closed_count;              /* of strangers */
+    uint32_t strangers_of[LOGIN_SLOTS];  /* by login.host */
+    uint64_t failed_ms[2][LOGIN_SLOTS];  /* node/commands/cmd_auth.c */
+    uint64_t open_member, open_until_ms; /* login_warning() */
+    uint64_t closed_count;               /* of strangers */
 };
 
 void login_open(struct core *core, struct session *session); /* It has its address. */
@@ -50,9 +51,12 @@ void login_set(struct core *core, struct session *session, const struct user *us
 /* After users have changed, or its certificate has become known. False: its user is gone for good. */
 bool login_resolve(struct core *core, struct session *session);
 const char *login_name(const struct session *session);
-/* Whether the session may be @user without a password. One from another machine needs the option insecure for that,
- * or a certificate that all must show. */
+/* Whether the session may be @user without a password. At a listener that other machines reach that needs the option
+ * insecure, or a certificate that all must show. */
 bool login_is_open(const struct core *core, const struct session *session, const struct user *user);
+
+/* True: another node has lately forwarded for a client that this one would not let in; @text says so. */
+bool login_warning(const struct core *core, char *text);
 
 void login_encode(const struct session *session, struct buf *out);
 bool login_decode(struct core *core, struct session *proxy,

@@ -164,7 +164,10 @@ TEST(users, other_machines_need_a_password_unless_insecure)
     f.clients[1].session = core_client_open(f.core, &f.clients[1], CORE_FACE_CLIENT, "192.0.2.1:1");
     EXPECT_TEXT(fixture_say_as(&f, 1, "PING"), NOAUTH);
     EXPECT_BEGINS(fixture_say_as(&f, 1, "AUTH default any"), "-WRONGPASS");
-    EXPECT_TEXT(fixture_say(&f, "PING"), "+PONG\r\n");
+    EXPECT_TEXT(fixture_say(&f, "PING"), NOAUTH);
+    f.clients[2].session = core_client_open(f.core, &f.clients[2], CORE_FACE_CLUSTER,
+                                            "127.0.0.1:1");
+    EXPECT_TRUE(strstr(fixture_say_as(&f, 2, "KV.STATUS"), "default has no password") != NULL);
     f.config.insecure = true;
     EXPECT_TEXT(fixture_say_as(&f, 1, "RESET\r\nPING"), "+RESET\r\n+PONG\r\n");
     fixture_close(&f);
@@ -199,6 +202,19 @@ TEST(users, login_and_once_ids_go_along_to_the_next_leader)
     EXPECT_TRUE(trio_second_leads(&trio));
     EXPECT_TEXT(trio_ask(&trio, 2, "KV.ONCE c 1 INCR a\r\nSCAN 0 COUNT 100\r\n", 300),
                 ":1\r\n*2\r\n$1\r\n0\r\n*1\r\n$1\r\na\r\n");
+    trio_close(&trio);
+}
+
+TEST(users, leader_warns_of_a_member_that_lacks_its_password)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct trio trio;
+    trio_open(&trio);
+    EXPECT_EQ(
+        core_configure_users(trio.members[0].core, slice_text("user default on >pw"), message), OK);
+    EXPECT_TEXT(trio_ask(&trio, 1, "SET k 1\r\n", 100), "+OK\r\n");
+    EXPECT_TRUE(strstr(trio_ask(&trio, 0, "AUTH pw\r\nKV.STATUS\r\n", 10),
+                       "b has served a client without") != NULL);
     trio_close(&trio);
 }
 
