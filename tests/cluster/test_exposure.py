@@ -52,6 +52,7 @@ class Exposure(unittest.TestCase):
         node.tls = certs.context()
         wait_for(node.start(), (ROOT,), "OK", "CONFIG", "SET", "requirepass", "")
         self.assertEqual("NOAUTH", as_user(node, (), "PING"))
+        self.assertIn("the user default has no password", node.log())
 
     def test_directory_of_the_release_before_serves_with_a_warning(self):
         test_upgrade.setUpModule()

@@ -167,7 +167,7 @@ TEST(users, other_machines_need_a_password_unless_insecure)
     EXPECT_TEXT(fixture_say(&f, "PING"), NOAUTH);
     f.clients[2].session = core_client_open(f.core, &f.clients[2], CORE_FACE_CLUSTER,
                                             "127.0.0.1:1");
-    EXPECT_TRUE(strstr(fixture_say_as(&f, 2, "KV.STATUS"), "default has no password") != NULL);
+    EXPECT_TEXT(fixture_say_as(&f, 2, "PING"), "+PONG\r\n");
     f.config.insecure = true;
     EXPECT_TEXT(fixture_say_as(&f, 1, "RESET\r\nPING"), "+RESET\r\n+PONG\r\n");
     fixture_close(&f);
