@@ -54,7 +54,7 @@ static bool admit(const struct attempt *attempt, enum login_way way)
 {
     struct core *core = attempt->eval->core;
     struct session *session = attempt->eval->session;
-    for (uint32_t i = 0; i < session->head.access.paid; i++) {
+    for (uint32_t i = 0; i < 2 && i < session->head.access.paid; i++) {
         *attempt->paces[i] -= FAILURE_MS;
         core->more = true; /* Others may wait for their turn. */
     }
