@@ -16,7 +16,8 @@ if(PROJECT_IS_TOP_LEVEL)
 endif()
 
 if(KV_SANITIZE)
-  target_compile_options(kv_flags INTERFACE -fsanitize=${KV_SANITIZE} -fno-sanitize-recover=all)
+  # -g1: a report needs lines, and following every variable through such code takes the compiler long.
+  target_compile_options(kv_flags INTERFACE -fsanitize=${KV_SANITIZE} -fno-sanitize-recover=all -g1)
   target_link_options(kv_flags INTERFACE -fsanitize=${KV_SANITIZE})
 elseif(NOT CMAKE_BUILD_TYPE STREQUAL "Debug")
   # Hardening that costs next to nothing. A distribution's own -D_FORTIFY_SOURCE gives way to ours.
