@@ -50,6 +50,9 @@ void core_access_turn(struct core *core)
     const uint64_t applied = store_applied_index(core->shard.store);
     if (applied == users->looked_index && users->version == users->saved) return;
     users->looked_index = applied;
+    if (users->needed == 0 && users->saved == 0 &&
+        keydir_reserved(store_keys(core->shard.store)).count == 0)
+        return;
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
     if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
     resolve_all(core);

@@ -418,6 +418,10 @@ void host_http_secure(struct host_http *http, const struct host_trust *trust, st
 
 void host_http_turn(struct host_http *http)
 {
+    if (http->config->tls_cert_file[0] == 0) {
+        host_listener_turn(&http->listener);
+        return;
+    }
     host_door_turn(&http->door);
     host_door_listen(config_takes_tls(http->config, CONFIG_HTTP) ? &http->door : NULL,
                      &http->listener);

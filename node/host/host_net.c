@@ -520,6 +520,19 @@ void host_net_start(struct host_net *net, struct core *core, const struct host_c
     }
 }
 
+static void turn_listeners(struct host_net *net)
+{
+    const bool has_tls = net->config->tls_cert_file[0] != 0 || net->config->peer_cert_file[0] != 0;
+    for (uint32_t i = 0; has_tls && i < CORE_SIDE_COUNT; i++) host_door_turn(&net->doors[i]);
+    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
+        if (has_tls) {
+            host_door_listen(door_of(net, face), &net->listeners[face]);
+        } else if (net->listeners[face].is_open) {
+            host_listener_turn(&net->listeners[face]);
+        }
+    }
+}
+
 bool host_net_turn(struct host_net *net)
 {
     judge_open(net);
@@ -535,10 +548,7 @@ bool host_net_turn(struct host_net *net)
         close_now(connection);
         reported = true;
     }
-    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_turn(&net->doors[i]);
-    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
-        host_door_listen(door_of(net, face), &net->listeners[face]);
-    }
+    turn_listeners(net);
     return reported;
 }
 
