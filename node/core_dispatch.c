@@ -19,6 +19,7 @@
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
+#define STEPS_PER_COMMAND 256u /* of patterns, that cost as much as a small command */
 
 /* What a client sent. */
 struct ask {
@@ -111,9 +112,9 @@ static enum core_result go_away(struct core *core, struct session *session, cons
         core_reply_elsewhere(core, session, ask->command, ask->args, ask->count, leader);
         return CORE_DONE;
     }
-    /* Such a leader would remember the answer as one of default, where the next one does not look. */
-    if (leader->level < WIRE_LEVEL_USERS && ask->command->kind == COMMAND_KV_ONCE &&
-        session->login->name != NULL) {
+    /* Such a leader would take it for a command of default, which may do everything there. */
+    if (leader->level < WIRE_LEVEL_USERS &&
+        (!session->is_unrestricted || session->login->name != NULL)) {
         return fail(session, ACL_TOO_OLD_TEXT);
     }
     if (session->forward_count >= FORWARD_COUNT_MAX) return CORE_LATER;
@@ -297,8 +298,16 @@ static enum core_result exec(struct core *core, struct session *session)
 {
     core->meter.seen |= METER_RAN;
     if (!txn_is_open(session)) return fail(session, "ERR EXEC without MULTI");
-    if (!txn_is_broken(session) && txn_count(session) + txn_watches(session) > 0) return CORE_EXEC;
-    if (txn_is_broken(session)) {
+    char text[ACCESS_TEXT_SIZE];
+    const char *denial = txn_denial(core, session, text);
+    if (denial == NULL && !txn_is_broken(session) && txn_count(session) + txn_watches(session) > 0)
+        return CORE_EXEC;
+    if (denial != NULL) {
+        char error[2 * ACCESS_TEXT_SIZE];
+        (void)snprintf(error, sizeof error, "EXECABORT Transaction discarded because of: %s",
+                       denial);
+        core_reply_error(session, error);
+    } else if (txn_is_broken(session)) {
         core_reply_error(session, "EXECABORT Transaction discarded because of previous errors.");
     } else {
         resp_put_array(&session->out, 0);
@@ -368,8 +377,9 @@ static enum core_result deny(struct core *core, struct session *session, const s
 {
     char text[ACCESS_TEXT_SIZE];
     const bool is_behind = users_are_behind(&core->users);
-    if (session->head.query != NULL) { /* A part of its reply may have left. */
-        query_drop(session);
+    const bool is_half_told = query_has_begun(session);
+    query_drop(session);
+    if (is_half_told) {
         access_dismiss(core, session);
         return CORE_DONE;
     }
@@ -378,7 +388,8 @@ static enum core_result deny(struct core *core, struct session *session, const s
         /* A follower may apply an entry before the leader does. */
         if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
     } else if (session->forward_count > 0 ||
-               ((session->user != NULL || is_behind) && !access_catch_up(core, session))) {
+               ((session->user != NULL || session->login->is_chosen || is_behind) &&
+                !access_catch_up(core, session))) {
         return CORE_LATER;
     }
     if (ask->command->kind == COMMAND_EXEC) txn_drop(core, session);
@@ -399,8 +410,10 @@ static enum core_result dispatch(struct core *core, struct session *session, con
         if (unfit != NULL) return fail_all(session, unfit);
     }
     if (!session->is_unrestricted) {
+        uint64_t steps = 0;
         const struct access_verdict verdict = access_check(&core->catalog, session->user, command,
-                                                           ask->args, ask->count);
+                                                           ask->args, ask->count, &steps);
+        core->turn_served += steps / STEPS_PER_COMMAND;
         if (verdict.reason != DENIAL_NONE) return deny(core, session, ask, verdict);
     }
     if (session->push != NULL) {

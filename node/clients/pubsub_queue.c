@@ -83,13 +83,15 @@ enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls)
     return is_internal ? PUBSUB_INTERNAL : PUBSUB_EXTERNAL;
 }
 
-static bool is_for(const struct message *message, const struct session *session)
+static bool is_for(const struct message *message, const struct session *session, uint64_t *steps)
 {
     const uint64_t before = sizeof PUBSUB_KEYSPACE_PREFIX - 1;
-    if (message->audience == PUBSUB_KEYEVENT) return user_sees_key(session->user, message->text);
+    if (message->audience == PUBSUB_KEYEVENT)
+        return user_sees_key(session->user, message->text, steps);
     if (message->audience == PUBSUB_KEYSPACE) {
-        return user_sees_key(session->user, slice_of(message->channel.data + before,
-                                                     message->channel.size - before));
+        return user_sees_key(
+            session->user, slice_of(message->channel.data + before, message->channel.size - before),
+            steps);
     }
     return message->audience == PUBSUB_ALL ||
            message->audience == pubsub_audience_of(session->is_internal, session->is_tls);
@@ -123,7 +125,10 @@ static bool deliver(struct core *core, struct message *message, int64_t *left)
         pubsub->next_subscriber = one->of_channel.next;
         --*left;
         if (one->push->session->closing || one->serial > message->serial) continue;
-        if (!is_for(message, one->push->session)) continue;
+        uint64_t steps = 0;
+        const bool is_told = is_for(message, one->push->session, &steps);
+        *left -= (int64_t)(steps / STEPS_PER_DELIVERY);
+        if (!is_told) continue;
         tell_one(core, one->push, message);
         *left -= (int64_t)(message->text.size / KIB);
         message->count++;

@@ -370,9 +370,10 @@ static enum err put_element(struct query *query, struct eval *eval,
     if (query->kind == QUERY_KEYS) {
         const struct slice pattern = buf_slice(&query->pattern);
         uint64_t steps = 0;
-        const bool fits = query->is_every || glob_match_counting(pattern, info.key, &steps);
+        const bool fits = (query->is_every || glob_match_counting(pattern, info.key, &steps)) &&
+                          user_sees_key(eval->session->user, info.key, &steps);
         *budget -= (int64_t)(steps / GLOB_UNIT);
-        if (!fits || !user_sees_key(eval->session->user, info.key)) return OK;
+        if (!fits) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
         query->done++;
@@ -534,6 +535,11 @@ static struct query *query_begin(struct eval *eval)
     if (parse(query, eval)) return query;
     end(query);
     return NULL;
+}
+
+bool query_has_begun(const struct session *session)
+{
+    return session->head.query != NULL && session->head.query->has_begun;
 }
 
 void query_drop(struct session *session)

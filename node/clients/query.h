@@ -58,5 +58,7 @@ bool query_run(struct shard *shard, struct session *session, const struct comman
 void query_drop(struct session *session);
 /* Lets go of pages that nobody went on with; @is_all: of all. */
 void query_tick(struct core *core, bool is_all);
+/* A part of the reply to its head command is made. */
+bool query_has_begun(const struct session *session);
 
 #endif

@@ -17,6 +17,7 @@ struct call {
     const struct slice *args;
     uint32_t count;
     struct catalog_row row;
+    uint64_t *steps;
 };
 
 static struct access_verdict denied_unless(bool may, enum denial_reason reason, struct slice object)
@@ -25,6 +26,17 @@ static struct access_verdict denied_unless(bool may, enum denial_reason reason, 
 }
 
 /* ---- one selector ----------------------------------------------------------------------------------------- */
+
+static bool has_command(const struct user_selector *selector, const char *name)
+{
+    return user_has_command(selector, catalog_place(command_find(slice_text(name)), NULL));
+}
+
+static bool has_key(const struct user_selector *selector, const struct call *call, struct slice key,
+                    uint8_t need)
+{
+    return *call->steps <= ACCESS_STEPS_MAX && user_has_key(selector, key, need, call->steps);
+}
 
 /* SET with GET, or with a condition on the value. */
 static bool set_reads(const struct call *call)
@@ -46,7 +58,7 @@ static inline struct access_verdict check_keys(const struct user_selector *selec
     uint8_t need = call->row.reach == CATALOG_SET && set_reads(call) ? USER_BOTH : call->row.need;
     for (int64_t at = command->key_first; at > 0 && at <= last && at < count;
          at += command->key_step) {
-        if (!user_has_key(selector, call->args[at], need))
+        if (!has_key(selector, call, call->args[at], need))
             return denied_unless(false, DENIAL_KEY, call->args[at]);
         need = call->row.other;
     }
@@ -59,7 +71,7 @@ static struct access_verdict check_counted(const struct user_selector *selector,
     int64_t count = 0;
     if (!slice_int64(call->args[2], &count)) return ALLOWED; /* No script runs. */
     for (uint32_t at = 3; at < call->count && count > 0; at++, count--) {
-        if (!user_has_key(selector, call->args[at], call->row.need))
+        if (!has_key(selector, call, call->args[at], call->row.need))
             return denied_unless(false, DENIAL_KEY, call->args[at]);
     }
     return ALLOWED;
@@ -68,7 +80,7 @@ static struct access_verdict check_counted(const struct user_selector *selector,
 static bool has_feed(const struct user_selector *selector, const struct call *call)
 {
     const struct slice *args = call->args;
-    if (slice_equal_fold(args[1], "key")) return user_has_key(selector, args[2], USER_READ);
+    if (slice_equal_fold(args[1], "key")) return has_key(selector, call, args[2], USER_READ);
     if (slice_equal_fold(args[1], "range") && call->count > 3)
         return user_has_range(selector, args[2], args[3]);
     return user_has_prefix(selector, args[2], USER_READ);
@@ -88,7 +100,9 @@ static struct access_verdict check_channels(const struct user_selector *selector
     const uint32_t end = call->row.reach == CATALOG_CHANNEL ? 2 : call->count;
     for (uint32_t at = 1; at < end; at++) {
         if (call->row.reach != CATALOG_CHANNEL && is_of_sentinel(call->args[at])) continue;
-        if (user_has_channel(selector, call->args[at], call->row.reach == CATALOG_PATTERNS))
+        if (*call->steps <= ACCESS_STEPS_MAX &&
+            user_has_channel(selector, call->args[at], call->row.reach == CATALOG_PATTERNS,
+                             call->steps))
             continue;
         return denied_unless(false, DENIAL_CHANNEL, call->args[at]);
     }
@@ -121,14 +135,18 @@ static struct access_verdict check_reach(const struct user_selector *selector,
 
 static struct access_verdict check_one(const struct catalog *catalog, const struct user *user,
                                        const struct command *command, const struct slice *args,
-                                       uint32_t count)
+                                       uint32_t count, uint64_t *steps)
 {
-    /* A change of users on its way needs what it needed when the client sent it. */
+    /* What a command has become on its way needs what that one did. */
+    if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
     if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
     const uint32_t place = catalog_place(command,
                                          count > 1 ? subcommand_find(command, args[1]) : NULL);
-    const struct call call = {
-        .command = command, .args = args, .count = count, .row = catalog->rows[place]};
+    const struct call call = {.command = command,
+                              .args = args,
+                              .count = count,
+                              .row = catalog->rows[place],
+                              .steps = steps};
     if (call.row.open == CATALOG_TO_ALL) return ALLOWED;
     struct access_verdict verdict = {.reason = DENIAL_AUTH,
                                      .object = slice_text(catalog->words.list[place].name)};
@@ -142,9 +160,20 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
     return verdict;
 }
 
+/* A condition reads its key, by a selector that has KV.TXN. */
+static bool may_compare(const struct user *user, struct slice key, uint64_t *steps)
+{
+    for (uint32_t i = 0; i < user->selector_count && *steps <= ACCESS_STEPS_MAX; i++) {
+        const struct user_selector *selector = &user->selectors[i];
+        if (has_command(selector, "kv.txn") && user_has_key(selector, key, USER_READ, steps))
+            return true;
+    }
+    return false;
+}
+
 /* Both branches of KV.TXN, whichever is taken: a refusal tells nothing of the conditions, and changes nothing. */
 static struct access_verdict check_within(const struct catalog *catalog, const struct user *user,
-                                          const struct slice *args, uint32_t count)
+                                          const struct slice *args, uint32_t count, uint64_t *steps)
 {
     struct buf conditions = {0};
     struct buf parts = {0};
@@ -156,13 +185,13 @@ static struct access_verdict check_within(const struct catalog *catalog, const s
         const struct command *command = command_find(part.args[0]);
         if (command == NULL || !command_arity_fits(command, part.count))
             continue; /* It never runs. */
-        verdict = check_one(catalog, user, command, part.args, part.count);
+        verdict = check_one(catalog, user, command, part.args, part.count, steps);
         getkeys_within(&part, command, &conditions, &parts);
     }
     struct getkeys_key key;
     for (uint64_t at = 0; at < conditions.size && verdict.reason == DENIAL_NONE; at += sizeof key) {
         memcpy(&key, conditions.data + at, sizeof key);
-        verdict = denied_unless(user_sees_key(user, key.key), DENIAL_KEY, key.key);
+        verdict = denied_unless(may_compare(user, key.key, steps), DENIAL_KEY, key.key);
     }
     buf_close(&conditions);
     buf_close(&parts);
@@ -171,7 +200,7 @@ static struct access_verdict check_within(const struct catalog *catalog, const s
 
 struct access_verdict access_check(const struct catalog *catalog, const struct user *user,
                                    const struct command *command, const struct slice *args,
-                                   uint32_t count)
+                                   uint32_t count, uint64_t *steps)
 {
     const uint32_t place = (uint32_t)(command - catalog->first);
     const struct catalog_row row = catalog->rows[place];
@@ -179,11 +208,14 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
     const bool is_plain = command->key_last == 1 &&
                           (row.reach == CATALOG_KEYS || (row.reach == CATALOG_SET && count == 3));
     if (is_plain && user != NULL && user_has_command(user->selectors, place) &&
-        user_has_key(user->selectors, args[1], row.need)) {
+        *steps <= ACCESS_STEPS_MAX && user_has_key(user->selectors, args[1], row.need, steps)) {
         return ALLOWED;
     }
-    if (row.reach == CATALOG_NESTED) return check_within(catalog, user, args, count);
-    return check_one(catalog, user, command, args, count);
+    struct access_verdict verdict = row.reach == CATALOG_NESTED && user != NULL
+                                        ? check_within(catalog, user, args, count, steps)
+                                        : check_one(catalog, user, command, args, count, steps);
+    verdict.is_costly = *steps > ACCESS_STEPS_MAX;
+    return verdict;
 }
 
 /* ---- refusals --------------------------------------------------------------------------------------------- */
@@ -202,6 +234,9 @@ const char *access_refuse(struct core *core, const struct session *session,
 {
     if (verdict.reason == DENIAL_AUTH)
         return users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
+    if (verdict.is_costly)
+        return "TOOBIG to compare these keys with the user's patterns takes too long: send fewer "
+               "at once";
     access_note(core, session, verdict, context, slice_text(login_name(session)));
     if (verdict.reason == DENIAL_KEY) return "NOPERM No permissions to access a key";
     if (verdict.reason == DENIAL_CHANNEL) return "NOPERM No permissions to access a channel";
@@ -213,13 +248,14 @@ const char *access_refuse(struct core *core, const struct session *session,
 
 const char *access_part_refusal(struct core *core, const struct session *session,
                                 const struct slice *args, uint32_t count, const char *context,
-                                char *text)
+                                uint64_t *steps, char *text)
 {
     if (session->is_unrestricted) return NULL;
     const struct command *command = command_find(args[0]);
     if (command == NULL || !command_arity_fits(command, count)) return NULL;
     const struct access_verdict verdict = access_check(&core->catalog, session->user, command, args,
-                                                       count);
+                                                       count,
+                                                       steps != NULL ? steps : &(uint64_t){0});
     return verdict.reason == DENIAL_NONE ? NULL
                                          : access_refuse(core, session, verdict, context, text);
 }
@@ -230,24 +266,16 @@ bool access_catch_up(struct core *core, struct session *session)
     if (head->is_caught_up) return true;
     if (session->wait_count > 0 || session->forward_count > 0)
         return false; /* It may be such a change. */
-    head->is_current = shard_ready(&core->shard);
-    if (!head->is_current && leader_peer(core) != NULL) {
+    if (leader_peer(core) != NULL) {
         if (!head->is_asking) session->head.read = (struct head_read){0};
         head->is_asking = true;
-        const enum readindex_state state = readindex_ready(core, &session->head.read);
-        if (state == READINDEX_WAITS) return false;
-        head->is_current = state == READINDEX_OK;
+        if (readindex_ready(core, &session->head.read) == READINDEX_WAITS) return false;
     }
     head->is_caught_up = true;
     return true;
 }
 
 /* ---- what goes on by itself ------------------------------------------------------------------------------- */
-
-static bool has_command(const struct user_selector *selector, const char *name)
-{
-    return user_has_command(selector, catalog_place(command_find(slice_text(name)), NULL));
-}
 
 static bool may_watch(const struct user *user, struct slice from, struct slice to)
 {
@@ -263,7 +291,7 @@ static bool may_subscribe(const struct user *user, struct slice name, bool is_pa
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         const struct user_selector *selector = &user->selectors[i];
         if (has_command(selector, is_pattern ? "psubscribe" : "subscribe") &&
-            (is_of_sentinel(name) || user_has_channel(selector, name, is_pattern)))
+            (is_of_sentinel(name) || user_has_channel(selector, name, is_pattern, &(uint64_t){0})))
             return true;
     }
     return false;

@@ -10,6 +10,7 @@
 #include "node/users/denials.h"
 
 #define ACCESS_TEXT_SIZE 256u
+#define ACCESS_STEPS_MAX (8u * MIB) /* for one command or transaction: some 20 ms */
 #define ACCESS_NOAUTH_TEXT "NOAUTH Authentication required."
 #define ACCESS_BEHIND_TEXT                                                                         \
     "LOADING this node does not know the users yet: try again later, or ask another node"
@@ -19,20 +20,22 @@ struct session;
 
 struct access_verdict {
     enum denial_reason reason; /* DENIAL_NONE: it may. DENIAL_AUTH: not before it logs in. */
+    bool is_costly;            /* It was not looked at to its end. */
     struct slice object;       /* The command, key or channel that it may not use; borrowed. */
 };
 
-/* @user NULL: a stranger. The arity of @command fits. */
+/* @user NULL: a stranger. The arity of @command fits. @steps counts the work of patterns, up to a bound. */
 struct access_verdict access_check(const struct catalog *catalog, const struct user *user,
                                    const struct command *command, const struct slice *args,
-                                   uint32_t count);
+                                   uint32_t count, uint64_t *steps);
 /* Notes the refusal for ACL LOG, and gives its error, which may lie in @text. */
 const char *access_refuse(struct core *core, const struct session *session,
                           struct access_verdict verdict, const char *context, char *text);
-/* Both, for a command within a transaction or script. NULL: it may, or it is no command and fails anyway. */
+/* Both, for a command within a transaction or script. NULL: it may, or it is no command and fails anyway.
+ * @steps may be NULL. */
 const char *access_part_refusal(struct core *core, const struct session *session,
                                 const struct slice *args, uint32_t count, const char *context,
-                                char *text);
+                                uint64_t *steps, char *text);
 void access_note(struct core *core, const struct session *session, struct access_verdict verdict,
                  const char *context, struct slice name);
 

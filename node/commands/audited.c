@@ -66,7 +66,7 @@ void audited_note(struct core *core, const struct session *session, const struct
     if (reply.size > 0 && reply.data[0] == '-') {
         struct slice rest = slice_of(reply.data + 1, reply.size - 1);
         (void)rules_next(&rest, &outcome); /* Its code: the rest may repeat what was sent. */
-        if (slice_equal_fold(outcome, "noauth")) return; /* Strangers do not fill the disk. */
+        if (session->user == NULL) return; /* Strangers do not fill the disk. */
         if (count > 3) count = 3;
     }
     if (count > ARGS_MAX) count = ARGS_MAX;

@@ -110,9 +110,8 @@ static uint8_t reach_of(const struct command *command)
 
 static uint8_t open_of(const struct command *command, const char *name)
 {
-    /* What EXEC becomes is checked part by part, where it is carried out. Its messages have no reply, nor a refusal. */
+    /* The messages of a transaction have no reply, nor a refusal: each is checked when it goes out. */
     if (is_any(command, OF_STRANGERS " " TXN_PUBLISH)) return CATALOG_TO_ALL;
-    if (command->kind == COMMAND_TRANSACTION) return CATALOG_TO_USERS;
     return manual_lists(OF_ALL_USERS, slice_text(name)) ? CATALOG_TO_USERS : CATALOG_BY_RULE;
 }
 

@@ -174,7 +174,8 @@ void cmd_acl_dryrun(struct eval *eval)
     } else if (subcommand_refusal(command, args, count, text, sizeof text) != NULL) {
         eval_error(eval, text);
     } else {
-        put_verdict(eval, user, access_check(&eval->core->catalog, user, command, args, count));
+        put_verdict(eval, user,
+                    access_check(&eval->core->catalog, user, command, args, count, &(uint64_t){0}));
     }
 }
 

@@ -37,77 +37,94 @@ static bool hash(struct eval *eval, struct slice plain, struct password *passwor
                                    : state == PASSWORDS_DONE;
 }
 
-/* How @plain is kept for @user: as it is already, or with the salt of its other passwords. False as above. */
-static bool kept_as(struct eval *eval, const struct user *user, struct slice name,
-                    struct slice plain, struct password *password)
+/* A SETUSER whose passwords are being hashed. */
+struct change {
+    struct eval *eval;
+    struct slice name;
+    const struct user *user; /* NULL: a new one */
+    struct buf rules;        /* each sized */
+    uint32_t count;
+    bool has_given;
+    struct password given; /* the last one */
+};
+
+static void put_hash(struct change *change, bool is_given, const struct password *password)
 {
-    struct password sha;
-    password_sha256(plain, &sha);
-    *password = (struct password){0};
-    for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
-        const struct password *has = &user->passwords[i];
-        if (!has->is_argon && !password_equal(has, &sha)) continue;
-        *password = *has;
-        if (has->is_argon && !hash(eval, plain, password)) return false;
-        if (password_equal(has, password)) return true;
-    }
-    if (password->is_argon) return true;
-    passwords_salt(&eval->core->passwords, name, password->salt);
-    return hash(eval, plain, password);
+    struct buf text = {0};
+    buf_u8(&text, is_given ? '#' : '!');
+    password_print(password, &text);
+    buf_sized(&change->rules, buf_slice(&text));
+    buf_close(&text);
+    change->count++;
+    change->has_given |= is_given;
+    if (is_given) change->given = *password;
 }
 
-/* Appends the rules, sized, with hashes in place of passwords. False as above. */
-static bool hash_rules(struct eval *eval, const struct user *user, struct slice name,
-                       const struct slice *rules, uint32_t count, struct buf *out)
+/* A rule for each way in which the user has this password: two nodes may have salted it at once. One that it has not
+ * gets the salt of its others. False as above. */
+static bool hash_rule(struct change *change, struct slice rule)
+{
+    const struct slice plain = slice_of(rule.data + 1, rule.size - 1);
+    const uint32_t count = change->count;
+    struct password argon = {0};
+    struct password sha;
+    password_sha256(plain, &sha);
+    passwords_salt(&change->eval->core->passwords, change->name, argon.salt);
+    for (uint32_t i = 0; change->user != NULL && i < change->user->password_count; i++) {
+        const struct password *has = &change->user->passwords[i];
+        if (has->is_argon) argon = *has;
+        if (has->is_argon && !hash(change->eval, plain, &argon)) return false;
+        if (password_equal(has, has->is_argon ? &argon : &sha))
+            put_hash(change, rule.data[0] == '>', has);
+    }
+    if (change->count > count) return true;
+    if (!hash(change->eval, plain, &argon)) return false;
+    put_hash(change, rule.data[0] == '>', &argon);
+    return true;
+}
+
+static bool hash_rules(struct change *change, const struct slice *rules, uint32_t count)
 {
     uint32_t plain_count = 0;
     for (uint32_t i = 0; i < count; i++) {
-        struct password password;
-        struct buf text = {0};
-        if (i == RULES_COUNT_MAX || out->size + rules[i].size > 2 * RULES_SIZE_MAX) {
-            return eval_error(eval, "ERR A user has at most 1024 rules, of 16384 bytes together");
+        if (i == RULES_COUNT_MAX || change->rules.size + rules[i].size > 2 * RULES_SIZE_MAX) {
+            return eval_error(change->eval,
+                              "ERR A user has at most 1024 rules, of 16384 bytes together");
         }
         if (!is_plain(rules[i]) || rules[i].size > RULES_PASSWORD_SIZE_MAX + 1) {
-            buf_sized(out, rules[i]); /* One that is too long is refused before it leaves. */
-            continue;
-        }
-        if (++plain_count > PLAIN_MAX)
-            return eval_error(eval, "ERR A user has at most 8 passwords");
-        if (!kept_as(eval, user, name, slice_of(rules[i].data + 1, rules[i].size - 1), &password))
+            buf_sized(&change->rules,
+                      rules[i]); /* One that is too long is refused before it leaves. */
+            change->count++;
+        } else if (++plain_count > PLAIN_MAX) {
+            return eval_error(change->eval, "ERR A user has at most 8 passwords");
+        } else if (!hash_rule(change, rules[i])) {
             return false;
-        buf_u8(&text, rules[i].data[0] == '>' ? '#' : '!');
-        password_print(&password, &text);
-        buf_sized(out, buf_slice(&text));
-        buf_close(&text);
+        }
     }
     return true;
 }
 
-/* Who closes the door is not shut out by that, as in Redis. But not on the word of a node that lags. */
-static void stay_in(struct eval *eval, struct slice name)
-{
-    struct session *session = eval->session;
-    if (session->head.access.is_current && slice_equal(name, slice_text(session->user->name))) {
-        login_set(eval->core, session, session->user, LOGIN_PROVEN);
-    }
-}
-
 /* What is no rule may be a mistyped password: it is refused here, and travels nowhere. */
-static void send_on(struct eval *eval, const struct user *user, struct slice name,
-                    struct slice hashed, uint32_t count)
+static void send_on(const struct change *change)
 {
+    struct eval *eval = change->eval;
+    const struct slice name = change->name;
+    const uint32_t count = change->count;
     char message[RULES_MESSAGE_SIZE];
     struct slice *args = mem_alloc((count + 3) * sizeof *args);
-    struct reader reader = reader_of(hashed);
+    struct reader reader = reader_of(buf_slice(&change->rules));
     args[0] = slice_text(ACL_CHANGE);
     args[1] = slice_text("SETUSER");
     args[2] = name;
     for (uint32_t i = 0; i < count; i++) args[3 + i] = reader_sized(&reader);
-    struct user *after = rules_apply(eval->core->users.words, name, user, args + 3, count, message);
+    struct user *after = rules_apply(eval->core->users.words, name, change->user, args + 3, count,
+                                     message);
     if (after == NULL) {
         eval_errorf(eval, "ERR %s", message);
     } else {
-        if (!after->is_nopass) stay_in(eval, name);
+        /* Who closes the door is not shut out by that, as in Redis. */
+        if (change->has_given && change->user == eval->session->user)
+            login_claim(eval->session, &change->given);
         resp_put_command(&eval->core->successor, args, count + 3);
     }
     user_destroy(after);
@@ -125,17 +142,17 @@ static bool is_ready(struct eval *eval)
 static void set_user(struct eval *eval, struct slice name, const struct slice *rules,
                      uint32_t count)
 {
-    struct buf hashed = {0};
+
     if (rules_name_refusal(name) != NULL) {
         eval_errorf(eval, "ERR %s", rules_name_refusal(name));
         return;
     }
     if (!is_ready(eval) || !may_change(eval, name)) return;
-    const struct user *user = users_find(&eval->core->users, name);
-    (void)buf_reserve(&hashed, 1); /* Also no rules lie somewhere. */
-    if (hash_rules(eval, user, name, rules, count, &hashed))
-        send_on(eval, user, name, buf_slice(&hashed), count);
-    buf_close(&hashed);
+    struct change change = {
+        .eval = eval, .name = name, .user = users_find(&eval->core->users, name)};
+    (void)buf_reserve(&change.rules, 1); /* Also no rules lie somewhere. */
+    if (hash_rules(&change, rules, count)) send_on(&change);
+    buf_close(&change.rules);
 }
 
 void cmd_acl_setuser(struct eval *eval)
@@ -214,7 +231,7 @@ static void lead_setuser(struct eval *eval)
     } else if (before != NULL && slice_equal(buf_slice(&before->rules), buf_slice(&after->rules))) {
         eval_ok(eval);
     } else if (!users_have_room(users, before, after)) {
-        eval_error(eval, "TOOBIG a cluster has at most 4096 users, with 4 MiB of rules together");
+        eval_error(eval, "TOOBIG a cluster has at most 4096 users, with 3 MiB of rules together");
     } else if (is_understood(eval)) {
         users_propose(users, eval->shard, before, after);
         count_change(eval);

@@ -107,6 +107,18 @@ static enum passwords_state prove(const struct attempt *attempt)
     return passwords_hash(&core->passwords, attempt->plain, core->now_ms, &given);
 }
 
+/* The user may have got a password a moment ago, and a log-in without one would not last. That is not worth waiting for
+ * a leader that is silent. False: it comes back. */
+static bool is_still_open(struct eval *eval)
+{
+    struct core *core = eval->core;
+    uint64_t *since_ms = &eval->session->head.access.since_ms;
+    if (*since_ms == 0) *since_ms = core->now_ms;
+    if (txn_is_open(eval->session) || core->now_ms - *since_ms >= 2 * core->config->heartbeat_ms)
+        return true;
+    return access_catch_up(core, eval->session) || later(eval);
+}
+
 bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
 {
     struct core *core = eval->core;
@@ -125,8 +137,7 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
             &core->logins.failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
             &core->logins.failed_ms[1][host % LOGIN_SLOTS]}};
     const bool is_open = attempt.user != NULL && login_is_open(core, session, user);
-    /* It may have got this password a moment ago, and a log-in without one would not last. */
-    if (is_open && !txn_is_open(session) && !access_catch_up(core, session)) return later(eval);
+    if (is_open && !is_still_open(eval)) return false;
     if (is_open && user == session->user) return true;
     if (txn_is_open(session) || session_is_proxy(session))
         return eval_error(eval, "ERR the user cannot change inside a transaction");
@@ -152,7 +163,7 @@ void cmd_auth(struct eval *eval)
     if (eval->count > 3) {
         eval_syntax_error(eval);
     } else if (is_needless && eval->count == 2) {
-        if (!txn_is_open(eval->session) && !cmd_acl_is_ready(eval)) return;
+        if (!is_still_open(eval)) return;
         eval_error(eval, "ERR AUTH <password> called without any password configured for the "
                          "default user. Are you sure your configuration is correct?");
     } else if (cmd_auth_login(eval, name, eval->args[eval->count - 1])) {

@@ -11,6 +11,7 @@
  *   entry   u64 sequence   u32 hash of the command   u32 size, the reply as RESP2 */
 #include <inttypes.h>
 
+#include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/eval_nested.h"
 #include "node/shard/eval_reserved.h"
@@ -22,6 +23,7 @@
 
 #define ONCE_FORM 1u
 #define ONCE_WINDOW 8u
+#define ONCE_USER_SIZE 12u /* of the hash of its name: a flush has to carry all these keys */
 #define ONCE_ID_SIZE_MAX 128u
 #define ONCE_REPLY_SIZE_MAX (16u * KIB)
 #define ONCE_VALUE_SIZE_USUAL (4u * KIB) /* of more than that only the newest answer stays */
@@ -281,12 +283,23 @@ void cmd_kv_once(struct eval *eval)
     struct buf key = {0};
     uint64_t sequence = 0;
     if (!arguments_fit(eval, &sequence)) return;
+    const struct slice *inner = eval->args + 3;
+    if (!eval->session->is_unrestricted &&
+        !cmd_kv_txn_may_write(command_find(inner[0]), inner, eval->count - 3)) {
+        /* It may be repeated anyway, and its user may have no right to put anything into the log. */
+        struct eval_mark mark;
+        eval_mark(eval, &mark);
+        if (!eval_nested(eval, inner, eval->count - 3, eval->out)) eval_rollback(eval, &mark);
+        return;
+    }
     eval_reserved_key(&key, "once:", eval->args[1]);
     if (eval->session->login->name != NULL) {
         /* Each user has ids of its own: longer ones than default can name. */
         for (uint64_t size = eval->args[1].size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(&key, 0);
         buf_u8(&key, (uint8_t)eval->args[1].size);
-        buf_text(&key, eval->session->login->name);
+        struct password name;
+        password_sha256(slice_text(eval->session->login->name), &name);
+        buf_append(&key, name.hash, ONCE_USER_SIZE);
     }
     run(eval, buf_slice(&key), &once, sequence);
     buf_close(&once.bytes);

@@ -425,10 +425,10 @@ static bool is_allowed(struct eval *eval, const struct run *run)
     for (uint32_t i = 0; i < run->key_count && refusal == NULL; i++) {
         const struct slice get[] = {slice_text("get"), run->keys[i]};
         const struct slice change[] = {slice_text(name), run->keys[i], slice_text("0")};
-        refusal = access_part_refusal(eval->core, eval->session, get, 2, "lua", text);
+        refusal = access_part_refusal(eval->core, eval->session, get, 2, "lua", NULL, text);
         if (refusal != NULL || ops[run->op].is_read) continue;
         refusal = access_part_refusal(eval->core, eval->session, change, deletes ? 2 : 3, "lua",
-                                      text);
+                                      NULL, text);
     }
     return refusal == NULL || eval_error(eval, refusal);
 }

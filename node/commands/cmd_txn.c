@@ -225,17 +225,18 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
 {
     char text[ACCESS_TEXT_SIZE];
     const char *refusal = NULL;
+    uint64_t steps = 0;
     if (eval->session->is_unrestricted) return true;
     for (uint32_t i = 0; i < watches && refusal == NULL; i++) {
         const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
-        refusal = access_part_refusal(eval->core, eval->session, watch, 2, "multi", text);
+        refusal = access_part_refusal(eval->core, eval->session, watch, 2, "multi", &steps, text);
     }
     for (uint32_t at = parts->first; at < parts->end && refusal == NULL;) {
         struct cmd_part part;
         CHECK(cmd_parts_next(eval, parts, &at, &part));
         if (part.count == 0) continue;
         refusal = access_part_refusal(eval->core, eval->session, part.args, part.count, "multi",
-                                      text);
+                                      &steps, text);
     }
     return refusal == NULL ||
            eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);

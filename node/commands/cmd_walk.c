@@ -52,14 +52,15 @@ void cmd_randomkey(struct eval *eval)
 {
     const struct keydir *keys = store_keys(eval->shard->store);
     const struct keydir_entry *entry = NULL;
-    for (uint32_t i = 0; i < RANDOM_TRIES; i++) {
+    uint64_t steps = 0;
+    for (uint32_t i = 0; i < RANDOM_TRIES && steps < SCAN_STEPS_MAX; i++) {
         entry = keydir_random(keys, shard_random(eval->shard));
         if (entry != NULL && reserved_key(keydir_info(entry).key)) {
             entry = other_key(keys, shard_random(eval->shard));
         }
         if (entry == NULL) break;
         const struct keydir_info info = keydir_info(entry);
-        if (!user_sees_key(eval->session->user, info.key)) {
+        if (!user_sees_key(eval->session->user, info.key, &steps)) {
             entry = NULL;
             continue;
         }
@@ -104,12 +105,12 @@ static void visit(void *context, const struct keydir_entry *entry)
     found->visited++;
     found->size += info.key.size;
     if (found->no_type || found->no_pattern || reserved_key(info.key)) return;
-    if (!user_sees_key(found->eval->session->user, info.key)) return;
     if (moment_passed(found->eval->gone, info.expiry_ms)) {
         eval_note_expired(found->eval, &info);
         return;
     }
     if (found->steps > found->steps_max) return; /* Whoever walks ends or refuses it. */
+    if (!user_sees_key(found->eval->session->user, info.key, &found->steps)) return;
     if (found->pattern.size > 0 && !glob_match_counting(found->pattern, info.key, &found->steps)) {
         return;
     }

@@ -70,7 +70,7 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
         unfit = "ERR transactions within transactions are not allowed";
     }
     if (unfit == NULL)
-        unfit = access_part_refusal(eval->core, eval->session, args, count, "multi", text);
+        unfit = access_part_refusal(eval->core, eval->session, args, count, "multi", NULL, text);
     if (unfit != NULL) {
         eval_error(&part, unfit);
         return true;

@@ -285,6 +285,32 @@ static void note_message(struct eval *eval, struct messages *messages)
     resp_put_int(eval->out, (int64_t)count);
 }
 
+/* The arguments in @parser borrow from @request; the caller closes both. */
+static void read_queued(const struct txn *txn, const struct queued *queued, struct buf *request,
+                        struct resp_parser *parser)
+{
+    resp_put_array(request, queued->arg_count);
+    buf_append(request, txn->queue.data + queued->offset, queued->size);
+    CHECK(read_own(parser, buf_slice(request)));
+}
+
+const char *txn_denial(struct core *core, const struct session *session, char *text)
+{
+    const char *refusal = NULL;
+    uint64_t steps = 0;
+    for (uint32_t i = 0; !session->is_unrestricted && refusal == NULL && i < txn_count(session);
+         i++) {
+        struct resp_parser parser;
+        struct buf request = {0};
+        read_queued(session->txn, &session->txn->list[i], &request, &parser);
+        refusal = access_part_refusal(core, session, parser.args, parser.arg_count, "multi", &steps,
+                                      text);
+        resp_parser_close(&parser);
+        buf_close(&request);
+    }
+    return refusal;
+}
+
 /* Carries out a queued command about the connection or this node, and appends what it answers as a bulk string. */
 static void answer_here(struct core *core, struct session *session, const struct queued *queued,
                         struct buf *out, struct messages *messages)
@@ -292,20 +318,13 @@ static void answer_here(struct core *core, struct session *session, const struct
     struct resp_parser parser;
     struct buf request = {0};
     struct buf reply = {0};
-    const struct txn *txn = session->txn;
-    resp_put_array(&request, queued->arg_count);
-    buf_append(&request, txn->queue.data + queued->offset, queued->size);
-    CHECK(read_own(&parser, buf_slice(&request)));
+    read_queued(session->txn, queued, &request, &parser);
     const struct command *command = command_find(parser.args[0]);
     CHECK(command != NULL);
     struct eval eval = eval_begin(&core->shard, session, command, parser.args, parser.arg_count);
     eval.out = &reply;
     const uint8_t mute = session->mute;
-    char text[ACCESS_TEXT_SIZE];
-    const char *refusal = access_part_refusal(core, session, eval.args, eval.count, "multi", text);
-    if (refusal != NULL) {
-        resp_put_error(&reply, refusal);
-    } else if (command->kind == COMMAND_PUBLISH) {
+    if (command->kind == COMMAND_PUBLISH) {
         note_message(&eval, messages);
     } else if (out->size <= ANSWERS_SIZE_MAX) {
         command->function(&eval);

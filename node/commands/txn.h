@@ -75,6 +75,8 @@ void txn_watch(struct core *core, struct session *session, struct slice key,
 /* The leader answered the WATCH @request. False: nonsense. An error is no nonsense, the client gets it. */
 bool txn_watched(struct core *core, struct session *session, struct slice request,
                  struct slice reply, struct buf *out);
+/* Why its user may not run what is queued any more (access.h); NULL: it may. */
+const char *txn_denial(struct core *core, const struct session *session, char *text);
 /* The internal commands that EXEC stands for. Commands about the connection and this node are carried out now. */
 void txn_request(struct core *core, struct session *session, struct buf *out);
 

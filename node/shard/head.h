@@ -31,8 +31,8 @@ struct head_publish {
 /* It waits for users to be up to date, or for its turn to try a password. */
 struct head_access {
     uint64_t since_ms;
-    bool is_asking, is_caught_up, is_current; /* access_catch_up(); current: the leader said so */
-    uint8_t paid;                             /* paces at which it counts as a failure */
+    bool is_asking, is_caught_up; /* access_catch_up() */
+    uint8_t paid;                 /* paces at which it counts as a failure */
 };
 
 /* All zero before it was looked at, and once it is over. */

@@ -44,6 +44,7 @@ void login_close(struct core *core, struct session *session)
     set_stranger(core, login, false);
     user_destroy(login->own);
     mem_free(login->name);
+    mem_free(login->claim);
     mem_free(login);
     session->login = NULL;
 }
@@ -65,6 +66,8 @@ static void set_name(struct login *login, struct slice name)
 static void choose(struct login *login, const struct user *user, enum login_way way)
 {
     set_name(login, slice_text(user != NULL ? user->name : USER_DEFAULT));
+    mem_free(login->claim);
+    login->claim = NULL;
     login->way = way;
     login->is_chosen = user != NULL;
     login->born = user != NULL ? user->born : 0;
@@ -98,6 +101,20 @@ static void choose_certified(struct core *core, struct session *session)
     trail_login(core, session, slice_text(user->name), "certificate", "ok");
 }
 
+void login_claim(struct session *session, const struct password *password)
+{
+    mem_free(session->login->claim);
+    session->login->claim = password != NULL ? mem_copy(password, sizeof *password) : NULL;
+    session->login->is_told = false;
+}
+
+static void redeem(struct login *login, const struct user *user)
+{
+    for (uint32_t i = 0; login->claim != NULL && i < user->password_count; i++) {
+        if (password_equal(login->claim, &user->passwords[i])) choose(login, user, LOGIN_PROVEN);
+    }
+}
+
 bool login_resolve(struct core *core, struct session *session)
 {
     struct login *login = session->login;
@@ -109,6 +126,7 @@ bool login_resolve(struct core *core, struct session *session)
     if (login->own != NULL) user = login->own;
     const bool is_same = user != NULL && user->born == login->born &&
                          (!login->is_chosen || user->is_configured == login->is_configured);
+    if (is_same) redeem(login, user);
     const bool holds = is_same && user->is_on &&
                        (login->way == LOGIN_PROVEN || login_is_open(core, session, user));
     session->user = holds ? user : NULL;
@@ -130,6 +148,10 @@ void login_encode(const struct session *session, struct buf *out)
     buf_sized(out, slice_text(session->address));
     buf_sized(out, buf_slice(&rules));
     buf_close(&rules);
+    struct buf claim = {0};
+    if (session->login->claim != NULL) password_print(session->login->claim, &claim);
+    buf_sized(out, buf_slice(&claim));
+    buf_close(&claim);
 }
 
 /* Our options close a door that those of the proxy's node leave open. */
@@ -164,6 +186,8 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     const struct slice name = reader_sized(reader);
     const struct slice address = reader_sized(reader);
     const struct slice rules = reader_sized(reader);
+    const struct slice claim = reader_sized(reader);
+    struct password password;
     if (reader->bad || way > LOGIN_PROVEN || rules_name_refusal(name) != NULL) return false;
     if (address.size >= sizeof proxy->address) return false;
     struct user *own = rules.size > 0 ? rules_read(core->users.words, name, rules) : NULL;
@@ -173,6 +197,7 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     login->way = (enum login_way)way;
     login->born = born;
     set_name(login, name);
+    login_claim(proxy, password_parse(claim, &password) ? &password : NULL);
     (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
                    (const char *)address.data);
     (void)login_resolve(core, proxy); /* Its origin closes the connection. */

@@ -3,7 +3,8 @@
  * A session begins as the user default without a password, which holds for as long as that user needs none. A proxy
  * (node/cluster/proxy.h) is told the login of its client, and finds the user among the leader's own:
  *
- *   u8 way   u64 born   u32 size, name   u32 size, address   u32 size, rules of a user of the origin's options */
+ *   u8 way   u64 born   u32 size, name   u32 size, address   u32 size, rules of a user of the origin's options
+ *   u32 size, the hash that it claims */
 #ifndef KV_USERS_LOGIN_H
 #define KV_USERS_LOGIN_H
 
@@ -26,12 +27,13 @@ struct login {
     char *name;    /* NULL: default */
     uint64_t born; /* of the user: another one of the same name is not it */
     bool is_configured;
-    bool is_told;         /* The leader has heard of it in this epoch. */
-    bool is_chosen;       /* By AUTH or its certificate. */
-    struct user *own;     /* Of a proxy: a user of the origin's options. */
-    uint64_t host;        /* Hash of its address without the port. */
-    struct list stranger; /* In logins.strangers, */
-    uint64_t stranger_ms; /* since then. */
+    bool is_told;           /* The leader has heard of it in this epoch. */
+    bool is_chosen;         /* By AUTH or its certificate. */
+    struct password *claim; /* login_claim(); NULL: none */
+    struct user *own;       /* Of a proxy: a user of the origin's options. */
+    uint64_t host;          /* Hash of its address without the port. */
+    struct list stranger;   /* In logins.strangers, */
+    uint64_t stranger_ms;   /* since then. */
 };
 
 struct logins {
@@ -48,6 +50,8 @@ void login_close(struct core *core, struct session *session);
 /* It is @user from now on. NULL: as it was at first. */
 void login_set(struct core *core, struct session *session, const struct user *user,
                enum login_way way);
+/* It knows @password, and is about to give it to its user: once that has happened, it counts as logged in by it. */
+void login_claim(struct session *session, const struct password *password);
 /* After users have changed, or its certificate has become known. False: its user is gone for good. */
 bool login_resolve(struct core *core, struct session *session);
 const char *login_name(const struct session *session);

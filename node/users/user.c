@@ -3,6 +3,8 @@
 #include "node/shard/glob.h"
 #include "storage/base/mem.h"
 
+#define STEPS_PER_PATTERN 4u
+
 void user_selector_close(struct user_selector *selector)
 {
     buf_close(&selector->key_rules);
@@ -28,16 +30,19 @@ static bool has_beginning(const struct user_pattern *pattern, struct slice text)
     return size == 0 || memcmp(pattern->text.data, text.data, size) == 0;
 }
 
-static bool matches(const struct user_pattern *pattern, struct slice text)
+static bool matches(const struct user_pattern *pattern, struct slice text, uint64_t *steps)
 {
-    return pattern->is_prefix ? has_beginning(pattern, text) : glob_match(pattern->text, text);
+    *steps += STEPS_PER_PATTERN;
+    return pattern->is_prefix ? has_beginning(pattern, text)
+                              : glob_match_counting(pattern->text, text, steps);
 }
 
-bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need)
+bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need,
+                  uint64_t *steps)
 {
     for (uint32_t i = 0; i < selector->key_count; i++) {
         const struct user_pattern *pattern = &selector->keys[i];
-        if ((pattern->grants & need) == need && matches(pattern, key)) return true;
+        if ((pattern->grants & need) == need && matches(pattern, key, steps)) return true;
     }
     return false;
 }
@@ -69,7 +74,7 @@ bool user_has_range(const struct user_selector *selector, struct slice from, str
 {
     const bool is_one = to.size == from.size + 1 && to.data[from.size] == 0 &&
                         slice_equal(from, slice_of(to.data, from.size));
-    if (is_one) return user_has_key(selector, from, USER_READ);
+    if (is_one) return user_has_key(selector, from, USER_READ, &(uint64_t){0});
     for (uint32_t i = 0; i < selector->key_count; i++) {
         const struct user_pattern *pattern = &selector->keys[i];
         if ((pattern->grants & USER_READ) == 0 || !has_beginning(pattern, from)) continue;
@@ -78,22 +83,24 @@ bool user_has_range(const struct user_selector *selector, struct slice from, str
     return false;
 }
 
-bool user_has_channel(const struct user_selector *selector, struct slice name, bool is_pattern)
+bool user_has_channel(const struct user_selector *selector, struct slice name, bool is_pattern,
+                      uint64_t *steps)
 {
     for (uint32_t i = 0; i < selector->channel_count; i++) {
         const struct user_pattern *pattern = &selector->channels[i];
         if (glob_is_every(pattern->text)) return true;
-        if (is_pattern ? slice_equal(pattern->text, name) : matches(pattern, name)) return true;
+        if (is_pattern ? slice_equal(pattern->text, name) : matches(pattern, name, steps))
+            return true;
     }
     return false;
 }
 
-bool user_sees_key(const struct user *user, struct slice key)
+bool user_sees_key(const struct user *user, struct slice key, uint64_t *steps)
 {
     if (user == NULL) return false;
     bool sees = user->is_unrestricted;
     for (uint32_t i = 0; i < user->selector_count && !sees; i++) {
-        sees = user_has_key(&user->selectors[i], key, USER_READ);
+        sees = user_has_key(&user->selectors[i], key, USER_READ, steps);
     }
     return sees;
 }
@@ -101,7 +108,7 @@ bool user_sees_key(const struct user *user, struct slice key)
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern)
 {
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
-        if (user_has_channel(&user->selectors[i], name, is_pattern)) return true;
+        if (user_has_channel(&user->selectors[i], name, is_pattern, &(uint64_t){0})) return true;
     }
     return false;
 }

@@ -56,16 +56,19 @@ static inline bool user_has_command(const struct user_selector *selector, uint32
 {
     return (selector->commands[place / 64] >> (place % 64) & 1) != 0;
 }
-bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need);
+/* Adds to @steps what it took (node/shard/glob.h). */
+bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need,
+                  uint64_t *steps);
 /* All keys that begin so; likewise from @from to before @to, where an empty one is the end. Only a pattern that is a
  * prefix can promise that. */
 bool user_has_prefix(const struct user_selector *selector, struct slice prefix, uint8_t need);
 bool user_has_range(const struct user_selector *selector, struct slice from, struct slice to);
 /* A pattern of PSUBSCRIBE must be one of the selector's, letter for letter. */
-bool user_has_channel(const struct user_selector *selector, struct slice name, bool is_pattern);
+bool user_has_channel(const struct user_selector *selector, struct slice name, bool is_pattern,
+                      uint64_t *steps);
 
 /* Whether a list or a notification may name it: any selector reads it. NULL is nobody, who sees nothing. */
-bool user_sees_key(const struct user *user, struct slice key);
+bool user_sees_key(const struct user *user, struct slice key, uint64_t *steps);
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern);
 
 #endif

@@ -17,7 +17,7 @@
 #include "storage/disk.h"
 
 #define USERS_MAX 4096u           /* in the log, and likewise in the options, */
-#define USERS_SIZE_MAX (4u * MIB) /* and the bytes of their rules */
+#define USERS_SIZE_MAX (3u * MIB) /* and the bytes of their rules, which a flush has to carry */
 #define USERS_FILE "users"
 #define USERS_ANY_VERSION UINT64_MAX /* There are users, but nothing is known of them. */
 

@@ -181,6 +181,8 @@ class Audit(unittest.TestCase):
         with cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
             close(cluster)
+            as_user(follower, (), "KV.JOIN", "stranger")
+            self.assertNotIn("stranger", repr(events(follower)))
             as_user(follower, (name.encode() + b"\xff", SECRET), "PING")
             as_user(follower, ("app", SECRET), "ACL", "SETUSER", "app", ">" + ROOT)
             with follower.client() as client:

@@ -142,6 +142,26 @@ class Users(unittest.TestCase):
         replies = self.connect(self.follower).pipeline([("MGET", "b"), ("MGET", "a", "b"), ("SET", "a", 1), ("SET", "b", 1)])
         self.assertEqual([None, "NOPERM", "NOPERM", None], [code(reply) for reply in replies])
 
+    def test_condition_needs_a_selector_with_its_command(self):
+        self.allow("~a*", "+@all", "(~secret +set)")
+        self.assertEqual("NOPERM", code(ask(self.connect(self.follower), "KV.TXN", "IF", 1, "VALUE", "secret", "<", "n")))
+
+    def test_costly_patterns_are_not_compared_for_ever(self):
+        self.allow(*(f"~*:t{n}:*" for n in range(20)), "+@all")
+        client, key = self.connect(self.leader), ":t" * 30_000 + ":t19:"
+        self.assertEqual(0, client.call("EXISTS", key))
+        self.assertEqual("TOOBIG", code(ask(client, "EXISTS", *[key] * 100)))
+
+    def test_follower_goes_by_a_change_at_once(self):
+        self.allow("allkeys", "allchannels", "+@all")
+        client = self.connect(self.follower)
+        client.pipeline([("MULTI",), ("SET", "a", 1), ("PUBLISH", "c", "m")])
+        self.allow("allkeys", "+@all")
+        self.assertEqual("EXECABORT", code(ask(client, "EXEC")))
+        for rule, expected in (("resetkeys", "NOPERM"), ("allkeys", None), ("off", "NOAUTH"), ("on", None)):
+            self.admin.call("ACL", "SETUSER", "app", rule)
+            self.assertEqual(expected, code(ask(client, "KV.RANGE", "a", "b")), rule)
+
     def test_change_holds_on_open_connections(self):
         self.allow("~a:*", "~b:*", "&c", "+@all")
         plain, queued, feed, kept, subscriber = (self.connect(self.follower) for _ in range(5))

@@ -205,6 +205,45 @@ TEST(users, login_and_once_ids_go_along_to_the_next_leader)
     trio_close(&trio);
 }
 
+TEST(users, password_that_two_nodes_salted_is_removed_whole)
+{
+    struct trio trio;
+    trio_open(&trio);
+    say(&trio, 1, "ACL SETUSER app on >old\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 2, "ACL SETUSER app on >old\r\n", 200), "+OK\r\n");
+    EXPECT_EQ(users_find(&trio.members[0].core->users, slice_text("app"))->password_count, 2);
+    EXPECT_BEGINS(trio_ask(&trio, 2, "ACL SETUSER app >new <old\r\nAUTH app old\r\n", 300),
+                  "+OK\r\n-WRONGPASS");
+    trio_close(&trio);
+}
+
+TEST(users, only_who_gave_the_password_stays_in)
+{
+    struct trio trio;
+    trio_open(&trio);
+    EXPECT_TEXT(trio_ask(&trio, 0,
+                         "ACL SETUSER admin on nopass +@all\r\nACL SETUSER default -acl\r\n", 200),
+                "+OK\r\n+OK\r\n");
+    EXPECT_BEGINS(trio_ask(&trio, 1, "CONFIG SET requirepass mine\r\n", 200), "-NOPERM");
+    EXPECT_TEXT(trio_ask(&trio, 0, "AUTH admin x\r\nACL SETUSER default +acl\r\n", 200),
+                "+OK\r\n+OK\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 2, "CONFIG SET requirepass real\r\nGET k\r\n", 200),
+                "+OK\r\n$-1\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 2, "GET k\r\n", 100), "$-1\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 1, "GET k\r\n", 100), NOAUTH);
+    trio_close(&trio);
+}
+
+TEST(users, who_only_reads_puts_nothing_into_the_log)
+{
+    struct fixture f;
+    open_closed(&f);
+    const uint64_t effects = f.core->shard.effect_count;
+    EXPECT_TEXT(fixture_say_as(&f, 1, "AUTH app pw\r\nKV.ONCE c 1 GET a:1"), "+OK\r\n$-1\r\n");
+    EXPECT_EQ(f.core->shard.effect_count, effects);
+    fixture_close(&f);
+}
+
 TEST(users, leader_warns_of_a_member_that_lacks_its_password)
 {
     char message[ERR_MESSAGE_SIZE];
