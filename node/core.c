@@ -157,6 +157,8 @@ enum err core_start(struct core *core, uint64_t now_ms, uint64_t wall_ms, char *
     if (err == OK) err = core->disk->make_folder(core->disk->context, "shard-0000");
     if (err == OK) {
         users_open(&core->users, core->disk);
+        if (core->users.version > 0 && core->net->keep_secret != NULL)
+            core->net->keep_secret(core->net->context);
         backups_init(&core->backups, core->seed);
         core->shard = (struct shard){.core = core,
                                      .integrity = &core->integrity,

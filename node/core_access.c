@@ -40,7 +40,7 @@ static void resolve_all(struct core *core)
 /* Whether what is applied here has all changes of users, whatever this node has seen before. */
 static bool is_current(struct core *core)
 {
-    if (!users_are_behind(&core->users) || !leader_in_reach(core)) return false;
+    if (!core->users.is_ahead || !leader_in_reach(core)) return false;
     return readindex_ready(core, &core->users.read) == READINDEX_OK;
 }
 
@@ -48,9 +48,10 @@ void core_access_turn(struct core *core)
 {
     struct users *users = &core->users;
     const uint64_t applied = store_applied_index(core->shard.store);
-    if (applied == users->looked_index && users->version == users->saved) return;
+    if (applied == users->looked_index && users->version == users->saved && !users->is_ahead)
+        return;
     users->looked_index = applied;
-    if (users->needed == 0 && users->saved == 0 &&
+    if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard.store)).count == 0)
         return;
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;

@@ -387,9 +387,9 @@ static enum core_result deny(struct core *core, struct session *session, const s
         if (!shard_ready(group_of(core))) return send_back(session);
         /* A follower may apply an entry before the leader does. */
         if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
-    } else if (session->forward_count > 0 ||
-               ((session->user != NULL || session->login->is_chosen || is_behind) &&
-                !access_catch_up(core, session))) {
+    } else if (session->forward_count > 0 || ((session->user != NULL || session->login->is_chosen ||
+                                               session->certified != NULL || is_behind) &&
+                                              !access_catch_up(core, session))) {
         return CORE_LATER;
     }
     if (ask->command->kind == COMMAND_EXEC) txn_drop(core, session);

@@ -133,6 +133,16 @@ static void put_guarded(struct ctl_dump *dump)
     put_empty(dump, "guarded");
 }
 
+static void put_note(struct ctl_dump *dump)
+{
+    uint8_t text[256];
+    const uint64_t size = dump->size < sizeof text ? dump->size : sizeof text;
+    ctl_dump_read(dump, 0, text, size);
+    ctl_dump_begin(dump, 0, 0, "note");
+    ctl_dump_bytes(dump, "text", slice_of(text, size), sizeof text);
+    ctl_dump_end(dump);
+}
+
 struct kind {
     const char *magic; /* 8 bytes; NULL: only the name tells */
     uint64_t at;       /* offset of the magic */
@@ -157,6 +167,9 @@ static const struct kind kinds[] = {
     {NULL, 0, "reserve", put_reserve},
     {NULL, 0, "LOCK", put_lock},
     {NULL, 0, "guarded", put_guarded},
+    {"KVUSERS1", 0, "users", ctl_dump_users},
+    {NULL, 0, "REMOVED", put_note},
+    {NULL, 0, "JOINING", put_note},
 };
 #define KIND_COUNT (sizeof kinds / sizeof kinds[0])
 

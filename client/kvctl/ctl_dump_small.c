@@ -6,6 +6,7 @@
 #include "client/kvctl/ctl.h"
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
+#include "node/users/users.h"
 #include "storage/backup.h"
 #include "storage/ballot.h"
 #include "storage/base/hash.h"
@@ -281,6 +282,17 @@ static void put_configuration(struct ctl_dump *dump, const char *state,
     ctl_dump_number(dump, "index", change->index);
     ctl_dump_end(dump);
     ctl_dump_members(dump, 0, buf_slice(&change->payload));
+}
+
+void ctl_dump_users(struct ctl_dump *dump)
+{
+    struct buf bytes = {0};
+    if (read_small(dump, 32, USERS_FILE_SIZE_MAX, &bytes)) {
+        ctl_dump_begin(dump, 0, 0, "users");
+        ctl_dump_number(dump, "version", get_u64(bytes.data + 16));
+        ctl_dump_end(dump);
+    }
+    buf_close(&bytes);
 }
 
 void ctl_dump_roster(struct ctl_dump *dump)

@@ -13,7 +13,8 @@
 #define ACCESS_STEPS_MAX (8u * MIB) /* for one command or transaction: some 20 ms */
 #define ACCESS_NOAUTH_TEXT "NOAUTH Authentication required."
 #define ACCESS_BEHIND_TEXT                                                                         \
-    "LOADING this node does not know the users yet: try again later, or ask another node"
+    "LOADING this node learns the users once it reaches a leader: see its /readyz, or ask "        \
+    "another node"
 
 struct core;
 struct session;

@@ -20,7 +20,8 @@ bool audited_is_secret(const struct slice *args, uint32_t at)
 {
     if (at == 0) return false;
     if (slice_equal_fold(args[0], "auth")) return true;
-    if (slice_equal_fold(args[0], "acl")) return at > 2 && !slice_equal_fold(args[1], "deluser");
+    if (slice_equal_fold(args[0], "acl"))
+        return (at > 2 && !slice_equal_fold(args[1], "deluser")) || rules_is_secret(args[at]);
     if (slice_equal_fold(args[0], ACL_CHANGE))
         return at > 2 && slice_equal_fold(args[1], "setuser") && rules_is_secret(args[at]);
     if (slice_equal_fold(args[0], "config")) return at > 2 && names_secret(args[at - 1]);

@@ -10,6 +10,9 @@
 
 /* They are in no category that an application is given, whatever they read or write. */
 #define OF_OPERATORS "kv.backup kv.check kv.compact kv.disk kv.join kv.member kv.transfer"
+#define OF_REDIS_ALONE                                                                             \
+    "client|caching client|pause client|unblock client|unpause config|rewrite memory|doctor "      \
+    "memory|malloc-stats memory|purge memory|stats script|debug"
 #define OF_STRANGERS "auth hello quit reset"
 #define OF_ALL_USERS                                                                               \
     "ping role asking readonly readwrite kv.leader kv.members kv.status kv.once kv.unwatch "       \
@@ -141,10 +144,20 @@ static void add(struct catalog *catalog, const struct command *command,
                                                 .other = need_of(command, is_pair)};
 }
 
+static bool is_missing(struct slice name)
+{
+    const uint8_t *bar = memchr(name.data, '|', name.size);
+    const struct slice command = slice_of(name.data,
+                                          bar != NULL ? (uint64_t)(bar - name.data) : name.size);
+    if (slice_equal_fold(command, "select")) return true; /* another database */
+    return command_find(command) == NULL ? manual_missing(command) != NULL
+                                         : manual_lists(OF_REDIS_ALONE, name);
+}
+
 void catalog_init(struct catalog *catalog)
 {
     catalog->first = command_at(0);
-    catalog->words.missing = manual_missing;
+    catalog->words.missing = is_missing;
     catalog->words.count = 0;
     for (uint32_t at = 0; at < command_all(); at++) add(catalog, &catalog->first[at], NULL);
     for (uint32_t at = 0; subcommand_row(at) != NULL; at++) {

@@ -267,7 +267,7 @@ static void lead_deluser(struct eval *eval)
 
 void cmd_acl_change(struct eval *eval)
 {
-    if (users_are_behind(&eval->core->users)) {
+    if (eval->core->users.is_ahead) {
         eval_error(eval, ACCESS_BEHIND_TEXT);
     } else if (slice_equal_fold(eval->args[1], "setuser")) {
         lead_setuser(eval);

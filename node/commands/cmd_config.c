@@ -248,6 +248,12 @@ void cmd_config_take(struct core *core, const struct config *fresh)
 {
     const struct config *config = core->config;
     struct shard *shard = &core->shard;
+    if ((fresh->allow_plain_clients && !config->allow_plain_clients) ||
+        (fresh->allow_plain_peers && !config->allow_plain_peers)) {
+        logger_write(core, CONFIG_WARN,
+                     "connections without TLS are taken again: allow-plain-clients or "
+                     "allow-plain-peers was turned on");
+    }
     config_take_live(core->config, fresh);
     const struct store_rates rates = {.retention_size = config->retention_size,
                                       .compaction_rate = config->compaction_rate,

@@ -73,7 +73,10 @@ static enum err read_users(struct users *users, char *message)
     } else {
         err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
                             : core_configure_users(guard.core, buf_slice(&file), reason);
-        if (err != OK) (void)err_say(err, message, "aclfile: %.200s: %s", config->acl_file, reason);
+        if (err != OK)
+            (void)err_say(err, message, "%s%.200s: %s",
+                          config->acl_file[0] != 0 ? "aclfile: " : "requirepass", config->acl_file,
+                          reason);
     }
     password_wipe(buf_slice(&file));
     buf_close(&file);
@@ -217,6 +220,10 @@ enum err host_guard_start(struct core *core, struct disk *disk, char *message)
     /* On a full disk the next start does it. */
     if (is_guarded && !has_file(EXPOSURE_FILE) && exposure_guard(disk) == ERR_IO) {
         return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
+    }
+    if (err == OK && guard.config->acl_file[0] != 0 && core_is_open(core)) {
+        host_log_line(2, "aclfile: everybody is let in as the user default; the line `user default "
+                         "off` ends that");
     }
     if (err == OK && exposure_warning(guard.config, core_is_open(core), message))
         host_log_line(2, message);

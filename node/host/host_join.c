@@ -107,7 +107,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     /* An empty log has no users, and would let everybody in. */
     if (err == OK &&
         (config->join_password[0] != 0 || config->tls_auth_clients == CONFIG_CERTIFY_YES))
-        err = users_save(disk, USERS_ANY_VERSION);
+        err = users_save(disk, USERS_ANY_VERSION, &(struct users_table){0});
     if (err == OK) err = admission_take(disk, config->name, directory_id, buf_slice(&admission));
     buf_close(&admission);
     if (err == OK) {

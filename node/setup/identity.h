@@ -33,6 +33,7 @@
 
 #define IDENTITY_FILE "identity"
 #define IDENTITY_PEERS_FILE "peers"
+#define IDENTITY_USERS_FILE "users" /* node/users/users.h */
 #define IDENTITY_RESTORING_FILE                                                                    \
     "RESTORING" /* see restore.h: no node starts on a new directory with it */
 

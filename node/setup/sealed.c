@@ -25,7 +25,7 @@ enum err sealed_open(struct slice bytes, uint64_t magic, uint32_t newest, uint32
                      struct slice *body)
 {
     const uint64_t frame = HEADER_SIZE + CHECKSUM_SIZE;
-    if (bytes.size < frame || bytes.size > SEALED_SIZE_MAX) return ERR_CORRUPT;
+    if (bytes.size < frame) return ERR_CORRUPT;
     const uint64_t covered = bytes.size - CHECKSUM_SIZE;
     if (get_u64(bytes.data) != magic) return ERR_CORRUPT;
     if (get_u32(bytes.data + 12) != bytes.size) return ERR_CORRUPT;

@@ -1,4 +1,4 @@
-/* sealed.h - the frame of small files that are read and replaced as a whole: identity, peers, members.
+/* sealed.h - the frame of small files that are read and replaced as a whole: identity, peers, members, users.
  *
  *   0 u64 magic   8 u32 format version, from 1   12 u32 size of the whole file   16 the body
  *   and u64 XXH3-64 of all before */
@@ -11,7 +11,7 @@
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 
-#define SEALED_SIZE_MAX (64u * KIB)
+#define SEALED_SIZE_MAX (64u * KIB) /* of what is read; users has a bound of its own */
 
 /* The body is appended to @out between the two. */
 void sealed_begin(struct buf *out, uint64_t magic, uint32_t version);

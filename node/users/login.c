@@ -84,7 +84,8 @@ void login_set(struct core *core, struct session *session, const struct user *us
 bool login_is_open(const struct core *core, const struct session *session, const struct user *user)
 {
     const struct config *config = core->config;
-    if (!user->is_nopass) return false;
+    /* Who is named by its certificate must not gain by the loss of its user. */
+    if (!user->is_nopass || session->certified != NULL) return false;
     if (config->insecure || session_is_proxy(session)) return true;
     if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
     /* Not by its address: a proxy on this machine makes everybody come from loopback. */

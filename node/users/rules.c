@@ -57,6 +57,7 @@ static struct slice behind(struct slice text, uint64_t size)
 const char *rules_name_refusal(struct slice name)
 {
     if (has_blank(name)) return "Usernames can't contain spaces or null characters";
+    if (name.size > 0 && name.data[0] == '>') return "The username is missing before the password";
     return name.size == 0 || name.size > USER_NAME_MAX ? "Usernames have 1 to 255 bytes" : NULL;
 }
 
@@ -196,7 +197,7 @@ static const char *add_command(struct maker *maker, struct user_selector *select
     }
     const struct slice name = slice_of(small, rule.size - 1);
     const bool is_known = mark(maker->words, name, is_allowed, selector->commands);
-    if (!is_known && !maker->is_lenient && maker->words->missing(name) == NULL) return unknown;
+    if (!is_known && !maker->is_lenient && !maker->words->missing(name)) return unknown;
     if (slice_equal(name, slice_text("@all"))) rules->size = 0;
     /* An earlier rule for the same has no effect any more. */
     struct slice word;

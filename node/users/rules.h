@@ -20,8 +20,8 @@ struct rules_words {
         uint32_t categories; /* a bit for each of rules_category() */
     } list[USER_COMMANDS_MAX];
     uint32_t count;
-    /* Not NULL for a command of Redis that there is not here: rules may name it all the same. */
-    const char *(*missing)(struct slice name);
+    /* A command of Redis that there is not here: rules may name it all the same. */
+    bool (*missing)(struct slice name);
 };
 
 const char *rules_category(uint32_t at);        /* without its @; NULL past the end */

@@ -105,24 +105,55 @@ const struct user *users_next(const struct users *users, const char *name)
 
 /* ---- the file --------------------------------------------------------------------------------------------- */
 
+/* Rules that are not understood allow nothing. NULL: that is no name. */
+static struct user *read_user(const struct users *users, struct slice name, struct slice rules)
+{
+    struct user *user = rules_read(users->words, name, rules);
+    return user != NULL ? user : rules_read(users->words, name, slice_text("off"));
+}
+
+static bool decode(struct users *users, struct slice body)
+{
+    struct reader reader = reader_of(body);
+    users->version = reader_u64(&reader);
+    while (!reader.bad && reader.at != reader.end) {
+        const uint64_t born = reader_u64(&reader);
+        const struct slice name = reader_sized(&reader);
+        const struct slice rules = reader_sized(&reader);
+        struct user *user = reader.bad ? NULL : read_user(users, name, rules);
+        if (user == NULL || !users_table_add(&users->logged, user)) {
+            user_destroy(user);
+            return false;
+        }
+        user->born = born;
+    }
+    return !reader.bad;
+}
+
 void users_open(struct users *users, struct disk *disk)
 {
     struct buf bytes = {0};
     struct slice body = {0};
     uint32_t format = 0;
-    enum err err = disk_read_whole(disk, USERS_FILE, SEALED_SIZE_MAX, &bytes);
+    enum err err = disk_read_whole(disk, USERS_FILE, USERS_FILE_SIZE_MAX, &bytes);
     if (err == OK) err = sealed_open(buf_slice(&bytes), MAGIC, 1, &format, &body);
-    if (err != ERR_NOT_FOUND)
-        users->needed = err == OK && body.size == 8 ? get_u64(body.data) : USERS_ANY_VERSION;
-    users->saved = users->needed;
+    if (err != ERR_NOT_FOUND && (err != OK || !decode(users, body)))
+        users->version = USERS_ANY_VERSION;
+    users->saved = users->version;
+    users->is_ahead = users->version > 0;
     buf_close(&bytes);
 }
 
-enum err users_save(struct disk *disk, uint64_t version)
+enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table)
 {
     struct buf bytes = {0};
     sealed_begin(&bytes, MAGIC, 1);
     buf_u64(&bytes, version);
+    for (uint32_t i = 0; i < table->count; i++) {
+        buf_u64(&bytes, table->list[i]->born);
+        buf_sized(&bytes, slice_text(table->list[i]->name));
+        buf_sized(&bytes, buf_slice(&table->list[i]->rules));
+    }
     sealed_end(&bytes);
     const enum err err = disk->replace(disk->context, USERS_FILE, buf_slice(&bytes));
     buf_close(&bytes);
@@ -131,11 +162,11 @@ enum err users_save(struct disk *disk, uint64_t version)
 
 static void save(struct users *users, struct disk *disk, uint64_t now_ms)
 {
-    if (users->saved == users->needed || now_ms < users->save_ms) return;
-    const enum err err = users_save(disk, users->needed);
+    if (users->saved == users->version || now_ms < users->save_ms) return;
+    const enum err err = users_save(disk, users->version, &users->logged);
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " USERS_FILE ": %s", err_name(err));
-    if (err == OK) users->saved = users->needed;
+    if (err == OK) users->saved = users->version;
     if (err != OK) users->save_ms = now_ms + SAVE_AGAIN_MS;
 }
 
@@ -148,7 +179,7 @@ static uint64_t number_of(const struct keydir_entry *entry)
     return info.is_inline && info.inline_value.size == 8 ? get_u64(info.inline_value.data) : 0;
 }
 
-/* The user of @key: as it is known, when it has not changed. Rules that are not understood allow nothing. */
+/* The user of @key: as it is known, when it has not changed. */
 static struct user *user_of(const struct users *users, struct slice key)
 {
     const uint8_t *begin = key.data + FAMILY_SIZE;
@@ -158,8 +189,7 @@ static struct user *user_of(const struct users *users, struct slice key)
     const struct slice rules = slice_of(end + 1, key.size - FAMILY_SIZE - name.size - 1);
     struct user *user = find(&users->logged, name);
     if (user != NULL && slice_equal(buf_slice(&user->rules), rules)) return user;
-    user = rules_read(users->words, name, rules);
-    return user != NULL ? user : rules_read(users->words, name, slice_text("off"));
+    return read_user(users, name, rules);
 }
 
 static void load(struct users *users, const struct keydir *keys)
@@ -189,11 +219,13 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
     const struct keydir *keys = store_keys(shard->store);
     const uint64_t version = number_of(
         keydir_find(keys, slice_of(VERSION_KEY, sizeof VERSION_KEY - 1)));
-    const bool is_new = version != users->version || users_are_behind(users);
-    const bool is_taken = is_new && (version >= users->needed || is_current);
+    const bool was_ahead = users->is_ahead;
+    users->is_ahead = version < users->version && !is_current;
+    const bool is_taken = !users->is_ahead && (was_ahead || version != users->version);
     if (is_taken) {
         load(users, keys);
-        users->version = users->needed = version;
+        users->version = version;
+        users->read = (struct head_read){0};
     }
     save(users, shard->disk, now_ms);
     return is_taken;

@@ -6,19 +6,23 @@
  *   user:NAME \0 RULES    u64 the version that made it
  *   users                 u64 version: counts the changes
  *
- * What is applied may go back: after a start, in a quarantine. The users must not, or a closed node would be open for
- * a while. So the file `users` (node/setup/sealed.h) has the newest version that this node has seen, as a u64. Until it
- * has that again, or is sure to be up to date, nobody of the log is let in. */
+ * What is applied goes back at a start, and in a quarantine. The users must not, or a closed node would be open for a
+ * while. So the file `users` (node/setup/sealed.h) has the newest that this node has seen, and these hold until the log
+ * has come as far:
+ *
+ *   u64 version   for each user: u64 the version that made it, u32 size, name, u32 size, rules */
 #ifndef KV_USERS_USERS_H
 #define KV_USERS_USERS_H
 
+#include "node/setup/identity.h"
 #include "node/shard/head.h"
 #include "node/users/rules.h"
 #include "storage/disk.h"
 
 #define USERS_MAX 4096u           /* in the log, and likewise in the options, */
 #define USERS_SIZE_MAX (3u * MIB) /* and the bytes of their rules, which a flush has to carry */
-#define USERS_FILE "users"
+#define USERS_FILE IDENTITY_USERS_FILE
+#define USERS_FILE_SIZE_MAX (2 * USERS_SIZE_MAX)
 #define USERS_ANY_VERSION UINT64_MAX /* There are users, but nothing is known of them. */
 
 struct shard;
@@ -33,9 +37,9 @@ struct users {
     const struct rules_words *words;
     struct users_table logged, configured;
     struct user *open;       /* default, while the log has none of that name */
-    uint64_t version;        /* of logged */
-    uint64_t needed;         /* The newest that was seen; above version: it is behind, */
-    struct head_read read;   /* and asks how far the leader is. */
+    uint64_t version;        /* of logged; USERS_ANY_VERSION */
+    bool is_ahead;           /* of what is applied, */
+    struct head_read read;   /* and it asks how far the leader is. */
     uint64_t saved, save_ms; /* What the file has; not tried again before. */
     uint64_t looked_index;   /* What was applied at the last look. */
 };
@@ -44,11 +48,11 @@ void users_init(struct users *users, const struct rules_words *words);
 void users_close(struct users *users);
 /* Reads the file. One that is damaged says USERS_ANY_VERSION. */
 void users_open(struct users *users, struct disk *disk);
-enum err users_save(struct disk *disk, uint64_t version);
+enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table);
 
 static inline bool users_are_behind(const struct users *users)
 {
-    return users->version < users->needed;
+    return users->version == USERS_ANY_VERSION;
 }
 /* NULL: there is none, or it is not known now. Valid until users_follow() or users_configure() change something. */
 struct user *users_find(const struct users *users, struct slice name);

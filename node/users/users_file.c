@@ -50,6 +50,23 @@ static void add_default(const struct users *users, struct users_table *table, co
     buf_close(&text);
 }
 
+/* Takes @table. A file that was cut off while it was copied must not open the node. */
+static enum err replace(struct users *users, struct users_table table, char *message)
+{
+    struct users next = *users;
+    next.configured = table;
+    if (!users_are_open(users) && users_are_open(&next) &&
+        !users_find(&next, slice_text(USER_DEFAULT))->is_configured) {
+        users_table_close(&table);
+        return err_say(
+            ERR_INVALID, message,
+            "the user default would lose its password: start the node again if that is meant");
+    }
+    users_table_close(&users->configured);
+    users->configured = table;
+    return OK;
+}
+
 enum err users_configure(struct users *users, struct slice file, const char *requirepass,
                          char *message)
 {
@@ -69,7 +86,5 @@ enum err users_configure(struct users *users, struct slice file, const char *req
         users_table_close(&table);
         return err_say(ERR_INVALID, message, "line %u: %s", number, wrong);
     }
-    users_table_close(&users->configured);
-    users->configured = table;
-    return OK;
+    return replace(users, table, message);
 }

@@ -8,7 +8,7 @@ import harness
 import network
 import test_upgrade
 from certs import Certs, figure
-from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Cluster
+from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Client, Cluster
 from test_login import ROOT, as_user, wait_for
 
 
@@ -44,6 +44,9 @@ class Exposure(unittest.TestCase):
         self.expect_refusal("client without a password")
         node.start({"tls-auth-clients": "yes"}).wait_serving()
         self.assertEqual(0, figure(node, "insecure"))
+        with Client(node.client_port, host=node.host, tls=certs.context(certs / "user-app")) as unknown:
+            replies = unknown.pipeline([("PING",), ("AUTH", "default", "any")])
+            self.assertEqual(["NOAUTH", "WRONGPASS"], [reply.code for reply in replies])
         node.call("ACL", "SETUSER", "app", "on", "+@read")
         node.call("CONFIG", "SET", "requirepass", ROOT)
         node.tls = certs.context(certs / "user-app")

@@ -56,10 +56,9 @@ class StaysClosed(unittest.TestCase):
                 if path.suffix == ".log":
                     path.unlink()
             pathlib.Path(second.data, "users").write_bytes(b"damaged")
-            first.start()
-            wait_for(first, (), "LOADING", "PING")
-            for node in (second, third):
-                node.start()
+            wait_for(first.start(), (), "NOAUTH", "PING")
+            wait_for(second.start(), (), "LOADING", "PING")
+            third.start()
             for node in cluster.nodes:
                 self.expect_closed_from_the_start(node)
             joiner = cluster.joiner("node4").start()
@@ -68,6 +67,20 @@ class StaysClosed(unittest.TestCase):
             add = ("KV.MEMBER", "ADD", "node4", f"127.0.0.1:{joiner.peer_port}", "LEARNER")
             wait_until("it is expected", lambda: isinstance(as_user(third, (ROOT,), *add), list))
             self.expect_closed_from_the_start(joiner.start({"join-password": ROOT}))
+
+    def test_node_that_starts_without_a_majority_lets_its_users_in(self):
+        with Cluster(**SMALL, election_timeout=400) as cluster:
+            for name in "abcdefgh":  # more than any other small file holds
+                wait_for(cluster.nodes[0], (), "OK", "ACL", "SETUSER", name, *(f"~{n:01000}" for n in range(10)))
+            close(cluster)
+            for node in cluster.nodes:
+                node.kill()
+            for node in cluster.nodes:
+                wait_for(node.start(), (ROOT,), "PONG", "PING")
+                node.kill()
+            done = cluster.kvctl("dump", *files_of(cluster.nodes[0].data))
+            self.assertEqual(0, done.returncode, done)
+            self.assertIn("users version=10", done.stdout)
 
     def test_after_a_restore(self):
         with Cluster(1, **SMALL) as cluster:
@@ -187,7 +200,8 @@ class Audit(unittest.TestCase):
             as_user(follower, ("app", SECRET), "ACL", "SETUSER", "app", ">" + ROOT)
             with follower.client() as client:
                 client.pipeline([("HELLO", 2, "AUTH", "default", ROOT), ("ACL", "SETUSER", "new", "on", ">" + SECRET),
-                                 ("ACL", "SETUSER", "new", SECRET), ("CONFIG", "SET", "park", 1, "requirepass", ROOT),
+                                 ("ACL", "SETUSER", ">" + SECRET), ("ACL", "SETUSER", "new", SECRET),
+                                 ("CONFIG", "SET", "park", 1, "requirepass", ROOT),
                                  ("MULTI",), ("CONFIG", "SET", "park", 3000), ("EXEC",), ("KV.MEMBER", "REMOVE", "nobody")])
             cluster.kvctl("--pass", ROOT, "backup", "save", os.path.join(cluster.directory, "backup"))
             for event in (("login", name + "\\xff", "", "WRONGPASS"), ("login", "app", "", "ok"),

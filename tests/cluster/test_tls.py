@@ -61,6 +61,7 @@ class Connections(unittest.TestCase):
                (certs.issue("server", "ca", name, more="extendedKeyUsage=serverAuth"), "UNSUPPORTED_CERTIFICATE")]
         with certs.cluster(1, tls_auth_clients="yes") as cluster:
             node = cluster.nodes[0]
+            node.call("ACL", "SETUSER", "good", "on", "allkeys", "+get", "+info")
             for version in (ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2):
                 for own, alert in [*bad, (None, "CERTIFICATE_REQUIRED|HANDSHAKE_FAILURE")]:
                     context = certs.context(own)
@@ -300,6 +301,7 @@ class Files(unittest.TestCase):
         certs = Certs("node1", "--user", "a", "--user", "b")
         with certs.cluster(1, tls_auth_clients="optional") as cluster:
             node = cluster.nodes[0]
+            node.call("ACL", "SETUSER", "a", "on")
             with node.client() as kept, Client(node.client_port, 15, tls=certs.context(certs / "user-a")) as gone:
                 gone.call("PING")
                 certs.run("--revoke", "user-a.crt", "--revoke", "user-b.crt", "--user", "a")

@@ -26,6 +26,11 @@ COMMANDS += [line.split() for line in """PUBLISH c x, PUBLISH d x, SUBSCRIBE c d
 
 
 class LikeRedis(unittest.TestCase):
+    def test_rules_may_name_every_command_of_redis(self):
+        with Redis() as redis, Cluster(1) as cluster, Client(redis.port) as theirs:
+            names = theirs.call("COMMAND", "LIST") + [b"@" + name for name in theirs.call("ACL", "CAT")]
+            self.assertEqual("OK", cluster.nodes[0].call("ACL", "SETUSER", "u", *(b"+" + name for name in names)))
+
     def test_random_rules_allow_the_same(self):
         rng = random.Random(15)
         with Redis() as redis, Cluster(1) as cluster, Client(redis.port) as theirs, cluster.nodes[0].client() as ours:

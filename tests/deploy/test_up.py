@@ -125,6 +125,9 @@ class Up(unittest.TestCase):
         with self.assertRaises((harness.Lost, harness.ReplyError)):
             self.call(1, "AUTH", password)
         self.assertIn("WRONGPASS", self.up("--", "--requirepass=another password", ok=False).stderr)
+        for words in (["node3"], ["--revoke", "node3-peer.crt"]):  # as after it was removed once
+            subprocess.run([os.path.join(harness.TOP, "deploy/certs"), "--out", os.path.join(self.dir, "certs"), *words],
+                           capture_output=True, timeout=60, check=True)
         self.follow_hint(self.up("--nodes", "3"))
         trust = ssl.create_default_context(cafile=os.path.join(self.dir, "certs", "ca.crt"))
         with Client(self.port + 2, tls=trust) as client, self.assertRaisesRegex(harness.ReplyError, "^NOAUTH"):

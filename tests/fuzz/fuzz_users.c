@@ -1,9 +1,26 @@
-/* fuzz_users.c - any bytes as a file of users, and as the login that another node tells. Each user that is taken is the
- * same when its rules are read again, as other nodes do. */
+/* fuzz_users.c - any bytes as an aclfile, as the file `users`, and as the login that another node tells. Each user
+ * that is taken is the same when its rules are read again, as other nodes do. */
 #include "node/cluster/proxy.h"
+#include "node/setup/sealed.h"
 #include "tests/node/core_fixture.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void open_saved(struct fixture *fixture, struct slice body)
+{
+    struct users users;
+    struct buf file = {0};
+    struct disk *disk = &fixture->disk.disk;
+    sealed_begin(&file, get_u64((const uint8_t *)"KVUSERS1"), 1);
+    buf_append(&file, body.data, body.size);
+    sealed_end(&file);
+    CHECK(disk->replace(disk->context, USERS_FILE, buf_slice(&file)) == OK);
+    users_init(&users, fixture->core->users.words);
+    users_open(&users, disk);
+    if (body.size < 8) CHECK(!users_are_open(&users));
+    users_close(&users);
+    buf_close(&file);
+}
 
 static void check_again(const struct users *users, const struct user *user)
 {
@@ -34,6 +51,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_again(users, users->configured.list[i]);
     const enum err err = proxy_receive(fixture.core, &frame);
     CHECK(err == OK || err == ERR_CORRUPT);
+    open_saved(&fixture, frame.body);
     fixture_close(&fixture);
     return 0;
 }

@@ -244,6 +244,19 @@ TEST(users, who_only_reads_puts_nothing_into_the_log)
     fixture_close(&f);
 }
 
+TEST(users, file_that_is_cut_off_opens_nothing)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct fixture f;
+    fixture_open_sized(&f, MIB);
+    EXPECT_EQ(core_configure_users(f.core, slice_text("user default off"), message), OK);
+    EXPECT_EQ(core_configure_users(f.core, slice_text(""), message), ERR_INVALID);
+    EXPECT_TEXT(fixture_say(&f, "PING"), NOAUTH);
+    EXPECT_EQ(core_configure_users(f.core, slice_text("user default on nopass"), message), OK);
+    EXPECT_TEXT(fixture_say(&f, "PING"), "+PONG\r\n");
+    fixture_close(&f);
+}
+
 TEST(users, leader_warns_of_a_member_that_lacks_its_password)
 {
     char message[ERR_MESSAGE_SIZE];
