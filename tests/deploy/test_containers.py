@@ -228,6 +228,8 @@ class Containers(unittest.TestCase):
             host, port = client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")
             self.assertIn((host.decode(), int(port)), outside)
         with self.client("node3", 6380) as client:
+            # A follower is healthy with the leader alone, and may meet the other one later.
+            harness.wait_until("it names all nodes", lambda: len(client.call("CLUSTER", "SLOTS")[0][2:]) == len(NODES))
             slots = client.call("CLUSTER", "SLOTS")[0][2:]
             self.assertEqual(
                 {("127.0.0.1", self.ports[name, 6380]) for name in NODES},
