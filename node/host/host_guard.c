@@ -1,6 +1,6 @@
 #include "node/host/host_guard.h"
 
-#include <netdb.h>
+#include <arpa/inet.h>
 #include <netinet/in.h>
 #include <sodium.h>
 #include <stdio.h>
@@ -22,6 +22,7 @@ static struct {
     struct config *config;
     struct core *core;
     bool may_be_excepted;
+    bool is_open; /* That much is certain before the log is read. */
 } guard;
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
@@ -151,27 +152,14 @@ void host_guard_bind(struct net *net)
 
 /* ---- the start -------------------------------------------------------------------------------------------- */
 
-static bool is_loopback(const struct addrinfo *info)
+/* What a name stands for is known when it is listened on. */
+static bool is_public_number(const struct config_address *address)
 {
-    const struct sockaddr_in *v4 = (const void *)info->ai_addr;
-    const struct sockaddr_in6 *v6 = (const void *)info->ai_addr;
-    if (info->ai_family == AF_INET) return ntohl(v4->sin_addr.s_addr) >> 24 == 127;
-    return info->ai_family == AF_INET6 && IN6_IS_ADDR_LOOPBACK(&v6->sin6_addr);
-}
-
-/* A name that is not known yet may become anything. */
-static bool is_public(const struct config_address *address)
-{
-    struct addrinfo *found = NULL;
-    bool is_any = false;
-    if (address->host[0] == 0 || strcmp(address->host, "localhost") == 0) return false;
-    if (getaddrinfo(address->host, NULL, &(struct addrinfo){.ai_socktype = SOCK_STREAM}, &found) !=
-        0)
-        return true;
-    for (const struct addrinfo *at = found; at != NULL; at = at->ai_next)
-        is_any |= !is_loopback(at);
-    freeaddrinfo(found);
-    return is_any;
+    struct in_addr v4;
+    struct in6_addr v6;
+    if (inet_pton(AF_INET, address->host, &v4) == 1)
+        return ntohl(v4.s_addr) >> 24 != IN_LOOPBACKNET;
+    return inet_pton(AF_INET6, address->host, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
 static bool has_file(const char *name)
@@ -201,14 +189,21 @@ enum err host_guard_check(struct config *config, char *message)
     guard.may_be_excepted = has_file(IDENTITY_FILE) && !has_file(EXPOSURE_FILE);
     keep_options_secret(config);
     for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
-        if (is_public(config_listener_address(config, at))) config->public_listeners |= 1u << at;
+        if (is_public_number(config_listener_address(config, at)))
+            config->public_listeners |= 1u << at;
     }
     enum err err = try_users(&is_open, message);
     /* The log of a node that has run, or of the cluster that it joins, may have users: that is seen later. */
-    if (err == OK)
-        err = judge(is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0, message);
+    guard.is_open = is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0;
+    if (err == OK) err = judge(guard.is_open, message);
     if (err == OK && config->audit[0] != 0) err = host_trail_open(config->audit, message);
     return err;
+}
+
+enum err host_guard_listen(uint32_t public_listeners, char *message)
+{
+    guard.config->public_listeners = public_listeners;
+    return judge(guard.is_open, message);
 }
 
 enum err host_guard_start(struct core *core, struct disk *disk, char *message)

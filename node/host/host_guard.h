@@ -9,6 +9,8 @@
 char **host_guard_hide(int argc, char **argv);
 /* Before anything is made or opened. Keeps @config. ERR_INVALID: @message says why the node does not start. */
 enum err host_guard_check(struct config *config, char *message);
+/* Likewise when the listeners are open, and it is known which of them other machines reach. */
+enum err host_guard_listen(uint32_t public_listeners, char *message);
 /* Before there is a core. */
 void host_guard_bind(struct net *net);
 /* When @core (keeps) has started. ERR_INVALID as above; ERR_IO. */

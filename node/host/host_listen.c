@@ -111,6 +111,7 @@ struct attempt {
     const struct config_address *address;
     int files[HOST_LISTEN_ADDRESSES];
     uint32_t count;
+    bool is_loopback;      /* all of these are for this machine alone */
     uint16_t port;         /* the one that was asked for, or chosen */
     int code;              /* errno of what stopped it; 0: nothing */
     int name_code;         /* why the name is not known, as of getaddrinfo() */
@@ -131,6 +132,12 @@ static void set_port(union address *address, uint16_t port)
     } else {
         address->v4.sin_port = htons(port);
     }
+}
+
+static bool is_loopback(const union address *address)
+{
+    if (address->any.sa_family == AF_INET6) return IN6_IS_ADDR_LOOPBACK(&address->v6.sin6_addr);
+    return ntohl(address->v4.sin_addr.s_addr) >> 24 == IN_LOOPBACKNET;
 }
 
 static uint16_t port_of(int file)
@@ -178,6 +185,8 @@ static void add_address(struct attempt *attempt, const struct addrinfo *found)
     set_port(&address, attempt->port);
     const int file = listen_on(&address.any, found->ai_addrlen);
     if (file >= 0) {
+        attempt->is_loopback = is_loopback(&address) &&
+                               (attempt->count == 0 || attempt->is_loopback);
         attempt->files[attempt->count++] = file;
         if (attempt->port == 0) attempt->port = port_of(file);
         return;
@@ -302,6 +311,7 @@ static void adopt(struct host_listener *listener, uv_loop_t *loop, const struct 
         socket->poll.data = socket;
     }
     listener->is_open = true;
+    listener->is_loopback = attempt->is_loopback;
     listener->budget = 0;
     listener->accepted = -1;
     listener->spare = -1;

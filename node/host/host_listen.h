@@ -33,9 +33,10 @@ struct host_listener {
     struct host_listen_socket sockets[HOST_LISTEN_ADDRESSES];
     uint32_t socket_count;
     bool is_open;
-    bool is_waiting; /* one of the sockets waits for the next turn */
-    uint32_t budget; /* accepts left in this turn */
-    int accepted;    /* the connection that accept() is to take; -1: none */
+    bool is_waiting;  /* one of the sockets waits for the next turn */
+    bool is_loopback; /* all its addresses are: nobody else can connect */
+    uint32_t budget;  /* accepts left in this turn */
+    int accepted;     /* the connection that accept() is to take; -1: none */
     int spare; /* a file handle for want of others; -1: given up, taken again in the next turn */
     /* Takes one waiting connection by host_listener_take(). */
     void (*accept)(struct host_listener *listener);
@@ -57,5 +58,10 @@ void host_listener_turn(struct host_listener *listener);
 /* Within accept(): gives the waiting connection to @tcp, which is initialised. Gives libuv's error, or 0. */
 int host_listener_take(struct host_listener *listener, uv_tcp_t *tcp);
 void host_listener_close(struct host_listener *listener);
+
+static inline bool host_listener_is_public(const struct host_listener *listener)
+{
+    return listener->is_open && !listener->is_loopback;
+}
 
 #endif

@@ -449,6 +449,14 @@ static enum err start_core(struct host *host, uint64_t seed, char *message, int 
     }
 }
 
+static uint32_t public_listeners(const struct host *host)
+{
+    uint32_t bits = host_net_public(&host->net);
+    if (host_listener_is_public(&host->http.listener)) bits |= 1u << CONFIG_HTTP;
+    if (host_listener_is_public(&host->http.tls_listener)) bits |= 1u << CONFIG_TLS_HTTP;
+    return bits;
+}
+
 /* Opens ports, directory and core. Gives the exit code and one line in @message, or 0. */
 static int start(struct host *host, uint64_t seed, char *message)
 {
@@ -459,6 +467,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
+    if (err == OK) err = host_guard_listen(public_listeners(host), message);
     if (err != OK) return EXIT_BAD_CONFIG;
     err = host_disk_open(&host->disk, config->data, message);
     if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;

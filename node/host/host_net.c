@@ -552,6 +552,15 @@ bool host_net_turn(struct host_net *net)
     return reported;
 }
 
+uint32_t host_net_public(const struct host_net *net)
+{
+    uint32_t bits = 0;
+    for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
+        if (host_listener_is_public(&net->listeners[face])) bits |= 1u << listener_of[face];
+    }
+    return bits;
+}
+
 void host_net_refuse(struct host_net *net)
 {
     for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {

@@ -85,6 +85,8 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed);
 /* Opens the listeners of @config that are not open yet and writes chosen ports into it. Errors as
  * host_listener_open; with ERR_AGAIN the others are open. */
 enum err host_net_listen(struct host_net *net, struct config *config, char *message);
+/* Those that other machines reach: a bit for each enum config_listener. */
+uint32_t host_net_public(const struct host_net *net);
 /* From here on connections reach @core. Keeps it and @certs. @closing_max: handles that closing connections may hold,
  * and those at a door. */
 void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,

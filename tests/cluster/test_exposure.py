@@ -9,6 +9,7 @@ import network
 import test_upgrade
 from certs import Certs, figure
 from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Client, Cluster
+from names import Names
 from test_login import ROOT, as_user, wait_for
 
 
@@ -37,6 +38,13 @@ class Exposure(unittest.TestCase):
         self.expect_warnings()
         self.node.kill()
         self.expect_refusal("peer without TLS")
+
+    def test_name_is_judged_by_the_address_that_it_gets(self):
+        names = Names(self.cluster.directory)
+        names.set(own=[self.node.host])
+        self.node.environment, self.node.host = names.environment, "own"
+        self.expect_refusal("client without TLS or a password, .*peer without TLS, http without TLS")
+        self.assertFalse(os.path.exists(self.node.data))
 
     def test_tls_with_a_password_or_with_certificates_needs_no_option(self):
         node, certs = self.node, Certs("--user", "app", f"node1={self.node.host}")
