@@ -34,7 +34,8 @@ configure_and_build() {
     local options=(-DKV_TESTS=ON)
     local preset=${1%-client}
     case "$1" in
-    clang) options+=(-G Ninja -S . -B build/clang -DCMAKE_C_COMPILER=clang -DCMAKE_BUILD_TYPE=RelWithDebInfo) ;;
+    # Its warnings do not depend on the optimizer, which takes most of the time: only who runs its programs needs that.
+    clang) options+=(-G Ninja -S . -B build/clang -DCMAKE_C_COMPILER=clang "-DCMAKE_BUILD_TYPE=${KV_CLANG_TYPE:-None}") ;;
     *) options+=(--preset "$preset") ;;
     esac
     local targets=(all) file
