@@ -96,8 +96,7 @@ class Securing(unittest.TestCase):
                     for line in step(5):
                         self.assertEqual("OK", admin(node, *line.split()))
                     new.goes_on()
-                self.check_closed(cluster, certs)
-                new.goes_on()
+            self.check_closed(cluster, certs)  # It kills a node, which no step of the manual does.
             for node in cluster.nodes:
                 self.assertEqual([b"%d" % old.count, b"%d" % new.count], admin(node, "MGET", old.key, new.key))
 
