@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
 """A cluster that needs a log-in stays closed whatever happens to its nodes, keeps its secrets, and says who did what."""
 
+import contextlib
+import errno
 import json
 import os
 import pathlib
@@ -8,6 +10,7 @@ import select
 import signal
 import unittest
 
+import faultio
 import harness
 from certs import wait_log
 from harness import EXIT_CLEAN, EXIT_CONFIG, SMALL, Client, Cluster, Lost, ReplyError, wait_until
@@ -81,6 +84,18 @@ class StaysClosed(unittest.TestCase):
             done = cluster.kvctl("dump", *files_of(cluster.nodes[0].data))
             self.assertEqual(0, done.returncode, done)
             self.assertIn("users version=10", done.stdout)
+
+    def test_f08_after_its_file_of_users_could_not_be_synced(self):
+        with Cluster(1, start=False, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            faults = faultio.Faults(node)
+            node.start(environment=faults.environment).wait_serving()
+            close(cluster)
+            faults.arm(faultio.SYNC_NEW, faultio.ERROR, 1, errno.EIO)
+            with contextlib.suppress(Lost, harness.Unsent):
+                as_user(node, (ROOT,), "ACL", "SETUSER", "new")
+            self.assertEqual(harness.EXIT_DISK, node.wait_exit())
+            self.expect_closed_from_the_start(node.start())
 
     def test_after_a_restore(self):
         with Cluster(1, **SMALL) as cluster:
