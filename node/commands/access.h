@@ -10,7 +10,7 @@
 #include "node/users/denials.h"
 
 #define ACCESS_TEXT_SIZE 256u
-#define ACCESS_STEPS_MAX (8u * MIB) /* for one command or transaction: some 20 ms */
+#define ACCESS_STEPS_MAX (8u * MIB) /* for one command or transaction */
 #define ACCESS_NOAUTH_TEXT "NOAUTH Authentication required."
 #define ACCESS_BEHIND_TEXT                                                                         \
     "LOADING this node learns the users once it reaches a leader: see its /readyz, or ask "        \
