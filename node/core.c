@@ -672,6 +672,7 @@ void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 {
     stalls_note(core, is_by_disk ? STALL_DISK : STALL_PROCESSOR, ms);
     spikes_add(core, SPIKE_BLOCKED, ms);
+    if (!is_by_disk) gather_blocked(&core->shard.gather, core->now_ms, ms);
 }
 
 struct store *core_store(struct core *core)

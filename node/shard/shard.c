@@ -332,6 +332,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
         batches->open->effect_count < SHARD_BATCH_EFFECTS_SOFT) {
         return;
     }
+    if (!at_once && !shard_is_full(shard) && gather_holds(&shard->gather, now_ms)) return;
     /* Large values were made part of the batch in this turn; to seal it and give it to the log is as much again. */
     if (!at_once && batches_open_size(batches) >= LARGE_BATCH_SIZE &&
         shard->large_number != batches->open->number) {
@@ -348,6 +349,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     if (err != OK)
         return; /* Too much uncommitted, or not the leader any more: shard_begin sees to that. */
     batches_launch(batches, index);
+    gather_proposed(&shard->gather, now_ms);
     shard->batch_count++;
     shard->effect_count += effects;
 }
@@ -431,6 +433,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (shard->outbox.sealed < shard->outbox.bytes.size)
         outbox_seal(&shard->outbox, wait.batch, wait.read);
     if (is_own && eval.wrote) shard->own_number = eval.batch;
+    if (eval.wrote) gather_wrote(&shard->gather, &session->gather_mark);
     if (eval.wrote) shard->write_count++;
     if (!eval.wrote) shard->read_count++;
     session_add_wait(session, wait);
@@ -528,6 +531,8 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     if (expiry < deadline) deadline = expiry;
     const uint64_t sweep = shard_ready(shard) ? sweep_deadline(shard) : UINT64_MAX;
     if (sweep < deadline) deadline = sweep > now_ms ? sweep : now_ms;
+    const uint64_t gather = gather_deadline(&shard->gather, now_ms);
+    if (gather < deadline) deadline = gather;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
     return shard->jobs.litter != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
 }

@@ -12,6 +12,7 @@
 #include "node/shard/batch.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
+#include "node/shard/gather.h"
 #include "node/shard/job.h"
 #include "node/shard/order.h"
 #include "node/shard/outbox.h"
@@ -40,6 +41,7 @@ struct shard {
     struct store *store;         /* NULL while being opened again */
     struct replica *replica;
     struct batches batches;
+    struct gather gather;
     struct fetches fetches;
     struct order order;
     struct jobs jobs;
