@@ -36,6 +36,7 @@ struct password_work; /* node/users/password.h */
 
 struct net {
     void *context;
+    bool is_batching; /* The sockets of several clients share a system call. */
     /* Clients. */
     uint64_t (*client_send)(void *context, void *connection, const uint8_t *data, uint64_t size);
     void (*client_pause)(void *context, void *connection, bool paused); /* stop or go on reading */

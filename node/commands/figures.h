@@ -94,7 +94,7 @@ const struct figures_section *figures_section(uint32_t at); /* NULL past the end
 
 /* What this node knows of itself without asking anybody. */
 struct figures_node {
-    const char *mode, *run_id, *disk_status, *disk_io, *role, *leader, *refusal;
+    const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads;
     bool has_workers;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */

@@ -96,6 +96,9 @@ static const struct figure server[] = {
            .help = "Threads for clients, the one that decides among them.")},
     {GAUGE(.info = "io_threads_active", NODE(has_workers),
            .help = "1 when that is more than one.")},
+    {TEXT(.info = "socket_io", NODE(socket_io),
+          .help = "How the thread that decides reads and writes for many clients: `uring` or "
+                  "`calls`.")},
     {GAUGE(.metric = "ready", .needs_no_store = true, NODE(is_serving),
            .help = "1 while this node serves commands.",
            .act = "it is 0 for more than 10 seconds: `/readyz` says why")},
@@ -421,6 +424,9 @@ static const struct figure stats[] = {
              .help = "Commands that this node carried out and that changed keys.")},
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands that this node carried out and that changed none.")},
+    {COUNTER(.info = "entries_gathered", CORE(shard.gather.held_count),
+             .help = "Entries that waited a millisecond for more writes, because the node was "
+                     "short of processors.")},
     {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
              .help = "Entries that this leader added to the log. Writes of a moment share one.")},
     {COUNTER(.info = "effects_proposed", CORE(shard.effect_count),

@@ -1,9 +1,16 @@
 #include "node/host/host_connection.h"
 
+#include <errno.h>
+
 #include "raft/handshake.h"
+#include "storage/base/check.h"
 #include "storage/base/mem.h"
 
 #define KEEPALIVE_S 60u
+#define BATCH_READ_SIZE                                                                            \
+    8000u /* No power of two: the reads would compete for the same lines of the cache. */
+#define BATCH_WRITE_SIZE (8u * KIB) /* To copy more costs what the call would. */
+#define DELAY_ACKS_EVERY 32u        /* reads of a link */
 #define PLAIN_CLIENT "-DENIED this port takes only TLS: connect with --tls, or rediss://\r\n"
 #define PLAIN_PEER                                                                                 \
     "it takes only TLS: give this node peer-cert-file, or set allow-plain-peers there"
@@ -11,6 +18,12 @@
 static struct host_connection *connection_of(struct host_socket *socket)
 {
     return (struct host_connection *)(void *)socket;
+}
+
+static void write_waiting(const struct host_connection *connection)
+{
+    if (connection->is_batched && connection->net->is_turning)
+        host_connection_write_batch(connection->net);
 }
 
 /* ---- closing -------------------------------------------------------------------------------------------- */
@@ -37,6 +50,7 @@ void host_connection_drop(struct host_connection *connection)
 {
     struct host_net *net = connection->net;
     if (connection->is_dropped) return;
+    write_waiting(connection);
     connection->is_dropped = true;
     if (connection->linger_ms != 0) net->closing_count--;
     host_door_leave(&connection->caller);
@@ -121,6 +135,7 @@ static void close_gently(struct host_connection *connection)
 {
     struct host_net *net = connection->net;
     connection->session = NULL;
+    write_waiting(connection);
     if (connection->socket.is_broken || net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
@@ -205,6 +220,32 @@ void host_connection_expel(struct host_socket *socket, bool is_plain)
 
 /* ---- bytes in ------------------------------------------------------------------------------------------- */
 
+/* Whether what is to be read or written now goes into the batch. A client alone never waits for one. */
+static bool joins_batch(const struct host_connection *connection)
+{
+    struct host_net *net = connection->net;
+    if (net->batch.ring == NULL || connection->face == HOST_FACE_LINK) return false;
+    if (connection->session == NULL || connection->socket.tls != NULL) return false;
+    const bool is_first = !net->is_first_done;
+    net->is_first_done = true;
+    return !is_first;
+}
+
+static void add_to_batch(struct host_connection *connection, uint64_t offset, uint64_t size)
+{
+    struct host_net *net = connection->net;
+    STATIC_CHECK(HOST_BATCH_MAX * BATCH_READ_SIZE <= HOST_READ_SIZE, "a batch of reads has room");
+    STATIC_CHECK(HOST_BATCH_MAX * BATCH_WRITE_SIZE <= HOST_READ_SIZE, "and one of writes");
+    CHECK(net->batch.count < HOST_BATCH_MAX);
+    connection->is_batched = true;
+    net->batch.list[net->batch.count++] = (struct host_transfer){
+        .owner = connection,
+        .handle = host_socket_handle(&connection->socket),
+        .data = net->read_buffer + offset,
+        .size = (uint32_t)size};
+}
+
+/* With a buffer of no size libuv reads nothing, and calls on_read() with UV_ENOBUFS. */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct host_connection *connection = handle->data;
@@ -215,6 +256,11 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     if (left == 0) size = connection->read_turn == net->turn ? 0 : HOST_READ_LATE_SIZE;
     if (connection->caller.door != NULL) size = host_door_read_size(&connection->caller);
     connection->read_turn = net->turn;
+    if (size > 0 && !connection->is_batched && !connection->is_bulky && joins_batch(connection)) {
+        add_to_batch(connection, net->batch.count * (uint64_t)BATCH_READ_SIZE,
+                     size < BATCH_READ_SIZE ? size : BATCH_READ_SIZE);
+    }
+    if (connection->is_batched) size = 0;
     (void)suggested;
     *buffer = uv_buf_init((char *)net->read_buffer, size);
 }
@@ -225,6 +271,9 @@ static void note_read(struct host_connection *connection, uint64_t size)
     uint64_t *left = connection->face == HOST_FACE_LINK ? &net->read_peers_left
                                                         : &net->read_clients_left;
     *left -= size < *left ? size : *left;
+    connection->is_bulky = size >= BATCH_READ_SIZE;
+    if (connection->face == HOST_FACE_LINK && ++connection->read_count % DELAY_ACKS_EVERY == 0)
+        host_socket_delay_acks(&connection->socket);
 }
 
 /* TLS has its own ways to end. */
@@ -243,7 +292,10 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     struct host_connection *connection = socket->data;
     struct host_net *net = connection->net;
-    if (size == UV_ENOBUFS) return; /* on_alloc(): more of it in the next turn. */
+    if (size == UV_ENOBUFS) { /* on_alloc(): it is read with the batch, or in the next turn. */
+        if (net->batch.count == HOST_BATCH_MAX) host_connection_read_batch(net);
+        return;
+    }
     if (size > 0) note_read(connection, (uint64_t)size);
     if (size == UV_EOF && connection->session != NULL && connection->face != HOST_FACE_LINK) {
         connection->is_eof = true;
@@ -270,6 +322,42 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     if (connection->socket.tls != NULL && connection->session != NULL) follow_tls(connection);
 }
 
+/* Takes those out of the batch with whom something has happened since they came into it. */
+static void sift_reads(struct host_batch *batch)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < batch->count; i++) {
+        struct host_connection *connection = batch->list[i].owner;
+        connection->is_batched = false;
+        if (connection->session == NULL || connection->is_paused) continue;
+        if (host_socket_handle(&connection->socket) >= 0) batch->list[count++] = batch->list[i];
+    }
+    batch->count = count;
+}
+
+void host_connection_read_batch(struct host_net *net)
+{
+    struct host_batch *batch = &net->batch;
+    if (batch->count == 0) return;
+    sift_reads(batch);
+    host_batch_run(batch, HOST_BATCH_READ);
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const struct host_transfer *read = &batch->list[i];
+        struct host_connection *connection = read->owner;
+        if (connection->session == NULL || read->result == -EAGAIN || read->result == -EINTR)
+            continue;
+        if (read->result < 0) {
+            host_connection_lose(connection);
+        } else if (read->result == 0) {
+            connection->is_bulky = true; /* So libuv reads next, and meets the end itself. */
+        } else {
+            note_read(connection, (uint64_t)read->result);
+            core_client_bytes(net->core, connection->session, read->data, (uint64_t)read->result);
+        }
+    }
+    batch->count = 0;
+}
+
 static void start_reading(struct host_connection *connection)
 {
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
@@ -283,11 +371,45 @@ static void note_broken(struct host_connection *connection)
     list_append(&connection->net->broken, &connection->broken);
 }
 
+void host_connection_write_batch(struct host_net *net)
+{
+    struct host_batch *batch = &net->batch;
+    if (batch->count == 0) return;
+    host_batch_run(batch, HOST_BATCH_WRITE);
+    for (uint32_t i = 0; i < batch->count; i++) {
+        const struct host_transfer *write = &batch->list[i];
+        struct host_connection *connection = write->owner;
+        connection->is_batched = false;
+        (void)host_socket_sent(&connection->socket, slice_of(write->data, write->size),
+                               write->result, write->size);
+        note_broken(connection);
+    }
+    batch->count = 0;
+    net->batch_size = 0;
+}
+
+/* False: it has to be sent by itself. */
+static bool write_later(struct host_connection *connection, struct slice bytes)
+{
+    struct host_net *net = connection->net;
+    const struct host_socket *socket = &connection->socket;
+    if (!net->is_turning || bytes.size == 0 || bytes.size > BATCH_WRITE_SIZE) return false;
+    if (socket->is_broken || host_socket_is_writing(socket) || !joins_batch(connection))
+        return false;
+    memcpy(net->read_buffer + net->batch_size, bytes.data, bytes.size);
+    add_to_batch(connection, net->batch_size, bytes.size);
+    net->batch_size += bytes.size;
+    if (net->batch.count == HOST_BATCH_MAX) host_connection_write_batch(net);
+    return true;
+}
+
 static uint64_t net_send(void *context, void *pointer, const uint8_t *data, uint64_t size)
 {
     struct host_connection *connection = pointer;
     const bool is_link = connection->face == HOST_FACE_LINK;
     (void)context;
+    write_waiting(connection);
+    if (write_later(connection, slice_of(data, size))) return size;
     const uint64_t taken = host_socket_send(&connection->socket, data, size,
                                             is_link ? HOST_COPY_PEER_SIZE : HOST_COPY_CLIENT_SIZE);
     note_broken(connection);
@@ -296,10 +418,9 @@ static uint64_t net_send(void *context, void *pointer, const uint8_t *data, uint
 
 static int net_file(void *context, void *pointer)
 {
-    struct host_connection *connection = pointer;
-    uv_os_fd_t file = -1;
+    const struct host_connection *connection = pointer;
     (void)context;
-    return uv_fileno((uv_handle_t *)&connection->socket.tcp, &file) == 0 ? file : -1;
+    return host_socket_handle(&connection->socket);
 }
 
 static void net_pause(void *context, void *pointer, bool paused)

@@ -4,6 +4,9 @@
  * buffer. Core functions that end a connection are never called from within a call of the core: what
  * breaks while the core sends is reported in host_net_turn().
  *
+ * Small reads and writes of plain clients go through host_batch.h. A write that waits there counts as sent: whatever
+ * else concerns its connection runs the batch first.
+ *
  * Closing is gentle, so that the last reply (an error, usually) arrives even when the client has sent more
  * than we read: everything accepted is sent, then the end, then what still comes is thrown away until the
  * client closes too. All of that ends after HOST_LINGER_MS. A client that has sent its end gets that time up to
@@ -29,6 +32,9 @@ struct host_connection {
     struct list broken;   /* of net->broken */
     uint64_t read_turn;   /* in which it was read last */
     struct host_remote remote; /* With a worker, socket is closed and says nothing. */
+    bool is_batched;           /* It is in net->batch. */
+    bool is_bulky;             /* Its last read was too much for a batch. */
+    uint8_t read_count;        /* goes round */
     bool is_dropped;
     uint8_t holder_count; /* its handle, and a worker */
 };
@@ -38,6 +44,9 @@ void host_connection_bind(struct net *net);
 /* Takes who waits at the listener of @face, which is of this @kind. @door: NULL without TLS. */
 void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
                             struct host_door *door);
+/* Both run net->batch and empty it: the first gives the core what was read, the second calls no function of it. */
+void host_connection_read_batch(struct host_net *net);
+void host_connection_write_batch(struct host_net *net);
 /* As struct host_door_setup says. */
 void host_connection_expel(struct host_socket *socket, bool is_plain);
 /* Both close it at once. The first tells the core, unless that knows. */

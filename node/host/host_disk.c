@@ -615,7 +615,7 @@ enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, enum config_di
 {
     CHECK(!disk->is_running);
     if (io == CONFIG_DISK_AUTO && !host_ring_syncs(disk->folder)) io = CONFIG_DISK_THREAD;
-    struct io_uring *ring = io != CONFIG_DISK_THREAD ? host_ring_create() : NULL;
+    struct io_uring *ring = io != CONFIG_DISK_THREAD ? host_ring_create(2) : NULL;
     if (ring == NULL && io == CONFIG_DISK_URING) return ERR_NOT_FOUND;
     disk->disk.io = ring != NULL ? "uring" : "thread";
     if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;

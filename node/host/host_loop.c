@@ -223,12 +223,14 @@ static void measure(struct host *host, uint64_t due_ms)
 static void turn_once(struct host *host)
 {
     uint64_t wall = 0;
+    host_net_read(&host->net);
     const uint64_t now = read_clocks(&host->loop, &wall);
     if (host->finish_ms != 0) {
         finish(host);
         return;
     }
     share_files(host);
+    host_net_begin_turn(&host->net);
     core_turn(host->core, now, wall);
     if (core_closing(host->core)) host_net_refuse(&host->net);
     give_back(host, now);
@@ -501,6 +503,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     err = host_disk_open(&host->disk, config->data, message);
     if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
     host->disk.files.open_max = files_reserved(host->file_limit) / 2;
+    if (config->batch_sockets) host_batch_open(&host->net.batch);
     host_maps_allow(&host->disk.maps, &host->loop, config->map_size);
     err = host_disk_start(&host->disk, &host->loop, config->disk_io, config->prewrite);
     if (err != OK) {

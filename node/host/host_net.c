@@ -198,8 +198,24 @@ static void turn_listeners(struct host_net *net)
     }
 }
 
+void host_net_read(struct host_net *net)
+{
+    host_connection_read_batch(net);
+}
+
+void host_net_begin_turn(struct host_net *net)
+{
+    CHECK(net->batch.count == 0);
+    net->is_turning = true;
+    net->is_first_done = false;
+}
+
 bool host_net_turn(struct host_net *net)
 {
+    host_connection_write_batch(net);
+    net->is_turning = false;
+    net->is_first_done = false;
+    net->net.is_batching = net->batch.ring != NULL;
     judge_open(net);
     bool reported = host_peers_turn(&net->peers);
     net->turn++;
@@ -257,6 +273,7 @@ void host_net_close(struct host_net *net)
 
 void host_net_free(struct host_net *net)
 {
+    host_batch_close(&net->batch);
     mem_free(net->read_buffer);
     net->read_buffer = NULL;
 }

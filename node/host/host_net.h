@@ -6,6 +6,7 @@
 #include <uv.h>
 
 #include "node/core.h"
+#include "node/host/host_batch.h"
 #include "node/host/host_certs.h"
 #include "node/host/host_door.h"
 #include "node/host/host_listen.h"
@@ -54,6 +55,10 @@ struct host_net {
     uint64_t turn;              /* counts them */
     uint64_t read_clients_left; /* HOST_TURN_SIZE, what of it is left in this turn */
     uint64_t read_peers_left;
+    /* Plain clients, but for the first of a turn: between turns it has reads, during one writes. */
+    struct host_batch batch;
+    uint64_t batch_size; /* of the bytes to be written, which are in read_buffer */
+    bool is_turning, is_first_done;
     struct host_peers peers;
     struct host_crew *crew; /* NULL: there are no workers */
     const struct host_certs *certs;
@@ -71,6 +76,10 @@ uint32_t host_net_public(const struct host_net *net);
  * and those at a door. */
 void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,
                     uint32_t closing_max);
+/* When the loop has looked at its sockets: reads those that wait for a batch. */
+void host_net_read(struct host_net *net);
+/* Before each core_turn(). */
+void host_net_begin_turn(struct host_net *net);
 /* After each core_turn(). True: something was reported to the core, which wants another turn. */
 bool host_net_turn(struct host_net *net);
 /* No clients are taken any more: who comes is refused by the system. */

@@ -12,8 +12,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define ENTRIES 2u
-
 /* Lets a thread of the kernel do nothing, so that every call that a write needs was made once. 0, or an errno. */
 static int try_out(struct io_uring *ring)
 {
@@ -28,11 +26,11 @@ static int try_out(struct io_uring *ring)
 }
 
 /* 0, or an errno. */
-static int set_up(struct io_uring *ring)
+static int set_up(struct io_uring *ring, uint32_t entries)
 {
     /* The kernel need not interrupt the loop to tidy up behind a write. Before Linux 5.19 it does. */
-    int code = -io_uring_queue_init(ENTRIES, ring, IORING_SETUP_COOP_TASKRUN);
-    if (code == EINVAL) code = -io_uring_queue_init(ENTRIES, ring, 0);
+    int code = -io_uring_queue_init(entries, ring, IORING_SETUP_COOP_TASKRUN);
+    if (code == EINVAL) code = -io_uring_queue_init(entries, ring, 0);
     if (code != 0) return code;
     code = try_out(ring);
     if (code != 0) io_uring_queue_exit(ring);
@@ -42,7 +40,7 @@ static int set_up(struct io_uring *ring)
 static void set_up_any(void)
 {
     struct io_uring ring;
-    (void)set_up(&ring);
+    (void)set_up(&ring, 1);
 }
 
 bool host_ring_syncs(int folder)
@@ -54,10 +52,10 @@ bool host_ring_syncs(int folder)
            type == OVERLAYFS_SUPER_MAGIC || type == TMPFS_MAGIC;
 }
 
-struct io_uring *host_ring_create(void)
+struct io_uring *host_ring_create(uint32_t entries)
 {
     struct io_uring *ring = mem_zero(sizeof *ring);
-    const int code = host_seccomp_survives(set_up_any) ? set_up(ring) : EPERM;
+    const int code = host_seccomp_survives(set_up_any) ? set_up(ring, entries) : EPERM;
     if (code == 0) return ring;
     mem_free(ring);
     errno = code;

@@ -13,9 +13,9 @@
 
 struct io_uring;
 
-/* Gives a ring that has worked once. NULL: the system has none for us, and errno says why. A seccomp filter that
+/* Gives a ring for so many @entries that has worked once. NULL: the system has none for us, and errno says why. A seccomp filter that
  * kills for io_uring kills only a child. */
-struct io_uring *host_ring_create(void);
+struct io_uring *host_ring_create(uint32_t entries);
 /* Whether the file system of @folder is known to honour RWF_DSYNC, on which a write through the ring relies. */
 bool host_ring_syncs(int folder);
 void host_ring_destroy(struct io_uring *ring);

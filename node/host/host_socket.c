@@ -1,5 +1,6 @@
 #include "node/host/host_socket.h"
 
+#include <errno.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdio.h>
@@ -42,6 +43,12 @@ void host_socket_close(struct host_socket *socket)
 {
     host_tls_destroy(socket->tls);
     buf_close(&socket->later);
+}
+
+int host_socket_handle(const struct host_socket *socket)
+{
+    uv_os_fd_t file = -1;
+    return uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0 ? file : -1;
 }
 
 static void send_end(const struct host_socket *socket)
@@ -90,20 +97,27 @@ static void send_copy(struct host_socket *socket, const uint8_t *data, uint64_t 
     socket->is_broken = true;
 }
 
+uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,
+                          uint64_t copy_max)
+{
+    if (result < 0 && result != -EAGAIN && result != -ENOBUFS && result != -EINTR) {
+        socket->is_broken = true;
+        return bytes.size;
+    }
+    const uint64_t sent = result > 0 ? (uint64_t)result : 0;
+    if (sent == bytes.size) return sent;
+    const uint64_t rest = bytes.size - sent < copy_max ? bytes.size - sent : copy_max;
+    send_copy(socket, bytes.data + sent, rest);
+    return sent + rest;
+}
+
 static uint64_t send_bytes(struct host_socket *socket, const uint8_t *data, uint64_t size,
                            uint64_t copy_max)
 {
-    const uv_buf_t buffer = buffer_of(data, size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX);
-    const int taken = uv_try_write((uv_stream_t *)&socket->tcp, &buffer, 1);
-    if (taken < 0 && taken != UV_EAGAIN) {
-        socket->is_broken = true;
-        return size;
-    }
-    const uint64_t sent = taken > 0 ? (uint64_t)taken : 0;
-    if (sent == size) return size;
-    const uint64_t rest = size - sent < copy_max ? size - sent : copy_max;
-    send_copy(socket, data + sent, rest);
-    return sent + rest;
+    /* Not write(), as libuv would: that passes the checks of files first. */
+    const ssize_t taken = send(host_socket_handle(socket), data,
+                               (size_t)(size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX), MSG_NOSIGNAL);
+    return host_socket_sent(socket, slice_of(data, size), taken < 0 ? -errno : taken, copy_max);
 }
 
 /* Records are numbered, so each one that was made has to leave. */
@@ -176,6 +190,11 @@ void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsig
     /* What the network cannot take yet stays with us, so that a heartbeat waits for little on a slow one. */
     (void)setsockopt(file, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(unsigned){PEER_UNSENT_SIZE},
                      sizeof(unsigned));
+}
+
+void host_socket_delay_acks(const struct host_socket *socket)
+{
+    (void)setsockopt(host_socket_handle(socket), IPPROTO_TCP, TCP_QUICKACK, &(int){0}, sizeof(int));
 }
 
 void host_socket_finish(struct host_socket *socket)

@@ -46,6 +46,11 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
 /* Accepts up to what the socket takes plus @copy_max bytes; returns how much that was. */
 uint64_t host_socket_send(struct host_socket *socket, const uint8_t *data, uint64_t size,
                           uint64_t copy_max);
+/* For who sends by itself, on a plain socket that is not writing: send() of @bytes gave @result, a size or a negative
+ * errno. Goes on and returns as host_socket_send(). */
+uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_t result,
+                          uint64_t copy_max);
+int host_socket_handle(const struct host_socket *socket); /* -1: it is closed */
 static inline bool host_socket_is_writing(const struct host_socket *socket)
 {
     return socket->copy != NULL;
@@ -53,6 +58,9 @@ static inline bool host_socket_is_writing(const struct host_socket *socket)
 /* No delay, keepalive after @keepalive_s seconds; @give_up_ms: how long sent bytes may stay unacknowledged
  * before the connection is dead (0: the system's choice). */
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms);
+/* Where nothing is sent back, TCP acknowledges each small message by a packet of its own, before the read returns. With
+ * this it does so for every second one, until a pause of some 40 ms. */
+void host_socket_delay_acks(const struct host_socket *socket);
 /* Tells the other side that nothing more comes; it may still be read from. */
 void host_socket_finish(struct host_socket *socket);
 
