@@ -232,12 +232,15 @@ void core_destroy(struct core *core)
     mem_free(core);
 }
 
-/* ---- who leads ------------------------------------------------------------------------------------ */
-
 /* ---- the turn --------------------------------------------------------------------------------------- */
 
+static bool is_repairing(const struct core *core)
+{
+    return repair_records_under_way(&core->integrity.records);
+}
+
 /* Leadership is gone: every reply that still waits gets its answer now, then what was in flight is forgotten. */
-static void lose_leadership(struct core *core)
+static RARE void lose_leadership(struct core *core)
 {
     struct shard *shard = &core->shard;
     const uint64_t retired = shard->batches.retired_number;
@@ -277,9 +280,8 @@ static void lose_leadership(struct core *core)
 }
 
 /* Replies whose entries are applied and whose rounds are confirmed may leave. */
-static void release_replies(struct core *core)
+static APART void release_waiting(struct core *core)
 {
-    if (!shard_release(&core->shard)) return;
     const uint64_t retired = core->shard.retired_seen;
     const uint64_t confirmed = core->shard.confirmed_seen;
     for (struct list *at = core->waiting.next, *next; at != &core->waiting; at = next) {
@@ -294,8 +296,13 @@ static void release_replies(struct core *core)
     }
 }
 
+static void release_replies(struct core *core)
+{
+    if (shard_release(&core->shard) && !list_empty(&core->waiting)) release_waiting(core);
+}
+
 /* Moves what waits for @peer in lanes to its queue, as far as that is short. */
-static void fill(struct core *core, struct peer *peer)
+static APART void fill(struct core *core, struct peer *peer)
 {
     struct fragment_piece piece;
     while (peer_pump(&core->peers, peer, &piece)) {
@@ -310,10 +317,10 @@ static void fill(struct core *core, struct peer *peer)
 }
 
 /* Offers what is queued for @peer to the socket, and with it what waits in lanes, until the socket has enough. */
-static void flush_peer(struct core *core, struct peer *peer)
+static APART void flush_peer(struct core *core, struct peer *peer)
 {
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
-        fill(core, peer);
+        if (peer->uses_lanes) fill(core, peer);
         const uint64_t size = peer_queued(peer);
         if (size == 0) return;
         const uint64_t sent = core->net->peer_send(core->net->context, peer->identity.node_id,
@@ -334,17 +341,25 @@ static void flush_peer(struct core *core, struct peer *peer)
     core->more = true;
 }
 
+static APART void flush_lanes(struct core *core, struct peer *peer)
+{
+    const struct fragment_lane *requests = peer_lane(peer, WIRE_FORWARD);
+    const struct fragment_lane *replies = peer_lane(peer, WIRE_FORWARD_REPLY);
+    const uint32_t before = requests->count + replies->count;
+    flush_peer(core, peer);
+    /* The next big one may begin. */
+    if (requests->count + replies->count < before) core->more = true;
+}
+
 static void flush_peers(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
-        if (!peer_exists(peer) || (peer->out.size == 0 && !peer_lanes_busy(peer))) continue;
-        const struct fragment_lane *requests = peer_lane(peer, WIRE_FORWARD);
-        const struct fragment_lane *replies = peer_lane(peer, WIRE_FORWARD_REPLY);
-        const uint32_t before = requests->count + replies->count;
-        flush_peer(core, peer);
-        /* The next big one may begin. */
-        if (requests->count + replies->count < before) core->more = true;
+        if (peer_lanes_busy(peer)) {
+            flush_lanes(core, peer);
+        } else if (peer->out.size > 0) {
+            flush_peer(core, peer);
+        }
     }
 }
 
@@ -362,7 +377,7 @@ static bool is_parting(const struct core *core)
 }
 
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
-static void advance_stop(struct core *core)
+static RARE void advance_stop(struct core *core)
 {
     struct shard *shard = &core->shard;
     const bool others = peers_others(&core->peers) > 0;
@@ -406,7 +421,7 @@ static void begin_stop(struct core *core)
 }
 
 /* This node is to be removed, or was: its clients go elsewhere, as when it stops. */
-static void leave(struct core *core)
+static RARE void leave(struct core *core)
 {
     logger_write(core, CONFIG_INFO, "leaving",
                  "leaving the cluster: %s is removed from its members", core->identity.name);
@@ -414,7 +429,7 @@ static void leave(struct core *core)
     begin_stop(core);
 }
 
-static void fail(struct core *core, enum err err, const char *message)
+static RARE void fail(struct core *core, enum err err, const char *message)
 {
     logger_write(core, CONFIG_ERROR, "failed", "%s", message[0] != 0 ? message : err_name(err));
     /* What a running node lacked space or handles for is done by a start that finds some: it may be tried again. */
@@ -423,7 +438,7 @@ static void fail(struct core *core, enum err err, const char *message)
 }
 
 /* A turn while the log is being repaired: there are only the other nodes. */
-static void turn_repairing(struct core *core, char *message)
+static RARE void turn_repairing(struct core *core, char *message)
 {
     /* Who was removed meanwhile gets nothing from the others. */
     if (core->stage != CORE_RUNNING || core->peers.self_removed) {
@@ -436,7 +451,7 @@ static void turn_repairing(struct core *core, char *message)
         err = open_shard(core, core->now_ms, message);
         if (err != OK) fail(core, err, message);
         /* They have not heard yet what this node has promised. */
-        if (err == OK && !repair_records_active(&core->shard)) peering_greet_again(core);
+        if (err == OK && !is_repairing(core)) peering_greet_again(core);
     }
     flush_peers(core);
     if (core->now_ms < core->tick_ms) return;
@@ -447,7 +462,7 @@ static void turn_repairing(struct core *core, char *message)
 }
 
 /* Looks at timeouts. */
-static void tick(struct core *core, uint64_t now_ms)
+static APART void tick(struct core *core, uint64_t now_ms)
 {
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
@@ -469,14 +484,18 @@ static void tick(struct core *core, uint64_t now_ms)
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
 }
 
-static enum err advance(struct core *core, char *message)
+static APART enum err advance_timed(struct core *core, char *message)
 {
-    if (!stages_watch_log(&core->stages))
-        return integrity_advance(&core->shard, core->now_ms, message);
     const struct stages_before before = stages_before_log(core);
     const enum err err = integrity_advance(&core->shard, core->now_ms, message);
     if (err == OK) stages_after_log(core, &before);
     return err;
+}
+
+static enum err advance(struct core *core, char *message)
+{
+    if (stages_watch_log(&core->stages, core->shard.store)) return advance_timed(core, message);
+    return integrity_advance(&core->shard, core->now_ms, message);
 }
 
 /* Gives out what this turn has made. Most turns only take an answer in, and have made nothing. */
@@ -487,7 +506,50 @@ static enum err advance_again(struct core *core, bool has_served, char *message)
     return replica_skip_turn(core->shard.replica) ? OK : advance(core, message);
 }
 
-void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
+/* Most turns have nothing for most modules, and to call one is to fetch its code from far away. So this function and
+ * the next three ask first what the module would ask first. */
+static void wake_waiting(struct core *core)
+{
+    if (core->locks.count > 0) locks_turn(core);
+    if (core->blocking.place_count > 0) blocking_turn(core);
+    if (core->relay.seen_index != store_applied_index(core->shard.store)) relay_turn(core);
+    if (core->pause.until_ms != 0) cmd_pause_turn(core);
+}
+
+/* What commands have left for other nodes and for the log. */
+static void pass_on(struct core *core)
+{
+    if (core->replies_wait) proxy_flush(core);
+    if (!list_empty(&core->forwarding)) forward_flush(core);
+    readindex_turn(core);
+    shard_end(&core->shard, core->now_ms);
+    if (core->tracking.own_open > 0) tracking_proposed(core);
+    if (core->shard.batch_count != core->stages.batch_count) stages_proposed(core);
+}
+
+/* What clients are told unasked. */
+static void tell_clients(struct core *core)
+{
+    if (!list_empty(&core->holding)) {
+        stuck_close_over(core);
+        push_turn(core);
+    }
+    if (replica_leader(core->shard.replica) != core->leader_told) cmd_sentinel_turn(core);
+    if (tracking_is_used(&core->tracking)) tracking_turn(core);
+    feeds_turn(core);
+    pubsub_turn(core);
+}
+
+static void watch_cluster(struct core *core)
+{
+    if (core->now_ms >= core->outage.look_ms) outage_turn(core);
+    if (core->now_ms >= core->skew.look_ms) skew_turn(core);
+    if (core->now_ms >= core->reach.look_ms) reach_turn(core);
+    if (gate_is_due(&core->gate, core->shard.replica, core->now_ms)) gate_turn(core);
+    if (core->now_ms >= core->steward.look_ms) steward_turn(core);
+}
+
+FLAT void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
 {
     char message[512];
     message[0] = 0;
@@ -497,7 +559,7 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core->wall_ms = wall_ms;
     core->more = false;
     core->stats.turns_total++;
-    if (repair_records_active(shard)) {
+    if (is_repairing(core)) {
         turn_repairing(core, message);
         return;
     }
@@ -513,17 +575,9 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_access_turn(core);
     release_replies(core);
     readindex_turn(core);
-    locks_turn(core);
-    blocking_turn(core);
-    relay_turn(core);
-    cmd_pause_turn(core);
+    wake_waiting(core);
     const bool has_served = core_serve_clients(core);
-    proxy_flush(core);
-    forward_flush(core);
-    readindex_turn(core);
-    shard_end(shard, now_ms);
-    tracking_proposed(core);
-    if (shard->batch_count != core->stages.batch_count) stages_proposed(core);
+    pass_on(core);
     err = advance_again(core, has_served, message);
     if (err != OK) {
         fail(core, err, message);
@@ -532,12 +586,7 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_access_turn(core);
     integrity_turn(shard, now_ms);
     release_replies(core);
-    stuck_close_over(core);
-    push_turn(core);
-    cmd_sentinel_turn(core);
-    tracking_turn(core);
-    feeds_turn(core);
-    pubsub_turn(core);
+    tell_clients(core);
     core->turn_work = 0; /* What other nodes publish from now on counts for the next one. */
     flush_peers(core);   /* They work on it while hundreds of clients are written to. */
     if (core->stages.followed_count > 0) stages_look(core);
@@ -546,39 +595,35 @@ void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (core->unreads.count > 0) stuck_turn(core);
     flush_peers(core);
     if (now_ms >= core->tick_ms) tick(core, now_ms);
-    outage_turn(core);
-    skew_turn(core);
-    reach_turn(core);
-    gate_turn(core);
-    steward_turn(core);
+    watch_cluster(core);
     const bool is_leaving = core->steward.is_leaving || core->peers.self_removed;
     if (is_leaving && core->stage == CORE_RUNNING) leave(core);
     if (core->stage != CORE_RUNNING) advance_stop(core);
 }
 
-uint64_t core_deadline(const struct core *core)
+static uint64_t earlier(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+FLAT uint64_t core_deadline(const struct core *core)
 {
     if (core->failed != 0 || core->stage == CORE_STOPPED) return UINT64_MAX;
     if (core->more || core->shard.fetches.more) return core->now_ms;
-    if (repair_records_active(&core->shard)) return core->tick_ms;
-    if (core->stage < CORE_CLOSING && blocking_is_due(core)) return core->now_ms;
+    if (is_repairing(core)) return core->tick_ms;
+    const bool is_signalled = !list_empty(&core->blocking.signalled);
+    if (is_signalled && core->stage < CORE_CLOSING && blocking_is_due(core)) return core->now_ms;
     uint64_t deadline = shard_deadline(&core->shard, core->now_ms);
-    const uint64_t integrity = integrity_deadline(&core->shard);
-    if (integrity < deadline) deadline = integrity;
-    const uint64_t locks = locks_deadline(core);
-    if (locks < deadline) deadline = locks;
-    const uint64_t reads = readindex_deadline(core);
-    if (reads < deadline) deadline = reads;
-    const uint64_t outage = outage_deadline(core);
-    if (outage < deadline) deadline = outage;
-    const uint64_t steward = steward_deadline(core);
-    if (steward < deadline) deadline = steward;
-    const uint64_t pause = core->pause.until_ms;
-    if (pause != 0 && pause < deadline) deadline = pause;
+    deadline = earlier(deadline, integrity_deadline(&core->shard));
+    deadline = earlier(deadline, readindex_deadline(core));
+    if (core->locks.count > 0) deadline = earlier(deadline, locks_deadline(core));
+    if (core->steward.is_busy) deadline = earlier(deadline, steward_deadline(core));
+    if (core->pause.until_ms != 0) deadline = earlier(deadline, core->pause.until_ms);
     const bool ticking = core->session_count > 0 || core->proxy_count > 0 || core->link_count > 0 ||
                          core->stage != CORE_RUNNING || backups_active(&core->backups) ||
                          core->stalls->is_open;
-    if (ticking && core->tick_ms < deadline) deadline = core->tick_ms;
+    if (ticking) deadline = earlier(deadline, core->tick_ms);
+    if (core->outage.look_ms < deadline) deadline = earlier(deadline, outage_deadline(core));
     return deadline;
 }
 
@@ -642,7 +687,7 @@ bool core_refused(const struct core *core)
 
 bool core_repairing(const struct core *core)
 {
-    return repair_records_active(&core->shard);
+    return is_repairing(core);
 }
 
 struct core_tls *core_tls_of(struct core *core)

@@ -45,6 +45,19 @@ static bool is_current(struct core *core)
     return readindex_ready(core, &core->users.read) == READINDEX_OK;
 }
 
+static APART void follow_users(struct core *core)
+{
+    struct users *users = &core->users;
+    if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
+    if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
+    resolve_all(core);
+    char text[ERR_MESSAGE_SIZE];
+    const bool is_opened = users_are_open(users) && !core->config->insecure &&
+                           core->stats.turns_total > 0;
+    if (is_opened && exposure_warning(core->config, true, text))
+        logger_write(core, CONFIG_WARN, "exposed", "%s", text);
+}
+
 void core_access_turn(struct core *core)
 {
     struct users *users = &core->users;
@@ -55,14 +68,7 @@ void core_access_turn(struct core *core)
     if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard.store)).count == 0)
         return;
-    if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
-    if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
-    resolve_all(core);
-    char text[ERR_MESSAGE_SIZE];
-    const bool is_opened = users_are_open(users) && !core->config->insecure &&
-                           core->stats.turns_total > 0;
-    if (is_opened && exposure_warning(core->config, true, text))
-        logger_write(core, CONFIG_WARN, "exposed", "%s", text);
+    follow_users(core);
 }
 
 enum err core_configure_users(struct core *core, struct slice file, char *message)

@@ -59,11 +59,15 @@ static bool may_run(const struct session *session)
 }
 
 /* Requests the memory that the next commands will need: of @session, and of those in @work behind it. */
-static void look_ahead(struct core *core, const struct session *session, const struct list *work)
+static APART void look_ahead(struct core *core, const struct session *session,
+                             const struct list *work)
 {
-    struct warm warm = {.database = session->database};
+    struct warm warm; /* It is large, and only what is counted is read. */
     const struct list *next = work->next;
-    core->warm_left = WARM_MAX - 1; /* beside the command that is to run now */
+    warm.database = session->database;
+    warm.count = 0;
+    core->guessed_count = 0;
+    core->guesses.count = 0;
     if (!shard_ready(&core->shard)) return;
     for (uint32_t i = 0; i < WARM_MAX; i++) {
         if (!warm_look(&warm, session_input_bytes(session))) break;
@@ -71,7 +75,16 @@ static void look_ahead(struct core *core, const struct session *session, const s
         session = LIST_ITEM(next, const struct session, ready);
         next = next->next;
     }
-    warm_fetch(&warm, core->shard.store);
+    warm_fetch(&warm, core->shard.store, &core->guesses);
+    core->shard.guess_space = core->guesses.space;
+}
+
+/* Before each command. */
+static void guess_key(struct core *core, const struct session *session, const struct list *work)
+{
+    if (core->guessed_count == WARM_MAX) look_ahead(core, session, work);
+    const uint32_t at = core->guessed_count++;
+    core->shard.guess = at < core->guesses.count ? core->guesses.entries[at] : NULL;
 }
 
 /* ---- what is on its way to other nodes' clients ------------------------------------------------------------- */
@@ -99,7 +112,7 @@ static bool add_unread(struct core *core, const struct session *proxy)
     return true;
 }
 
-static void measure_loads(struct core *core)
+static APART void measure_loads(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         core->proxy_load[i] = peer_queued(&core->peers.list[i]);
@@ -117,7 +130,7 @@ static void measure_loads(struct core *core)
 }
 
 /* Only a proxy that runs gets replies. */
-static void begin_measuring(struct core *core, struct session *proxy)
+static APART void begin_measuring(struct core *core, struct session *proxy)
 {
     if (proxy->unread.is_measured) return;
     proxy->unread.is_measured = true;
@@ -139,7 +152,7 @@ static bool is_loaded(struct core *core, const struct session *session)
 }
 
 /* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. */
-static void succeed(struct core *core, struct session *session)
+static APART void succeed(struct core *core, struct session *session)
 {
     struct buf request = {0};
     if (core->successor.size > 0) {
@@ -153,7 +166,7 @@ static void succeed(struct core *core, struct session *session)
 }
 
 /* What comes is no command: the reason is the last thing that is answered. */
-static void break_off(struct core *core, struct session *session)
+static RARE void break_off(struct core *core, struct session *session)
 {
     core->stats.protocol_errors_total++;
     if (session->forward_count > 0) return; /* Its turn has not come yet. */
@@ -176,7 +189,8 @@ static bool run_session(struct core *core, struct session *session, const struct
 {
     const struct resp_limits limits = limits_of(core);
     struct resp_parser *parser = &session->parser;
-    if (session->head.is_paused || locks_sleeps(session)) return false;
+    if (session->head.is_paused || (session->head.lock != NULL && locks_sleeps(session)))
+        return false;
     if (fetch_waits(session->head.fetch)) {
         sessions_mark_ready(core, session);
         return false;
@@ -189,11 +203,7 @@ static bool run_session(struct core *core, struct session *session, const struct
             return false;
         }
         const uint64_t end = session_end(session);
-        if (core->warm_left == 0) {
-            look_ahead(core, session, work);
-        } else {
-            core->warm_left--;
-        }
+        guess_key(core, session, work);
         const struct slice input = session_input_bytes(session);
         const enum resp_status status = resp_parse(
             parser, is_stranger(session) ? &stranger_limits : &limits, input);
@@ -268,7 +278,7 @@ static bool is_over(const struct core *core, const struct session *session)
 }
 
 /* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
-static void regulate(struct core *core, struct session *session)
+static APART void regulate(struct core *core, struct session *session)
 {
     if (session_is_proxy(session)) return;
     count_requests(core, session);
@@ -324,8 +334,8 @@ static void put_off(struct core *core, struct list *work)
 }
 
 /* As run_session(), and sees to its replies. */
-static bool serve(struct core *core, struct session *session, const struct list *work,
-                  uint32_t commands_max)
+static FLAT APART bool serve(struct core *core, struct session *session, const struct list *work,
+                             uint32_t commands_max)
 {
     list_remove(&session->ready);
     const uint64_t end = session_end(session);
@@ -383,13 +393,11 @@ static void take_ready(struct core *core, struct list *work)
     list_remove(&core->ready);
 }
 
-bool core_serve_clients(struct core *core)
+static APART void serve_ready(struct core *core, bool is_signalled)
 {
     struct list work;
-    const bool is_signalled = !list_empty(&core->blocking.signalled);
-    if (core->stage >= CORE_CLOSING || (list_empty(&core->ready) && !is_signalled)) return false;
     take_ready(core, &work);
-    core->warm_left = 0;
+    core->guessed_count = WARM_MAX;
     /* A leader that has just applied much evaluates less: the parts of a turn add up. */
     const uint64_t applied = core->shard.retired_effects / 2;
     core->turn_served = applied < APPLIED_COMMANDS_MAX ? applied : APPLIED_COMMANDS_MAX;
@@ -401,6 +409,14 @@ bool core_serve_clients(struct core *core)
     }
     put_off(core, &work);
     regulate_hogs(core);
+    core->shard.guess = NULL; /* Entries are applied next. */
+}
+
+bool core_serve_clients(struct core *core)
+{
+    const bool is_signalled = !list_empty(&core->blocking.signalled);
+    if (core->stage >= CORE_CLOSING || (list_empty(&core->ready) && !is_signalled)) return false;
+    serve_ready(core, is_signalled);
     return true;
 }
 

@@ -46,7 +46,7 @@ static enum core_result done_if(bool is_done)
 }
 
 /* The reply is one error, once all before it is answered. */
-static enum core_result fail(struct session *session, const char *text)
+static RARE enum core_result fail(struct session *session, const char *text)
 {
     if (session->forward_count > 0) return CORE_LATER;
     core_reply_error(session, text);
@@ -54,7 +54,7 @@ static enum core_result fail(struct session *session, const char *text)
 }
 
 /* Likewise; a transaction that is open fails with it. */
-static enum core_result fail_all(struct session *session, const char *text)
+static RARE enum core_result fail_all(struct session *session, const char *text)
 {
     txn_break(session);
     return fail(session, text);
@@ -72,28 +72,34 @@ static bool is_lost(struct core *core, const struct session *session, const stru
            !leader_in_reach(core);
 }
 
+/* @state says so far what holds on any node. */
+static APART enum where where_follower(struct core *core, const struct session *session,
+                                       const struct command *command, struct where_state state)
+{
+    const struct peer *leader = leader_peer(core);
+    state.reads_old = readindex_is_spared(core);
+    state.reads_here = session->is_readonly &&
+                       (session->face == CORE_FACE_CLUSTER || session->redirects);
+    if (session->head.task.is_long) state.reads_old = state.reads_here = false;
+    state.has_leader = leader != NULL;
+    state.redirects = leader != NULL && core_sends_away(core, session, leader);
+    return where_runs(command, &state);
+}
+
 static enum where where_of(struct core *core, const struct shard *shard,
                            const struct session *session, const struct ask *ask)
 {
-    struct where_state state = {
+    const struct where_state state = {
         .leads = shard_ready(shard),
         .is_proxy = session_is_proxy(session),
         .is_sliced = query_takes(session, ask->command, ask->args, ask->count),
         .is_lost = is_lost(core, session, ask)};
-    if (!state.leads) {
-        const struct peer *leader = leader_peer(core);
-        state.reads_old = readindex_is_spared(core);
-        state.reads_here = session->is_readonly &&
-                           (session->face == CORE_FACE_CLUSTER || session->redirects);
-        if (session->head.task.is_long) state.reads_old = state.reads_here = false;
-        state.has_leader = leader != NULL;
-        state.redirects = leader != NULL && core_sends_away(core, session, leader);
-    }
-    return where_runs(ask->command, &state);
+    return state.leads ? where_runs(ask->command, &state)
+                       : where_follower(core, session, ask->command, state);
 }
 
 /* There is no leader to ask: the command waits, up to the option park. */
-static enum core_result park(struct core *core, struct session *session)
+static RARE enum core_result park(struct core *core, struct session *session)
 {
     session->head.applied_batch = 0;
     if (session->parked_ms == 0) {
@@ -113,8 +119,8 @@ static bool is_blocking_pop(const struct ask *ask)
 }
 
 /* To the leader, or the client is told to go there. */
-static enum core_result go_away(struct core *core, struct session *session, const struct ask *ask,
-                                bool is_elsewhere)
+static APART enum core_result go_away(struct core *core, struct session *session,
+                                      const struct ask *ask, bool is_elsewhere)
 {
     const struct peer *leader = leader_peer(core);
     struct slice request = ask->request;
@@ -162,8 +168,8 @@ static enum core_result go_away(struct core *core, struct session *session, cons
     return done_if(is_taken);
 }
 
-static enum core_result run_local(struct shard *shard, struct session *session,
-                                  const struct ask *ask)
+static APART enum core_result run_local(struct shard *shard, struct session *session,
+                                        const struct ask *ask)
 {
     struct eval eval = eval_begin(shard, session, ask->command, ask->args, ask->count);
     ask->command->function(&eval);
@@ -193,8 +199,8 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
 }
 
 /* From the applied keys; @is_indexed: once they are new enough. */
-static enum core_result run_applied(struct shard *shard, struct session *session,
-                                    const struct ask *ask, bool is_indexed)
+static APART enum core_result run_applied(struct shard *shard, struct session *session,
+                                          const struct ask *ask, bool is_indexed)
 {
     if (is_indexed) {
         if (session->wait_count > 0) return CORE_LATER;
@@ -207,7 +213,7 @@ static enum core_result run_applied(struct shard *shard, struct session *session
 }
 
 /* Large values that it sets are packed before it is evaluated (prepare.h). False: more of that in the next turn. */
-static bool is_prepared(struct shard *shard, struct session *session, const struct ask *ask)
+static APART bool is_prepared(struct shard *shard, struct session *session, const struct ask *ask)
 {
     struct core *core = shard->core;
     const struct command *command = ask->command;
@@ -233,7 +239,7 @@ static enum core_result run_leading(struct shard *shard, struct session *session
                                     const struct ask *ask)
 {
     const struct command *command = ask->command;
-    if (!is_prepared(shard, session, ask)) return CORE_LATER;
+    if (ask->request.size > PREPARE_ABOVE && !is_prepared(shard, session, ask)) return CORE_LATER;
     if ((command->flags & CMD_WRITE) != 0 && shard_is_full(shard)) return CORE_LATER;
     const uint64_t end = session_end(session);
     const uint64_t batch = shard->batches.open->number;
@@ -254,7 +260,7 @@ static enum core_result run_leading(struct shard *shard, struct session *session
 }
 
 /* A request of another node that we cannot carry out: it goes back, and so does everything behind it. */
-static enum core_result send_back(struct session *proxy)
+static RARE enum core_result send_back(struct session *proxy)
 {
     proxy->moved = true;
     session_add_wait(proxy, (struct session_wait){.moved = true});
@@ -293,7 +299,8 @@ static enum core_result carry_out(struct core *core, struct session *session, co
 static bool is_for_transaction(const struct session *session, const struct command *command)
 {
     if (session_is_proxy(session)) return false;
-    return txn_is_open(session) || command->kind == COMMAND_EXEC || command->kind == COMMAND_WATCH;
+    return (session->txn != NULL && txn_is_open(session)) || command->kind == COMMAND_EXEC ||
+           command->kind == COMMAND_WATCH;
 }
 
 static enum core_result queue(struct core *core, struct session *session, const struct ask *ask)
@@ -348,8 +355,8 @@ static enum core_result exec(struct core *core, struct session *session)
     return CORE_DONE;
 }
 
-static enum core_result in_transaction(struct core *core, struct session *session,
-                                       const struct ask *ask)
+static APART enum core_result in_transaction(struct core *core, struct session *session,
+                                             const struct ask *ask)
 {
     const struct command *command = ask->command;
     /* Whether a key is watched, or a transaction open, is known once what came before is answered. */
@@ -364,8 +371,8 @@ static enum core_result in_transaction(struct core *core, struct session *sessio
 }
 
 /* What follows a transaction with a SELECT waits to learn whether that took place. False: not known yet. */
-static bool settle_select(const struct shard *shard, struct session *session,
-                          const struct command *command)
+static RARE bool settle_select(const struct shard *shard, struct session *session,
+                               const struct command *command)
 {
     if (command->kind == COMMAND_TRANSACTION) return true;
     if (session->forward_count > 0 || session->exec.batch > shard->retired_seen ||
@@ -386,8 +393,8 @@ static bool is_http(struct slice name)
 }
 
 /* No such command, unless its name stands for an answer that is known already. */
-static enum core_result refuse_unknown(struct core *core, struct session *session,
-                                       const struct ask *ask)
+static RARE enum core_result refuse_unknown(struct core *core, struct session *session,
+                                            const struct ask *ask)
 {
     const char *known = forward_known_answer(ask->args[0]);
     if (known != NULL) return fail(session, known);
@@ -405,8 +412,8 @@ static enum core_result refuse_unknown(struct core *core, struct session *sessio
 }
 
 /* Too few arguments, or too many. */
-static enum core_result refuse_count(struct core *core, struct session *session,
-                                     const struct command *command)
+static RARE enum core_result refuse_count(struct core *core, struct session *session,
+                                          const struct command *command)
 {
     char text[REFUSAL_SIZE_MAX];
     const bool is_exec = command->kind == COMMAND_EXEC;
@@ -418,8 +425,8 @@ static enum core_result refuse_count(struct core *core, struct session *session,
 }
 
 /* Its user may not, as far as this node knows. */
-static enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
-                             struct access_verdict verdict)
+static RARE enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
+                                  struct access_verdict verdict)
 {
     char text[ACCESS_TEXT_SIZE];
     const bool is_behind = users_are_behind(&core->users);
@@ -492,8 +499,8 @@ static enum core_result dispatch(struct core *core, struct session *session, con
 }
 
 /* It is over, and its reply begins at @end. */
-static void note_audited(struct core *core, struct session *session, const struct ask *ask,
-                         uint64_t end, enum core_result result)
+static APART void note_audited(struct core *core, struct session *session, const struct ask *ask,
+                               uint64_t end, enum core_result result)
 {
     const uint64_t size = session_end(session) - end;
     const struct slice reply = size > 0
@@ -505,8 +512,9 @@ static void note_audited(struct core *core, struct session *session, const struc
 }
 
 /* Carries out a command, and notes that and how long it took. */
-static enum core_result run_noted(struct core *core, struct session *session,
-                                  const struct slice *args, uint32_t count, struct slice request)
+static FLAT APART enum core_result run_noted(struct core *core, struct session *session,
+                                             const struct slice *args, uint32_t count,
+                                             struct slice request)
 {
     struct meter *meter = &core->meter;
     const struct command *command = command_find_again(args[0], session->guess);
@@ -554,16 +562,14 @@ static bool has_flag(struct slice name, enum command_flag flag)
     return command != NULL && (command->flags & flag) != 0;
 }
 
-enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
-                          uint32_t count, struct slice request)
+static APART enum core_result run_muted(struct core *core, struct session *session,
+                                        const struct slice *args, uint32_t count,
+                                        struct slice request)
 {
-    if (push_held_size(session->push) > 0 && has_flag(args[0], CMD_SETTLES))
-        push_settle(core, session);
     const uint64_t end = session_end(session);
     const uint32_t waits = session->wait_count;
     const uint32_t forwards = session->forward_count;
     const bool skips = session->mute == SESSION_SKIPS_NEXT;
-    if (session->mute == SESSION_REPLIES) return run_noted(core, session, args, count, request);
     if (skips) session->mute = SESSION_SKIPS_THIS;
     const enum core_result result = run_noted(core, session, args, count, request);
     if (session->mute == SESSION_REPLIES) return result; /* CLIENT REPLY ON says so itself. */
@@ -574,7 +580,16 @@ enum core_result core_run(struct core *core, struct session *session, const stru
     return result;
 }
 
-void core_refuse_big(struct core *core, struct session *session)
+enum core_result core_run(struct core *core, struct session *session, const struct slice *args,
+                          uint32_t count, struct slice request)
+{
+    if (push_held_size(session->push) > 0 && has_flag(args[0], CMD_SETTLES))
+        push_settle(core, session);
+    if (session->mute != SESSION_REPLIES) return run_muted(core, session, args, count, request);
+    return run_noted(core, session, args, count, request);
+}
+
+RARE void core_refuse_big(struct core *core, struct session *session)
 {
     static const enum session_answer answers[] = {[RESP_FITS] = SESSION_ASK,
                                                   [RESP_LONG_ARG] = SESSION_LONG_ARG,

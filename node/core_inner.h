@@ -37,6 +37,7 @@
 #include "node/shard/session.h"
 #include "node/shard/sessions.h"
 #include "node/shard/shard.h"
+#include "node/shard/warm.h"
 #include "node/users/denials.h"
 #include "node/users/login.h"
 #include "node/users/users.h"
@@ -58,7 +59,6 @@
 #define CORE_TURN_SERVED_MAX 2048u /* small commands in one turn: a millisecond or two */
 
 struct command;
-
 /* What was last said about a node: the same is said again only after a minute. */
 struct core_said {
     uint64_t text; /* its hash; 0: nothing was said */
@@ -133,7 +133,8 @@ struct core {
     bool replies_wait;                /* Replies of proxies wait until a big one has left. */
     uint64_t forward_heard_ms;        /* Last answer of a leader to anything that was forwarded. */
     uint64_t forward_losses;          /* Times that a connection to another node broke. */
-    uint32_t warm_left;               /* Commands to run before it is worth looking ahead again. */
+    struct warm_guesses guesses;      /* Of the keys of the next commands, */
+    uint32_t guessed_count;           /* of which so many were run. */
     uint64_t turn_work;   /* What commands did in this turn that costs more than they look like. */
     uint64_t turn_served; /* Commands run in this turn, those that take long as several. */
     bool more;            /* A session has more to do than one turn allows. */

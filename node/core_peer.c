@@ -57,7 +57,7 @@ static struct core_said *said_of(struct core *core, struct core_said *list, uint
 
 /* A certificate is held against the name that the log has for an id. A member may have become known here by its id
  * alone, before its row was applied. */
-static void learn_names(struct core *core)
+static RARE void learn_names(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
@@ -279,7 +279,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY)
         return vitals_receive(core, frame);
     /* There is no state yet that anything else could be for. */
-    if (repair_records_active(&core->shard)) return OK;
+    if (repair_records_under_way(&core->integrity.records)) return OK;
     if (frame->type == WIRE_FRAGMENT) {
         const enum fragment_class class = fragment_class(frame->part);
         if (class == FRAGMENT_REPLY) core->forward_heard_ms = core->now_ms;
@@ -307,7 +307,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
 }
 
 /* The first answer to a node that dialled us. What it said of itself is on the disk before that leaves. */
-static enum err greet_link(struct core *core, struct core_link *link, uint64_t before)
+static RARE enum err greet_link(struct core *core, struct core_link *link, uint64_t before)
 {
     const enum err err = peering_remember(core, before);
     if (err != OK) {
@@ -321,7 +321,7 @@ static enum err greet_link(struct core *core, struct core_link *link, uint64_t b
 }
 
 /* @from: the node behind the link, 0: it was not let in, and says that it is @claimed. */
-static void say_closed(struct core *core, uint64_t from, uint64_t claimed, const char *why)
+static RARE void say_closed(struct core *core, uint64_t from, uint64_t claimed, const char *why)
 {
     if (from == 0 && !may_say(core, said_of(core, core->link_said, claimed), why)) return;
     /* Strangers may come as often as they like, each with another reason; the log has a line a second for them. */
@@ -336,7 +336,7 @@ static void say_closed(struct core *core, uint64_t from, uint64_t claimed, const
 
 /* A client of the Redis protocol is told at once, and in its own words, that it is at the wrong port. No frame begins
  * as its commands do. */
-static void turn_away_client(struct core *core, struct core_link *link)
+static RARE void turn_away_client(struct core *core, struct core_link *link)
 {
     status_deny_client(core, "the other nodes", &link->link.out);
     send_answer(core, link);
@@ -346,7 +346,8 @@ static void turn_away_client(struct core *core, struct core_link *link)
 }
 
 /* Who was a member is told that it is none any more. */
-static void refuse_removed(struct core *core, struct link *link, const struct wire_frame *frame)
+static RARE void refuse_removed(struct core *core, struct link *link,
+                                const struct wire_frame *frame)
 {
     char text[128];
     struct enrolment row;
@@ -359,7 +360,7 @@ static void refuse_removed(struct core *core, struct link *link, const struct wi
 
 void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data, uint64_t size)
 {
-    char message[256] = "";
+    char message[256]; /* link_next() begins it. */
     struct wire_frame frame = {0};
     struct core_link *link = outer(inner);
     enum err err = OK;

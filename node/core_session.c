@@ -90,7 +90,7 @@ void core_client_closed(struct core *core, struct session *session)
 
 /* ---- output ------------------------------------------------------------------------------------------- */
 
-static void flush_session(struct core *core, struct session *session)
+static FLAT APART void flush_session(struct core *core, struct session *session)
 {
     const uint64_t size = session->released - session->sent;
     if (size > 0 && !session->clogged) {
@@ -106,7 +106,7 @@ static void flush_session(struct core *core, struct session *session)
             sessions_mark_ready(core, session);
             core->more = true;
         }
-        forward_credit(core, session);
+        if (session->forward_bytes > 0) forward_credit(core, session);
         buffers_after_replies(session, core->session_count);
     } else if (session->clogged) {
         unread_count(core, session, 0); /* Replies go on gathering behind a full socket. */

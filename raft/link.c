@@ -31,8 +31,8 @@ void link_feed(struct link *link, struct slice bytes)
     buf_append(&link->in, bytes.data, bytes.size);
 }
 
-static enum err refuse(struct peers *peers, struct link *link, uint64_t to, enum err err,
-                       const char *message)
+static RARE enum err refuse(struct peers *peers, struct link *link, uint64_t to, enum err err,
+                            const char *message)
 {
     handshake_refuse(peers, to, message, HANDSHAKE_OTHER, &link->out);
     link->refused = true;
@@ -40,8 +40,8 @@ static enum err refuse(struct peers *peers, struct link *link, uint64_t to, enum
 }
 
 /* The first frame must be a HELLO of somebody whom we know. */
-static enum err greet(struct peers *peers, struct link *link, const struct wire_frame *frame,
-                      char *message)
+static RARE enum err greet(struct peers *peers, struct link *link, const struct wire_frame *frame,
+                           char *message)
 {
     if (frame->type != WIRE_HELLO) {
         snprintf(message, MESSAGE_SIZE, "the first frame has the type %u and is no handshake",

@@ -201,6 +201,12 @@ static bool may_queue(struct peer *peer)
     return false;
 }
 
+static uint64_t item_begin(struct peer *peer, struct fragment_lane *lane, uint64_t token)
+{
+    peer->uses_lanes = true;
+    return fragment_item_begin(lane, token);
+}
+
 struct buf *peer_frame_begin(struct peers *peers, struct peer *peer, uint8_t type, uint64_t *start)
 {
     if (!may_queue(peer)) return NULL;
@@ -214,7 +220,7 @@ struct buf *peer_frame_begin(struct peers *peers, struct peer *peer, uint8_t typ
                 return NULL;
             }
             peer->open_lane = lane;
-            *start = fragment_item_begin(lane, 0);
+            *start = item_begin(peer, lane, 0);
             (void)wire_begin(&lane->queue, &frame);
             return &lane->queue;
         }
@@ -233,7 +239,7 @@ static bool move_to_lane(struct peer *peer, uint64_t start)
         peer->dropped_count++;
         return false;
     }
-    const uint64_t place = fragment_item_begin(lane, 0);
+    const uint64_t place = item_begin(peer, lane, 0);
     buf_append(&lane->queue, peer->out.data + start, peer->out.size - start);
     fragment_item_end(lane, place, false, 0);
     peer->out.size = start;
@@ -279,7 +285,7 @@ struct buf *peer_big_begin(struct peers *peers, struct peer *peer, uint8_t type,
     CHECK(!fragment_lane_busy(lane));
     if (!may_queue(peer)) return NULL;
     peer->open_lane = lane;
-    *start = fragment_item_begin(lane, token);
+    *start = item_begin(peer, lane, token);
     (void)wire_begin(&lane->queue, &frame);
     return &lane->queue;
 }
@@ -290,7 +296,7 @@ bool peer_send_asked(struct peers *peers, struct peer *peer, uint8_t type, struc
     struct fragment_lane *lane = peer_lane(peer, type);
     const struct wire_frame frame = handshake_frame(peers, peer->identity.node_id, type);
     if (!may_queue(peer)) return false;
-    const uint64_t start = fragment_item_begin(lane, token);
+    const uint64_t start = item_begin(peer, lane, token);
     (void)wire_begin(&lane->queue, &frame);
     buf_append(&lane->queue, head.data, head.size);
     fragment_item_end(lane, start, false, rest);
@@ -325,7 +331,8 @@ void peer_give(struct peers *peers, struct peer *peer, const struct fragment_pie
 bool peer_pump(struct peers *peers, struct peer *peer, struct fragment_piece *piece)
 {
     uint32_t idle = 0;
-    if (!peer_lanes_busy(peer)) return false;
+    peer->uses_lanes = peer_lanes_busy(peer) || peer->open_lane != NULL;
+    if (!peer->uses_lanes) return false;
     while (idle < FRAGMENT_CLASS_COUNT && peer_queued(peer) < PUMP_SIZE) {
         struct fragment_lane *lane = &peer->lanes[peer->lane_next];
         peer->lane_next = (peer->lane_next + 1) % FRAGMENT_CLASS_COUNT;
@@ -353,6 +360,7 @@ bool peer_is_sending_big(struct peer *peer, uint8_t type)
 
 bool peer_lanes_busy(const struct peer *peer)
 {
+    if (!peer->uses_lanes) return false;
     for (uint32_t i = 0; i < FRAGMENT_CLASS_COUNT; i++) {
         if (fragment_lane_busy(&peer->lanes[i])) return true;
     }

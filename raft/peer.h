@@ -64,19 +64,15 @@ struct peer_memory {
 
 /* All zero: the place is empty. */
 struct peer {
-    struct peer_identity
-        identity; /* id, name, peer address from the membership; then from its HELLO or WELCOME */
-    char listed_address[ADDRESS_SIZE_MAX + 1]; /* the peer address from the membership */
-    bool is_known;                             /* it has introduced itself since our start */
-    bool is_connected;                         /* our outgoing connection is up and welcomed */
-    bool nospace;                              /* as its last frame said, likewise: */
-    bool quarantined; /* it has lost entries that it may have acknowledged */
-    bool damaged;     /* it cannot read parts of its files */
-    uint8_t level;    /* what it understands, see wire.h */
-    uint8_t votes;    /* enum peer_votes */
-    bool refuses;     /* it takes our data directory for an older copy, or another one */
-    char refusal
-        [256]; /* why it does not talk to us, in its own words; empty: it does, or was never met */
+    bool is_known;         /* it has introduced itself since our start */
+    bool is_connected;     /* our outgoing connection is up and welcomed */
+    bool nospace;          /* as its last frame said, likewise: */
+    bool quarantined;      /* it has lost entries that it may have acknowledged */
+    bool damaged;          /* it cannot read parts of its files */
+    bool uses_lanes;       /* false: they are all empty */
+    uint8_t level;         /* what it understands, see wire.h */
+    uint8_t votes;         /* enum peer_votes */
+    bool refuses;          /* it takes our data directory for an older copy, or another one */
     const char *certified; /* of our outgoing connection, see handshake.h */
     struct peer_memory memory;
     uint64_t heard_ms;  /* monotonic time of its last valid frame below WIRE_PING; 0 never */
@@ -91,6 +87,12 @@ struct peer {
     uint64_t sent_count;
     uint64_t received_count;
     uint64_t sent_size, received_size; /* bytes, without those of TLS */
+    /* Last what is long, so that a turn reads few cache lines. */
+    struct peer_identity
+        identity; /* id, name, peer address from the membership; then from its HELLO or WELCOME */
+    char listed_address[ADDRESS_SIZE_MAX + 1]; /* the peer address from the membership */
+    char refusal
+        [256]; /* why it does not talk to us, in its own words; empty: it does, or was never met */
 };
 
 /* A change of the members that is committed. */

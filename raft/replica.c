@@ -64,8 +64,8 @@ static bool is_leader(const struct replica *replica)
     return replica->ended == OK && replica->raft.state == RAFT_LEADER;
 }
 
-enum err replica_submit(struct replica *replica, struct buf *record, bool is_given,
-                        uint64_t stamp_ms, uint64_t now_ms, uint64_t *index)
+APART enum err replica_submit(struct replica *replica, struct buf *record, bool is_given,
+                              uint64_t stamp_ms, uint64_t now_ms, uint64_t *index)
 {
     struct store *store = replica->store;
     CHECK(record->size >= RECORD_HEADER_SIZE);
@@ -84,7 +84,7 @@ enum err replica_submit(struct replica *replica, struct buf *record, bool is_giv
     (void)buf_reserve(record, 8);
     record->size = record_seal(
         record->data, &(struct record){.index = last + 1,
-                                       .term = raft_current_term(&replica->raft),
+                                       .term = replica->raft.current_term,
                                        .stamp_ms = stamp_ms > last_stamp ? stamp_ms : last_stamp,
                                        .type = RECORD_COMMAND,
                                        .shard = replica->config.shard,
@@ -151,7 +151,7 @@ static bool has_sound_voter(const struct replica *replica,
     return false;
 }
 
-enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
+RARE enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
 {
     struct guard_configuration members;
     uint64_t target = 0;
@@ -183,10 +183,9 @@ enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
 /* The library sends its one TIMEOUT_NOW with the first answer, even when the target lags,
  * and never again. So proposals stop first, and the library is told once the target has
  * everything. */
-static void advance_transfer(struct replica *replica)
+static RARE void advance_transfer(struct replica *replica)
 {
     struct raft_event event;
-    if (replica->transfer_to == 0) return;
     const uint64_t end_ms = replica->transfer_ms + replica->config.election_timeout_ms;
     const bool is_over = replica->transfer_begun && raft_transferee(&replica->raft) == 0;
     if (is_over || replica->now_ms >= end_ms) {
@@ -206,7 +205,7 @@ static void advance_transfer(struct replica *replica)
 
 bool replica_transferring(const struct replica *replica)
 {
-    return is_leader(replica) && replica->transfer_to != 0;
+    return replica->transfer_to != 0 && is_leader(replica);
 }
 
 /* ---- the turn ------------------------------------------------------------------------------------ */
@@ -255,12 +254,14 @@ static void apply(struct replica *replica)
 {
     struct store *store = replica->store;
     /* The core calls this twice in a turn: the second time gets what the first one left. */
-    uint64_t work = replica->apply_left;
+    const uint64_t work = replica->apply_left;
     const bool is_first = work == REPLICA_APPLY_WORK;
     replica->apply_left = REPLICA_APPLY_WORK;
     if (!has_to_apply(replica)) return;
-    const enum err err = store_apply_some(store, applicable(replica), is_first, &work);
-    if (is_first) replica->apply_left = work;
+    replica->apply_left = work;
+    const enum err err = store_apply_some(store, applicable(replica), is_first,
+                                          &replica->apply_left);
+    if (!is_first) replica->apply_left = REPLICA_APPLY_WORK;
     if (err != OK) replica->ended = err;
 }
 
@@ -281,11 +282,10 @@ static bool may_probe(const struct replica *replica)
            store_term_at(replica->store, replica->committed) == replica->raft.current_term;
 }
 
-static void admit_reads(struct replica *replica)
+static FLAT APART void admit_reads(struct replica *replica)
 {
     struct readgate *gate = &replica->gate;
     struct guard_configuration members;
-    if (!gate->is_flying && !readgate_wants(gate)) return;
     if (!may_probe(replica)) return;
     const struct readgate_ground ground = ground_now(replica);
     const uint64_t applied = store_applied_index(replica->store);
@@ -305,7 +305,7 @@ static void admit_reads(struct replica *replica)
     readgate_settle(gate, &members, replica->config.id, &ground, applied);
 }
 
-static void advance_install(struct replica *replica)
+static RARE void advance_install(struct replica *replica)
 {
     const enum ship_state state = ship_turn(&replica->ship_in, replica->store, replica->peers,
                                             replica_leader(replica), replica->now_ms);
@@ -321,9 +321,10 @@ static void advance_install(struct replica *replica)
 
 /* What a leader counts on: a peer that comes back with less runs on an older copy of its disk (handshake.h). Entries
  * may be cut, but only under another term, or give way to a base that ends before them. */
-static void note_acknowledged(struct replica *replica)
+static APART void note_acknowledged(struct replica *replica)
 {
-    const uint64_t term = raft_current_term(&replica->raft);
+    const uint64_t term = replica->raft.current_term;
+    replica->has_stepped = false;
     if (!is_leader(replica)) return;
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         struct peer *peer = &replica->peers->list[i];
@@ -372,7 +373,7 @@ static void hasten_election(struct replica *replica)
     if (raft_timeout(raft) < replica->timer_ms) replica->timer_ms = raft_timeout(raft);
 }
 
-enum err replica_turn(struct replica *replica, uint64_t now_ms)
+FLAT APART enum err replica_turn(struct replica *replica, uint64_t now_ms)
 {
     struct store *store = replica->store;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
@@ -383,18 +384,19 @@ enum err replica_turn(struct replica *replica, uint64_t now_ms)
     if (replica->ended == OK) replica_report_persisted(replica);
     hasten_election(replica);
     if (replica->ended == OK && replica->now_ms >= replica->timer_ms) replica_fire_timer(replica);
-    if (replica->ended == OK) advance_transfer(replica);
+    if (replica->ended == OK && replica->transfer_to != 0) advance_transfer(replica);
     /* A step above may have waited for the disk: the library must know what is applied as stored. */
     if (replica->ended == OK) replica_report_persisted(replica);
     if (replica->ended == OK) apply(replica);
     note_ready(replica);
-    note_acknowledged(replica);
+    if (replica->has_stepped) note_acknowledged(replica);
     if (replica->ended == OK) {
         replica_retain_turn(replica);
         store_turn(store, replica->now_ms);
         if (!replica->is_installing) replica_report_base(replica);
     }
-    if (replica->ended == OK) admit_reads(replica);
+    const bool has_reads = replica->gate.is_flying || readgate_wants(&replica->gate);
+    if (replica->ended == OK && has_reads) admit_reads(replica);
     ship_send(&replica->ship_out, store, replica->peers, replica->now_ms);
     if (replica->ended == OK && replica->is_installing) advance_install(replica);
     if (replica->ended == OK) store_flush(store);
@@ -424,7 +426,8 @@ uint64_t replica_deadline(const struct replica *replica)
     uint64_t deadline = earlier(replica->timer_ms, store_deadline(replica->store));
     deadline = earlier(deadline, ship_deadline(&replica->ship_in));
     deadline = earlier(deadline, ship_send_deadline(&replica->ship_out));
-    if (may_probe(replica)) deadline = earlier(deadline, readgate_deadline(&replica->gate));
+    if (replica->gate.is_flying && may_probe(replica))
+        deadline = earlier(deadline, readgate_deadline(&replica->gate));
     const uint64_t transfer_end_ms = replica->transfer_ms + replica->config.election_timeout_ms;
     /* Behind that it is the library that ends it, with its own timer. */
     if (replica->transfer_to != 0 && replica->now_ms < transfer_end_ms) {
@@ -451,7 +454,7 @@ enum replica_role replica_role(const struct replica *replica)
 
 uint64_t replica_term(const struct replica *replica)
 {
-    return raft_current_term(&replica->raft);
+    return replica->raft.current_term;
 }
 
 uint64_t replica_leader(const struct replica *replica)
@@ -481,16 +484,11 @@ uint64_t replica_stalled_ms(const struct replica *replica)
     return replica->is_writing ? replica->writing_ms : 0;
 }
 
-bool replica_nospace(const struct replica *replica)
+static RARE bool most_voters_are_full(const struct replica *replica)
 {
     struct guard_configuration members;
     uint32_t voters = 0;
     uint32_t full = 0;
-    bool any = false;
-    if (store_nospace(replica->store)) return true;
-    /* Asked for each write, and nearly always no. */
-    for (uint32_t i = 0; i < replica->peers->count; i++) any |= replica->peers->list[i].nospace;
-    if (!any) return false;
     replica_newest_members(replica, &members);
     for (uint32_t i = 0; i < members.count; i++) {
         if (members.members[i].role != GUARD_VOTER) continue;
@@ -501,7 +499,17 @@ bool replica_nospace(const struct replica *replica)
     return full > voters / 2;
 }
 
-uint64_t replica_roomier(const struct replica *replica)
+bool replica_nospace(const struct replica *replica)
+{
+    if (store_nospace(replica->store)) return true;
+    /* Asked for each write, and nearly always no. */
+    for (uint32_t i = 0; i < replica->peers->count; i++) {
+        if (replica->peers->list[i].nospace) return most_voters_are_full(replica);
+    }
+    return false;
+}
+
+RARE uint64_t replica_roomier(const struct replica *replica)
 {
     struct guard_configuration members;
     uint32_t voters = 0;
@@ -591,7 +599,7 @@ void replica_end_quarantine(struct replica *replica)
 
 bool replica_has_regressed(const struct replica *replica)
 {
-    return is_leader(replica) && replica->regressed_term == raft_current_term(&replica->raft);
+    return is_leader(replica) && replica->regressed_term == replica->raft.current_term;
 }
 
 void replica_restart(struct replica *replica)

@@ -116,6 +116,7 @@ struct replica {
     uint64_t told_term;
     uint64_t told_held;
     bool barrier_wanted;
+    bool has_stepped;        /* since what peers acknowledged was noted */
     uint64_t regressed_term; /* leader of this term: a voter holds less than it acknowledged */
     uint64_t flushed_index;  /* The last one of the log at the end of replica_turn(). */
     uint64_t apply_left;     /* Of REPLICA_APPLY_WORK, for the next call of replica_turn(). */

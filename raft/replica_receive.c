@@ -91,7 +91,7 @@ static int step_append(struct replica *replica, uint64_t from, const char *addre
         .entries = replica->entries,
         .parts = parts,
         .owns_batch = true,
-        .is_stale = message->term < raft_current_term(&replica->raft),
+        .is_stale = message->term < replica->raft.current_term,
     };
     const int rv = replica_step(replica, &event, &source);
     if (rv == 0) replica_settle(replica);
@@ -195,8 +195,8 @@ static void forget_big(struct replica *replica, uint64_t from)
 /* The library believes that a base is on its way to this peer, which is idle, or has an older one and can go on from
  * there. It listens only to a refusal of just that base, but its heartbeats ask for the newest one: under load nothing
  * would be sent until the install times out. */
-static enum err refuse_awaited(struct replica *replica, const struct peer *peer,
-                               const char *address, const struct message *message)
+static RARE enum err refuse_awaited(struct replica *replica, const struct peer *peer,
+                                    const char *address, const struct message *message)
 {
     if (peer == NULL) return OK;
     const uint64_t from = peer->identity.node_id;
@@ -249,8 +249,8 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
 
 /* ---- votes --------------------------------------------------------------------------------------- */
 
-static enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
-                             const struct message *message)
+static RARE enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
+                                  const struct message *message)
 {
     struct raft_event event;
     struct raft_message received;
@@ -278,8 +278,8 @@ static enum err receive_vote(struct replica *replica, uint64_t from, const char 
     return blame(replica_step(replica, &event, &source));
 }
 
-static enum err receive_vote_result(struct replica *replica, uint64_t from, const char *address,
-                                    const struct message *message)
+static RARE enum err receive_vote_result(struct replica *replica, uint64_t from,
+                                         const char *address, const struct message *message)
 {
     struct raft_event event;
     struct raft_message received;
@@ -296,8 +296,8 @@ static enum err receive_vote_result(struct replica *replica, uint64_t from, cons
     return blame(replica_step(replica, &event, &(struct replica_source){.message = message}));
 }
 
-static enum err receive_timeout_now(struct replica *replica, uint64_t from, const char *address,
-                                    const struct message *message)
+static RARE enum err receive_timeout_now(struct replica *replica, uint64_t from,
+                                         const char *address, const struct message *message)
 {
     struct raft_event event;
     struct raft_message received;
@@ -335,15 +335,15 @@ static enum err check_manifest(const struct replica *replica, const struct messa
     return err;
 }
 
-static enum err receive_install(struct replica *replica, uint64_t from, const char *address,
-                                const struct message *message)
+static RARE enum err receive_install(struct replica *replica, uint64_t from, const char *address,
+                                     const struct message *message)
 {
     struct raft_event event;
     struct raft_message received;
     struct guard_configuration configuration;
     if (guard_decode_configuration(message->change, &configuration) != OK) return ERR_CORRUPT;
     if (check_manifest(replica, message) != OK) return ERR_CORRUPT;
-    if (message->term >= raft_current_term(&replica->raft)) {
+    if (message->term >= replica->raft.current_term) {
         replica->contact_ms = replica->now_ms;
         replica->has_contact = true;
         replica->leader = from;
@@ -382,7 +382,7 @@ static enum err receive_install(struct replica *replica, uint64_t from, const ch
     replica_configuration(&configuration, &received.install_snapshot.conf);
     const struct replica_source source = {
         .message = message,
-        .is_stale = message->term < raft_current_term(&replica->raft),
+        .is_stale = message->term < replica->raft.current_term,
     };
     const bool was_installing = replica->is_installing;
     const int rv = replica_step(replica, &event, &source);
@@ -406,7 +406,7 @@ static enum err receive_install(struct replica *replica, uint64_t from, const ch
 static bool needs_ballot(const struct replica *replica, const struct message *message)
 {
     if (!replica_is_stalled(replica)) return false;
-    return message->term > raft_current_term(&replica->raft) ||
+    return message->term > replica->raft.current_term ||
            (message->type == WIRE_VOTE && !message->pre_vote);
 }
 
@@ -423,8 +423,8 @@ static void remember(struct peer_memory *memory, uint64_t self, uint64_t from,
     memory->vote = message->type == WIRE_VOTE ? from : self;
 }
 
-static enum err receive_raft(struct replica *replica, const struct wire_frame *frame,
-                             struct peer *peer)
+static APART enum err receive_raft(struct replica *replica, const struct wire_frame *frame,
+                                   struct peer *peer)
 {
     struct message message;
     const char *address = peer->identity.peer_address;
@@ -463,8 +463,8 @@ static enum err receive_raft(struct replica *replica, const struct wire_frame *f
  * and we hear it. What is committed here it holds too, or it could not lead: so a heartbeat that says only that is
  * true, and it is stepped in the place of those that wait behind the big message. Its answer tells the leader that we
  * hear it. */
-static enum err receive_part(struct replica *replica, const struct wire_frame *frame,
-                             const char *address)
+static APART enum err receive_part(struct replica *replica, const struct wire_frame *frame,
+                                   const char *address)
 {
     const bool is_leaders = frame->part == WIRE_APPEND || frame->part == WIRE_INSTALL;
     if (!is_leaders || frame->body.size < MESSAGE_APPEND_SIZE) return OK;
@@ -473,7 +473,7 @@ static enum err receive_part(struct replica *replica, const struct wire_frame *f
     replica->part_ms = replica->now_ms;
     const uint64_t term = get_u64(frame->body.data);
     /* A leader that was deposed meanwhile may know less. It is only told of our term. */
-    const bool is_deposed = term < raft_current_term(&replica->raft);
+    const bool is_deposed = term < replica->raft.current_term;
     const uint64_t committed = is_deposed ? 0 : replica->committed;
     struct message message = {
         .type = WIRE_APPEND,
@@ -498,7 +498,7 @@ static enum err receive_probe(struct replica *replica, const struct wire_frame *
     uint64_t term = 0;
     uint64_t round = 0;
     if (readgate_decode(frame->body, &term, &round) != OK) return ERR_CORRUPT;
-    const bool is_ok = raft_current_term(&replica->raft) == term;
+    const bool is_ok = replica->raft.current_term == term;
     struct peer *peer = peers_find(replica->peers, frame->from);
     replica->scratch.size = 0;
     readgate_encode_result(term, round, is_ok, &replica->scratch);
@@ -516,7 +516,7 @@ static enum err receive_probe_result(struct replica *replica, const struct wire_
     return OK;
 }
 
-static enum err receive_ship(struct replica *replica, const struct wire_frame *frame)
+static APART enum err receive_ship(struct replica *replica, const struct wire_frame *frame)
 {
     const struct peer *peer = peers_find(replica->peers, frame->from);
     enum err err = OK;

@@ -88,26 +88,30 @@ void replica_retain_drop(struct replica *replica, uint32_t place)
     *retained = (struct replica_retained){0};
 }
 
+/* Follows the peer at @place, which was offered a base. */
+static RARE void follow(struct replica *replica, uint32_t place)
+{
+    struct replica_retained *retained = &replica->retained[place];
+    const uint64_t match = replica_match(replica, replica->peers->list[place].identity.node_id);
+    if (retained->index != 0 && match > retained->index) {
+        retained->index = match;
+        retained->ms = replica->now_ms;
+    }
+    const bool is_over = replica->now_ms - retained->ms >= RETAIN_MS ||
+                         store_last_index(replica->store) - retained->index > RETAIN_ENTRIES_MAX;
+    if (retained->index != 0 && is_over) retain_end(replica, retained);
+    if (replica_role(replica) != REPLICA_LEADER || match >= store_base(replica->store).index) {
+        replica_retain_drop(replica, place);
+    }
+}
+
 void replica_retain_turn(struct replica *replica)
 {
     uint64_t lowest = UINT64_MAX;
-    const bool is_leader = replica_role(replica) == REPLICA_LEADER;
-    const uint64_t base = store_base(replica->store).index;
-    const uint64_t last = store_last_index(replica->store);
     for (uint32_t i = 0; i < replica->peers->count; i++) {
-        struct replica_retained *retained = &replica->retained[i];
+        const struct replica_retained *retained = &replica->retained[i];
         if (retained->offered == 0) continue;
-        const uint64_t match = replica_match(replica, replica->peers->list[i].identity.node_id);
-        if (retained->index != 0 && match > retained->index) {
-            retained->index = match;
-            retained->ms = replica->now_ms;
-        }
-        const bool is_over = replica->now_ms - retained->ms >= RETAIN_MS ||
-                             last - retained->index > RETAIN_ENTRIES_MAX;
-        if (retained->index != 0 && is_over) retain_end(replica, retained);
-        if (!is_leader || match >= base) {
-            replica_retain_drop(replica, i);
-        }
+        follow(replica, i);
         if (retained->index != 0 && retained->index < lowest) lowest = retained->index;
     }
     store_retain(replica->store, lowest);

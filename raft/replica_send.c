@@ -19,7 +19,7 @@ static void tell_clock(struct replica *replica, struct peer *peer)
 {
     uint8_t body[CLOCK_SIZE];
     const struct clock *clock = &replica->config.clock;
-    const uint64_t term = raft_current_term(&replica->raft);
+    const uint64_t term = replica->raft.current_term;
     struct replica_told *told = &replica->told[place_of(replica, peer)];
     const uint64_t log_ms = clock_estimate(clock, replica->now_ms);
     const bool is_known = told->link == peer->link_count && told->term == term &&
@@ -43,7 +43,7 @@ enum err replica_receive_clock(struct replica *replica, const struct wire_frame 
     const uint64_t term = get_u64(frame->body.data);
     const uint64_t log_ms = get_u64(frame->body.data + 8);
     if (log_ms == 0 || log_ms > CLOCK_LOG_MAX) return ERR_CORRUPT;
-    if (term > raft_current_term(&replica->raft) + GUARD_TERM_JUMP_MAX) return ERR_CORRUPT;
+    if (term > replica->raft.current_term + GUARD_TERM_JUMP_MAX) return ERR_CORRUPT;
     clock_heard(&replica->config.clock, term, log_ms);
     return OK;
 }
@@ -129,7 +129,7 @@ void replica_tell_committed(struct replica *replica, uint64_t id)
     const struct message message = {
         .type = WIRE_APPEND,
         .version = sent->version,
-        .term = raft_current_term(&replica->raft),
+        .term = replica->raft.current_term,
         .prev_index = sent->end,
         .prev_term = store_term_at(replica->store, sent->end),
         .commit = replica->committed,
@@ -152,8 +152,8 @@ static bool is_on_its_way(const struct replica *replica, const struct peer *peer
 
 /* The entry behind @message->prev_index, which is @size bytes long, in a frame of its own whose bytes are fetched
  * when they leave. */
-static bool send_big(struct replica *replica, struct peer *peer, struct message *message,
-                     uint64_t size)
+static RARE bool send_big(struct replica *replica, struct peer *peer, struct message *message,
+                          uint64_t size)
 {
     struct replica_big *big = &replica->bigs[place_of(replica, peer)];
     const uint64_t index = message->prev_index + 1;
@@ -176,7 +176,7 @@ static bool send_big(struct replica *replica, struct peer *peer, struct message 
     return true;
 }
 
-void replica_drop_bigs(struct replica *replica)
+RARE void replica_drop_bigs(struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         if (!peer_exists(&replica->peers->list[i])) continue;
@@ -283,7 +283,7 @@ void replica_send_refusal(struct replica *replica, uint64_t to, uint64_t rejecte
     struct message message = {
         .type = WIRE_APPEND_RESULT,
         .version = 2,
-        .term = raft_current_term(&replica->raft),
+        .term = replica->raft.current_term,
         .rejected = rejected,
     };
     if (peer == NULL) return;
@@ -330,8 +330,8 @@ static void send_append_result(struct replica *replica, struct peer *peer,
     send_message(replica, peer, &message);
 }
 
-static void send_vote(struct replica *replica, struct peer *peer,
-                      const struct raft_request_vote *vote)
+static RARE void send_vote(struct replica *replica, struct peer *peer,
+                           const struct raft_request_vote *vote)
 {
     send_message(replica, peer,
                  &(struct message){.type = WIRE_VOTE,
@@ -344,8 +344,8 @@ static void send_vote(struct replica *replica, struct peer *peer,
                                    .pre_vote = vote->pre_vote});
 }
 
-static void send_vote_result(struct replica *replica, struct peer *peer,
-                             const struct raft_request_vote_result *result)
+static RARE void send_vote_result(struct replica *replica, struct peer *peer,
+                                  const struct raft_request_vote_result *result)
 {
     const struct guard_view view = replica_view(replica);
     struct message message = {
@@ -361,8 +361,8 @@ static void send_vote_result(struct replica *replica, struct peer *peer,
     send_message(replica, peer, &message);
 }
 
-static void send_install(struct replica *replica, struct peer *peer,
-                         const struct raft_install_snapshot *install)
+static RARE void send_install(struct replica *replica, struct peer *peer,
+                              const struct raft_install_snapshot *install)
 {
     const struct store_base base = store_base(replica->store);
     replica->retained[place_of(replica, peer)].awaited = install->last_index;
@@ -388,8 +388,8 @@ static void send_install(struct replica *replica, struct peer *peer,
     replica->stats.snapshots_sent++;
 }
 
-static void send_timeout_now(struct replica *replica, struct peer *peer,
-                             const struct raft_timeout_now *now)
+static RARE void send_timeout_now(struct replica *replica, struct peer *peer,
+                                  const struct raft_timeout_now *now)
 {
     send_message(replica, peer,
                  &(struct message){.type = WIRE_TIMEOUT_NOW,
@@ -399,8 +399,8 @@ static void send_timeout_now(struct replica *replica, struct peer *peer,
                                    .last_term = now->last_log_term});
 }
 
-void replica_send(struct replica *replica, const struct raft_message *message,
-                  const struct replica_source *source)
+APART void replica_send(struct replica *replica, const struct raft_message *message,
+                        const struct replica_source *source)
 {
     struct peer *peer = peers_find(replica->peers, message->server_id);
     CHECK(message->server_id != replica->config.id);
@@ -422,7 +422,7 @@ void replica_send(struct replica *replica, const struct raft_message *message,
     UNREACHABLE();
 }
 
-void replica_send_probes(struct replica *replica)
+APART void replica_send_probes(struct replica *replica)
 {
     struct guard_configuration members;
     replica_newest_members(replica, &members);

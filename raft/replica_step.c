@@ -47,8 +47,8 @@ bool replica_is_stalled(const struct replica *replica)
 
 static void save_ballot(struct replica *replica)
 {
-    const uint64_t term = raft_current_term(&replica->raft);
-    const uint64_t vote = raft_voted_for(&replica->raft);
+    const uint64_t term = replica->raft.current_term;
+    const uint64_t vote = replica->raft.voted_for;
     struct store *store = replica->store;
     if (term == store_term(store) && vote == store_voted_for(store)) return;
     /* Term and vote are one record: a term without its vote could vote twice after a restart. */
@@ -58,7 +58,7 @@ static void save_ballot(struct replica *replica)
 
 /* The barrier that the library makes by itself when it becomes leader; its payload is ours to
  * free. */
-static void append_library_barrier(struct replica *replica, const struct raft_update *update)
+static RARE void append_library_barrier(struct replica *replica, const struct raft_update *update)
 {
     CHECK(update->entries.n == 1);
     CHECK(update->entries.batch[0].type == RAFT_BARRIER);
@@ -74,8 +74,8 @@ static void append_library_barrier(struct replica *replica, const struct raft_up
 }
 
 /* True when a change is among them. */
-static bool append_entries(struct replica *replica, const struct raft_update *update,
-                           const struct replica_source *source)
+static APART bool append_entries(struct replica *replica, const struct raft_update *update,
+                                 const struct replica_source *source)
 {
     struct store *store = replica->store;
     const struct raft_entry *batch = update->entries.batch;
@@ -117,8 +117,8 @@ static bool append_entries(struct replica *replica, const struct raft_update *up
     return has_change;
 }
 
-static void begin_install(struct replica *replica, struct raft_update *update,
-                          const struct replica_source *source)
+static RARE void begin_install(struct replica *replica, struct raft_update *update,
+                               const struct replica_source *source)
 {
     CHECK(source->message != NULL);
     CHECK(source->message->type == WIRE_INSTALL);
@@ -153,7 +153,7 @@ static bool must_wait(struct replica *replica, const struct raft_update *update,
 
 static void advance_commit(struct replica *replica)
 {
-    const uint64_t committed = raft_commit_index(&replica->raft);
+    const uint64_t committed = replica->raft.commit_index;
     /* The library's commit index can go back; what is committed stays so. While a base is being
      * installed it speaks of a log that is not here yet. */
     if (replica->is_installing || committed <= replica->committed) return;
@@ -170,7 +170,7 @@ static void advance_commit(struct replica *replica)
     replica->committed = committed;
 }
 
-static void lead(struct replica *replica)
+static RARE void lead(struct replica *replica)
 {
     replica->stats.elections_won++;
     replica->barrier_wanted = true;
@@ -201,14 +201,14 @@ static bool is_benign(const struct raft_event *event, int rv)
     return rv == RAFT_NOTLEADER || rv == RAFT_NOSPACE || rv == RAFT_CANTCHANGE;
 }
 
-static void fail(struct replica *replica, const struct raft_event *event, int rv)
+static RARE void fail(struct replica *replica, const struct raft_event *event, int rv)
 {
     /* While a base is being installed, what is contradicted is that base and not what we hold. */
     if (rv == RAFT_SHUTDOWN && !replica->is_installing) {
         fatal(EXIT_BAD_DATA,
               "a peer contradicts what is committed here: this node's disk or another one's is "
               "damaged; it must not serve (term %llu, committed %llu)",
-              raft_current_term(&replica->raft), (unsigned long long)replica->committed);
+              replica->raft.current_term, (unsigned long long)replica->committed);
     }
     if (rv == RAFT_NOMEM) fatal(EXIT_BUG, "out of memory in the consensus library");
     CHECK(event->type == RAFT_RECEIVE || event->type == RAFT_START);
@@ -240,8 +240,8 @@ static int step_library(struct replica *replica, struct raft_event *event,
     return rv;
 }
 
-int replica_step(struct replica *replica, struct raft_event *event,
-                 const struct replica_source *source)
+FLAT APART int replica_step(struct replica *replica, struct raft_event *event,
+                            const struct replica_source *source)
 {
     struct raft *raft = &replica->raft;
     struct raft_update update;
@@ -250,6 +250,7 @@ int replica_step(struct replica *replica, struct raft_event *event,
     CHECK(replica->ended == OK);
     memset(&update, 0, sizeof update);
     event->time = replica->now_ms;
+    replica->has_stepped = true;
     const int rv = step_library(replica, event, &update, source->votes_anyway);
     if (rv != 0) {
         if (!is_benign(event, rv)) fail(replica, event, rv);
@@ -282,7 +283,7 @@ int replica_step(struct replica *replica, struct raft_event *event,
 
 /* ---- what follows from a step -------------------------------------------------------------------- */
 
-void replica_configure(struct replica *replica, uint64_t index)
+RARE void replica_configure(struct replica *replica, uint64_t index)
 {
     struct raft_event event;
     struct guard_configuration configuration;
@@ -315,7 +316,7 @@ static uint64_t next_change(const struct replica *replica)
     return oldest;
 }
 
-static void propose_barrier(struct replica *replica)
+static RARE void propose_barrier(struct replica *replica)
 {
     struct store *store = replica->store;
     const struct guard_view view = replica_view(replica);
@@ -332,7 +333,7 @@ static void propose_barrier(struct replica *replica)
     CHECK(replica_propose(replica, RECORD_BARRIER, buf_slice(&replica->scratch)) == 0);
 }
 
-void replica_settle(struct replica *replica)
+APART void replica_settle(struct replica *replica)
 {
     while (replica->ended == OK && !replica->is_installing) {
         const uint64_t change = next_change(replica);
@@ -349,7 +350,7 @@ void replica_settle(struct replica *replica)
     }
 }
 
-int replica_propose(struct replica *replica, uint8_t type, struct slice record)
+APART int replica_propose(struct replica *replica, uint8_t type, struct slice record)
 {
     struct raft_event event;
     struct raft_entry entry;
@@ -357,7 +358,7 @@ int replica_propose(struct replica *replica, uint8_t type, struct slice record)
     uint64_t size = 0;
     CHECK(record_decode_trusted(record, &sealed, &size) == OK);
     CHECK(sealed.index == store_last_index(replica->store) + 1);
-    CHECK(sealed.term == raft_current_term(&replica->raft));
+    CHECK(sealed.term == replica->raft.current_term);
     const struct message_entry part = {
         .term = sealed.term,
         .type = type,
@@ -380,21 +381,17 @@ int replica_propose(struct replica *replica, uint8_t type, struct slice record)
 
 /* Up to where this node's disk has all that an acknowledgement stands for. Who votes is part of that: a node that loses
  * its log must know by which members it had acknowledged what is gone. */
-static uint64_t reportable(const struct replica *replica)
+static RARE uint64_t reportable(const struct replica *replica, uint64_t persisted)
 {
     struct replica_change newest;
     struct replica_change committed;
-    const uint64_t persisted = store_persisted_index(replica->store);
-    if (!replica->config.notes_changes || replica->is_noted) return persisted;
     if (!replica_changes(replica, &newest, &committed)) return persisted;
     return newest.index <= persisted ? newest.index - 1 : persisted;
 }
 
-void replica_report_persisted(struct replica *replica)
+static APART void report_persisted(struct replica *replica, uint64_t persisted)
 {
     struct raft_event event;
-    const uint64_t persisted = reportable(replica);
-    if (persisted == replica->raft.last_stored) return;
     const struct guard_view view = replica_view(replica);
     if (!guard_w10_reports(&view, persisted, replica->raft.last_stored)) return;
     memset(&event, 0, sizeof event);
@@ -402,6 +399,14 @@ void replica_report_persisted(struct replica *replica)
     event.persisted_entries.index = persisted;
     CHECK(replica_step(replica, &event, &(struct replica_source){0}) == 0);
     replica_settle(replica);
+}
+
+void replica_report_persisted(struct replica *replica)
+{
+    const uint64_t persisted = store_persisted_index(replica->store);
+    const bool is_noted = !replica->config.notes_changes || replica->is_noted;
+    const uint64_t index = is_noted ? persisted : reportable(replica, persisted);
+    if (index != replica->raft.last_stored) report_persisted(replica, index);
 }
 
 /* A node that cannot read all of its values leaves it to the others to stand for election, for a while. */
@@ -413,7 +418,7 @@ static bool is_reluctant(const struct replica *replica)
            !replica->is_sole_voter && replica->now_ms - since_ms < wait_ms;
 }
 
-void replica_fire_timer(struct replica *replica)
+APART void replica_fire_timer(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
     struct raft_event event;
@@ -445,12 +450,11 @@ void replica_fire_timer(struct replica *replica)
 }
 
 /* The store sealed files: the library may forget what is before them. */
-void replica_report_base(struct replica *replica)
+static RARE void report_base(struct replica *replica)
 {
     struct raft_event event;
     struct guard_configuration configuration;
     const struct store_base base = store_base(replica->store);
-    if (base.index <= replica->raft.trail.snapshot.index) return;
     const struct guard_view view = replica_view(replica);
     const uint64_t first = store_first_index(replica->store);
     if (!guard_w11_snapshot(&view, base.index, replica->raft.trail.snapshot.index,
@@ -468,4 +472,9 @@ void replica_report_base(struct replica *replica)
     event.snapshot.trailing = trailing > UINT32_MAX ? UINT32_MAX : (unsigned)trailing;
     CHECK(replica_step(replica, &event, &(struct replica_source){0}) == 0);
     replica_settle(replica);
+}
+
+void replica_report_base(struct replica *replica)
+{
+    if (store_base(replica->store).index > replica->raft.trail.snapshot.index) report_base(replica);
 }

@@ -45,8 +45,8 @@ static void ask(struct ship_in *in, struct peers *peers, uint64_t file_id, uint6
     if (peer != NULL) (void)peer_send(peers, peer, WIRE_SHIP_WANT, slice_of(body, sizeof body));
 }
 
-enum ship_state ship_turn(struct ship_in *in, struct store *store, struct peers *peers,
-                          uint64_t leader, uint64_t now_ms)
+APART enum ship_state ship_turn(struct ship_in *in, struct store *store, struct peers *peers,
+                                uint64_t leader, uint64_t now_ms)
 {
     uint64_t file_id = 0;
     uint64_t offset = 0;
@@ -257,7 +257,7 @@ static bool may_send(const struct ship_out *out)
 
 static void allow(struct ship_out *out, uint64_t now_ms)
 {
-    const uint64_t passed = now_ms > out->allow_ms ? now_ms - out->allow_ms : 0;
+    const uint64_t passed = now_ms - out->allow_ms;
     /* Little of a pause is made up for: meanwhile there is no limit. */
     const uint64_t most = chunk_size(out) + out->rate / BURSTS_A_SECOND;
     const uint64_t more = passed > 1000 ? out->rate : out->rate * passed / 1000;
@@ -266,7 +266,8 @@ static void allow(struct ship_out *out, uint64_t now_ms)
     out->allowance = out->allowance + more < most ? out->allowance + more : most;
 }
 
-static void send_to(struct ship_out *out, uint32_t place, struct store *store, struct peers *peers)
+static APART void send_to(struct ship_out *out, uint32_t place, struct store *store,
+                          struct peers *peers)
 {
     if (!peer_exists(&peers->list[place])) return;
     if (peer_queued(&peers->list[place]) > SHIP_QUEUE_SIZE) return;
@@ -279,7 +280,7 @@ static void send_to(struct ship_out *out, uint32_t place, struct store *store, s
 void ship_send(struct ship_out *out, struct store *store, struct peers *peers, uint64_t now_ms)
 {
     bool is_asked = false;
-    allow(out, now_ms);
+    if (now_ms > out->allow_ms) allow(out, now_ms);
     for (uint32_t i = 0; i < peers->count; i++)
         is_asked |= out->list[i].count > 0 || out->list[i].is_reading;
     if (!is_asked) return;

@@ -68,7 +68,7 @@ void effect_finish(const struct effect *effect, uint8_t *at)
     put_u32(at + 12, (uint32_t)effect->value.size);
     put_u64(at + 16, effect->expiry_ms);
     put_u64(at + 24, effect->previous_revision);
-    memset(at + used, 0, effect_size(effect) - used);
+    if (used % 8 != 0) memset(at + used, 0, 8 - used % 8);
     put_u32(at, (uint32_t)hash64(at + 4, used - 4));
 }
 
@@ -82,19 +82,51 @@ void effect_encode(const struct effect *effect, struct buf *out)
     effect_finish(effect, at);
 }
 
-struct effect effect_head(struct slice bytes)
+/* What the header at @at says. */
+static inline struct effect effect_at(const uint8_t *at)
 {
-    const uint8_t *at = bytes.data;
-    CHECK(bytes.size >= EFFECT_HEADER_SIZE);
     const uint64_t key_size = get_u32(at + 8);
-    CHECK(bytes.size >= EFFECT_HEADER_SIZE + key_size);
     return (struct effect){.kind = at[4],
                            .flags = (uint8_t)(at[5] & ~FLAG_SPACE),
                            .space = get_u16(at + 6),
                            .expiry_ms = get_u64(at + 16),
                            .previous_revision = get_u64(at + 24),
                            .key = slice_of(at + EFFECT_HEADER_SIZE, key_size),
-                           .value = {.size = get_u32(at + 12)}};
+                           .value = slice_of(at + EFFECT_HEADER_SIZE + key_size, get_u32(at + 12))};
+}
+
+struct effect effect_head(struct slice bytes)
+{
+    CHECK(bytes.size >= EFFECT_HEADER_SIZE);
+    CHECK(bytes.size >= EFFECT_HEADER_SIZE + (uint64_t)get_u32(bytes.data + 8));
+    struct effect effect = effect_at(bytes.data);
+    effect.value.data = NULL;
+    return effect;
+}
+
+/* The padding behind the @used bytes at @at is the upper bytes of the last word. */
+static inline bool is_padded(const uint8_t *at, uint64_t used)
+{
+    return used % 8 == 0 || get_u64(at + used / 8 * 8) >> used % 8 * 8 == 0;
+}
+
+/* Of a string in space 0, and not packed. If it has a key, check_form() finds nothing. */
+static inline bool is_plain_put(const uint8_t *at)
+{
+    return (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
+}
+
+/* Do kind, flags, key and value of the effect at @at go together? All of it is there. */
+static APART enum err check_form(const uint8_t *at)
+{
+    const struct effect effect = effect_at(at);
+    if (!kind_known(effect.kind)) return ERR_NEWER;
+    const enum err err = check_flags(at);
+    if (err != OK) return err;
+    if (!shape_valid(effect.kind, effect.key.size, effect.value.size)) return ERR_CORRUPT;
+    if ((at[5] & FLAG_SPACE) != 0 && !effect_needs_spaces(effect.space, effect.key))
+        return ERR_CORRUPT;
+    return packing_valid(effect.kind, effect.flags, effect.value) ? OK : ERR_CORRUPT;
 }
 
 /* Everything but the checksum: the bounds are checked for trusted bytes too, it costs next to nothing. */
@@ -109,28 +141,10 @@ static enum err decode(struct slice bytes, bool verify, struct effect *effect, u
     const uint64_t total = align_up(used, 8);
     if (bytes.size < total) return ERR_CORRUPT;
     if (verify && get_u32(at) != (uint32_t)hash64(at + 4, used - 4)) return ERR_CORRUPT;
-    if (!kind_known(at[4])) return ERR_NEWER;
-    const enum err err = check_flags(at);
+    const enum err err = is_plain_put(at) && key_size > 0 ? OK : check_form(at);
     if (err != OK) return err;
-    if (!shape_valid(at[4], key_size, value_size)) return ERR_CORRUPT;
-    if ((at[5] & FLAG_SPACE) != 0 &&
-        !effect_needs_spaces(get_u16(at + 6), slice_of(at + EFFECT_HEADER_SIZE, key_size)))
-        return ERR_CORRUPT;
-    const struct slice value = slice_of(at + EFFECT_HEADER_SIZE + key_size, value_size);
-    if (!packing_valid(at[4], at[5], value)) return ERR_CORRUPT;
-    for (uint64_t i = used; i < total; i++) {
-        if (at[i] != 0) return ERR_CORRUPT;
-    }
-
-    *effect = (struct effect){
-        .kind = at[4],
-        .flags = (uint8_t)(at[5] & ~FLAG_SPACE),
-        .space = get_u16(at + 6),
-        .expiry_ms = get_u64(at + 16),
-        .previous_revision = get_u64(at + 24),
-        .key = slice_of(at + EFFECT_HEADER_SIZE, key_size),
-        .value = value,
-    };
+    if (!is_padded(at, used)) return ERR_CORRUPT;
+    *effect = effect_at(at);
     *size = total;
     return OK;
 }
@@ -146,7 +160,7 @@ enum err effect_decode_trusted(struct slice bytes, struct effect *effect, uint64
 }
 
 /* Apart, so that the frequent case needs no room for an effect. */
-static __attribute__((noinline)) bool is_any_put(struct slice bytes, bool is_packed)
+static APART bool is_any_put(struct slice bytes, bool is_packed)
 {
     struct effect effect;
     uint64_t size = 0;
@@ -162,11 +176,9 @@ bool effect_is_put(struct slice bytes, struct slice key, uint32_t value_size, bo
     if (key.size - 1 >= KEY_SIZE_MAX || value_size > VALUE_SIZE_MAX) return false;
     if (bytes.size != align_up(used, 8)) return false;
     if (get_u32(at + 8) != key.size || get_u32(at + 12) != value_size) return false;
-    /* The padding is the upper bytes of the last word. */
-    if (used % 8 != 0 && get_u64(at + bytes.size - 8) >> used % 8 * 8 != 0) return false;
-    const bool is_plain = (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
-    if ((!is_plain || is_packed) && !is_any_put(bytes, is_packed)) return false;
-    if (memcmp(at + EFFECT_HEADER_SIZE, key.data, key.size) != 0) return false;
+    if (!is_padded(at, used)) return false;
+    if ((!is_plain_put(at) || is_packed) && !is_any_put(bytes, is_packed)) return false;
+    if (!slice_equal_short(slice_of(at + EFFECT_HEADER_SIZE, key.size), key)) return false;
     return !verify || get_u32(at) == (uint32_t)hash64(at + 4, used - 4);
 }
 
@@ -214,6 +226,28 @@ enum err effect_walk_next(struct effect_walk *walk, struct effect *effect)
     walk->position += size;
     walk->ordinal++;
     return OK;
+}
+
+FLAT APART enum err effect_body_check(struct slice payload)
+{
+    struct effect_walk walk;
+    struct effect effect;
+    enum err err;
+    effect_walk_open(&walk, payload);
+    do {
+        err = effect_walk_next(&walk, &effect);
+    } while (err == OK);
+    return err == ERR_NOT_FOUND ? OK : err;
+}
+
+bool effect_walk_next_checked(struct effect_walk *walk, struct effect *effect)
+{
+    if (walk->position == walk->body.size) return false;
+    *effect = effect_at(walk->body.data + walk->position);
+    walk->offset = (uint32_t)walk->position;
+    walk->position += effect_size(effect);
+    walk->ordinal++;
+    return true;
 }
 
 const char *effect_word(const struct effect *effect)

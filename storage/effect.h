@@ -131,6 +131,10 @@ void effect_walk_resume(struct effect_walk *walk, struct slice payload, uint64_t
 /* The next effect, trusted: the record's checksum vouched for it. ERR_NOT_FOUND: that was the last.
  * ERR_CORRUPT, ERR_NEWER: this is no body of effects that this program could have written. */
 enum err effect_walk_next(struct effect_walk *walk, struct effect *effect);
+/* OK if such a walk comes to the end of @payload; else its error. */
+enum err effect_body_check(struct slice payload);
+/* The next effect of a body that has passed that check, which is not made again. False: that was the last. */
+bool effect_walk_next_checked(struct effect_walk *walk, struct effect *effect);
 
 /* Revision: the entry's Raft index and the effect's place in it, as one growing number. Opaque to clients. */
 static inline uint64_t revision_of(uint64_t index, uint32_t ordinal)

@@ -331,8 +331,18 @@ static inline uint32_t slots_with(const struct hashdir_bucket *bucket, uint16_t 
 static inline bool holds(const struct hashdir *dir, uint32_t ref, struct slice key)
 {
     if (ref == 0) return false;
-    const struct slice own = keydir_entry_key(slab_at(dir->slab, ref));
-    return own.size == key.size && memcmp(own.data, key.data, key.size) == 0;
+    return slice_equal_short(keydir_entry_key(slab_at(dir->slab, ref)), key);
+}
+
+static APART uint32_t *find_further(const struct hashdir *dir, struct hashdir_bucket *bucket,
+                                    uint16_t tag, struct slice key)
+{
+    for (struct node node = node_of(bucket); node_next(dir, &node);) {
+        for (uint32_t i = 0; i < node.count; i++) {
+            if (node.tag[i] == tag && holds(dir, node.ref[i], key)) return &node.ref[i];
+        }
+    }
+    return NULL;
 }
 
 uint32_t *hashdir_find(const struct hashdir *dir, uint64_t hash, struct slice key)
@@ -343,12 +353,7 @@ uint32_t *hashdir_find(const struct hashdir *dir, uint64_t hash, struct slice ke
         uint32_t *slot = &bucket->ref[__builtin_ctz(slots)];
         if (holds(dir, *slot, key)) return slot;
     }
-    for (struct node node = node_of(bucket); node_next(dir, &node);) {
-        for (uint32_t i = 0; i < node.count; i++) {
-            if (node.tag[i] == tag && holds(dir, node.ref[i], key)) return &node.ref[i];
-        }
-    }
-    return NULL;
+    return bucket->further != 0 ? find_further(dir, bucket, tag, key) : NULL;
 }
 
 /* The first reference with @tag, or 0. Two keys with one tag in a bucket are rare. */
@@ -364,21 +369,19 @@ static inline uint32_t guess(const struct hashdir *dir, struct hashdir_bucket *b
     return 0;
 }
 
-void hashdir_warm(const struct hashdir *dir, const struct slice *keys, uint32_t count,
-                  const struct keydir_entry **guesses)
+FLAT APART void hashdir_warm(const struct hashdir *dir, const struct slice *keys, uint32_t count,
+                             const struct keydir_entry **guesses, uint64_t *hashes)
 {
     struct hashdir_bucket *buckets[KEYDIR_WARM_MAX];
-    uint16_t tags[KEYDIR_WARM_MAX];
     CHECK(count <= KEYDIR_WARM_MAX);
     for (uint32_t i = 0; i < count; i++) {
-        const uint64_t position = hashdir_hash(dir, keys[i]) >> 32;
-        tags[i] = (uint16_t)position;
-        buckets[i] = locate(dir, position);
+        hashes[i] = hashdir_hash(dir, keys[i]);
+        buckets[i] = locate(dir, hashes[i] >> 32);
     }
     /* All buckets first, then the entries they point at: in tight loops, so that they are on their way together. */
     for (uint32_t i = 0; i < count; i++) __builtin_prefetch(buckets[i]);
     for (uint32_t i = 0; i < count; i++) {
-        const uint32_t ref = guess(dir, buckets[i], tags[i]);
+        const uint32_t ref = guess(dir, buckets[i], (uint16_t)(hashes[i] >> 32));
         guesses[i] = ref != 0 ? slab_at(dir->slab, ref) : NULL;
     }
     for (uint32_t i = 0; i < count; i++) {
@@ -390,7 +393,7 @@ void hashdir_warm(const struct hashdir *dir, const struct slice *keys, uint32_t 
     }
 }
 
-void hashdir_insert(struct hashdir *dir, uint64_t hash, uint32_t ref)
+APART void hashdir_insert(struct hashdir *dir, uint64_t hash, uint32_t ref)
 {
     grow(dir);
     dir->count++;
@@ -437,7 +440,7 @@ void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_s
     hashdir_close(from);
 }
 
-void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot)
+APART void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot)
 {
     CHECK(dir->count > 0);
     CHECK(*slot != 0);

@@ -81,9 +81,9 @@ uint64_t hashdir_hash(const struct hashdir *dir, struct slice key);
 
 /* The slot that holds @key, or NULL: it holds the entry's reference. Valid until the next insertion or removal. */
 uint32_t *hashdir_find(const struct hashdir *dir, uint64_t hash, struct slice key);
-/* As keydir_guess(). */
+/* As keydir_guess(); @hashes as of keydir_warm(). */
 void hashdir_warm(const struct hashdir *dir, const struct slice *keys, uint32_t count,
-                  const struct keydir_entry **guesses);
+                  const struct keydir_entry **guesses, uint64_t *hashes);
 /* The key of the entry @ref must not be there. */
 void hashdir_insert(struct hashdir *dir, uint64_t hash, uint32_t ref);
 /* Gives the table the size that @count entries need, in one go. */

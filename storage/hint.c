@@ -61,7 +61,7 @@ void hint_expect(struct hint *hint, uint64_t source_size)
 }
 
 /* Of each effect a hint holds at most as many bytes as the file does, so the largest has some for its chunks beside. */
-static void chunk_begin(struct hint *hint)
+static APART void chunk_begin(struct hint *hint)
 {
     const uint64_t chunks = hint->source_size / HINT_CHUNK_SIZE + 1;
     const uint64_t most = HINT_HEADER_SIZE + hint->source_size + chunks * CHUNK_HEADER_SIZE;
@@ -72,7 +72,7 @@ static void chunk_begin(struct hint *hint)
     (void)buf_extend(&hint->bytes, CHUNK_HEADER_SIZE);
 }
 
-static void chunk_seal(struct hint *hint)
+static APART void chunk_seal(struct hint *hint)
 {
     if (hint->chunk_count == 0) return;
     uint8_t *chunk = hint->bytes.data + hint->chunk_start;
@@ -89,7 +89,9 @@ void hint_add(struct hint *hint, const struct hint_entry *entry)
 {
     CHECK(entry->key.size <= KEY_SIZE_MAX);
     if (hint->chunk_count == 0) chunk_begin(hint);
-    uint8_t *at = buf_extend(&hint->bytes, ENTRY_HEADER_SIZE);
+    const struct slice key = entry->key;
+    const uint64_t value_size = value_inline(entry) ? entry->value_size : 0;
+    uint8_t *at = buf_extend(&hint->bytes, ENTRY_HEADER_SIZE + key.size + value_size);
     at[0] = entry->kind;
     at[1] = entry->flags;
     put_u16(at + 2, entry->space);
@@ -98,11 +100,9 @@ void hint_add(struct hint *hint, const struct hint_entry *entry)
     put_u32(at + 12, entry->offset);
     put_u64(at + 16, entry->revision);
     put_u64(at + 24, entry->expiry_ms);
-    buf_append(&hint->bytes, entry->key.data, entry->key.size);
-    if (value_inline(entry)) {
-        CHECK(entry->value.size == entry->value_size);
-        buf_append(&hint->bytes, entry->value.data, entry->value.size);
-    }
+    if (key.size > 0) memcpy(at + ENTRY_HEADER_SIZE, key.data, key.size);
+    if (value_inline(entry)) CHECK(entry->value.size == value_size);
+    if (value_size > 0) memcpy(at + ENTRY_HEADER_SIZE + key.size, entry->value.data, value_size);
     if (effect_type_in(entry->flags) != KEY_STRING ||
         effect_needs_spaces(entry->space, entry->key)) {
         hint->has_types = true;

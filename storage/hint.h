@@ -50,6 +50,7 @@ struct hint_entry {
     uint64_t expiry_ms;
     struct slice key;
     struct slice value; /* Adding: ignored unless inline. Reading: empty unless inline. */
+    uint64_t hash;      /* No part of a hint: what spaces_warm() leaves for keydir_put_hashed(). */
 };
 
 static inline struct hint_entry hint_entry_of(const struct effect *effect, uint64_t revision,

@@ -109,7 +109,7 @@ static bool grave_step(struct grave *grave)
     return slab_close_some(&grave->slab, BURY_REGIONS);
 }
 
-bool keydir_bury(struct keydir *keydir, uint32_t steps)
+APART bool keydir_bury(struct keydir *keydir, uint32_t steps)
 {
     for (uint32_t i = 0; i < steps && keydir->graves != NULL; i++) {
         struct grave *grave = keydir->graves;
@@ -129,7 +129,7 @@ void keydir_destroy(struct keydir *keydir)
     mem_free(keydir);
 }
 
-void keydir_clear(struct keydir *keydir)
+APART void keydir_clear(struct keydir *keydir)
 {
     keydir->hash = 0;
     keydir->rehash_sum = 0; /* Wherever its cursor stands, nothing is before it. */
@@ -218,7 +218,7 @@ uint64_t keydir_expiring(const struct keydir *keydir)
     return keydir->by_expiry.count;
 }
 
-const struct keydir_entry *keydir_find(const struct keydir *keydir, struct slice key)
+FLAT APART const struct keydir_entry *keydir_find(const struct keydir *keydir, struct slice key)
 {
     const uint32_t *slot = hashdir_find(&keydir->dir, hashdir_hash(&keydir->dir, key), key);
     return slot != NULL ? slab_at(&keydir->slab, *slot) : NULL;
@@ -227,13 +227,15 @@ const struct keydir_entry *keydir_find(const struct keydir *keydir, struct slice
 void keydir_guess(const struct keydir *keydir, const struct slice *keys, uint32_t count,
                   const struct keydir_entry **guesses)
 {
-    hashdir_warm(&keydir->dir, keys, count, guesses);
+    uint64_t hashes[KEYDIR_WARM_MAX];
+    hashdir_warm(&keydir->dir, keys, count, guesses, hashes);
 }
 
-void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count)
+void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count,
+                 uint64_t *hashes)
 {
     const struct keydir_entry *guesses[KEYDIR_WARM_MAX];
-    keydir_guess(keydir, keys, count, guesses);
+    hashdir_warm(&keydir->dir, keys, count, guesses, hashes);
 }
 
 static uint64_t put_size(uint64_t key_size, uint64_t value_size)
@@ -389,7 +391,7 @@ static bool update_fixed(struct keydir_entry *entry, const struct content *conte
 }
 
 /* Lets the entry in @slot hold @content, in another allocation if this one does not suit. */
-static void update_all(struct keydir *keydir, uint32_t *slot, const struct content *content)
+static APART void update_all(struct keydir *keydir, uint32_t *slot, const struct content *content)
 {
     const uint32_t before = *slot;
     struct keydir_entry *entry = slab_at(&keydir->slab, before);
@@ -418,14 +420,20 @@ static void update_all(struct keydir *keydir, uint32_t *slot, const struct conte
     if (*slot != before) entry_free(keydir, before);
 }
 
-static void update(struct keydir *keydir, uint64_t hash, uint32_t *slot, struct content *content)
+/* @entry is that of @slot. Returns where it is afterwards. */
+static struct keydir_entry *update(struct keydir *keydir, uint64_t hash, uint32_t *slot,
+                                   struct keydir_entry *entry, struct content *content)
 {
-    struct keydir_entry *entry = slab_at(&keydir->slab, *slot);
     content->key = keydir_entry_key(entry); /* The same bytes, and surely ours. */
     const uint64_t key_hash = digest_key(content->key);
     const uint64_t old_digest = digest(entry, key_hash);
-    if (!update_fixed(entry, content)) update_all(keydir, slot, content);
-    digest_changed(keydir, hash, digest(slab_at(&keydir->slab, *slot), key_hash) - old_digest);
+    if (!update_fixed(entry, content)) {
+        const struct content copy = *content; /* The other way keeps it in registers. */
+        update_all(keydir, slot, &copy);
+        entry = slab_at(&keydir->slab, *slot);
+    }
+    digest_changed(keydir, hash, digest(entry, key_hash) - old_digest);
+    return entry;
 }
 
 static void tell_dead(struct keydir_dead *dead, const struct keydir_entry *entry)
@@ -446,8 +454,22 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
     keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
 }
 
-void keydir_put(struct keydir *keydir, struct slice key, struct slice value, uint32_t flags,
-                uint64_t revision, uint64_t expiry_ms, struct place place, struct keydir_dead *dead)
+static APART void insert(struct keydir *keydir, uint64_t hash, const struct content *content)
+{
+    const struct slice key = content->key;
+    const uint32_t ref = entry_create(keydir, content);
+    hashdir_insert(&keydir->dir, hash, ref);
+    digest_changed(keydir, hash, digest(slab_at(&keydir->slab, ref), digest_key(key)));
+    if (reserved_key(key)) count_reserved(keydir, slab_at(&keydir->slab, ref), 1);
+    due_changed(&keydir->due, key, content->expiry_ms, 1);
+    if (keydir->bulk != NULL) return;
+    btree_insert(&keydir->by_key, ref);
+    if (content->expiry_ms > 0) btree_insert(&keydir->by_expiry, ref);
+}
+
+void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, struct slice value,
+                       uint32_t flags, uint64_t revision, uint64_t expiry_ms, struct place place,
+                       struct keydir_dead *dead)
 {
     CHECK(key.size > 0);
     CHECK(key.size <= KEY_SIZE_MAX);
@@ -462,32 +484,35 @@ void keydir_put(struct keydir *keydir, struct slice key, struct slice value, uin
                               .expiry_ms = expiry_ms,
                               .place = place};
     if (dead != NULL) *dead = (struct keydir_dead){0};
-    const uint64_t hash = hashdir_hash(&keydir->dir, key);
+    if (hash == 0) hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);
-    if (slot != NULL) {
-        tell_dead(dead, slab_at(&keydir->slab, *slot));
-        const bool is_reserved = reserved_key(key); /* It may borrow from the entry. */
-        if (is_reserved) count_reserved(keydir, slab_at(&keydir->slab, *slot), -1);
-        update(keydir, hash, slot, &content);
-        if (is_reserved) count_reserved(keydir, slab_at(&keydir->slab, *slot), 1);
+    if (slot == NULL) {
+        const struct content copy = content; /* The other way keeps it in registers. */
+        insert(keydir, hash, &copy);
         return;
     }
-    const uint32_t ref = entry_create(keydir, &content);
-    hashdir_insert(&keydir->dir, hash, ref);
-    digest_changed(keydir, hash, digest(slab_at(&keydir->slab, ref), digest_key(key)));
-    if (reserved_key(key)) count_reserved(keydir, slab_at(&keydir->slab, ref), 1);
-    due_changed(&keydir->due, key, expiry_ms, 1);
-    if (keydir->bulk != NULL) return;
-    btree_insert(&keydir->by_key, ref);
-    if (expiry_ms > 0) btree_insert(&keydir->by_expiry, ref);
+    struct keydir_entry *entry = slab_at(&keydir->slab, *slot);
+    tell_dead(dead, entry);
+    const bool is_reserved = reserved_key(key); /* It may borrow from the entry. */
+    if (is_reserved) count_reserved(keydir, entry, -1);
+    entry = update(keydir, hash, slot, entry, &content);
+    if (is_reserved) count_reserved(keydir, entry, 1);
 }
 
-bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision, uint64_t expiry_ms)
+void keydir_put(struct keydir *keydir, struct slice key, struct slice value, uint32_t flags,
+                uint64_t revision, uint64_t expiry_ms, struct place place, struct keydir_dead *dead)
+{
+    keydir_put_hashed(keydir, 0, key, value, flags, revision, expiry_ms, place, dead);
+}
+
+APART bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision,
+                         uint64_t expiry_ms)
 {
     const uint64_t hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);
     if (slot == NULL) return false;
-    const struct keydir_info info = keydir_info(slab_at(&keydir->slab, *slot));
+    struct keydir_entry *entry = slab_at(&keydir->slab, *slot);
+    const struct keydir_info info = keydir_info(entry);
     struct content content = {.value = slice_of(info.inline_value.data, info.value_size),
                               .type = info.type,
                               .is_packed = info.is_packed,
@@ -495,11 +520,11 @@ bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision, u
                               .revision = revision,
                               .expiry_ms = expiry_ms,
                               .place = info.place};
-    update(keydir, hash, slot, &content);
+    (void)update(keydir, hash, slot, entry, &content);
     return true;
 }
 
-bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
+APART bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
 {
     const uint64_t hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);

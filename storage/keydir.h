@@ -103,9 +103,10 @@ static inline struct keydir_info keydir_info(const struct keydir_entry *entry)
     };
 }
 /* Begins to load what looking up each of @keys will read, at most KEYDIR_WARM_MAX of them: worth it before as
- * many look-ups or changes, whose cache misses then overlap. Changes nothing. */
+ * many look-ups or changes, whose cache misses then overlap. Changes nothing. @hashes: for keydir_put_hashed(). */
 #define KEYDIR_WARM_MAX 16u
-void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count);
+void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count,
+                 uint64_t *hashes);
 /* The same, and @guesses receives for each key what nearly always is its entry, or NULL: no key is compared. */
 void keydir_guess(const struct keydir *keydir, const struct slice *keys, uint32_t count,
                   const struct keydir_entry **guesses);
@@ -115,6 +116,10 @@ void keydir_guess(const struct keydir *keydir, const struct slice *keys, uint32_
 void keydir_put(struct keydir *keydir, struct slice key, struct slice value, uint32_t flags,
                 uint64_t revision, uint64_t expiry_ms, struct place place,
                 struct keydir_dead *dead);
+/* The same with the @hash that keydir_warm() gave for @key; 0: it is not known. */
+void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, struct slice value,
+                       uint32_t flags, uint64_t revision, uint64_t expiry_ms, struct place place,
+                       struct keydir_dead *dead);
 /* False when the key is not there. The put that holds the value stays where it is. */
 bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision, uint64_t expiry_ms);
 /* False when the key is not there. */

@@ -30,7 +30,13 @@ static struct log_image *image_add(struct log *log)
 {
     log->images = log_index_grow(log->images, log->images_count, &log->images_capacity,
                                  sizeof *log->images);
-    struct log_image *image = log_index_image_create(log->last_index + 1);
+    struct log_image *image = log->image_spare != NULL ? log->image_spare : mem_zero(sizeof *image);
+    log->image_spare = NULL;
+    *image = (struct log_image){.first_index = log->last_index + 1,
+                                .slots = image->slots,
+                                .slots_capacity = image->slots_capacity};
+    (void)buf_reserve(&image->bytes, SEGMENT_BLOCK_SIZE); /* No group is smaller. */
+    image->bytes.size = GROUP_HEADER_SIZE;
     log->images[log->images_count++] = image;
     return image;
 }
@@ -72,6 +78,10 @@ void log_append(struct log *log, struct slice bytes)
 {
     struct log_image *image = image_for(log, bytes.size);
     image_list(log, image, bytes);
+    /* With the end of the group, so that it does not move again when it is sealed. */
+    const uint64_t size = image->bytes.size;
+    (void)buf_reserve(&image->bytes,
+                      segment_group_size(size - GROUP_HEADER_SIZE + bytes.size) - size);
     buf_append(&image->bytes, bytes.data, bytes.size);
 }
 
@@ -177,20 +187,25 @@ uint64_t log_room(const struct log *log)
     return room > pending ? room - pending : 0;
 }
 
-bool log_fits(const struct log *log, uint64_t size)
+/* log_fits() of a @group that is larger than a usual segment. */
+static RARE bool large_fits(const struct log *log, uint64_t group)
 {
     struct disk *disk = log->config.disk;
     uint64_t available = 0;
-    const uint64_t group = segment_group_size(size);
     const uint64_t need = log_pending_size(log) + log->images_count * (uint64_t)SEGMENT_BLOCK_SIZE +
                           group;
-    if (group <= log->config.segment_size - SEGMENT_BLOCK_SIZE) return true;
     if (log->active != NULL && log->active->size - log->active->file.used >= need) return true;
     if (spare_ready(log) && log->spare->size - SEGMENT_BLOCK_SIZE >= need) return true;
     if (disk->space(disk->context, &available) != OK) return true;
     /* The spare makes way for the larger file, and another spare is to follow. */
     if (spare_ready(log)) available += log->spare->size;
     return available >= need + SEGMENT_BLOCK_SIZE + log->config.segment_size;
+}
+
+bool log_fits(const struct log *log, uint64_t size)
+{
+    const uint64_t group = segment_group_size(size);
+    return group <= log->config.segment_size - SEGMENT_BLOCK_SIZE || large_fits(log, group);
 }
 
 bool log_starved(const struct log *log)
@@ -256,7 +271,7 @@ static void spare_expect(struct log *log)
 }
 
 /* It holds nothing. */
-static void spare_discard(struct log *log)
+static RARE void spare_discard(struct log *log)
 {
     struct disk *disk = log->config.disk;
     CHECK(spare_ready(log));
@@ -291,7 +306,7 @@ static void log_spare_done(struct disk_op *op)
     spare_expect(log);
 }
 
-static void spare_request(struct log *log)
+static RARE void spare_request(struct log *log)
 {
     CHECK(!log->spare_pending);
     CHECK(!spare_ready(log));
@@ -368,7 +383,7 @@ static bool has_room(const struct log_segment *segment, uint64_t size)
 }
 
 /* Lists the spare as the new active segment. */
-static void spare_adopt(struct log *log)
+static RARE void spare_adopt(struct log *log)
 {
     struct log_segment *segment = log->spare;
     log->spare = NULL;
@@ -388,7 +403,7 @@ static void spare_adopt(struct log *log)
 
 /* Sees to an active segment with room for a group of @size. False: not yet. The disk is full and
  * @may_spend: with the space that was kept for this. */
-static bool make_room(struct log *log, uint64_t size, bool may_spend)
+static APART bool make_room(struct log *log, uint64_t size, bool may_spend)
 {
     if (log->is_roll_wanted) log_roll(log);
     if (log->active != NULL && has_room(log->active, size)) return true;
@@ -405,8 +420,8 @@ static bool make_room(struct log *log, uint64_t size, bool may_spend)
 }
 
 /* Gives @bytes, an image with @records records, to the disk as the next group. Takes the bytes. */
-static void submit(struct log *log, struct buf *bytes, uint32_t records, uint64_t first_index,
-                   uint64_t last_index)
+static APART void submit(struct log *log, struct buf *bytes, uint32_t records, uint64_t first_index,
+                         uint64_t last_index)
 {
     struct log_segment *segment = log->active;
     CHECK(!log->write_pending);
@@ -459,7 +474,8 @@ void log_flush(struct log *log)
     memmove(log->images, log->images + 1, log->images_count * sizeof *log->images);
     submit(log, &image->bytes, image->records, image->first_index,
            image->first_index + image->slots_count - 1);
-    log_index_image_destroy(image);
+    if (log->image_spare != NULL) log_index_image_destroy(log->image_spare);
+    log->image_spare = image;
 }
 
 uint64_t log_flushing(const struct log *log)
@@ -467,7 +483,7 @@ uint64_t log_flushing(const struct log *log)
     return log->write_pending ? log->write_op.data.size : 0;
 }
 
-uint64_t log_placeable_index(const struct log *log)
+APART uint64_t log_placeable_index(const struct log *log)
 {
     const uint64_t submitted = log_index_submitted(log);
     if (log->images_count == 0 || log->active == NULL || log->stopped) return submitted;
@@ -519,7 +535,7 @@ enum err log_flush_wait(struct log *log)
 }
 
 /* Tells a later start that the newest group is durable. False: no segment has room yet. */
-static bool write_mark(struct log *log)
+static RARE bool write_mark(struct log *log)
 {
     CHECK(log->images_count == 0);
     if (!make_room(log, segment_group_size(0), false)) return false;
@@ -574,7 +590,7 @@ uint64_t log_deadline(const struct log *log)
     return log->mark_ms < deadline ? log->mark_ms : deadline;
 }
 
-void log_roll(struct log *log)
+RARE void log_roll(struct log *log)
 {
     log->is_roll_wanted = log->active != NULL && (log->write_pending || log_is_placed(log));
     if (log->is_roll_wanted || log->active == NULL) return;

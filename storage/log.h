@@ -119,6 +119,7 @@ struct log {
     struct log_image **images; /* pending, oldest first */
     uint32_t images_count;
     uint32_t images_capacity;
+    struct log_image *image_spare; /* Without bytes, for the next one; NULL: none. */
     uint64_t written_index; /* last index of all submitted groups, as a reader of them sees it */
     uint64_t cut_index;   /* of the RECORD_CUT that is pending, 0: none. Comes first in images[0] */
     struct hash128 chain; /* of the last submitted group */

@@ -12,14 +12,6 @@ void *log_index_grow(void *items, uint32_t count, uint32_t *capacity, uint64_t i
     return mem_resize(items, *capacity * item_size);
 }
 
-struct log_image *log_index_image_create(uint64_t first_index)
-{
-    struct log_image *image = mem_zero(sizeof *image);
-    image->first_index = first_index;
-    (void)buf_extend(&image->bytes, GROUP_HEADER_SIZE);
-    return image;
-}
-
 void log_index_image_destroy(struct log_image *image)
 {
     buf_close(&image->bytes);
@@ -211,6 +203,7 @@ void log_index_close(struct log *log)
 {
     for (uint32_t i = 0; i < log->changes_count; i++) buf_close(&log->changes[i].payload);
     for (uint32_t i = 0; i < log->images_count; i++) log_index_image_destroy(log->images[i]);
+    if (log->image_spare != NULL) log_index_image_destroy(log->image_spare);
     mem_free(log->changes);
     mem_free(log->images);
     mem_free(log->runs);

@@ -32,7 +32,6 @@ struct log_image {
 /* Room for one more item in an array that doubles: returns the array, at its new address. */
 void *log_index_grow(void *items, uint32_t count, uint32_t *capacity, uint64_t item_size);
 
-struct log_image *log_index_image_create(uint64_t first_index);
 void log_index_image_destroy(struct log_image *image);
 /* Index of the last submitted entry that still counts: pending entries come directly after it. */
 static inline uint64_t log_index_submitted(const struct log *log)

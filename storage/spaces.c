@@ -19,7 +19,7 @@ void spaces_close(struct spaces *spaces)
     *spaces = (struct spaces){0};
 }
 
-struct keydir *spaces_make(struct spaces *spaces, uint16_t space)
+RARE struct keydir *spaces_make(struct spaces *spaces, uint16_t space)
 {
     CHECK(spaces->keydirs[space] == NULL);
     spaces->keydirs[space] = keydir_create(spaces->hash_seed);
@@ -46,12 +46,13 @@ const struct keydir_entry *spaces_find(const struct spaces *spaces, uint16_t spa
     return spaces->keydirs[space] != NULL ? keydir_find(spaces->keydirs[space], key) : NULL;
 }
 
-void spaces_warm(struct spaces *spaces, const struct hint_entry *entries, uint32_t count)
+void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count)
 {
     CHECK(count <= KEYDIR_WARM_MAX);
     uint32_t wanted = count > 0 ? 1u << entries[0].space : 0;
     for (uint32_t done = 0; done != wanted;) {
         struct slice keys[KEYDIR_WARM_MAX];
+        uint64_t hashes[KEYDIR_WARM_MAX];
         uint32_t key_count = 0;
         const uint16_t space = spaces_from(wanted & ~done, 0);
         for (uint32_t i = 0; i < count; i++) {
@@ -61,18 +62,21 @@ void spaces_warm(struct spaces *spaces, const struct hint_entry *entries, uint32
                 wanted |= 1u << entries[i].space;
             }
         }
-        keydir_warm(spaces_keydir(spaces, space), keys, key_count);
+        keydir_warm(spaces_keydir(spaces, space), keys, key_count, hashes);
+        for (uint32_t i = 0, k = 0; k < key_count; i++) {
+            if (entries[i].space == space) entries[i].hash = hashes[k++];
+        }
         done |= 1u << space;
     }
 }
 
-void spaces_flush(struct spaces *spaces, uint32_t database)
+RARE void spaces_flush(struct spaces *spaces, uint32_t database)
 {
     const uint32_t both = 1u << space_of_keys(database) | 1u << space_of_elements(database);
     SPACES_EACH(space, spaces->made & both) keydir_clear(spaces->keydirs[space]);
 }
 
-bool spaces_bury(struct spaces *spaces, uint32_t steps)
+APART bool spaces_bury(struct spaces *spaces, uint32_t steps)
 {
     SPACES_EACH(space, spaces->made) {
         if (!keydir_bury(spaces->keydirs[space], 0)) continue;
@@ -102,6 +106,14 @@ uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*figure)(const s
     return sum_of(spaces, spaces->made & SPACES_OF_KEYS, figure);
 }
 
+bool spaces_have_expiry(const struct spaces *spaces)
+{
+    for (uint32_t rest = spaces->made; rest != 0; rest &= rest - 1) {
+        if (keydir_expiring(spaces->keydirs[__builtin_ctz(rest)]) > 0) return true;
+    }
+    return false;
+}
+
 uint64_t spaces_key_count(struct spaces *spaces, struct moment now)
 {
     uint64_t count = spaces_sum_keys(spaces, keydir_visible);
@@ -110,7 +122,7 @@ uint64_t spaces_key_count(struct spaces *spaces, struct moment now)
     return count;
 }
 
-uint64_t spaces_load(const struct spaces *spaces)
+APART uint64_t spaces_load(const struct spaces *spaces)
 {
     uint64_t used = 0;
     uint64_t taken = 0;

@@ -40,8 +40,8 @@ void spaces_bulk_end(struct spaces *spaces);
 
 const struct keydir_entry *spaces_find(const struct spaces *spaces, uint16_t space,
                                        struct slice key);
-/* As keydir_warm(), before @entries are applied. */
-void spaces_warm(struct spaces *spaces, const struct hint_entry *entries, uint32_t count);
+/* As keydir_warm(), before @entries are applied. They get their hashes. */
+void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count);
 /* Both spaces of @database, as keydir_clear(). */
 void spaces_flush(struct spaces *spaces, uint32_t database);
 /* As keydir_bury(); the steps are for all together. */
@@ -50,6 +50,7 @@ bool spaces_bury(struct spaces *spaces, uint32_t steps);
 /* What @figure, such as keydir_count(), says of all spaces together; of those of keys. */
 uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
 uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
+bool spaces_have_expiry(const struct spaces *spaces); /* Any key or element has one. */
 /* The keys that clients have at @now, in all databases. */
 uint64_t spaces_key_count(struct spaces *spaces, struct moment now);
 /* The largest limit of memory at which no key should be added: what is used, or two thirds of that with what removed

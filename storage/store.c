@@ -108,7 +108,7 @@ uint64_t store_voted_for(const struct store *store)
     return store->ballot.ballot.voted_for;
 }
 
-void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
+RARE void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
 {
     CHECK(term >= store_term(store));
     const enum err err = ballot_save(&store->ballot, term, voted_for);
@@ -134,7 +134,7 @@ uint64_t store_persisted_index(const struct store *store)
     return store->log.persisted_index;
 }
 
-uint64_t store_term_at(const struct store *store, uint64_t index)
+APART uint64_t store_term_at(const struct store *store, uint64_t index)
 {
     if (index == 0) return 0;
     const uint64_t term = log_term_at(&store->log, index);
@@ -142,8 +142,8 @@ uint64_t store_term_at(const struct store *store, uint64_t index)
     return term;
 }
 
-bool store_change_at(const struct store *store, uint64_t index, uint64_t *change_index,
-                     struct slice *payload)
+APART bool store_change_at(const struct store *store, uint64_t index, uint64_t *change_index,
+                           struct slice *payload)
 {
     /* The log has loaded everything from some entry on, so a change it knows of is the newest. */
     if (log_change_at(&store->log, index, change_index, payload)) return true;
@@ -178,7 +178,7 @@ void store_append_from(struct store *store, struct slice record, struct buf *own
     log_append_from(&store->log, record, owner);
 }
 
-void store_cut(struct store *store, uint64_t index)
+RARE void store_cut(struct store *store, uint64_t index)
 {
     CHECK(!store->log.stopped);
     CHECK(index > store->applied_index);
@@ -195,7 +195,7 @@ uint64_t store_flushing(const struct store *store)
     return log_flushing(&store->log);
 }
 
-enum err store_flush_wait(struct store *store)
+RARE enum err store_flush_wait(struct store *store)
 {
     return log_flush_wait(&store->log);
 }
@@ -230,6 +230,11 @@ enum err store_piece(struct store *store, uint64_t index, uint64_t offset, uint6
 uint64_t store_applied_index(const struct store *store)
 {
     return store->applied_index;
+}
+
+uint64_t store_newest_revision(const struct store *store)
+{
+    return revision_of(store->applied_index, BATCH_EFFECTS_MAX);
 }
 
 struct moment store_moment(const struct store *store)
@@ -277,7 +282,7 @@ void store_turn(struct store *store, uint64_t now_ms)
     store_compact_turn(store, now_ms);
     store_scrub_turn(store, now_ms);
     store_tidy_turn(store);
-    store_pasts_turn(store);
+    if (!list_empty(&store->chunks)) store_pasts_turn(store);
     if (!store->is_burying) return;
     store->is_burying = spaces_bury(&store->spaces, BURY_STEPS);
     store->load = spaces_load(&store->spaces);
@@ -324,7 +329,7 @@ struct store_base store_base(const struct store *store)
 
 /* ---- damage, comparisons -------------------------------------------------------------------------- */
 
-void store_note_damage(struct store *store, uint32_t file, uint64_t offset, uint64_t size)
+APART void store_note_damage(struct store *store, uint32_t file, uint64_t offset, uint64_t size)
 {
     for (uint32_t i = 0; i < store->manifest.file_count; i++) {
         if (store->manifest.files[i].number != file) continue;

@@ -144,9 +144,9 @@ const uint8_t *store_databases(const struct store *store);
  * not). Borrowed until the next call of any function of this store. ERR_CORRUPT, ERR_IO: damage. */
 enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value);
 /* Begins to load what looking up each of @keys will read, and its value too where @values says so and it is in
- * memory. As many keys as keydir_warm takes. Changes nothing. */
+ * memory. @count and @guesses as of keydir_guess(). Changes nothing. */
 void store_warm(struct store *store, uint16_t space, const struct slice *keys, const bool *values,
-                uint32_t count);
+                uint32_t count, const struct keydir_entry **guesses);
 
 /* Applies retention, seals what can be sealed, makes the next segment ahead, writes a durable mark when
  * idle, retries what a full disk refused. Call once a turn. */

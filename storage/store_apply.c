@@ -73,7 +73,7 @@ static void note_databases(struct store *store, struct slice table, uint64_t rev
     }
 }
 
-void store_note_reserved(struct store *store, const struct hint_entry *entry)
+APART void store_note_reserved(struct store *store, const struct hint_entry *entry)
 {
     if (entry->kind != EFFECT_PUT) return;
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
@@ -92,8 +92,8 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
         const struct place place = {.file = file->file.number, .offset = entry->offset};
         /* The bytes of a value that is not inline are not needed, and a hint does not have them. */
         const struct slice value = slice_of(entry->value.data, entry->value_size);
-        keydir_put(keys, entry->key, value, hint_keydir_flags(entry), entry->revision,
-                   entry->expiry_ms, place, &dead);
+        keydir_put_hashed(keys, entry->hash, entry->key, value, hint_keydir_flags(entry),
+                          entry->revision, entry->expiry_ms, place, &dead);
         shelf_live_add(file, entry->space, entry_size(entry));
         shelf_dead(shelf, entry->space, &dead, entry->key.size);
         return;
@@ -121,14 +121,35 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
     }
 }
 
-/* The next effect that changes a key; others are noted on the way. */
-static enum err next_change(struct store *store, struct effect_walk *walk, uint64_t index,
-                            struct effect *effect)
+/* The next effects of @record that change keys, KEYDIR_WARM_MAX unless it ends; others are noted on the way. */
+static FLAT APART uint32_t next_changes(struct store *store, struct effect_walk *from,
+                                        const struct record *record, struct place place,
+                                        struct hint_entry *entries)
 {
-    for (;;) {
-        const enum err err = effect_walk_next(walk, effect);
-        if (err != OK || effect_is_change(effect->kind)) return err;
-        witness_effect(&store->witness, index, effect);
+    struct effect_walk walk = *from;
+    struct effect effect;
+    uint32_t count = 0;
+    while (count < KEYDIR_WARM_MAX && effect_walk_next_checked(&walk, &effect)) {
+        if (effect_is_change(effect.kind)) {
+            entries[count++] = hint_entry_of(&effect, revision_of(record->index, walk.ordinal),
+                                             place.offset + RECORD_HEADER_SIZE + walk.offset);
+        } else {
+            const struct effect other = effect; /* Only this one has to be in memory. */
+            witness_effect(&store->witness, record->index, &other);
+        }
+    }
+    *from = walk;
+    return count;
+}
+
+static FLAT APART void apply_changes(struct store *store, struct shelf_file *file,
+                                     struct hint *hint, const struct hint_entry *entries,
+                                     uint32_t count)
+{
+    for (const struct hint_entry *entry = entries; entry < entries + count; entry++) {
+        store_apply_entry(store, file, entry);
+        hint_add(hint, entry);
+        store->user_written += entry->key.size + entry->value_size;
     }
 }
 
@@ -139,31 +160,18 @@ static enum err apply_command(struct store *store, struct shelf_file *file,
     CHECK(segment != NULL);
     struct store_growth *growth = store_growth(store, segment);
     struct effect_walk walk;
-    struct effect effect;
 
     /* All effects are read before the first is applied: an entry takes place wholly or not at all. */
-    effect_walk_open(&walk, record->payload);
-    enum err err;
-    do {
-        err = effect_walk_next(&walk, &effect);
-    } while (err == OK);
-    if (err != ERR_NOT_FOUND) return err;
+    const enum err err = effect_body_check(record->payload);
+    if (err != OK) return err;
 
     effect_walk_open(&walk, record->payload);
     uint32_t count = 0;
     do {
         struct hint_entry entries[KEYDIR_WARM_MAX];
-        for (count = 0; count < KEYDIR_WARM_MAX; count++) {
-            if (next_change(store, &walk, record->index, &effect) != OK) break;
-            entries[count] = hint_entry_of(&effect, revision_of(record->index, walk.ordinal),
-                                           place.offset + RECORD_HEADER_SIZE + walk.offset);
-        }
-        spaces_warm(&store->spaces, entries, count);
-        for (uint32_t i = 0; i < count; i++) {
-            store_apply_entry(store, file, &entries[i]);
-            hint_add(&growth->hint, &entries[i]);
-            store->user_written += entries[i].key.size + entries[i].value_size;
-        }
+        count = next_changes(store, &walk, record, place, entries);
+        if (count > 1) spaces_warm(&store->spaces, entries, count);
+        apply_changes(store, file, &growth->hint, entries, count);
     } while (count == KEYDIR_WARM_MAX);
     return OK;
 }
@@ -199,7 +207,8 @@ uint64_t store_placeable_index(const struct store *store)
     return log_placeable_index(&store->log);
 }
 
-enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one, uint64_t *work)
+APART enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one,
+                                uint64_t *work)
 {
     CHECK(!store->is_replaced);
     log_place(&store->log, index);

@@ -49,11 +49,6 @@ uint64_t store_swap_revision(const struct store *store, uint32_t database)
     return store->swap_revisions[database];
 }
 
-uint64_t store_newest_revision(const struct store *store)
-{
-    return revision_of(store->applied_index, BATCH_EFFECTS_MAX);
-}
-
 /* ---- pieces of files --------------------------------------------------------------------------------- */
 
 static void store_chunk_done(struct disk_op *op)

@@ -70,11 +70,11 @@ static bool is_flushed(const struct store *store, const struct shelf_file *file)
 
 /* Old values stay readable (store_past.h) as long as the log tells of their end, but only in so much space beside the
  * log's window, and not on a full disk. */
-static void release_held(struct store *store)
+static APART void release_held(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
     const bool is_full = log_nospace(&store->log);
-    if (tidy->held == 0 || (tidy->looked_index == store->log.first_index && !is_full)) return;
+    if (tidy->looked_index == store->log.first_index && !is_full) return;
     const uint64_t held_max = store->config.retention_size / HELD_SHARE;
     tidy->looked_index = store->log.first_index;
     while (tidy->held > 0) {
@@ -97,7 +97,7 @@ static bool is_removable(const struct store *store, const struct shelf_file *fil
     return file->readers == 0 && !store_is_read(store, file->file.number);
 }
 
-static void remove_next(struct store *store, struct shelf_file *file)
+static APART void remove_next(struct store *store, struct shelf_file *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -116,7 +116,7 @@ static void remove_next(struct store *store, struct shelf_file *file)
     submit(store, (struct disk_op){.kind = DISK_REMOVE, .file = -1, .name = tidy->name});
 }
 
-static void trim_next(struct store *store, struct shelf_file *file)
+static APART void trim_next(struct store *store, struct shelf_file *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -146,7 +146,7 @@ static void removed(struct store *store, struct shelf_file *file)
     shelf_drop(&store->shelf, file);
 }
 
-static void result(struct store *store)
+static APART void result(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
     struct shelf_file *file = shelf_find(&store->shelf, tidy->number);
@@ -168,11 +168,10 @@ static void result(struct store *store)
 }
 
 /* The file to look after next; NULL: none. One of which the hint is gone comes first. */
-static struct shelf_file *next_file(struct store *store)
+static APART struct shelf_file *next_file(struct store *store)
 {
     const struct shelf *shelf = &store->shelf;
     if (store->tidy.is_hint_gone) return shelf_find(&store->shelf, store->tidy.number);
-    if (store->tidy.chores == 0) return NULL;
     for (uint32_t i = 0; i < shelf->count; i++) {
         struct shelf_file *file = shelf->files[i];
         if (file->wants_trim || is_removable(store, file)) return file;
@@ -180,13 +179,18 @@ static struct shelf_file *next_file(struct store *store)
     return NULL;
 }
 
+static bool has_chores(const struct store_tidy *tidy)
+{
+    return tidy->is_hint_gone || tidy->chores > 0;
+}
+
 void store_tidy_turn(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
-    release_held(store);
+    if (tidy->held > 0) release_held(store);
     if (tidy->is_busy && !tidy->is_done) return;
     if (tidy->is_busy) result(store);
-    struct shelf_file *file = next_file(store);
+    struct shelf_file *file = has_chores(tidy) ? next_file(store) : NULL;
     if (file == NULL) return;
     if (file->wants_trim) {
         trim_next(store, file);
@@ -200,7 +204,7 @@ uint64_t store_tidy_deadline(struct store *store)
     const struct store_tidy *tidy = &store->tidy;
     if (tidy->is_busy) return tidy->is_done ? 0 : UINT64_MAX;
     /* A file that is being read waits for the read, whose completion makes a turn. */
-    return next_file(store) != NULL ? 0 : UINT64_MAX;
+    return has_chores(tidy) && next_file(store) != NULL ? 0 : UINT64_MAX;
 }
 
 void store_tidy_settle(struct store *store)

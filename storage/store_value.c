@@ -33,7 +33,8 @@ static struct wanted wanted_of(const struct keydir_info *info)
 }
 
 /* The open file in which @place lies. ERR_CORRUPT: no file that we know reaches so far. */
-static enum err file_of(struct store *store, struct place place, uint64_t size, disk_file *file)
+static APART enum err file_of(struct store *store, struct place place, uint64_t size,
+                              disk_file *file)
 {
     uint64_t used = 0;
     if (store_file_handle(store, place.file, file, &used) != OK) return ERR_CORRUPT;
@@ -55,24 +56,25 @@ static enum err from_memory(struct store *store, const struct keydir_info *info,
     return value_of(memory, &wanted, false, stored);
 }
 
-static enum err from_disk(struct store *store, const struct keydir_info *info, uint64_t size,
-                          bool may_wait, struct slice *stored)
+static FLAT APART enum err from_disk(struct store *store, const struct keydir_entry *entry,
+                                     uint64_t size, bool may_wait, struct slice *stored)
 {
+    const struct keydir_info info = keydir_info(entry);
     disk_file file = -1;
     struct disk *disk = store->config.disk;
-    enum err err = file_of(store, info->place, size, &file);
-    if (err != OK) store_note_damage(store, info->place.file, info->place.offset, size);
+    enum err err = file_of(store, info.place, size, &file);
+    if (err != OK) store_note_damage(store, info.place.file, info.place.offset, size);
     if (err != OK) return err;
     store->scratch.size = 0;
     buf_trim(&store->scratch, MIB);
     uint8_t *at = buf_extend(&store->scratch, size);
-    err = may_wait ? disk->read(disk->context, file, info->place.offset, at, size)
-                   : disk->read_now(disk->context, file, info->place.offset, at, size);
+    err = may_wait ? disk->read(disk->context, file, info.place.offset, at, size)
+                   : disk->read_now(disk->context, file, info.place.offset, at, size);
     if (err == ERR_AGAIN) return err;
     store->tail_misses++;
-    const struct wanted wanted = wanted_of(info);
+    const struct wanted wanted = wanted_of(&info);
     if (err == OK) err = value_of(slice_of(at, size), &wanted, true, stored);
-    if (err != OK) store_note_damage(store, info->place.file, info->place.offset, size);
+    if (err != OK) store_note_damage(store, info.place.file, info.place.offset, size);
     return err == OK || err == ERR_IO ? err : ERR_CORRUPT;
 }
 
@@ -83,7 +85,7 @@ enum err store_value_now(struct store *store, const struct keydir_entry *entry,
     const struct keydir_info info = keydir_info(entry);
     const enum err err = from_memory(store, &info, stored, &size);
     if (err != ERR_AGAIN || size > STORE_READ_NOW_MAX) return err;
-    return from_disk(store, &info, size, false, stored);
+    return from_disk(store, entry, size, false, stored);
 }
 
 enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value)
@@ -91,7 +93,7 @@ enum err store_value(struct store *store, const struct keydir_entry *entry, stru
     uint64_t size = 0;
     const struct keydir_info info = keydir_info(entry);
     enum err err = from_memory(store, &info, value, &size);
-    if (err == ERR_AGAIN) err = from_disk(store, &info, size, true, value);
+    if (err == ERR_AGAIN) err = from_disk(store, entry, size, true, value);
     if (err != OK || !info.is_packed) return err;
     store->unpacked.size = 0;
     buf_trim(&store->unpacked, MIB);
@@ -194,10 +196,9 @@ static struct slice warm_value(struct store *store, const struct keydir_info *in
     return memory;
 }
 
-void store_warm(struct store *store, uint16_t space, const struct slice *keys, const bool *values,
-                uint32_t count)
+FLAT APART void store_warm(struct store *store, uint16_t space, const struct slice *keys,
+                           const bool *values, uint32_t count, const struct keydir_entry **guesses)
 {
-    const struct keydir_entry *guesses[KEYDIR_WARM_MAX];
     struct slice found[KEYDIR_WARM_MAX];
     uint32_t found_count = 0;
     keydir_guess(store_keydir(store, space), keys, count, guesses);

@@ -86,15 +86,18 @@ struct slice tail_add(struct tail *tail, uint32_t file, uint32_t offset, struct 
     *image = (struct tail_image){.place = place_of(file, offset), .bytes = *bytes};
     tail->count++;
     tail->size += bytes->capacity;
+    tail->oldest_place = image_at(tail, 0)->place;
     add_guides(tail, file, offset, bytes->size);
     *bytes = (struct buf){0};
     return buf_slice(&image->bytes);
 }
 
-/* The last image that does not begin behind @place, or the first one. */
-static const struct tail_image *search(const struct tail *tail, uint64_t place)
+/* The last image that does not begin behind @place, which is not before the oldest one. NULL: its file is none here. */
+static APART const struct tail_image *search(const struct tail *tail, uint64_t place)
 {
     uint32_t at = 0;
+    /* Tables are numbered among the segments, and all their values are asked for here. */
+    if (place >> 32 > image_at(tail, tail->count - 1)->place >> 32) return NULL;
     for (uint32_t count = tail->count; count > 1; count -= count / 2) {
         if (image_at(tail, at + count / 2)->place <= place) at += count / 2;
     }
@@ -104,16 +107,14 @@ static const struct tail_image *search(const struct tail *tail, uint64_t place)
 struct slice tail_find(const struct tail *tail, uint32_t file, uint32_t offset, uint64_t size)
 {
     const uint64_t place = place_of(file, offset);
-    if (tail->count == 0 || place < image_at(tail, 0)->place) return (struct slice){0};
+    if (tail->count == 0 || place < tail->oldest_place) return (struct slice){0};
     const uint32_t at = *guide_of(tail, file, offset / BLOCK_SIZE) - tail->evicted;
-    const struct tail_image *image = image_at(tail, at < tail->count ? at : tail->count - 1);
-    if (place - image->place >= image->bytes.size) {
-        /* Tables are numbered among the segments, and all their values are asked for here. */
-        if (file > image_at(tail, tail->count - 1)->place >> 32) return (struct slice){0};
+    const struct tail_image *image = image_at(tail, at);
+    if (at >= tail->count || place - image->place >= image->bytes.size) {
         image = search(tail, place);
+        if (image == NULL || place - image->place > image->bytes.size) return (struct slice){0};
     }
     const uint64_t begin = place - image->place;
-    if (begin > image->bytes.size) return (struct slice){0};
     if (size > image->bytes.size - begin) return (struct slice){0};
     return slice_of(image->bytes.data + begin, size);
 }
@@ -123,4 +124,5 @@ void tail_check(const struct tail *tail)
     CHECK(tail->count <= tail->capacity);
     CHECK(tail->count <= 1 || tail->size <= tail->size_max);
     if (tail->count > 0) CHECK(image_at(tail, 0)->bytes.size > 0);
+    if (tail->count > 0) CHECK(image_at(tail, 0)->place == tail->oldest_place);
 }

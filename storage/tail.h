@@ -26,7 +26,8 @@ struct tail {
     uint32_t capacity;
     uint32_t start;
     uint32_t count;
-    uint32_t evicted; /* Images so far, modulo 2^32: the number of the oldest one. */
+    uint32_t evicted;      /* Images so far, modulo 2^32: the number of the oldest one. */
+    uint64_t oldest_place; /* That of the oldest image, if there is any. */
     uint32_t *guides; /* Numbers of images; a ring of @guide_mask + 1. NULL before the first add. */
     uint32_t guide_mask;
     uint32_t guide_end;                /* Behind the newest guide. */

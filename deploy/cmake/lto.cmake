@@ -7,18 +7,29 @@ if(NOT KV_LTO OR KV_SANITIZE OR KV_OPTIMISE STREQUAL 0 OR NOT CMAKE_BUILD_TYPE M
 endif()
 
 set(hot_sources client/resp/resp.c storage/base/bytes.c
-  node/core.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
-  node/clients/query.c node/commands/command.c node/commands/cmd_set.c node/commands/cmd_string.c)
-foreach(name batch eval eval_reply fetch prepare session sessions shard task view warm)
+  node/core.c node/core_access.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
+  node/clients/feed.c node/clients/pubsub_notify.c node/clients/query.c
+  node/commands/command.c node/commands/cmd_set.c node/commands/cmd_string.c node/commands/spikes.c)
+foreach(name audit follow integrity leader loss readindex)
+  list(APPEND hot_sources node/cluster/${name}.c)
+endforeach()
+foreach(name batch eval eval_reply expiry fetch prepare session sessions shard shard_say sweep task view warm)
   list(APPEND hot_sources node/shard/${name}.c)
 endforeach()
-foreach(name link peer readgate replica replica_step wire)
+foreach(name clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send
+    replica_step ship wire)
   list(APPEND hot_sources raft/${name}.c)
 endforeach()
-foreach(name effect hashdir hint keydir log log_read record shelf spaces store store_apply store_disk store_value tail)
+foreach(name effect hashdir hint keydir log log_index log_read offsets record reserve shelf spaces store store_apply
+    store_disk store_repair store_tidy store_value tail)
   list(APPEND hot_sources storage/${name}.c)
 endforeach()
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)
+if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
+  # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
+  # runs on any processor.
+  set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)
+endif()
 
 get_property(targets DIRECTORY PROPERTY BUILDSYSTEM_TARGETS)
 foreach(target ${targets})

@@ -38,8 +38,9 @@ static uint64_t told_of(const struct feeds *feeds, const struct feed *feed)
 static void look_from_now(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
-    store_records_close(core->shard.store, &feeds->records);
-    feeds->next = store_applied_index(core->shard.store) + 1;
+    const uint64_t applied = store_applied_index(core->shard.store);
+    if (feeds->records.chunk != NULL) store_records_close(core->shard.store, &feeds->records);
+    feeds->next = applied + 1;
     feeds->ordinal = 0;
     feeds->seen = store_newest_revision(core->shard.store);
 }
@@ -293,15 +294,11 @@ static void look(struct core *core, int64_t *budget)
     core->more = true;
 }
 
-void feeds_turn(struct core *core)
+static APART void tell_feeds(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
     int64_t budget = FEED_TURN_UNITS;
     uint32_t count = 0;
-    if (feeds->count == 0) {
-        look_from_now(core);
-        return;
-    }
     /* Neither those who are behind nor the others wait for each other. */
     const int64_t kept = list_empty(&feeds->busy) ? 0 : budget / 2;
     budget -= kept;
@@ -312,6 +309,15 @@ void feeds_turn(struct core *core)
         advance(core, LIST_ITEM(feeds->busy.next, struct feed, busy), &budget);
     }
     if (count > 0) core->more = true;
+}
+
+void feeds_turn(struct core *core)
+{
+    if (core->feeds.count > 0) {
+        tell_feeds(core);
+    } else {
+        look_from_now(core);
+    }
 }
 
 static void tick_marks(struct core *core, struct list *marks, uint64_t least_ms)

@@ -129,19 +129,12 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
     return true;
 }
 
-void pubsub_turn(struct core *core)
+/* Tells of the entries up to @applied. */
+static APART void notify(struct core *core, uint64_t applied)
 {
     struct pubsub *pubsub = &core->pubsub;
     struct store *store = core->shard.store;
-    const uint64_t applied = store_applied_index(store);
     int64_t budget = TURN_EFFECTS_MAX;
-    pubsub_work(core);
-    if (!is_wanted(pubsub) || pubsub->next == 0 || pubsub->next > applied + 1) {
-        pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
-        pubsub->ordinal = 0;
-        note_names(pubsub, store_databases(store));
-        return;
-    }
     if (!list_empty(&pubsub->queue)) return; /* The next turn comes at once. */
     for (; pubsub->next <= applied; pubsub->next++, pubsub->ordinal = 0) {
         struct record record;
@@ -159,4 +152,19 @@ void pubsub_turn(struct core *core)
             return;
         }
     }
+}
+
+void pubsub_turn(struct core *core)
+{
+    struct pubsub *pubsub = &core->pubsub;
+    struct store *store = core->shard.store;
+    const uint64_t applied = store_applied_index(store);
+    if (core->shard.outbox.sealed > 0 || !list_empty(&pubsub->queue)) pubsub_work(core);
+    if (!is_wanted(pubsub) || pubsub->next == 0 || pubsub->next > applied + 1) {
+        pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
+        pubsub->ordinal = 0;
+        note_names(pubsub, store_databases(store));
+        return;
+    }
+    notify(core, applied);
 }

@@ -681,8 +681,8 @@ bool query_takes(const struct session *session, const struct command *command,
             slice_equal_fold(args[1], "getkeysinslot"));
 }
 
-bool query_run(struct shard *shard, struct session *session, const struct command *command,
-               const struct slice *args, uint32_t count)
+APART bool query_run(struct shard *shard, struct session *session, const struct command *command,
+                     const struct slice *args, uint32_t count)
 {
     struct core *core = shard->core;
     struct eval eval = eval_begin(shard, session, command, args, count);

@@ -343,7 +343,7 @@ static void evict(struct core *core)
 void tracking_turn(struct core *core)
 {
     struct tracking *tracking = &core->tracking;
-    if (tracking->client_count == 0 && list_empty(&tracking->busy)) return;
+    if (!tracking_is_used(tracking)) return;
     const int64_t share = TURN_UNITS + (int64_t)tracking->added * (1 + MESSAGE_UNITS);
     tracking->added = 0;
     tracking->is_all_told = false;

@@ -122,6 +122,10 @@ void tracking_wrote(struct core *core, const struct session *session, uint64_t b
 /* The rules of users have changed: who is told by prefix may not be told any more of what it holds. */
 void tracking_follow_users(struct core *core);
 
+static inline bool tracking_is_used(const struct tracking *tracking)
+{
+    return tracking->client_count > 0 || !list_empty(&tracking->busy);
+}
 /* Once a turn each: when the open batch may have been proposed; when entries were applied and replies released. */
 void tracking_proposed(struct core *core);
 void tracking_turn(struct core *core);

@@ -16,7 +16,7 @@
 #define SLICE_MAX 4000u       /* entries in one slice */
 #define SLICE_MIN 200u
 
-static void forget_answers(struct audit_round *round)
+static APART void forget_answers(struct audit_round *round)
 {
     for (uint32_t i = 0; i < round->count; i++) {
         round->answers[i].is_here = false;
@@ -44,7 +44,7 @@ void audit_void(struct audit *audit)
 
 /* ---- recount ------------------------------------------------------------------------------------------ */
 
-static void count_begin(struct shard *shard, bool is_urgent, uint64_t now_ms)
+static APART void count_begin(struct shard *shard, bool is_urgent, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     /* What somebody asks for is counted from now on, not from some time before. */
@@ -64,11 +64,10 @@ static uint64_t slice_of_keys(const struct shard *shard)
     return count < SLICE_MIN ? SLICE_MIN : count;
 }
 
-static void count_on(struct shard *shard, uint64_t now_ms)
+static APART void count_on(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     uint64_t hash = 0;
-    if (!audit->is_counting || now_ms < audit->count_ms) return;
     audit->count_ms = now_ms + (audit->is_urgent ? 1 : SLICE_MS);
     struct spaces *spaces = store_spaces(shard->store);
     if (!spaces_rehash(spaces, slice_of_keys(shard), &hash)) return;
@@ -81,8 +80,8 @@ static void count_on(struct shard *shard, uint64_t now_ms)
 
 /* ---- what is asked of us ------------------------------------------------------------------------------- */
 
-static void tell(struct shard *shard, struct peer *peer, uint64_t round, uint64_t index,
-                 uint8_t recount)
+static APART void tell(struct shard *shard, struct peer *peer, uint64_t round, uint64_t index,
+                       uint8_t recount)
 {
     uint8_t body[TELL_SIZE] = {0};
     uint64_t hash = 0;
@@ -134,7 +133,7 @@ static void ask(struct shard *shard, uint64_t now_ms)
     round->pause_ms *= 2;
 }
 
-bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
+APART bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct audit_round *round = &audit->round;
@@ -160,7 +159,7 @@ bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
     return true;
 }
 
-static void answer_self(struct shard *shard)
+static APART void answer_self(struct shard *shard)
 {
     struct audit_round *round = &shard->integrity->audit.round;
     struct audit_answer *own = &round->answers[round->count - 1];
@@ -172,7 +171,7 @@ static void answer_self(struct shard *shard)
 }
 
 /* Asks again. When everybody answered and some do not know what they had, they are asked for what they have now. */
-static void ask_again(struct shard *shard, uint64_t now_ms)
+static APART void ask_again(struct shard *shard, uint64_t now_ms)
 {
     struct audit_round *round = &shard->integrity->audit.round;
     bool is_missing = false;
@@ -186,7 +185,7 @@ static void ask_again(struct shard *shard, uint64_t now_ms)
     ask(shard, now_ms);
 }
 
-static bool is_complete(const struct audit_round *round)
+static APART bool is_complete(const struct audit_round *round)
 {
     for (uint32_t i = 0; i < round->count; i++) {
         const struct audit_answer *one = &round->answers[i];
@@ -226,7 +225,7 @@ static void propose_check(struct shard *shard, uint64_t now_ms)
     if (err != OK) shard->integrity->audit.next_ms = now_ms; /* The next round says it again. */
 }
 
-static void judge(struct shard *shard, uint64_t now_ms)
+static APART void judge(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct audit_round *round = &audit->round;
@@ -285,13 +284,12 @@ static void advance_round(struct shard *shard, uint64_t now_ms)
 /* ---- what follows --------------------------------------------------------------------------------------- */
 
 /* A CHECK was applied: is what we had at that index what most nodes had? */
-static void look_at_check(struct shard *shard, uint64_t now_ms)
+static RARE void look_at_check(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct damage_fault fault;
     char what[DAMAGE_WHAT_SIZE];
     const struct witness_check check = store_checked(shard->store);
-    if (check.entry_index == 0 || check.entry_index == audit->check_seen) return;
     audit->check_seen = check.entry_index;
     audit->differences_total++;
     const bool is_other = check.is_known && check.own_hash != check.hash;
@@ -309,10 +307,9 @@ static void look_at_check(struct shard *shard, uint64_t now_ms)
     loss_enter(shard, &fault, now_ms);
 }
 
-static void look_at_count(struct shard *shard, uint64_t now_ms)
+static RARE void look_at_count(struct shard *shard, uint64_t now_ms)
 {
     struct damage_fault fault;
-    if (shard->integrity->audit.counted != AUDIT_WRONG) return;
     shard->integrity->audit.differences_total++;
     damage_fault_set(&fault, DAMAGE_STATE, "memory", 0,
                      "the keys in memory are not what was put there: look at the machine's memory");
@@ -327,11 +324,12 @@ void audit_turn(struct shard *shard, uint64_t now_ms)
         now_ms - audit->counted_ms >= shard->config->check_interval_ms) {
         count_begin(shard, false, now_ms);
     }
-    count_on(shard, now_ms);
+    if (audit->is_counting && now_ms >= audit->count_ms) count_on(shard, now_ms);
     answer(shard, now_ms);
     advance_round(shard, now_ms);
-    look_at_check(shard, now_ms);
-    look_at_count(shard, now_ms);
+    const uint64_t checked = store_checked(shard->store).entry_index;
+    if (checked != 0 && checked != audit->check_seen) look_at_check(shard, now_ms);
+    if (audit->counted == AUDIT_WRONG) look_at_count(shard, now_ms);
 }
 
 uint64_t audit_deadline(const struct shard *shard)

@@ -252,10 +252,9 @@ static bool is_settled(const struct core *core)
            !loss_quarantined(&core->shard);
 }
 
-void follow_turn(struct core *core)
+static RARE void follow_changes(struct core *core)
 {
     struct replica *replica = core->shard.replica;
-    if (is_settled(core)) return;
     if (core->peers.heard.index > 0) hear(core);
     struct replica_change newest;
     struct replica_change committed;
@@ -268,4 +267,9 @@ void follow_turn(struct core *core)
     }
     if (core->roster_unsaved && core->now_ms >= core->roster_ms) save(core);
     if (!core->roster_unsaved) replica_changes_noted(replica);
+}
+
+void follow_turn(struct core *core)
+{
+    if (!is_settled(core)) follow_changes(core);
 }

@@ -30,11 +30,7 @@ void gate_turn(struct core *core)
 {
     struct gate_watch *watch = &core->gate;
     const struct replica *replica = core->shard.replica;
-    if (replica == NULL) return;
-    /* Who is alone may have no other turn for long: a leader begins in the one in which it is ready. */
-    const bool is_new = replica_role(replica) == REPLICA_LEADER &&
-                        watch->term != replica_term(replica);
-    if (!is_new && core->now_ms < watch->look_ms) return;
+    const bool is_new = watch->term != replica_term(replica);
     if (is_new) *watch = (struct gate_watch){0};
     if (!replica_ready(replica)) return;
     watch->term = replica_term(replica);

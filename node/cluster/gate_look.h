@@ -7,6 +7,7 @@
 
 #include <stdint.h>
 
+#include "raft/replica.h"
 #include "storage/base/limits.h"
 
 #define GATE_LOOKS 8u           /* that are remembered, */
@@ -35,7 +36,15 @@ struct gate_watch {
     struct gate_follower followers[PEERS_MAX]; /* as in peers */
 };
 
-/* Once in each turn; cheap. */
+/* A leader looks now and then. Who is alone may have no other turn for long, so a new one begins in the turn in which
+ * it is ready. */
+static inline bool gate_is_due(const struct gate_watch *watch, const struct replica *replica,
+                               uint64_t now_ms)
+{
+    return replica_role(replica) == REPLICA_LEADER &&
+           (watch->term != replica_term(replica) || now_ms >= watch->look_ms);
+}
+/* When it is due. */
 void gate_turn(struct core *core);
 /* Fills in @members as the newest configuration has them, and what this node knows of them: everything on a leader; on
  * others enough to say why there is none. No members: this node repairs its log. Both borrow until the next turn. */

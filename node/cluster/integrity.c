@@ -69,11 +69,10 @@ static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
     return OK;
 }
 
-enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
+/* The replica has ended with @err. */
+static RARE enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
 {
     struct loss *loss = &shard->integrity->loss;
-    follow_turn(shard->core);
-    enum err err = replica_turn(shard->replica, now_ms);
     const bool is_unreadable = (err == ERR_CORRUPT || err == ERR_IO) &&
                                replica_stalled_ms(shard->replica) <= REPLICA_STALL_FATAL_MS;
     if (is_unreadable && peers_other_voters(shard->peers) > 0 && now_ms >= loss->reread_ms) {
@@ -89,12 +88,20 @@ enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
     return err;
 }
 
+enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
+{
+    follow_turn(shard->core);
+    const enum err err = replica_turn(shard->replica, now_ms);
+    return err == OK ? OK : recover(shard, err, now_ms, message);
+}
+
 void integrity_turn(struct shard *shard, uint64_t now_ms)
 {
     shard_say(shard, now_ms);
     loss_turn(shard, now_ms);
     audit_turn(shard, now_ms);
-    repair_values_turn(shard, now_ms);
+    if (repair_values_is_busy(&shard->integrity->values, shard->store))
+        repair_values_turn(shard, now_ms);
 }
 
 uint64_t integrity_deadline(const struct shard *shard)
@@ -102,6 +109,7 @@ uint64_t integrity_deadline(const struct shard *shard)
     uint64_t deadline = loss_deadline(shard);
     const uint64_t audit = audit_deadline(shard);
     if (audit < deadline) deadline = audit;
+    if (shard->integrity->values.ask_count == 0) return deadline;
     const uint64_t repair = repair_values_deadline(shard);
     return repair < deadline ? repair : deadline;
 }

@@ -19,8 +19,8 @@ const struct peer *leader_peer(struct core *core)
 
 bool leader_in_reach(struct core *core)
 {
-    const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
     if (replica_role(core->shard.replica) == REPLICA_LEADER) return true;
+    const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
     /* Whoever was killed is gone long before the others elect another one: nobody is sent to it meanwhile. */
     return leader != NULL && leader->is_known && leader->is_connected;
 }

@@ -101,7 +101,7 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
     return OK;
 }
 
-void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
+RARE void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
 {
     if (loss_quarantined(shard)) return;
     if (peers_other_voters(shard->peers) == 0) {
@@ -148,7 +148,7 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
 
 /* ---- the end of a quarantine ------------------------------------------------------------------------- */
 
-static void lift(struct shard *shard)
+static RARE void lift(struct shard *shard)
 {
     struct loss *loss = &shard->integrity->loss;
     loss->is_lifted = true;
@@ -160,7 +160,7 @@ static void lift(struct shard *shard)
 }
 
 /* What was set aside is removed file by file, and the note about the loss last: a crash before repeats the end. */
-static void tidy(struct shard *shard, uint64_t now_ms)
+static RARE void tidy(struct shard *shard, uint64_t now_ms)
 {
     struct quarantine *quarantine = &shard->integrity->loss.quarantine;
     const uint32_t at_once = 1;
@@ -234,13 +234,9 @@ static void ask_how_they_are(struct shard *shard, uint64_t now_ms)
 
 /* What a start would begin a quarantine for. While the node runs it still serves what it can, so it waits until that
  * costs the cluster nothing. */
-static void give_up_lost(struct shard *shard, uint64_t now_ms)
+static RARE void give_up_lost(struct shard *shard, uint64_t now_ms)
 {
     struct loss *loss = &shard->integrity->loss;
-    if (!shard->peers->self_damaged) {
-        loss->lost_ms = 0;
-        return;
-    }
     struct damage_fault fault = {0};
     const bool is_away = loss_quarantined(shard) || replica_installing(shard->replica);
     const bool is_lost = !is_away && peers_other_voters(shard->peers) > 0 &&
@@ -258,7 +254,7 @@ static void give_up_lost(struct shard *shard, uint64_t now_ms)
 
 /* ---- what a leader does for others ------------------------------------------------------------------- */
 
-static void propose_present(struct shard *shard, const struct peer *peer, uint64_t now_ms)
+static RARE void propose_present(struct shard *shard, const struct peer *peer, uint64_t now_ms)
 {
     struct buf record = {0};
     uint64_t index = 0;
@@ -293,7 +289,7 @@ static void advance_others(struct shard *shard, uint64_t now_ms)
 }
 
 /* Is there somebody to hand leadership to? @sound: who has nothing to repair. */
-static bool has_heir(const struct shard *shard, bool sound)
+static RARE bool has_heir(const struct shard *shard, bool sound)
 {
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
@@ -350,7 +346,11 @@ void loss_turn(struct shard *shard, uint64_t now_ms)
     }
     shard->peers->self_damaged = damage->count > 0;
     advance_own(shard, now_ms);
-    give_up_lost(shard, now_ms);
+    if (shard->peers->self_damaged) {
+        give_up_lost(shard, now_ms);
+    } else {
+        shard->integrity->loss.lost_ms = 0;
+    }
     if (!shard_ready(shard)) return;
     advance_others(shard, now_ms);
     give_way(shard, now_ms);

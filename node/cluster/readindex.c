@@ -93,7 +93,7 @@ static bool tell(struct core *core, struct peer *peer, uint64_t number, uint64_t
 }
 
 /* Everything that was acknowledged when the question came was applied here before. */
-static void answer(struct core *core)
+static APART void answer(struct core *core)
 {
     struct readindex *reads = &core->readindex;
     const bool is_valid = is_leading(core) && core->shard.term == reads->asks_term;
@@ -198,10 +198,10 @@ static bool is_stale(const struct core *core)
            core->now_ms - reads->asked_ms >= core->config->election_timeout_ms;
 }
 
-void readindex_turn(struct core *core)
+/* For the reads of this node. */
+static APART void advance(struct core *core)
 {
     struct readindex *reads = &core->readindex;
-    answer(core);
     if (reads->is_flying && is_stale(core)) {
         ask(core);
     } else if (reads->is_flying && reads->node == core->identity.node_id &&
@@ -217,6 +217,15 @@ void readindex_turn(struct core *core)
     reads->began_ms = reads->wanted_ms;
     reads->is_flying = true;
     ask(core);
+}
+
+void readindex_turn(struct core *core)
+{
+    const struct readindex *reads = &core->readindex;
+    bool is_asked = false;
+    for (uint32_t i = 0; i < core->peers.count; i++) is_asked |= reads->asks[i].number != 0;
+    if (is_asked) answer(core);
+    if (reads->is_flying || reads->wanted != reads->launched) advance(core);
 }
 
 uint64_t readindex_deadline(const struct core *core)

@@ -17,7 +17,7 @@
 
 bool repair_records_active(const struct shard *shard)
 {
-    return shard->integrity->records.log != NULL;
+    return repair_records_under_way(&shard->integrity->records);
 }
 
 static struct log_repair_config repair_config_of(const struct shard *shard)

@@ -59,6 +59,10 @@ struct repair_records {
 
 /* The log is being repaired: there is no store and no replica. */
 bool repair_records_active(const struct shard *shard);
+static inline bool repair_records_under_way(const struct repair_records *records) /* the same */
+{
+    return records->log != NULL;
+}
 /* @fault refused the start. True: it can perhaps be repaired, and that has begun. */
 bool repair_records_begin(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms);
 void repair_records_close(struct repair_records *repair);

@@ -13,6 +13,7 @@
 #include "raft/wire.h"
 #include "storage/base/limits.h"
 #include "storage/store_value.h"
+#include "storage/value_repair.h"
 
 struct shard;
 
@@ -44,7 +45,12 @@ void repair_values_forget(struct shard *shard, uint32_t place);
 enum err repair_values_receive(struct shard *shard, const struct wire_frame *frame);
 /* A fragment of a file, value or records arrived. */
 void repair_values_note_piece(struct repair_values *repair, uint64_t now_ms);
-/* Once a turn. */
+/* Values are wanted here or by others, or were in the last turn. */
+static inline bool repair_values_is_busy(const struct repair_values *repair, struct store *store)
+{
+    return repair->ask_count > 0 || repair->is_held || store_value_repair(store)->count > 0;
+}
+/* Once a turn while it is. */
 void repair_values_turn(struct shard *shard, uint64_t now_ms);
 uint64_t repair_values_deadline(const struct shard *shard);
 

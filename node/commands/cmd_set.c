@@ -73,7 +73,7 @@ static bool set_option(struct eval *eval, uint32_t at, struct set_options *optio
     return eval_syntax_error(eval);
 }
 
-static bool set_options(struct eval *eval, struct set_options *options)
+static APART bool set_options(struct eval *eval, struct set_options *options)
 {
     uint32_t used = 0;
     for (uint32_t at = 3; at < eval->count; at += used) {
@@ -92,18 +92,25 @@ static bool set_holds(const struct set_options *options, const struct item *item
     return item->exists && item->revision == options->revision;
 }
 
-void cmd_set(struct eval *eval)
+static APART bool reply_old(struct eval *eval, struct item item)
+{
+    return cmd_reply_value(eval, &item);
+}
+
+FLAT void cmd_set(struct eval *eval)
 {
     struct set_options options = {0};
-    bool holds = false;
-    if (!set_options(eval, &options)) return;
+    bool holds = true;
+    if (eval->count > 3 && !set_options(eval, &options)) return;
     if (!eval_value_fits(eval, eval->args[2].size)) return;
     struct item item = eval_find(eval, eval->args[1]);
-    if (!cmd_condition_check(eval, &item, &options.condition, &holds)) return;
+    if (options.condition.kind != CMD_IF_NONE &&
+        !cmd_condition_check(eval, &item, &options.condition, &holds))
+        return;
     holds = holds && set_holds(&options, &item);
     if (options.get) {
         /* Before the put: the old value may live in the batch. */
-        if (!cmd_reply_value(eval, &item)) return;
+        if (!reply_old(eval, item)) return;
     } else if (!holds) {
         resp_put_null(eval->out, eval->protocol);
     } else {

@@ -41,7 +41,7 @@ const struct spike *spikes_at(const struct spike_series *series, uint32_t at)
     return &series->samples[(series->next + SPIKES_SAMPLES - series->count + at) % SPIKES_SAMPLES];
 }
 
-void spikes_add(struct core *core, enum spike_kind kind, uint64_t ms)
+APART void spikes_add(struct core *core, enum spike_kind kind, uint64_t ms)
 {
     struct spike_series *series = &core->spikes.series[kind];
     const uint64_t threshold_ms = core->config->latency_threshold_ms;

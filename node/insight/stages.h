@@ -11,6 +11,7 @@
 #include <stdint.h>
 
 #include "storage/latency.h"
+#include "storage/store.h"
 
 #define STAGES_RATE 50u
 #define STAGES_FOLLOWED_MAX 32u /* at a time, of each kind */
@@ -99,9 +100,10 @@ void stages_look(struct core *core);
 void stages_proposed(struct core *core);
 
 /* True: the next two are to be called around the turn of the replica. */
-static inline bool stages_watch_log(const struct stages *stages)
+static inline bool stages_watch_log(const struct stages *stages, const struct store *store)
 {
-    return stages->entry_count > 0 || stages->times_apply;
+    return stages->entry_count > 0 ||
+           (stages->times_apply && store_applied_index(store) < store_last_index(store));
 }
 struct stages_before {
     uint64_t ns; /* 0: nothing can be applied */

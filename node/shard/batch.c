@@ -123,7 +123,7 @@ void batches_close(struct batches *batches)
     *batches = (struct batches){0};
 }
 
-static struct effect node_effect(const struct batch_node *node)
+static APART struct effect node_effect(const struct batch_node *node)
 {
     struct effect effect = {0};
     uint64_t size = 0;
@@ -150,7 +150,7 @@ static const struct batch_node *newest(const struct batches *batches, uint16_t s
     for (; node != NULL && node->change > flush->change; node = node->next) {
         if (node->hash != hash) continue;
         *effect = node_effect(node);
-        if (slice_equal(effect->key, key)) return node;
+        if (slice_equal_short(effect->key, key)) return node;
     }
     return NULL;
 }
@@ -159,7 +159,7 @@ struct batch_hit batches_find(const struct batches *batches, uint16_t space, str
 {
     struct batch_hit hit = {0};
     struct effect effect;
-    if (batches->node_count == 0 && batches_flushed(batches, space) == 0) return hit;
+    if (!batches_may_have(batches, space)) return hit;
     const struct batch_node *node = newest(batches, space, key, hash_of(space, key), &effect);
     if (node == NULL) {
         hit.number = batches_flushed(batches, space);
@@ -182,7 +182,7 @@ struct batch_hit batches_find(const struct batches *batches, uint16_t space, str
     return hit;
 }
 
-static void buckets_grow(struct batches *batches)
+static RARE void buckets_grow(struct batches *batches)
 {
     const uint32_t count = batches->bucket_count * 2;
     struct batch_node **buckets = mem_zero(count * sizeof *buckets);
@@ -209,14 +209,11 @@ static uint64_t *touched_at(const struct batches *batches, uint64_t hash)
     return &batches->touched[(hash >> 32) % BATCH_TOUCHED_COUNT];
 }
 
-/* Says of @node, which is not in its bucket yet, who has the value of its key. */
-static void find_value(const struct batches *batches, struct batch_node *node,
-                       const struct effect *effect)
+/* Says of @node, which changes an expiry and is not in its bucket yet, who has the value of its key. */
+static APART void find_value(const struct batches *batches, struct batch_node *node,
+                             const struct effect *effect)
 {
     struct effect older;
-    node->value = node;
-    node->value_number = node->batch->number;
-    if (effect->kind != EFFECT_EXPIRE_AT) return;
     const struct batch_node *before = newest(batches, effect->space, effect->key, node->hash,
                                              &older);
     node->value = before != NULL ? before->value : NULL;
@@ -243,6 +240,8 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
                                 .next = *bucket,
                                 .at = bucket,
                                 .batch_next = batch->nodes,
+                                .value = node,
+                                .value_number = batch->number,
                                 .change = ++batches->change_count,
                                 .touched_before = *touched,
                                 .ordinal = batch->effect_count - 1,
@@ -253,7 +252,7 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     batch->has_expiry |= effect->kind != EFFECT_DELETE && effect->expiry_ms != 0;
     batches->reserved_count += node->is_reserved;
     batches->wall_count += node->is_walled;
-    find_value(batches, node, effect);
+    if (effect->kind == EFFECT_EXPIRE_AT) find_value(batches, node, effect);
     if (node->next != NULL) node->next->at = &node->next;
     *bucket = node;
     if (!space_has_elements(effect->space)) *touched = node->change; /* Nobody watches those. */
@@ -262,7 +261,7 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     batches->node_count++;
 }
 
-static void flush_add(struct batches *batches, uint32_t database, uint64_t offset)
+static RARE void flush_add(struct batches *batches, uint32_t database, uint64_t offset)
 {
     struct batch_flush *flush = &batches->flushes[database];
     const struct flush_undo undo = {.offset = offset, .database = database, .before = *flush};
@@ -282,7 +281,7 @@ static void flushes_undo(struct batches *batches, uint64_t offset)
     }
 }
 
-void batches_add(struct batches *batches, const struct effect *effect)
+FLAT APART void batches_add(struct batches *batches, const struct effect *effect)
 {
     struct batch *batch = batches->open;
     CHECK(batch->effect_count < BATCH_EFFECTS_MAX);
@@ -297,7 +296,8 @@ void batches_add(struct batches *batches, const struct effect *effect)
     view_add(batches, effect, offset);
 }
 
-void batches_add_built(struct batches *batches, const struct effect *effect, struct buf *built)
+APART void batches_add_built(struct batches *batches, const struct effect *effect,
+                             struct buf *built)
 {
     struct batch *batch = batches->open;
     const uint64_t offset = RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE;

@@ -103,6 +103,11 @@ static inline uint64_t batches_flushed(const struct batches *batches, uint16_t s
     const uint64_t number = batches->flushes[space_database(space)].number;
     return number > batches->retired_number ? number : 0;
 }
+/* False: nothing in flight concerns a key of @space. */
+static inline bool batches_may_have(const struct batches *batches, uint16_t space)
+{
+    return batches->node_count > 0 || batches_flushed(batches, space) != 0;
+}
 /* Looks @key up among the effects in flight. */
 struct batch_hit batches_find(const struct batches *batches, uint16_t space, struct slice key);
 

@@ -112,34 +112,45 @@ bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms)
     return !hit.is_flying || !hit.exists;
 }
 
-static struct item find_expired(struct eval *eval, struct slice key, const struct item *item)
+/* The clock is past the expiry of @key. False: it is still there for this command. */
+static APART bool expire_found(struct eval *eval, struct slice key,
+                               const struct keydir_entry *entry, uint64_t previous,
+                               uint64_t expiry_ms)
 {
+    if (!eval_is_gone(eval, key, expiry_ms)) return false;
     if (eval->is_applied) {
-        const struct keydir_info info = keydir_info(item->entry);
+        const struct keydir_info info = keydir_info(entry);
         eval_note_expired(eval, &info);
     } else {
-        expire_now(eval, key, item->previous, item->expiry_ms);
+        expire_now(eval, key, previous, expiry_ms);
     }
-    return (struct item){.is_left_over = item->type != KEY_STRING};
+    return true;
 }
 
-struct item eval_peek(struct eval *eval, struct slice key)
+/* @is_counted: as a hit or a miss. */
+static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
     if (eval->scratch != NULL) scratch_look(eval, key);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
     saw(eval, item.flight);
     if (!item.exists) item.flight = 0;
-    if (eval_is_gone(eval, key, item.expiry_ms)) item = find_expired(eval, key, &item);
+    if (moment_passed(eval->gone, item.expiry_ms) &&
+        expire_found(eval, key, item.entry, item.previous, item.expiry_ms))
+        item = (struct item){.is_left_over = item.type != KEY_STRING};
     if (eval->job != NULL) job_hold(eval->job, space_database(space), key, item.expiry_ms);
+    if (is_counted) eval_note_read(eval, item.exists);
     return item;
 }
 
-struct item eval_find(struct eval *eval, struct slice key)
+FLAT struct item eval_peek(struct eval *eval, struct slice key)
 {
-    const struct item item = eval_peek(eval, key);
-    if ((eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0) eval_note_read(eval, item.exists);
-    return item;
+    return find(eval, key, false);
+}
+
+FLAT struct item eval_find(struct eval *eval, struct slice key)
+{
+    return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0);
 }
 
 bool eval_expire_fields(struct eval *eval, struct slice key)
@@ -164,7 +175,7 @@ static void count_read(struct eval *eval, uint64_t size)
 }
 
 /* False in any case: what a command does that did not get a value. */
-static bool no_value(struct eval *eval, enum err err)
+static APART bool no_value(struct eval *eval, enum err err)
 {
     if (err == ERR_AGAIN) {
         eval->waits = true;
@@ -182,49 +193,50 @@ static bool no_value(struct eval *eval, enum err err)
 }
 
 /* From the disk, or in slices, while the session waits. */
-static enum err fetch(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
+static APART enum err fetch(struct eval *eval, const struct keydir_entry *entry,
+                            struct slice *value)
 {
     struct shard *shard = eval->shard;
     return fetch_value(&shard->fetches, &eval->session->head.fetch, shard->store, entry,
                        shard->config->output_limit_size, value);
 }
 
-/* The value of @entry; @stored is it as stored, if it is here. */
-static enum err entry_value(struct eval *eval, const struct keydir_entry *entry, bool is_packed,
-                            const struct slice *stored, struct slice *value)
+/* Replaces the packed @value of @entry. */
+static APART enum err unpack(struct eval *eval, const struct keydir_entry *entry,
+                             struct slice *value)
 {
     struct shard *shard = eval->shard;
-    enum err err = OK;
-    if (stored != NULL) {
-        *value = *stored;
-    } else if (fetch_has(&shard->fetches, eval->session->head.fetch, entry, value)) {
-        return OK;
-    } else if (shard->value_left == 0) {
-        return ERR_TOO_BIG;
-    } else {
-        err = store_value_now(shard->store, entry, value);
-        if (err == OK) count_read(eval, value->size);
-        if (err == ERR_AGAIN) return fetch(eval, entry, value);
-        /* In memory; but it is fetched into memory of its own, which becomes the reply. */
-        if (err == OK && !is_packed && value->size > FETCH_COPY_NOW_MAX) {
-            return fetch(eval, entry, value);
-        }
-    }
-    if (err != OK || !is_packed) return err;
     if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
     if (shard->value_left == 0) return ERR_TOO_BIG;
     shard->unpacked.size = 0;
-    err = compress_unpack(*value, &shard->unpacked);
+    const enum err err = compress_unpack(*value, &shard->unpacked);
     *value = buf_slice(&shard->unpacked);
     count_read(eval, value->size);
     return err;
 }
 
+/* The value of @entry, which does not hold it itself. */
+static enum err entry_value(struct eval *eval, const struct keydir_entry *entry, bool is_packed,
+                            struct slice *value)
+{
+    struct shard *shard = eval->shard;
+    const struct fetch *fetched = eval->session->head.fetch;
+    if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
+    if (shard->value_left == 0) return ERR_TOO_BIG;
+    const enum err err = store_value_now(shard->store, entry, value);
+    if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;
+    count_read(eval, value->size);
+    if (is_packed) return unpack(eval, entry, value);
+    /* In memory; but it is fetched into memory of its own, which becomes the reply. */
+    return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
+}
+
 enum err eval_entry_try(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
 {
     const struct keydir_info info = keydir_info(entry);
-    return entry_value(eval, entry, info.is_packed, info.is_inline ? &info.inline_value : NULL,
-                       value);
+    if (!info.is_inline) return entry_value(eval, entry, info.is_packed, value);
+    *value = info.inline_value;
+    return OK;
 }
 
 bool eval_entry_value(struct eval *eval, const struct keydir_entry *entry, struct slice *value)
@@ -263,12 +275,10 @@ bool eval_any_value(struct eval *eval, struct item *item, struct slice *value)
         return no_value(eval, ERR_AGAIN);
     }
     if (!has_room(eval, item)) return no_value(eval, ERR_AGAIN);
-    if (item->has_value && !item->is_packed) {
-        *value = item->value;
-        return true;
-    }
-    const enum err err = entry_value(eval, item->entry, item->is_packed,
-                                     item->has_value ? &item->value : NULL, value);
+    if (item->has_value) *value = item->value;
+    if (item->has_value && !item->is_packed) return true;
+    const enum err err = item->has_value ? unpack(eval, item->entry, value)
+                                         : entry_value(eval, item->entry, item->is_packed, value);
     if (err != OK) return no_value(eval, err);
     item->value = *value;
     item->has_value = true;
@@ -293,7 +303,7 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
     return false;
 }
 
-void eval_reply(struct eval *eval, struct slice value)
+static APART void reply_fetched(struct eval *eval, struct slice value)
 {
     struct buf bytes = {0};
     uint64_t offset = 0;
@@ -307,6 +317,15 @@ void eval_reply(struct eval *eval, struct slice value)
     if (!session_take_bulk(eval->session, &bytes, offset, value.size)) {
         resp_put_bulk(eval->out, slice_of(bytes.data + offset, value.size));
         buf_close(&bytes);
+    }
+}
+
+void eval_reply(struct eval *eval, struct slice value)
+{
+    if (eval->session->head.fetch != NULL) {
+        reply_fetched(eval, value);
+    } else {
+        resp_put_bulk(eval->out, value);
     }
 }
 
@@ -430,7 +449,7 @@ static struct slice stored_form(struct eval *eval, struct slice value, bool *is_
     struct shard *shard = eval->shard;
     const uint64_t above = shard->config->compress_above_size;
     struct prepare_value prepared;
-    if (eval->whole == NULL &&
+    if (eval->session->head.prepare != NULL && eval->whole == NULL &&
         prepare_find(eval->session->head.prepare, eval->args, value, &prepared)) {
         *is_packed = prepared.is_packed;
         *built = prepared.built;
@@ -452,8 +471,8 @@ void eval_pack(struct eval *eval, struct effect *effect)
     if (is_packed) effect->flags |= EFFECT_FLAG_LZ4;
 }
 
-void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-              const struct item *before)
+FLAT void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                   const struct item *before)
 {
     struct shard *shard = eval->shard;
     bool is_packed = false;
@@ -547,7 +566,7 @@ bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pi
     return true;
 }
 
-void eval_delete(struct eval *eval, struct slice key, const struct item *before)
+APART void eval_delete(struct eval *eval, struct slice key, const struct item *before)
 {
     add(eval,
         (struct effect){.kind = EFFECT_DELETE,
@@ -685,7 +704,7 @@ bool eval_may_digest(struct eval *eval, uint64_t size)
                       "this outside");
 }
 
-void eval_rollback(struct eval *eval, const struct eval_mark *mark)
+APART void eval_rollback(struct eval *eval, const struct eval_mark *mark)
 {
     struct shard *shard = eval->shard;
     batches_rollback(&shard->batches, &mark->batches);

@@ -9,10 +9,10 @@
 
 void eval_ok(struct eval *eval)
 {
-    resp_put_simple(eval->out, "OK");
+    buf_append(eval->out, "+OK\r\n", 5);
 }
 
-bool eval_error(struct eval *eval, const char *text)
+RARE bool eval_error(struct eval *eval, const char *text)
 {
     if (eval->core != NULL) errors_note(eval->core, text, eval->whole == NULL);
     if (eval->task != NULL) eval->shard->error_offset = eval->out->size;

@@ -27,11 +27,11 @@ static uint32_t swept_spaces(const struct shard *shard)
 
 static bool has_expiring(const struct shard *shard)
 {
-    return spaces_sum(store_spaces(shard->store), keydir_expiring) > 0;
+    return spaces_have_expiry(store_spaces(shard->store));
 }
 
 /* As keydir_expiry_first(), of all databases. */
-static uint64_t first_expiry(const struct shard *shard, bool by_wall)
+static APART uint64_t first_expiry(const struct shard *shard, bool by_wall)
 {
     const uint32_t spaces = swept_spaces(shard);
     uint64_t first = 0;
@@ -115,11 +115,10 @@ static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
     return now_ms < expiry->asked_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
-void expiry_sweep(struct shard *shard, uint64_t now_ms)
+APART void expiry_sweep(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
     uint32_t count = 0;
-    if (now_ms < expiry->sweep_ms) return;
     expiry->sweep_ms = now_ms + SWEEP_INTERVAL_MS;
     if (!shard_may_delete(shard)) return;
     struct gone gone = gone_first(shard, shard->now);
@@ -154,7 +153,7 @@ uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 /* ---- what the log says of time ----------------------------------------------------------------------- */
 
 /* Deletes what the wall clock has declared gone so far, changes in flight included. False: there is more. */
-static bool settle_wall(struct shard *shard)
+static RARE bool settle_wall(struct shard *shard)
 {
     struct buf flying = {0};
     const struct moment now = {.wall_ms = shard->now.wall_ms}; /* nothing by the log's time */
@@ -180,7 +179,7 @@ static bool settle_wall(struct shard *shard)
 }
 
 /* From here on the wall clock is @offset_ms from the log's time. */
-static void log_offset(struct shard *shard, int64_t offset_ms)
+static RARE void log_offset(struct shard *shard, int64_t offset_ms)
 {
     struct buf value = {0};
     offsets_encode(offset_ms, shard->expiry.offset_ms, &value);
@@ -191,7 +190,7 @@ static void log_offset(struct shard *shard, int64_t offset_ms)
     shard->now = moment_of(shard->now.log_ms, offset_ms);
 }
 
-void expiry_lead(struct shard *shard, uint64_t now_ms)
+RARE void expiry_lead(struct shard *shard, uint64_t now_ms)
 {
     const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
     shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;

@@ -32,7 +32,7 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 /* Leader, before an entry is made of the open batch, or of one value alone: when it is the first in which something
  * expires, the log says by which time. */
 void expiry_mark(struct shard *shard, bool is_alone);
-/* Leader, after them: deletes what is gone, in bounded batches. */
+/* Leader, after them and from expiry.sweep_ms on: deletes what is gone, in bounded batches. */
 void expiry_sweep(struct shard *shard, uint64_t now_ms);
 /* Leader: lets the log say what its clock says: after the batch that is returned (0: it does already) every key that is
  * gone now is gone by the log. Looks at most at @keys_max keys. */

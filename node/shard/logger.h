@@ -8,9 +8,9 @@ struct net_field;
 /* @level: enum config_log_level; what is below the option log-level is dropped. @event: a literal that docs/logs.md
  * lists. Programs rely on it, whatever becomes of the words. */
 void logger_write(struct core *core, int level, const char *event, const char *format, ...)
-    __attribute__((format(printf, 4, 5)));
+    __attribute__((cold, format(printf, 4, 5)));
 /* The same with figures for the log in JSON: @fields, up to one without a name. */
 void logger_figures(struct core *core, int level, const char *event, const struct net_field *fields,
-                    const char *format, ...) __attribute__((format(printf, 5, 6)));
+                    const char *format, ...) __attribute__((cold, format(printf, 5, 6)));
 
 #endif

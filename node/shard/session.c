@@ -36,16 +36,23 @@ struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
     return session;
 }
 
-/* The first command is over. A query is ended by who runs it. */
-static void end_head(struct session *session)
+static APART void release_head(struct head *head)
 {
-    struct head *head = &session->head;
-    CHECK(head->query == NULL);
     if (head->task.job != NULL) job_drop(head->task.job);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
     if (head->lock != NULL) locks_leave(head->lock);
     if (head->blocked != NULL) blocking_end(head->blocked);
+}
+
+/* The first command is over. A query is ended by who runs it. */
+static void end_head(struct session *session)
+{
+    struct head *head = &session->head;
+    CHECK(head->query == NULL);
+    if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
+        head->lock != NULL || head->blocked != NULL)
+        release_head(head);
     *head = (struct head){0};
 }
 
@@ -94,7 +101,8 @@ bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offs
     return true;
 }
 
-void session_note_exec(struct session *session, struct slice reply, const struct session_wait *wait)
+APART void session_note_exec(struct session *session, struct slice reply,
+                             const struct session_wait *wait)
 {
     const bool is_array = reply.size > 1 && reply.data[0] == '*' && reply.data[1] != '-';
     session->exec = (struct session_exec){.is_done = is_array};
@@ -232,7 +240,7 @@ struct session_forward *session_last_forward(struct session *session)
 }
 
 /* Drops the first @size bytes. Under a flood a buffer never becomes empty, and would stay as large as it ever was. */
-static void shift_requests(struct buf *requests, uint64_t size)
+static APART void shift_requests(struct buf *requests, uint64_t size)
 {
     buf_shift(requests, size);
     if (requests->capacity <= 64 * KIB || requests->size > requests->capacity / 8) return;
@@ -273,7 +281,7 @@ void session_consume(struct session *session, uint64_t size)
     }
 }
 
-void session_unread(struct session *session, struct buf *requests)
+APART void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
     buf_append(requests, left.data, left.size);

@@ -89,7 +89,7 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 }
 
 /* What the leader keeps for collections and scripts. */
-static void forget_leading(struct shard *shard)
+static RARE void forget_leading(struct shard *shard)
 {
     jobs_close(&shard->jobs);
     outbox_close(&shard->outbox);
@@ -121,7 +121,7 @@ struct replica_stats shard_stats(const struct shard *shard)
     return replica_stats_sum(&shard->past, &stats);
 }
 
-void shard_stop(struct shard *shard)
+RARE void shard_stop(struct shard *shard)
 {
     /* Their files are about to go. */
     backups_close(&shard->core->backups, shard->store);
@@ -141,12 +141,13 @@ static void tell_time(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     struct clock *clock = replica_clock(shard->replica);
     const uint64_t log_ms = clock_now(clock, store_last_stamp(shard->store), now_ms);
+    if (!shard->was_ready) shard->expiry.offset_ms = store_offset(shard->store, UINT64_MAX);
+    shard->now = moment_of(log_ms, shard->expiry.offset_ms);
+    if (shard->was_ready) return;
     const struct peer *leader = peers_find(shard->peers, replica_leader(shard->replica));
     const bool is_told = clock->term > 0 && !clock->is_resumed &&
                          (leader == NULL || leader->level >= WIRE_LEVEL_CLOCK);
-    if (!shard->was_ready) shard->expiry.offset_ms = store_offset(shard->store, UINT64_MAX);
-    shard->now = moment_of(log_ms, shard->expiry.offset_ms);
-    if (!shard->was_ready && !is_told) shard->now.wall_ms = wall_ms;
+    if (!is_told) shard->now.wall_ms = wall_ms;
 }
 
 /* Notices gain and loss of leadership. */
@@ -191,6 +192,11 @@ static void rest(struct shard *shard, uint64_t now_ms)
     if (now_ms >= shard->rest_ms) shard->rest_ms = 0;
 }
 
+static APART void turn_fetches(struct shard *shard)
+{
+    fetches_turn(&shard->fetches);
+}
+
 void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     rest(shard, now_ms);
@@ -198,8 +204,10 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     follow_role(shard, now_ms, wall_ms);
     shard->pack_left = PACK_TURN_SIZE;
     shard->prepare_left = PREPARE_SLICE_SIZE;
-    fetches_turn(&shard->fetches);
-    jobs_turn(shard);
+    const struct fetches *fetches = &shard->fetches;
+    if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
+        turn_fetches(shard);
+    if (shard->jobs.count > 0 || shard->jobs.litter != NULL) jobs_turn(shard);
 }
 
 bool shard_ready(const struct shard *shard)
@@ -248,7 +256,7 @@ bool shard_may_delete_elements(const struct shard *shard)
 }
 
 /* On a full disk. */
-static const char *space_refusal(const struct shard *shard, uint32_t flags)
+static RARE const char *space_refusal(const struct shard *shard, uint32_t flags)
 {
     if (!shard_may_delete(shard))
         return "NOSPACE the disk is full, and so is the room that was kept for deletes: make space "
@@ -269,7 +277,7 @@ static uint64_t newest_revision(struct shard *shard, struct slice key)
     return !hit.is_hidden && entry != NULL ? keydir_info(entry).revision : 0;
 }
 
-void shard_put_own(struct shard *shard, struct slice key, struct slice value)
+APART void shard_put_own(struct shard *shard, struct slice key, struct slice value)
 {
     shard->own_number = shard->batches.open->number;
     batches_add(&shard->batches, &(struct effect){.kind = EFFECT_PUT,
@@ -291,10 +299,9 @@ bool shard_keys_full(const struct shard *shard)
     return store_keys_full(shard->store, shard->config->max_index_memory);
 }
 
-const char *shard_refusal(struct shard *shard, uint32_t flags)
+static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_nospace)
 {
-    if ((flags & CMD_WRITE) == 0) return NULL;
-    const char *refusal = replica_nospace(shard->replica) ? space_refusal(shard, flags) : NULL;
+    const char *refusal = is_nospace ? space_refusal(shard, flags) : NULL;
     if (refusal != NULL) return refusal;
     /* Before the log: what is in it must be applied by every node. */
     if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 && shard_keys_full(shard)) {
@@ -304,17 +311,22 @@ const char *shard_refusal(struct shard *shard, uint32_t flags)
     return NULL;
 }
 
+const char *shard_refusal(struct shard *shard, uint32_t flags)
+{
+    if ((flags & CMD_WRITE) == 0) return NULL;
+    return write_refusal(shard, flags, replica_nospace(shard->replica));
+}
+
 bool shard_admits(struct eval *eval)
 {
     if (!keys_fit(eval)) return false;
     const uint32_t flags = eval->command->flags;
-    const char *refusal = shard_refusal(eval->shard, flags);
-    if (refusal != NULL) {
-        return eval_error(eval, refusal);
-    }
     if ((flags & CMD_WRITE) == 0) return true;
+    const bool is_nospace = replica_nospace(eval->shard->replica);
+    const char *refusal = write_refusal(eval->shard, flags, is_nospace);
+    if (refusal != NULL) return eval_error(eval, refusal);
     if (eval->database != 0 && !databases_have_level(eval)) return false;
-    if (replica_nospace(eval->shard->replica)) return true;
+    if (is_nospace) return true;
     uint64_t size = 0;
     for (uint32_t i = 1; i < eval->count; i++) size += eval->args[i].size;
     return eval_fits_disk(eval, size);
@@ -355,7 +367,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
 }
 
 /* It is undone, and waits, if it changed a key that a job holds. */
-static void run_beside_jobs(struct eval *eval)
+static APART void run_beside_jobs(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
     struct head_task *head = &eval->session->head.task;
@@ -390,6 +402,14 @@ static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
     return true;
 }
 
+/* Empties the open batch for a command of @count arguments. False: not now. */
+static APART bool make_alone(struct shard *shard, uint32_t count)
+{
+    if (count > 3) expiry_mark(shard, true); /* SET k v says nothing of an expiry. */
+    if (!batches_open_empty(&shard->batches)) propose(shard, true, shard->core->now_ms);
+    return batches_open_empty(&shard->batches);
+}
+
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
                     const struct slice *args, uint32_t count)
 {
@@ -408,11 +428,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     session->head.applied_batch = 0;
     /* A large value that is laid out becomes an entry of its own, without a copy. */
     const bool is_large = session->head.wants_alone || prepare_is_built(session->head.prepare);
-    if (is_large && count > 3) expiry_mark(shard, true); /* SET k v says nothing of an expiry. */
-    if (is_large && !batches_open_empty(batches)) {
-        propose(shard, true, shard->core->now_ms);
-        if (!batches_open_empty(batches)) return false;
-    }
+    if (is_large && !make_alone(shard, count)) return false;
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_applied = (command->flags & CMD_APPLIED) != 0;
     if (shard->swap_number > batches->retired_number) databases_select(&eval, eval.selected);
@@ -440,9 +456,9 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     return true;
 }
 
-bool shard_evaluate_local(struct shard *shard, struct session *session,
-                          const struct command *command, const struct slice *args, uint32_t count,
-                          bool is_indexed)
+APART bool shard_evaluate_local(struct shard *shard, struct session *session,
+                                const struct command *command, const struct slice *args,
+                                uint32_t count, bool is_indexed)
 {
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
@@ -463,9 +479,9 @@ void shard_want_transfer(struct shard *shard, uint64_t target, uint64_t now_ms)
 }
 
 /* Only this node's disk is full: one that has room leads on, and writes are taken there. */
-static void hand_over_when_full(struct shard *shard, uint64_t now_ms)
+static RARE void hand_over_when_full(struct shard *shard, uint64_t now_ms)
 {
-    if (!store_nospace(shard->store) || now_ms < shard->full_ms) return;
+    if (now_ms < shard->full_ms) return;
     const uint64_t target = replica_roomier(shard->replica);
     if (target == 0) return;
     shard->full_ms = now_ms + FULL_RETRY_MS;
@@ -474,9 +490,8 @@ static void hand_over_when_full(struct shard *shard, uint64_t now_ms)
     shard_want_transfer(shard, target, now_ms);
 }
 
-static void transfer(struct shard *shard, uint64_t now_ms)
+static RARE void transfer(struct shard *shard, uint64_t now_ms)
 {
-    if (!shard->transfer_wanted) return;
     if (now_ms >= shard->transfer_until_ms) {
         shard->transfer_wanted = false;
         logger_write(
@@ -494,15 +509,27 @@ static void transfer(struct shard *shard, uint64_t now_ms)
                  "leadership cannot be handed over: %s", err_name(err));
 }
 
+static APART void propose_gathered(struct shard *shard, uint64_t now_ms)
+{
+    propose(shard, false, now_ms);
+}
+
 void shard_end(struct shard *shard, uint64_t now_ms)
 {
     if (!shard->was_ready || shard->lost) return;
-    if (shard_ready(shard)) expiry_sweep(shard, now_ms);
-    if (shard_ready(shard)) sweep_turn(shard, now_ms);
-    if (shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    level_turn(shard);
-    propose(shard, false, now_ms);
-    transfer(shard, now_ms);
+    if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
+    if (now_ms >= sweep_deadline(shard) && shard_ready(shard)) sweep_turn(shard, now_ms);
+    if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
+    if (shard->level_wanted != 0) level_turn(shard);
+    if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
+    if (shard->transfer_wanted) transfer(shard, now_ms);
+}
+
+static APART void retire(struct shard *shard)
+{
+    const uint32_t flying_count = shard->batches.node_count;
+    if (batches_retire(&shard->batches, store_applied_index(shard->store))) order_retire(shard);
+    shard->retired_effects += flying_count - shard->batches.node_count;
 }
 
 bool shard_release(struct shard *shard)
@@ -510,9 +537,7 @@ bool shard_release(struct shard *shard)
     const struct replica *replica = shard->replica;
     if (shard->lost || !shard->was_ready) return false;
     if (!replica_ready(replica) || replica_term(replica) != shard->term) return false;
-    const uint32_t flying_count = shard->batches.node_count;
-    if (batches_retire(&shard->batches, store_applied_index(shard->store))) order_retire(shard);
-    shard->retired_effects += flying_count - shard->batches.node_count;
+    if (shard->batches.flying_count > 0) retire(shard);
     const uint64_t retired = shard->batches.retired_number;
     const uint64_t confirmed = replica_read_confirmed(replica);
     if (retired == shard->retired_seen && confirmed == shard->confirmed_seen) return false;

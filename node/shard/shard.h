@@ -42,6 +42,9 @@ struct shard {
     struct replica *replica;
     struct batches batches;
     struct gather gather;
+    /* An applied key that the next command probably names (warm.h); NULL: none. Only while clients are served. */
+    const struct keydir_entry *guess;
+    uint16_t guess_space;
     struct fetches fetches;
     struct order order;
     struct jobs jobs;

@@ -49,7 +49,7 @@ void sweep_retime(struct shard *shard, uint32_t database, struct slice key, cons
     }
 }
 
-void sweep_replace(struct shard *shard, const struct effect *effect)
+APART void sweep_replace(struct shard *shard, const struct effect *effect)
 {
     struct anchor anchor;
     const uint32_t database = space_database(effect->space);
@@ -114,7 +114,7 @@ static void delete_fields(struct shard *shard, uint32_t database, struct slice k
     }
 }
 
-void sweep_fields(struct shard *shard, uint32_t database, struct slice key, uint8_t joined)
+APART void sweep_fields(struct shard *shard, uint32_t database, struct slice key, uint8_t joined)
 {
     struct anchor before;
     struct buf bytes = {0};
@@ -322,7 +322,7 @@ uint64_t sweep_deadline(const struct shard *shard)
     return sweep->timer_ms != 0 ? sweep->timer_ms : UINT64_MAX;
 }
 
-void sweep_turn(struct shard *shard, uint64_t now_ms)
+APART void sweep_turn(struct shard *shard, uint64_t now_ms)
 {
     struct sweep *sweep = &shard->sweep;
     if (now_ms < sweep_deadline(shard)) return;

@@ -114,7 +114,7 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
     return end;
 }
 
-void task_run(struct eval *eval, void (*function)(struct eval *eval))
+APART void task_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
     if (head->is_long && !eval->is_local && eval->whole == NULL) {

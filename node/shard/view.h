@@ -23,31 +23,50 @@ static inline struct item view_item(const struct keydir_entry *entry)
                          .entry = entry};
 }
 
-/* @is_applied: without what is in flight. item.flight is also set for a key that an effect in flight removes. */
-static inline struct item view_find(const struct shard *shard, uint16_t space, struct slice key,
-                                    bool is_applied)
+/* The entry of an applied @key; NULL: there is none. */
+static inline const struct keydir_entry *view_entry(const struct shard *shard, uint16_t space,
+                                                    struct slice key)
 {
-    struct batch_hit hit = {0};
-    if (!is_applied) hit = batches_find(&shard->batches, space, key);
-    if (hit.is_hidden || (hit.is_flying && !hit.exists)) return (struct item){.flight = hit.number};
-    if (!hit.is_flying) return view_item(keydir_find(store_keydir(shard->store, space), key));
+    const struct keydir_entry *guess = shard->guess;
+    if (guess != NULL && shard->guess_space == space &&
+        slice_equal_short(keydir_entry_key(guess), key))
+        return guess;
+    return keydir_find(store_keydir(shard->store, space), key);
+}
+
+/* A key of which @hit says that it is in flight, or hidden. */
+static inline struct item view_flying(const struct shard *shard, uint16_t space, struct slice key,
+                                      const struct batch_hit *hit)
+{
+    if (hit->is_hidden || !hit->exists) return (struct item){.flight = hit->number};
     struct item item = {.exists = true,
-                        .type = hit.type,
-                        .value = hit.value,
-                        .has_value = !hit.is_absent,
-                        .is_packed = hit.is_packed,
-                        .batch = hit.number};
-    if (hit.is_expiry_only) {
+                        .type = hit->type,
+                        .value = hit->value,
+                        .has_value = !hit->is_absent,
+                        .is_packed = hit->is_packed,
+                        .batch = hit->number};
+    if (hit->is_expiry_only) {
         item = view_item(keydir_find(store_keydir(shard->store, space), key));
         CHECK(item.exists);
         item.revision = 0; /* It has a newer one, see flight_revision. */
     }
-    item.expiry_ms = hit.expiry_ms;
-    item.flight = hit.number;
-    item.flight_ordinal = hit.ordinal;
-    if (hit.index != 0) item.flight_revision = revision_of(hit.index, hit.ordinal);
-    item.previous = batch_hit_revision(&hit);
+    item.expiry_ms = hit->expiry_ms;
+    item.flight = hit->number;
+    item.flight_ordinal = hit->ordinal;
+    if (hit->index != 0) item.flight_revision = revision_of(hit->index, hit->ordinal);
+    item.previous = batch_hit_revision(hit);
     return item;
+}
+
+/* @is_applied: without what is in flight. item.flight is also set for a key that an effect in flight removes. */
+static inline struct item view_find(const struct shard *shard, uint16_t space, struct slice key,
+                                    bool is_applied)
+{
+    if (!is_applied && batches_may_have(&shard->batches, space)) {
+        const struct batch_hit hit = batches_find(&shard->batches, space, key);
+        if (hit.is_flying || hit.is_hidden) return view_flying(shard, space, key, &hit);
+    }
+    return view_item(view_entry(shard, space, key));
 }
 
 /* Adds @effect to the open batch. Its previous revision tells whether its key exists. */

@@ -4,60 +4,59 @@
 
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */
 
-#define DIGITS_MAX 8u /* of a size */
+#define COUNT_MAX 99999999u
 #define LINE_END ('\r' | '\n' << 8)
 
-/* Takes "<type><digits>\r\n" off the start of @input. False: it does not begin so, or not all of it is there. */
-static inline bool take_count(struct slice *input, uint8_t type, uint64_t *count)
+/* Reads "<type><digits>\r\n" at @at, and gives the place behind it. NULL: it does not begin so, or not all of it is
+ * before @end. */
+static inline const uint8_t *take_count(const uint8_t *at, const uint8_t *end, uint8_t type,
+                                        uint64_t *count)
 {
-    if (input->size < 4 || input->data[0] != type) return false;
-    uint64_t value = input->data[1] - (uint64_t)'0';
-    uint64_t at = 2;
-    if (value > 9) return false;
-    while (get_u16(input->data + at) != LINE_END) {
-        const uint64_t digit = input->data[at] - (uint64_t)'0';
-        if (digit > 9 || at > DIGITS_MAX || at + 3 > input->size) return false;
+    if (end - at < 4 || at[0] != type) return NULL;
+    uint64_t value = at[1] - (uint64_t)'0';
+    if (value > 9) return NULL;
+    for (at += 2; get_u16(at) != LINE_END; at++) {
+        const uint64_t digit = *at - (uint64_t)'0';
+        if (digit > 9 || value > COUNT_MAX / 10 || end - at < 3) return NULL;
         value = value * 10 + digit;
-        at++;
     }
-    *input = slice_of(input->data + at + 2, input->size - at - 2);
     *count = value;
-    return true;
+    return at + 2;
 }
 
-static inline bool take_word(struct slice *input, struct slice *word)
+/* The same for a bulk string. */
+static inline const uint8_t *take_word(const uint8_t *at, const uint8_t *end, struct slice *word)
 {
-    uint64_t size;
-    if (!take_count(input, '$', &size)) return false;
-    if (input->size < size + 2) return false;
-    *word = slice_of(input->data, size);
-    *input = slice_of(input->data + size + 2, input->size - size - 2);
-    return true;
+    at = take_count(at, end, '$', &word->size);
+    if (at == NULL || (uint64_t)(end - at) < word->size + 2) return NULL;
+    word->data = at;
+    return at + word->size + 2;
 }
 
-bool warm_look(struct warm *warm, struct slice input)
+FLAT APART bool warm_look(struct warm *warm, struct slice input)
 {
-    while (warm->count < WARM_MAX) {
-        uint64_t words;
+    const uint8_t *at = input.data;
+    const uint8_t *end = input.size > 0 ? at + input.size : at;
+    for (uint32_t count = warm->count; count < WARM_MAX; warm->count = ++count) {
+        uint64_t words = 0;
         struct slice key;
         struct slice word;
-        if (!take_count(&input, '*', &words)) return true;
-        if (words < 2 || words > WORDS_MAX) return true;
-        if (!take_word(&input, &word) || !take_word(&input, &key)) return true;
-        for (uint64_t i = 2; i < words; i++) {
-            if (!take_word(&input, &word)) return true;
-        }
-        if (key.size > KEY_SIZE_MAX) return true;
-        warm->keys[warm->count] = key;
-        warm->reads[warm->count] = words == 2; /* GET and its like: a name and a key. */
-        warm->count++;
+        at = take_count(at, end, '*', &words);
+        if (at == NULL || words < 2 || words > WORDS_MAX) return true;
+        at = take_word(at, end, &word);
+        if (at != NULL) at = take_word(at, end, &key);
+        for (uint64_t i = 2; i < words && at != NULL; i++) at = take_word(at, end, &word);
+        if (at == NULL || key.size > KEY_SIZE_MAX) return true;
+        warm->keys[count] = key;
+        warm->reads[count] = words == 2; /* GET and its like: a name and a key. */
     }
     return false;
 }
 
-void warm_fetch(const struct warm *warm, struct store *store)
+void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses)
 {
-    if (warm->count < 2) return; /* There is nothing to overlap with. */
-    store_warm(store, space_of_keys(store_databases(store)[warm->database]), warm->keys,
-               warm->reads, warm->count);
+    guesses->count = warm->count < 2 ? 0 : warm->count; /* One has nothing to overlap with. */
+    if (guesses->count == 0) return;
+    guesses->space = space_of_keys(store_databases(store)[warm->database]);
+    store_warm(store, guesses->space, warm->keys, warm->reads, warm->count, guesses->entries);
 }

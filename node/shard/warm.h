@@ -5,7 +5,8 @@
  * it runs the next few, a glance at the input finds their keys, and the memory of all of them is requested together.
  *
  * It is only a hint. Nothing depends on what it finds: input of an unusual form is passed over, and the parser, which
- * reads the same bytes again, is the one that judges them. */
+ * reads the same bytes again, is the one that judges them. A guess counts only when its key has been
+ * compared (view.h). */
 #ifndef KV_SHARD_WARM_H
 #define KV_SHARD_WARM_H
 
@@ -18,7 +19,7 @@
 
 #define WARM_MAX KEYDIR_WARM_MAX
 
-/* The keys of the next commands; they borrow from the clients' input. All zero to begin with. */
+/* The keys of the next commands; they borrow from the clients' input. The count is 0 to begin with. */
 struct warm {
     uint8_t database; /* as clients name it */
     uint32_t count;
@@ -26,10 +27,17 @@ struct warm {
     bool reads[WARM_MAX]; /* The value will be read too, as far as the form of the command tells. */
 };
 
+/* For each of those keys what nearly always is its entry, or NULL. Void once another entry of the log is applied. */
+struct warm_guesses {
+    uint16_t space;
+    uint32_t count;
+    const struct keydir_entry *entries[WARM_MAX];
+};
+
 /* Adds the first keys of the whole requests that @input (borrows until warm_fetch) begins with, up to one of an unusual
  * form. False when there is no room for more. */
 bool warm_look(struct warm *warm, struct slice input);
 /* Begins to load what was found. Changes nothing in @store. */
-void warm_fetch(const struct warm *warm, struct store *store);
+void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses);
 
 #endif

@@ -52,22 +52,25 @@ bool slice_int64(struct slice text, int64_t *value)
     return true;
 }
 
-void buf_close(struct buf *buf)
+APART void buf_close(struct buf *buf)
 {
     mem_free(buf->data);
     *buf = (struct buf){0};
 }
 
+static APART void grow(struct buf *buf, uint64_t need)
+{
+    uint64_t capacity = buf->capacity < 64 ? 64 : buf->capacity;
+    CHECK(need >= buf->size);
+    while (capacity < need) capacity *= 2;
+    buf->data = mem_resize(buf->data, capacity);
+    buf->capacity = capacity;
+}
+
 uint8_t *buf_reserve(struct buf *buf, uint64_t more)
 {
     const uint64_t need = buf->size + more;
-    CHECK(need >= more);
-    if (need > buf->capacity) {
-        uint64_t capacity = buf->capacity < 64 ? 64 : buf->capacity;
-        while (capacity < need) capacity *= 2;
-        buf->data = mem_resize(buf->data, capacity);
-        buf->capacity = capacity;
-    }
+    if (__builtin_expect(need > buf->capacity || need < more, 0)) grow(buf, need);
     return buf->data + buf->size;
 }
 

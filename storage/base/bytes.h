@@ -6,6 +6,8 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "storage/base/inlining.h"
+
 /* Borrowed bytes; valid as long as their owner says. */
 struct slice {
     const uint8_t *data;
@@ -88,6 +90,21 @@ static inline uint64_t get_u64(const uint8_t *at)
 }
 _Static_assert(__BYTE_ORDER__ == __ORDER_LITTLE_ENDIAN__,
                "a big-endian port needs byte swaps here");
+
+/* As slice_equal(), without a call: for keys, which are short. */
+static inline bool slice_equal_short(struct slice a, struct slice b)
+{
+    uint64_t at = 0;
+    if (a.size != b.size) return false;
+    if (a.size < 8) {
+        while (at < a.size && a.data[at] == b.data[at]) at++;
+        return at == a.size;
+    }
+    for (; at < a.size - 8; at += 8) {
+        if (get_u64(a.data + at) != get_u64(b.data + at)) return false;
+    }
+    return get_u64(a.data + a.size - 8) == get_u64(b.data + a.size - 8);
+}
 
 /* A bounded reader: past the end every get gives zero and @bad is set, checked once at the end. */
 struct reader {

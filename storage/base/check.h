@@ -13,8 +13,8 @@ enum {
 };
 
 /* Prints file, line, function, @condition and a stack, then ends the process with EXIT_BUG. */
-_Noreturn void check_failed(const char *file, int line, const char *function,
-                            const char *condition);
+_Noreturn void check_failed(const char *file, int line, const char *function, const char *condition)
+    __attribute__((cold));
 
 /* From now on @teller has the last words, in place of standard error: @event is "fatal" or "bug", @stack has @depth
  * addresses. Call it before the first thread starts. */
@@ -28,6 +28,6 @@ void check_tell_by(void (*teller)(const char *event, const char *text, void *con
 
 /* The ground is gone (failed sync, no memory, corrupt ballot): one line with write(2), no clean-up,
  * no reply to anybody, exit with @code. The line of EXIT_DISK ends with what the operator does. */
-_Noreturn void fatal(int code, const char *format, ...) __attribute__((format(printf, 2, 3)));
+_Noreturn void fatal(int code, const char *format, ...) __attribute__((cold, format(printf, 2, 3)));
 
 #endif

@@ -1,9 +1,11 @@
 #include "node/shard/warm.h"
 
 #include "client/resp/resp.h"
+#include "node/shard/view.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
+#include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
 static void add_command(struct buf *input, uint32_t count, const char *const *words)
@@ -118,4 +120,62 @@ TEST(warm, damaged_input_is_never_read_beyond_its_end)
         mem_free(copy);
     }
     buf_close(&input);
+}
+
+TEST(warm, whatever_is_guessed_the_same_key_is_found)
+{
+    static const char *const keys[] = {"a",
+                                       "b",
+                                       "ab",
+                                       "12345678",
+                                       "12345679",
+                                       "0123456789abcdefg",
+                                       "0123456789Abcdefg",
+                                       "0123456789abcdefG",
+                                       "none"};
+    enum { COUNT = sizeof keys / sizeof keys[0] };
+    struct fixture fixture;
+    fixture_open(&fixture);
+    struct shard *shard = &fixture.core->shard;
+    for (uint32_t i = 0; i < 2 * (COUNT - 1); i++) {
+        char line[64];
+        (void)snprintf(line, sizeof line, "SELECT %u\r\nSET %s v", i % 2, keys[i / 2]);
+        EXPECT_TEXT(fixture_say(&fixture, line), "+OK\r\n+OK\r\n");
+    }
+    EXPECT_TRUE(shard->guess == NULL);
+    for (uint32_t guessed = 0; guessed < 2 * COUNT; guessed++) {
+        shard->guess_space = space_of_keys(guessed % 2);
+        shard->guess = keydir_find(store_keydir(shard->store, shard->guess_space),
+                                   slice_text(keys[guessed / 2]));
+        for (uint32_t wanted = 0; wanted < 2 * COUNT; wanted++) {
+            const uint16_t space = space_of_keys(wanted % 2);
+            const struct slice key = slice_text(keys[wanted / 2]);
+            const struct keydir_entry *entry = keydir_find(store_keydir(shard->store, space), key);
+            EXPECT_EQ(entry != NULL, wanted / 2 < COUNT - 1);
+            EXPECT_TRUE(view_find(shard, space, key, false).entry == entry);
+        }
+    }
+    shard->guess = NULL;
+    fixture_close(&fixture);
+}
+
+TEST(warm, a_guess_gives_way_to_what_the_pipeline_changes_and_ends_with_its_turn)
+{
+    struct fixture fixture;
+    struct buf input = {0};
+    fixture_open(&fixture);
+    EXPECT_TEXT(fixture_say(&fixture, "MSET a 1 b 2"), "+OK\r\n");
+    add_command(&input, 2, (const char *[]){"GET", "a"});
+    add_command(&input, 2, (const char *[]){"SELECT", "1"});
+    add_command(&input, 2, (const char *[]){"GET", "a"});
+    add_command(&input, 2, (const char *[]){"SELECT", "0"});
+    add_command(&input, 2, (const char *[]){"DEL", "a"});
+    add_command(&input, 2, (const char *[]){"GET", "a"});
+    add_command(&input, 3, (const char *[]){"SET", "b", "3"});
+    add_command(&input, 2, (const char *[]){"GET", "b"});
+    EXPECT_TEXT(fixture_ask(&fixture, 0, input.data, input.size),
+                "$1\r\n1\r\n+OK\r\n$-1\r\n+OK\r\n:1\r\n$-1\r\n+OK\r\n$1\r\n3\r\n");
+    EXPECT_TRUE(fixture.core->shard.guess == NULL);
+    buf_close(&input);
+    fixture_close(&fixture);
 }

@@ -356,3 +356,58 @@ TEST(effect, a_put_is_recognised_as_decoding_would_whichever_bit_is_changed)
         buf_close(&out);
     }
 }
+
+TEST(effect, a_checked_body_is_walked_as_any_other_whichever_bit_is_changed)
+{
+    struct buf body = body_of(3);
+    uint32_t sound = 0;
+    for (uint64_t bit = 0; bit < 8 * body.size; bit++) {
+        struct effect_walk walk;
+        struct effect_walk checked;
+        struct effect effect;
+        struct effect same;
+        enum err err;
+        body.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+        const enum err verdict = effect_body_check(buf_slice(&body));
+        effect_walk_open(&walk, buf_slice(&body));
+        checked = walk;
+        while ((err = effect_walk_next(&walk, &effect)) == OK) {
+            if (verdict != OK) continue;
+            EXPECT_TRUE(effect_walk_next_checked(&checked, &same));
+            expect_same(&effect, &same);
+            EXPECT_EQ(checked.offset, walk.offset);
+            EXPECT_EQ(checked.ordinal, walk.ordinal);
+        }
+        EXPECT_EQ(verdict, err == ERR_NOT_FOUND ? OK : err);
+        if (verdict == OK) EXPECT_FALSE(effect_walk_next_checked(&checked, &same));
+        sound += verdict == OK;
+        body.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
+    }
+    EXPECT_LT(0, sound);
+    EXPECT_LT(sound, 8 * body.size);
+    buf_close(&body);
+}
+
+/* A put that has expired is none that is written, but it is sound, and it is not taken for a plain one. */
+TEST(effect, a_plain_put_is_judged_as_one_with_another_flag)
+{
+    const struct effect effect = put_of("key", "value");
+    struct buf bytes = {0};
+    struct effect read;
+    uint64_t size = 0;
+    effect_encode(&effect, &bytes);
+    for (uint32_t i = 0; i < 256 * bytes.size; i++) {
+        const uint8_t before = bytes.data[i / 256];
+        bytes.data[i / 256] = (uint8_t)i;
+        const enum err plain = effect_decode_trusted(buf_slice(&bytes), &read, &size);
+        bytes.data[5] |= EFFECT_FLAG_EXPIRED;
+        EXPECT_EQ(effect_decode_trusted(buf_slice(&bytes), &read, &size), plain);
+        bytes.data[5] = 0;
+        bytes.data[i / 256] = before;
+    }
+    /* The same size, with the key as a part of the value. */
+    put_u32(bytes.data + 8, 0);
+    put_u32(bytes.data + 12, 8);
+    EXPECT_EQ(effect_decode_trusted(buf_slice(&bytes), &read, &size), ERR_CORRUPT);
+    buf_close(&bytes);
+}

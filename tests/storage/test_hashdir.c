@@ -140,3 +140,20 @@ TEST(hashdir, closes_in_the_middle_of_growth)
     EXPECT_LT(10, growing);
     EXPECT_EQ(mem_used(), used);
 }
+
+TEST(hashdir, keys_are_compared_as_any_other_bytes)
+{
+    for (uint64_t size = 1; size <= 40; size++) {
+        uint8_t *a = mem_zero(size);
+        uint8_t *b = mem_zero(size);
+        EXPECT_TRUE(slice_equal_short(slice_of(a, size), slice_of(b, size)));
+        EXPECT_FALSE(slice_equal_short(slice_of(a, size), slice_of(b, size - 1)));
+        for (uint64_t at = 0; at < size; at++) {
+            b[at] = 1;
+            EXPECT_FALSE(slice_equal_short(slice_of(a, size), slice_of(b, size)));
+            b[at] = 0;
+        }
+        mem_free(a);
+        mem_free(b);
+    }
+}

@@ -175,7 +175,8 @@ TEST(store, warming_changes_nothing)
             keys[i] = slice_text(names[(i + round) % 6]);
             values[i] = (i + round) % 4 != 0;
         }
-        store_warm(model.store, 0, keys, values, round % (KEYDIR_WARM_MAX + 1));
+        store_warm(model.store, 0, keys, values, round % (KEYDIR_WARM_MAX + 1),
+                   (const struct keydir_entry *[KEYDIR_WARM_MAX]){0});
         model_compare(&model);
         if (round % 10 == 9) model_restart(&model); /* Now values are in no memory. */
     }

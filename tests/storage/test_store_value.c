@@ -110,7 +110,8 @@ TEST(store_value, the_disk_is_told_of_values_that_will_be_read_and_of_no_others)
     const struct keydir_info info = keydir_info(begin(5000, false, &value));
     const struct slice keys[] = {slice_text("none"), info.key, info.key};
     model.disk.disk.warm = note_warm;
-    store_warm(model.store, 0, keys, (const bool[]){true, true, false}, 3);
+    store_warm(model.store, 0, keys, (const bool[]){true, true, false}, 3,
+               (const struct keydir_entry *[3]){0});
     EXPECT_EQ(warmed.count, 1);
     EXPECT_EQ(warmed.offset, info.place.offset);
     EXPECT_EQ(warmed.size, keydir_size_on_disk(&info));
