@@ -22,7 +22,7 @@
 
 /* Whoever writes much syncs whenever so many bytes were written since the last time: all that gathers until the end is
  * what everybody else on this disk, the log above all, then waits for. */
-#define DISK_UNSYNCED_MAX (4u * 1024u * 1024u)
+#define DISK_UNSYNCED_MAX (1024u * 1024u)
 
 /* A file handle, from 0; -1 is none. */
 typedef int disk_file;

@@ -14,6 +14,7 @@
 #include "node/host/host_folder.h"
 #include "node/host/host_log.h"
 #include "node/host/host_read.h"
+#include "node/host/host_reclaim.h"
 #include "node/host/host_share.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -497,6 +498,20 @@ static enum err read_op(struct host_disk *disk, const struct disk_op *op)
     return err;
 }
 
+/* What the bulk lane removes is in no hurry. */
+static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
+{
+    check_name(op->name);
+    const int handle = op->lane == DISK_LANE_BULK
+                           ? openat(disk->folder, op->name, O_WRONLY | OPEN_FLAGS)
+                           : -1;
+    const enum err err = disk_remove(disk, op->name);
+    if (handle < 0) return err;
+    if (err == OK) host_reclaim(handle);
+    (void)close(handle);
+    return err;
+}
+
 static enum err run_op(struct host_disk *disk, struct disk_op *op)
 {
     switch (op->kind) {
@@ -504,7 +519,7 @@ static enum err run_op(struct host_disk *disk, struct disk_op *op)
     case DISK_CREATE: return disk_create(disk, op->name, op->size, op->data, &op->file);
     case DISK_REPLACE: return disk_replace(disk, op->name, op->data);
     case DISK_READ: return read_op(disk, op);
-    case DISK_REMOVE: return disk_remove(disk, op->name);
+    case DISK_REMOVE: return remove_op(disk, op);
     case DISK_TRIM: return trim_file(disk, op->file, op->size);
     }
     UNREACHABLE();
