@@ -16,13 +16,13 @@ from harness import Client, Cluster, Lost, ReplyError, wait_until
 VALUE = os.urandom(3 << 20)
 
 
-def written_by_workers(node):
-    """Bytes, for each of them."""
+def read_by_workers(node):
+    """Bytes, for each of them. The system does not count those that are sent."""
     sizes = []
     for task in pathlib.Path(f"/proc/{node.process.pid}/task").iterdir():
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # Threads of io_uring come and go.
             if (task / "comm").read_text() == "kvnode-io\n":
-                sizes.append(int((task / "io").read_text().split()[3]))
+                sizes.append(int((task / "io").read_text().split()[1]))
     return sizes
 
 
@@ -55,14 +55,14 @@ class Workers(unittest.TestCase):
         clients = [self.connect(tls) for tls in self.kinds * 2]
         for client in clients:
             client.call("PING")
-        before = sum(written_by_workers(self.node))
+        before = sum(read_by_workers(self.node))
         for number, client in enumerate(clients):
             client.send_raw(Client.encode(["INCR", f"count{number}"]) * 2000)
         for number, client in enumerate(clients):
             self.assertEqual(list(range(1, 2001)), [client.read() for _ in range(2000)])
             self.assertEqual(VALUE[number:], client.call("ECHO", VALUE[number:]))
-        wait_until("the workers have written it", lambda: sum(written_by_workers(self.node)) > before + (11 << 20))
-        self.assertEqual([True, True], [size > 1 << 20 for size in written_by_workers(self.node)])
+        wait_until("the workers have read it", lambda: sum(read_by_workers(self.node)) > before + (11 << 20))
+        self.assertEqual([True, True], [size > 1 << 20 for size in read_by_workers(self.node)])
 
     def test_a_reader_that_waits_after_its_end_gets_everything(self):
         # Whatever the system holds, one of these ends within what a worker may be given beyond that.
@@ -153,7 +153,7 @@ class Stop(unittest.TestCase):
             if is_patient and not any(isinstance(reply, ReplyError) for reply in replies):
                 self.assertEqual(done, stored)
             self.assertEqual((1, 0), (figure(node, "io_threads"), figure(node, "io_threads_active")))
-            self.assertEqual([], written_by_workers(node))
+            self.assertEqual([], read_by_workers(node))
 
 
 if __name__ == "__main__":
