@@ -35,7 +35,7 @@ static uint64_t plan_zeros(struct host_append *append, const struct disk_op *op)
     if (op->offset != append->next_offset) append->zeros_end = 0; /* Another file. */
     append->next_offset = end;
     append->mean_size = (7 * append->mean_size + op->data.size) / 8;
-    if (end < append->zeros_end || append->mean_size > HOST_APPEND_SMALL_SIZE) return 0;
+    if (end < append->zeros_end || append->mean_size > HOST_APPEND_MEAN_SIZE) return 0;
     const uint64_t size = op->unused < HOST_APPEND_ZEROS_SIZE ? op->unused : HOST_APPEND_ZEROS_SIZE;
     append->zeros_end = end + size;
     return size;

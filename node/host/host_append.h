@@ -18,8 +18,9 @@
 
 /* The group that takes them along waits for them. A MiB would save 5 % more, and double the p99 of a lone client. */
 #define HOST_APPEND_ZEROS_SIZE (128u * KIB)
-/* Groups up to this size are small: to write a larger one twice costs more than its extents. */
-#define HOST_APPEND_SMALL_SIZE (32u * KIB)
+/* Of groups that get zeros: to write larger ones twice costs more than their extents. */
+#define HOST_APPEND_MEAN_SIZE (16u * KIB)
+#define HOST_APPEND_SMALL_SIZE (32u * KIB) /* of a group that goes through the ring */
 
 struct host_append {
     struct host_lanes *lanes;
