@@ -448,6 +448,16 @@ APART void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *sl
     bucket_drop(dir, locate(dir, hash >> 32), slot);
 }
 
+/* Entries lie anywhere in memory: a scan requests them some buckets ahead. */
+static void warm_bucket(const struct hashdir *dir, const struct hashdir_table *table,
+                        uint64_t index)
+{
+    if (index >= table->bucket_count || index / HASHDIR_SEGMENT_BUCKETS >= table->segments_ready)
+        return;
+    struct walk walk = walk_of(bucket_at(table, index));
+    while (walk_next(dir, &walk)) __builtin_prefetch(walk_entry(dir, &walk));
+}
+
 uint64_t hashdir_scan(const struct hashdir *dir, uint64_t cursor, uint64_t count,
                       void (*visit)(void *context, const struct keydir_entry *entry), void *context)
 {
@@ -467,6 +477,7 @@ uint64_t hashdir_scan(const struct hashdir *dir, uint64_t cursor, uint64_t count
         const struct hashdir_table *table = moved ? &dir->table : &dir->old;
         const uint64_t index = bucket_of(table, position);
         const bool whole = bucket_start(table, index) << SCAN_SHIFT >= cursor;
+        warm_bucket(dir, table, index + 2);
         struct walk walk = walk_of(bucket_at(table, index));
         while (walk_next(dir, &walk)) {
             const struct keydir_entry *entry = walk_entry(dir, &walk);
