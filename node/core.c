@@ -316,8 +316,7 @@ static APART void fill(struct core *core, struct peer *peer)
     }
 }
 
-/* Offers what is queued for @peer to the socket, and with it what waits in lanes, until the socket has enough. */
-static APART void flush_peer(struct core *core, struct peer *peer)
+APART void core_flush_peer(struct core *core, struct peer *peer)
 {
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
         if (peer->uses_lanes) fill(core, peer);
@@ -346,7 +345,7 @@ static APART void flush_lanes(struct core *core, struct peer *peer)
     const struct fragment_lane *requests = peer_lane(peer, WIRE_FORWARD);
     const struct fragment_lane *replies = peer_lane(peer, WIRE_FORWARD_REPLY);
     const uint32_t before = requests->count + replies->count;
-    flush_peer(core, peer);
+    core_flush_peer(core, peer);
     /* The next big one may begin. */
     if (requests->count + replies->count < before) core->more = true;
 }
@@ -357,8 +356,8 @@ static void flush_peers(struct core *core)
         struct peer *peer = &core->peers.list[i];
         if (peer_lanes_busy(peer)) {
             flush_lanes(core, peer);
-        } else if (peer->out.size > 0) {
-            flush_peer(core, peer);
+        } else if (peer->out.size > 0 && !thrift_holds(&core->shard, peer)) {
+            core_flush_peer(core, peer);
         }
     }
 }

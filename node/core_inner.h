@@ -25,6 +25,7 @@
 #include "node/commands/meter.h"
 #include "node/commands/spikes.h"
 #include "node/core.h"
+#include "node/core_face.h"
 #include "node/insight/counters.h"
 #include "node/insight/stages.h"
 #include "node/setup/identity.h"
@@ -204,17 +205,10 @@ enum core_result core_run(struct core *core, struct session *session, const stru
                           uint32_t count, struct slice request);
 /* The head command was beyond a limit: it was read and dropped, the connection stays in step. */
 void core_refuse_big(struct core *core, struct session *session);
+/* core.c: offers what is queued for @peer to the socket, and what waits in lanes, until the socket has enough. */
+void core_flush_peer(struct core *core, struct peer *peer);
 /* core_peer.c */
 void core_tick_links(struct core *core);
 void core_link_free(struct core *core, struct core_link *link);
-/* core_face.c */
-void core_reply_error(struct session *session, const char *text);
-void core_unknown_command(struct session *session, const struct slice *args, uint32_t count);
-/* The client is told where the leader is, MOVED or REDIRECT, instead of being served through this node. */
-bool core_sends_away(const struct core *core, const struct session *session,
-                     const struct peer *leader);
-void core_reply_elsewhere(const struct core *core, struct session *session,
-                          const struct command *command, const struct slice *args, uint32_t count,
-                          const struct peer *leader);
 
 #endif

@@ -266,6 +266,16 @@ static void send_answer(struct core *core, struct core_link *link)
         0; /* A handshake's answer fits any socket buffer; if not, the dialler dials again. */
 }
 
+/* Reads wait for the answer, and nothing that a turn does bears on it. */
+static enum err take_probe(struct core *core, const struct wire_frame *frame)
+{
+    struct peer *peer = peers_find(&core->peers, frame->from);
+    const bool is_alone = peer != NULL && peer->out.size == 0 && !peer_lanes_busy(peer);
+    const enum err err = replica_receive(core->shard.replica, frame, core->now_ms);
+    if (err == OK && is_alone) core_flush_peer(core, peer);
+    return err;
+}
+
 static enum err take_frame(struct core *core, const struct wire_frame *frame)
 {
     if (frame->type == WIRE_RECORDS_WANT || frame->type == WIRE_RECORDS_GIVE) {
@@ -280,6 +290,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         return vitals_receive(core, frame);
     /* There is no state yet that anything else could be for. */
     if (repair_records_under_way(&core->integrity.records)) return OK;
+    if (frame->type == WIRE_PROBE) return take_probe(core, frame);
     if (frame->type == WIRE_FRAGMENT) {
         const enum fragment_class class = fragment_class(frame->part);
         if (class == FRAGMENT_REPLY) core->forward_heard_ms = core->now_ms;

@@ -105,6 +105,7 @@ static uint32_t send_some(struct replica *replica, struct peer *peer, struct mes
         return 0;
     }
     message_set_count(out, body, count);
+    if (out == &peer->out) peer->entries_size += out->size - start;
     (void)peer_frame_end(peer, start); /* Small, or in a lane that takes more than one. */
     remember(replica, peer, message, first + count - 1);
     return count;

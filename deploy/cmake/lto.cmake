@@ -13,7 +13,8 @@ set(hot_sources client/resp/resp.c storage/base/bytes.c
 foreach(name audit follow integrity leader loss readindex)
   list(APPEND hot_sources node/cluster/${name}.c)
 endforeach()
-foreach(name batch eval eval_reply expiry fetch prepare session sessions shard shard_say sweep task view warm)
+foreach(name batch eval eval_reply expiry fetch gather prepare session sessions shard shard_say sweep task thrift
+    view warm)
   list(APPEND hot_sources node/shard/${name}.c)
 endforeach()
 foreach(name clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send

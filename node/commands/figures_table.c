@@ -427,6 +427,9 @@ static const struct figure stats[] = {
     {COUNTER(.info = "entries_gathered", CORE(shard.gather.held_count),
              .help = "Entries that waited a millisecond for more writes, because the node was "
                      "short of processors.")},
+    {COUNTER(.info = "entries_held", CORE(shard.thrift.held_count),
+             .help = "Times that entries for a follower whom no commit needed waited for further "
+                     "ones, because the node was short of processors.")},
     {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
              .help = "Entries that this leader added to the log. Writes of a moment share one.")},
     {COUNTER(.info = "effects_proposed", CORE(shard.effect_count),

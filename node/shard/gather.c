@@ -14,7 +14,7 @@ void gather_blocked(struct gather *gather, uint64_t now_ms, uint64_t ms)
 
 bool gather_holds(struct gather *gather, uint64_t now_ms)
 {
-    if (now_ms >= gather->until_ms || now_ms != gather->proposed_ms) return false;
+    if (!gather_is_short(gather, now_ms) || now_ms != gather->proposed_ms) return false;
     if (gather->open_count == 0) return false; /* It is the node's own work. */
     if (2 * (gather->open_count + gather->last_count) > gather->recent_count) return false;
     gather->is_holding = true;

@@ -40,6 +40,11 @@ struct gather {
 /* The node was kept from running for @ms. */
 void gather_blocked(struct gather *gather, uint64_t now_ms, uint64_t ms);
 
+static inline bool gather_is_short(const struct gather *gather, uint64_t now_ms)
+{
+    return now_ms < gather->until_ms;
+}
+
 /* A client has written to the open batch. It keeps *@mark, which is 0 at first. */
 static inline void gather_wrote(struct gather *gather, uint64_t *mark)
 {

@@ -520,6 +520,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
     if (now_ms >= sweep_deadline(shard) && shard_ready(shard)) sweep_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
+    if (gather_is_short(&shard->gather, now_ms)) thrift_turn(shard);
     if (shard->level_wanted != 0) level_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);
@@ -558,6 +559,8 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     if (sweep < deadline) deadline = sweep > now_ms ? sweep : now_ms;
     const uint64_t gather = gather_deadline(&shard->gather, now_ms);
     if (gather < deadline) deadline = gather;
+    const uint64_t thrift = thrift_deadline(&shard->thrift, now_ms);
+    if (thrift < deadline) deadline = thrift;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
     return shard->jobs.litter != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
 }

@@ -18,6 +18,7 @@
 #include "node/shard/outbox.h"
 #include "node/shard/prepare.h"
 #include "node/shard/sweep.h"
+#include "node/shard/thrift.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"
@@ -42,6 +43,7 @@ struct shard {
     struct replica *replica;
     struct batches batches;
     struct gather gather;
+    struct thrift thrift;
     /* An applied key that the next command probably names (warm.h); NULL: none. Only while clients are served. */
     const struct keydir_entry *guess;
     uint16_t guess_space;

@@ -1,0 +1,60 @@
+#include "node/shard/thrift.h"
+
+#include "node/core_inner.h"
+
+void thrift_turn(struct shard *shard)
+{
+    if (!shard_ready(shard)) return;
+    for (uint32_t i = 0; i < shard->peers->count; i++) {
+        const struct peer *peer = &shard->peers->list[i];
+        struct thrift_peer *known = &shard->thrift.peers[i];
+        if (!peer_exists(peer)) continue;
+        const uint64_t match = replica_match(shard->replica, peer->identity.node_id);
+        if (match != known->match) known->turn = shard->core->stats.turns_total;
+        known->match = match;
+    }
+}
+
+static bool is_quicker(const struct thrift_peer *one, const struct thrift_peer *other)
+{
+    if (one->match != other->match) return one->match > other->match;
+    return one->turn != other->turn ? one->turn < other->turn : one < other;
+}
+
+/* The leader and quicker ones than the peer at @place are a majority. */
+static bool is_spare(const struct shard *shard, uint64_t place)
+{
+    uint32_t voter_count = 1;
+    uint32_t quicker_count = 0;
+    for (uint32_t i = 0; i < shard->peers->count; i++) {
+        const struct peer *peer = &shard->peers->list[i];
+        if (!peer_exists(peer) || peer->votes == 0) continue;
+        voter_count++;
+        if (peer->is_connected && is_quicker(&shard->thrift.peers[i], &shard->thrift.peers[place]))
+            quicker_count++;
+    }
+    return quicker_count >= voter_count / 2;
+}
+
+static bool may_wait(const struct shard *shard, const struct peer *peer)
+{
+    if (peer->entries_size != peer->out.size || peer->out.size > THRIFT_SIZE_MAX) return false;
+    if (!gather_is_short(&shard->gather, shard->core->now_ms)) return false;
+    if (shard->core->stage != CORE_RUNNING || shard->replica == NULL || !shard_ready(shard)) return false;
+    return store_persisted_index(shard->store) >= replica_committed(shard->replica) &&
+           is_spare(shard, (uint64_t)(peer - shard->peers->list));
+}
+
+bool thrift_holds(struct shard *shard, struct peer *peer)
+{
+    struct thrift *thrift = &shard->thrift;
+    struct thrift_peer *known = &thrift->peers[peer - shard->peers->list];
+    if ((known->until_ms != 0 && shard->core->now_ms >= known->until_ms) || !may_wait(shard, peer)) {
+        known->until_ms = 0;
+        peer->entries_size = 0;
+        return false;
+    }
+    if (known->until_ms == 0) thrift->held_count++;
+    known->until_ms = thrift->until_ms = (shard->core->now_ms / THRIFT_MS + 1) * THRIFT_MS;
+    return true;
+}
