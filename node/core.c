@@ -523,7 +523,9 @@ static void pass_on(struct core *core)
     readindex_turn(core);
     shard_end(&core->shard, core->now_ms);
     if (core->tracking.own_open > 0) tracking_proposed(core);
-    if (core->shard.batch_count != core->stages.batch_count) stages_proposed(core);
+    if (core->shard.batch_count == core->stages.batch_count) return;
+    stages_proposed(core);
+    flush_peers(core); /* Their disks are further away than ours. */
 }
 
 /* What clients are told unasked. */
