@@ -13,7 +13,7 @@
 #define PAUSE_TIMES 3u /* as long as the step took: the device has that time for others */
 #define LEASE_TRIES 16u
 
-/* The system grants a lease for writing only to who alone has a file open. Our own map of it may take a moment to go. */
+/* The system grants a lease for writing only to who alone has a file open. Our map of it may take a moment to go. */
 static bool is_ours_alone(int handle)
 {
     /* A lease that is broken sends a signal, and SIGIO would end the process. */

@@ -13,8 +13,8 @@
 
 struct io_uring;
 
-/* Gives a ring for so many @entries that has worked once. NULL: the system has none for us, and errno says why. A seccomp filter that
- * kills for io_uring kills only a child. */
+/* Gives a ring for so many @entries that has worked once. NULL: the system has none for us, and errno says why. A
+ * seccomp filter that kills for io_uring kills only a child. */
 struct io_uring *host_ring_create(uint32_t entries);
 /* Whether the file system of @folder is known to honour RWF_DSYNC, on which a write through the ring relies. */
 bool host_ring_syncs(int folder);

@@ -40,7 +40,8 @@ static bool may_wait(const struct shard *shard, const struct peer *peer)
 {
     if (peer->entries_size != peer->out.size || peer->out.size > THRIFT_SIZE_MAX) return false;
     if (!gather_is_short(&shard->gather, shard->core->now_ms)) return false;
-    if (shard->core->stage != CORE_RUNNING || shard->replica == NULL || !shard_ready(shard)) return false;
+    if (shard->core->stage != CORE_RUNNING || shard->replica == NULL || !shard_ready(shard))
+        return false;
     return store_persisted_index(shard->store) >= replica_committed(shard->replica) &&
            is_spare(shard, (uint64_t)(peer - shard->peers->list));
 }
@@ -49,7 +50,8 @@ bool thrift_holds(struct shard *shard, struct peer *peer)
 {
     struct thrift *thrift = &shard->thrift;
     struct thrift_peer *known = &thrift->peers[peer - shard->peers->list];
-    if ((known->until_ms != 0 && shard->core->now_ms >= known->until_ms) || !may_wait(shard, peer)) {
+    if ((known->until_ms != 0 && shard->core->now_ms >= known->until_ms) ||
+        !may_wait(shard, peer)) {
         known->until_ms = 0;
         peer->entries_size = 0;
         return false;

@@ -15,6 +15,8 @@ CACHED_KEYS = 64
 GOAL_TIMES = 2
 COLD_SHARE_MIN = 0.9  # of the bytes of cold values, that the device must have been asked for
 ALONE, CACHED, FEW, MANY = "nothing", "cached reads", "1 cold reader", "16 cold readers"
+PACED_RATE = 500
+PACED = f"{PACED_RATE} cold reads a second"
 
 
 def evict(directory):
@@ -56,6 +58,7 @@ def measure(run, figures):
 
     for number in run.rounds:
         read_hot(number, ALONE)
+        read_hot(number, PACED, **cold, connections=16, rate=PACED_RATE)
         read_hot(number, FEW, **cold, connections=1)
         rate = read_hot(number, MANY, **cold, connections=16)["rate"]
         # As much work for the processors, and none for the disk.
@@ -75,15 +78,15 @@ def tell(figures, report):
                 f"{device_share(beside) * VALUE_SIZE / 1024:.1f}"] if beside != ALONE else [""] * 4
 
     report.say(f"The node has {figures['keys']:,} keys in {size_text(figures['disk_bytes'])} of files.")
-    report.table(["hot reads beside", "p50 ms", "p99 ms", "p99.9 ms", "other reads/s", "their p50 ms", "their p99 ms",
-                  "KiB from the disk for each"],
+    report.table(["hot reads beside", "p50 ms", "p99 ms", "p99.9 ms", "stolen", "other reads/s", "their p50 ms",
+                  "their p99 ms", "KiB from the disk for each"],
                  [[beside, *(ms(middle(some, field)) for field in ("p50_ms", "p99_ms", "p999_ms")),
-                   *other_cells(beside)]
+                   f"{middle(some, 'stolen'):.0%}", *other_cells(beside)]
                   for beside, some in runs.items()])
     share = min(device_share(FEW), device_share(MANY))
     report.goal(f"cold reads are cold: at least {COLD_SHARE_MIN} of their bytes come from the disk", f"{share:.2f}",
                 share >= COLD_SHARE_MIN)
-    for beside in (FEW, MANY):
+    for beside in (PACED, FEW, MANY):
         times = ratio(runs[beside], runs[ALONE], "p99_ms")
         report.goal(f"beside {beside} p99 of hot reads is at most {GOAL_TIMES} times that alone", f"{times:.2f}",
                     times <= GOAL_TIMES)

@@ -41,6 +41,18 @@ def drain(sock):
     return total
 
 
+def stolen_ticks() -> tuple[int, int]:
+    """Ticks so far in which the host of a virtual machine withheld a processor that had work, and all ticks."""
+    with open("/proc/stat", encoding="ascii") as file:
+        ticks = [int(word) for word in file.readline().split()[1:9]]
+    return ticks[7], sum(ticks)
+
+
+def stolen_since(before: tuple[int, int]) -> float:
+    stolen, whole = (now - then for now, then in zip(stolen_ticks(), before))
+    return stolen / whole if whole else 0
+
+
 def loopback(seconds):
     """Of one TCP connection."""
     block = os.urandom(BLOCK_SIZE)

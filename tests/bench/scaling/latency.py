@@ -51,7 +51,7 @@ def tell(figures, report):
     def cells(some):
         mark = f" ({lagging(some)} behind)" if lagging(some) else ""
         return [f"{middle(some, 'rate'):,.0f}{mark}", f"{ms(middle(some, 'p50_ms'))} / {ms(middle(some, 'p99_ms'))}",
-                f"{times(some):.1f}"]
+                f"{times(some):.1f}", f"{middle(some, 'stolen'):.0%}"]
 
     rows, panels = [], []
     for operation in OPERATIONS:
@@ -73,5 +73,5 @@ def tell(figures, report):
                  colour=colour, is_dashed=percentile == "p99")
             for colour, name in enumerate(NAMES) for percentile in ("p50", "p99")]))
     report.table(["request", "of the peak", *(head for name in NAMES for head in
-                                              (f"{name}, requests/s", "p50 / p99 ms", "p99 ÷ p50"))], rows)
+                                              (f"{name}, requests/s", "p50 / p99 ms", "p99 ÷ p50", "stolen"))], rows)
     report.plot("Latency by the rate of an open loop", panels)

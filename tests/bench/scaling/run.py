@@ -11,6 +11,7 @@ import tempfile
 
 from systems import Failed
 
+from .hardware import stolen_since, stolen_ticks
 from .report import size_text
 from .servers import TIED, Cluster, Redis, info
 
@@ -114,6 +115,7 @@ class Run(contextlib.ExitStack):
         self.callback(process.wait)
         self.callback(process.kill)
         process.system, process.port, process.files = system, port, (output, errors)
+        process.ticks = stolen_ticks()
         return process
 
     def end(self, process):
@@ -127,6 +129,7 @@ class Run(contextlib.ExitStack):
             result = json.loads(output)
         except ValueError:
             raise Failed(errors.strip() or f"kvbench ended with code {process.returncode} and no result") from None
+        result["stolen"] = stolen_since(process.ticks)
         result["trouble"] = (result["first_error"] or "an error" if result["errors"] else
                              "a key without a value" if result["misses"] else
                              "the time limit" if result["timed_out"] else

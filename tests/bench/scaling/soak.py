@@ -173,10 +173,10 @@ def tell(figures, report):
         longest = timeline[-1]["wait_ms"] = load["max_ms"]
     pauses = pauses_of(timeline)
     report.table(["seconds", "requests/s", "p50 ms", "p99 ms", "p99.9 ms", "longest wait, ms",
-                  "kvbench's own longest lag, ms"],
+                  "kvbench's own longest lag, ms", "stolen"],
                  [[f"{load['seconds']:.0f}", f"{load['rate']:,.0f}",
                    *(ms(load[field]) for field in ("p50_ms", "p99_ms", "p999_ms")),
-                   ms(longest), ms(load["generator_lag_ms"])]], texts=())
+                   ms(longest), ms(load["generator_lag_ms"]), f"{load['stolen']:.0%}"]], texts=())
     grown = {field: growth(samples[0], samples[-1], field) for field in SAMPLED if field != "raft_role"}
     report.table(["`INFO` grew by", *samples[0]["nodes"]], [
         [f"`{field}`", *(size_text(count) if "bytes" in field else f"{count:,}" for count in grown[field])]
