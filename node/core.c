@@ -318,6 +318,7 @@ static APART void fill(struct core *core, struct peer *peer)
 
 APART void core_flush_peer(struct core *core, struct peer *peer)
 {
+    peer->entries_size = 0;
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
         if (peer->uses_lanes) fill(core, peer);
         const uint64_t size = peer_queued(peer);

@@ -20,6 +20,7 @@
 #include "storage/base/mem.h"
 
 #define PATH_SIZE 256u /* names of ours, relative to the data directory */
+#define RECLAIM_SPACE_MIN (256u * MIB)
 #define TEMPORARY ".tmp"
 #define OPEN_FLAGS                                                                                 \
     (O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK) /* a pipe in a file's place must not block */
@@ -498,7 +499,16 @@ static enum err read_op(struct host_disk *disk, const struct disk_op *op)
     return err;
 }
 
-/* What the bulk lane removes is in no hurry. */
+/* The loop waits for the lane, or writes may wait for space. */
+static bool is_removal_urgent(void *context)
+{
+    struct host_disk *disk = context;
+    uint64_t available = 0;
+    return host_lanes_is_awaited(&disk->lanes, DISK_LANE_BULK) ||
+           disk_space(disk, &available) != OK || available < RECLAIM_SPACE_MIN;
+}
+
+/* What the bulk lane removes is mostly in no hurry. */
 static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
 {
     check_name(op->name);
@@ -507,7 +517,7 @@ static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
                            : -1;
     const enum err err = disk_remove(disk, op->name);
     if (handle < 0) return err;
-    if (err == OK) host_reclaim(handle);
+    if (err == OK) host_reclaim(handle, is_removal_urgent, disk);
     (void)close(handle);
     return err;
 }

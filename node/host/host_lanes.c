@@ -144,6 +144,15 @@ void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op)
     }
 }
 
+bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which)
+{
+    struct host_lane *lane = &lanes->list[which];
+    (void)pthread_mutex_lock(&lane->mutex);
+    const bool is_awaited = lane->is_awaited;
+    (void)pthread_mutex_unlock(&lane->mutex);
+    return is_awaited;
+}
+
 static void on_bell(uv_poll_t *poll, int status, int events)
 {
     struct host_lanes *lanes = poll->data;

@@ -59,6 +59,8 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_wat
 /* As submit() and wait() of struct disk. */
 void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op);
 void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op);
+/* The loop sleeps in host_lanes_wait() for an operation of this lane. Any thread may ask. */
+bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which);
 /* The loop does not sleep before it has run once more. Any thread may call this. */
 void host_lanes_wake(struct host_lanes *lanes);
 /* Finishes and reports what was submitted, and ends the threads. The loop has to run once more. */

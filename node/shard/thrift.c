@@ -53,7 +53,6 @@ bool thrift_holds(struct shard *shard, struct peer *peer)
     if ((known->until_ms != 0 && shard->core->now_ms >= known->until_ms) ||
         !may_wait(shard, peer)) {
         known->until_ms = 0;
-        peer->entries_size = 0;
         return false;
     }
     if (known->until_ms == 0) thrift->held_count++;

@@ -13,7 +13,8 @@ from .report import ms, size_text
 from .run import say
 from .servers import PATIENCE_S, ask, info
 
-SECONDS = 640
+SECONDS = 680
+REST_S = 40  # Under a virtual machine the host writes back what the filling has left it some 30 s later.
 NODES = 3
 RATE, EXPIRING_RATE = 10_000, 1000
 GOAL_MS = 50
@@ -72,6 +73,7 @@ def measure(run, figures):
     cluster = run.cluster(NODES, "--retention", f"{run.scaled(2**16, 64)}kb", *blame.OPTIONS)
     run.fill(cluster, keys=keys)
     cluster.settle(run.seconds(10))
+    time.sleep(run.seconds(REST_S))
     voters = {name: port for (name, _), port in zip(cluster.processes, cluster.ports)}
     wait_for(lambda: all(info(port)["log_first_index"] > 1 for port in voters.values()), PATIENCE_S,
              "the nodes keep all of their log, so none would send a snapshot")
