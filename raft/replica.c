@@ -76,8 +76,8 @@ APART enum err replica_submit(struct replica *replica, struct buf *record, bool 
     if (replica->uncommitted_size >= REPLICA_UNCOMMITTED_SIZE_MAX) return ERR_FULL;
     /* On a full disk what does not fit in the log waits, or it would stand before the deletes that make
      * space. */
-    const bool fits = store_room(store) >= record->size + SEGMENT_BLOCK_SIZE;
-    if (store_nospace(store) && !fits) return ERR_FULL;
+    if (store_nospace(store) && store_room(store) < record->size + SEGMENT_BLOCK_SIZE)
+        return ERR_FULL;
 
     const uint64_t payload_size = record->size - RECORD_HEADER_SIZE;
     const uint64_t last_stamp = store_last_stamp(store);

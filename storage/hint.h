@@ -64,7 +64,8 @@ static inline struct hint_entry hint_entry_of(const struct effect *effect, uint6
                                .revision = revision,
                                .expiry_ms = effect->expiry_ms,
                                .key = effect->key,
-                               .value = effect->value};
+                               .value = effect->value,
+                               .hash = 0};
 }
 /* Of a put, for keydir_put(). */
 static inline uint32_t hint_keydir_flags(const struct hint_entry *entry)

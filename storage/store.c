@@ -272,12 +272,23 @@ const uint8_t *store_databases(const struct store *store)
     return store->databases;
 }
 
+/* All segments but the active one are sealed, and nobody wants a manifest: sealing would search for work in vain. */
+static bool is_sealing_idle(const struct store *store)
+{
+    const struct log *log = &store->log;
+    const struct store_seal *seal = &store->seal;
+    const uint32_t count = log->segments_count - (log->active != NULL ? 1 : 0);
+    if (seal->state != STORE_SEAL_IDLE || seal->is_refused) return false;
+    if (store->compact.state == COMPACT_READY || store->is_released) return false;
+    return count == 0 || log->segments[count - 1]->state == LOG_SEGMENT_SEALED;
+}
+
 void store_turn(struct store *store, uint64_t now_ms)
 {
     if (store->log.stopped) return;
     log_turn(&store->log, now_ms);
     if (log_nospace(&store->log)) install_forget(&store->install);
-    store_seal_turn(store, now_ms);
+    if (log_nospace(&store->log) || !is_sealing_idle(store)) store_seal_turn(store, now_ms);
     store_repair_turn(store, now_ms);
     store_compact_turn(store, now_ms);
     store_scrub_turn(store, now_ms);
@@ -293,7 +304,7 @@ uint64_t store_deadline(struct store *store)
     if (store->log.stopped) return UINT64_MAX;
     if (store->is_burying) return 0; /* What a FLUSH left is given back a little in each turn. */
     const uint64_t log = log_deadline(&store->log);
-    const uint64_t seal = store_seal_deadline(store);
+    const uint64_t seal = is_sealing_idle(store) ? UINT64_MAX : store_seal_deadline(store);
     const uint64_t compact = store_compact_deadline(store);
     const uint64_t tidy = store_tidy_deadline(store);
     const uint64_t repair = store_repair_deadline(store);
@@ -430,4 +441,5 @@ void store_check(const struct store *store)
         if (i > 0) CHECK(store->growths[i - 1].number < store->growths[i].number);
     }
     if (store->seal.is_done) CHECK(store->seal.state != STORE_SEAL_IDLE);
+    if (is_sealing_idle(store)) CHECK(store_seal_deadline(store) == UINT64_MAX);
 }
