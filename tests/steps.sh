@@ -206,7 +206,11 @@ check_lint_changed() {
         git ls-files --others --exclude-standard -- "${product[@]}"
     )
     [ -n "$files" ] || { echo 'no source has changed' && return 0; }
-    lint build/release "$files"
+    # Without the flags of deploy/cmake/lto.cmake that clang refuses.
+    mkdir -p build/release/lint
+    sed 's/ -ffat-lto-objects//; s/ -mstringop-strategy=libcall//' build/release/compile_commands.json \
+        >build/release/lint/compile_commands.json
+    lint build/release/lint "$files"
 }
 
 # lint BUILD FILES [OPTION...]: clang-tidy with the compile commands of a build.
