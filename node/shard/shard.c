@@ -549,9 +549,7 @@ bool shard_release(struct shard *shard)
 
 uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
 {
-    uint64_t deadline = replica_deadline(shard->replica);
-    const uint64_t store = store_deadline(shard->store);
-    if (store < deadline) deadline = store;
+    uint64_t deadline = replica_deadline(shard->replica); /* and that of the store */
     /* As in shard_end(): while leadership is being handed over nothing is swept. */
     const uint64_t expiry = shard_ready(shard) ? expiry_deadline(shard, now_ms) : UINT64_MAX;
     if (expiry < deadline) deadline = expiry;

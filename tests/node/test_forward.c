@@ -291,6 +291,7 @@ TEST(forward, what_has_expired_for_the_leader_is_gone_for_who_asks_another_node)
         (void)snprintf(line, sizeof line, "SET %c 1 PX 500\r\n", key);
         say(&trio, 0, line);
     }
+    trio_run(&trio, 10);
     EXPECT_TRUE(strncmp(trio_ask(&trio, 1, "KV.GET f\r\n", 100), "*3\r\n$1\r\n1\r\n:", 12) == 0);
     trio.members[0].core->shard.expiry.sweep_ms = UINT64_MAX;
     trio_run(&trio, 600);

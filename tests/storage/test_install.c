@@ -223,7 +223,7 @@ TEST(install, what_is_received_is_synced_bit_by_bit)
     EXPECT_EQ(install_begin(), OK);
     EXPECT_EQ(ship_all(256 * KIB), OK);
     EXPECT_EQ(store_install_finish(target.store), OK);
-    EXPECT_TRUE(unsynced_peak > MIB);
+    EXPECT_TRUE(unsynced_peak > DISK_UNSYNCED_MAX / 2);
     EXPECT_TRUE(unsynced_peak <= DISK_UNSYNCED_MAX + MIB);
     end();
 }
