@@ -151,11 +151,19 @@ static bool has_sound_voter(const struct replica *replica,
     return false;
 }
 
+/* While nothing is written, one that is down has as much of the log as any other. */
+static bool is_in_reach(const struct replica *replica, const struct peer *peer)
+{
+    return peer != NULL && peer->is_connected &&
+           peer->heard_ms + 3 * replica->config.heartbeat_ms >= replica->now_ms;
+}
+
 RARE enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
 {
     struct guard_configuration members;
     uint64_t target = 0;
     uint64_t best = 0;
+    bool is_best_in_reach = false;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
     if (!is_leader(replica)) return ERR_NOT_LEADER;
     if (!replica_ready(replica)) return ERR_AGAIN;
@@ -169,7 +177,10 @@ RARE enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t no
         if (peer != NULL && peer->damaged && id == 0 && has_sound_voter(replica, &members))
             continue;
         const uint64_t match = replica_match(replica, member->id);
-        if (target != 0 && match <= best) continue;
+        const bool is_near = is_in_reach(replica, peer);
+        const bool is_better = is_near != is_best_in_reach ? is_near : match > best;
+        if (target != 0 && !is_better) continue;
+        is_best_in_reach = is_near;
         target = member->id;
         best = match;
     }

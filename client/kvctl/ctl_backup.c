@@ -432,7 +432,8 @@ static enum job_result back_up(struct job *job)
         if (result == JOB_OTHER || try % 4 == 3) node->is_bad = true;
         /* The trouble that ends it all is said below. */
         const bool is_last = try + 1 == TRIES_MAX || next_node(job) == NULL;
-        if (!job->ctl->json && !is_last) (void)fprintf(stderr, "kvctl: %s\n", job->trouble);
+        if (!job->ctl->json && !is_last)
+            (void)fprintf(stderr, "kvctl: %s (the save is tried again)\n", job->trouble);
         const struct timespec pause = {.tv_sec = 0, .tv_nsec = PAUSE_MS * 1000000L};
         if (result == JOB_AGAIN) (void)nanosleep(&pause, NULL);
     }

@@ -119,6 +119,7 @@ static void look_at_node(struct figures *figures)
     node->time_us = shard->now.wall_ms * 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
+    node->is_short = gather_is_short(&shard->gather, core->now_ms);
     node->has_workers = core->config->io_threads > 1;
     node->io_threads = node->has_workers ? core->config->io_threads : 1;
     node->clients_max = sessions_max(core);

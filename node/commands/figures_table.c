@@ -424,6 +424,8 @@ static const struct figure stats[] = {
              .help = "Commands that this node carried out and that changed keys.")},
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands that this node carried out and that changed none.")},
+    {GAUGE(.info = "short_of_processors", NODE(is_short),
+           .help = "1 for a minute after the node was kept from running for 20 ms of a second.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.gather.held_count),
              .help = "Entries that waited a millisecond for more writes, because the node was "
                      "short of processors.")},

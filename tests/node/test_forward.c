@@ -205,6 +205,20 @@ TEST(forward, who_asks_for_a_transfer_is_not_told_that_it_failed_because_it_happ
     }
 }
 
+TEST(forward, leader_that_stops_hands_over_to_a_follower_that_answers)
+{
+    for (int down = 1; down < NODES; down++) {
+        struct trio trio;
+        trio_open(&trio);
+        trio.members[down].is_frozen = true;
+        trio_run(&trio, 300);
+        core_stop(trio.members[0].core, trio.now_ms);
+        trio_run(&trio, 100);
+        EXPECT_TRUE(shard_ready(&trio.members[NODES - down].core->shard));
+        trio_close(&trio);
+    }
+}
+
 TEST(forward, many_modest_clients_of_one_follower_do_not_overfill_the_connection)
 {
     struct trio trio;
