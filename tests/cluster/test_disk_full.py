@@ -9,6 +9,7 @@ import unittest
 
 import data
 import harness
+from certs import figure
 from harness import SMALL, Cluster, Mount, ReplyError, wait_until
 from history import Load
 from test_damage import flip, shard
@@ -89,6 +90,9 @@ class OneNode(unittest.TestCase):
             mount.balloon(0)
             node.start().wait_serving()
             data.verify(node, "full", written, 16_000)
+            # A kill ahead of the last durable mark costs a segment, whose space comes back a moment later.
+            room_min = 5 * (256 << 10) // 4
+            wait_until("there is room for deletes", lambda: figure(node, "disk_room_bytes") >= room_min, 20)
             self.assertEqual(1, node.call("DEL", data.key("early", 20)))
             mount.burst()
             wait_until("writes are taken again", lambda: not refused(node), 10)
