@@ -132,7 +132,7 @@ void host_append_start(struct host_append *append, struct host_lanes *lanes,
         .files = files,
         .is_prewriting = is_prewriting,
         /* The few groups of a start do not show yet what is going to come. */
-        .mean_size = 4 * (uint64_t)HOST_APPEND_SMALL_SIZE,
+        .mean_size = 4 * (uint64_t)HOST_APPEND_MEAN_SIZE,
         .ring = ring,
     };
     if (ring == NULL) return;

@@ -163,16 +163,16 @@ TEST(host_append, failed_and_short_writes_are_never_taken_for_done)
 
 TEST(host_append, zeros_go_ahead_of_small_groups_once_and_only_over_what_is_unused)
 {
-    const uint64_t end = 12 * BLOCK + HOST_APPEND_ZEROS_SIZE;
+    const uint64_t end = 13 * BLOCK + HOST_APPEND_ZEROS_SIZE;
     start(CONFIG_DISK_AUTO, true);
-    for (uint64_t at = 0; at < 12 * BLOCK; at += BLOCK) {
+    for (uint64_t at = 0; at < 13 * BLOCK; at += BLOCK) {
         EXPECT_EQ(byte_at(at), 'x'); /* not before it is seen that groups are small */
         EXPECT_EQ(append(at, BLOCK, FILE_SIZE - at - BLOCK), OK);
     }
-    EXPECT_EQ(byte_at(12 * BLOCK - 1), 'g');
-    EXPECT_EQ(byte_at(12 * BLOCK), 0);
+    EXPECT_EQ(byte_at(13 * BLOCK - 1), 'g');
+    EXPECT_EQ(byte_at(13 * BLOCK), 0);
     EXPECT_EQ(byte_at(end - 1), 0);
-    EXPECT_EQ(append(12 * BLOCK, BLOCK, FILE_SIZE - 13 * BLOCK), OK);
+    EXPECT_EQ(append(13 * BLOCK, BLOCK, FILE_SIZE - 14 * BLOCK), OK);
     EXPECT_EQ(byte_at(end), 'x');
     /* As in another file, which is almost full. */
     EXPECT_EQ(append(end, BLOCK, 2 * BLOCK), OK);
