@@ -23,6 +23,8 @@
 #define UNMAP_SIZE (2u * MIB) /* at a time: meanwhile the loop cannot get memory from the system */
 #define LOOK_MS 2u            /* So few reads a second do not wait 64 times, either. */
 #define MEMORY_TIMES 4u
+#define WARY_AGAIN_TIMES                                                                           \
+    2u /* Within so many times its length behind a wary time, the next is twice as long. */
 
 /* What is believed of SPAN_PAGES pages, a bit for each. */
 struct span {
@@ -160,7 +162,14 @@ static bool copy(void *to, const uint8_t *from, uint64_t size)
 
 static void be_wary(struct host_maps *maps)
 {
-    maps->wary_until_ms = uv_now(maps->loop) + HOST_MAPS_WARY_MS;
+    const uint64_t now_ms = uv_now(maps->loop);
+    if (now_ms >= maps->wary_until_ms + WARY_AGAIN_TIMES * maps->wary_ms) {
+        maps->wary_ms = HOST_MAPS_WARY_MS_MIN;
+    } else if (now_ms >= maps->wary_until_ms) {
+        maps->wary_ms = 2 * maps->wary_ms < HOST_MAPS_WARY_MS ? 2 * maps->wary_ms
+                                                              : HOST_MAPS_WARY_MS;
+    }
+    maps->wary_until_ms = now_ms + maps->wary_ms;
 }
 
 static uint64_t major_faults(void)

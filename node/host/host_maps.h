@@ -6,7 +6,8 @@
  * The same thread unmaps files.
  *
  * The system may drop a page that is believed to be cached. When the loop has waited for a page, or a copy has met
- * SIGBUS, the maps become *wary*: reads are preadv2() with RWF_NOWAIT, until no belief was wrong for HOST_MAPS_WARY_MS.
+ * SIGBUS, the maps become *wary*: reads are preadv2() with RWF_NOWAIT, until no belief was wrong for a while.
+ * That while doubles when it happens again soon, since a system drops a page now and then with memory to spare, too.
  * So are reads of files that are not mapped. docs/decisions/0013-values-through-maps.md has the reasons.
  *
  * All functions are for the thread that called host_maps_init(), but for host_maps_forget(). */
@@ -22,7 +23,8 @@
 #include "node/host/host_files.h"
 
 #define HOST_MAPS_BELIEF_MS 4000u
-#define HOST_MAPS_WARY_MS 10000u
+#define HOST_MAPS_WARY_MS_MIN 50u
+#define HOST_MAPS_WARY_MS 10000u         /* at most */
 #define HOST_MAPS_COPY_MAX (20u * 1024u) /* For more, a system call costs less than page faults. */
 #define HOST_MAPS_COPIES_UNCHECKED                                                                 \
     64u                            /* between two looks whether the loop has waited for a page */
@@ -47,6 +49,7 @@ struct host_maps {
     uint64_t look_ms;     /* or until then */
     uint64_t faults;      /* major ones of the owner, at the last look */
     uint64_t wary_until_ms;
+    uint64_t wary_ms;                         /* how long the last wary time was to last */
     struct slice hinted[HOST_MAPS_HINTS_MAX]; /* cached, and not prefetched yet */
     uint32_t hinted_count;
 

@@ -206,6 +206,36 @@ TEST(host_maps, a_file_that_is_cut_under_its_map_is_no_crash)
     stop(&f);
 }
 
+/* Lets @ms pass and a copy fail. Returns for how long that makes them wary. */
+static uint64_t wary_ms_after(struct fixture *f, uint64_t ms)
+{
+    const uint64_t until_ms = f->maps.wary_until_ms;
+    const uint64_t wary_ms = f->maps.wary_ms;
+    f->loop.time += ms;
+    fill(f, 0);
+    EXPECT_EQ(read_trusting(f, SIZE / 2, 300), OK);
+    f->maps.wary_until_ms = until_ms; /* A wait for a page of this program is not to count. */
+    f->maps.wary_ms = wary_ms;
+    EXPECT_EQ(ftruncate(f->handle, 0), 0);
+    EXPECT_EQ(read_now(f, SIZE / 2, 300), ERR_AGAIN);
+    return f->maps.wary_until_ms - uv_now(&f->loop);
+}
+
+TEST(host_maps, they_are_wary_for_longer_when_it_happens_again_soon)
+{
+    struct fixture f;
+    start(&f, SIZE);
+    uint64_t ms = wary_ms_after(&f, 4 * (uint64_t)HOST_MAPS_WARY_MS);
+    EXPECT_EQ(ms, HOST_MAPS_WARY_MS_MIN);
+    while (2 * ms < HOST_MAPS_WARY_MS) {
+        EXPECT_EQ(wary_ms_after(&f, ms + 1), 2 * ms);
+        ms *= 2;
+    }
+    EXPECT_EQ(wary_ms_after(&f, ms + 1), HOST_MAPS_WARY_MS);
+    EXPECT_EQ(wary_ms_after(&f, 4 * (uint64_t)HOST_MAPS_WARY_MS), HOST_MAPS_WARY_MS_MIN);
+    stop(&f);
+}
+
 TEST(host_maps, what_is_not_cached_is_requested_and_not_waited_for)
 {
     struct fixture f;
