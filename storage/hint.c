@@ -321,3 +321,12 @@ enum err hint_reader_some(struct hint_reader *reader, struct hint_entry *entries
     } while (*count < max && reader->chunk_count > 0); /* They borrow from one chunk. */
     return OK;
 }
+
+uint32_t hint_reader_peek(const struct hint_reader *reader, struct hint_entry *entries,
+                          uint32_t max)
+{
+    struct hint_reader ahead = *reader; /* Within a chunk it changes nothing that it points at. */
+    uint32_t count = 0;
+    if (ahead.chunk_count > 0) (void)hint_reader_some(&ahead, entries, max, &count);
+    return count;
+}

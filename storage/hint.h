@@ -152,5 +152,9 @@ enum err hint_reader_next(struct hint_reader *reader, struct hint_entry *entry);
  * borrowed until the next call. */
 enum err hint_reader_some(struct hint_reader *reader, struct hint_entry *entries, uint32_t max,
                           uint32_t *count);
+/* As hint_reader_some(), but the entries stay to be read, and nothing is read from the disk for them: it may give none.
+ * Returns how many. */
+uint32_t hint_reader_peek(const struct hint_reader *reader, struct hint_entry *entries,
+                          uint32_t max);
 
 #endif

@@ -104,7 +104,7 @@ static inline struct keydir_info keydir_info(const struct keydir_entry *entry)
 }
 /* Begins to load what looking up each of @keys will read, at most KEYDIR_WARM_MAX of them: worth it before as
  * many look-ups or changes, whose cache misses then overlap. Changes nothing. @hashes: for keydir_put_hashed(). */
-#define KEYDIR_WARM_MAX 16u
+#define KEYDIR_WARM_MAX 32u
 void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count,
                  uint64_t *hashes);
 /* The same, and @guesses receives for each key what nearly always is its entry, or NULL: no key is compared. */

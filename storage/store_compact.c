@@ -321,6 +321,7 @@ static void switch_step(struct store *store)
     struct store_compact *job = &store->compact;
     struct hint_entry entry;
     for (uint32_t i = 0; i < COMPACT_STEP_ENTRIES; i++) {
+        store_compact_warm(store, i);
         const enum err err = job->has_table ? hint_reader_next(&job->reader, &entry)
                                             : ERR_NOT_FOUND;
         if (err == ERR_NOT_FOUND) {

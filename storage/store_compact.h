@@ -145,6 +145,9 @@ enum err store_compact_work(struct store *store);
 /* Looks at the result of the operation that is complete. */
 enum err store_compact_result(struct store *store);
 
+/* Before each effect of the hint that is looked up, the @step-th of this slice: lets the cache misses of several overlap. */
+void store_compact_warm(struct store *store, uint32_t step);
+
 /* Item @at of those on their way. */
 struct compact_item store_compact_item(const struct store_compact *job, uint64_t at);
 struct slice store_compact_key(const struct store_compact *job, const struct compact_item *item);

@@ -75,6 +75,14 @@ static enum err effect_next(struct store *store, const struct log_file *file,
     return err;
 }
 
+void store_compact_warm(struct store *store, uint32_t step)
+{
+    struct store_compact *job = &store->compact;
+    struct hint_entry entries[KEYDIR_WARM_MAX];
+    if (step % KEYDIR_WARM_MAX != 0 || !job->is_open) return;
+    spaces_warm(&store->spaces, entries, hint_reader_peek(&job->reader, entries, KEYDIR_WARM_MAX));
+}
+
 static enum err piece_taken(struct store *store)
 {
     struct store_compact *job = &store->compact;
@@ -294,6 +302,7 @@ static enum err decide(struct store *store)
             job->state = COMPACT_FINISH;
             return OK;
         }
+        store_compact_warm(store, i);
         const enum err err = effect_next(store, &job->inputs[job->at], &entry);
         if (err == ERR_AGAIN) return OK;
         if (err == ERR_NOT_FOUND && item_count(job) > 0) {

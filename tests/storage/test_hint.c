@@ -92,6 +92,37 @@ static enum err read_all(struct sim_disk *disk, const struct hint_segment *wante
     return err;
 }
 
+TEST(hint, a_peek_gives_the_next_entries_and_leaves_them)
+{
+    const uint32_t count = 2000;
+    uint8_t *bytes = random_bytes(KEY_SIZE_MAX + 1024);
+    struct buf file = make(count, bytes);
+    struct hint_reader reader;
+    struct hint_entry ahead[4];
+    uint32_t peeked = 0;
+    uint32_t empty_count = 0;
+    EXPECT_EQ(hint_reader_begin(&reader, &segment, file.size, buf_slice(&file)), OK);
+    for (uint32_t i = 0; i < count; i++) {
+        const uint32_t some = hint_reader_peek(&reader, ahead, 4);
+        for (uint32_t k = 0; k < some; k++) {
+            const struct hint_entry wanted = entry_of(i + k, bytes);
+            expect_entry(&ahead[k], &wanted);
+        }
+        peeked += some;
+        empty_count += some == 0;
+        const struct hint_entry wanted = entry_of(i, bytes);
+        EXPECT_EQ(hint_reader_next(&reader, &ahead[0]), OK);
+        expect_entry(&ahead[0], &wanted);
+    }
+    EXPECT_LT(3 * count, peeked);
+    EXPECT_LT(1, empty_count); /* before each chunk */
+    EXPECT_EQ(hint_reader_peek(&reader, ahead, 4), 0);
+    EXPECT_EQ(hint_reader_next(&reader, &ahead[0]), ERR_NOT_FOUND);
+    hint_reader_close(&reader);
+    buf_close(&file);
+    mem_free(bytes);
+}
+
 TEST(hint, what_was_added_is_read_in_order)
 {
     uint8_t *bytes = random_bytes(KEY_SIZE_MAX + 1024);
