@@ -393,18 +393,29 @@ static __attribute__((noinline)) enum err read_by_call(struct host_maps *maps,
     return code == EIO ? ERR_IO : ERR_AGAIN;
 }
 
-/* A prefetch never faults, but it waits for the address of its page. Only in a tight loop do those waits overlap. */
-static void prefetch_hinted(struct host_maps *maps)
+/* What is cached is prefetched, the rest is wished for. */
+static void follow_hints(struct host_maps *maps)
 {
-    for (uint32_t i = 0; i < maps->hinted_count; i++) __builtin_prefetch(maps->hinted[i].data);
-    for (uint32_t i = 0; i < maps->hinted_count; i++) disk_warm_memory(maps->hinted[i]);
+    struct slice cached[HOST_MAPS_HINTS_MAX];
+    uint32_t count = 0;
+    const uint64_t now_ms = uv_now(maps->loop);
+    for (uint32_t i = 0; i < maps->hinted_count; i++) {
+        const struct host_maps_hint *hint = &maps->hinted[i];
+        struct host_map *map = &maps->list[hint->file];
+        if (hint->offset + hint->size > map->size) continue; /* The file was closed since. */
+        if (is_cached(maps, map, hint->offset, hint->size, now_ms, true))
+            cached[count++] = slice_of(map->bytes + hint->offset, hint->size);
+    }
     maps->hinted_count = 0;
+    /* A prefetch never faults, but it waits for the address of its page. Only in a tight loop do those waits overlap. */
+    for (uint32_t i = 0; i < count; i++) __builtin_prefetch(cached[i].data);
+    for (uint32_t i = 0; i < count; i++) disk_warm_memory(cached[i]);
 }
 
 enum err host_maps_read(struct host_maps *maps, disk_file file, uint64_t offset, void *data,
                         uint64_t size)
 {
-    if (maps->hinted_count > 0) prefetch_hinted(maps);
+    if (maps->hinted_count > 0) follow_hints(maps);
     const struct iovec into = {.iov_base = data, .iov_len = (size_t)size};
     struct host_map *map = map_of(maps, file, offset, size);
     if (map == NULL) return read_by_call(maps, NULL, file, offset, into);
@@ -424,9 +435,13 @@ enum err host_maps_read(struct host_maps *maps, disk_file file, uint64_t offset,
 void host_maps_warm(struct host_maps *maps, disk_file file, uint64_t offset, uint64_t size)
 {
     struct host_map *map = map_of(maps, file, offset, size);
-    if (map == NULL || !is_cached(maps, map, offset, size, uv_now(maps->loop), true)) return;
-    maps->hinted[maps->hinted_count++] = slice_of(map->bytes + offset, size);
-    if (maps->hinted_count == HOST_MAPS_HINTS_MAX) prefetch_hinted(maps);
+    if (map == NULL) return;
+    /* With gigabytes of files the beliefs are not in the processor's cache either. */
+    const struct span *span = &map->spans[(offset >> maps->page_shift) / SPAN_PAGES];
+    __builtin_prefetch(&span->cached);
+    __builtin_prefetch(&span->until_ms);
+    maps->hinted[maps->hinted_count++] = (struct host_maps_hint){file, offset, size};
+    if (maps->hinted_count == HOST_MAPS_HINTS_MAX) follow_hints(maps);
 }
 
 void host_maps_forget(struct host_maps *maps, disk_file file)

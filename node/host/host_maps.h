@@ -29,11 +29,16 @@
 #define HOST_MAPS_COPIES_UNCHECKED                                                                 \
     64u                            /* between two looks whether the loop has waited for a page */
 #define HOST_MAPS_COUNT_MAX 16384u /* a quarter of what vm.max_map_count allows by default */
-#define HOST_MAPS_HINTS_MAX 16u    /* that gather until the next read */
+#define HOST_MAPS_HINTS_MAX 32u    /* that gather until the next read */
 #define HOST_MAPS_WISHES_MAX 4096u /* that wait for the thread; further ones are dropped */
 
 struct host_map;
 struct host_maps_range;
+
+struct host_maps_hint {
+    disk_file file;
+    uint64_t offset, size;
+};
 
 struct host_maps {
     struct host_files *files;
@@ -49,8 +54,8 @@ struct host_maps {
     uint64_t look_ms;     /* or until then */
     uint64_t faults;      /* major ones of the owner, at the last look */
     uint64_t wary_until_ms;
-    uint64_t wary_ms;                         /* how long the last wary time was to last */
-    struct slice hinted[HOST_MAPS_HINTS_MAX]; /* cached, and not prefetched yet */
+    uint64_t wary_ms;                                  /* how long the last wary time was to last */
+    struct host_maps_hint hinted[HOST_MAPS_HINTS_MAX]; /* not followed yet */
     uint32_t hinted_count;
 
     bool has_thread;

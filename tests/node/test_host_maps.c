@@ -253,6 +253,16 @@ TEST(host_maps, what_is_not_cached_is_requested_and_not_waited_for)
     stop(&f);
 }
 
+TEST(host_maps, hints_at_a_file_that_was_closed_since_are_dropped)
+{
+    struct fixture f;
+    start(&f, SIZE);
+    host_maps_warm(&f.maps, f.file, SIZE / 2, 300);
+    host_maps_forget(&f.maps, f.file);
+    EXPECT_EQ(read_trusting(&f, SIZE / 4, 300), OK);
+    stop(&f);
+}
+
 TEST(host_maps, who_reads_page_after_page_is_read_ahead_for)
 {
     struct fixture f;
@@ -270,7 +280,8 @@ TEST(host_maps, a_wait_for_a_page_that_was_believed_cached_makes_them_wary)
 {
     struct fixture f;
     start(&f, SIZE);
-    host_maps_warm(&f.maps, f.file, SIZE / 2, 300);
+    for (uint32_t i = 0; i < HOST_MAPS_HINTS_MAX; i++)
+        host_maps_warm(&f.maps, f.file, SIZE / 2, 300);
     if (evict(&f)) {
         EXPECT_EQ(read_trusting(&f, SIZE / 2, 300), OK);
         for (uint32_t i = 0; i < HOST_MAPS_COPIES_UNCHECKED; i++) (void)read_now(&f, SIZE / 2, 300);
