@@ -16,7 +16,7 @@
 #include "raft/peer.h"
 
 #define THRIFT_MS 4u
-#define THRIFT_SIZE_MAX (32u * KIB) /* More share what a packet and a sync cost. */
+#define THRIFT_SIZE_MAX (128u * KIB) /* More share what a packet and a sync cost. */
 
 struct shard;
 
