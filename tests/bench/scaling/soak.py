@@ -12,6 +12,7 @@ from .plot import Axis, Line, Panel
 from .report import ms, size_text
 from .run import say
 from .servers import PATIENCE_S, ask, info
+from .sleepers import Sleepers, stood_ms
 
 SECONDS = 680
 REST_S = 40  # Under a virtual machine the host writes back what the filling has left it some 30 s later.
@@ -89,6 +90,7 @@ def measure(run, figures):
         for name, port in voters.items():
             spikes[name].update(blame.spikes(port))
 
+    sleepers = Sleepers()
     sample()
     common = {"keys": keys, "pipeline": 64, "whole_seconds": seconds}
     slower = 10 if run.is_quick else 1
@@ -112,6 +114,7 @@ def measure(run, figures):
             gather_spikes()
             say(f"  {time.monotonic() - begun:.0f} of {seconds:.0f} s")
     figures["load"], figures["expiring"] = (run.end(load) for load in loads)
+    figures["stops"] = sleepers.stop()
     time.sleep(0 if run.is_quick else blame.LINE_LATE_S)
     gather_spikes()
     figures["signs"] = blame.signs(cluster, spikes)
@@ -151,6 +154,12 @@ def causes_text(causes):
                      for cause, nodes in causes.items())
 
 
+def machine_ms(figures, pause):
+    """For how long of it the machine stood still. None: it is not known."""
+    zero, (begin, end, wait) = figures["load"]["started_unix"], pause
+    return stood_ms(figures["stops"], zero + begin - wait / 1000, zero + end) if figures.get("stops") else None
+
+
 def tell_pauses(figures, report, pauses):
     zero = figures["load"]["started_unix"]
     rows, counts = [], collections.Counter()
@@ -160,11 +169,13 @@ def tell_pauses(figures, report, pauses):
         counts.update([f"`{cause}`" for cause in causes] or ["nothing so long"])
         shorter = causes_text(blame.explain(*around, 0))
         told = causes_text(causes) or (f"only {shorter}" if shorter else "nothing")
-        rows.append([f"{begin:.1f} to {end:.1f}", ms(wait), told, *meanwhile(figures, zero + begin, zero + end)])
+        stood = machine_ms(figures, (begin, end, wait))
+        rows.append([f"{begin:.1f} to {end:.1f}", ms(wait), "not known" if stood is None else f"{stood:.0f}", told,
+                     *meanwhile(figures, zero + begin, zero + end)])
     report.say(f"Pauses above {GOAL_MS} ms: {len(pauses):,}. The nodes tell of "
                + ", ".join(f"{cause} in {count:,}" for cause, count in counts.most_common()) + ". The longest ones:")
-    report.table(["seconds", "longest wait, ms", "the nodes tell of", "meanwhile", "processors busy"],
-                 rows[:PAUSES_SHOWN], texts=(2, 3))
+    report.table(["seconds", "longest wait, ms", "the machine stood, ms", "the nodes tell of", "meanwhile",
+                  "processors busy"], rows[:PAUSES_SHOWN], texts=(3, 4))
 
 
 def tell(figures, report):
@@ -197,6 +208,9 @@ def tell(figures, report):
     failed = sum(one["errors"] + one["misses"] for one in (load, figures["expiring"]))
     report.goal("no request fails", f"{failed:,} did", not failed)
     report.goal(f"no pause above {GOAL_MS} ms", f"{len(pauses):,}; the longest wait is {ms(longest)} ms", not pauses)
+    if pauses and figures.get("stops"):
+        own = [pause for pause in pauses if pause[2] - machine_ms(figures, pause) > GOAL_MS]
+        report.goal(f"no pause above {GOAL_MS} ms beside the time that the machine stood", f"{len(own):,}", not own)
 
     step = math.ceil(len(timeline) / POINTS_SHOWN)
     # What is left at the end may be too short to have a rate.
