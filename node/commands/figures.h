@@ -95,7 +95,7 @@ const struct figures_section *figures_section(uint32_t at); /* NULL past the end
 /* What this node knows of itself without asking anybody. */
 struct figures_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
-    uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads;
+    uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_workers, is_short;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries;

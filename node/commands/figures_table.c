@@ -581,6 +581,8 @@ static const struct figure cpu[] = {
              .help = "Processor time of the system for this node.")},
     {COUNTER(.info = "used_cpu_user", SECONDS, PROCESS(user_us),
              .help = "Processor time of the node itself.")},
+    {COUNTER(.info = "busy_poll_seconds", SECONDS, NODE(polled_us),
+             .help = "Time in which the node looked for its next event in place of sleeping.")},
     {COUNTER(.metric = "process_cpu_seconds_total", .is_standard = true, SECONDS, PROCESS(cpu_us),
              .needs_no_store = true,
              .help = "Processor time of the node and of the system for it.")},

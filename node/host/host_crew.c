@@ -229,9 +229,8 @@ bool host_crew_is_behind(const struct host_crew *crew)
     return crew != NULL && crew->dropped_count > crew->net->closing_max / 4;
 }
 
-static void on_prepare(uv_prepare_t *prepare)
+void host_crew_post(struct host_crew *crew)
 {
-    struct host_crew *crew = prepare->data;
     struct host_net *net = crew->net;
     hand_over_all(crew);
     for (enum host_face face = 0; host_crew_is_behind(crew) && face < HOST_FACE_COUNT; face++) {
@@ -291,9 +290,6 @@ void host_crew_start(struct host_crew *crew, struct host_net *net, const uv_idle
     net->net.client_pause = crew_pause;
     net->net.client_file = crew_file;
     CHECK(uv_idle_init(net->loop, &crew->idle) == 0);
-    CHECK(uv_prepare_init(net->loop, &crew->prepare) == 0);
-    crew->prepare.data = crew;
-    CHECK(uv_prepare_start(&crew->prepare, on_prepare) == 0);
 }
 
 void host_crew_stop(struct host_crew *crew)
@@ -308,7 +304,6 @@ void host_crew_stop(struct host_crew *crew)
     crew->hands = NULL;
     host_bell_close(&crew->bell);
     if (crew->count == 0) return;
-    uv_close((uv_handle_t *)&crew->prepare, NULL);
     uv_close((uv_handle_t *)&crew->idle, NULL);
     crew->count = 0;
 }

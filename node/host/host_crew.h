@@ -59,7 +59,6 @@ struct host_crew {
     struct list coming;
     struct list handed;
     struct host_bell bell;
-    uv_prepare_t prepare;
     uv_idle_t idle;        /* Runs while letters wait. */
     const uv_idle_t *busy; /* Runs while the loop does not sleep for reasons of its own. */
 };
@@ -72,6 +71,8 @@ void host_crew_start(struct host_crew *crew, struct host_net *net, const uv_idle
                      uint64_t file_limit);
 /* Before each turn: tells the core what the workers have said. */
 void host_crew_take(struct host_crew *crew);
+/* Before the loop waits: the workers get their orders. */
+void host_crew_post(struct host_crew *crew);
 /* The workers give the system what it takes of the last replies, close their sockets and end. The core is not told. */
 void host_crew_stop(struct host_crew *crew);
 

@@ -24,6 +24,9 @@
 #include "node/host/host_join.h"
 #include "node/host/host_log.h"
 #include "node/host/host_net.h"
+#include "node/host/host_poll.h"
+#include "node/host/host_process.h"
+#include "node/host/host_share.h"
 #include "node/host/host_signal.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -53,7 +56,9 @@ struct host {
     struct host_net net;
     struct host_crew crew;
     struct host_http http;
+    struct host_poll poll;
     struct core *core;
+    uv_prepare_t prepare;
     uv_check_t check;
     uv_timer_t timer;
     uv_timer_t log_timer;
@@ -211,8 +216,13 @@ static void measure(struct host *host, uint64_t due_ms)
     host->measured_ns = now_ns;
     if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return;
     const uint64_t busy_us = (uint64_t)busy.tv_sec * 1000000 + (uint64_t)busy.tv_nsec / 1000;
-    const uint64_t busy_ms = (busy_us - host->busy_us) / 1000;
-    if (host->busy_us != 0) core_note_busy(host->core, busy_us - host->busy_us);
+    const uint64_t spent_us = busy_us - host->busy_us;
+    /* Nobody waits for a loop that polls. */
+    const uint64_t polled_us = host->poll.polled_ns / 1000 - host->net.net.polled_us;
+    const uint64_t worked_us = spent_us > polled_us ? spent_us - polled_us : 0;
+    const uint64_t busy_ms = spent_us / 1000;
+    host->net.net.polled_us += polled_us;
+    if (host->busy_us != 0) core_note_busy(host->core, worked_us);
     if (host->busy_us != 0 && turn_ms > busy_ms) {
         core_note_blocked(host->core, turn_ms - busy_ms,
                           atomic_exchange(&host->disk.watch.has_held_loop, false));
@@ -252,9 +262,17 @@ static void turn_once(struct host *host)
 static void turn(struct host *host)
 {
     const uint64_t due_ms = host->due_ms;
+    host_poll_woken(&host->poll);
     turn_once(host);
     host_append_turned(&host->disk.append);
     measure(host, due_ms);
+}
+
+static void on_prepare(uv_prepare_t *prepare)
+{
+    struct host *host = prepare->data;
+    if (host->net.crew != NULL) host_crew_post(&host->crew);
+    host_poll_wait(&host->poll, &host->loop);
 }
 
 static void on_check(uv_check_t *check)
@@ -543,6 +561,13 @@ static void on_log_timer(uv_timer_t *timer)
     host_log_tell_left_out();
 }
 
+/* Polling needs a processor that nobody else misses: neither the disk's threads nor a quota. */
+static uint64_t poll_window_us(const struct config *config)
+{
+    const bool has_spare = host_share_processors() >= 2 && host_process_quota("") >= 2;
+    return has_spare ? config->busy_poll_us : 0;
+}
+
 static void serve(struct host *host)
 {
     host_crew_start(&host->crew, &host->net, &host->idle, host->file_limit);
@@ -566,11 +591,15 @@ static void serve(struct host *host)
     CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_TELL_MS, HOST_LOG_TELL_MS) == 0);
     CHECK(uv_check_init(&host->loop, &host->check) == 0);
     CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
+    CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
+    host->poll.rule.window_ns = poll_window_us(host->config) * 1000;
+    host->prepare.data = host;
     host->timer.data = host;
     host->check.data = host;
     host->armed_ms = UINT64_MAX;
     CHECK(uv_check_start(&host->check, host->net.crew != NULL ? on_check_with_crew : on_check) ==
           0);
+    CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
     arm(host, uv_now(&host->loop));
     (void)uv_run(&host->loop, UV_RUN_DEFAULT);
     host_log_tell_left_out();
@@ -590,6 +619,7 @@ static void stop(struct host *host)
     host_net_close(&host->net);
     host_http_close(&host->http);
     host_disk_close(&host->disk);
+    uv_close((uv_handle_t *)&host->prepare, NULL);
     uv_close((uv_handle_t *)&host->check, NULL);
     uv_close((uv_handle_t *)&host->timer, NULL);
     uv_close((uv_handle_t *)&host->log_timer, NULL);

@@ -127,6 +127,7 @@ struct config {
     enum config_disk_io disk_io;
     bool prewrite;
     bool batch_sockets;
+    uint64_t busy_poll_us;
     uint64_t map_size;   /* of data files that are read through memory; 0: none */
     uint64_t io_threads; /* 0: as the processors suggest; 1: the loop does it all, as in Redis */
     enum config_log_format log_format;

@@ -1,0 +1,62 @@
+#include "node/host/host_poll.h"
+
+#include <poll.h>
+#include <sched.h>
+
+#define MS_NS UINT64_C(1000000)
+
+/* ---- the rule ------------------------------------------------------------------------------------------- */
+
+bool host_poll_pays(const struct host_poll_rule *rule, uint64_t now_ns)
+{
+    return now_ns >= rule->pause_end_ns &&
+           (uint32_t)__builtin_popcount(rule->shorts) >= HOST_POLL_SHORT_MIN;
+}
+
+void host_poll_waited(struct host_poll_rule *rule, uint64_t ns)
+{
+    rule->shorts = (rule->shorts << 1 | (ns <= rule->window_ns)) & ((1u << HOST_POLL_WAITS) - 1);
+}
+
+void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns)
+{
+    const bool is_again = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
+    rule->pause_ms = is_again ? 2 * rule->pause_ms : 0;
+    if (rule->pause_ms < HOST_POLL_PAUSE_MS_MIN) rule->pause_ms = HOST_POLL_PAUSE_MS_MIN;
+    if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX) rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
+    rule->pause_end_ns = now_ns + rule->pause_ms * MS_NS;
+}
+
+/* ---- the loop ------------------------------------------------------------------------------------------- */
+
+/* Not epoll_wait(): that would take an event away which libuv has asked to be told only once. */
+static bool has_event(const uv_loop_t *loop)
+{
+    struct pollfd wish = {.fd = uv_backend_fd(loop), .events = POLLIN};
+    return poll(&wish, 1, 0) != 0;
+}
+
+void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
+{
+    poll->begun_ns = 0;
+    if (poll->rule.window_ns == 0 || uv_backend_timeout(loop) == 0) return;
+    uint64_t now_ns = poll->begun_ns = uv_hrtime();
+    if (!host_poll_pays(&poll->rule, now_ns)) return;
+    while (now_ns - poll->begun_ns < poll->rule.window_ns && !has_event(loop)) {
+        const uint64_t before_ns = now_ns;
+        (void)sched_yield();
+        now_ns = uv_hrtime();
+        if (now_ns - before_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns);
+    }
+    const uint64_t polled_ns = now_ns - poll->begun_ns;
+    poll->polled_ns += polled_ns < poll->rule.window_ns ? polled_ns : poll->rule.window_ns;
+    /* libuv reckons how long to sleep from the time that it last knew. */
+    if (polled_ns >= poll->rule.window_ns) uv_update_time(loop);
+}
+
+void host_poll_woken(struct host_poll *poll)
+{
+    if (poll->begun_ns == 0) return;
+    host_poll_waited(&poll->rule, uv_hrtime() - poll->begun_ns);
+    poll->begun_ns = 0;
+}
