@@ -58,9 +58,18 @@ static bool may_run(const struct session *session)
            (session->user != NULL ? session->unread.room : STRANGER_SIZE);
 }
 
+static enum resp_status parse(struct core *core, struct session *session,
+                              const struct resp_limits *limits, struct slice input)
+{
+    struct outline *outline = &session->outline;
+    if (outline->left == 0 || !outline_take(outline, &session->parser, limits, input))
+        return resp_parse(&session->parser, limits, input);
+    core->stats.outlined_total++;
+    return RESP_OK;
+}
+
 /* Requests the memory that the next commands will need: of @session, and of those in @work behind it. */
-static APART void look_ahead(struct core *core, const struct session *session,
-                             const struct list *work)
+static APART void look_ahead(struct core *core, struct session *session, const struct list *work)
 {
     struct warm warm; /* It is large, and only what is counted is read. */
     const struct list *next = work->next;
@@ -70,9 +79,14 @@ static APART void look_ahead(struct core *core, const struct session *session,
     core->guesses.count = 0;
     if (!shard_ready(&core->shard)) return;
     for (uint32_t i = 0; i < WARM_MAX; i++) {
-        if (!warm_look(&warm, session_input_bytes(session))) break;
+        const struct slice input = session_input_bytes(session);
+        struct slice outline = {0};
+        if (session->outline.left > 0) outline = outline_find(&session->outline, input.size);
+        if (!(outline.size > 0 ? warm_look_outline(&warm, input, outline)
+                               : warm_look(&warm, input)))
+            break;
         if (next == work) break;
-        session = LIST_ITEM(next, const struct session, ready);
+        session = LIST_ITEM(next, struct session, ready);
         next = next->next;
     }
     warm_fetch(&warm, core->shard.store, &core->guesses);
@@ -80,7 +94,7 @@ static APART void look_ahead(struct core *core, const struct session *session,
 }
 
 /* Before each command. */
-static void guess_key(struct core *core, const struct session *session, const struct list *work)
+static void guess_key(struct core *core, struct session *session, const struct list *work)
 {
     if (core->guessed_count == WARM_MAX) look_ahead(core, session, work);
     const uint32_t at = core->guessed_count++;
@@ -205,8 +219,8 @@ static bool run_session(struct core *core, struct session *session, const struct
         const uint64_t end = session_end(session);
         guess_key(core, session, work);
         const struct slice input = session_input_bytes(session);
-        const enum resp_status status = resp_parse(
-            parser, is_stranger(session) ? &stranger_limits : &limits, input);
+        const enum resp_status status = parse(
+            core, session, is_stranger(session) ? &stranger_limits : &limits, input);
         if (status == RESP_MORE) {
             if (session->begun_ms == 0) session->begun_ms = core->now_ms;
             return false;

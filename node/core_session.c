@@ -56,16 +56,25 @@ void core_client_secure(struct core *core, struct session *session, const char *
     (void)login_resolve(core, session); /* It has chosen no user yet that could be gone. */
 }
 
-void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
-                       uint64_t size)
+void core_client_commands(struct core *core, struct session *session, struct slice bytes,
+                          struct slice outline)
 {
+    const uint64_t size = bytes.size;
     core->stats.bytes_in_total += size;
     session->active_ms = core->now_ms;
     if (session->closing) return; /* Nothing after QUIT or a protocol error is read. */
-    buf_append(&session->in, data, size);
+    if (outline.size > 0 || session->outline.left > 0)
+        outline_add(&session->outline, session_input(session), size, outline);
+    buf_append(&session->in, bytes.data, size);
     if (--core->stages.reads.left == 0 || session->is_followed) stages_arrived(core, session, size);
     sessions_mark_ready(core, session);
     core_note_input(core, session);
+}
+
+void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
+                       uint64_t size)
+{
+    core_client_commands(core, session, slice_of(data, size), (struct slice){0});
 }
 
 void core_client_writable(struct core *core, struct session *session)

@@ -364,6 +364,36 @@ enum resp_status resp_parse(struct resp_parser *parser, const struct resp_limits
     return read_args(parser, limits, data);
 }
 
+void resp_write_places(const struct resp_parser *parser, uint8_t *places)
+{
+    for (uint32_t i = 0; i < parser->arg_count; i++, places += RESP_PLACE_SIZE) {
+        put_u16(places, (uint16_t)parser->arg_list[i].offset);
+        put_u16(places + 2, (uint16_t)parser->arg_list[i].size);
+    }
+}
+
+bool resp_take_places(struct resp_parser *parser, const struct resp_limits *limits,
+                      struct slice request, const uint8_t *places, uint32_t count)
+{
+    if (parser->args_expected >= 0 || parser->is_inline) return false;
+    if (count > parser->arg_capacity || count > limits->args_max) return false;
+    if (request.size > limits->bulk_max || request.size > limits->request_max) return false;
+    if (limits->inline_max < RESP_PLACES_LINE_MAX) return false;
+    uint64_t total = 0;
+    for (uint32_t i = 0; i < count; i++, places += RESP_PLACE_SIZE) {
+        const struct resp_arg arg = {.offset = get_u16(places), .size = get_u16(places + 2)};
+        parser->arg_list[i] = arg;
+        parser->args[i] = slice_of(request.data + arg.offset, arg.size);
+        total += arg.size;
+    }
+    parser->position = request.size;
+    parser->base = request.data;
+    parser->arg_count = count;
+    parser->args_expected = count;
+    parser->bulk_total = total;
+    return true;
+}
+
 /* ---- replies: writing ------------------------------------------------------------------------ */
 
 #define HEAD_SIZE_MAX (1 + NUMBER_SIZE_MAX + 2)

@@ -76,6 +76,16 @@ enum resp_status resp_parse(struct resp_parser *parser, const struct resp_limits
                             struct slice data);
 void resp_parser_next(struct resp_parser *parser);
 
+/* One parser can hand its result to another one, as the *places* of the arguments: offset and size, 16 bits each. That
+ * is for an array of up to 65,535 bytes, found with an inline_max of RESP_PLACES_LINE_MAX or less. */
+#define RESP_PLACE_SIZE 4u
+#define RESP_PLACES_LINE_MAX 32u
+void resp_write_places(const struct resp_parser *parser, uint8_t *places);
+/* True: @parser is as after RESP_OK for @request. False: it is unchanged, since it has begun a request already or
+ * @limits may refuse this one. */
+bool resp_take_places(struct resp_parser *parser, const struct resp_limits *limits,
+                      struct slice request, const uint8_t *places, uint32_t count);
+
 /* ---- replies: writing. @protocol is 2 or 3 --------------------------------------------------- */
 
 void resp_put_simple(struct buf *out, const char *text); /* +OK */

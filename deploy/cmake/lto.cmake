@@ -13,7 +13,7 @@ set(hot_sources client/resp/resp.c storage/base/bytes.c
 foreach(name audit follow integrity leader loss readindex)
   list(APPEND hot_sources node/cluster/${name}.c)
 endforeach()
-foreach(name batch eval eval_reply expiry fetch gather prepare session sessions shard shard_say sweep task thrift
+foreach(name batch eval eval_reply expiry fetch gather outline prepare session sessions shard shard_say sweep task thrift
     view warm)
   list(APPEND hot_sources node/shard/${name}.c)
 endforeach()

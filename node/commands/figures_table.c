@@ -404,6 +404,8 @@ static const struct figure stats[] = {
              .act = "it grows while no node is stopped: leaders are lost, see `raft_term`")},
     {COUNTER(.info = "protocol_errors", CORE(stats.protocol_errors_total),
              .help = "Connections closed because what came was no command.")},
+    {COUNTER(.info = "io_threaded_commands_parsed", CORE(stats.outlined_total),
+             .help = "Commands that a worker has parsed for the thread that decides.")},
     {COUNTER(.info = "reads_paused", .metric = "paused_total", CORE(stats.paused_total),
              .help = "How often a client was not read from because it sent too fast.")},
     {COUNTER(.info = "output_limit_closed", CORE(stats.output_limit_closed),

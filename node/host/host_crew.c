@@ -179,7 +179,7 @@ static void hear(struct host_crew *crew, const struct host_letter *letter)
     }
     if (connection->session == NULL) return;
     if (letter->kind == HOST_SAID_BYTES) {
-        core_client_bytes(core, connection->session, letter->bytes.data, letter->bytes.size);
+        core_client_commands(core, connection->session, letter->bytes, letter->note);
     } else if (letter->kind == HOST_SAID_EOF) {
         connection->is_eof = true;
         core_client_eof(core, connection->session);

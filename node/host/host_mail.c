@@ -62,9 +62,11 @@ static void exchange(struct buf *a, struct buf *b)
 
 void host_mail_write(struct host_mail *mail, struct host_letter letter)
 {
-    uint8_t *at = buf_extend(&mail->written, sizeof letter + letter.bytes.size);
+    uint8_t *at = buf_extend(&mail->written, sizeof letter + letter.bytes.size + letter.note.size);
     memcpy(at, &letter, sizeof letter);
-    if (letter.bytes.size > 0) memcpy(at + sizeof letter, letter.bytes.data, letter.bytes.size);
+    at += sizeof letter;
+    if (letter.bytes.size > 0) memcpy(at, letter.bytes.data, letter.bytes.size);
+    if (letter.note.size > 0) memcpy(at + letter.bytes.size, letter.note.data, letter.note.size);
 }
 
 bool host_mail_post(struct host_mail *mail)
@@ -119,6 +121,7 @@ bool host_mail_read(struct host_mail *mail, struct host_letter *letter)
     const uint8_t *at = mail->taken.data + mail->read_offset;
     memcpy(letter, at, sizeof *letter);
     letter->bytes.data = at + sizeof *letter;
-    mail->read_offset += sizeof *letter + letter->bytes.size;
+    letter->note.data = letter->bytes.data + letter->bytes.size;
+    mail->read_offset += sizeof *letter + letter->bytes.size + letter->note.size;
     return true;
 }

@@ -26,6 +26,7 @@ struct host_letter {
     void *about;
     uint64_t number;
     struct slice bytes;
+    struct slice note; /* on the bytes */
 };
 
 struct host_mail {
@@ -52,7 +53,7 @@ void host_mail_init(struct host_mail *mail, struct host_bell *bell);
 /* When neither thread uses it any more. Letters that were not read are dropped. */
 void host_mail_close(struct host_mail *mail);
 
-/* The sender. Writing copies the bytes. Posting says whether it rang. */
+/* The sender. Writing copies bytes and note. Posting says whether it rang. */
 void host_mail_write(struct host_mail *mail, struct host_letter letter);
 bool host_mail_post(struct host_mail *mail);
 
@@ -62,7 +63,7 @@ bool host_mail_sleep(struct host_mail *mail);
 void host_mail_wake(struct host_mail *mail);
 /* Takes what was posted, and is awake. All letters taken before must have been read. */
 void host_mail_take(struct host_mail *mail);
-/* The next one of those. Its bytes are borrowed until the next take. False: there is none. */
+/* The next one of those. Its bytes and note are borrowed until the next take. False: there is none. */
 bool host_mail_read(struct host_mail *mail, struct host_letter *letter);
 
 #endif

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "node/host/host_net.h"
+#include "node/shard/outline.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -42,10 +43,12 @@ static void say(struct host_client *client, enum host_said kind, struct slice by
 {
     struct host_worker *worker = client->worker;
     client->told_size = client->written_size;
+    outline_make(&worker->parser, bytes, &worker->outline);
     host_mail_write(&worker->said, (struct host_letter){.kind = kind,
                                                         .about = client->owner,
                                                         .number = client->written_size,
-                                                        .bytes = bytes});
+                                                        .bytes = bytes,
+                                                        .note = buf_slice(&worker->outline)});
     if (++worker->unposted_count >= POST_COUNT) post(worker);
 }
 
@@ -313,6 +316,8 @@ static void release(struct host_worker *worker)
     host_mail_close(&worker->orders);
     host_mail_close(&worker->said);
     mem_free(worker->read_buffer);
+    resp_parser_close(&worker->parser);
+    buf_close(&worker->outline);
 }
 
 int host_worker_start(struct host_worker *worker, struct host_bell *bell, uint64_t budget_size)
@@ -336,6 +341,7 @@ int host_worker_start(struct host_worker *worker, struct host_bell *bell, uint64
     list_init(&worker->clients);
     list_init(&worker->stalled);
     worker->read_buffer = mem_alloc(HOST_READ_CLIENT_SIZE);
+    resp_parser_init(&worker->parser);
     code = uv_thread_create(&worker->thread, work, worker);
     if (code == 0) return 0;
     end(worker);

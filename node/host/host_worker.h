@@ -1,4 +1,4 @@
-/* host_worker.h - a thread with a loop of its own that reads, decrypts, encrypts and writes for clients.
+/* host_worker.h - a thread with a loop of its own that reads, decrypts, parses, encrypts and writes for clients.
  *
  * It shares nothing with the thread that decides but two queues of letters (host_mail.h), and it knows neither the
  * core nor the log. host_crew.h is the other side.
@@ -12,6 +12,7 @@
 #ifndef KV_HOST_HOST_WORKER_H
 #define KV_HOST_HOST_WORKER_H
 
+#include "client/resp/resp.h"
 #include "node/host/host_mail.h"
 #include "node/host/host_socket.h"
 #include "storage/base/list.h"
@@ -36,7 +37,7 @@ enum host_order {
 /* Letters of a worker. They are about the owner of a client, but for the last one. Their number is how many of the
  * bytes for that client the system has by now. */
 enum host_said {
-    HOST_SAID_BYTES,
+    HOST_SAID_BYTES, /* note: the commands in them (node/shard/outline.h) */
     HOST_SAID_WRITTEN,
     HOST_SAID_EOF,    /* The client sends nothing more. */
     HOST_SAID_FAILED, /* Its TLS has. */
@@ -59,6 +60,8 @@ struct host_worker {
     struct list clients;
     struct list stalled; /* who waits for HOST_ORDER_TAKEN */
     uint8_t *read_buffer;
+    struct resp_parser parser;
+    struct buf outline;
     uint64_t budget_size;
     uint64_t read_size;  /* All bytes that it has sent on, */
     uint64_t taken_size; /* how many of them were dealt with, */

@@ -66,6 +66,7 @@ void session_destroy(struct session *session)
     resp_parser_close(&session->parser);
     end_head(session);
     buf_close(&session->in);
+    buf_close(&session->outline.words);
     buf_close(&session->out);
     buf_close(&session->forwarded);
     CHECK(session->txn == NULL);
@@ -287,6 +288,7 @@ APART void session_unread(struct session *session, struct buf *requests)
     buf_append(requests, left.data, left.size);
     buf_close(&session->in);
     session->in = *requests;
+    outline_forget(&session->outline);
     session->indexed_size = 0;
     session->in_start = 0;
     *requests = (struct buf){0};

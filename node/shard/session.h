@@ -16,6 +16,7 @@
 
 #include "client/resp/resp.h"
 #include "node/shard/head.h"
+#include "node/shard/outline.h"
 #include "node/shard/session_forward.h"
 #include "node/shard/unread.h"
 #include "storage/base/bytes.h"
@@ -99,6 +100,7 @@ struct session {
     uint64_t request_counted; /* Bytes of commands that it has in core.request_size. */
     uint64_t begun_ms;        /* Since when an incomplete request waits; 0: none. */
     struct resp_parser parser;
+    struct outline outline;
 
     /* Out: out.data[0] is position out_base; up to `released` may leave. */
     struct buf out;

@@ -1,5 +1,6 @@
 #include "node/shard/warm.h"
 
+#include "node/shard/outline.h"
 #include "storage/base/limits.h"
 
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */
@@ -49,6 +50,22 @@ FLAT APART bool warm_look(struct warm *warm, struct slice input)
         if (at == NULL || key.size > KEY_SIZE_MAX) return true;
         warm->keys[count] = key;
         warm->reads[count] = words == 2; /* GET and its like: a name and a key. */
+    }
+    return false;
+}
+
+FLAT APART bool warm_look_outline(struct warm *warm, struct slice input, struct slice outline)
+{
+    const uint8_t *bytes = input.data;
+    const uint8_t *command = outline.data;
+    for (uint32_t count = warm->count; count < WARM_MAX; warm->count = ++count) {
+        if (command == outline.data + outline.size) return true;
+        const uint32_t words = outline_arg_count(command);
+        if (words < 2 || words > WORDS_MAX) return true;
+        warm->keys[count] = outline_arg(command, bytes, 1);
+        warm->reads[count] = words == 2;
+        bytes += outline_command_size(command);
+        command = outline_behind(command);
     }
     return false;
 }

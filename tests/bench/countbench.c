@@ -18,11 +18,14 @@ struct load {
     const char *command;
     uint32_t clients, pipeline, rounds;
     uint32_t round_us; /* about what a round takes in earnest, for what nodes do by the clock */
+    bool has_workers;  /* They have parsed the requests, which is not counted. */
 };
 
 static const struct load loads[] = {
-    {"GET", 1, 1, 300, 100}, {"GET", 50, 1, 20, 400},  {"GET", 50, 16, 3, 1000},
-    {"SET", 1, 1, 200, 400}, {"SET", 50, 1, 20, 1000}, {"SET", 50, 16, 3, 4000},
+    {"GET", 1, 1, 300, 100, false},  {"GET", 50, 1, 20, 400, false},
+    {"GET", 50, 16, 3, 1000, false}, {"SET", 1, 1, 200, 400, false},
+    {"SET", 50, 1, 20, 1000, false}, {"SET", 50, 16, 3, 4000, false},
+    {"GET", 50, 16, 3, 1000, true},  {"SET", 50, 16, 3, 4000, true},
 };
 
 static struct trio trio;
@@ -124,6 +127,9 @@ static void run_round(const struct load *load, uint64_t *next)
     const bool is_set = strcmp(load->command, "SET") == 0;
     const uint64_t reply_size = is_set ? strlen("+OK\r\n") : strlen("$256\r\n\r\n") + VALUE_SIZE;
     struct buf bytes = {0};
+    struct buf outline = {0};
+    struct resp_parser parser;
+    resp_parser_init(&parser);
     now_us += load->round_us;
     trio.now_ms = now_us / 1000;
     replied_size = 0;
@@ -131,12 +137,15 @@ static void run_round(const struct load *load, uint64_t *next)
         bytes.size = 0;
         for (uint32_t i = 0; i < load->pipeline; i++)
             put_request(&bytes, is_set, next != NULL ? (*next)++ : prng_below(&keys, KEYS));
-        core_client_bytes(enter(0), sessions[client], bytes.data, bytes.size);
+        if (load->has_workers) outline_make(&parser, buf_slice(&bytes), &outline);
+        core_client_commands(enter(0), sessions[client], buf_slice(&bytes), buf_slice(&outline));
         (void)count(false);
     }
     turn(0, true);
     for (uint32_t steps = 0; step(); steps++) CHECK(steps < STEPS_MAX);
     CHECK(replied_size == reply_size * load->clients * load->pipeline);
+    resp_parser_close(&parser);
+    buf_close(&outline);
     buf_close(&bytes);
 }
 
@@ -157,7 +166,7 @@ static void measure(const struct load *load, const char *role, uint32_t nodes)
 int main(void)
 {
     static struct fixture_client connection;
-    const struct load fill = {"SET", 10, 1, KEYS / 10, 1000};
+    const struct load fill = {"SET", 10, 1, KEYS / 10, 1000, false};
     uint64_t next = 0;
     trio_open_sized(&trio, "32mb");
     now_us = trio.now_ms * 1000;
@@ -176,8 +185,8 @@ int main(void)
     while (next < KEYS) run_round(&fill, &next);
     CALLGRIND_START_INSTRUMENTATION;
     for (size_t i = 0; i < sizeof loads / sizeof loads[0]; i++) {
-        measure(&loads[i], "leader", 1);
-        measure(&loads[i], "follower", 6);
+        measure(&loads[i], loads[i].has_workers ? "leader-with-workers" : "leader", 1);
+        if (!loads[i].has_workers) measure(&loads[i], "follower", 6);
     }
     CALLGRIND_STOP_INSTRUMENTATION;
     trio_close(&trio);

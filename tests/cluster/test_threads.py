@@ -64,6 +64,21 @@ class Workers(unittest.TestCase):
         wait_until("the workers have read it", lambda: sum(read_by_workers(self.node)) > before + (11 << 20))
         self.assertEqual([True, True], [size > 1 << 20 for size in read_by_workers(self.node)])
 
+    def test_workers_parse_commands_and_a_value_that_looks_like_one_stays_a_value(self):
+        value = Client.encode(["DEL", "large"]) * 100
+        request = Client.encode(["ECHO", value])
+        for tls in self.kinds:
+            client = self.connect(tls)
+            client.call("PING")
+            before = figure(self.node, "io_threaded_commands_parsed")
+            wait_until("a worker parses", lambda client=client, before=before: client.pipeline([["PING"]] * 100)
+                       and figure(self.node, "io_threaded_commands_parsed") >= before + 90)
+            cut = request.index(value)
+            client.send_raw(request[:cut])
+            time.sleep(0.1)
+            client.send_raw(request[cut:] + Client.encode(["EXISTS", "large"]))
+            self.assertEqual((value, 1), (client.read(), client.read()))
+
     def test_a_reader_that_waits_after_its_end_gets_everything(self):
         # Whatever the system holds, one of these ends within what a worker may be given beyond that.
         sizes = range(3 << 19, 6 << 20, 1 << 19)

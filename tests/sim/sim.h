@@ -107,6 +107,7 @@ struct sim_options {
     uint32_t nodes;   /* 0: by seed */
     bool members;     /* They change. */
     bool types;       /* Collections are used; else by seed. */
+    bool is_outlined; /* What clients send comes as through workers, with outlines. */
     bool is_crowded;  /* All nodes are short of processors. */
     uint32_t clients; /* 0: by seed */
     uint32_t verbose;

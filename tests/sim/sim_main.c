@@ -90,6 +90,7 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     struct sim_options options = arguments->options;
     options.seed = seed;
     options.is_crowded = seed % 4 == 1;
+    options.is_outlined = seed % 3 == 1;
     struct sim *sim = sim_create(&options);
     (void)sim_run(sim);
     outcome->now = sim->now;
