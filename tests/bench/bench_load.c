@@ -175,6 +175,17 @@ static inline void issue_one(struct bench *bench, struct bench_conn *conn, uint6
     bench->issued++;
 }
 
+static void lose(const struct bench *bench, const struct bench_conn *conn, const char *what,
+                 const char *why)
+{
+    const struct bench_options *options = &bench->options;
+    const struct bench_target *target =
+        &options->targets[(uint32_t)(conn - bench->run->conns) % options->target_count];
+    bench_die("%s:%s, %.1f s after the start: %s%s%s%s", target->host, target->port,
+              (double)(bench_clock_ns() - bench->run->begin_ns) / 1e9, what, why,
+              bench->first_error[0] ? " after: " : "", bench->first_error);
+}
+
 static void flush(struct bench *bench, struct bench_conn *conn)
 {
     struct bench_bytes *out = &conn->out;
@@ -187,7 +198,7 @@ static void flush(struct bench *bench, struct bench_conn *conn)
         } else if (errno == EAGAIN) {
             break;
         } else if (errno != EINTR) {
-            bench_die("cannot send: %s", strerror(errno));
+            lose(bench, conn, "cannot send: ", strerror(errno));
         }
     }
     if (out->start == out->size) out->start = out->size = 0;
@@ -207,14 +218,10 @@ static void receive(struct bench *bench, struct bench_conn *conn)
     const size_t kept = conn->rest.size;
     if (kept > 0) memcpy(bench->input, conn->rest.data, kept);
     const ssize_t got = bench_secure_receive(conn, bench->input + kept, BENCH_INPUT_SIZE - kept);
-    if (got == 0) {
-        bench_die("the server closed a connection%s%s", bench->first_error[0] ? " after: " : "",
-                  bench->first_error);
-    }
+    if (got == 0) lose(bench, conn, "the server closed a connection", "");
     if (got < 0) {
         if (errno == EAGAIN || errno == EINTR) return;
-        bench_die("cannot receive: %s%s%s", strerror(errno),
-                  bench->first_error[0] ? " after: " : "", bench->first_error);
+        lose(bench, conn, "cannot receive: ", strerror(errno));
     }
     read_clock(bench);
     const size_t size = kept + (size_t)got;

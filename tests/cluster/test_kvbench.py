@@ -208,6 +208,17 @@ class OpenLoop(unittest.TestCase):
         self.assertIn("--timeout 0.1 ended the run", result["stderr"])
 
 
+class Loss(unittest.TestCase):
+    def test_connection_that_breaks_is_named_with_the_time(self):
+        def hang_up(number):
+            if number == 3:
+                raise OSError
+        with mock(hang_up) as port:
+            done = kvbench(port, "--operation ping --connections 1")
+        self.assertEqual(2, done.returncode)
+        self.assertRegex(done.stderr, rf"127.0.0.1:{port}, [0-9.]+ s after the start: the server closed")
+
+
 class Options(unittest.TestCase):
     def test_what_makes_no_sense_is_refused_by_name(self):
         port = harness.free_port()
