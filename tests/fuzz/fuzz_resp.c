@@ -12,8 +12,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 /* Small limits, so that short inputs reach them. */
-static const struct resp_limits fuzz_limits = {
-    .args_max = 16, .bulk_max = 24, .request_max = 200, .inline_max = 64};
+static struct resp_limits fuzz_limits = {.args_max = 16, .request_max = 200, .inline_max = 64};
 
 /* Writes what the parser gave into @out, so that two runs can be compared. */
 static void note_request(const struct resp_parser *parser, struct buf *out)
@@ -156,6 +155,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint8_t *copy = mem_copy(data + 2, size - 2);
     const struct slice input = slice_of(copy, size - 2);
     if (data[0] % 2 == 0) {
+        fuzz_limits.bulk_max = 24;
+        fuzz_requests(input, data[1]);
+        fuzz_limits.bulk_max = 80; /* Only requests within it are taken from an outline. */
         fuzz_requests(input, data[1]);
     } else {
         fuzz_replies(input, data[1]);
