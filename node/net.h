@@ -37,7 +37,8 @@ struct password_work; /* node/users/password.h */
 struct net {
     void *context;
     bool is_batching;   /* The sockets of several clients share a system call. */
-    uint64_t polled_us; /* For so long the loop has looked for events in place of sleeping. */
+    bool may_poll;      /* It has a processor to spare for `busy-poll`. */
+    uint64_t polled_us; /* Processor time of looking for events in place of sleeping. */
     /* Clients. */
     uint64_t (*client_send)(void *context, void *connection, const uint8_t *data, uint64_t size);
     void (*client_pause)(void *context, void *connection, bool paused); /* stop or go on reading */

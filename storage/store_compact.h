@@ -145,7 +145,7 @@ enum err store_compact_work(struct store *store);
 /* Looks at the result of the operation that is complete. */
 enum err store_compact_result(struct store *store);
 
-/* Before each effect of the hint that is looked up, the @step-th of this slice: lets the cache misses of several overlap. */
+/* Before the @step-th look-up of a slice: lets the cache misses of the next effects of the hint overlap. */
 void store_compact_warm(struct store *store, uint32_t step);
 
 /* Item @at of those on their way. */

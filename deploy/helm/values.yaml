@@ -29,6 +29,7 @@ insecure: false
 storage:
   size: 10Gi
   className: "" # the default class. It must keep what was synced: no file system in memory or on the network
+# Without a limit for cpu a busy node polls with a whole processor; the option `busy-poll: 0` ends that.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }

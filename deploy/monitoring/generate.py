@@ -196,8 +196,10 @@ ROWS["Where the time goes"] = [
               {"{{stage}}": quantile(0.99, "flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
         graph("Stages, mean", "The usual time of each stage. Stages overlap, so they do not add up.", "s",
               {"{{stage}}": mean("flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
-        graph("Processor", "100 % is one core. One thread carries out all commands of a node.", "percentunit",
-              {NODE: rate("process_cpu_seconds_total", "instance")}),
+        graph("Processor", "100 % is one core. One thread carries out all commands of a node. Polling is the part "
+              "in which it only waits for the next one: see docs/threads.md.", "percentunit",
+              {NODE: rate("process_cpu_seconds_total", "instance"),
+               f"{NODE} polling": rate("flashkv_busy_poll_seconds_total", "instance")}),
     ],
 ]
 

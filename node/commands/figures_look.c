@@ -110,6 +110,7 @@ static void look_at_node(struct figures *figures)
     node->is_cluster = figures->session != NULL && figures->session->face == CORE_FACE_CLUSTER;
     node->disk_io = core->disk->io;
     node->socket_io = core->net->is_batching ? "uring" : "calls";
+    node->polls = core->net->may_poll && config->busy_poll_us > 0;
     node->polled_us = core->net->polled_us;
     node->mode = node->is_cluster ? "cluster" : "standalone";
     const bool is_tls = figures->session != NULL && figures->session->is_tls;

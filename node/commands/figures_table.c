@@ -583,8 +583,13 @@ static const struct figure cpu[] = {
              .help = "Processor time of the system for this node.")},
     {COUNTER(.info = "used_cpu_user", SECONDS, PROCESS(user_us),
              .help = "Processor time of the node itself.")},
-    {COUNTER(.info = "busy_poll_seconds", SECONDS, NODE(polled_us),
-             .help = "Time in which the node looked for its next event in place of sleeping.")},
+    {GAUGE(.info = "busy_poll_enabled", NODE(polls),
+           .help = "1 when `busy-poll` is on and the node has a processor to spare for it.")},
+    {COUNTER(.info = "busy_poll_seconds", .metric = "busy_poll_seconds_total", SECONDS,
+             NODE(polled_us),
+             .help =
+                 "The part of the processor time in which the node looked for its next event in "
+                 "place of sleeping (`busy-poll`).")},
     {COUNTER(.metric = "process_cpu_seconds_total", .is_standard = true, SECONDS, PROCESS(cpu_us),
              .needs_no_store = true,
              .help = "Processor time of the node and of the system for it.")},

@@ -272,6 +272,7 @@ static void on_prepare(uv_prepare_t *prepare)
 {
     struct host *host = prepare->data;
     if (host->net.crew != NULL) host_crew_post(&host->crew);
+    host->poll.rule.window_ns = host->net.net.may_poll ? host->config->busy_poll_us * 1000 : 0;
     host_poll_wait(&host->poll, &host->loop);
 }
 
@@ -561,11 +562,11 @@ static void on_log_timer(uv_timer_t *timer)
     host_log_tell_left_out();
 }
 
-/* Polling needs a processor that nobody else misses: neither the disk's threads nor a quota. */
-static uint64_t poll_window_us(const struct config *config)
+/* Polling needs a processor that the disk's threads do not miss. And a quota that can be used up may be shared. */
+static bool has_spare_processor(void)
 {
-    const bool has_spare = host_share_processors() >= 2 && host_process_quota("") >= 2;
-    return has_spare ? config->busy_poll_us : 0;
+    const uint32_t processors = host_share_processors();
+    return processors >= 2 && host_process_quota("") >= processors;
 }
 
 static void serve(struct host *host)
@@ -592,7 +593,7 @@ static void serve(struct host *host)
     CHECK(uv_check_init(&host->loop, &host->check) == 0);
     CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
     CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
-    host->poll.rule.window_ns = poll_window_us(host->config) * 1000;
+    host->net.net.may_poll = has_spare_processor();
     host->prepare.data = host;
     host->timer.data = host;
     host->check.data = host;

@@ -407,7 +407,7 @@ static void follow_hints(struct host_maps *maps)
             cached[count++] = slice_of(map->bytes + hint->offset, hint->size);
     }
     maps->hinted_count = 0;
-    /* A prefetch never faults, but it waits for the address of its page. Only in a tight loop do those waits overlap. */
+    /* A prefetch never faults, but waits for the address of its page. Only in a tight loop do those waits overlap. */
     for (uint32_t i = 0; i < count; i++) __builtin_prefetch(cached[i].data);
     for (uint32_t i = 0; i < count; i++) disk_warm_memory(cached[i]);
 }

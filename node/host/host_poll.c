@@ -2,6 +2,7 @@
 
 #include <poll.h>
 #include <sched.h>
+#include <time.h>
 
 #define MS_NS UINT64_C(1000000)
 
@@ -18,12 +19,13 @@ void host_poll_waited(struct host_poll_rule *rule, uint64_t ns)
     rule->shorts = (rule->shorts << 1 | (ns <= rule->window_ns)) & ((1u << HOST_POLL_WAITS) - 1);
 }
 
-void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns)
+void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns)
 {
     const bool is_again = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
     rule->pause_ms = is_again ? 2 * rule->pause_ms : 0;
     if (rule->pause_ms < HOST_POLL_PAUSE_MS_MIN) rule->pause_ms = HOST_POLL_PAUSE_MS_MIN;
-    if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX) rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
+    if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX || taken_ns >= HOST_POLL_STOPPED_NS)
+        rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
     rule->pause_end_ns = now_ns + rule->pause_ms * MS_NS;
 }
 
@@ -36,22 +38,33 @@ static bool has_event(const uv_loop_t *loop)
     return poll(&wish, 1, 0) != 0;
 }
 
+static uint64_t busy_ns(void)
+{
+    struct timespec busy;
+    if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return 0;
+    return (uint64_t)busy.tv_sec * 1000 * MS_NS + (uint64_t)busy.tv_nsec;
+}
+
 void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
 {
     poll->begun_ns = 0;
     if (poll->rule.window_ns == 0 || uv_backend_timeout(loop) == 0) return;
     uint64_t now_ns = poll->begun_ns = uv_hrtime();
-    if (!host_poll_pays(&poll->rule, now_ns)) return;
-    while (now_ns - poll->begun_ns < poll->rule.window_ns && !has_event(loop)) {
+    if (!host_poll_pays(&poll->rule, now_ns) || has_event(loop)) return;
+    const uint64_t busy_before_ns = busy_ns();
+    bool is_over = false;
+    do {
         const uint64_t before_ns = now_ns;
         (void)sched_yield();
         now_ns = uv_hrtime();
-        if (now_ns - before_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns);
-    }
-    const uint64_t polled_ns = now_ns - poll->begun_ns;
-    poll->polled_ns += polled_ns < poll->rule.window_ns ? polled_ns : poll->rule.window_ns;
+        const uint64_t took_ns = now_ns - before_ns;
+        if (took_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns, took_ns);
+        is_over = took_ns >= HOST_POLL_TAKEN_NS || now_ns - poll->begun_ns >= poll->rule.window_ns;
+    } while (!is_over && !has_event(loop));
+    poll->polled_ns += busy_ns() - busy_before_ns;
+    poll->poll_count++;
     /* libuv reckons how long to sleep from the time that it last knew. */
-    if (polled_ns >= poll->rule.window_ns) uv_update_time(loop);
+    if (is_over) uv_update_time(loop);
 }
 
 void host_poll_woken(struct host_poll *poll)

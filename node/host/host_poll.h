@@ -14,9 +14,10 @@
 
 #include <uv.h>
 
-#define HOST_POLL_WAITS 16u        /* that are remembered; */
-#define HOST_POLL_SHORT_MIN 12u    /* so many of them must have been short */
-#define HOST_POLL_TAKEN_NS 500000u /* between two looks: somebody has kept the processor */
+#define HOST_POLL_WAITS 16u            /* that are remembered; */
+#define HOST_POLL_SHORT_MIN 12u        /* so many of them must have been short */
+#define HOST_POLL_TAKEN_NS 500000u     /* between two looks: somebody has kept the processor */
+#define HOST_POLL_STOPPED_NS 10000000u /* no time slice, but a quota: the longest pause */
 #define HOST_POLL_PAUSE_MS_MIN 4u
 #define HOST_POLL_PAUSE_MS_MAX 2048u
 #define HOST_POLL_AGAIN_MS 20u /* Taken again so soon after a pause: the next is twice as long. */
@@ -32,14 +33,15 @@ struct host_poll_rule {
 bool host_poll_pays(const struct host_poll_rule *rule, uint64_t now_ns);
 /* A wait has ended after @ns, whether the loop polled or slept. */
 void host_poll_waited(struct host_poll_rule *rule, uint64_t ns);
-/* A yield has lasted until @now_ns, for HOST_POLL_TAKEN_NS or more. */
-void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns);
+/* A yield has lasted until @now_ns, for @taken_ns: HOST_POLL_TAKEN_NS or more. */
+void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns);
 
 /* All zero but for the window of the rule to begin with. Without a window it never polls. */
 struct host_poll {
     struct host_poll_rule rule;
-    uint64_t begun_ns;  /* of the wait that is under way; 0: none is */
-    uint64_t polled_ns; /* since the start */
+    uint64_t begun_ns;   /* of the wait that is under way; 0: none is */
+    uint64_t poll_count; /* since the start, */
+    uint64_t polled_ns;  /* and the processor time that they took */
 };
 
 /* The last thing before @loop waits. Where that pays, returns when it has an event or the window is over. */

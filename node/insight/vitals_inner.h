@@ -16,7 +16,7 @@ struct vitals_sent {
 /* Counters at the look before. */
 struct vitals_before {
     uint64_t at_ms; /* 0: there was none */
-    uint64_t commands, forwarded, reads, writes, errors, cpu_us;
+    uint64_t commands, forwarded, reads, writes, errors, cpu_us, polled_us;
     struct latency requests[2], syncs;
 };
 

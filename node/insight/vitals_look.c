@@ -103,7 +103,9 @@ static void look_at_rates(struct core *core, const struct net_process *process,
     const uint64_t all = growth(core->stats.commands_total, &before->commands);
     const uint64_t forwarded = growth(core->stats.forwarded_in_total, &before->forwarded);
     const uint64_t commands = all > forwarded ? all - forwarded : 0;
-    const uint64_t cpu_us = growth(process->user_us + process->system_us, &before->cpu_us);
+    const uint64_t spent_us = growth(process->user_us + process->system_us, &before->cpu_us);
+    const uint64_t polled_us = growth(core->net->polled_us, &before->polled_us);
+    const uint64_t cpu_us = spent_us > polled_us ? spent_us - polled_us : 0;
     numbers->commands_s = per_second(commands, passed_ms);
     numbers->reads_s = per_second(growth(core->shard.read_count, &before->reads), passed_ms);
     numbers->writes_s = per_second(growth(core->shard.write_count, &before->writes), passed_ms);

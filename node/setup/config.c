@@ -216,15 +216,18 @@ static bool set_number(const struct row *row, uint64_t *field, struct slice text
         wrong = input_size(text, &number);
     } else if (row->kind == KIND_MS) {
         wrong = input_ms(text, &number);
+    } else if (row->kind == KIND_US) {
+        wrong = input_us(text, &number);
     } else {
         wrong = slice_int64(text, &plain) && plain >= 0 ? NULL : "";
         number = (uint64_t)plain;
-        if (row->kind == KIND_US && wrong != NULL && input_ms(text, &number) == NULL) {
-            number = number <= row->max / 1000 ? number * 1000 : UINT64_MAX; /* It has a unit. */
-            wrong = NULL;
-        }
     }
-    if (row->kind == KIND_US && slice_equal(text, slice_text("-1"))) {
+    bool is_on = false;
+    if (row->offset == offsetof(struct config, busy_poll_us) && wrong != NULL &&
+        input_flag(text, &is_on)) {
+        wrong = input_us(slice_text(is_on ? row->option.fallback : "0"), &number);
+    }
+    if (row->offset == offsetof(struct config, slowlog_us) && slice_equal(text, slice_text("-1"))) {
         *field = UINT64_MAX;
         return true;
     }

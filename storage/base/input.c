@@ -230,6 +230,12 @@ static const char *take_fraction(struct slice text, uint64_t *at, uint64_t numbe
     return NULL;
 }
 
+/* Beyond ASCII there is the sign for micro. */
+static bool is_of_unit(uint8_t byte)
+{
+    return (folded(byte) >= 'a' && folded(byte) <= 'z') || byte >= 0x80;
+}
+
 /* One number with its unit at *@at, which goes behind it; *@value grows by it. */
 static const char *take_amount(struct slice text, uint64_t *at, const struct unit *units,
                                uint64_t *value, bool *has_unit)
@@ -243,9 +249,7 @@ static const char *take_amount(struct slice text, uint64_t *at, const struct uni
     if (wrong != NULL) return wrong;
     struct slice rest = input_trim(slice_of(text.data + *at, text.size - *at));
     uint64_t size = 0;
-    while (size < rest.size && folded(rest.data[size]) >= 'a' && folded(rest.data[size]) <= 'z') {
-        size++;
-    }
+    while (size < rest.size && is_of_unit(rest.data[size])) size++;
     *has_unit = size > 0;
     if (size == 0 && whole > 1) return "a fraction needs a unit";
     const struct slice name = slice_of(rest.data, size);
@@ -276,14 +280,8 @@ const char *input_size(struct slice text, uint64_t *size)
     return NULL;
 }
 
-const char *input_ms(struct slice text, uint64_t *ms)
+static const char *take_time(struct slice text, const struct unit *units, uint64_t *time)
 {
-    static const struct unit units[] = {{"ms msec millisecond milliseconds", 1},
-                                        {"s sec secs second seconds", 1000},
-                                        {"m min mins minute minutes", 60000},
-                                        {"h hour hours", 3600000},
-                                        {"d day days", 86400000},
-                                        {NULL, 0}};
     uint64_t at = 0;
     uint64_t sum = 0;
     bool has_unit;
@@ -296,8 +294,31 @@ const char *input_ms(struct slice text, uint64_t *ms)
         while (at < text.size && text.data[at] == ' ') at++;
     } while (at < text.size && has_unit);
     if (at < text.size) return "";
-    *ms = sum;
+    *time = sum;
     return NULL;
+}
+
+const char *input_ms(struct slice text, uint64_t *ms)
+{
+    static const struct unit units[] = {{"ms msec millisecond milliseconds", 1},
+                                        {"s sec secs second seconds", 1000},
+                                        {"m min mins minute minutes", 60000},
+                                        {"h hour hours", 3600000},
+                                        {"d day days", 86400000},
+                                        {NULL, 0}};
+    return take_time(text, units, ms);
+}
+
+const char *input_us(struct slice text, uint64_t *us)
+{
+    static const struct unit units[] = {{"us \u00b5s \u03bcs usec microsecond microseconds", 1},
+                                        {"ms msec millisecond milliseconds", 1000},
+                                        {"s sec secs second seconds", 1000000},
+                                        {"m min mins minute minutes", 60000000},
+                                        {"h hour hours", 3600000000},
+                                        {"d day days", 86400000000},
+                                        {NULL, 0}};
+    return take_time(text, units, us);
 }
 
 bool input_flag(struct slice text, bool *flag)

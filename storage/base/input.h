@@ -38,6 +38,8 @@ uint64_t input_value_size(struct slice line);
 const char *input_size(struct slice text, uint64_t *size);
 /* 1500 (milliseconds), 1500ms, 1.5s, 10m, 1h30m, 7d. */
 const char *input_ms(struct slice text, uint64_t *ms);
+/* The same in microseconds, which a number without a unit is: 200, 200us, 0.2ms. */
+const char *input_us(struct slice text, uint64_t *us);
 /* yes, true, on, 1; no, false, off, 0: in any case. */
 bool input_flag(struct slice text, bool *flag);
 

@@ -48,6 +48,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
     static const char *const values[][2] = {{"reads", "local"},
                                             {"park", "500"},
                                             {"drain", "0"},
+                                            {"busy-poll", "50"},
                                             {"max-connections", "77"},
                                             {"compress-above", "4kb"},
                                             {"max-index-memory", "1gb"},

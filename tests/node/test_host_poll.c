@@ -53,7 +53,7 @@ TEST(host_poll, pauses_double_beside_a_process_that_keeps_the_processor)
     uint64_t now_ns = START_NS;
     uint64_t pause_ms = HOST_POLL_PAUSE_MS_MIN;
     for (uint32_t i = 0; i < 100; i++) {
-        host_poll_taken(&rule, now_ns);
+        host_poll_taken(&rule, now_ns, HOST_POLL_STOPPED_NS - 1);
         now_ns += pause_ms * MS_NS;
         EXPECT_FALSE(host_poll_pays(&rule, now_ns - 1));
         EXPECT_TRUE(host_poll_pays(&rule, now_ns));
@@ -62,8 +62,17 @@ TEST(host_poll, pauses_double_beside_a_process_that_keeps_the_processor)
     }
     /* It has gone, and what comes much later is another one. */
     now_ns += HOST_POLL_AGAIN_MS * MS_NS;
-    host_poll_taken(&rule, now_ns);
+    host_poll_taken(&rule, now_ns, HOST_POLL_TAKEN_NS);
     EXPECT_TRUE(host_poll_pays(&rule, now_ns + HOST_POLL_PAUSE_MS_MIN * MS_NS));
+}
+
+/* It stops the node once in each period, and polling would use it up again in the next one. */
+TEST(host_poll, a_quota_that_stops_it_brings_the_longest_pause_at_once)
+{
+    struct host_poll_rule rule = busy_rule();
+    host_poll_taken(&rule, START_NS, HOST_POLL_STOPPED_NS);
+    EXPECT_FALSE(host_poll_pays(&rule, START_NS + HOST_POLL_PAUSE_MS_MAX * MS_NS - 1));
+    EXPECT_TRUE(host_poll_pays(&rule, START_NS + HOST_POLL_PAUSE_MS_MAX * MS_NS));
 }
 
 /* ---- with a loop ---------------------------------------------------------------------------------------- */
@@ -123,7 +132,7 @@ static void run_round(void)
 static void sleep_round(void)
 {
     uv_update_time(&loop);
-    EXPECT_EQ(uv_timer_start(&timer, on_timer, 20, 0), 0);
+    EXPECT_EQ(uv_timer_start(&timer, on_timer, 20, 20), 0);
     run_round();
 }
 
@@ -142,8 +151,8 @@ TEST(host_poll, loop_that_has_become_idle_polls_a_few_windows_and_then_sleeps)
     start(WINDOW_US);
     for (uint32_t i = 0; i < HOST_POLL_WAITS; i++) sleep_round();
     EXPECT_TRUE(timer_count > 0);
-    EXPECT_TRUE(polling.polled_ns >= WINDOW_NS);
-    EXPECT_TRUE(polling.polled_ns <= (HOST_POLL_WAITS - HOST_POLL_SHORT_MIN + 1) * WINDOW_NS);
+    EXPECT_LT(0, polling.poll_count);
+    EXPECT_LE(polling.poll_count, HOST_POLL_WAITS - HOST_POLL_SHORT_MIN + 1);
     stop();
 }
 
@@ -155,7 +164,7 @@ TEST(host_poll, event_that_is_there_ends_the_polling_and_is_left_to_the_loop)
         run_round();
         EXPECT_EQ(ring_count, i);
     }
-    EXPECT_EQ(polling.polled_ns, 0);
+    EXPECT_EQ(polling.poll_count, 0);
     stop();
 }
 
@@ -171,7 +180,7 @@ TEST(host_poll, loop_that_has_work_does_not_poll)
     EXPECT_EQ(uv_idle_init(&loop, &idle), 0);
     EXPECT_EQ(uv_idle_start(&idle, on_idle), 0);
     run_round();
-    EXPECT_EQ(polling.polled_ns, 0);
+    EXPECT_EQ(polling.poll_count, 0);
     uv_close((uv_handle_t *)&idle, NULL);
     stop();
 }
@@ -180,6 +189,6 @@ TEST(host_poll, without_a_window_it_never_polls)
 {
     start(0);
     sleep_round();
-    EXPECT_EQ(polling.polled_ns, 0);
+    EXPECT_EQ(polling.poll_count, 0);
     stop();
 }
