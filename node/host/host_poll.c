@@ -24,8 +24,10 @@ void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t take
     const bool is_again = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
     rule->pause_ms = is_again ? 2 * rule->pause_ms : 0;
     if (rule->pause_ms < HOST_POLL_PAUSE_MS_MIN) rule->pause_ms = HOST_POLL_PAUSE_MS_MIN;
-    if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX || taken_ns >= HOST_POLL_STOPPED_NS)
-        rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
+    const uint64_t share_ms = taken_ns >= HOST_POLL_SLICE_NS ? taken_ns * HOST_POLL_TIMES / MS_NS
+                                                             : 0;
+    if (rule->pause_ms < share_ms) rule->pause_ms = share_ms;
+    if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX) rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
     rule->pause_end_ns = now_ns + rule->pause_ms * MS_NS;
 }
 

@@ -14,10 +14,11 @@
 
 #include <uv.h>
 
-#define HOST_POLL_WAITS 16u            /* that are remembered; */
-#define HOST_POLL_SHORT_MIN 12u        /* so many of them must have been short */
-#define HOST_POLL_TAKEN_NS 500000u     /* between two looks: somebody has kept the processor */
-#define HOST_POLL_STOPPED_NS 10000000u /* no time slice, but a quota: the longest pause */
+#define HOST_POLL_WAITS 16u         /* that are remembered; */
+#define HOST_POLL_SHORT_MIN 12u     /* so many of them must have been short */
+#define HOST_POLL_TAKEN_NS 500000u  /* between two looks: somebody has kept the processor */
+#define HOST_POLL_SLICE_NS 1200000u /* for a whole time slice, or a quota has stopped us: */
+#define HOST_POLL_TIMES 200u /* the pause is so many times as long, which keeps it out of p99 */
 #define HOST_POLL_PAUSE_MS_MIN 4u
 #define HOST_POLL_PAUSE_MS_MAX 2048u
 #define HOST_POLL_AGAIN_MS 20u /* Taken again so soon after a pause: the next is twice as long. */

@@ -53,7 +53,7 @@ TEST(host_poll, pauses_double_beside_a_process_that_keeps_the_processor)
     uint64_t now_ns = START_NS;
     uint64_t pause_ms = HOST_POLL_PAUSE_MS_MIN;
     for (uint32_t i = 0; i < 100; i++) {
-        host_poll_taken(&rule, now_ns, HOST_POLL_STOPPED_NS - 1);
+        host_poll_taken(&rule, now_ns, HOST_POLL_SLICE_NS - 1);
         now_ns += pause_ms * MS_NS;
         EXPECT_FALSE(host_poll_pays(&rule, now_ns - 1));
         EXPECT_TRUE(host_poll_pays(&rule, now_ns));
@@ -66,13 +66,17 @@ TEST(host_poll, pauses_double_beside_a_process_that_keeps_the_processor)
     EXPECT_TRUE(host_poll_pays(&rule, now_ns + HOST_POLL_PAUSE_MS_MIN * MS_NS));
 }
 
-/* It stops the node once in each period, and polling would use it up again in the next one. */
-TEST(host_poll, a_quota_that_stops_it_brings_the_longest_pause_at_once)
+/* A quota stops the node once in each period, which is too seldom for the pause to double. */
+TEST(host_poll, a_time_slice_or_a_quota_brings_a_long_pause_at_once)
 {
-    struct host_poll_rule rule = busy_rule();
-    host_poll_taken(&rule, START_NS, HOST_POLL_STOPPED_NS);
-    EXPECT_FALSE(host_poll_pays(&rule, START_NS + HOST_POLL_PAUSE_MS_MAX * MS_NS - 1));
-    EXPECT_TRUE(host_poll_pays(&rule, START_NS + HOST_POLL_PAUSE_MS_MAX * MS_NS));
+    const uint64_t taken_ms[] = {2, 30};
+    const uint64_t pause_ms[] = {UINT64_C(2) * HOST_POLL_TIMES, HOST_POLL_PAUSE_MS_MAX};
+    for (uint32_t i = 0; i < 2; i++) {
+        struct host_poll_rule rule = busy_rule();
+        host_poll_taken(&rule, START_NS, taken_ms[i] * MS_NS);
+        EXPECT_FALSE(host_poll_pays(&rule, START_NS + pause_ms[i] * MS_NS - 1));
+        EXPECT_TRUE(host_poll_pays(&rule, START_NS + pause_ms[i] * MS_NS));
+    }
 }
 
 /* ---- with a loop ---------------------------------------------------------------------------------------- */
