@@ -38,7 +38,7 @@ def ask(port, *words):
 def info(port):
     """The fields of INFO; those that are numbers as numbers."""
     fields = dict(line.split(":", 1) for line in ask(port, "INFO").splitlines() if ":" in line)
-    return {name: int(text) if text.isdigit() else float(text) if name.startswith("used_cpu") else text
+    return {name: int(text) if text.isdigit() else float(text) if name.startswith(("used_cpu", "busy_poll")) else text
             for name, text in fields.items()}
 
 
