@@ -31,6 +31,8 @@ class Client:
 
     library = ""
     faces = ("standalone", "sentinel", "cluster")
+    # By face: the error of a client that stays with a stopping node, if its write crosses the closing of the connection.
+    crossed = {}
     limits = {}
 
     @classmethod
@@ -102,11 +104,13 @@ class Client:
             for face, count in counts.items():
                 with self.subTest(face=face):
                     self.assertGreater(count["operations"], 20, count)
-                    self.assertEqual(0, count["failed"], count)
+                    is_crossed = count["errors"] == [self.crossed.get(face)]
+                    self.assertEqual(int(is_crossed), count["failed"], count)
 
 
 class RedisPy(Client, unittest.TestCase):
     library = "redis-py"
+    crossed = {"sentinel": "ConnectionError Connection closed by server."}
     limits = {"standalone": QUIET, "sentinel": QUIET, "cluster": QUIET}
 
 
