@@ -168,7 +168,7 @@ check_python() {
 product=('storage/*.c' 'raft/*.c' 'node/*.c' 'client/*.c')
 
 # A commit of which the analyser has seen every file. Move it on when check_lint takes long.
-analysed=ff0fa04
+analysed=e24bc8a
 
 # check_lint [deep]: every file gets the quick checks. The analyser, which takes five times as long, looks at the sources
 # that have changed since $analysed, and follows each function for 50,000 steps. Deep: at all, and as far as it can.
