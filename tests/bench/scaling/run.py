@@ -28,7 +28,7 @@ def say(text):
 
 def cpu_and_commands(port):
     node = info(port)
-    return node["used_cpu_sys"] + node["used_cpu_user"] - node["busy_poll_seconds"], node["total_commands_processed"]
+    return node["used_cpu_sys"] + node["used_cpu_user"] - node.get("busy_poll_seconds", 0), node["total_commands_processed"]
 
 
 class Run(contextlib.ExitStack):
