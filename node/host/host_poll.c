@@ -2,7 +2,8 @@
 
 #include <poll.h>
 #include <sched.h>
-#include <time.h>
+
+#include "node/host/host_process.h"
 
 #define MS_NS UINT64_C(1000000)
 
@@ -40,20 +41,13 @@ static bool has_event(const uv_loop_t *loop)
     return poll(&wish, 1, 0) != 0;
 }
 
-static uint64_t busy_ns(void)
-{
-    struct timespec busy;
-    if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return 0;
-    return (uint64_t)busy.tv_sec * 1000 * MS_NS + (uint64_t)busy.tv_nsec;
-}
-
 void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
 {
     poll->begun_ns = 0;
     if (poll->rule.window_ns == 0 || uv_backend_timeout(loop) == 0) return;
     uint64_t now_ns = poll->begun_ns = uv_hrtime();
     if (!host_poll_pays(&poll->rule, now_ns) || has_event(loop)) return;
-    const uint64_t busy_before_ns = busy_ns();
+    const uint64_t busy_before_ns = host_process_busy_ns();
     bool is_over = false;
     do {
         const uint64_t before_ns = now_ns;
@@ -63,7 +57,7 @@ void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
         if (took_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns, took_ns);
         is_over = took_ns >= HOST_POLL_TAKEN_NS || now_ns - poll->begun_ns >= poll->rule.window_ns;
     } while (!is_over && !has_event(loop));
-    poll->polled_ns += busy_ns() - busy_before_ns;
+    poll->polled_ns += host_process_busy_ns() - busy_before_ns;
     poll->poll_count++;
     /* libuv reckons how long to sleep from the time that it last knew. */
     if (is_over) uv_update_time(loop);

@@ -1,7 +1,7 @@
 /* host_poll.h - busy polling: a loop whose next event is about to come looks for it in place of sleeping.
  *
  * To sleep and be woken costs more than a small request does, in a virtual machine many times more, and a lone read
- * pays it four times. docs/decisions/0017-busy-polling.md has the figures. The loop polls only while both hold:
+ * pays it four times. docs/decisions/0017-busy-polling.md has the reasons. The loop polls only while both hold:
  *
  *   - most of its last waits ended within the window, which is also the longest that it polls
  *   - nobody else needs its processor. Between two looks it yields. Whoever keeps the processor then delays the
@@ -18,7 +18,7 @@
 #define HOST_POLL_SHORT_MIN 12u     /* so many of them must have been short */
 #define HOST_POLL_TAKEN_NS 500000u  /* between two looks: somebody has kept the processor */
 #define HOST_POLL_SLICE_NS 1200000u /* for a whole time slice, or a quota has stopped us: */
-#define HOST_POLL_TIMES 200u /* the pause is so many times as long, which keeps it out of p99 */
+#define HOST_POLL_TIMES 200u        /* the pause is so many times as long */
 #define HOST_POLL_PAUSE_MS_MIN 4u
 #define HOST_POLL_PAUSE_MS_MAX 2048u
 #define HOST_POLL_AGAIN_MS 20u /* Taken again so soon after a pause: the next is twice as long. */

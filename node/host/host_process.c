@@ -55,12 +55,17 @@ static uint64_t net_clock_ns(void *context)
     return uv_hrtime();
 }
 
-static uint64_t net_busy_ns(void *context)
+uint64_t host_process_busy_ns(void)
 {
     struct timespec busy;
-    (void)context;
     if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return 0;
     return (uint64_t)busy.tv_sec * 1000000000 + (uint64_t)busy.tv_nsec;
+}
+
+static uint64_t net_busy_ns(void *context)
+{
+    (void)context;
+    return host_process_busy_ns();
 }
 
 void host_process_bind(struct net *net)
