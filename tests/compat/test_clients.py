@@ -31,8 +31,6 @@ class Client:
 
     library = ""
     faces = ("standalone", "sentinel", "cluster")
-    # By face: the error of a client that stays with a stopping node, if its write crosses the closing of the connection.
-    crossed = {}
     limits = {}
 
     @classmethod
@@ -104,13 +102,11 @@ class Client:
             for face, count in counts.items():
                 with self.subTest(face=face):
                     self.assertGreater(count["operations"], 20, count)
-                    is_crossed = count["errors"] == [self.crossed.get(face)]
-                    self.assertEqual(int(is_crossed), count["failed"], count)
+                    self.assertEqual(0, count["failed"], count)
 
 
 class RedisPy(Client, unittest.TestCase):
     library = "redis-py"
-    crossed = {"sentinel": "ConnectionError Connection closed by server."}
     limits = {"standalone": QUIET, "sentinel": QUIET, "cluster": QUIET}
 
 
