@@ -737,6 +737,14 @@ uint64_t keydir_expiry_first(const struct keydir *keydir, bool by_wall)
     return by_wall || (expiry & EXPIRY_WALL) == 0 ? expiry : 0;
 }
 
+uint64_t keydir_expiry_after(const struct keydir *keydir, uint64_t expiry)
+{
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry = btree_seek_expiry(&keydir->by_expiry, expiry + 1, &cursor);
+    const uint64_t next = entry != NULL ? keydir_entry_expiry(entry) : 0;
+    return ((next ^ expiry) & EXPIRY_WALL) == 0 ? next : 0;
+}
+
 uint64_t keydir_due(struct keydir *keydir, struct moment now)
 {
     return due_count(&keydir->due, &keydir->by_expiry, &keydir->by_key, keydir->reserved.count,

@@ -219,8 +219,8 @@ static void propose_check(struct shard *shard, uint64_t now_ms)
     (void)buf_extend(&record, RECORD_HEADER_SIZE);
     effect_encode_numbers(EFFECT_CHECK, shard->integrity->audit.round.index,
                           shard->integrity->audit.round.hash, &record);
-    const enum err err = replica_submit(shard->replica, &record, false, shard->now.log_ms, now_ms,
-                                        &index);
+    const enum err err = replica_submit(shard->replica, &record, false,
+                                        jobs_stamp_ms(&shard->jobs, shard->now), now_ms, &index);
     buf_close(&record);
     if (err != OK) shard->integrity->audit.next_ms = now_ms; /* The next round says it again. */
 }

@@ -261,8 +261,8 @@ static RARE void propose_present(struct shard *shard, const struct peer *peer, u
     (void)buf_extend(&record, RECORD_HEADER_SIZE);
     effect_encode_numbers(EFFECT_PRESENT, peer->identity.node_id, peer->identity.incarnation,
                           &record);
-    const enum err err = replica_submit(shard->replica, &record, false, shard->now.log_ms, now_ms,
-                                        &index);
+    const enum err err = replica_submit(shard->replica, &record, false,
+                                        jobs_stamp_ms(&shard->jobs, shard->now), now_ms, &index);
     buf_close(&record);
     if (err != OK) return; /* Again in a later turn. */
     shard->integrity->loss.present[peer - shard->peers->list] = (struct loss_present){

@@ -130,7 +130,7 @@ static uint64_t expiry_of(struct eval *eval, bool is_absolute)
     int64_t when = number_at(eval, 2, INT64_MAX, "ERR Invalid TTL value, must be >= 0");
     if (when == 0) return 0;
     if (is_absolute) return eval_expiry_at(eval, (uint64_t)when);
-    if (__builtin_add_overflow(when, eval->now.log_ms, &when)) {
+    if (__builtin_add_overflow(when, eval_now(eval).log_ms, &when)) {
         task_fail(eval, "ERR invalid expire time in 'restore' command");
     }
     return (uint64_t)when;
@@ -184,7 +184,7 @@ static void restore_collection(struct eval *eval, struct rdb_reader *reader, uin
     collection_event(collection, EVENT_RESTORE);
     while (next(eval, reader, &element)) {
         if (element.expiry_ms != 0) element.expiry_ms = eval_expiry_at(eval, element.expiry_ms);
-        if (moment_passed(eval->now, element.expiry_ms)) continue;
+        if (eval_is_past(eval, element.expiry_ms)) continue;
         if (reader->type == KEY_LIST) {
             collection_insert(collection, collection_count(collection), element.value);
         } else if (!collection_put(collection, &element)) {
@@ -212,7 +212,7 @@ void cmd_restore(struct eval *eval)
     }
     rdb_read_begin(&reader, &value, &room);
     if (reader.status != RDB_OK) cmd_dump_check_end(eval, &reader);
-    if (moment_passed(eval->now, expiry_ms)) {
+    if (eval_is_past(eval, expiry_ms)) {
         restore_expired(eval, &reader);
     } else if (reader.type == KEY_STRING) {
         restore_string(eval, &reader, expiry_ms);

@@ -21,7 +21,7 @@ bool cmd_expiry_read(struct eval *eval, uint32_t at, enum expiry_kind kind, int6
 {
     const bool is_relative = kind == EXPIRY_EX || kind == EXPIRY_PX;
     const int64_t unit_ms = kind == EXPIRY_EX || kind == EXPIRY_EXAT ? 1000 : 1;
-    const int64_t from_ms = is_relative ? (int64_t)eval->now.log_ms : 0;
+    const int64_t from_ms = is_relative ? (int64_t)eval_now(eval).log_ms : 0;
     int64_t when = 0;
     if (!eval_int(eval, at, &when)) return false;
     if (when < min || __builtin_mul_overflow(when, unit_ms, &when) ||
@@ -78,8 +78,8 @@ static bool expire_options(struct eval *eval, uint32_t *options)
 bool cmd_expiry_holds(const struct eval *eval, uint32_t conditions, uint64_t current,
                       uint64_t wanted)
 {
-    const int64_t wanted_ms = moment_left(eval->now, wanted);
-    const int64_t current_ms = current != 0 ? moment_left(eval->now, current) : INT64_MAX;
+    const int64_t wanted_ms = moment_left(eval_now(eval), wanted);
+    const int64_t current_ms = current != 0 ? moment_left(eval_now(eval), current) : INT64_MAX;
     if ((conditions & IF_NX) != 0 && current != 0) return false;
     if ((conditions & IF_XX) != 0 && current == 0) return false;
     if ((conditions & IF_GT) != 0 && wanted_ms <= current_ms) return false;
@@ -98,7 +98,7 @@ static void expire_at(struct eval *eval, enum expiry_kind kind)
         resp_put_int(eval->out, 0);
         return;
     }
-    if (moment_passed(eval->now, wanted)) {
+    if (eval_is_past(eval, wanted)) {
         eval_delete(eval, eval->args[1], &item);
     } else {
         eval_expire(eval, eval->args[1], wanted, &item);

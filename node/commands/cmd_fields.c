@@ -196,7 +196,7 @@ struct change {
 
 static struct change begin_change(struct eval *eval, struct collection *hash, uint64_t expiry_ms)
 {
-    const bool deletes = moment_passed(eval->now, expiry_ms);
+    const bool deletes = eval_is_past(eval, expiry_ms);
     collection_event(hash, deletes ? EVENT_HDEL : expiry_ms != 0 ? EVENT_HEXPIRE : EVENT_HPERSIST);
     return (struct change){.hash = hash, .expiry_ms = expiry_ms, .deletes = deletes};
 }

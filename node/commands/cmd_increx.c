@@ -124,7 +124,7 @@ static void store(struct eval *eval, const struct request *request, const struct
     const bool keeps_expiry = request->if_no_expiry ? item->expiry_ms != 0
                                                     : request->expiry_at == 0 && !request->persists;
     const uint64_t expiry_ms = keeps_expiry ? item->expiry_ms : request->expiry_ms;
-    if (moment_passed(eval->now, expiry_ms)) {
+    if (eval_is_past(eval, expiry_ms)) {
         if (item->exists) eval_delete(eval, eval->args[1], item);
         return;
     }

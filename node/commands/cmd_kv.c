@@ -18,7 +18,7 @@ static bool read_anchor(struct eval *eval, enum key_type type, struct slice valu
                         struct anchor *anchor)
 {
     return contents_decode(type, value, anchor) ||
-           eval_error(
+           eval_error_broken(
                eval,
                "ERR the collection is damaged on this node: ask another one, and see kvctl check");
 }

@@ -21,7 +21,7 @@ static bool read_ttl(struct eval *eval, uint32_t at, uint64_t *expiry_ms)
     if (ttl < 1 || (uint64_t)ttl > TTL_MS_MAX) {
         return eval_error(eval, "ERR the time to live of a lock is 1 to 31536000000 milliseconds");
     }
-    *expiry_ms = eval->now.log_ms + (uint64_t)ttl;
+    *expiry_ms = eval_now(eval).log_ms + (uint64_t)ttl;
     return true;
 }
 

@@ -232,7 +232,10 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
     /* That of a script may also be nested too deeply. */
     const bool is_long = reply->size > ONCE_REPLY_SIZE_MAX || (ok && !is_reply(buf_slice(reply)));
     bool has_room = false;
-    if (ok && !is_long) {
+    /* A retry may succeed, so such an error is not remembered. */
+    const bool has_failed = ok && eval->failure != EVAL_NO_FAILURE && reply->size > 0 &&
+                            reply->data[0] == '-';
+    if (ok && !is_long && !has_failed) {
         entry->reply = buf_slice(reply);
         remember(once, *entry);
         write_record(once, &value);
@@ -248,7 +251,8 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
         const bool overflows = eval->overflows;
         eval_rollback(eval, &mark);
         if (overflows) eval_error_overflow(eval);
-        if (!overflows && !eval->waits) refuse(eval, is_long);
+        if (has_failed) eval_error_split(eval);
+        if (!overflows && !eval->waits && !has_failed) refuse(eval, is_long);
     }
     buf_close(&value);
 }

@@ -36,8 +36,8 @@ void cmd_info(struct eval *eval)
 void cmd_time(struct eval *eval)
 {
     resp_put_array(eval->out, 2);
-    resp_put_decimal(eval->out, eval->now.wall_ms / 1000);
-    resp_put_decimal(eval->out, eval->now.wall_ms % 1000 * 1000);
+    resp_put_decimal(eval->out, eval_now(eval).wall_ms / 1000);
+    resp_put_decimal(eval->out, eval_now(eval).wall_ms % 1000 * 1000);
 }
 
 static void put_member(struct eval *eval, const struct peer *peer, uint64_t offset)

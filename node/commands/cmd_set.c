@@ -117,7 +117,7 @@ FLAT void cmd_set(struct eval *eval)
         eval_ok(eval);
     }
     if (!holds) return;
-    if (moment_passed(eval->now, options.expiry_ms)) {
+    if (eval_is_past(eval, options.expiry_ms)) {
         /* As in Redis a time that is past already leaves no key behind. */
         if (item.exists) eval_delete(eval, eval->args[1], &item);
         return;
@@ -179,7 +179,7 @@ void cmd_getex(struct eval *eval)
     /* As in Redis nobody looks at the time when there is no string. */
     if (item.exists && item.type == KEY_STRING && !set_expiry(eval, &options)) return;
     if (!cmd_reply_value(eval, &item) || !item.exists) return;
-    if (moment_passed(eval->now, options.expiry_ms)) {
+    if (eval_is_past(eval, options.expiry_ms)) {
         eval_delete(eval, eval->args[1], &item);
     } else if (options.expiry_kind != EXPIRY_NONE || (options.persist && item.expiry_ms != 0)) {
         eval_expire(eval, eval->args[1], options.expiry_ms, &item);

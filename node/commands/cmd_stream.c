@@ -225,7 +225,8 @@ static struct stream_id new_id(struct eval *eval, struct wish wish, struct strea
                   "ERR The stream has exhausted the last possible ID, unable to add more items");
     }
     if (wish.kind == WISH_ANY)
-        return eval->now.wall_ms > last.ms ? (struct stream_id){.ms = eval->now.wall_ms} : next;
+        return eval_now(eval).wall_ms > last.ms ? (struct stream_id){.ms = eval_now(eval).wall_ms}
+                                                : next;
     if (wish.kind == WISH_MS && wish.id.ms == last.ms) wish.id.sequence = next.sequence;
     if (stream_id_compare(wish.id, last) <= 0) {
         task_fail(eval, "ERR The ID specified in XADD is equal or smaller than the target stream "

@@ -130,7 +130,7 @@ void cmd_xgroup_createconsumer(struct eval *eval)
     const struct entries stream = open_stream(eval, false);
     const struct group group = cmd_stream_named_group(&stream);
     const bool is_new = !groups_find_consumer(&group, eval->args[4], &consumer);
-    if (is_new) cmd_stream_add_consumer(&consumer, (int64_t)eval->now.log_ms);
+    if (is_new) cmd_stream_add_consumer(&consumer, (int64_t)eval_now(eval).log_ms);
     resp_put_int(eval->out, is_new);
 }
 

@@ -58,7 +58,7 @@ void cmd_xinfo_groups(struct eval *eval)
 
 void cmd_xinfo_consumers(struct eval *eval)
 {
-    const int64_t now_ms = (int64_t)eval->now.log_ms;
+    const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
     const struct entries stream = open_stream(eval);
     const struct group group = cmd_stream_named_group(&stream);
     struct consumer consumer;

@@ -78,7 +78,7 @@ static void put_summary(struct eval *eval)
 
 static void put_rows(struct eval *eval, struct groups_range range, uint64_t limit, int64_t idle_ms)
 {
-    const int64_t now_ms = (int64_t)eval->now.log_ms;
+    const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
     const uint64_t begin = eval->out->size;
     struct pending pending;
     uint64_t count = 0;
@@ -137,7 +137,7 @@ struct claim {
 
 static struct claim claim_of(struct eval *eval, const char *refusal)
 {
-    const int64_t now_ms = (int64_t)eval->now.log_ms;
+    const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
     return (struct claim){.eval = eval,
                           .now_ms = now_ms,
                           .idle_ms = cmd_stream_int(eval, 4, refusal),
@@ -202,7 +202,7 @@ static void set_age(struct claim *claim, int64_t age_ms, uint64_t wall_ms)
 static struct stream_id read_claim_options(struct claim *claim, uint32_t at)
 {
     struct eval *eval = claim->eval;
-    const uint64_t wall_ms = eval->now.wall_ms;
+    const uint64_t wall_ms = eval_now(eval).wall_ms;
     struct stream_id last = {0};
     for (; at < eval->count; at++) {
         const struct slice word = eval->args[at];

@@ -277,7 +277,7 @@ void cmd_xread(struct eval *eval)
     struct read read = {.eval = eval,
                         .is_grouped = (eval->command->flags & CMD_WRITE) != 0,
                         .limit = UINT64_MAX,
-                        .now_ms = (int64_t)eval->now.log_ms};
+                        .now_ms = (int64_t)eval_now(eval).log_ms};
     const uint64_t begin = eval->out->size;
     uint32_t served = 0;
     read_arguments(&read);

@@ -182,13 +182,16 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
         }
         is_long = eval->out->size - begin > reply_max(eval);
     }
-    if (!eval->waits && !eval->overflows && !is_long) return;
+    const bool is_split = eval_is_split(eval);
+    if (!eval->waits && !eval->overflows && !is_long && !is_split) return;
     eval_rollback(eval, &mark);
     if (eval->waits) return;
     if (eval->overflows && eval->whole != NULL) return; /* That is undone, too. */
     eval->out->size = begin;
     if (eval->overflows) {
         eval_error_overflow(eval);
+    } else if (is_split) {
+        eval_error_split(eval);
     } else {
         eval_error(eval, "TOOBIG the replies of the transaction would be longer than output-limit: "
                          "nothing of it was carried out");

@@ -28,6 +28,7 @@
 void cmd_dbsize(struct eval *eval)
 {
     struct keydir *keys = eval_keys(eval);
+    if (!eval->is_scripted) eval_note_count(eval);
     const uint64_t count = eval->is_scripted ? census_count(eval)
                                              : keydir_visible(keys) - keydir_due(keys, eval->gone);
     resp_put_int(eval->out, (int64_t)count);

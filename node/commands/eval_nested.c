@@ -88,6 +88,9 @@ bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin)
     eval->wrote = eval->wrote || part->wrote;
     eval->waits = eval->waits || part->waits;
     eval->overflows = part->overflows;
+    if (part->failure > eval->failure) eval->failure = part->failure;
+    if (part->failure != EVAL_NO_FAILURE && (part->command->flags & CMD_WRITE) != 0)
+        eval->has_failed_write = true;
     return !part->waits && !part->overflows;
 }
 
@@ -110,6 +113,20 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
     const uint64_t begin = out->size;
     eval_part_run(&part);
     return eval_part_end(eval, &part, begin);
+}
+
+bool eval_is_split(const struct eval *eval)
+{
+    return eval->failure != EVAL_NO_FAILURE && (eval->wrote || eval->has_failed_write);
+}
+
+void eval_error_split(struct eval *eval)
+{
+    if (eval->command->kind == COMMAND_TRANSACTION) {
+        eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", eval->shard->failure);
+    } else {
+        eval_error(eval, eval->shard->failure);
+    }
 }
 
 void eval_error_overflow(struct eval *eval)

@@ -22,6 +22,10 @@ bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin);
 /* Why @command with these arguments cannot be a part of a transaction; NULL: it can. @command may be NULL. */
 const char *eval_unfit(const struct command *command, const struct slice *args, uint32_t count,
                        char *text, uint64_t size);
+/* A part failed through the server's doing (enum eval_failure), and the whole writes: everything must be undone, since
+ * a client cannot expect that. The error to reply after the rollback. */
+bool eval_is_split(const struct eval *eval);
+void eval_error_split(struct eval *eval);
 void eval_error_overflow(struct eval *eval); /* after the rollback */
 
 #endif

@@ -18,7 +18,6 @@
 #define AT_ONCE_UNITS (2 * TASK_SLICE_UNITS)
 #define UNITS_PER_COMMAND 4 /* that cost as much as a small command */
 #define TELL_MS 1000u
-#define RESTARTS_SLICED 2u
 #define FETCHES_MAX 4u /* after each of which it began anew */
 
 static bool is_library(const struct eval_script *script)
@@ -242,7 +241,6 @@ static bool turns_long(struct eval *eval)
                              : eval->shard->work_left < 0;
     if (!is_long) return false;
     head->task.is_long = true;
-    head->task.tries_unsliced = false;
     head->task.kill_count = eval->shard->jobs.kill_count;
     eval->overflows = false;
     eval->waits = eval->core->more = true;
@@ -256,8 +254,7 @@ static void run_at_once(struct eval *eval, const struct eval_script *script)
     struct eval_mark mark;
     const bool is_alone = eval->whole == NULL;
     const bool may_turn_long = is_alone && !head->is_unsliced;
-    struct eval_script_run run = {.whole = eval,
-                                  .is_unsliced = !may_turn_long || head->tries_unsliced};
+    struct eval_script_run run = {.whole = eval, .is_unsliced = !may_turn_long};
     const uint64_t begin = eval->out->size;
     if (rests(eval)) return;
     eval_mark(eval, &mark);
@@ -308,7 +305,7 @@ static void close_long(void *context)
     eval_script_close(&own->run, end == TASK_DONE || end == TASK_FAILED);
 }
 
-static struct long_run *open_long(struct eval *eval)
+static struct long_run *open_long(struct eval *eval, const struct script_call *call)
 {
     struct long_run *own = task_alloc(eval, sizeof *own);
     *own = (struct long_run){.run = {.whole = &own->whole, .scratch = &own->scratch},
@@ -316,7 +313,15 @@ static struct long_run *open_long(struct eval *eval)
     job_own(eval->job, close_long, own);
     own->whole = *eval;
     scratch_open(&own->scratch, eval);
-    own->whole = *eval; /* From here on its time stands still. */
+    /* Holding the declared keys from the start spares most scripts a conflict. */
+    for (uint32_t i = 0; i < call->key_count; i++) {
+        if (!job_hold(eval->job, eval->database, call->keys[i])) job_exit_if_aborted(eval->job);
+        task_work(eval, 1);
+    }
+    job_prepare(eval->job);
+    /* A flush or a SWAPDB that is on its way concerns keys that it cannot know yet. */
+    job_await_applied(eval->job);
+    own->whole = *eval;
     own->whole.task = NULL;
     own->whole.job = NULL;
     own->whole.root = &own->root;
@@ -344,7 +349,7 @@ static void run_long(struct eval *eval, const struct eval_script *script)
     }
     text = task_copy(eval, text);
     task_release_values(eval);
-    struct long_run *own = open_long(eval);
+    struct long_run *own = open_long(eval, &script->call);
     struct eval_script_run *run = &own->run;
     enum script_end end = compile(own->machine, run, script->call.sha, text,
                                   is_library(script) ? task_buf(eval) : NULL, eval->out);
@@ -382,7 +387,6 @@ void eval_script_run(struct eval *eval, const struct eval_script *script)
 static void run_slice(struct eval *eval)
 {
     struct head_task *head = &eval->session->head.task;
-    const uint8_t restarts = head->restarts;
     job_run(eval, eval->command->function);
     if (head->job == NULL) return;
     if (!head->is_told && job_age_ms(head->job) > TELL_MS) {
@@ -390,11 +394,6 @@ static void run_slice(struct eval *eval)
         tell(eval, "has been running for a second, and SCRIPT KILL would end it");
     }
     if (job_age_ms(head->job) > TELL_MS) tell_doctor(eval, false);
-    /* Some key of a cache always expires. Within one turn none does. */
-    if (head->restarts == restarts || head->restarts != RESTARTS_SLICED) return;
-    job_drop(head->job);
-    head->is_long = false;
-    head->tries_unsliced = true;
 }
 
 bool eval_script_goes_on(struct eval *eval)

@@ -29,7 +29,6 @@
 /* Of the commands that the node answers by itself, and of those that look at all keys. */
 #define LOCAL_ONES "time publish select ping echo info cluster command pubsub slowlog"
 #define WALKS "keys scan dbsize randomkey"
-#define REFUSALS "nospace oom toobig tryagain"
 #define UNSLICED "flushall flushdb swapdb"
 
 static bool work(struct eval_script_run *run, uint64_t units)
@@ -163,6 +162,7 @@ static void publish(struct eval_script_run *run, struct eval *part)
 static void run_local(struct eval_script_run *run, struct eval *part)
 {
     uint8_t name = 0;
+    if (is_any(part->command, "time")) jobs_note_time(&part->shard->jobs);
     if (part->command->kind == COMMAND_PUBLISH) {
         publish(run, part);
     } else if (!is_any(part->command, "select")) {
@@ -174,15 +174,13 @@ static void run_local(struct eval_script_run *run, struct eval *part)
     CHECK(!part->is_later);
 }
 
-/* These errors promise that nothing was changed. So they end a script that has begun to write, and undo it. */
-static void note_refusal(struct eval_script_run *run)
+/* A rejection promises that nothing was changed. So it ends a script that has begun to write, and undoes it. Corruption
+ * ends any script: one that caught the error would go on as if the key had no value. */
+static void note_refusal(struct eval_script_run *run, const struct eval *part)
 {
     const struct buf *reply = &run->reply;
-    if (reply->size == 0 || reply->data[0] != '-' || !run->whole->wrote) return;
-    const uint8_t *end = memchr(reply->data, ' ', reply->size);
-    if (end == NULL ||
-        !manual_lists(REFUSALS, slice_of(reply->data + 1, (uint64_t)(end - reply->data) - 1)))
-        return;
+    if (part->failure == EVAL_NO_FAILURE || reply->size == 0 || reply->data[0] != '-') return;
+    if (part->failure == EVAL_REJECTED && !run->whole->wrote) return;
     reply->data[reply->size - 2] = 0;
     run->refusal = (const char *)reply->data + 1;
 }
@@ -209,6 +207,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
     uint64_t units = CALL_UNITS + count / 2;
     uint64_t steps = 0;
     run->reply.size = 0;
+    if (run->scratch != NULL) scratch_set_time(run->scratch, run->whole);
     struct eval part = eval_part(run->whole, command, args, count, &run->reply);
     part.protocol = protocol;
     part.is_scripted = true;
@@ -221,7 +220,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
         }
         if (part.core->monitors != NULL && !part.waits)
             cmd_monitor_part(part.core, &run->calls, NULL, run->whole->selected, args, count);
-        if (!part.waits) note_refusal(run);
+        if (!part.waits) note_refusal(run, &part);
         part.overflows |= run->whole->overflows;
         if (!eval_part_end(run->whole, &part, 0) || run->refusal != NULL || run->flushes)
             return false;

@@ -110,7 +110,7 @@ struct libraries libraries_read(struct eval *eval)
         const struct slice sha = reader_bytes(&reader, SHA1_TEXT_SIZE);
         const uint32_t code_size = reader_u32(&reader);
         const struct slice outline = reader_sized(&reader);
-        if (reader.bad) task_fail(eval, UNKNOWN_TEXT);
+        if (reader.bad) task_fail_broken(eval, UNKNOWN_TEXT);
         struct library library = libraries_make((const char *)sha.data, (struct slice){0}, outline);
         library.code_size = code_size;
         libraries_add(&libraries, &library);

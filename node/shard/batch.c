@@ -1,5 +1,6 @@
 #include "node/shard/batch.h"
 
+#include "node/shard/recent_keys.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -220,6 +221,13 @@ static APART void find_value(const struct batches *batches, struct batch_node *n
     node->value_number = before != NULL ? before->value_number : 0;
 }
 
+static RARE void note_recent(struct batches *batches, const struct effect *effect)
+{
+    if (space_has_elements(effect->space) || effect_is_internal(effect)) return;
+    recent_keys_add(batches->recent, space_database(effect->space), effect->key,
+                    batches->change_count);
+}
+
 /* The effect at @offset of the open batch's record becomes the newest of its key. */
 static void view_add(struct batches *batches, const struct effect *effect, uint64_t offset)
 {
@@ -259,6 +267,7 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     batches->spaces |= 1u << effect->space;
     batch->nodes = node;
     batches->node_count++;
+    if (batches->recent != NULL) note_recent(batches, effect);
 }
 
 static RARE void flush_add(struct batches *batches, uint32_t database, uint64_t offset)

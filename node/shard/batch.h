@@ -59,6 +59,7 @@ struct batches {
     uint64_t change_count;
     uint64_t swap_changes[SPACE_DATABASES]; /* The newest SWAPDB of each stored database. */
     uint64_t *touched;                      /* By hash of the key, BATCH_TOUCHED_COUNT of them. */
+    struct recent_keys *recent; /* Gets every change of a key while jobs need that; else NULL. */
 };
 
 #define BATCH_TOUCHED_COUNT 16384u

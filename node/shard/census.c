@@ -9,12 +9,6 @@ static bool sees_flight(const struct eval *eval)
     return !eval->is_local && !eval->is_applied;
 }
 
-/* The time of a long script stands still for its own keys alone. */
-static struct moment applied_gone(const struct eval *eval)
-{
-    return eval->scratch != NULL ? eval->shard->now : eval->gone;
-}
-
 static bool is_flushed(const struct eval *eval)
 {
     return sees_flight(eval) &&
@@ -23,7 +17,12 @@ static bool is_flushed(const struct eval *eval)
 
 void census_begin(struct eval *eval)
 {
-    if (eval->scratch != NULL) scratch_look_all(eval);
+    if (eval->scratch != NULL) {
+        scratch_look_all(eval);
+    } else {
+        eval_note_count(eval);
+        jobs_note_read(eval->shard, eval->database, slice_text(""));
+    }
     if (sees_flight(eval) && eval->batch < view_newest_batch(eval->shard))
         eval->batch = view_newest_batch(eval->shard);
 }
@@ -38,7 +37,7 @@ bool census_has(struct eval *eval, const struct keydir_info *info, enum key_type
         return item.exists && !moment_passed(eval->gone, item.expiry_ms);
     }
     *type = info->type;
-    if (!moment_passed(applied_gone(eval), info->expiry_ms)) return true;
+    if (!moment_passed(eval->gone, info->expiry_ms)) return true;
     eval_note_expired(eval, info);
     return false;
 }
@@ -60,8 +59,7 @@ static void meet(void *context, struct slice key)
     const struct item item = view_find(eval->shard, space_of_keys(eval->database), key, false);
     const bool exists = item.exists && !moment_passed(eval->gone, item.expiry_ms);
     flying->more += exists;
-    flying->more -= entry != NULL &&
-                    !moment_passed(applied_gone(eval), keydir_info(entry).expiry_ms);
+    flying->more -= entry != NULL && !moment_passed(eval->gone, keydir_info(entry).expiry_ms);
     if (exists && entry == NULL && flying->visit != NULL)
         flying->visit(flying->context, key, item.type);
 }
@@ -89,5 +87,5 @@ uint64_t census_count(struct eval *eval)
     census_begin(eval);
     walk_flying(&flying);
     if (is_flushed(eval)) return (uint64_t)flying.more;
-    return keydir_visible(keys) - keydir_due(keys, applied_gone(eval)) + (uint64_t)flying.more;
+    return keydir_visible(keys) - keydir_due(keys, eval->gone) + (uint64_t)flying.more;
 }

@@ -69,12 +69,27 @@ static bool has_room_to_expire(const struct batches *batches)
            batches_open_size(batches) < BATCH_SIZE_SOFT + MIB;
 }
 
+/* A job pauses expiry, so the stamp of the next entry does not say that the key is gone. True: the command waits. */
+static RARE bool waits_to_expire(struct eval *eval, struct slice key, uint64_t expiry_ms)
+{
+    struct shard *shard = eval->shard;
+    struct jobs *jobs = &shard->jobs;
+    const bool is_stamped = moment_passed(moment_of(jobs->paused_ms, shard->expiry.offset_ms),
+                                          expiry_ms);
+    if (!jobs_pause_expiry(jobs, space_database(eval_space(eval, key)), key, expiry_ms) &&
+        (is_stamped || has_room_to_expire(&shard->batches)))
+        return false;
+    jobs_make_wait(jobs);
+    return true;
+}
+
 /* The clock says that the key is gone. The delete goes into the log, so that no later leader, whose clock may be
  * behind, can show the key again: the reply waits for it. Any entry would do, its stamp is what counts. */
 static void expire_now(struct eval *eval, struct slice key, uint64_t revision, uint64_t expiry_ms)
 {
     struct batches *batches = &eval->shard->batches;
     if (eval->is_local) return;
+    if (eval->shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms)) return;
     if (has_room_to_expire(batches)) {
         sweep_replace(eval->shard,
                       &(struct effect){.kind = EFFECT_DELETE,
@@ -127,18 +142,29 @@ static APART bool expire_found(struct eval *eval, struct slice key,
     return true;
 }
 
+static APART void look_for_script(const struct eval *eval, struct slice key)
+{
+    if (eval->scratch != NULL) {
+        scratch_look(eval, key);
+    } else {
+        jobs_note_read(eval->shard, eval->database, key);
+    }
+}
+
 /* @is_counted: as a hit or a miss. */
 static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
-    if (eval->scratch != NULL) scratch_look(eval, key);
+    if (eval->is_scripted) look_for_script(eval, key);
+    if (eval->job != NULL && !job_hold(eval->job, space_database(space), key))
+        job_exit_if_aborted(eval->job);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
     saw(eval, item.flight);
     if (!item.exists) item.flight = 0;
     if (moment_passed(eval->gone, item.expiry_ms) &&
         expire_found(eval, key, item.entry, item.previous, item.expiry_ms))
         item = (struct item){.is_left_over = item.type != KEY_STRING};
-    if (eval->job != NULL) job_hold(eval->job, space_database(space), key, item.expiry_ms);
+    if (eval->job != NULL) job_observe(eval->job, &item);
     if (is_counted) eval_note_read(eval, item.exists);
     return item;
 }
@@ -157,10 +183,21 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
 {
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_room_to_expire(&shard->batches)) return false;
-    const struct job *own = eval->scratch != NULL ? eval->scratch->job->job : eval->job;
-    if (jobs_hold(&shard->jobs, own, eval->database, key)) return false;
-    sweep_fields(shard, eval->database, key, joined(eval));
+    if (jobs_hold(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
+    sweep_fields(shard, eval->database, key, eval->gone, joined(eval));
     return true;
+}
+
+void eval_note_count(struct eval *eval)
+{
+    struct jobs *jobs = &eval->shard->jobs;
+    if (!eval->is_local && jobs_pause_expiry_in(jobs, eval->database)) jobs_make_wait(jobs);
+}
+
+struct moment eval_now(const struct eval *eval)
+{
+    if (eval->shard->jobs.running != NULL) job_fix_time(eval->shard->jobs.running);
+    return eval->now;
 }
 
 /* ---- values ------------------------------------------------------------------------------------------ */
@@ -182,8 +219,9 @@ static APART bool no_value(struct eval *eval, enum err err)
         return false;
     }
     if (err != ERR_TOO_BIG) {
-        return eval_error(eval, "ERR the value could not be read from the disk of this node: it is "
-                                "damaged; see the node's log");
+        return eval_error_broken(
+            eval, "ERR the value could not be read from the disk of this node: it is "
+                  "damaged; see the node's log");
     }
     return eval_error(eval, eval->shard->value_left == 0
                                 ? "TOOBIG more values would be read than output-limit allows for "
@@ -309,6 +347,7 @@ static APART void reply_fetched(struct eval *eval, struct slice value)
     uint64_t offset = 0;
     /* A reply that may be undone stays where it is. */
     const bool is_final = eval->whole == NULL && eval->task == NULL &&
+                          eval->shard->jobs.paused_ms == 0 &&
                           (eval->shard->jobs.count == 0 || (eval->command->flags & CMD_WRITE) == 0);
     if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
         resp_put_bulk(eval->out, value);
@@ -337,7 +376,7 @@ bool eval_wants_more(const struct eval *eval)
 int64_t eval_ttl(const struct eval *eval, uint64_t expiry_ms)
 {
     if (expiry_ms == 0) return -1;
-    const int64_t left_ms = moment_left(eval->now, expiry_ms);
+    const int64_t left_ms = moment_left(eval_now(eval), expiry_ms);
     return left_ms > 0 ? left_ms : 0;
 }
 

@@ -17,6 +17,13 @@
 struct core;
 struct shard;
 
+/* An error that is the server's doing and not the client's: Redis would have executed it. See shard.failure. */
+enum eval_failure {
+    EVAL_NO_FAILURE,
+    EVAL_REJECTED, /* NOSPACE, OOM, TOOBIG, TRYAGAIN: a limit or a resource. */
+    EVAL_BROKEN,   /* Corrupt data, or members that are too old. */
+};
+
 struct eval {
     struct core *core; /* NULL: nothing is carried out, the arguments are only read. */
     struct shard *shard;
@@ -26,9 +33,9 @@ struct eval {
     uint32_t count;
     struct buf *out;
     int protocol;
-    uint8_t selected; /* Its database as the client names it (databases.h), */
-    uint8_t database; /* and as it is stored: where keys are found and changed. */
-    struct moment now;
+    uint8_t selected;      /* Its database as the client names it (databases.h), */
+    uint8_t database;      /* and as it is stored: where keys are found and changed. */
+    struct moment now;     /* Commands read it with eval_now(), unless only its offset matters. */
     struct moment gone;    /* Keys that expired until then are gone: now, or by the log. */
     uint32_t hits, misses; /* Of keys that it read. */
     /* What it touched. */
@@ -47,6 +54,8 @@ struct eval {
     const struct eval_mark *root; /* Where effects of the outermost one begin; NULL: no parts. */
     const struct command *part;   /* The last one that was evaluated. */
     bool overflows;               /* The parts change more than one command may: to be undone. */
+    uint8_t failure;              /* The worst enum eval_failure of it and its parts. */
+    bool has_failed_write;        /* One of the parts that failed so is a write. */
     bool is_scripted;             /* A script has called it, */
     struct scratch *scratch;      /* a long one (scratch.h); NULL: not. */
 };
@@ -100,6 +109,15 @@ static inline void eval_note_read(struct eval *eval, bool exists)
 }
 /* A walk over the applied keys met one that the clock says is gone: notes it, so that it stays gone. */
 void eval_note_expired(struct eval *eval, const struct keydir_info *info);
+/* It counts the keys of its database without those that are gone, and notes none of them. */
+void eval_note_count(struct eval *eval);
+/* Reads the clock. The time of a job is fixed from then on (job.h). */
+struct moment eval_now(const struct eval *eval);
+/* Whether @expiry_ms, which a command is about to give to a key or a field, has passed already. */
+static inline bool eval_is_past(const struct eval *eval, uint64_t expiry_ms)
+{
+    return expiry_ms != 0 && moment_passed(eval_now(eval), expiry_ms);
+}
 /* Has @key expired for this command? */
 bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms);
 /* The item's value. False: the disk gives damaged bytes (an error was replied), or it is not here yet (eval.waits; more
@@ -185,6 +203,8 @@ bool eval_may_digest(struct eval *eval, uint64_t size);
 void eval_ok(struct eval *eval);
 /* An error with its prefix, such as "ERR syntax error". False, always: so can a function end that fails with it. */
 bool eval_error(struct eval *eval, const char *text);
+/* The same for an error of the kind EVAL_BROKEN. */
+bool eval_error_broken(struct eval *eval, const char *text);
 bool eval_errorf(struct eval *eval, const char *format, ...) __attribute__((format(printf, 2, 3)));
 bool eval_syntax_error(struct eval *eval);
 /* An integer argument; on failure "ERR value is not an integer or out of range" is replied. */

@@ -12,9 +12,33 @@ void eval_ok(struct eval *eval)
     buf_append(eval->out, "+OK\r\n", 5);
 }
 
+static void note_failure(struct eval *eval, enum eval_failure failure, const char *text)
+{
+    if (eval->whole == NULL) return;
+    if (failure > eval->failure) eval->failure = (uint8_t)failure;
+    if (text != eval->shard->failure)
+        (void)snprintf(eval->shard->failure, sizeof eval->shard->failure, "%s", text);
+}
+
+static bool is_rejection(const char *text)
+{
+    static const char *const codes[] = {"NOSPACE ", "OOM ", "TOOBIG ", "TRYAGAIN "};
+    for (uint32_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        if (strncmp(text, codes[i], strlen(codes[i])) == 0) return true;
+    }
+    return false;
+}
+
+RARE bool eval_error_broken(struct eval *eval, const char *text)
+{
+    note_failure(eval, EVAL_BROKEN, text);
+    return eval_error(eval, text);
+}
+
 RARE bool eval_error(struct eval *eval, const char *text)
 {
     if (eval->core != NULL) errors_note(eval->core, text, eval->whole == NULL);
+    if (is_rejection(text)) note_failure(eval, EVAL_REJECTED, text);
     if (eval->task != NULL) eval->shard->error_offset = eval->out->size;
     resp_put_error(eval->out, text);
     return false;

@@ -92,6 +92,8 @@ static void delete_applied(struct shard *shard, const struct gone *gone)
     const struct keydir_info info = keydir_info(gone->entry);
     const struct batch_hit hit = batches_find(&shard->batches, gone->space, info.key);
     if (hit.is_flying || hit.is_hidden) return;
+    if (jobs_pause_expiry(&shard->jobs, space_database(gone->space), info.key, info.expiry_ms))
+        return;
     delete_expired(shard, gone->space, info.key, info.expiry_ms, info.revision);
 }
 
@@ -207,11 +209,12 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_moved = is_due && (moved_ms > (int64_t)OFFSET_STEP_MS ||
                                      moved_ms < -(int64_t)OFFSET_STEP_MS);
     const bool is_expiring = has_expiring(shard);
-    const bool is_quiet = is_expiring &&
-                          shard->now.log_ms - store_last_stamp(shard->store) >= QUIET_MS;
+    const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
+                                             store_last_stamp(shard->store) + QUIET_MS;
     const bool is_dated = !expiry->is_logged && is_expiring;
     if (!is_moved && !is_quiet && !is_dated) return;
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
+    if (is_moved) jobs_abort_timed(&shard->jobs);
     if (is_moved && moved_ms < 0 && !settle_wall(shard)) return; /* The rest follows at once. */
     if (is_moved) expiry->noted_ms = now_ms;
     log_offset(shard, is_moved ? offset_ms : expiry->offset_ms);

@@ -37,15 +37,16 @@ struct head_access {
 
 /* A command that runs as a task (task.h). */
 struct head_task {
-    struct job *job;        /* NULL: none is under way. */
-    uint64_t ended_count;   /* It is not begun before so many jobs have ended. */
-    uint64_t dropped_count; /* Nor is any command that met a held key tried again before. */
-    bool is_long;           /* It needs a job, and so the leader, */
-    bool is_large;          /* and a stage. */
-    bool is_unsliced;       /* A script that cannot be a job. */
-    bool tries_unsliced;    /* One whose keys expire before its job ends. */
-    bool is_heavy;          /* One of those that waits until the shard has rested. */
-    bool is_told;           /* The log has named it. */
+    struct job *job;         /* NULL: none is under way. */
+    uint64_t ended_count;    /* It is not begun before so many jobs have ended. */
+    uint64_t dropped_count;  /* Nor is any command that met a held key tried again before. */
+    bool is_long;            /* It needs a job, and so the leader, */
+    bool is_large;           /* and a stage. */
+    bool is_unsliced;        /* A script that cannot be a job. */
+    bool is_heavy;           /* One of those that waits until the shard has rested. */
+    bool is_told;            /* The log has named it. */
+    bool pauses_expiry;      /* Its next job does, after a conflict (job.h). */
+    uint16_t held_databases; /* A bit for each that its next job holds from the start. */
     uint8_t fetches, restarts;
     uint64_t kill_count; /* Of the jobs, when a script turned out to be long. */
 };

@@ -29,9 +29,6 @@ void scratch_open(struct scratch *scratch, struct eval *job)
     change_places(scratch);
     batches_init(&shard->batches);
     change_places(scratch);
-    /* A flush or a SWAPDB that is on its way concerns keys that it cannot know yet. */
-    const uint64_t newest = view_newest_batch(shard);
-    while (shard->batches.retired_number < newest) job_pause(job->job, true);
 }
 
 void scratch_close(struct scratch *scratch)
@@ -49,7 +46,13 @@ void scratch_close(struct scratch *scratch)
 
 static bool counts(const struct scratch *scratch)
 {
-    return !scratch->is_stale && !scratch->is_held;
+    return !scratch->is_stale && !job_is_aborted(scratch->job->job);
+}
+
+void scratch_set_time(const struct scratch *scratch, struct eval *eval)
+{
+    eval->now = scratch->job->now;
+    eval->gone = scratch->job->gone;
 }
 
 /* False: it is undone. */
@@ -60,6 +63,7 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     struct task *whole = scratch->job->task;
     const uint64_t begin = part->out->size;
     scratch->is_stale = false;
+    scratch_set_time(scratch, part);
     shard->work_left = whole->units;
     shard->value_left = shard_value_size_max(shard);
     change_places(scratch);
@@ -80,7 +84,7 @@ void scratch_run(struct eval *part, void (*function)(struct eval *part))
     struct scratch *scratch = part->scratch;
     struct eval *job = scratch->job;
     while (!attempt(part, function)) {
-        if (scratch->is_held) task_exit(job, TASK_HELD);
+        job_exit_if_aborted(job->job);
         do {
             job_pause(job->job, true);
         } while (job->shard->batches.retired_number < scratch->due_batch);
@@ -99,16 +103,18 @@ void scratch_pause(struct eval *part)
     job_pause(scratch->job->job, false);
     change_places(scratch);
     scratch->part = NULL;
+    scratch_set_time(scratch, part);
     part->task->units = scratch->job->task->units;
     part->shard->value_left = value_left;
 }
 
-/* The job itself, as it looks at what all share, at the time that it really is. */
+/* The job itself, as it looks at what all share. Nothing ends its task there: the part has to be undone first. */
 static struct eval looker(const struct eval *part)
 {
     struct eval look = *part->scratch->job;
     look.database = part->database;
     look.batch = 0;
+    look.job = NULL;
     return look;
 }
 
@@ -131,36 +137,51 @@ static void expire_fields(const struct eval *part, struct eval *look, struct sli
     if (eval_expire_fields(look, key)) wait_for(part->scratch, view_newest_batch(part->shard));
 }
 
-void scratch_look(const struct eval *part, struct slice key)
+static void look_at(const struct eval *part, uint32_t database, struct slice key)
 {
     struct scratch *scratch = part->scratch;
-    struct shard *shard = part->shard;
-    const uint16_t space = eval_space(part, key);
-    if (batches_find(&shard->batches, space, key).is_flying) return;
-    scratch->is_held |= jobs_hold(&shard->jobs, scratch->job->job, space_database(space), key);
-    if (scratch->is_held) return;
-    const bool is_new = !jobs_hold(&shard->jobs, NULL, space_database(space), key);
+    struct job *job = scratch->job->job;
+    const bool is_new = !jobs_hold(&part->shard->jobs, NULL, database, key);
+    if (!job_hold(job, database, key)) return;
     struct eval look = looker(part);
-    change_places(scratch);
+    const struct item item = eval_peek(&look, key);
+    job_observe(job, &item);
     /* The groups of a stream may be in flight without its key. */
-    if (eval_peek(&look, key).type == KEY_STREAM && is_new) look.batch = view_newest_batch(shard);
+    if (item.type == KEY_STREAM && is_new) look.batch = view_newest_batch(part->shard);
     wait_for(scratch, look.batch);
-    if (!scratch->is_stale) expire_fields(part, &look, key);
-    change_places(scratch);
+    if (counts(scratch)) expire_fields(part, &look, key);
+}
+
+void scratch_look(const struct eval *part, struct slice key)
+{
+    const uint16_t space = eval_space(part, key);
+    if (batches_find(&part->shard->batches, space, key).is_flying) return;
+    change_places(part->scratch);
+    look_at(part, space_database(space), key);
+    change_places(part->scratch);
+}
+
+static void look_at_all(struct scratch *scratch, uint32_t database)
+{
+    struct job *job = scratch->job->job;
+    const uint32_t bit = 1u << database;
+    if (!job_hold_all(job, database)) {
+        scratch->is_stale = true;
+        return;
+    }
+    if ((scratch->walked & bit) == 0) wait_for(scratch, view_newest_batch(scratch->job->shard));
+    scratch->walked |= bit;
+    if (scratch->is_stale) return;
+    job_observe_all(job, database);
+    scratch->observed |= bit;
 }
 
 void scratch_look_all(const struct eval *part)
 {
-    struct scratch *scratch = part->scratch;
-    if ((scratch->walked & 1u << part->database) != 0) return;
-    const enum job_claim claim = job_hold_all(scratch->job->job, part->database);
-    scratch->is_held |= claim == JOB_REFUSED;
-    scratch->is_stale |= claim == JOB_WAITS;
-    if (claim != JOB_HOLDS) return;
-    scratch->walked |= 1u << part->database;
-    change_places(scratch);
-    wait_for(scratch, view_newest_batch(part->shard));
-    change_places(scratch);
+    if ((part->scratch->observed & 1u << part->database) != 0) return;
+    change_places(part->scratch);
+    look_at_all(part->scratch, part->database);
+    change_places(part->scratch);
 }
 
 void scratch_note_expired(const struct eval *part, const struct keydir_info *info)

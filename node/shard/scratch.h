@@ -24,16 +24,18 @@ struct scratch {
     struct batches batches; /* Whichever do not stand in the shard. */
     struct order order;
     uint32_t walked;   /* A bit for each stored database that it holds as a whole. */
+    uint32_t observed; /* Likewise, once nothing was in flight there. */
     struct task *part; /* That has paused; NULL: none. */
-    /* The part in hand does not count: */
-    bool is_stale; /* it has to see this shared batch, or a key be deleted that has expired; */
+    /* The part in hand does not count: it has to see the shared batch due_batch, or wait for other jobs. */
+    bool is_stale;
     uint64_t due_batch;
-    bool is_held; /* another job holds one of its keys. */
 };
 
 void scratch_open(struct scratch *scratch, struct eval *job);
 void scratch_close(struct scratch *scratch); /* in any pause of the job */
 
+/* Gives @eval the time of the job, which may advance in each pause. */
+void scratch_set_time(const struct scratch *scratch, struct eval *eval);
 /* Evaluates @part, which has eval.scratch, by @function. The job pauses until that could be done, or ends. */
 void scratch_run(struct eval *part, void (*function)(struct eval *part));
 /* The effects join the open batch, which is not full. The job does not pause afterwards. */

@@ -356,8 +356,8 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     const uint32_t effects = batches->open->effect_count;
     bool is_given = false;
     struct buf *record = batches_seal(batches, &is_given);
-    const enum err err = replica_submit(shard->replica, record, is_given, shard->now.log_ms, now_ms,
-                                        &index);
+    const enum err err = replica_submit(shard->replica, record, is_given,
+                                        jobs_stamp_ms(&shard->jobs, shard->now), now_ms, &index);
     if (err != OK)
         return; /* Too much uncommitted, or not the leader any more: shard_begin sees to that. */
     batches_launch(batches, index);
@@ -366,7 +366,7 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     shard->effect_count += effects;
 }
 
-/* It is undone, and waits, if it changed a key that a job holds. */
+/* It is undone, and waits, if it changed a key that a job holds, or else got in the way of one (job.h). */
 static APART void run_beside_jobs(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
@@ -374,6 +374,7 @@ static APART void run_beside_jobs(struct eval *eval)
     const struct eval_mark mark = eval_here(eval);
     eval->waits = jobs->dropped_count < head->dropped_count;
     if (!eval->waits) task_call(eval);
+    jobs_order_reads(eval->shard);
     if (!jobs->is_hit) return;
     jobs->is_hit = false;
     head->dropped_count = jobs->dropped_count + 1;
@@ -425,6 +426,10 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
         session->head.applied_batch = shard->own_number;
     }
     if (batches->retired_number < session->head.applied_batch) return false;
+    /* A write that the old rules allowed must not follow the entry of an ACL change. */
+    if (shard->acl_number > batches->retired_number && shard->acl_number != batches->open->number &&
+        (command->flags & CMD_WRITE) != 0)
+        return false;
     session->head.applied_batch = 0;
     /* A large value that is laid out becomes an entry of its own, without a copy. */
     const bool is_large = session->head.wants_alone || prepare_is_built(session->head.prepare);
@@ -448,7 +453,10 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (needs_round) wait.read = shard->read_awaited = replica_read_request(shard->replica);
     if (shard->outbox.sealed < shard->outbox.bytes.size)
         outbox_seal(&shard->outbox, wait.batch, wait.read);
-    if (is_own && eval.wrote) shard->own_number = eval.batch;
+    if (is_own && eval.wrote) {
+        shard->own_number = eval.batch;
+        if (command->kind == COMMAND_ACL_CHANGE) shard->acl_number = eval.batch;
+    }
     if (eval.wrote) gather_wrote(&shard->gather, &session->gather_mark);
     if (eval.wrote) shard->write_count++;
     if (!eval.wrote) shard->read_count++;
@@ -568,6 +576,7 @@ void shard_check(const struct shard *shard)
     store_check(shard->store);
     replica_check(shard->replica);
     batches_check(&shard->batches);
+    jobs_check(shard);
     if (shard->was_ready && !shard->lost) {
         CHECK(shard->batches.flying_count == 0 ||
               store_applied_index(shard->store) < store_last_index(shard->store));

@@ -57,10 +57,11 @@ struct shard {
     struct script_machine *machine; /* For scripts that end at once; NULL: none came yet. */
     struct buf element_key;         /* That a task has in hand. */
     uint64_t error_offset;          /* Where the error that was replied last begins. */
-    struct buf packed;              /* The value that was packed last, */
-    struct buf unpacked;            /* and the one that was unpacked last. */
-    uint64_t digest_left;           /* Bytes of which it may still make digests. */
-    uint64_t value_left;            /* Bytes of values that the command may still read or unpack. */
+    char failure[320];     /* The last error of a part that was the server's doing (eval.h). */
+    struct buf packed;     /* The value that was packed last, */
+    struct buf unpacked;   /* and the one that was unpacked last. */
+    uint64_t digest_left;  /* Bytes of which it may still make digests. */
+    uint64_t value_left;   /* Bytes of values that the command may still read or unpack. */
     uint64_t walk_left;    /* Keys that the transaction being evaluated may still look at. */
     int64_t work_left;     /* Units that its tasks may still take (task.h). */
     uint64_t pack_left;    /* Bytes of values that may still be packed in this turn, */
@@ -88,6 +89,7 @@ struct shard {
     uint64_t transfer_target;
     uint64_t read_awaited; /* The last round that a reply waits for: that is in flight, too. */
     uint64_t swap_number;  /* Of the newest batch that may have a SWAPDB. */
+    uint64_t acl_number;   /* Of the newest batch that has an ACL change. */
     uint64_t large_number; /* Of the batch that waited a turn because it is large. */
     uint64_t
         own_number; /* Of the newest batch with keys that commands look for among the applied ones. */

@@ -9,6 +9,7 @@
 #define SLICE_EFFECTS 1024u /* and as many as clients made meanwhile, */
 #define SLICE_EFFECTS_MAX 3072u
 #define SHARE_EFFECTS_MIN 128u /* of it for one stage */
+#define DEBT_MAX 32768u        /* elements made beyond those reclaimed, at which writes stall */
 #define REPEAT_MS 5u           /* unless somebody waits for a stage */
 #define TIMER_MS_MAX 1000      /* The wall clock may have been put right by then. */
 #define TIMER_HEADER_SIZE 9u
@@ -75,7 +76,7 @@ bool sweep_is_merging(struct shard *shard, uint32_t database, const struct ancho
 
 /* Appends keys of the section DUE that have passed by one of the clocks, and lets @anchor be without them. */
 static void list_due(struct shard *shard, uint16_t space, struct anchor *anchor, uint32_t by_wall,
-                     struct buf *keys)
+                     struct moment now, struct buf *keys)
 {
     const struct keydir_entry *entries[SWEEP_FIELDS_MAX + 1];
     const struct order_range range = order_range(shard, space, &anchor->id, ELEMENT_DUE, false);
@@ -89,7 +90,7 @@ static void list_due(struct shard *shard, uint16_t space, struct anchor *anchor,
         const struct slice key = keydir_info(entries[i]).key;
         anchor->dues[by_wall] = element_number(key.data + ELEMENT_PREFIX_SIZE);
         if (i == SWEEP_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return;
-        if (!moment_passed(shard->now, anchor->dues[by_wall])) return;
+        if (!moment_passed(now, anchor->dues[by_wall])) return;
         buf_sized(keys, key);
         anchor->count--;
     }
@@ -114,7 +115,8 @@ static void delete_fields(struct shard *shard, uint32_t database, struct slice k
     }
 }
 
-APART void sweep_fields(struct shard *shard, uint32_t database, struct slice key, uint8_t joined)
+APART void sweep_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+                        uint8_t joined)
 {
     struct anchor before;
     struct buf bytes = {0};
@@ -126,8 +128,8 @@ APART void sweep_fields(struct shard *shard, uint32_t database, struct slice key
     if (sweep_is_merging(shard, database, &before, false)) return;
 
     struct anchor after = {.flags = ANCHOR_SPREAD, .id = before.id, .count = before.count};
-    list_due(shard, space_of_elements(database), &after, 0, &bytes);
-    list_due(shard, space_of_elements(database), &after, 1, &bytes);
+    list_due(shard, space_of_elements(database), &after, 0, now, &bytes);
+    list_due(shard, space_of_elements(database), &after, 1, now, &bytes);
     delete_fields(shard, database, buf_slice(&bytes), joined);
     effect.flags = EFFECT_FLAGS_OF(KEY_HASH) | (bytes.size > 0 ? EFFECT_FLAG_JOINED : joined);
     if (bytes.size > 0) after.events[0] = EVENT_HEXPIRED;
@@ -153,6 +155,8 @@ struct sweeping {
     uint32_t end; /* Count of effects in the open batch at which it is over. */
     bool has_chores;
     bool has_merged;
+    bool has_trash_left; /* that only the size of the slice kept it from deleting */
+    uint64_t reclaimed_count;
 };
 
 /* The applied keys that begin alike. */
@@ -232,28 +236,52 @@ static void merge_some(struct sweeping *work, const struct keydir_info *chore, u
     if (is_whole) delete_applied(work, chore);
 }
 
-/* Each gets a share: a small one does not wait for a huge one. False: there are none. */
-static bool merge_stages(struct sweeping *work)
+static uint64_t chore_count(const struct sweeping *work, enum element_chore chore)
 {
-    static const uint8_t bounds[] = {ELEMENT_MERGE, ELEMENT_TRASH};
-    struct alike chores = {.prefix = slice_of(bounds, 1)};
-    const uint64_t count = keydir_rank(work->keys, slice_of(bounds + 1, 1)) -
-                           keydir_rank(work->keys, chores.prefix);
-    if (count == 0) return false;
-    while (has_room(work) && alike_next(work, &chores)) {
-        if (chores.info.key.size != 1 + ELEMENT_ID_SIZE ||
-            chores.info.inline_value.size != ELEMENT_ID_SIZE)
-            continue;
-        merge_some(work, &chores.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / count);
+    const uint8_t bounds[] = {(uint8_t)chore, (uint8_t)(chore + 1)};
+    return keydir_rank(work->keys, slice_of(bounds + 1, 1)) -
+           keydir_rank(work->keys, slice_of(bounds, 1));
+}
+
+static bool next_merge(const struct sweeping *work, struct alike *chores)
+{
+    static const uint8_t first = ELEMENT_MERGE;
+    chores->prefix = slice_of(&first, 1);
+    while (alike_next(work, chores)) {
+        if (chores->info.key.size == 1 + ELEMENT_ID_SIZE &&
+            chores->info.inline_value.size == ELEMENT_ID_SIZE)
+            return true;
     }
+    return false;
+}
+
+/* Each of the @count gets a share: a small one does not wait for a huge one. */
+static void merge_stages(struct sweeping *work, uint64_t count)
+{
+    struct alike chores = {0};
+    while (has_room(work) && next_merge(work, &chores))
+        merge_some(work, &chores.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / count);
     work->has_chores = true;
-    return true;
+}
+
+/* The ids of the collections into which a stage is being merged; NULL: there are none. */
+static struct keydir *merge_targets(const struct sweeping *work)
+{
+    struct keydir *targets = NULL;
+    for (struct alike chores = {0}; next_merge(work, &chores);) {
+        if (targets == NULL) targets = keydir_create(0);
+        keydir_put(targets, chores.info.inline_value, (struct slice){0}, 0, 0, 0, (struct place){0},
+                   NULL);
+    }
+    return targets;
 }
 
 static void empty_trash(struct sweeping *work)
 {
     static const uint8_t first = ELEMENT_TRASH;
     struct alike chores = {.prefix = slice_of(&first, 1)};
+    struct keydir *targets = merge_targets(work);
+    const uint32_t before = work->shard->batches.open->effect_count;
     while (alike_next(work, &chores)) {
         const struct slice key = chores.info.key;
         if (key.size != 1 + ELEMENT_ID_SIZE) continue;
@@ -261,11 +289,16 @@ static void empty_trash(struct sweeping *work)
         struct alike elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
         work->has_chores = true;
         if (!stands(work, key) || jobs_draft(&work->shard->jobs, &id)) continue;
+        /* The rest of its stage would be left behind. */
+        if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
         while (has_room(work) && alike_next(work, &elements)) delete_applied(work, &elements.info);
-        if (!has_room(work)) return;
+        work->has_trash_left |= !has_room(work);
+        if (!has_room(work)) break;
         delete_applied(work, &chores.info);
         work->shard->core->stats.swept_total++;
     }
+    work->reclaimed_count += work->shard->batches.open->effect_count - before;
+    keydir_destroy(targets);
 }
 
 /* Those of one clock, which begin at @from. */
@@ -292,21 +325,45 @@ static void fire_timers(struct sweeping *work, uint64_t from)
         work->has_chores = true;
         if (!has_room(work)) return;
         if (stands(work, timer) && !jobs_hold(&shard->jobs, NULL, database, key))
-            sweep_fields(shard, database, key, 0);
+            sweep_fields(shard, database, key, shard->now, 0);
     }
 }
 
+/* The next step gets one of so many @shares of the room that is left until @end. */
+static void give_share(struct sweeping *work, uint32_t end, uint32_t shares)
+{
+    const uint32_t count = work->shard->batches.open->effect_count;
+    work->end = count < end ? count + (end - count) / shares : end;
+}
+
+/* Timers, trash and stages share the slice, so that none of them starves. */
 static void sweep_space(struct sweeping *work, uint16_t space)
 {
+    const uint32_t end = work->end;
     work->space = space;
     work->keys = store_keydir(work->shard->store, space);
     if (batches_flushed(&work->shard->batches, space) != 0) return;
     if (has_room(work)) work->shard->sweep.space = space;
-    /* A stage may be for a collection that is in the trash by now, and would leave elements behind. */
-    const bool is_merging = merge_stages(work);
+    const uint64_t merge_count = chore_count(work, ELEMENT_MERGE);
+    const bool has_trash = chore_count(work, ELEMENT_TRASH) > 0;
+    give_share(work, end, 1u + has_trash + (merge_count > 0));
     fire_timers(work, 0);
     fire_timers(work, EXPIRY_WALL);
-    if (!is_merging) empty_trash(work);
+    give_share(work, end, 1u + (merge_count > 0));
+    if (has_trash) empty_trash(work);
+    work->end = end;
+    if (merge_count > 0) merge_stages(work, merge_count);
+}
+
+/* While there is trash, clients may make only a bounded number of elements more than are reclaimed. */
+static void count_debt(struct sweep *sweep, const struct sweeping *work)
+{
+    const uint64_t owed = sweep->debt + sweep->made_count;
+    sweep->debt = work->has_trash_left && owed > work->reclaimed_count
+                      ? owed - work->reclaimed_count
+                      : 0;
+    sweep->made_count = 0;
+    sweep->stalls_writes = sweep->debt > DEBT_MAX;
 }
 
 static uint32_t swept_spaces(const struct shard *shard)
@@ -327,19 +384,20 @@ APART void sweep_turn(struct shard *shard, uint64_t now_ms)
     struct sweep *sweep = &shard->sweep;
     if (now_ms < sweep_deadline(shard)) return;
     const uint32_t before = shard->batches.open->effect_count;
-    const uint64_t effects = SLICE_EFFECTS + sweep->made_count;
+    const uint64_t effects = SLICE_EFFECTS + sweep->made_count + sweep->debt;
     struct sweeping work = {
         .shard = shard,
         .now_ms = now_ms,
         .end = before + (uint32_t)(effects < SLICE_EFFECTS_MAX ? effects : SLICE_EFFECTS_MAX)};
     sweep->next_ms = now_ms + REPEAT_MS;
     sweep->seen_index = 0;
-    if (!shard_may_delete_elements(shard) || fetch_waits(sweep->fetch) ||
-        before > COMMAND_EFFECTS_MAX)
+    if (!shard_may_delete_elements(shard)) {
+        count_debt(sweep, &work); /* Writes are rejected then, and do not stall. */
         return;
+    }
+    if (fetch_waits(sweep->fetch) || before > COMMAND_EFFECTS_MAX) return;
 
     sweep->timer_ms = 0;
-    sweep->made_count = 0;
     const uint32_t spaces = swept_spaces(shard);
     for (uint32_t i = 1, last = sweep->space; i <= SPACE_COUNT; i++) {
         const uint16_t space = (last + i) % SPACE_COUNT;
@@ -351,7 +409,9 @@ APART void sweep_turn(struct shard *shard, uint64_t now_ms)
     }
     if (shard->batches.open->effect_count > before) sweep->batch = shard->batches.open->number;
     sweep->has_chores = work.has_chores;
-    if (work.has_merged) sweep->next_ms = now_ms;
+    if (sweep->stalls_writes) shard->core->more = true; /* The stall may end here. */
+    count_debt(sweep, &work);
+    if (work.has_merged || sweep->debt > 0) sweep->next_ms = now_ms;
     if (!work.has_chores) sweep->seen_index = store_applied_index(shard->store);
 }
 

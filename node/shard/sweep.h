@@ -20,6 +20,8 @@ struct sweep {
     uint64_t seen_index; /* With this entry applied there were no chores, */
     uint64_t timer_ms;   /* but for timers, of which none is due before; 0: there are none. */
     uint64_t made_count; /* Elements made since the last slice: it has to keep up with that. */
+    uint64_t debt;       /* Elements made beyond those reclaimed, since the trash was last empty. */
+    bool stalls_writes;  /* The debt is too high: commands that may add elements wait. */
     bool has_chores;     /* As of the last slice. */
     uint16_t space;      /* Where the last slice ended. */
     struct fetch *fetch; /* Values of a stage. */
@@ -38,8 +40,9 @@ void sweep_replace(struct shard *shard, const struct effect *effect);
 /* The stage of @anchor is not merged and applied yet. */
 bool sweep_is_merging(struct shard *shard, uint32_t database, const struct anchor *anchor,
                       bool is_applied);
-/* Deletes fields of @key that have expired, unless it is being merged. @joined: flag of the first effect. */
-void sweep_fields(struct shard *shard, uint32_t database, struct slice key, uint8_t joined);
+/* Deletes fields of @key that have expired at @now, unless it is being merged. @joined: flag of the first effect. */
+void sweep_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+                  uint8_t joined);
 
 /* Leader, when commands had their turn. */
 void sweep_turn(struct shard *shard, uint64_t now_ms);

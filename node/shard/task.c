@@ -33,6 +33,13 @@ _Noreturn void task_fail(struct eval *eval, const char *text)
     task_exit(eval, TASK_FAILED);
 }
 
+_Noreturn void task_fail_broken(struct eval *eval, const char *text)
+{
+    eval->waits = false;
+    eval_error_broken(eval, text);
+    task_exit(eval, TASK_FAILED);
+}
+
 static void check_reply(struct eval *eval)
 {
     const struct config *config = eval->shard->config;
@@ -117,6 +124,11 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
 APART void task_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
+    if (eval->shard->sweep.stalls_writes &&
+        (eval->command->flags & (CMD_WRITE | CMD_FREES)) == CMD_WRITE) {
+        eval->waits = true;
+        return;
+    }
     if (head->is_long && !eval->is_local && eval->whole == NULL) {
         job_run(eval, function);
         return;

@@ -18,6 +18,8 @@ void task_run(struct eval *eval, void (*function)(struct eval *eval));
 
 /* Ends it; the reply is this error alone. */
 _Noreturn void task_fail(struct eval *eval, const char *text);
+/* The same for stored data that makes no sense: see eval_error_broken(). */
+_Noreturn void task_fail_broken(struct eval *eval, const char *text);
 /* Ends it after a function of eval.h returned false, or eval.waits was set. */
 _Noreturn void task_abort(struct eval *eval);
 /* It is about to do so much work of its own. A unit is some 250 ns: an element that is replied, or 256 bytes that are

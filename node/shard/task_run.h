@@ -15,9 +15,10 @@ enum task_end {
     TASK_DONE,
     TASK_FAILED, /* Its reply is an error. */
     TASK_WAITS,
-    TASK_LONG,  /* It has to be a job, */
-    TASK_LARGE, /* and one that stages its changes. */
-    TASK_HELD,  /* Another job has one of its keys. */
+    TASK_LONG,     /* It has to be a job, */
+    TASK_LARGE,    /* and one that stages its changes. */
+    TASK_HELD,     /* Another job has one of its keys. */
+    TASK_CONFLICT, /* What the job observed has changed (job.h). */
 };
 
 struct task {

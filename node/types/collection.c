@@ -120,6 +120,7 @@ static void finish(struct eval *eval)
             write_anchor(collection);
         } else if (eval->scratch == NULL) { /* Else its own job holds the key. */
             jobs->is_hit |= jobs_hold(jobs, eval->job, collection->database, collection->key);
+            jobs_note_use(eval->shard, collection->database, collection->key);
         }
     }
 }
@@ -213,7 +214,7 @@ static bool read_anchor(struct collection *collection)
     }
     if (!anchor_decode(value, &collection->anchor) ||
         ((collection->anchor.flags & ANCHOR_STREAM) != 0) != (collection->type == KEY_STREAM))
-        task_fail(eval, COLLECTION_UNKNOWN_TEXT);
+        task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
     if (!collection_is_spread(collection)) collection_embedded_read(collection);
     task_release_values(eval);
     if (sweep_is_merging(eval->shard, eval->database, &collection->anchor,

@@ -22,7 +22,7 @@ static struct item find(const struct collection *collection, struct slice name,
     element->expiry_ms = item.expiry_ms;
     if (collection->type == KEY_ZSET && item.exists) {
         if (item.value.size != sizeof element->score + *has_kind)
-            task_fail(collection->eval, COLLECTION_UNKNOWN_TEXT);
+            task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
         memcpy(&element->score, item.value.data + *has_kind, sizeof element->score);
     }
     return item;

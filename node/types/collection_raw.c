@@ -29,7 +29,7 @@ void collection_raw_begin(struct collection *collection)
 
 _Noreturn void collection_raw_fail(const struct collection *collection)
 {
-    task_fail(collection->eval, COLLECTION_UNKNOWN_TEXT);
+    task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
 }
 
 static struct slice take_key(const struct collection *collection, struct slice key)

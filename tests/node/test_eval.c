@@ -1,115 +1,14 @@
 /* test_eval.c - scripts as commands: what is kept of them, their limits, and long ones beside other clients. */
-#include <stdarg.h>
-
 #include "node/commands/scripts.h"
 #include "storage/base/prng.h"
 #include "storage/base/sha1.h"
-#include "tests/node/core_fixture.h"
-#include "tests/test.h"
-
-/* More work than a turn takes, in little time. */
-#define SPIN " for _ = 1, 40 do redis.call('pubsub', 'numpat') end "
-#define FOR_EVER " while true do redis.call('pubsub', 'numpat') end "
-#define EXPECT_BEGINS(text, beginning) assert_memory_equal(text, beginning, sizeof(beginning) - 1)
-
-static struct fixture fixture;
-
-static struct shard *shard(void)
-{
-    return &fixture.core->shard;
-}
-
-static void turn(void)
-{
-    (void)sim_disk_turn(&fixture.disk, ++fixture.now_ms);
-    core_turn(fixture.core, fixture.now_ms, ++fixture.wall_ms);
-}
-
-#define UNTIL(condition)                                                                           \
-    for (int turns = 0; !(condition); turns++) {                                                   \
-        assert_true(turns < 20000);                                                                \
-        turn();                                                                                    \
-    }
-
-static void pass(uint32_t count)
-{
-    while (count-- > 0) turn();
-}
-
-static bool is_answered(int at)
-{
-    const struct session *session = fixture_client(&fixture, at)->session;
-    return session_input(session) == 0 && session->sent == session_end(session);
-}
-
-static void post(int at, const char *lines)
-{
-    fixture_put(&fixture, at, lines);
-    fixture_put(&fixture, at, "\r\n");
-}
-
-static const char *answer(int at)
-{
-    UNTIL(is_answered(at))
-    return fixture_got_flat(&fixture, at);
-}
-
-__attribute__((format(printf, 1, 2))) static const char *ask(const char *format, ...)
-{
-    char text[1024];
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    post(0, text);
-    return answer(0);
-}
-
-static void post_words(int at, struct slice first, struct slice second, struct slice third)
-{
-    struct buf text = {0};
-    resp_put_command(&text, (const struct slice[]){first, second, third}, 3);
-    core_client_bytes(fixture.core, fixture_client(&fixture, at)->session, text.data, text.size);
-    buf_close(&text);
-}
-
-static void post_script(int at, const char *script)
-{
-    post_words(at, slice_text("eval"), slice_text(script), slice_text("0"));
-}
-
-static const char *run(const char *script)
-{
-    post_script(0, script);
-    return answer(0);
-}
-
-/* It is a job, and has done what stands before its first long work. */
-static void begin_long(int at, const char *script)
-{
-    const uint32_t count = shard()->jobs.scratch_count;
-    post_script(at, script);
-    UNTIL(shard()->jobs.scratch_count > count)
-    pass(20);
-}
+#include "tests/node/turn_fixture.h"
 
 static const char *sha_of(const char *script)
 {
     static char sha[SHA1_TEXT_SIZE + 1];
     sha1_text(slice_text(script), sha);
     return sha;
-}
-
-static void begin(void)
-{
-    fixture_open_sized(&fixture, MIB);
-}
-
-static void end(void)
-{
-    core_check(fixture.core);
-    EXPECT_EQ(shard()->jobs.scratch_count, 0);
-    fixture_close(&fixture);
 }
 
 /* ---- what is kept ---------------------------------------------------------------------------------------- */

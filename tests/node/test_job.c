@@ -1,65 +1,14 @@
 /* test_job.c - what is under the commands of collections: ranks in flight, jobs, drafts, stages, and the sweeper. */
-#include <stdarg.h>
-
 #include "node/shard/order.h"
 #include "node/shard/view.h"
 #include "storage/base/prng.h"
-#include "tests/node/core_fixture.h"
-#include "tests/test.h"
+#include "tests/node/turn_fixture.h"
 
 #define MANY 6000 /* more than a turn reads, or an entry changes */
 
-static struct fixture fixture;
-
-static struct shard *shard(void)
-{
-    return &fixture.core->shard;
-}
-
-/* Without the checks of all keys that fixture_run() makes. */
-static void turn(void)
-{
-    (void)sim_disk_turn(&fixture.disk, ++fixture.now_ms);
-    core_turn(fixture.core, fixture.now_ms, ++fixture.wall_ms);
-}
-
-#define UNTIL(condition)                                                                           \
-    for (int turns = 0; !(condition); turns++) {                                                   \
-        assert_true(turns < 20000);                                                                \
-        turn();                                                                                    \
-    }
-
-static bool is_answered(int at)
-{
-    const struct session *session = fixture_client(&fixture, at)->session;
-    return session_input(session) == 0 && session->sent == session_end(session);
-}
-
-static void post(int at, const char *lines)
-{
-    fixture_put(&fixture, at, lines);
-    fixture_put(&fixture, at, "\r\n");
-}
-
-static const char *answer(int at)
-{
-    UNTIL(is_answered(at))
-    return fixture_got_flat(&fixture, at);
-}
-
-__attribute__((format(printf, 1, 2))) static const char *ask(const char *format, ...)
-{
-    char text[512];
-    va_list args;
-    va_start(args, format);
-    (void)vsnprintf(text, sizeof text, format, args);
-    va_end(args);
-    post(0, text);
-    return answer(0);
-}
-
 /* One command with the numbers below @count, each @repeats times, of @width digits. */
-static void post_many(const char *name, const char *key, int count, int repeats, int width)
+static void post_many_at(int at, const char *name, const char *key, int count, int repeats,
+                         int width)
 {
     struct buf text = {0};
     char word[256];
@@ -70,8 +19,13 @@ static void post_many(const char *name, const char *key, int count, int repeats,
         (void)snprintf(word, sizeof word, "%0*d", width, i / repeats);
         resp_put_text(&text, word);
     }
-    core_client_bytes(fixture.core, fixture_client(&fixture, 0)->session, text.data, text.size);
+    core_client_bytes(fixture.core, fixture_client(&fixture, at)->session, text.data, text.size);
     buf_close(&text);
+}
+
+static void post_many(const char *name, const char *key, int count, int repeats, int width)
+{
+    post_many_at(0, name, key, count, repeats, width);
 }
 
 static void open_with_zset(void)
@@ -344,6 +298,54 @@ TEST(sweep, however_a_key_goes_its_elements_and_timers_follow)
         UNTIL(element_count() == 0)
     }
     assert_string_equal(ask("exists g h"), ":0 ");
+    close_with(0);
+}
+
+static bool is_merging(void)
+{
+    const uint8_t first = ELEMENT_MERGE;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry = keydir_seek(
+        store_keydir(shard()->store, space_of_elements(0)), slice_of(&first, 1), &cursor);
+    return entry != NULL && keydir_info(entry).key.data[0] == first;
+}
+
+TEST(sweep, trash_is_emptied_while_a_stage_is_merged_but_not_that_of_the_stage)
+{
+    begin();
+    post_many("rpush", "gone", 300, 1, 1);
+    post_many("rpush", "l", 200, 1, 1);
+    post_many("rpush", "l", 4 * MANY, 1, 1);
+    assert_string_equal(ask("del gone"), ":300 :200 :24200 :1 ");
+    UNTIL(fixture.core->stats.swept_total == 1)
+    assert_true(is_merging());
+    assert_string_equal(ask("del l"), ":1 ");
+    close_with(0);
+}
+
+TEST(sweep, writers_that_make_garbage_faster_than_it_is_reclaimed_stall)
+{
+    const int rounds = 250;
+    uint64_t most = 0;
+    bool has_stalled = false;
+    begin();
+    for (int i = 0; i < rounds; i++) {
+        post_many_at(1, "sadd", "s", 500, 1, 1);
+        post(1, "del s");
+    }
+    for (int i = 0; i < 20000 && !is_answered(1); i++) {
+        /* The sweeper gets a slice in few turns only, as when a round trip takes long. */
+        shard()->sweep.next_ms = i % 8 == 0 ? 0 : UINT64_MAX;
+        turn();
+        if (element_count() > most) most = element_count();
+        if (!shard()->sweep.stalls_writes || has_stalled) continue;
+        has_stalled = true;
+        post(0, "set a 1");
+        UNTIL(fixture_client(&fixture, 0)->out.size > 0)
+    }
+    assert_true(is_answered(1));
+    assert_in_range(most, 500, 55000); /* of 125,000 that were made */
+    shard()->sweep.next_ms = 0;
     close_with(0);
 }
 

@@ -268,17 +268,23 @@ TEST(nested, digests_of_a_transaction_are_bounded)
     line.size = 0;
     buf_text(&line, "MULTI\r\n");
     for (uint32_t i = 0; i < 40; i++) buf_text(&line, "DIGEST big\r\n");
-    buf_text(&line, "SET after 1\r\n");
     (void)fixture_ask(&fixture, 0, line.data, line.size);
     (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
     fixture_run(&fixture, 500);
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     struct resp_reply reply = {0};
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
-    EXPECT_EQ(reply.nodes[0].count, 41);
+    EXPECT_EQ(reply.nodes[0].count, 40);
     EXPECT_EQ(reply.nodes[33].kind, RESP_BULK);
-    EXPECT_EQ(reply.nodes[34].kind, RESP_ERROR);                    /* 272 million bytes */
-    EXPECT_TEXT(fixture_say(&fixture, "GET after"), "$1\r\n1\r\n"); /* as in Redis */
+    EXPECT_EQ(reply.nodes[34].kind, RESP_ERROR); /* 272 million bytes */
+    /* With a write it would be executed in part. */
+    buf_text(&line, "SET after 1\r\n");
+    (void)fixture_ask(&fixture, 0, line.data, line.size);
+    (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
+    fixture_run(&fixture, 500);
+    EXPECT_TRUE(strstr((const char *)out->data,
+                       "-EXECABORT Transaction discarded because of: TOOBIG") != NULL);
+    EXPECT_TEXT(fixture_say(&fixture, "GET after"), "$-1\r\n");
     resp_reply_close(&reply);
     buf_close(&line);
     fixture_close(&fixture);
@@ -332,11 +338,10 @@ TEST(nested, flushes_of_a_transaction_are_bounded)
     (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
-    EXPECT_EQ(reply.nodes[0].count, 60);
-    EXPECT_EQ(reply.nodes[2].kind, RESP_SIMPLE);
-    EXPECT_EQ(reply.nodes[60].kind, RESP_ERROR);
-    EXPECT_TRUE(strstr((const char *)out->data, "-TOOBIG the commands of a transaction look") !=
-                NULL);
+    EXPECT_EQ(reply.nodes[0].kind, RESP_ERROR);
+    EXPECT_TRUE(strstr((const char *)out->data,
+                       "because of: TOOBIG the commands of a transaction look") != NULL);
+    EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":1\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "FLUSHALL\r\nDBSIZE"), "+OK\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.ONCE id 1 SET a 1\r\nDBSIZE"), "+OK\r\n:0\r\n");
     resp_reply_close(&reply);

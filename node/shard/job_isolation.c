@@ -1,0 +1,335 @@
+/* job_isolation.c - the keys that a job holds, its time, and its conflicts. See job.h. */
+#include "node/core_inner.h"
+#include "node/shard/job_inner.h"
+#include "node/shard/recent_keys.h"
+#include "storage/base/hash.h"
+
+static bool has_bit(uint32_t databases, uint32_t database)
+{
+    return (databases & 1u << database) != 0;
+}
+
+static bool holds_some(const struct job *job, uint32_t database)
+{
+    return job->held[database] != NULL || has_bit(job->held_all, database);
+}
+
+static bool holds(const struct job *job, uint32_t database, struct slice key)
+{
+    if (has_bit(job->held_all, database) && !reserved_key(key)) return true;
+    return job->held[database] != NULL && keydir_find(job->held[database], key) != NULL;
+}
+
+/* ---- conflicts ------------------------------------------------------------------------------------------- */
+
+static void abort_as(struct job *job, enum task_end end)
+{
+    if (job->abort == TASK_DONE) job->abort = end;
+}
+
+static void conflict_of_expiry(struct job *job)
+{
+    job->eval.session->head.task.pauses_expiry = true;
+    abort_as(job, TASK_CONFLICT);
+}
+
+static void conflict_in(struct job *job, uint32_t database)
+{
+    job->eval.session->head.task.held_databases |= (uint16_t)(1u << database);
+    abort_as(job, TASK_CONFLICT);
+}
+
+bool job_is_aborted(const struct job *job)
+{
+    return job->abort != TASK_DONE;
+}
+
+void job_exit_if_aborted(struct job *job)
+{
+    if (job_is_aborted(job)) task_exit(&job->eval, job->abort);
+}
+
+static uint64_t rules_hash_of(const struct session *session)
+{
+    const struct user *user = session->user;
+    return user != NULL ? hash64(user->rules.data, user->rules.size) : 0;
+}
+
+static void check_expiries(struct job *job)
+{
+    const struct moment now = job->eval.shard->now;
+    if (job->pauses_expiry) return;
+    if (moment_passed(now, job->expiries[0]) || moment_passed(now, job->expiries[1]))
+        conflict_of_expiry(job);
+}
+
+void job_validate(struct job *job)
+{
+    const struct shard *shard = job->eval.shard;
+    const struct batches *batches = &shard->batches;
+    check_expiries(job);
+    if (job->rules_hash != rules_hash_of(job->eval.session)) abort_as(job, TASK_CONFLICT);
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        if (batches->swap_changes[i] > job->change_count) abort_as(job, TASK_CONFLICT);
+        if (holds_some(job, i) && batches->flushes[i].change > job->change_count)
+            conflict_in(job, i);
+    }
+    if (job->is_time_fixed) return;
+    job->eval.now = job->eval.gone = shard->now;
+    job->time_change_count = batches->change_count;
+}
+
+void jobs_abort_timed(struct jobs *jobs)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        struct job *job = jobs->list[i];
+        if (job->is_time_fixed || job->expiries[1] != 0) abort_as(job, TASK_CONFLICT);
+        job->pauses_expiry = false;
+    }
+}
+
+/* ---- its beginning and end ------------------------------------------------------------------------------- */
+
+void job_isolation_open(struct job *job)
+{
+    job->change_count = job->eval.shard->batches.change_count;
+    job->rules_hash = rules_hash_of(job->eval.session);
+}
+
+void job_prepare(struct job *job)
+{
+    const struct head_task *head = &job->eval.session->head.task;
+    struct jobs *jobs = &job->eval.shard->jobs;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
+        while (has_bit(head->held_databases, i) && !job_hold_all(job, i)) {
+            job_exit_if_aborted(job);
+            job_pause(job, true);
+        }
+    }
+    if (job->held_all != 0) job_await_applied(job);
+    if (head->pauses_expiry) {
+        job->pauses_expiry = job->is_time_fixed = true;
+        if (jobs->paused_ms == 0) jobs->paused_ms = job->eval.now.log_ms;
+    }
+}
+
+void job_isolation_close(struct job *job)
+{
+    struct jobs *jobs = &job->eval.shard->jobs;
+    struct batches *batches = &job->eval.shard->batches;
+    bool is_any_fixed = false;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(job->held[i]);
+    jobs->paused_ms = 0;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *other = jobs->list[i];
+        const uint64_t time_ms = other->eval.now.log_ms;
+        is_any_fixed |= other->is_time_fixed;
+        if (other->pauses_expiry && (jobs->paused_ms == 0 || time_ms < jobs->paused_ms))
+            jobs->paused_ms = time_ms;
+    }
+    if (!is_any_fixed) {
+        recent_keys_destroy(batches->recent);
+        batches->recent = NULL;
+    } else if (job->has_called_time && !job_is_aborted(job)) {
+        /* As in jobs_order_reads(), but its keys may be too many for one turn. */
+        recent_keys_add_all(batches->recent, ++batches->change_count);
+    }
+}
+
+/* ---- keys ------------------------------------------------------------------------------------------------ */
+
+bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database, struct slice key)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *job = jobs->list[i];
+        if (job == own) continue;
+        if (has_bit(job->wanted_all, database) && own != NULL && !holds_some(own, database))
+            return true;
+        if (holds(job, database, key)) return true;
+    }
+    return false;
+}
+
+void jobs_make_wait(struct jobs *jobs)
+{
+    if (jobs->running != NULL) {
+        abort_as(jobs->running, TASK_HELD);
+    } else {
+        jobs->is_hit = true;
+    }
+}
+
+static bool is_flushed_since_its_time(const struct job *job, uint32_t database)
+{
+    return job->eval.shard->batches.flushes[database].change > job->time_change_count;
+}
+
+/* The job does not hold @key yet. */
+static void check_unchanged(struct job *job, uint32_t database, struct slice key)
+{
+    const struct recent_keys *recent = job->eval.shard->batches.recent;
+    /* Scripts and libraries, the only keys of the server's own that jobs read, have no time in them. */
+    if (!job->is_time_fixed || reserved_key(key)) return;
+    if (!has_bit(job->held_all, database)) {
+        if (recent_keys_has(recent, database, key, job->time_change_count) ||
+            is_flushed_since_its_time(job, database))
+            conflict_in(job, database);
+    } else if (!job->pauses_expiry &&
+               recent_keys_has(recent, database, key, job->time_change_count)) {
+        conflict_of_expiry(job); /* Nothing else changes a database that is held. */
+    }
+}
+
+bool job_hold(struct job *job, uint32_t database, struct slice key)
+{
+    const struct shard *shard = job->eval.shard;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
+    if (jobs_hold(&shard->jobs, job, database, key)) abort_as(job, TASK_HELD);
+    if (job_is_aborted(job)) return false;
+    job->task.units -= 2;
+    if (job->held[database] == NULL) job->held[database] = keydir_create(shard->storage_id);
+    if (keydir_find(job->held[database], key) != NULL) return true;
+    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+    check_unchanged(job, database, key);
+    return !job_is_aborted(job);
+}
+
+/* Only this function waits for other jobs while it holds keys. One job at a time may, so there is no deadlock. */
+bool job_hold_all(struct job *job, uint32_t database)
+{
+    const struct jobs *jobs = &job->eval.shard->jobs;
+    bool is_shared = false;
+    bool is_other_waiting = false;
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *other = jobs->list[i];
+        if (other == job) continue;
+        if (has_bit(other->wanted_all, database)) abort_as(job, TASK_HELD);
+        is_shared |= holds_some(other, database);
+        is_other_waiting |= other->wanted_all != other->held_all;
+    }
+    if (is_shared && is_other_waiting) abort_as(job, TASK_HELD);
+    if (job_is_aborted(job)) return false;
+    job->wanted_all |= 1u << database;
+    if (is_shared) return false;
+    if (!has_bit(job->held_all, database) && job->is_time_fixed &&
+        (recent_keys_has_any(job->eval.shard->batches.recent, database, job->time_change_count) ||
+         is_flushed_since_its_time(job, database)))
+        conflict_in(job, database);
+    job->held_all |= 1u << database;
+    return !job_is_aborted(job);
+}
+
+/* ---- expiry ---------------------------------------------------------------------------------------------- */
+
+static void depend_on(struct job *job, uint64_t expiry_ms)
+{
+    uint64_t *first = &job->expiries[(expiry_ms & EXPIRY_WALL) != 0];
+    if (expiry_ms == 0 || moment_passed(job->eval.gone, expiry_ms)) return;
+    if (*first == 0 || expiry_ms < *first) *first = expiry_ms;
+    check_expiries(job); /* Its time may be in the past. */
+}
+
+void job_observe(struct job *job, const struct item *item)
+{
+    struct anchor anchor;
+    depend_on(job, item->expiry_ms);
+    /* A hash with fields that expire is spread, and such an anchor is always in memory. */
+    if (item->type != KEY_HASH || !item->has_value || !anchor_decode(item->value, &anchor)) return;
+    depend_on(job, anchor.dues[0]);
+    depend_on(job, anchor.dues[1]);
+}
+
+void job_observe_all(struct job *job, uint32_t database)
+{
+    const struct shard *shard = job->eval.shard;
+    const struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
+    const struct moment now = job->eval.gone;
+    /* Keys that expired after its time may have been deleted already. */
+    if (job->is_time_fixed && !job->pauses_expiry &&
+        recent_keys_has_any(shard->batches.recent, database, job->time_change_count))
+        conflict_of_expiry(job);
+    depend_on(job, keydir_expiry_after(keys, now.log_ms));
+    depend_on(job, keydir_expiry_after(keys, EXPIRY_WALL | now.wall_ms));
+}
+
+bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,
+                       uint64_t expiry_ms)
+{
+    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->count; i++) {
+        const struct job *job = jobs->list[i];
+        if (job != jobs->running && job->pauses_expiry &&
+            !moment_passed(job->eval.gone, expiry_ms) && holds(job, database, key))
+            return true;
+    }
+    return false;
+}
+
+bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database)
+{
+    for (uint32_t i = 0; jobs->paused_ms != 0 && i < jobs->count; i++) {
+        const struct job *job = jobs->list[i];
+        if (job != jobs->running && job->pauses_expiry && holds_some(job, database)) return true;
+    }
+    return false;
+}
+
+/* ---- time ------------------------------------------------------------------------------------------------ */
+
+void job_fix_time(struct job *job)
+{
+    job->is_time_fixed = true;
+}
+
+void job_track_changes(struct job *job)
+{
+    struct batches *batches = &job->eval.shard->batches;
+    if (job->is_time_fixed && batches->recent == NULL) batches->recent = recent_keys_create();
+}
+
+void jobs_note_use(struct shard *shard, uint32_t database, struct slice key)
+{
+    struct batches *batches = &shard->batches;
+    if (batches->recent != NULL)
+        recent_keys_add(batches->recent, database, key, ++batches->change_count);
+}
+
+void jobs_note_read(struct shard *shard, uint32_t database, struct slice key)
+{
+    if (shard->batches.recent == NULL) return;
+    buf_u8(&shard->jobs.reads, (uint8_t)database);
+    buf_sized(&shard->jobs.reads, key);
+}
+
+void jobs_note_time(struct jobs *jobs)
+{
+    if (jobs->running != NULL) {
+        jobs->running->has_called_time = true;
+    } else {
+        jobs->has_called_time = jobs->count > 0;
+    }
+}
+
+static bool is_needed_by_earlier_job(const struct jobs *jobs, uint32_t database, struct slice key)
+{
+    for (uint32_t i = 0; i < jobs->count; i++) {
+        const struct job *job = jobs->list[i];
+        if (job->is_time_fixed && (key.size == 0 || holds(job, database, key))) return true;
+    }
+    return false;
+}
+
+/* A script that saw a key without the job's write precedes the job, and must not have the later time. So it waits for
+ * a job that holds the key, and a job that comes to the key afterwards has a conflict. */
+void jobs_order_reads(struct shard *shard)
+{
+    struct jobs *jobs = &shard->jobs;
+    struct reader reader = reader_of(buf_slice(&jobs->reads));
+    while (jobs->has_called_time && !jobs->is_hit && reader.at != reader.end) {
+        const uint32_t database = reader_u8(&reader);
+        const struct slice key = reader_sized(&reader);
+        jobs->is_hit = is_needed_by_earlier_job(jobs, database, key);
+        if (!jobs->is_hit) jobs_note_use(shard, database, key);
+    }
+    jobs->has_called_time = false;
+    buf_close(&jobs->reads);
+}
