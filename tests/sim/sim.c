@@ -389,7 +389,8 @@ static void turn(struct sim *sim, struct sim_node *node)
     follow_disk(node);
     const uint64_t deadline = core_deadline(node->core);
     if (deadline <= now_ms) {
-        turn_at(node, sim->now + 20);
+        /* A slice of a job takes its real time, so that keys expire during short scripts. */
+        turn_at(node, sim->now + (sim->jobs.is_on ? 1000 : 20));
         if (++node->spin_count > SPINS_MAX) {
             sim_fail(sim, "n%u turns without end", node->number + 1);
         }
@@ -588,6 +589,7 @@ void sim_destroy(struct sim *sim)
     sim_types_close(sim);
     buf_close(&sim->users.in);
     sim_lives_close(sim);
+    sim_jobs_close(sim);
     sim_member_close(sim);
     check_member_close(&sim->member);
     check_log_close(&sim->log);

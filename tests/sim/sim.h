@@ -21,6 +21,7 @@
 #include "tests/sim/sim_client.h"
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_feed.h"
+#include "tests/sim/sim_jobs.h"
 #include "tests/sim/sim_lives.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_member.h"
@@ -36,7 +37,8 @@
     (SIM_CLIENT_LIMIT + SIM_BANK_CLIENTS + SIM_FEED_CLIENTS + SIM_ONCE_CLIENTS + 1)
 #define SIM_LIVES_FIRST (SIM_TYPES_FIRST + SIM_TYPES_CLIENTS)
 #define SIM_USERS_FIRST (SIM_LIVES_FIRST + SIM_LIVES_CLIENTS)
-#define SIM_OPERATOR (SIM_USERS_FIRST + SIM_USERS_CLIENTS)
+#define SIM_JOBS_FIRST (SIM_USERS_FIRST + SIM_USERS_CLIENTS)
+#define SIM_OPERATOR (SIM_JOBS_FIRST + SIM_JOBS_CLIENTS)
 #define SIM_MACHINES_FIRST (SIM_OPERATOR + 1)
 
 enum sim_event_kind {
@@ -107,6 +109,7 @@ struct sim_options {
     uint32_t nodes;   /* 0: by seed */
     bool members;     /* They change. */
     bool types;       /* Collections are used; else by seed. */
+    bool jobs;        /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool is_outlined; /* What clients send comes as through workers, with outlines. */
     bool is_crowded;  /* All nodes are short of processors. */
     uint32_t clients; /* 0: by seed */
@@ -121,7 +124,7 @@ struct sim_counts {
     uint64_t feed_messages, feed_changes, feed_resumes, feeds_gone, feed_previous;
     uint64_t once_sequences, once_repeats, once_unknown, locks, revocations;
     uint64_t types_ok, types_unknown, embedded, spread;
-    uint64_t lives, lives_by_wall, quiets;
+    uint64_t lives, lives_by_wall, quiets, long_scripts;
     uint64_t ranges, past_keys, histories, ranges_gone, flushes;
     uint64_t ops_ok, ops_failed, ops_unknown, keys_checked, entries, resets, dials, frames_changed;
     uint64_t quarantines, repairs; /* repairs of a log */
@@ -149,6 +152,7 @@ struct sim {
     struct sim_types types;
     struct sim_users users;
     struct sim_lives lives;
+    struct sim_jobs jobs;
     struct sim_members members;
     uint64_t quiet_until; /* Nobody but these asks for anything. */
     struct check_log log;

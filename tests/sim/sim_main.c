@@ -1,8 +1,10 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
- *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--twice] [-v]
+ *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--twice]
+ *       [-v]
  *
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
+ * With --jobs each run checks sliced work, not only one of seven.
  * Each seed runs in a process of its own, so that a failed CHECK is one failed seed and not the end. Prints each
  * failure with the command that repeats it, then a line of figures, then "N passed, N failed". */
 #include <inttypes.h>
@@ -60,6 +62,10 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
         }
         if (strcmp(argv[i], "--types") == 0) {
             arguments->options.types = true;
+            continue;
+        }
+        if (strcmp(argv[i], "--jobs") == 0) {
+            arguments->options.jobs = true;
             continue;
         }
         if (strcmp(argv[i], "--twice") == 0) {
@@ -155,6 +161,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     if (arguments->options.clients > 0) printf(" --clients %u", arguments->options.clients);
     if (arguments->options.members) printf(" --members");
     if (arguments->options.types) printf(" --types");
+    if (arguments->options.jobs) printf(" --jobs");
     printf(" -v\n");
     return false;
 }
@@ -196,6 +203,7 @@ static void print_counts(const struct sim_counts *c)
     printf("%" PRIu64 " ok, %" PRIu64 " unknown operations on collections; in the end %" PRIu64
            " were embedded, %" PRIu64 " spread\n",
            c->types_ok, c->types_unknown, c->embedded, c->spread);
+    printf("%" PRIu64 " long scripts were checked\n", c->long_scripts);
     if (c->joins == 0) return;
     printf("%" PRIu64 " nodes joined, %" PRIu64 " set their data aside; agreed: %" PRIu64
            " to come, %" PRIu64 " to come back, %" PRIu64 " to go, %" PRIu64 " to vote, %" PRIu64
@@ -219,7 +227,7 @@ static bool all_happened(const struct sim_counts *c)
         c->feeds_gone,  c->feed_previous, c->once_sequences, c->once_repeats,  c->once_unknown,
         c->locks,       c->flushes,       c->lives,          c->lives_by_wall, c->quiets,
         c->revocations, c->types_ok,      c->types_unknown,  c->embedded,      c->spread,
-        c->ahead_turns, c->ahead_cuts};
+        c->ahead_turns, c->ahead_cuts,    c->long_scripts};
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) {
         if (floors[i] == 0) return false;
     }
@@ -241,7 +249,7 @@ int main(int argc, char **argv)
     uint64_t failed = 0;
     if (!arguments_read(argc, argv, &arguments)) {
         fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
-                        "[--members] [--types] [--twice] [-v]\n");
+                        "[--members] [--types] [--jobs] [--twice] [-v]\n");
         return 2;
     }
     struct outcome *outcome = mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE,
@@ -254,7 +262,7 @@ int main(int argc, char **argv)
     const bool has_happened = arguments.options.members ? members_changed(&sum)
                                                         : all_happened(&sum);
     const bool is_typical = arguments.options.nodes == 0 && !arguments.options.types &&
-                            arguments.seeds >= FIGURES_SEEDS_MIN;
+                            !arguments.options.jobs && arguments.seeds >= FIGURES_SEEDS_MIN;
     if (is_typical && !has_happened) {
         printf("something never happened in all these runs: they do not count\n");
         failed = arguments.seeds;

@@ -181,6 +181,7 @@ void sim_run_settle(struct sim *sim)
     sim->users.is_final = true;
     sim->types.is_final = true;
     serve(sim);
+    if (sim->jobs.is_on) sim_jobs_finish(sim);
     /* A node that lags may wait for longer than a client does: first everybody has everything. */
     sim->clients.is_quiet = true;
     if (!sim_run_until_true(sim, HEAL_MS, all_quiet) && !sim->has_failed) {
@@ -285,10 +286,11 @@ static void choose_kind(struct sim *sim)
 {
     sim->takes_all = sim->options.seed % 12 == 5 && sim->node_count >= 3 && !sim->members.is_on;
     sim->take_at = sim->now + sim->options.time_ms * (450 + sim_below(sim, 400));
-    sim->types.is_on = sim->options.types || sim->options.seed % 7 < 2;
+    sim->jobs.is_on = sim->options.jobs || (!sim->options.types && sim->options.seed % 7 == 3);
+    sim->types.is_on = !sim->jobs.is_on && (sim->options.types || sim->options.seed % 7 < 2);
     sim->types.large_left = sim->options.seed % 28 == 8;
-    /* Those of collections take the place of some others, so that the run takes no longer. */
-    if (sim->types.is_on && sim->options.clients == 0) sim->clients.count = 2;
+    /* Those of collections or jobs take the place of some others, so that the run takes no longer. */
+    if ((sim->types.is_on || sim->jobs.is_on) && sim->options.clients == 0) sim->clients.count = 2;
     sim->clients.has_large = sim->options.seed % 25 == 7;
     if (!sim->clients.has_large) return;
     sim->net.window = 256u * KIB;
@@ -308,6 +310,8 @@ bool sim_run(struct sim *sim)
     sim_client_start(sim);
     if (sim->types.is_on) {
         sim_types_start(sim);
+    } else if (sim->jobs.is_on) {
+        sim_jobs_start(sim);
     } else {
         sim_bank_start(sim);
     }
@@ -325,7 +329,8 @@ bool sim_run(struct sim *sim)
     if (!sim->has_failed && sim->is_taken) settle_lost(sim);
     if (!sim->has_failed && !sim->is_taken) sim_run_settle(sim);
     count(sim);
-    if (!sim->has_failed && !sim->is_taken && sim->counts.ops_ok + sim->counts.types_ok < OPS_MIN) {
+    if (!sim->has_failed && !sim->is_taken &&
+        sim->counts.ops_ok + sim->counts.types_ok + sim->counts.long_scripts < OPS_MIN) {
         sim_fail(sim, "only %llu operations succeeded: the run proves nothing",
                  (unsigned long long)sim->counts.ops_ok);
     }
