@@ -13,6 +13,7 @@
 #include "node/commands/status.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/dismiss.h"
 #include "node/insight/monitors.h"
 #include "node/insight/stalls.h"
 #include "node/insight/vitals.h"
@@ -214,6 +215,7 @@ void core_destroy(struct core *core)
         core_link_free(core, LIST_ITEM(core->links.next, struct core_link, all));
     }
     blocking_close(&core->blocking);
+    scripts_close(&core->scripts);
     query_tick(core, true);
     if (core->shard.store != NULL) backups_close(&core->backups, core->shard.store);
     tracking_close(core);
@@ -400,10 +402,17 @@ static RARE void advance_stop(struct core *core)
     }
     if (core->stage == CORE_DRAINING &&
         (core->now_ms >= core->stage_ms || core->session_count == 0)) {
+        const uint64_t drain_ms = others ? core->config->drain_ms : 0;
+        core->stage = CORE_DISMISSING;
+        core->stage_ms = core->now_ms + (drain_ms < DISMISS_MS ? drain_ms : DISMISS_MS);
+    }
+    if (core->stage == CORE_DISMISSING &&
+        (core->now_ms >= core->stage_ms || !dismiss_expects_requests(core))) {
         core->stage = CORE_CLOSING;
         core->stage_ms = core->now_ms + CLOSING_MS;
         relay_recall_all(core);
     }
+    if (core->stage == CORE_CLOSING) dismiss_idle(core);
     if (core->stage == CORE_CLOSING && (all_answered(core) || core->now_ms >= core->stage_ms)) {
         for (struct list *at = core->sessions.next, *next; at != &core->sessions; at = next) {
             next = at->next;
@@ -467,6 +476,7 @@ static APART void tick(struct core *core, uint64_t now_ms)
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
     blocking_tick(core);
+    scripts_tick(core);
     core_access_tick(core);
     core_tick_links(core);
     meter_tick(core);
@@ -644,7 +654,7 @@ void core_stop(struct core *core, uint64_t now_ms)
 
 bool core_closing(const struct core *core)
 {
-    return core->stage >= CORE_CLOSING;
+    return core->stage >= CORE_DISMISSING;
 }
 
 bool core_stopped(const struct core *core)
@@ -736,6 +746,7 @@ void core_check(const struct core *core)
 {
     uint64_t count = 0;
     uint64_t requests = 0;
+    uint64_t backlogs = 0;
     uint64_t reserved = 0;
     if (core->failed != 0 || core->shard.store == NULL) return;
     shard_check(&core->shard);
@@ -744,11 +755,13 @@ void core_check(const struct core *core)
         const struct session *session = LIST_ITEM(at, const struct session, all);
         session_check(session);
         requests += session->request_counted;
+        backlogs += session->backlog_size;
         reserved += session->unread.room - OUTPUT_PAUSE_SIZE;
         count++;
     }
     CHECK(count == core->session_count);
     CHECK(requests == core->request_size);
+    CHECK(backlogs == core->backlog_size);
     CHECK(reserved == core->unreads.reserved);
     count = 0;
     for (const struct list *at = core->proxies.next; at != &core->proxies; at = at->next) {

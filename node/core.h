@@ -38,7 +38,7 @@ void core_destroy(struct core *core);
 /* Begins the graceful stop: hand leadership over, go on forwarding and sending away for `drain`, finish
  * what was accepted. Clients that connect meanwhile are served too: one that was refused might not look elsewhere. */
 void core_stop(struct core *core, uint64_t now_ms);
-/* That time is over, and nobody is served any more: the host closes the listeners of clients, so that who comes now is
+/* That time is over, and no new client is served: the host closes the listeners of clients, so that who comes now is
  * refused by the system, which every client library takes for a node that is away. */
 bool core_closing(const struct core *core);
 bool core_stopped(

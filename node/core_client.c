@@ -1,5 +1,6 @@
 /* core_client.c - client connections: bytes to commands, and how all of them share a turn and memory. What
  * becomes of a command is in core_dispatch.c, replies leave in core_session.c. */
+#include "node/backlog.h"
 #include "node/clients/push.h"
 #include "node/cluster/proxy.h"
 #include "node/commands/cmd_face.h"
@@ -272,7 +273,7 @@ static void count_requests(struct core *core, struct session *session)
 {
     /* Bytes of commands that were taken from the socket and are not answered, or not even whole. */
     const uint64_t size = session_input(session) + session->forwarded.size -
-                          session->forwarded_start;
+                          session->forwarded_start - session->backlog_size;
     core->request_size += size - session->request_counted;
     session->request_counted = size;
     /* Nobody waits for one that waits until its client reads. */
@@ -291,22 +292,35 @@ static bool is_over(const struct core *core, const struct session *session)
            core->hogs.next != &session->hog;
 }
 
-/* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
-static APART void regulate(struct core *core, struct session *session)
+static APART void apply_backpressure(struct core *core, struct session *session)
 {
-    if (session_is_proxy(session)) return;
+    const bool must_read = backlog_update(core, session);
     count_requests(core, session);
-    const bool blocked = !list_empty(&session->ready) || !may_run(session) ||
-                         session->head.lock != NULL || session->head.blocked != NULL ||
-                         session->head.is_paused;
+    const bool blocked = !must_read && (!list_empty(&session->ready) || !may_run(session) ||
+                                        session->head.lock != NULL ||
+                                        session->head.blocked != NULL || session->head.is_paused);
     uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE : INPUT_PAUSE_SIZE;
     if (session->user == NULL) input_max = STRANGER_SIZE;
-    const bool pause = (blocked && session_input(session) >= input_max) || is_over(core, session);
+    const bool pause = (blocked && session_input(session) >= input_max) ||
+                       (!must_read && is_over(core, session));
     if (pause == session->paused) return;
     if (!pause && session_input(session) > input_max / 2 && blocked) return;
     session->paused = pause;
     if (pause) core->stats.paused_total++;
     core->net->client_pause(core->net->context, session->connection, pause);
+}
+
+/* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
+static APART void regulate(struct core *core, struct session *session)
+{
+    STATIC_CHECK(SESSIONS_CROWDED_SIZE <= STRANGER_SIZE, "less input than this never pauses");
+    if (session_is_proxy(session)) return;
+    const uint64_t size = session_input(session) + session->forwarded.size;
+    if (size < SESSIONS_CROWDED_SIZE && session->backlog_size == 0 && !session->paused) {
+        count_requests(core, session);
+    } else {
+        apply_backpressure(core, session);
+    }
 }
 
 /* Until its turn comes a socket may give a megabyte, and so may each of a thousand. */
@@ -493,4 +507,5 @@ void core_tick_clients(struct core *core)
             stuck_tick(core, session, &is_first);
         }
     }
+    backlog_tick(core);
 }

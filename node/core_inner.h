@@ -23,6 +23,7 @@
 #include "node/commands/catalog.h"
 #include "node/commands/cmd_pause.h"
 #include "node/commands/meter.h"
+#include "node/commands/scripts.h"
 #include "node/commands/spikes.h"
 #include "node/core.h"
 #include "node/core_face.h"
@@ -70,6 +71,7 @@ enum core_stage {
     CORE_RUNNING,
     CORE_HANDING_OVER,
     CORE_DRAINING,
+    CORE_DISMISSING, /* node/dismiss.h */
     CORE_CLOSING,
     CORE_LEFT, /* Has no clients any more, and is a member until the others have removed it. */
     CORE_STOPPED
@@ -104,6 +106,7 @@ struct core {
     struct locks locks;
     struct blocking blocking;
     struct relay relay;
+    struct scripts scripts;
     bool started;
     bool peers_unsaved; /* what is known of the others is not on the disk as it is */
     int failed;         /* exit code */
@@ -120,6 +123,7 @@ struct core {
     struct list holding;    /* have messages that were held and may leave, by push.holding */
     struct unreads unreads; /* what clients have not taken */
     uint64_t request_size;  /* bytes of clients' commands, taken and not answered */
+    uint64_t backlog_size;  /* bytes of input behind blocked commands (node/backlog.h) */
     uint64_t txn_size;      /* bytes that transactions hold which are not carried out yet */
     uint64_t session_count, proxy_count;
     uint32_t query_count; /* commands that are carried out in slices, */

@@ -286,6 +286,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         repair_values_note_piece(&core->shard.integrity->values, core->now_ms);
         return OK;
     }
+    if (frame->type == WIRE_VITALS && scripts_take_report(core, frame)) return OK;
     if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY)
         return vitals_receive(core, frame);
     /* There is no state yet that anything else could be for. */

@@ -6,6 +6,7 @@
 #include "node/cluster/forward.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
+#include "node/dismiss.h"
 #include "node/shard/buffers.h"
 #include "storage/base/mem.h"
 
@@ -138,6 +139,7 @@ static FLAT APART void flush_session(struct core *core, struct session *session)
 void core_flush_clients(struct core *core)
 {
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
+    if (core->stage >= CORE_DISMISSING) dismiss_with_replies(core);
     while (!list_empty(&core->dirty)) {
         if (core->stats.bytes_out_total >= end) {
             core->more = true; /* Those that are left are the first in the next turn. */

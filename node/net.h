@@ -44,6 +44,8 @@ struct net {
     void (*client_pause)(void *context, void *connection, bool paused); /* stop or go on reading */
     /* Closes after what was accepted is sent; core_client_closed() is not called for it any more. */
     void (*client_close)(void *context, void *connection);
+    /* client_close follows the next bytes: they are to leave in one segment with the FIN. May be NULL. */
+    void (*client_cork)(void *context, void *connection);
     int (*client_file)(void *context, void *connection); /* Its handle, to be shown; may be NULL. */
     /* Our outgoing connection to the member with this id; the host dials it again and again. */
     uint64_t (*peer_send)(void *context, uint64_t node_id, const uint8_t *data, uint64_t size);

@@ -98,6 +98,7 @@ void cmd_client_gone(struct core *core, struct session *session)
     *at = session->table_next;
     core->session_count--;
     core->request_size -= session->request_counted;
+    core->backlog_size -= session->backlog_size;
     forward_forget(core, session);
     txn_drop(core, session);
     push_drop(core, session);

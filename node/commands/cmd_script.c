@@ -93,7 +93,9 @@ void cmd_eval(struct eval *eval)
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     if (script.text.size == 0) script.text = slice_text("");
     sha1_text(script.text, sha);
-    if (!cmd_script_lock_run(eval, &script.call)) eval_script_run(eval, &script);
+    if (cmd_script_lock_run(eval, &script.call)) return;
+    scripts_use(eval->core, sha);
+    eval_script_run(eval, &script);
 }
 
 void cmd_evalsha(struct eval *eval)
@@ -105,6 +107,7 @@ void cmd_evalsha(struct eval *eval)
     if (is_sha && (!read_call(eval, &script.call) || cmd_script_lock_run(eval, &script.call)))
         return;
     if (is_sha && scripts_find(eval, sha).exists) {
+        scripts_use(eval->core, sha);
         eval_script_run(eval, &script);
     } else {
         eval_error(eval, SCRIPTS_UNKNOWN_TEXT);

@@ -436,6 +436,17 @@ static void net_pause(void *context, void *pointer, bool paused)
     }
 }
 
+static void net_cork(void *context, void *pointer)
+{
+    struct host_connection *connection = pointer;
+    (void)context;
+    if (connection->remote.hand != NULL) {
+        host_crew_cork(connection);
+    } else {
+        host_socket_cork(&connection->socket);
+    }
+}
+
 static void net_close(void *context, void *pointer)
 {
     (void)context;
@@ -466,6 +477,7 @@ void host_connection_bind(struct net *net)
     net->client_send = net->link_send = net_send;
     net->client_close = net->link_close = net_close;
     net->client_pause = net_pause;
+    net->client_cork = net_cork;
     net->client_file = net_file;
 }
 

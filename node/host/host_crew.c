@@ -6,6 +6,7 @@
 #include "node/host/host_log.h"
 #include "node/host/host_process.h"
 #include "node/host/host_share.h"
+#include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -104,7 +105,8 @@ static void hand_over(struct host_crew *crew, struct host_connection *connection
 {
     struct host_remote *remote = &connection->remote;
     struct host_tls *tls = connection->socket.tls;
-    remote->file = fcntl(crew->local.client_file(crew->net, connection), F_DUPFD_CLOEXEC, 0);
+    const int file = crew->local.client_file(crew->net, connection);
+    remote->file = host_tsan_fresh(fcntl(file, F_DUPFD_CLOEXEC, 0));
     if (remote->file < 0) return;
     remote->hand = crew->hands;
     for (struct host_hand *hand = crew->hands; hand < crew->hands + crew->count; hand++) {
@@ -127,6 +129,11 @@ static void hand_over_all(struct host_crew *crew)
         if (connection->session == NULL || connection->socket.is_broken) continue;
         hand_over(crew, connection);
     }
+}
+
+void host_crew_cork(struct host_connection *connection)
+{
+    order(&connection->remote, (struct host_letter){.kind = HOST_ORDER_CORK});
 }
 
 void host_crew_finish(struct host_connection *connection)

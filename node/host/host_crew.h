@@ -80,6 +80,8 @@ void host_crew_stop(struct host_crew *crew);
 void host_crew_enter(struct host_crew *crew, struct host_connection *connection);
 void host_crew_finish(struct host_connection *connection);
 void host_crew_drop(struct host_crew *crew, struct host_connection *connection);
+/* host_socket_cork() for one that was handed over. */
+void host_crew_cork(struct host_connection *connection);
 /* Handles of those who were dropped count as free, and workers still have many: no client is accepted. Takes NULL. */
 bool host_crew_is_behind(const struct host_crew *crew);
 /* How much of @size bytes is accepted for a client with @unwritten_size under way, while @lent_size are lent. */

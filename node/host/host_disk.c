@@ -16,6 +16,7 @@
 #include "node/host/host_read.h"
 #include "node/host/host_reclaim.h"
 #include "node/host/host_share.h"
+#include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -513,7 +514,7 @@ static enum err remove_op(struct host_disk *disk, const struct disk_op *op)
 {
     check_name(op->name);
     const int handle = op->lane == DISK_LANE_BULK
-                           ? openat(disk->folder, op->name, O_WRONLY | OPEN_FLAGS)
+                           ? host_tsan_fresh(openat(disk->folder, op->name, O_WRONLY | OPEN_FLAGS))
                            : -1;
     const enum err err = disk_remove(disk, op->name);
     if (handle < 0) return err;
@@ -578,7 +579,8 @@ static void disk_wait(void *context, struct disk_op *op)
 /* What a crash left half made: nothing refers to it, and preallocated it may be large. */
 static void sweep_temporaries(int parent, const char *name)
 {
-    const int folder = openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW);
+    const int folder = host_tsan_fresh(
+        openat(parent, name, O_RDONLY | O_DIRECTORY | O_CLOEXEC | O_NOFOLLOW));
     DIR *listing = folder >= 0 ? fdopendir(folder) : NULL;
     if (listing == NULL) {
         if (folder >= 0) close(folder);

@@ -6,6 +6,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -75,7 +76,7 @@ static bool shut_one(struct host_files *files, bool may_be_writable)
 static int open_making_way(struct host_files *files, const char *name, int flags, bool is_urgent)
 {
     for (;;) {
-        const int handle = openat(files->folder, name, flags, 0600);
+        const int handle = host_tsan_fresh(openat(files->folder, name, flags, 0600));
         if (handle >= 0 || (errno != EMFILE && errno != ENFILE)) return handle;
         const int code = errno;
         (void)pthread_mutex_lock(&files->mutex);

@@ -197,6 +197,11 @@ void host_socket_delay_acks(const struct host_socket *socket)
     (void)setsockopt(host_socket_handle(socket), IPPROTO_TCP, TCP_QUICKACK, &(int){0}, sizeof(int));
 }
 
+void host_socket_cork(const struct host_socket *socket)
+{
+    (void)setsockopt(host_socket_handle(socket), IPPROTO_TCP, TCP_CORK, &(int){1}, sizeof(int));
+}
+
 void host_socket_finish(struct host_socket *socket)
 {
     CHECK(!host_socket_is_writing(socket));

@@ -61,6 +61,8 @@ void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsig
 /* Where nothing is sent back, TCP acknowledges each small message by a packet of its own, before the read returns. With
  * this it does so for every second one, until a pause of some 40 ms. */
 void host_socket_delay_acks(const struct host_socket *socket);
+/* Holds a last partial segment back until host_socket_finish(), or for 200 ms, so that it carries the FIN. */
+void host_socket_cork(const struct host_socket *socket);
 /* Tells the other side that nothing more comes; it may still be read from. */
 void host_socket_finish(struct host_socket *socket);
 

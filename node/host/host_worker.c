@@ -258,6 +258,8 @@ static void obey_for(struct host_client *client, const struct host_letter *order
     } else if (order->kind == HOST_ORDER_PAUSE) {
         client->is_paused = order->number != 0;
         follow_reading(client);
+    } else if (order->kind == HOST_ORDER_CORK) {
+        host_socket_cork(&client->socket);
     } else if (order->kind == HOST_ORDER_FINISH) {
         client->is_finishing = true;
         follow_output(client);

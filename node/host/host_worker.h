@@ -27,6 +27,7 @@ enum host_order {
     HOST_ORDER_ADOPT,
     HOST_ORDER_SEND,  /* the bytes */
     HOST_ORDER_PAUSE, /* number: 1 stops reading, 0 goes on */
+    HOST_ORDER_CORK,  /* host_socket_cork() */
     HOST_ORDER_FINISH, /* Sends the rest, then the end, and throws away what comes until the client closes. */
     HOST_ORDER_DROP,   /* Closes at once. */
     HOST_ORDER_FORGET, /* The answer to HOST_SAID_GONE, and the last letter about that client. */

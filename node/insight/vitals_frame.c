@@ -23,6 +23,7 @@ enum field {
     FIELD_WANT = 8,
     FIELD_POINTS = 9,
     FIELD_HTTP = 10,
+    /* 11 is taken by node/commands/scripts.c. */
 };
 
 /* ---- writing -------------------------------------------------------------------------------------------- */

@@ -349,6 +349,12 @@ enum blocking_step blocking_resume(struct blocked *blocked)
     case BLOCKING_AS_ERROR:
         resp_put_error(&session->out, "UNBLOCKED client unblocked via CLIENT UNBLOCK");
         break;
+    case BLOCKING_AS_OVERFLOW:
+        resp_put_error(&session->out,
+                       "TOOBIG too much is pipelined behind this blocking command "
+                       "(max-inflight): none of it was executed, the connection is closed");
+        session->closing = true;
+        break;
     case BLOCKING_GOES_ON: session->closing = true; break; /* It has hung up. */
     }
     blocked->core->meter.seen |= METER_RAN;

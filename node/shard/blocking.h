@@ -32,8 +32,13 @@ struct blocking {
     uint64_t key_count, grouped_count; /* Lines of keys; those in which a group waits. */
 };
 
-/* Why it is to wait no longer, before its time is over: CLIENT UNBLOCK. */
-enum blocking_cancel { BLOCKING_GOES_ON, BLOCKING_AS_TIMEOUT, BLOCKING_AS_ERROR };
+/* Why it is to wait no longer, before its time is over: CLIENT UNBLOCK, or too much input (node/backlog.h). */
+enum blocking_cancel {
+    BLOCKING_GOES_ON,
+    BLOCKING_AS_TIMEOUT,
+    BLOCKING_AS_ERROR,
+    BLOCKING_AS_OVERFLOW
+};
 
 /* Names a command among those of all nodes and all their starts. */
 struct blocking_ticket {

@@ -11,6 +11,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
+#define UNREAD_COPY_SIZE_MAX (16u * KIB)
 #define UNCERTAIN_TEXT "UNCERTAIN leadership was lost, the write may or may not have happened"
 #define LOST_TEXT                                                                                  \
     "CLUSTERDOWN leadership was lost before the command was carried out, nothing happened"
@@ -282,16 +283,36 @@ void session_consume(struct session *session, uint64_t size)
     }
 }
 
+/* Each EXEC comes here, so a copy of all the input would make a long pipeline of transactions quadratic. */
+static void prepend_in_place(struct session *session, struct slice requests)
+{
+    if (requests.size > session->in_start) {
+        const uint64_t left = session_input(session);
+        const uint64_t gap = requests.size + left / 8;
+        (void)buf_extend(&session->in, gap - session->in_start);
+        memmove(session->in.data + gap, session->in.data + session->in_start, left);
+        session->in_start = gap;
+    }
+    session->in_start -= requests.size;
+    if (requests.size > 0)
+        memcpy(session->in.data + session->in_start, requests.data, requests.size);
+}
+
 APART void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
-    buf_append(requests, left.data, left.size);
-    buf_close(&session->in);
-    session->in = *requests;
+    if (left.size <= UNREAD_COPY_SIZE_MAX) {
+        buf_append(requests, left.data, left.size);
+        buf_close(&session->in);
+        session->in = *requests;
+        session->in_start = 0;
+        *requests = (struct buf){0};
+    } else {
+        prepend_in_place(session, buf_slice(requests));
+        buf_close(requests);
+    }
     outline_forget(&session->outline);
     session->indexed_size = 0;
-    session->in_start = 0;
-    *requests = (struct buf){0};
     resp_parser_next(&session->parser);
 }
 

@@ -96,9 +96,9 @@ struct session {
 
     /* In. */
     struct buf in;
-    uint64_t in_start;        /* Where the next request begins. */
-    uint64_t request_counted; /* Bytes of commands that it has in core.request_size. */
-    uint64_t begun_ms;        /* Since when an incomplete request waits; 0: none. */
+    uint64_t in_start;                      /* Where the next request begins. */
+    uint64_t request_counted, backlog_size; /* Its part of core.request_size; of backlog_size. */
+    uint64_t begun_ms;                      /* Since when an incomplete request waits; 0: none. */
     struct resp_parser parser;
     struct outline outline;
 

@@ -95,7 +95,7 @@ class Workers(unittest.TestCase):
         for tls in self.kinds:
             client = self.connect(tls)
             number = client.call("CLIENT", "ID")
-            client.send("BLPOP", "nothing", 0)
+            client.send("WAIT", 1, 0)  # for a follower that it does not have
             client.socket.settimeout(0.3)
             with self.assertRaisesRegex(Lost, "timed out"):
                 for _ in range(2048):
@@ -143,6 +143,18 @@ class Workers(unittest.TestCase):
         stays.call("CONFIG", "SET", "allow-plain-clients", "no")
         self.assertRaisesRegex(Lost, "closed|reset", plain.read)
         self.assertEqual("OK", stays.call("CONFIG", "SET", "allow-plain-clients", "yes"))
+
+
+class Descriptors(unittest.TestCase):
+    def test_files_and_clients_take_over_each_others_numbers(self):
+        """Under ThreadSanitizer this also shows that it is told of each new descriptor (node/host/host_tsan.h)."""
+        with Cluster(1, io_threads=3, segment_size="1mb") as cluster:
+            for number in range(150):
+                with cluster.nodes[0].client(60) as writer, cluster.nodes[0].client(60) as reader:
+                    reader.call("PING")
+                    value = VALUE[number:number + 200000]
+                    writer.call("SET", "key", value)
+                    self.assertTrue(value == reader.call("GET", "key"))
 
 
 class Stop(unittest.TestCase):

@@ -109,6 +109,17 @@ class RedisPy(Client, unittest.TestCase):
     library = "redis-py"
     limits = {"standalone": QUIET, "sentinel": QUIET, "cluster": QUIET}
 
+    def test_a_stop_of_the_leader_while_a_request_is_on_its_way(self):
+        """Through Sentinel it stays with the stopping node and does not retry. With 100 ms between its check of the
+        connection and its request, that request would cross nearly any close that does not come with a reply."""
+        with Cluster(election_timeout=ELECTION_MS, drain=500) as cluster:
+            first = cluster.leader()
+            load = Load(self.driver, "sentinel", [first, *cluster.followers()], 2, {"DRIVER_STALL": "0.1"})
+            self.assertTrue(load.running.wait(30 * harness.SLOW))
+            self.assertEqual(0, first.terminate())
+            count = load.counts()
+            self.assertEqual(0, count["failed"], count)
+
 
 class Ioredis6(Client, unittest.TestCase):
     library = "ioredis6"

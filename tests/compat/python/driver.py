@@ -8,7 +8,15 @@ import time
 
 import redis
 from redis.cluster import ClusterNode
-from redis.sentinel import Sentinel
+from redis.sentinel import Sentinel, SentinelManagedConnection
+
+
+class Stalling(SentinelManagedConnection):
+    """As on a busy machine: time passes between the pool's check of the connection and the request."""
+
+    def send_packed_command(self, *arguments, **options):
+        time.sleep(float(os.environ["DRIVER_STALL"]))
+        super().send_packed_command(*arguments, **options)
 
 
 def connect(face, ports):
@@ -20,6 +28,8 @@ def connect(face, ports):
         return redis.RedisCluster(startup_nodes=[ClusterNode("127.0.0.1", port) for port in ports], **options)
     if face == "sentinel":
         sentinel = Sentinel([("127.0.0.1", port) for port in ports], sentinel_kwargs=options)
+        if "DRIVER_STALL" in os.environ:
+            options["connection_class"] = Stalling
         return sentinel.master_for("mymaster", **options)
     return redis.Redis(port=ports[0], **options)
 

@@ -1,0 +1,78 @@
+#include "node/backlog.h"
+
+#include <inttypes.h>
+
+#include "node/commands/cmd_face.h"
+#include "node/core_inner.h"
+
+/* For how long its command has been blocked. False: it is not. WAIT does not count: it takes nothing for its client,
+ * and bulk loads rely on backpressure behind it. */
+static bool is_blocked(const struct core *core, const struct session *session, uint64_t *waited_ms)
+{
+    if (session->closing) return false;
+    if (session->head.blocked != NULL) {
+        *waited_ms = core->now_ms - session->head.blocked->since_ms;
+        return true;
+    }
+    if (session->head.lock != NULL) { /* Somebody else has the lock: this is no round trip. */
+        *waited_ms = UINT64_MAX;
+        return true;
+    }
+    if (session->forward_count == session->forward_unsent) return false;
+    const struct session_forward *first = session_forward_at(session, 0);
+    *waited_ms = core->now_ms - session->forward_moved_ms;
+    return first->is_patient && first->is_write; /* KV.LOCK with WAIT */
+}
+
+/* By how much the backlog of @session may grow. */
+static uint64_t room_of(const struct core *core, const struct session *session)
+{
+    uint64_t waited_ms = 0;
+    if (!is_blocked(core, session, &waited_ms)) return 0;
+    if (waited_ms >= BACKLOG_SHORT_WAIT_MS) return UINT64_MAX;
+    const uint64_t most = core->config->max_inflight_size / 4;
+    return core->backlog_size < most ? most - core->backlog_size : 0;
+}
+
+bool backlog_update(struct core *core, struct session *session)
+{
+    const uint64_t before = session->backlog_size;
+    const uint64_t input = session_input(session);
+    const uint64_t room = room_of(core, session);
+    const uint64_t wanted = input > SESSIONS_CROWDED_SIZE ? input - SESSIONS_CROWDED_SIZE : 0;
+    const bool fits = wanted <= before || wanted - before <= room;
+    session->backlog_size = fits ? wanted : before + room;
+    core->backlog_size += session->backlog_size - before;
+    if (room == 0 || !fits) return false;
+    if (wanted == 0 || core->backlog_size <= core->config->max_inflight_size) return true;
+    if (!session->paused) core->tick_ms = core->now_ms; /* Keeps this pause short. */
+    return false;
+}
+
+static void disconnect(struct core *core, struct session *session)
+{
+    /* A pop may be at the leader. It is recalled first, so that an element on its way is still delivered. */
+    if (session->head.blocked != NULL && !blocking_cancel(session, BLOCKING_AS_OVERFLOW)) return;
+    logger_write(core, CONFIG_WARN, "client_closed",
+                 "client %s has pipelined %" PRIu64 " bytes behind a blocking command: closed at "
+                 "max-inflight; give blocking commands a connection of their own",
+                 session->address, session_input(session));
+    if (session->head.blocked == NULL) cmd_client_close(core, session);
+}
+
+void backlog_tick(struct core *core)
+{
+    const uint64_t budget = core->config->max_inflight_size;
+    uint64_t total = core->backlog_size;
+    uint64_t count = 0;
+    if (total <= budget) return;
+    LIST_EACH(const struct session, session, &core->sessions, all) {
+        count += session->backlog_size > 0;
+    }
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        if (total <= budget) return;
+        if (session->backlog_size * count <= budget) continue; /* It is within its share. */
+        total -= session->backlog_size;
+        disconnect(core, session);
+    }
+}

@@ -1,0 +1,37 @@
+/* host_tsan.h - tells ThreadSanitizer of file descriptors whose creation it does not see.
+ *
+ * It tracks accesses by descriptor number, and forgets them when it sees that number closed or created. libuv closes
+ * sockets with a raw system call, and openat() and fcntl() have no interceptor in GCC 12. So a file that reuses the
+ * number of a closed socket would be reported as racing with it. Races on the new descriptor are still reported. */
+#ifndef KV_HOST_HOST_TSAN_H
+#define KV_HOST_HOST_TSAN_H
+
+#if defined(__SANITIZE_THREAD__)
+#define HOST_TSAN 1
+#elif defined(__has_feature)
+#if __has_feature(thread_sanitizer)
+#define HOST_TSAN 1
+#endif
+#endif
+
+#ifdef HOST_TSAN
+#include <sanitizer/linux_syscall_hooks.h>
+
+void AnnotateIgnoreWritesBegin(const char *file, int line);
+void AnnotateIgnoreWritesEnd(const char *file, int line);
+#endif
+
+/* Returns @descriptor, which the calling thread has just been given; a negative one is passed through. */
+static inline int host_tsan_fresh(int descriptor)
+{
+#ifdef HOST_TSAN
+    if (descriptor < 0) return descriptor;
+    /* Reports the close that was missed. It counts as a write, which is not this thread's. */
+    AnnotateIgnoreWritesBegin(__FILE__, __LINE__);
+    __sanitizer_syscall_pre_close(descriptor);
+    AnnotateIgnoreWritesEnd(__FILE__, __LINE__);
+#endif
+    return descriptor;
+}
+
+#endif
