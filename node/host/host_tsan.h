@@ -15,8 +15,8 @@
 #endif
 
 #ifdef HOST_TSAN
-#include <sanitizer/linux_syscall_hooks.h>
-
+/* GCC ships no header for these. */
+void __sanitizer_syscall_pre_impl_close(long descriptor);
 void AnnotateIgnoreWritesBegin(const char *file, int line);
 void AnnotateIgnoreWritesEnd(const char *file, int line);
 #endif
@@ -28,7 +28,7 @@ static inline int host_tsan_fresh(int descriptor)
     if (descriptor < 0) return descriptor;
     /* Reports the close that was missed. It counts as a write, which is not this thread's. */
     AnnotateIgnoreWritesBegin(__FILE__, __LINE__);
-    __sanitizer_syscall_pre_close(descriptor);
+    __sanitizer_syscall_pre_impl_close(descriptor);
     AnnotateIgnoreWritesEnd(__FILE__, __LINE__);
 #endif
     return descriptor;

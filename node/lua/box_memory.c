@@ -6,6 +6,8 @@
 
 #define BLOCK_SIZE_MAX (1u << 30)  /* Lua keeps some lengths in an int. */
 #define SLACK_SIZE (1024u * 1024u) /* pages that are begun */
+#define TOUCH_STEP_SIZE (1024u * 1024u)
+#define TOUCH_PAGE_SIZE 4096u
 #define CALL_TICKS 12u
 #define STEP_TICKS (8u * BOX_UNIT_TICKS)
 
@@ -50,6 +52,16 @@ static bool may_grow(struct box *box, size_t old_size, size_t size)
            (box->is_unprotected || (was_resizing && size <= box->live_max));
 }
 
+/* Lua fills a new block in one step that nothing interrupts, and most of that time would be page faults. They are taken
+ * here, where the run can pause. may_grow() has counted the work. */
+static void touch_pages(struct box *box, uint8_t *bytes, size_t size)
+{
+    for (size_t at = 0; at < size && box->ending == BOX_DONE; at += TOUCH_PAGE_SIZE) {
+        bytes[at] = 0;
+        if ((at + TOUCH_PAGE_SIZE) % TOUCH_STEP_SIZE == 0) box_tell(box);
+    }
+}
+
 void *box_allocate(void *context, void *block, size_t old_size, size_t size)
 {
     struct box *box = context;
@@ -61,6 +73,8 @@ void *box_allocate(void *context, void *block, size_t old_size, size_t size)
     if ((uintptr_t)box->canary - (uintptr_t)block < old_size) box->canary = NULL;
     void *moved = box_heap_resize(&box->heap, block, old_size, size);
     if (box->heap.large_bits != box->paced_bits) box_set_hook(box);
+    if (size > old_size + TOUCH_STEP_SIZE && box->run.work != NULL)
+        touch_pages(box, (uint8_t *)moved + old_size, size - old_size);
     return moved;
 }
 

@@ -448,3 +448,16 @@ TEST(box_heap, blocks_keep_their_bytes_and_empty_chunks_go_back)
     EXPECT_LT(heap.held_size, held_peak / 2);
     box_heap_close(&heap);
 }
+
+TEST(box, a_run_can_pause_while_the_pages_of_a_large_string_are_touched)
+{
+    struct boxed boxed = boxed_open();
+    boxed.memory_max = 64 * MIB;
+    EXPECT_TEXT(boxed_run(&boxed, "local s = 'x' for i = 1, 19 do s = s .. s end return #s"),
+                "524288");
+    const uint64_t calls = boxed.calls;
+    EXPECT_TEXT(boxed_run(&boxed, "local s = 'x' for i = 1, 24 do s = s .. s end return #s"),
+                "16777216");
+    EXPECT_TRUE(boxed.calls >= calls + 30); /* once for each MiB of the last four strings */
+    boxed_close(&boxed);
+}
