@@ -276,6 +276,12 @@ static enum err take_probe(struct core *core, const struct wire_frame *frame)
     return err;
 }
 
+static APART enum err take_vitals(struct core *core, const struct wire_frame *frame)
+{
+    if (frame->type == WIRE_VITALS && scripts_take_report(core, frame)) return OK;
+    return vitals_receive(core, frame);
+}
+
 static enum err take_frame(struct core *core, const struct wire_frame *frame)
 {
     if (frame->type == WIRE_RECORDS_WANT || frame->type == WIRE_RECORDS_GIVE) {
@@ -286,9 +292,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         repair_values_note_piece(&core->shard.integrity->values, core->now_ms);
         return OK;
     }
-    if (frame->type == WIRE_VITALS && scripts_take_report(core, frame)) return OK;
-    if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY)
-        return vitals_receive(core, frame);
+    if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY) return take_vitals(core, frame);
     /* There is no state yet that anything else could be for. */
     if (repair_records_under_way(&core->integrity.records)) return OK;
     if (frame->type == WIRE_PROBE) return take_probe(core, frame);

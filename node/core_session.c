@@ -138,6 +138,7 @@ static FLAT APART void flush_session(struct core *core, struct session *session)
 
 void core_flush_clients(struct core *core)
 {
+    if (list_empty(&core->dirty)) return;
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
     if (core->stage >= CORE_DISMISSING) dismiss_with_replies(core);
     while (!list_empty(&core->dirty)) {
