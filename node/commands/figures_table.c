@@ -647,15 +647,16 @@ static const struct figure security[] = {
 static const struct figure tls[] = {
     {GAUGE(.info = "tls_certificate_end_ms", MS, .metric = "tls_certificate_end_timestamp_seconds",
            NODE(tls_end_ms),
-           .help = "When the first certificate or authority for clients ends, since "
+           .help = "When the first certificate or CA in use for clients ends, since "
                    "1970. Left out without TLS.")},
     {GAUGE(.info = "tls_peer_certificate_end_ms", MS,
            .metric = "tls_peer_certificate_end_timestamp_seconds", NODE(peer_tls_end_ms),
-           .help = "When the first certificate or authority for nodes ends, since 1970. "
+           .help = "When the first certificate or CA in use for nodes ends, since 1970. "
                    "Left out without TLS.")},
     {GAUGE(.info = "tls_certificate_ending", .metric = "tls_certificate_ending",
            NODE(is_tls_ending),
-           .help = "1 while a certificate or authority ends within 30 days, or has ended.",
+           .help =
+               "1 while a certificate or authority ends within 30 days, or one in use has ended.",
            .act = "it is 1: `kvctl status` names the file to renew")},
     {GAUGE(.info = "tls_files_refused", .metric = "tls_files_refused", NODE(is_tls_stale),
            .help = "1 while changed files of TLS cannot be used, so that earlier ones are.",

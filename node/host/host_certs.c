@@ -73,24 +73,41 @@ static void set_warning(char *warning, const char *text)
     memcpy(warning, text, strlen(text) + 1);
 }
 
-/* It counts days, so that it is logged once a day. */
-static void describe_end(const struct host_certs_side *side, char *text)
+/* Appends a warning to @text if @end_s is near. It counts days, so that it is logged once a day. */
+static void describe_end(const struct host_certs_side *side, enum host_trust_part part,
+                         uint64_t end_s, const char *advice, char *text)
 {
-    const struct host_trust *trust = &side->trust;
-    const time_t end = (time_t)trust->end_s;
-    const time_t left_s = end - time(NULL);
+    const uint64_t now_s = (uint64_t)time(NULL);
+    const time_t end = (time_t)end_s;
+    const size_t size = strlen(text);
     struct tm parts;
     char date[32] = "";
     char when[48] = "has expired";
-    if (left_s > HOST_CERTS_WARN_DAYS * (time_t)DAY_S) return;
+    if (end_s > now_s + (uint64_t)HOST_CERTS_WARN_DAYS * DAY_S) return;
     if (gmtime_r(&end, &parts) != NULL) (void)strftime(date, sizeof date, "%F %R UTC", &parts);
-    if (left_s > 0) {
-        const long long days = (left_s + DAY_S - 1) / DAY_S;
-        (void)snprintf(when, sizeof when, "expires within %lld day%s", days, days > 1 ? "s" : "");
+    if (end_s > now_s) {
+        const unsigned days = (unsigned)((end_s - now_s + DAY_S - 1) / DAY_S);
+        (void)snprintf(when, sizeof when, "expires within %u day%s", days, days > 1 ? "s" : "");
     }
-    (void)snprintf(text, ERR_MESSAGE_SIZE, "%s %.200s: a certificate in it %s (%s): renew it",
-                   side->files.options[trust->end_part], side->files.paths[trust->end_part], when,
-                   date);
+    (void)snprintf(text + size, ERR_MESSAGE_SIZE - size,
+                   "%s%s %.200s: a certificate in it %s (%s): %s", size > 0 ? "; " : "",
+                   side->files.options[part], side->files.paths[part], when, date, advice);
+}
+
+/* Gives the first expiry that keeps somebody out. Both files are named, so that neither hides the other. */
+static uint64_t describe_ends(const struct host_certs_side *side, char *text)
+{
+    const uint64_t own_s = side->trust.end_s;
+    const struct host_issuers_ends ends = host_issuers_ends(&side->trust.issuers,
+                                                            (uint64_t)time(NULL));
+    if (ends.needed_s < own_s) describe_end(side, HOST_TRUST_CA, ends.needed_s, "renew it", text);
+    describe_end(side, HOST_TRUST_CERT, own_s, "renew it", text);
+    if (ends.needed_s > own_s) describe_end(side, HOST_TRUST_CA, ends.needed_s, "renew it", text);
+    if (text[0] == 0) {
+        describe_end(side, HOST_TRUST_CA, ends.other_s,
+                     "renew it, or remove it if nobody uses that CA", text);
+    }
+    return ends.needed_s < own_s ? ends.needed_s : own_s;
 }
 
 static void tell(const struct host_certs *certs, uint32_t at)
@@ -99,13 +116,13 @@ static void tell(const struct host_certs *certs, uint32_t at)
     char ending[ERR_MESSAGE_SIZE] = "";
     char stale[ERR_MESSAGE_SIZE] = "";
     if (!is_on(side)) return;
-    describe_end(side, ending);
+    const uint64_t end_s = describe_ends(side, ending);
     if (side->refusal[0] != 0) {
         (void)snprintf(stale, sizeof stale, "%.460s; the files as read before stay in force",
                        side->refusal);
     }
     if (certs->is_forced) certs->told->sides[at].stale[0] = 0; /* Who asks is answered. */
-    certs->told->sides[at].end_s = side->trust.end_s;
+    certs->told->sides[at].end_s = end_s;
     set_warning(certs->told->sides[at].ending, ending);
     set_warning(certs->told->sides[at].stale, stale);
 }

@@ -61,18 +61,37 @@ static BIO *edge_create(struct host_tls *tls)
 
 /* ---- the handshake -------------------------------------------------------------------------------------- */
 
+/* An expired CA is in use if it keeps out a certificate that is valid itself. OpenSSL stops before it has checked the
+ * signatures, and a forged certificate must not raise an alert. */
+static void note_expired_issuer(const struct host_tls *tls, const X509_STORE_CTX *check)
+{
+    STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(check);
+    if (X509_STORE_CTX_get_error(check) != X509_V_ERR_CERT_HAS_EXPIRED) return;
+    if (X509_cmp_current_time(X509_get0_notAfter(sk_X509_value(chain, 0))) <= 0) return;
+    for (int i = sk_X509_num(chain) - 1; i > 0; i--) {
+        if (X509_verify(sk_X509_value(chain, i - 1), X509_get0_pubkey(sk_X509_value(chain, i))) !=
+            1)
+            return;
+    }
+    host_issuers_note_use(&tls->trust->issuers, chain);
+}
+
 /* For each certificate of a chain, the other side's own last. */
 static int on_verify(int is_good, X509_STORE_CTX *check)
 {
-    const SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
+    SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
     struct host_tls *tls = SSL_get_app_data(ssl);
     X509 *certificate = X509_STORE_CTX_get_current_cert(check);
-    if (!is_good) return 0;
-    if (host_trust_revokes(tls->trust, certificate)) {
-        X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
+    if (!is_good) {
+        note_expired_issuer(tls, check);
         return 0;
     }
     if (X509_STORE_CTX_get_error_depth(check) > 0) return 1;
+    if (host_trust_revokes_any(tls->trust, X509_STORE_CTX_get0_chain(check))) {
+        X509_STORE_CTX_set_error(check, X509_V_ERR_CERT_REVOKED);
+        return 0;
+    }
+    if (SSL_version(ssl) == TLS1_2_VERSION) host_trust_allow_slow_curve(ssl);
     mem_free(tls->names);
     tls->names = host_trust_names(certificate, tls->trust->token);
     if (tls->names != NULL || tls->trust->token == NULL) return 1;
@@ -150,6 +169,7 @@ static void shake_hands(struct host_tls *tls)
         fail(tls, "its certificate is refused", "certificate revoked");
     } else {
         tls->state = HOST_TLS_OPEN;
+        host_issuers_note_use(&tls->trust->issuers, SSL_get0_verified_chain(tls->ssl));
         forget_exchange(tls->ssl);
         SSL_set_msg_callback(tls->ssl, on_message);
         tls->is_certified = SSL_get0_peer_certificate(tls->ssl) != NULL;

@@ -4,7 +4,6 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
 
 #include <openssl/err.h>
@@ -31,22 +30,19 @@ const char *host_trust_reason(void)
 
 /* ---- certificates of others ----------------------------------------------------------------------------- */
 
-bool host_trust_revokes(const struct host_trust *trust, X509 *certificate)
-{
-    for (int i = 0; i < sk_X509_CRL_num(trust->lists); i++) {
-        X509_REVOKED *entry = NULL;
-        X509_CRL *list = sk_X509_CRL_value(trust->lists, i);
-        if (X509_CRL_get0_by_cert(list, &entry, certificate) == 1) return true;
-    }
-    return false;
-}
-
 bool host_trust_revokes_any(const struct host_trust *trust, STACK_OF(X509) * chain)
 {
-    for (int i = 0; i < sk_X509_num(chain); i++) {
-        if (host_trust_revokes(trust, sk_X509_value(chain, i))) return true;
+    const int count = sk_X509_num(chain);
+    for (int i = 0; i < count; i++) {
+        if (host_issuers_is_listed(trust->lists, sk_X509_value(chain, i))) return true;
     }
-    return false;
+    return count > 0 && host_issuers_revoke(&trust->issuers, sk_X509_value(chain, count - 1));
+}
+
+void host_trust_allow_slow_curve(SSL *ssl)
+{
+    /* If this OpenSSL lacks the curve, the handshake fails for such a key alone. */
+    if (SSL_set1_groups_list(ssl, (char[]){GROUPS ":P-521"}) != 1) ERR_clear_error();
 }
 
 /* What follows @prefix. Empty, too, when a zero byte or a comma would make another name of it. */
@@ -167,17 +163,6 @@ static bool is_at_end(void)
     return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static void note_end(struct host_trust *trust, enum host_trust_part part, const X509 *certificate)
-{
-    struct tm end = {0};
-    const time_t seconds = ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) ? timegm(&end)
-                                                                                  : 0;
-    const uint64_t end_s = seconds > 0 ? (uint64_t)seconds : 1;
-    if (end_s >= trust->end_s) return;
-    trust->end_s = end_s;
-    trust->end_part = part;
-}
-
 static const char *take_certificates(struct host_trust *trust, enum host_trust_part part, BIO *pem)
 {
     for (uint32_t count = 0;; count++) {
@@ -185,7 +170,10 @@ static const char *take_certificates(struct host_trust *trust, enum host_trust_p
         X509 *certificate = PEM_read_bio_X509_AUX(pem, NULL, no_passphrase, NULL);
         if (certificate == NULL && !is_at_end()) return CUT_OFF;
         if (certificate == NULL) return count > 0 ? NULL : "it holds no certificate in PEM";
-        note_end(trust, part, certificate);
+        const uint64_t end_s = host_issuers_expiry(certificate);
+        if (part == HOST_TRUST_CERT && end_s < trust->end_s) trust->end_s = end_s;
+        if (part == HOST_TRUST_CA || count > 0)
+            host_issuers_add(&trust->issuers, certificate, part == HOST_TRUST_CA);
         if (part == HOST_TRUST_CA) {
             taken = X509_STORE_add_cert(SSL_CTX_get_cert_store(trust->context), certificate);
         } else if (count > 0) {
@@ -359,6 +347,8 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
         err = err_say(ERR_INVALID, message, "%s %.200s: %s", files->options[part], path, why);
     }
     if (err == OK && files->token != NULL) err = check_member(trust, files, message);
+    if (err == OK)
+        host_issuers_link(&trust->issuers, trust->lists, SSL_CTX_get0_certificate(trust->context));
     if (err != OK) host_trust_close(trust);
     ERR_clear_error();
     return err;
@@ -367,6 +357,7 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
 void host_trust_close(struct host_trust *trust)
 {
     SSL_CTX_free(trust->context);
+    host_issuers_close(&trust->issuers);
     sk_X509_CRL_pop_free(trust->lists, X509_CRL_free);
     *trust = (struct host_trust){.context = NULL};
 }

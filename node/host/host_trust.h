@@ -11,6 +11,7 @@
 
 #include <openssl/ssl.h>
 
+#include "node/host/host_issuers.h"
 #include "node/setup/config.h"
 
 #define HOST_TRUST_FILE_SIZE_MAX (16u * MIB)
@@ -33,11 +34,11 @@ struct host_trust_files {
 struct host_trust {
     SSL_CTX *context;
     STACK_OF(X509_CRL) * lists;
-    const char *token;             /* as in its files */
-    uint64_t end_s;                /* of the certificate that ends first, since the epoch, */
-    enum host_trust_part end_part; /* and where that is */
-    bool is_early;                 /* Our own certificate is not valid yet, */
-    bool is_over;                  /* or not any more. */
+    struct host_issuers issuers;
+    const char *token; /* as in its files */
+    uint64_t end_s;    /* The first expiry in the file of our certificate, since the epoch. */
+    bool is_early;     /* Our own certificate is not valid yet, */
+    bool is_over;      /* or not any more. */
 };
 
 struct host_trust_files host_trust_files(const struct config *config, bool is_peer);
@@ -47,8 +48,11 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
 /* Connections keep what they need of it. */
 void host_trust_close(struct host_trust *trust);
 
-bool host_trust_revokes(const struct host_trust *trust, X509 *certificate);
-bool host_trust_revokes_any(const struct host_trust *trust, STACK_OF(X509) * chain); /* or NULL */
+/* A certificate of the verified @chain is revoked, or a CA above it. NULL is allowed. */
+bool host_trust_revokes_any(const struct host_trust *trust, STACK_OF(X509) * chain);
+/* TLS 1.2 takes a client's key only on a curve that is allowed for the key exchange. Once that is chosen, this allows
+ * the curve that is too slow for it. */
+void host_trust_allow_slow_curve(SSL *ssl);
 /* Gives the members of the cluster with @token that it names, with commas between them; without @token its user. NULL:
  * it names none, or several users. */
 char *host_trust_names(const X509 *certificate, const char *token);

@@ -10,6 +10,7 @@ import time
 
 import harness
 
+AUTHORITY = "basicConstraints=critical,CA:TRUE\nkeyUsage=keyCertSign,cRLSign"  # extensions of a CA
 NODES = ("node1", "node2", "node3")
 
 
@@ -38,18 +39,32 @@ class Certs:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def issue(self, stem, authority, names, days=(-1, 100), more=""):
+    def issue(self, stem, authority, names, days=(-1, 100), more="", curve="P-256"):
         """STEM.crt and STEM.key, valid between these days from now."""
         begin, end = (time.strftime("%Y%m%d%H%M%SZ", time.gmtime(time.time() + day * 86400)) for day in days)
         (self / "index").write_text("")
         (self / "config").write_text("[own]\ndatabase=index\nserial=serial\nnew_certs_dir=.\npolicy=subject\n"
                                      f"[subject]\ncommonName=supplied\n[more]\nsubjectAltName={names}\n{more}\n")
-        self.openssl(f"req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={stem} "
+        self.openssl(f"req -new -newkey ec -pkeyopt ec_paramgen_curve:{curve} -nodes -subj /CN={stem} "
                      f"-keyout {stem}.key -out request")
         self.openssl(f"ca -config config -name own -extensions more -batch -notext -rand_serial -md sha256 -in request "
                      f"-cert {authority}.crt -keyfile {authority}.key -startdate {begin} -enddate {end} "
                      f"-out {stem}.crt")
         return self / stem
+
+    def bundle(self, name, *stems):
+        """The file NAME gets the certificates STEM.crt."""
+        (self / "bundle").write_text("".join((self / f"{stem}.crt").read_text() for stem in stems))
+        (self / "bundle").replace(self / name)
+        return self / name
+
+    def revoke(self, authority, stem):
+        """AUTHORITY.crl lists STEM.crt alone, which may be that of a CA."""
+        (self / "index").write_text("")
+        (self / "config").write_text("[own]\ndatabase=index\n")
+        signer = f"ca -config config -name own -md sha256 -cert {authority}.crt -keyfile {authority}.key"
+        self.openssl(f"{signer} -revoke {stem}.crt")
+        self.openssl(f"{signer} -gencrl -crldays 30 -out {authority}.crl")
 
     def context(self, own=None, authority="ca"):
         """For a client. `own` is the path of its certificate and key, without the ending."""

@@ -10,7 +10,7 @@ import threading
 import unittest
 
 import harness
-from certs import NODES, Certs, figure, wait_log
+from certs import AUTHORITY, NODES, Certs, figure, wait_log
 from harness import Client, Lost, Unsent, wait_until
 
 
@@ -150,6 +150,22 @@ class Peers(unittest.TestCase):
             reload([one, two])
             wait_log(one, f"{three.peer_port}): its certificate is refused: certificate revoked")
             wait_log(three, "it refuses TLS with this node: certificate revoked")
+            self.assertEqual(figure(one, "cluster_connections"), 1)
+
+    def test_a_member_below_a_revoked_ca_is_disconnected(self):
+        certs = Certs(*NODES)
+        certs.issue("middle", "peer-ca", "DNS:ca", more=AUTHORITY)
+        certs.issue("issuing", "middle", "DNS:ca", more=AUTHORITY)
+        certs.issue("node3-peer", "issuing", "URI:flashkv:member:flashkv:node3")
+        cluster = certs.cluster()
+        for node in cluster.nodes:
+            node.options["peer-ca-cert-file"] = certs.bundle("all.crt", "peer-ca", "middle", "issuing")
+        with cluster:
+            wait_whole(cluster)
+            one, two, three = cluster.nodes
+            certs.revoke("peer-ca", "middle")
+            reload([one, two])
+            wait_log(one, f"{three.peer_port}): its certificate is refused: certificate revoked")
             self.assertEqual(figure(one, "cluster_connections"), 1)
 
     def test_a_member_is_replaced(self):
