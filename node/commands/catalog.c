@@ -12,9 +12,21 @@
 
 /* They are in no category that an application is given, whatever they read or write. */
 #define OF_OPERATORS "kv.backup kv.check kv.compact kv.disk kv.doctor kv.join kv.member kv.transfer"
-#define OF_REDIS_ALONE                                                                             \
-    "config|rewrite memory|doctor "                                                                \
-    "memory|malloc-stats memory|purge memory|stats"
+/* Rules may name these commands and categories of Redis 8 and Valkey 9, which stand for nothing here. Other unknown
+ * names are refused: with a misspelled -flushall a user would keep that command. */
+#define OF_OTHER_SERVERS                                                                           \
+    "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk @vectorset "              \
+    "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget "   \
+    "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys msetex "         \
+    "trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem "      \
+    "vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack"
+#define PARTS_OF_OTHER_SERVERS                                                                     \
+    "client|import-source cluster|cancelslotmigrations cluster|flushslot "                         \
+    "cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats "         \
+    "cluster|syncslots config|rewrite memory|doctor memory|malloc-stats memory|purge "             \
+    "memory|stats script|show"
+/* What stands before the dot in the commands of their modules. */
+#define MODULES "_ft bf cf cms ft json search tdigest timeseries topk ts"
 #define DANGEROUS "flushall flushdb info keys kv.overview restore sort sort_ro swapdb"
 #define COMBINERS                                                                                  \
     "bitop geosearchstore sdiffstore sunionstore zdiffstore zinterstore zrangestore zunionstore"
@@ -231,8 +243,10 @@ static bool is_missing(struct slice name)
     const struct slice command = slice_of(name.data,
                                           bar != NULL ? (uint64_t)(bar - name.data) : name.size);
     if (slice_equal_fold(command, "select")) return true; /* a database beyond ours */
-    return command_find(command) == NULL ? manual_missing(command) != NULL
-                                         : manual_lists(OF_REDIS_ALONE, name);
+    if (command_find(command) != NULL) return manual_lists(PARTS_OF_OTHER_SERVERS, name);
+    const uint8_t *dot = memchr(command.data, '.', command.size);
+    if (dot != NULL) return manual_lists(MODULES, slice_of(name.data, (uint64_t)(dot - name.data)));
+    return manual_missing(command) != NULL || manual_lists(OF_OTHER_SERVERS, command);
 }
 
 static void make(struct catalog *catalog)
