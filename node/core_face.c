@@ -5,6 +5,7 @@
 
 #include "client/resp/slot.h"
 #include "node/clients/standpoint.h"
+#include "node/commands/audited.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
 #include "node/core_inner.h"
@@ -23,9 +24,10 @@ void core_unknown_command(struct session *session, const struct slice *args, uin
     const int name_size = name.size < 128 ? (int)name.size : 128;
     buf_printf(&text, "ERR unknown command '%.*s', with args beginning with: ", name_size,
                (const char *)name.data);
+    const uint32_t tail = audited_secret_tail(args, count); /* Clients log their errors. */
     for (uint32_t i = 1; i < count && text.size < 256; i++) {
-        const int size = args[i].size < 128 ? (int)args[i].size : 128;
-        buf_printf(&text, "'%.*s' ", size, (const char *)args[i].data);
+        const struct slice arg = i < tail ? args[i] : slice_text(SLOWLOG_REDACTED);
+        buf_printf(&text, "'%.*s' ", arg.size < 128 ? (int)arg.size : 128, (const char *)arg.data);
     }
     /* Clients look at how it begins. */
     if (manual_missing(name) != NULL) buf_printf(&text, "(%s)", manual_missing(name));

@@ -1,12 +1,17 @@
 #include "node/commands/audited.h"
 
 #include "node/commands/cmd_acl.h"
+#include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/core_inner.h"
 #include "node/users/trail.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
+/* Commands whose arguments may be other commands, or scripts. */
+#define CARRIERS                                                                                   \
+    "command eval eval_ro evalsha evalsha_ro fcall fcall_ro function kv.once kv.txn script"
+#define BEFORE_SCRIPTS "eval eval_ro load replace"
 
 static bool names_secret(struct slice option)
 {
@@ -24,10 +29,58 @@ bool audited_is_secret(const struct slice *args, uint32_t at)
         return (at > 2 && !slice_equal_fold(args[1], "deluser")) || rules_is_secret(args[at]);
     if (slice_equal_fold(args[0], ACL_CHANGE))
         return at > 2 && slice_equal_fold(args[1], "setuser") && rules_is_secret(args[at]);
-    if (slice_equal_fold(args[0], "config")) return at > 2 && names_secret(args[at - 1]);
-    if (!slice_equal_fold(args[0], "hello")) return false;
-    return slice_equal_fold(args[at - 1], "auth") ||
-           (at > 1 && slice_equal_fold(args[at - 2], "auth"));
+    if (manual_lists("config sentinel", args[0])) return at > 2 && names_secret(args[at - 1]);
+    if (!slice_equal_fold(args[0], "hello") || at == 1) return false;
+    if (slice_equal_fold(args[at - 1], "auth") || slice_equal_fold(args[at - 2], "auth"))
+        return true;
+    /* Credentials whose AUTH was forgotten or misspelled. */
+    return !manual_lists("auth setname", args[at]) && !slice_equal_fold(args[at - 1], "setname");
+}
+
+static bool is_letter(uint8_t byte)
+{
+    return (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
+}
+
+/* It has call or pcall with a literal name of a command that takes passwords. Scripts may call none of them. */
+static bool calls_with_secret(struct slice script)
+{
+    const uint8_t *end = script.data + script.size;
+    for (const uint8_t *at = script.data; at < end;) {
+        at = memmem(at, (size_t)(end - at), "call", 4);
+        if (at == NULL) return false;
+        at += 4;
+        while (at < end && memchr("( \t\r\n", *at, 5) != NULL) at++;
+        if (at == end || (*at != '\'' && *at != '"')) continue;
+        const uint8_t *name = ++at;
+        while (at < end && is_letter(*at)) at++;
+        if (manual_lists("acl auth config hello migrate", slice_of(name, (uint64_t)(at - name))))
+            return true;
+    }
+    return false;
+}
+
+/* Passwords may follow the argument at @at, which is not the first. */
+static bool precedes_secret(const struct slice *args, uint32_t at)
+{
+    const struct slice before = args[at - 1];
+    if (manual_lists("auth auth2 hello requirepass setuser", args[at])) {
+        const struct command *command = command_find(before);
+        return command == NULL || command->key_first != 1; /* Otherwise it is a key. */
+    }
+    if (slice_equal_fold(before, "acl")) return slice_equal_fold(args[at], "dryrun");
+    return manual_lists("config sentinel", before) && manual_lists("config set", args[at]);
+}
+
+uint32_t audited_secret_tail(const struct slice *args, uint32_t count)
+{
+    if (!manual_lists(CARRIERS, args[0]) && command_find(args[0]) != NULL) return count;
+    /* Words are searched, not parsed: a command that is malformed has its password, too. */
+    for (uint32_t at = 1; at < count; at++) {
+        if (manual_lists(BEFORE_SCRIPTS, args[at - 1]) && calls_with_secret(args[at])) return at;
+        if (precedes_secret(args, at)) return at + 1;
+    }
+    return count;
 }
 
 void audited_wipe(const struct slice *args, uint32_t count)

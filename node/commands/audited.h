@@ -13,7 +13,10 @@ void audited_note(struct core *core, const struct session *session, const struct
                   uint32_t count, struct slice reply);
 /* The argument at @at is a password, or may be a mistyped one. */
 bool audited_is_secret(const struct slice *args, uint32_t at);
-/* Overwrites those. */
+/* Where secrets may begin in a command that holds other commands or a script, or is unknown: all arguments from there
+ * on are hidden, too. @count: it has none. */
+uint32_t audited_secret_tail(const struct slice *args, uint32_t count);
+/* Overwrites the arguments for which audited_is_secret() holds. */
 void audited_wipe(const struct slice *args, uint32_t count);
 
 #endif

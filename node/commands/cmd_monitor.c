@@ -33,9 +33,10 @@ void cmd_monitor_part(struct core *core, struct monitors_lines *lines,
     const uint64_t start = lines->text.size;
     const char *who = session != NULL ? slowlog_address(core, session) : "lua";
     if (is_hidden(core, args, count) || !monitors_begin(lines, database, who)) return;
+    const uint32_t tail = audited_secret_tail(args, count);
     for (uint32_t i = 0; i < count; i++) {
-        const struct slice arg = audited_is_secret(args, i) ? slice_text(SLOWLOG_REDACTED)
-                                                            : args[i];
+        const bool is_secret = i >= tail || audited_is_secret(args, i);
+        const struct slice arg = is_secret ? slice_text(SLOWLOG_REDACTED) : args[i];
         if (!monitors_put(lines, start, arg, count - i - 1)) break;
     }
     monitors_end(lines);

@@ -68,8 +68,10 @@ static void put_rest(struct core *core, struct buf *body, const struct session *
     buf_sized(body, slice_text(slowlog_address(core, session)));
     buf_sized(body, slice_text(name));
     buf_sized(body, slice_text(trace));
+    const uint32_t tail = audited_secret_tail(args, shown);
     for (uint32_t i = 0; i < shown; i++) {
-        put_arg(body, audited_is_secret(args, i) ? slice_text(SLOWLOG_REDACTED) : args[i]);
+        const bool is_secret = i >= tail || audited_is_secret(args, i);
+        put_arg(body, is_secret ? slice_text(SLOWLOG_REDACTED) : args[i]);
     }
     if (!is_long) return;
     (void)snprintf(more, sizeof more, "... (%u more arguments)", count - shown);
