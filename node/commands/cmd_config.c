@@ -6,6 +6,7 @@
 #include "node/commands/cmd_acl.h"
 #include "node/commands/cmd_config.h"
 #include "node/commands/cmd_latency.h"
+#include "node/commands/manual.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/insight/stalls.h"
@@ -172,13 +173,23 @@ static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
                       "read when it starts");
 }
 
+/* One of redis_options. For those of memory the error names the option to use instead. */
+static void refuse_redis_option(struct eval *eval, struct slice name)
+{
+    refuse(eval, name,
+           manual_lists("maxmemory maxmemory-policy", name)
+               ? "can't set immutable config: values are on disk and nothing is evicted; to limit "
+                 "the memory of keys, set max-index-memory"
+               : "can't set immutable config: it cannot be otherwise here");
+}
+
 /* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
 static bool is_constant(struct eval *eval, struct slice name, struct slice value, bool *ok)
 {
     for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
         if (!slice_equal_fold(name, redis_options[i].name)) continue;
         *ok = slice_equal_fold(value, redis_options[i].value);
-        if (!*ok) refuse(eval, name, "can't set immutable config: it cannot be otherwise here");
+        if (!*ok) refuse_redis_option(eval, name);
         return true;
     }
     for (uint32_t i = 0; i < LIMITS; i++) {

@@ -174,6 +174,8 @@ TEST(cmd_config, names_of_redis)
     SAYS("CONFIG SET appendonly YES save \"\" maxmemory-policy noeviction maxmemory 0", "+OK\r\n");
     SAYS("CONFIG SET appendonly no",
          FAILED("appendonly") "can't set immutable config: it cannot be otherwise here\r\n");
+    EXPECT_TRUE(strstr(fixture_say(&fixture, "CONFIG SET MaxMemory 100mb"),
+                       "set max-index-memory") != NULL);
     SAYS("CONFIG SET timeout -1",
          FAILED("timeout") "argument must be a number that is not negative\r\n");
     SAYS("CONFIG SET timeout 99999999",
