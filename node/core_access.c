@@ -1,4 +1,5 @@
 /* core_access.c - users in the turn: sessions follow their changes, and strangers are kept within bounds. */
+#include "node/cluster/forward.h"
 #include "node/commands/access.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
@@ -25,17 +26,35 @@ void core_access_close(struct core *core)
 
 /* ---- changes ---------------------------------------------------------------------------------------------- */
 
+/* The user of @session has other rules now. Commands that wait are checked again when they resume. */
+static void follow_user(struct core *core, struct session *session)
+{
+    tracking_follow_user(core, session);
+    /* KEYS has gathered names by the old rules. */
+    if (!query_has_begun(session)) query_drop(session);
+    /* The leader has only a copy of a user of our options, and a command may wait there for hours. */
+    if (session->forward_count > 0) forward_update_login(core, session);
+}
+
 static void resolve_all(struct core *core)
 {
     LIST_EACH(struct session, proxy, &core->proxies, all) {
         (void)login_resolve(core, proxy); /* Its origin closes the connection. */
     }
     LIST_EACH(struct session, session, &core->sessions, all) {
+        const uint64_t rules_hash = session->login->rules_hash;
         if (!login_resolve(core, session) || !access_may_listen(session))
             access_dismiss(core, session);
+        if (session->login->rules_hash != rules_hash) follow_user(core, session);
     }
-    tracking_follow_users(core);
     core->more = true;
+}
+
+/* Followers would otherwise learn of the commit with the next heartbeat. */
+static void announce_commit(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers.count; i++)
+        replica_tell_committed(core->shard.replica, core->peers.list[i].identity.node_id);
 }
 
 /* Whether what is applied here has all changes of users, whatever this node has seen before. */
@@ -51,6 +70,7 @@ static APART void follow_users(struct core *core)
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
     if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
     resolve_all(core);
+    if (shard_ready(&core->shard)) announce_commit(core);
     char text[ERR_MESSAGE_SIZE];
     const bool is_opened = users_are_open(users) && !core->config->insecure &&
                            core->stats.turns_total > 0;
@@ -65,6 +85,7 @@ void core_access_turn(struct core *core)
     if (applied == users->looked_index && users->version == users->saved && !users->is_ahead)
         return;
     users->looked_index = applied;
+    if (!list_empty(&core->meter.flushes.confirmed)) flushes_report(core);
     if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard.store)).count == 0)
         return;

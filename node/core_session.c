@@ -4,6 +4,7 @@
 #include "node/clients/push.h"
 #include "node/clients/standpoint.h"
 #include "node/cluster/forward.h"
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/dismiss.h"
@@ -53,7 +54,10 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
 void core_client_secure(struct core *core, struct session *session, const char *user)
 {
     session->is_tls = true;
-    if (user != NULL) session->certified = mem_copy(user, strlen(user) + 1);
+    if (user != NULL) {
+        session->certified = mem_copy(user, strlen(user) + 1);
+        barrier_delay_certificate(core, session);
+    }
     (void)login_resolve(core, session); /* It has chosen no user yet that could be gone. */
 }
 

@@ -134,7 +134,7 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     struct buf message = {0};
     if (tracker->redirect == 0) return own->protocol == 3 ? own : NULL;
     struct session *other = sessions_find(core, tracker->redirect);
-    if (other != NULL && !other->closing)
+    if (other != NULL && !other->closing && other->user != NULL)
         return other->protocol == 3 || push_subscriptions(other) > 0 ? other : NULL;
     tracker->is_broken = true;
     if (own->protocol != 3) return NULL;
@@ -286,12 +286,10 @@ void tracking_changed_all(struct core *core)
     }
 }
 
-void tracking_follow_users(struct core *core)
+void tracking_follow_user(struct core *core, const struct session *session)
 {
-    LIST_EACH(struct tracker, tracker, &core->tracking.trackers, all) {
-        if ((tracker->flags & TRACKING_BCAST) != 0 && !tracker->session->is_unrestricted)
-            drop_everything(core, tracker);
-    }
+    struct tracker *tracker = tracking_of(session);
+    if (tracker != NULL && !session->is_unrestricted) drop_everything(core, tracker);
 }
 
 /* ---- the turn ------------------------------------------------------------------------------------------------ */

@@ -119,8 +119,8 @@ void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
  * that still is @batch; else all that it holds. */
 void tracking_wrote(struct core *core, const struct session *session, uint64_t batch,
                     uint32_t effect_count);
-/* The rules of users have changed: who is told by prefix may not be told any more of what it holds. */
-void tracking_follow_users(struct core *core);
+/* The rules of its user have changed. It may cache keys whose changes it must not learn of, so it drops all. */
+void tracking_follow_user(struct core *core, const struct session *session);
 
 static inline bool tracking_is_used(const struct tracking *tracking)
 {

@@ -51,6 +51,8 @@ struct session_forward *forward_add(struct core *core, struct session *session, 
                                     struct slice request);
 /* Sends what was queued, and what is due to be sent again. */
 void forward_flush(struct core *core);
+/* The user of @session has changed while requests are outstanding: the leader is sent its login again. */
+void forward_update_login(struct core *core, struct session *session);
 /* After bytes left to @session's client: lets the leader go on when it waits for that. */
 void forward_credit(struct core *core, struct session *session);
 /* A FORWARD_REPLY. ERR_CORRUPT: nonsense, close the link. */

@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_face.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
@@ -287,7 +288,10 @@ bool access_catch_up(struct core *core, struct session *session)
     if (head->is_caught_up) return true;
     if (session->wait_count > 0 || session->forward_count > 0)
         return false; /* It may be such a change. */
-    if (leader_peer(core) != NULL) {
+    /* A new leader has not applied what its predecessor committed last. */
+    const bool is_new_leader = replica_role(core->shard.replica) == REPLICA_LEADER &&
+                               !core->shard.was_ready;
+    if (is_new_leader || leader_peer(core) != NULL) {
         if (!head->is_asking) session->head.read = (struct head_read){0};
         head->is_asking = true;
         if (readindex_ready(core, &session->head.read) == READINDEX_WAITS) return false;
@@ -318,15 +322,31 @@ static bool may_subscribe(const struct user *user, struct slice name, bool is_pa
     return false;
 }
 
+/* @name is a command without keys, and @part its subcommand or NULL. */
+static bool may_call(const struct user *user, const char *name, const char *part)
+{
+    const struct command *command = command_find(slice_text(name));
+    const uint32_t place = catalog_place(
+        command, part != NULL ? subcommand_find(command, slice_text(part)) : NULL);
+    for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
+        if (user_has_command(&user->selectors[i], place)) return true;
+    }
+    return false;
+}
+
 bool access_may_listen(const struct session *session)
 {
     if (session->push == NULL || session->is_unrestricted) return true;
+    if (push_is_monitor(session->push) && !may_call(session->user, "monitor", NULL)) return false;
+    if (tracking_of(session) != NULL && !may_call(session->user, "client", "tracking"))
+        return false;
     return feed_all_pass(session->push, may_watch) && pubsub_all_pass(session->push, may_subscribe);
 }
 
 void access_dismiss(struct core *core, struct session *session)
 {
     push_drop(core, session);
+    barrier_release(session); /* It may have removed its own user. */
     session->closing = true;
     sessions_mark_dirty(core, session);
 }

@@ -46,7 +46,7 @@ void access_note(struct core *core, const struct session *session, struct access
  * again in a later turn. Without a leader it goes by what it has. */
 bool access_catch_up(struct core *core, struct session *session);
 
-/* Its user allows all feeds and subscriptions that it has. */
+/* Its user allows all that it receives unasked: feeds, subscriptions, MONITOR and tracking. */
 bool access_may_listen(const struct session *session);
 /* It is told nothing more, and closed once it has the replies that are made. */
 void access_dismiss(struct core *core, struct session *session);

@@ -1,5 +1,6 @@
 /* cmd_acl_change.c - ACL SETUSER, DELUSER, LOAD and SAVE. See cmd_acl.h. */
 #include "node/commands/access.h"
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_acl.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
@@ -126,6 +127,7 @@ static void send_on(const struct change *change)
         if (change->has_given && change->user == eval->session->user)
             login_claim(eval->session, &change->given);
         resp_put_command(&eval->core->successor, args, count + 3);
+        barrier_add(eval->session, &eval->core->successor);
     }
     user_destroy(after);
     mem_free(args);
@@ -183,6 +185,7 @@ void cmd_acl_deluser(struct eval *eval)
     resp_put_array(successor, eval->count);
     resp_put_text(successor, ACL_CHANGE);
     for (uint32_t at = 1; at < eval->count; at++) resp_put_bulk(successor, eval->args[at]);
+    barrier_add(eval->session, successor);
 }
 
 void cmd_acl_load(struct eval *eval)

@@ -1,19 +1,19 @@
 /* cmd_auth.c - logging in.
  *
- * A password that this node recognises is taken at once. Any other costs a hash, whether the user exists or not, and
+ * A password that this node recognises needs no hash. Any other costs a hash, whether the user exists or not, and
  * counts as a failure until it proves right. Failures are paced twice. Those of an address for one name hold up all its
  * attempts for that name: else the quick answer to a right password would let it guess without waiting. Those of an
  * address for any names hold up its hashes. */
 #include "node/commands/access.h"
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_acl.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/users/throttle.h"
 #include "node/users/trail.h"
 #include "storage/base/hash.h"
 
-#define FAILURE_MS 200u /* five a second, */
-#define BURST_MS 1000u  /* and as many at once */
 #define PATIENCE_MS 3000u
 
 struct attempt {
@@ -36,7 +36,7 @@ static bool has_turn(const struct attempt *attempt)
     struct eval *eval = attempt->eval;
     struct head_access *head = &eval->session->head.access;
     const uint64_t now_ms = eval->core->now_ms;
-    if (*attempt->paces[head->paid] + FAILURE_MS <= now_ms + BURST_MS) return true;
+    if (throttle_allows(*attempt->paces[head->paid], now_ms)) return true;
     if (head->since_ms == 0) head->since_ms = now_ms;
     if (now_ms - head->since_ms < PATIENCE_MS) return later(eval);
     return eval_error(eval,
@@ -46,8 +46,7 @@ static bool has_turn(const struct attempt *attempt)
 static void pay(const struct attempt *attempt)
 {
     const uint64_t now_ms = attempt->eval->core->now_ms;
-    uint64_t *pace = attempt->paces[attempt->eval->session->head.access.paid++];
-    *pace = (*pace > now_ms ? *pace : now_ms) + FAILURE_MS;
+    throttle_charge(attempt->paces[attempt->eval->session->head.access.paid++], now_ms);
 }
 
 static bool admit(const struct attempt *attempt, enum login_way way)
@@ -55,7 +54,7 @@ static bool admit(const struct attempt *attempt, enum login_way way)
     struct core *core = attempt->eval->core;
     struct session *session = attempt->eval->session;
     for (uint32_t i = 0; i < 2 && i < session->head.access.paid; i++) {
-        *attempt->paces[i] -= FAILURE_MS;
+        *attempt->paces[i] -= THROTTLE_FAILURE_MS;
         core->more = true; /* Others may wait for their turn. */
     }
     login_set(core, session, attempt->user, way);
@@ -107,16 +106,10 @@ static enum passwords_state prove(const struct attempt *attempt)
     return passwords_hash(&core->passwords, attempt->plain, core->now_ms, &given);
 }
 
-/* The user may have got a password a moment ago, and a log-in without one would not last. That is not worth waiting for
- * a leader that is silent. False: it comes back. */
-static bool is_still_open(struct eval *eval)
+/* The user may have changed a moment ago. False: the command is evaluated again. */
+static bool is_current(struct eval *eval)
 {
-    struct core *core = eval->core;
-    uint64_t *since_ms = &eval->session->head.access.since_ms;
-    if (*since_ms == 0) *since_ms = core->now_ms;
-    if (txn_is_open(eval->session) || core->now_ms - *since_ms >= 2 * core->config->heartbeat_ms)
-        return true;
-    return access_catch_up(core, eval->session) || later(eval);
+    return txn_is_open(eval->session) || barrier_login(eval->core, eval->session) || later(eval);
 }
 
 bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
@@ -137,14 +130,14 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
             &core->logins.failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
             &core->logins.failed_ms[1][host % LOGIN_SLOTS]}};
     const bool is_open = attempt.user != NULL && login_is_open(core, session, user);
-    if (is_open && !is_still_open(eval)) return false;
+    if (is_open && !is_current(eval)) return false;
     if (is_open && user == session->user) return true;
     if (txn_is_open(session) || session_is_proxy(session))
         return eval_error(eval, "ERR the user cannot change inside a transaction");
     if (is_open) return admit(&attempt, LOGIN_NOPASS);
     const uint8_t *paid = &session->head.access.paid;
     if (*paid == 0 && !has_turn(&attempt)) return false;
-    if (is_recognised(&attempt)) return admit(&attempt, LOGIN_PROVEN);
+    if (is_recognised(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_PROVEN);
     if (*paid == 0) pay(&attempt);
     if (*paid == 1 && !has_turn(&attempt)) return false;
     if (*paid == 1) pay(&attempt);
@@ -163,7 +156,7 @@ void cmd_auth(struct eval *eval)
     if (eval->count > 3) {
         eval_syntax_error(eval);
     } else if (is_needless && eval->count == 2) {
-        if (!is_still_open(eval)) return;
+        if (!is_current(eval)) return;
         eval_error(eval, "ERR AUTH <password> called without any password configured for the "
                          "default user. Are you sure your configuration is correct?");
     } else if (cmd_auth_login(eval, name, eval->args[eval->count - 1])) {

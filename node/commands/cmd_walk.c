@@ -1,5 +1,6 @@
 /* cmd_walk.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those that a
  * script calls (node/shard/census.h). */
+#include "node/commands/flushes.h"
 #include "node/core_inner.h"
 #include "node/shard/blocking.h"
 #include "node/shard/census.h"
@@ -98,7 +99,10 @@ static void flush(struct eval *eval, uint32_t databases)
         eval_syntax_error(eval);
         return;
     }
-    if (eval_flush(eval, databases)) eval_ok(eval);
+    const uint32_t ordinal = eval->shard->batches.open->effect_count;
+    if (!eval_flush(eval, databases)) return;
+    flushes_note(eval, ordinal);
+    eval_ok(eval);
 }
 
 void cmd_flushdb(struct eval *eval)
@@ -133,7 +137,9 @@ void cmd_swapdb(struct eval *eval)
     if (!read_swapped(eval, names)) return;
     if (names[0] != names[1]) {
         if (!databases_have_level(eval)) return;
+        const uint32_t ordinal = eval->shard->batches.open->effect_count;
         databases_swap(eval, (uint32_t)names[0], (uint32_t)names[1]);
+        flushes_note(eval, ordinal);
         blocking_signal_all(eval->shard);
     }
     eval_ok(eval);

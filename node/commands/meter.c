@@ -33,6 +33,7 @@ void meter_open(struct meter *meter)
     meter->rows = mem_zero((meter->row_count + 1ull) * sizeof *meter->rows);
     for (uint32_t i = 0; i < command_all(); i++) meter->rows[i].is_slow = is_slow(meter->first + i);
     slowlog_init(&meter->slowlog);
+    flushes_init(&meter->flushes);
     meter_retime(meter);
 }
 
@@ -56,6 +57,7 @@ void meter_close(struct meter *meter)
 {
     meter_reset(meter);
     slowlog_cut(&meter->slowlog, 0);
+    flushes_close(&meter->flushes);
     mem_free(meter->rows);
     buf_close(&meter->parts);
 }
@@ -222,6 +224,7 @@ void meter_end(struct core *core, struct session *session, const struct meter_ca
     const struct command *command = call->command;
     const uint64_t ns = spent_since(core, call->begun_ns);
     rearm(core, meter_row(meter, command));
+    if ((meter->seen & METER_FLUSHED) != 0) flushes_confirm(core, session, call->is_done);
     if (!call->is_done) {
         const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
                                session->head.query != NULL;

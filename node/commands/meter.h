@@ -13,6 +13,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/commands/flushes.h"
 #include "node/commands/slowlog.h"
 #include "node/shard/session.h"
 #include "node/shard/traits.h"
@@ -38,10 +39,11 @@ struct meter_row {
 
 /* What became of the command that is being carried out. */
 enum meter_seen {
-    METER_RAN = 1,    /* Its function did all that it had to. */
-    METER_ERRED = 2,  /* An error was replied (node/shard/errors.h), */
-    METER_FAILED = 4, /* by itself, not by a command within it. */
-    METER_PARTS = 8,  /* It had commands within it: meter.parts. */
+    METER_RAN = 1,      /* Its function did all that it had to. */
+    METER_ERRED = 2,    /* An error was replied (node/shard/errors.h), */
+    METER_FAILED = 4,   /* by itself, not by a command within it. */
+    METER_PARTS = 8,    /* It had commands within it: meter.parts. */
+    METER_FLUSHED = 16, /* It or one of those is in meter.flushes. */
 };
 
 struct meter {
@@ -53,6 +55,7 @@ struct meter {
     uint64_t hits, misses; /* of keys that were read */
     uint64_t busy_ns;      /* processor time of the thread when the last round of the loop ended */
     struct slowlog slowlog;
+    struct flushes flushes;
 };
 
 void meter_open(struct meter *meter);

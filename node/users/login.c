@@ -45,6 +45,7 @@ void login_close(struct core *core, struct session *session)
     user_destroy(login->own);
     mem_free(login->name);
     mem_free(login->claim);
+    buf_close(&login->held_reply);
     mem_free(login);
     session->login = NULL;
 }
@@ -94,10 +95,16 @@ bool login_is_open(const struct core *core, const struct session *session, const
     return (config->public_listeners >> listener & 1) == 0;
 }
 
+const struct user *login_find_enabled(const struct core *core, const char *name)
+{
+    const struct user *user = users_find(&core->users, slice_text(name));
+    return user != NULL && user->is_on ? user : NULL;
+}
+
 static void choose_certified(struct core *core, struct session *session)
 {
-    const struct user *user = users_find(&core->users, slice_text(session->certified));
-    if (user == NULL || !user->is_on) return;
+    const struct user *user = login_find_enabled(core, session->certified);
+    if (user == NULL || session->login->is_delayed) return;
     choose(session->login, user, LOGIN_PROVEN);
     trail_login(core, session, slice_text(user->name), "certificate", "ok");
 }
@@ -131,6 +138,7 @@ bool login_resolve(struct core *core, struct session *session)
     const bool holds = is_same && user->is_on &&
                        (login->way == LOGIN_PROVEN || login_is_open(core, session, user));
     session->user = holds ? user : NULL;
+    login->rules_hash = holds ? user->rules_hash : 0;
     session->is_unrestricted = holds && user->is_unrestricted;
     login->is_told = false;
     set_stranger(core, login, !holds && !is_proxy);

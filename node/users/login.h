@@ -31,9 +31,13 @@ struct login {
     bool is_chosen;         /* By AUTH or its certificate. */
     struct password *claim; /* login_claim(); NULL: none */
     struct user *own;       /* Of a proxy: a user of the origin's options. */
+    uint64_t rules_hash;    /* That of session.user, which is freed when it changes; 0: none. */
     uint64_t host;          /* Hash of its address without the port. */
     struct list stranger;   /* In logins.strangers, */
     uint64_t stranger_ms;   /* since then. */
+    bool has_barrier;       /* One is in its input (node/commands/barrier.h), */
+    bool is_delayed;        /* before which its certificate does not count, */
+    struct buf held_reply;  /* or behind which this reply to an ACL change is sent. */
 };
 
 struct logins {
@@ -58,6 +62,9 @@ const char *login_name(const struct session *session);
 /* Whether the session may be @user without a password. At a listener that other machines reach that needs the option
  * insecure, or a certificate that all must show. */
 bool login_is_open(const struct core *core, const struct session *session, const struct user *user);
+
+/* The user that a certificate with @name logs in as. NULL: it is off, or does not exist. */
+const struct user *login_find_enabled(const struct core *core, const char *name);
 
 /* True: another node has lately forwarded for a client that this one would not let in; @text says so. */
 bool login_warning(const struct core *core, char *text);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define SYNTAX "Syntax error"
@@ -211,6 +212,13 @@ static const char *add_command(struct maker *maker, struct user_selector *select
 
 /* ---- selectors -------------------------------------------------------------------------------------------- */
 
+/* Rules of Valkey. To ignore them would grant more than they say. */
+static bool limits_databases(struct slice rule)
+{
+    return slice_equal_fold(rule, "resetdbs") ||
+           (rule.size >= 3 && slice_equal_fold(slice_of(rule.data, 3), "db="));
+}
+
 static const char *apply_to_selector(struct maker *maker, struct user_selector *selector,
                                      struct slice rule)
 {
@@ -230,7 +238,10 @@ static const char *apply_to_selector(struct maker *maker, struct user_selector *
         selector->key_rules.size = 0;
     } else if (slice_equal_fold(rule, "resetchannels")) {
         selector->channel_rules.size = 0;
-    } else {
+    } else if (limits_databases(rule)) {
+        return "Users cannot be limited to some databases here: remove db= and resetdbs, and "
+               "limit the user by key patterns";
+    } else if (!slice_equal_fold(rule, "alldbs")) { /* Valkey writes it; it is always so here. */
         return SYNTAX;
     }
     return NULL;
@@ -349,6 +360,7 @@ static bool finish(struct user *user)
                             is_everything(&root->channel_rules) &&
                             slice_equal(buf_slice(&root->command_rules), slice_text("+@all "));
     rules_describe(user, true, &user->rules);
+    user->rules_hash = hash64(user->rules.data, user->rules.size);
     return count <= RULES_COUNT_MAX && user->rules.size <= RULES_SIZE_MAX;
 }
 

@@ -1,5 +1,7 @@
 #include "node/users/trail.h"
 
+#include <inttypes.h>
+
 #include "node/core_inner.h"
 
 #define TEXT_SIZE_MAX 1100u /* of one string: any rule fits */
@@ -94,4 +96,24 @@ void trail_command(struct core *core, const struct session *session, const char 
     }
     buf_u8(&out, ']');
     end(core, outcome, &out);
+}
+
+void trail_flush(struct core *core, const struct trail_flush *flush)
+{
+    struct buf out = {0};
+    struct slice word;
+    if (core->net->trail == NULL) return;
+    begin(core, NULL, "flush", slice_text(""), &out);
+    put_field(&out, "user", slice_text(flush->user));
+    put_field(&out, "address", slice_text(flush->address));
+    if (flush->through != 0)
+        put_field(&out, "through", slice_text(peers_name(&core->peers, flush->through)));
+    buf_text(&out, ",\"command\":[");
+    for (struct slice rest = slice_text(flush->command); rules_next(&rest, &word);) {
+        put_text(&out, word);
+        buf_u8(&out, rest.size > 0 ? ',' : ']');
+    }
+    buf_printf(&out, ",\"database\":%u", flush->database);
+    if (flush->revision != 0) buf_printf(&out, ",\"revision\":%" PRIu64, flush->revision);
+    end(core, slice_text(flush->revision != 0 ? "ok" : "UNCERTAIN"), &out);
 }

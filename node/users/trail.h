@@ -3,7 +3,7 @@
 #ifndef KV_USERS_TRAIL_H
 #define KV_USERS_TRAIL_H
 
-#include "storage/base/bytes.h"
+#include "node/users/user.h"
 
 #define TRAIL_HIDDEN "(redacted)"
 
@@ -15,5 +15,16 @@ void trail_login(struct core *core, const struct session *session, struct slice 
 /* A command that is an @event; @args hold nothing secret. @session NULL: the node did it by itself. */
 void trail_command(struct core *core, const struct session *session, const char *event,
                    const struct slice *args, uint32_t count, struct slice outcome);
+
+/* FLUSHALL, FLUSHDB or SWAPDB. Its session may be gone when it takes effect. */
+struct trail_flush {
+    char command[24]; /* words with spaces between them */
+    char user[USER_NAME_MAX + 1];
+    char address[64];
+    uint64_t through;  /* the node that forwarded it; 0: none */
+    uint64_t revision; /* 0: it is not known whether it took effect */
+    uint8_t database;  /* that the client had selected */
+};
+void trail_flush(struct core *core, const struct trail_flush *flush);
 
 #endif

@@ -47,6 +47,7 @@ struct user {
     struct password passwords[USER_PASSWORDS_MAX];
     struct user_selector selectors[USER_SELECTORS_MAX];
     struct buf rules; /* All of it, as rules_describe() tells it. */
+    uint64_t rules_hash;
 };
 
 void user_destroy(struct user *user); /* NULL is allowed */

@@ -142,6 +142,37 @@ class Options(unittest.TestCase):
             self.assertEqual(EXIT_CONFIG, node.start({"aclfile": path}).wait_exit())
             self.assertNotIn(SECRET, node.log())
 
+    def test_commands_that_wait_at_the_leader_go_by_a_reloaded_file(self):
+        with Cluster(**SMALL, election_timeout=2000) as cluster:
+            leader, node = cluster.leader(), cluster.followers()[0]
+            path = pathlib.Path(cluster.directory, "users.acl")
+            path.write_text(f"user app on >{SECRET} ~* +@all")
+            node.kill()
+            node.start({"aclfile": path})
+            wait_for(node, ("app", SECRET), None, "GET", "list")
+            leader.call("KV.LOCK", "lock", 60_000, "holder")
+            waiters = [self.enterContext(node.client(15)) for _ in range(2)]
+            for waiter, command in zip(waiters, (("BLPOP", "list", 0), ("KV.LOCK", "lock", 9000, "app", "WAIT", 60_000))):
+                waiter.call("AUTH", "app", SECRET)
+                waiter.send(*command)
+            wait_until("both wait", lambda: node.call("CLIENT", "LIST").count(b"flags=b") == 2)
+            path.write_text(f"user app on >{SECRET} ~other +@all")
+            node.call("ACL", "LOAD")
+            node.call("RPUSH", "list", 1)
+            node.call("KV.UNLOCK", "lock", "holder")
+            self.assertEqual(["NOPERM"] * 2, [getattr(waiter.read(), "code", None) for waiter in waiters])
+
+    def test_files_of_redis_8_and_valkey_9(self):
+        with Cluster(1, start=False, **SMALL) as cluster:
+            node, path = cluster.nodes[0], pathlib.Path(cluster.directory, "users.acl")
+            path.write_text("user default on nopass sanitize-payload ~* &* alldbs +@all -@array -hotkeys|start\n"
+                            "user app on nopass resetchannels alldbs -@all +@json (~a resetchannels alldbs -@all +get)\n")
+            node.start({"aclfile": path})
+            wait_for(node, ("app", "any"), None, "GET", "a")
+            self.assertEqual("NOPERM", as_user(node, ("app", "any"), "SET", "a", 1))
+            path.write_text("user default on nopass ~* &* db=0,1 +@all\n")
+            self.assertRaisesRegex(ReplyError, "line 1: .* cannot be limited to some databases", node.call, "ACL", "LOAD")
+
     def test_requirepass_lets_in_who_has_locked_everybody_out(self):
         with Cluster(1, **SMALL) as cluster:
             node = cluster.nodes[0]
@@ -235,6 +266,55 @@ class Audit(unittest.TestCase):
                 node.kill()
             kept = b"".join(path.read_bytes() for path in files_of(cluster.directory)) + told.encode()
             self.assertEqual([], [secret for secret in (ROOT, SECRET) if secret.encode() in kept])
+
+    def test_passwords_within_other_commands_are_hidden(self):
+        inner = [("AUTH", SECRET), ("auth", "app", SECRET), ("HELLO", 2, "AUTH", "app", SECRET), ("HELLO", 2, "app", SECRET),
+                 ("ACL", "SETUSER", "app", ">" + SECRET), ("ACL", "DRYRUN", "default", "AUTH", SECRET),
+                 ("CONFIG", "SET", "masterauth", SECRET), ("MIGRATE", "h", 1, "k", 0, 1, "AUTH2", "app", SECRET)]
+        commands = [("ACLL", "SETUSER", "app", ">" + SECRET), inner[3], inner[-1],
+                    ("EVAL", f"return redis.call('AUTH', '{SECRET}')", 0),
+                    ("EVAL", 'return redis.pcall( "auth", ARGV[1])', 0, SECRET)]
+        for one in inner:
+            txn = ("KV.TXN", "THEN", 1, len(one), *one)
+            for wrapped in (("KV.ONCE", "id", 1, *one), txn, ("KV.ONCE", "id", 2, *txn), ("KV.TXN", "THEN", 9, *one),
+                            ("COMMAND", "GETKEYS", *one), ("EVAL", "return redis.call(unpack(ARGV))", 0, *one)):
+                commands += [wrapped, ("MULTI",), wrapped, ("EXEC",)]
+        with Cluster(**SMALL, slowlog_log_slower_than=0, slowlog_max_len=1000, audit="log", election_timeout=2000) as cluster:
+            node = cluster.followers()[0]
+            monitor, client = self.enterContext(node.client(15)), self.enterContext(node.client(15))
+            monitor.call("MONITOR")
+            shown = [client.pipeline(commands), client.call("KV.ONCE", "last", 1, "SET", "auth", "no secret")]
+            while "no secret" not in repr(shown[-1]):
+                shown.append(monitor.read())
+            self.assertIn('"KV.ONCE" "id" "1" "ACL" "SETUSER" "(redacted)" "(redacted)"', repr(shown))
+            for node in cluster.nodes:
+                shown += [node.call("SLOWLOG", "GET", 1000), node.call("ACL", "LOG"), node.call("CLIENT", "LIST"), node.log()]
+            self.assertEqual([], [one for one in shown if SECRET in repr(one)])
+
+    def test_flushes_that_take_effect_are_recorded(self):
+        with Cluster(**SMALL, audit="log", election_timeout=2000) as cluster:
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            wait_for(follower, (), "OK", "ACL", "SETUSER", "ops", "on", "nopass", "allkeys", "+@all")
+            client = self.enterContext(follower.client(15))
+            client.pipeline([("AUTH", "ops", "any"), ("SELECT", 3), ("FLUSHALL", "wrong"), ("SWAPDB", 1, 1),
+                             ("MULTI",), ("FLUSHALL",), ("DISCARD",),
+                             ("KV.TXN", "IF", 1, "VALUE", "k", "=", "other", "THEN", 1, 1, "FLUSHALL"),
+                             ("SWAPDB", 1, 2), ("flushall",), ("EVAL", "return redis.call('FLUSHDB')", 0),
+                             ("MULTI",), ("FLUSHDB",), ("SET", "k", 1), ("EXEC",)])
+
+            def recorded():
+                return [json.loads(line) for line in leader.log().splitlines() if '"event":"flush"' in line]
+            wait_until("all are recorded", lambda: len(recorded()) >= 4)
+            self.assertEqual([["SWAPDB", "1", "2"], ["FLUSHALL"], ["FLUSHDB"], ["FLUSHDB"]],
+                             [line["command"] for line in recorded()])
+            address = "%s:%d" % client.socket.getsockname()
+            for line in recorded():
+                self.assertEqual(["ops", address, follower.name, 3, "ok"],
+                                 [line[name] for name in ("user", "address", "through", "database", "outcome")])
+                wait_log(leader, f"{' '.join(line['command'])} by user ops at {address} (database 3) took effect at "
+                                 f"revision {line['revision']}")
+            # The key was set by the same log entry as the last flush, and later.
+            self.assertIn(client.call("KV.GET", "k")[1] - recorded()[-1]["revision"], range(1, 100))
 
     def test_lines_that_a_full_disk_refuses_go_to_the_log(self):
         with Cluster(1, start=False, audit="/dev/full", requirepass=ROOT) as cluster:

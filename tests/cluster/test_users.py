@@ -182,6 +182,68 @@ class Users(unittest.TestCase):
                                                          ("ACL", "SETUSER", "app", "on", "nopass", "allkeys", "+@all")]))
         self.expect_closed(plain)
 
+    def test_monitor_and_tracking_end_with_their_permission(self):
+        for start, own in ((("MONITOR",), "-monitor"), (("CLIENT", "TRACKING", "ON"), "-client|tracking")):
+            for rule in (own, "off", "reset", "-@all"):
+                self.allow("allkeys", "+@all")
+                clients = [self.connect(node) for node in self.cluster.nodes]
+                for client in clients:
+                    client.call(*start)
+                self.admin.call("ACL", "SETUSER", "app", rule)
+                self.admin.call("SET", "key", "too late")
+                for node, client in zip(self.cluster.nodes, clients):
+                    lines = []
+                    with self.assertRaisesRegex(Lost, "closed by the server|reset"):
+                        lines.extend(client.read() for _ in range(100))
+                    if node is not self.follower:  # It has not acknowledged the change, and may apply it later.
+                        self.assertNotIn("too late", repr(lines))
+
+    def test_monitor_stays_while_it_is_allowed(self):
+        self.allow("allkeys", "+@all")
+        client = self.connect(self.third)
+        client.call("MONITOR")
+        self.admin.call("ACL", "SETUSER", "app", "-@all", "(+monitor)")
+        self.admin.call("ECHO", "still shown")
+        self.assertTrue(any("still shown" in client.read() for _ in range(100)))
+
+    def test_tracking_names_no_key_that_was_taken_away(self):
+        self.allow("~a", "~b", "allchannels", "+@all")
+        listener, client = self.connect(self.third), self.connect(self.third)
+        client.call("CLIENT", "TRACKING", "ON", "REDIRECT", listener.call("CLIENT", "ID"))
+        listener.call("SUBSCRIBE", "__redis__:invalidate")
+        client.call("GET", "a")
+        self.admin.call("ACL", "SETUSER", "app", "resetkeys", "~b")
+        self.assertIsNone(listener.read()[2])
+        client.call("GET", "b")
+        self.admin.call("ACL", "SETUSER", "bystander", "+get")
+        self.admin.call("MSET", "a", 1, "b", 1)
+        self.assertEqual([b"b"], listener.read()[2])
+
+    def test_waiting_commands_are_checked_again(self):
+        for node in (self.leader, self.follower):
+            self.allow("allkeys", "+@all")
+            self.admin.call("KV.LOCK", "lock", 60_000, "holder")
+            waiters = [self.connect(node) for _ in range(3)]
+            for waiter, command in zip(waiters, (("BLPOP", "list", 0), ("XREAD", "BLOCK", 0, "STREAMS", "stream", 0),
+                                                 ("KV.LOCK", "lock", 60_000, "app", "WAIT", 60_000))):
+                waiter.send(*command)
+            with self.connect(node, "default") as client:
+                wait_until("all wait", lambda client=client: client.call("CLIENT", "LIST").count(b"flags=b") == 3)
+            self.admin.call("ACL", "SETUSER", "app", "resetkeys")
+            self.admin.pipeline([("RPUSH", "list", 1), ("XADD", "stream", "*", "f", 1), ("KV.UNLOCK", "lock", "holder")])
+            self.assertEqual(["NOPERM"] * 3, [code(waiter.read()) for waiter in waiters])
+            self.assertEqual([1, 0], self.admin.pipeline([("LLEN", "list"), ("EXISTS", "lock")]))
+            self.admin.call("FLUSHALL")
+
+    def test_login_goes_by_a_change_that_its_node_has_acknowledged(self):
+        for change in (("SETUSER", "app", "resetpass"), ("SETUSER", "app", "off"), ("DELUSER", "app")):
+            for login in (("AUTH",), ("HELLO", 2, "AUTH")):
+                self.allow("+@all")
+                self.connect(self.third)  # The node recognises the password from now on.
+                with self.third.client(20) as client:
+                    self.admin.call("ACL", *change)
+                    self.assertEqual("WRONGPASS", code(ask(client, *login, "app", PASSWORD)))
+
     def test_passwords_come_and_go(self):
         self.allow("+@all", ">second", "#" + hashlib.sha256(b"third").hexdigest(), ">second")
         kept = self.admin.call("ACL", "GETUSER", "app")[3]

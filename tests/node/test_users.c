@@ -190,6 +190,153 @@ TEST(users, leader_refuses_what_a_follower_with_old_rules_forwards)
     trio_close(&trio);
 }
 
+#define WRONGPASS "-WRONGPASS invalid username-password pair or user is disabled.\r\n"
+
+/* Node 1 knows the user app, and recognises its password. */
+static void open_with_app(struct trio *trio)
+{
+    trio_open(trio);
+    EXPECT_TEXT(trio_ask(trio, 0, "ACL SETUSER app on >pw ~* +@all\r\n", 100), "+OK\r\n");
+    EXPECT_TEXT(trio_ask(trio, 1, "AUTH app pw\r\nRESET\r\n", 100), "+OK\r\n+RESET\r\n");
+}
+
+TEST(users, follower_acknowledges_a_change_only_when_it_is_sure_to_have_it)
+{
+    struct trio trio;
+    open_with_app(&trio);
+    EXPECT_TEXT(
+        trio_ask(&trio, 1, "ACL SETUSER app off\r\nPING\r\nACL DELUSER x\r\nAUTH app pw\r\n", 200),
+        "+OK\r\n+PONG\r\n:0\r\n" WRONGPASS);
+    EXPECT_TEXT(trio_ask(&trio, 1, "CLIENT REPLY SKIP\r\nACL SETUSER app on\r\nPING\r\n", 200),
+                "+PONG\r\n");
+    EXPECT_BEGINS(trio_ask(&trio, 1, "*1\r\n$9\r\n\r\nBARRIER\r\n", 10), "-ERR unknown command");
+    const uint64_t count = trio.members[0].core->stats.forwarded_in_total;
+    say(&trio, 1, "ACL DELUSER app\r\n");
+    for (int i = 0; i < 50 && trio.members[0].core->stats.forwarded_in_total == count; i++)
+        trio_run(&trio, 1);
+    trio.members[1].to[0].is_swallowed = true; /* It gets the reply, but no read index. */
+    trio_run(&trio, 200);
+    EXPECT_TEXT(heard(&trio, 1), "");
+    trio_run(&trio, 2 * trio.members[1].config.park_ms);
+    EXPECT_BEGINS(heard(&trio, 1), "-UNCERTAIN the change of users is committed");
+    trio_close(&trio);
+}
+
+TEST(users, who_removes_its_own_user_at_a_follower_gets_the_reply)
+{
+    struct trio trio;
+    open_with_app(&trio);
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\nACL DELUSER app\r\n", 200), "+OK\r\n:1\r\n");
+    EXPECT_TRUE(trio.members[1].client.is_closed);
+    trio_close(&trio);
+}
+
+TEST(users, followers_apply_a_change_before_the_next_heartbeat)
+{
+    struct trio trio;
+    open_with_app(&trio);
+    for (int i = 0; i < 4; i++) {
+        const uint64_t version = trio.members[0].core->users.version;
+        say(&trio, 0, i % 2 == 0 ? "ACL SETUSER app off\r\n" : "ACL SETUSER app on\r\n");
+        for (int ms = 0; ms < 100 && trio.members[0].core->users.version == version; ms++)
+            trio_run(&trio, 1);
+        trio_run(&trio, 5);
+        EXPECT_EQ(trio.members[1].core->users.version, version + 1);
+        EXPECT_EQ(trio.members[2].core->users.version, version + 1);
+    }
+    trio_close(&trio);
+}
+
+TEST(users, login_at_a_lagging_follower_waits_for_the_change)
+{
+    static const char *const logins[][2] = {
+        {"AUTH app pw\r\n", WRONGPASS}, {"HELLO 2 AUTH app pw\r\n", WRONGPASS}, {NULL, NOAUTH}};
+    for (uint32_t i = 0; i < sizeof logins / sizeof logins[0]; i++) {
+        struct trio trio;
+        open_with_app(&trio);
+        struct member *follower = &trio.members[1];
+        trio.members[0].to[1].rate = 1;
+        EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app off\r\n", 100), "+OK\r\n");
+        EXPECT_EQ(follower->core->users.version, 1);
+        if (logins[i][0] == NULL)
+            core_client_secure(follower->core, follower->client.session, "app");
+        EXPECT_TEXT(trio_ask(&trio, 1, logins[i][0] != NULL ? logins[i][0] : "PING\r\n", 10), "");
+        trio.members[0].to[1].rate = MIB;
+        trio_run(&trio, 100);
+        EXPECT_TEXT(heard(&trio, 1), logins[i][1]);
+        trio_close(&trio);
+    }
+}
+
+TEST(users, login_needs_no_quorum)
+{
+    struct trio trio;
+    open_with_app(&trio);
+    const uint64_t election_ms = trio.members[1].config.election_timeout_ms;
+    trio.members[0].is_frozen = trio.members[2].is_frozen = true;
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\n", election_ms * 3 / 4), "+OK\r\n");
+    trio_run(&trio, 3 * election_ms);
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\n", 2), "+OK\r\n");
+    trio_close(&trio);
+}
+
+TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
+{
+    static const char *const taken[] = {"alldbs",
+                                        "+xdelex",
+                                        "-@array",
+                                        "+commandlog|get",
+                                        "-JSON.SET",
+                                        "+@search",
+                                        "+cluster|slot-stats",
+                                        "\"(alldbs +msetex)\""};
+    static const char *const refused[] = {"db=0",     "resetdbs",   "\"(db=1,2 +get)\"",
+                                          "-flushal", "-@dangerus", "-config|sett",
+                                          "-kv.lok",  "-.get"};
+    char line[96];
+    struct fixture f;
+    fixture_open_sized(&f, MIB);
+    for (uint32_t i = 0; i < sizeof taken / sizeof taken[0]; i++) {
+        (void)snprintf(line, sizeof line, "ACL SETUSER u %s", taken[i]);
+        EXPECT_TEXT(fixture_say(&f, line), "+OK\r\n");
+    }
+    const struct user *user = users_find(&f.core->users, slice_text("u"));
+    for (uint32_t place = 0; place < USER_COMMANDS_MAX; place++)
+        EXPECT_TRUE(!user_has_command(&user->selectors[0], place) &&
+                    !user_has_command(&user->selectors[1], place));
+    for (uint32_t i = 0; i < sizeof refused / sizeof refused[0]; i++) {
+        (void)snprintf(line, sizeof line, "ACL SETUSER u +@all %s", refused[i]);
+        EXPECT_BEGINS(fixture_say(&f, line), "-ERR Error in ACL SETUSER modifier");
+    }
+    fixture_close(&f);
+}
+
+static struct buf audit_lines;
+
+static void keep_audit_line(void *context, const char *line)
+{
+    (void)context;
+    if (strstr(line, "\"flush\"") != NULL) buf_text(&audit_lines, line);
+}
+
+TEST(users, flush_without_a_quorum_is_not_recorded_as_done)
+{
+    struct trio trio;
+    trio_open(&trio);
+    trio.members[0].net.trail = keep_audit_line;
+    trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = true;
+    EXPECT_TEXT(trio_ask(&trio, 0, "FLUSHALL\r\n", 100), "");
+    EXPECT_EQ(audit_lines.size, 0);
+    EXPECT_TRUE(trio_second_leads(&trio));
+    trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;
+    trio_run(&trio, 5000);
+    buf_u8(&audit_lines, 0);
+    EXPECT_TRUE(
+        strstr((const char *)audit_lines.data, "\"database\":0,\"outcome\":\"UNCERTAIN\"") != NULL);
+    buf_close(&audit_lines);
+    trio_close(&trio);
+}
+
 TEST(users, login_and_once_ids_go_along_to_the_next_leader)
 {
     struct trio trio;

@@ -1,0 +1,85 @@
+#include "node/commands/barrier.h"
+
+#include "node/commands/access.h"
+#include "node/core_inner.h"
+
+#define NOT_APPLIED_TEXT                                                                           \
+    "UNCERTAIN the change of users is committed, but may not be in force on this node yet: check " \
+    "kvctl status, then send the command again"
+
+bool barrier_login(struct core *core, struct session *session)
+{
+    const struct config *config = core->config;
+    struct head_access *head = &session->head.access;
+    const uint64_t shortest_ms = 2 * config->heartbeat_ms;
+    const uint64_t half_ms = config->election_timeout_ms / 2;
+    const uint64_t limit_ms = half_ms > shortest_ms ? half_ms : shortest_ms;
+    if (head->is_asking && core->now_ms - session->head.read.since_ms >= limit_ms)
+        head->is_caught_up = true;
+    /* A snapshot takes longer than the limit, and operators must be able to see its progress. */
+    return replica_installing(core->shard.replica) || access_catch_up(core, session);
+}
+
+void barrier_add(struct session *session, struct buf *requests)
+{
+    const struct slice name = slice_text(BARRIER_NAME);
+    resp_put_command(requests, &name, 1);
+    session->login->has_barrier = true;
+}
+
+void barrier_delay_certificate(struct core *core, struct session *session)
+{
+    struct buf request = {0};
+    if (core->shard.replica == NULL || leader_peer(core) == NULL) return;
+    session->login->is_delayed = true;
+    barrier_add(session, &request);
+    session_unread(session, &request);
+    sessions_mark_ready(core, session);
+}
+
+bool barrier_hold_reply(struct core *core, struct session *session, struct slice request,
+                        struct slice reply, struct buf *out)
+{
+    (void)core;
+    (void)request;
+    const bool is_error = reply.size == 0 || reply.data[0] == '-';
+    const bool is_held = session->login->has_barrier && !is_error && !session->closing &&
+                         !session_first_forward(session)->is_mute;
+    buf_append(is_held ? &session->login->held_reply : out, reply.data, reply.size);
+    return true;
+}
+
+void barrier_release(struct session *session)
+{
+    struct buf *reply = &session->login->held_reply;
+    if (reply->size == 0) return;
+    buf_append(&session->out, reply->data, reply->size);
+    session_add_wait(session, (struct session_wait){0});
+    buf_close(reply);
+}
+
+bool barrier_is_next(const struct session *session, struct slice name)
+{
+    return session->login->has_barrier && slice_equal(name, slice_text(BARRIER_NAME));
+}
+
+bool barrier_run(struct core *core, struct session *session)
+{
+    struct login *login = session->login;
+    if (session->forward_count > 0) return false;
+    if (login->is_delayed) {
+        if (!barrier_login(core, session)) return false;
+        login->is_delayed = false;
+        (void)login_resolve(core, session); /* It has no user yet that could be gone. */
+    } else if (login->held_reply.size > 0) {
+        const enum readindex_state state = readindex_ready(core, &session->head.read);
+        if (state == READINDEX_WAITS) return false;
+        if (state == READINDEX_FAILED) {
+            login->held_reply.size = 0;
+            resp_put_error(&login->held_reply, NOT_APPLIED_TEXT);
+        }
+        barrier_release(session);
+    }
+    login->has_barrier = false;
+    return true;
+}
