@@ -54,14 +54,35 @@ static bool is_our_host(const struct config *config, struct slice header)
            strcasecmp(host, config->name) == 0;
 }
 
+static bool needs_no_password(const struct host_http_request *request,
+                              struct host_access_visitor visitor)
+{
+    return strcmp(request->path, "/healthz") == 0 || strcmp(request->path, "/readyz") == 0 ||
+           (visitor.is_certified && !visitor.is_disabled);
+}
+
+bool host_access_is_attempt(const struct config *config, const struct host_http_request *request,
+                            struct host_access_visitor visitor)
+{
+    return config->http_password[0] != 0 && request->authorization.size > 0 &&
+           !needs_no_password(request, visitor);
+}
+
 int host_access_judge(const struct config *config, const struct host_http_request *request,
                       struct host_access_visitor visitor, const char **why)
 {
-    if (strcmp(request->path, "/healthz") == 0 || strcmp(request->path, "/readyz") == 0) return 200;
-    if (visitor.is_certified) return 200;
+    if (needs_no_password(request, visitor)) return 200;
+    if (visitor.is_throttled && host_access_is_attempt(config, request, visitor)) {
+        *why = "too many wrong passwords came from this address: try again in a second";
+        return 429;
+    }
     if (config->http_password[0] != 0) {
         *why = "this page needs http-password: as Basic with any user, or as Bearer";
         return is_authorized(request->authorization, config->http_password) ? 200 : 401;
+    }
+    if (visitor.is_disabled) {
+        *why = "the user that the client certificate names is off or does not exist: see ACL LIST";
+        return 403;
     }
     if (config->insecure) return 200;
     if (!visitor.is_loopback) {

@@ -3,7 +3,10 @@
 #include <stdio.h>
 
 #include "node/host/host_access.h"
+#include "node/users/login.h"
+#include "node/users/throttle.h"
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 
@@ -174,6 +177,7 @@ static const char *reason_of(int status)
     case 403: return "Forbidden";
     case 404: return "Not Found";
     case 405: return "Method Not Allowed";
+    case 429: return "Too Many Requests";
     case 431: return "Request Header Fields Too Large";
     case 503: return "Service Unavailable";
     default: return "Internal Server Error";
@@ -213,10 +217,55 @@ static void respond(struct http_connection *connection, int status, const char *
     buf_printf(out, "HTTP/1.1 %d %s\r\nContent-Type: %s\r\nContent-Length: %llu\r\n", status,
                reason_of(status), type, (unsigned long long)body.size);
     if (status == 401) buf_text(out, "WWW-Authenticate: Basic realm=\"kv\", charset=\"UTF-8\"\r\n");
+    if (status == 429) buf_text(out, "Retry-After: 1\r\n");
     if (status == 405) buf_text(out, "Allow: GET, HEAD\r\n");
     buf_printf(out, "%sConnection: close\r\n\r\n", careful_headers);
     if (!is_head) buf_append(out, body.data, body.size);
     send_more(connection);
+}
+
+static uint64_t *throttle_of(struct host_http *http, uint64_t origin)
+{
+    for (uint32_t i = 0; i < HOST_HTTP_KNOWN_MAX; i++) {
+        struct host_http_known *known = &http->known[i];
+        if (known->seen_ms != 0 && known->origin == origin) return &known->paid_ms;
+    }
+    return &http->throttles[hash64_seeded(&origin, sizeof origin, http->seed) %
+                            HOST_HTTP_THROTTLES];
+}
+
+/* @origin has sent the right password. Its failures stay: others may share its address. */
+static void remember(struct host_http *http, uint64_t origin, uint64_t paid_ms)
+{
+    struct host_http_known *entry = &http->known[0];
+    for (uint32_t i = 0; i < HOST_HTTP_KNOWN_MAX && entry->origin != origin; i++) {
+        struct host_http_known *known = &http->known[i];
+        if (known->origin == origin || known->seen_ms < entry->seen_ms) entry = known;
+    }
+    *entry = (struct host_http_known){
+        .origin = origin, .paid_ms = paid_ms, .seen_ms = uv_now(http->loop)};
+}
+
+/* As host_access_judge(). */
+static int authorize(const struct http_connection *connection,
+                     const struct host_http_request *request, const char **why)
+{
+    struct host_http *http = connection->http;
+    const struct host_tls *tls = connection->socket.tls;
+    const char *user = tls != NULL && tls->is_certified ? tls->names : NULL;
+    uint64_t *paid_ms = throttle_of(http, connection->origin);
+    const struct host_access_visitor visitor = {
+        .is_loopback = host_socket_is_loopback(&connection->socket),
+        .is_tls = tls != NULL,
+        .is_certified = tls != NULL && tls->is_certified && !host_tls_is_revoked(tls),
+        .is_disabled = user != NULL && login_find_enabled(http->core, user) == NULL,
+        .is_throttled = !throttle_allows(*paid_ms, uv_now(http->loop)),
+    };
+    const int status = host_access_judge(http->config, request, visitor, why);
+    if (!host_access_is_attempt(http->config, request, visitor)) return status;
+    if (status == 401) throttle_charge(paid_ms, uv_now(http->loop));
+    if (status == 200) remember(http, connection->origin, *paid_ms);
+    return status;
 }
 
 static void answer(struct http_connection *connection, const struct host_http_request *request)
@@ -225,13 +274,7 @@ static void answer(struct http_connection *connection, const struct host_http_re
     struct buf body = {0};
     const char *type = "text/plain; charset=utf-8";
     const char *why = "";
-    const struct host_tls *tls = connection->socket.tls;
-    const struct host_access_visitor visitor = {
-        .is_loopback = host_socket_is_loopback(&connection->socket),
-        .is_tls = tls != NULL,
-        .is_certified = tls != NULL && tls->is_certified && !host_tls_is_revoked(tls),
-    };
-    int status = host_access_judge(http->config, request, visitor, &why);
+    int status = authorize(connection, request, &why);
     if (status == 200) {
         status = http->answer(http->context, request->path, &body, &type);
     } else {
@@ -384,7 +427,8 @@ static void accept_one(struct host_listener *listener)
 
 void host_http_init(struct host_http *http, uv_loop_t *loop)
 {
-    *http = (struct host_http){.loop = loop, .count_max = HOST_HTTP_CONNECTIONS_MAX};
+    *http = (struct host_http){
+        .loop = loop, .count_max = HOST_HTTP_CONNECTIONS_MAX, .seed = uv_hrtime()};
     list_init(&http->connections);
     http->listener.accept = accept_one;
     http->listener.owner = http;

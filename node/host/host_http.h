@@ -18,6 +18,8 @@
 #define HOST_HTTP_PATH_MAX 255u
 #define HOST_HTTP_CONNECTIONS_MAX 64u
 #define HOST_HTTP_TIMEOUT_MS 5000u
+#define HOST_HTTP_THROTTLES 4096u /* shared by all addresses, */
+#define HOST_HTTP_KNOWN_MAX 64u   /* except the last so many that have sent the right password */
 
 /* ---- requests: no input or output ----------------------------------------------------------------------- */
 
@@ -51,6 +53,15 @@ struct host_http {
      * stands for a client of the Redis protocol: the body alone is sent. */
     int (*answer)(void *context, const char *path, struct buf *body, const char **type);
     void *context;
+    const struct core *core; /* for the users that certificates name */
+    /* Wrong passwords by address (node/users/throttle.h). A scraper has a throttle of its own, which guesses from other
+     * addresses cannot exhaust, however many these are. */
+    uint64_t seed;
+    uint64_t throttles[HOST_HTTP_THROTTLES];
+    struct host_http_known {
+        uint64_t origin, paid_ms;
+        uint64_t seen_ms; /* with the right password; 0: this entry is free */
+    } known[HOST_HTTP_KNOWN_MAX];
 };
 
 void host_http_init(struct host_http *http, uv_loop_t *loop);

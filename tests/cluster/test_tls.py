@@ -13,15 +13,15 @@ import time
 import unittest
 
 import harness
-from certs import NODES, Certs, figure, wait_log
+from certs import AUTHORITY, NODES, Certs, figure, wait_log
 from harness import Client, Lost, ReplyError, Unsent, wait_until
 
 SO_TIMESTAMP = 29
 
 
-def get(port, path, tls=None, headers="Host: localhost\r\n"):
+def get(port, path, tls=None, headers="Host: localhost\r\n", source=None):
     """The whole response."""
-    with Client(port, 5 * harness.SLOW, tls=tls) as client:
+    with Client(port, 5 * harness.SLOW, source=source, tls=tls) as client:
         client.send_raw(f"GET {path} HTTP/1.1\r\n{headers}\r\n".encode())
         with client.socket.makefile("rb") as file:
             return file.read().decode()
@@ -218,8 +218,105 @@ class Connections(unittest.TestCase):
                 self.assertEqual(node.http(path)[0], 200)
             self.assertIn("431", get(node.http_port, "/", anybody, f"Long: {'x' * 40000}\r\n"))
 
+    def test_guesses_at_the_http_password_are_throttled_by_address(self):
+        with harness.Cluster(1, http_password="open sesame") as cluster:
+            def status(source, password):
+                headers = f"Authorization: Bearer {password}\r\n"
+                return get(cluster.nodes[0].http_port, "/metrics", None, headers, source).split()[1]
+            self.assertEqual({"200"}, {status("127.0.0.2", "open sesame") for _ in range(10)})
+            for source in ("127.0.0.3", "127.0.0.2"):  # A right password has given the second no free guesses.
+                begin = time.monotonic()
+                answers = [status(source, f"guess {number}") for number in range(40)]
+                self.assertLessEqual({"401"}, set(answers))
+                self.assertLessEqual(answers.count("401"), 6 + 5 * (time.monotonic() - begin))
+                self.assertEqual(40, answers.count("401") + answers.count("429"))
+                if source == "127.0.0.3":
+                    self.assertEqual("200", status("127.0.0.2", "open sesame"))
+            wait_until("the throttle ends", lambda: status("127.0.0.3", "open sesame") == "200")
+
+    def test_certificate_opens_nothing_once_its_user_is_off_or_deleted(self):
+        certs = Certs(*NODES, "--user", "app")
+        own = certs.context(certs / "user-app")
+        with certs.cluster(tls_auth_clients="yes", election_timeout=2000, io_threads=2) as cluster:
+            node = cluster.followers()[0]
+            for change in (("SETUSER", "app", "off"), ("DELUSER", "app")):
+                wait_until("the user is on", lambda: node.call("ACL", "SETUSER", "app", "on"))
+                self.assertIn("200 OK", get(node.http_port, "/metrics", own))
+                with Client(node.client_port, 15, tls=own) as client:
+                    # More than a connection may send before its log-in, which the follower delays.
+                    replies = client.pipeline([("PING", "x" * 100_000)] + [("ACL", "WHOAMI")] * 1000)
+                    self.assertEqual([b"x" * 100_000] + [b"app"] * 1000, replies)
+                node.call("ACL", *change)
+                for path in ("/metrics", "/overview"):
+                    self.assertIn("403 Forbidden", get(node.http_port, path, own))
+                self.assertIn("200 OK", get(node.http_port, "/healthz", own))
+                with Client(node.client_port, 15, tls=own) as client:
+                    self.assertRaisesRegex(ReplyError, "NOAUTH", client.call, "PING")
+
+    def test_p521_is_taken_for_a_client_key_but_not_for_the_key_exchange(self):
+        certs = Certs("node1")
+        with certs.cluster(1, tls_auth_clients="yes") as cluster:
+            node = cluster.nodes[0]
+            node.tls = certs.context(certs.issue("large", "ca", "DNS:client", curve="P-521"))
+            for version in (ssl.TLSVersion.TLSv1_3, ssl.TLSVersion.TLSv1_2):
+                node.tls.maximum_version = version
+                self.assertEqual(("PONG", 200), (node.call("PING"), node.http("/status")[0]))
+            node.tls.maximum_version = ssl.TLSVersion.TLSv1_3
+            node.tls.set_ecdh_curve("secp521r1")
+            self.assertRaisesRegex(Unsent, "HANDSHAKE_FAILURE", node.client)
+
 
 class Files(unittest.TestCase):
+    def test_revoking_a_ca_revokes_the_trusted_ones_below_it(self):
+        certs = Certs("node1")
+        for stem, issuer in (("middle", "ca"), ("lower", "middle"), ("issuing", "lower"), ("sibling", "ca")):
+            certs.issue(stem, issuer, "DNS:ca", more=AUTHORITY)
+        below, beside = (certs.context(certs.issue(f"of-{issuer}", issuer, "DNS:client")) for issuer in ("issuing", "sibling"))
+        cluster = certs.cluster(1, tls_auth_clients="yes")
+        node = cluster.nodes[0]
+        node.options["tls-ca-cert-file"] = certs.bundle("all.crt", "issuing", "lower", "ca", "sibling", "middle")
+        with cluster, Client(node.client_port, 15, tls=below) as gone, Client(node.client_port, 15, tls=beside) as kept:
+            self.assertEqual(["PONG"] * 2, [gone.call("PING"), kept.call("PING")])
+            certs.revoke("ca", "middle")
+            node.process.send_signal(signal.SIGHUP)
+            self.assertRaisesRegex(Lost, "closed by the server|EOF", gone.read)
+            self.assertEqual("PONG", kept.call("PING"))
+            for port in (node.client_port, node.http_port):
+                with self.assertRaisesRegex((Lost, Unsent), "REVOKED"), Client(port, tls=below) as client:
+                    client.call("PING")
+            # A new certificate for the same name and key gives those below a valid path again.
+            (certs / "extensions").write_text(AUTHORITY)
+            certs.openssl("req -new -key middle.key -subj /CN=middle -out request")
+            certs.openssl("x509 -req -in request -extfile extensions -CA ca.crt -CAkey ca.key -set_serial 7 -out again.crt")
+            certs.bundle("all.crt", "issuing", "lower", "ca", "middle", "again")
+            node.tls = below
+            wait_until("it is trusted again", lambda: node.call("PING") == "PONG")
+
+    def test_only_a_ca_in_use_is_reported_as_expired(self):
+        certs = Certs("node1")
+        certs.issue("node1", "ca", "IP:127.0.0.1", (-1, 5))
+        for stem, days in (("retired", (-9, -1)), ("ending", (-9, 0.5))):
+            certs.issue(stem, "peer-ca", "DNS:ca", days, AUTHORITY)
+        cluster = certs.cluster(1, tls_auth_clients="yes")
+        node = cluster.nodes[0]
+        node.options["tls-ca-cert-file"] = certs.bundle("all.crt", "retired", "ending", "ca")
+
+        def days_left():
+            return round((figure(node, "tls_certificate_end_ms") / 1000 - time.time()) / 86400, 1)
+
+        def connect(stem, issuer, days=(-1, 100)):
+            with Client(node.client_port, tls=certs.context(certs.issue(stem, issuer, "DNS:client", days))) as client:
+                return client.call("PING")
+        with cluster:
+            self.assertRaisesRegex((Lost, Unsent), "EXPIRED", connect, "old", "retired", (-3, -2))
+            self.assertEqual(5, days_left())
+            self.assertRegex(warnings(node), "^tls-cert-file [^;]* within 5 days[^;]*$")
+            self.assertEqual("PONG", connect("current", "ending"))
+            wait_until("the CA counts", lambda: days_left() == 0.5)
+            self.assertRaisesRegex((Lost, Unsent), "EXPIRED", connect, "stranded", "retired")
+            wait_until("the expired CA counts", lambda: days_left() == -1)
+            self.assertRegex(warnings(node), "tls-ca-cert-file .* has expired.*; tls-cert-file .* within 5 days")
+
     def test_a_start_names_what_is_wrong(self):
         certs = Certs("node1", "node2")
         pem = (certs / "node1.crt").read_text()

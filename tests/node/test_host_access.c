@@ -68,3 +68,26 @@ TEST(host_access, browser_gets_no_page_under_the_name_of_another_site)
     EXPECT_EQ(judge(near, "/", "Accept-Language: en\r\nHost: KV.example"), 200);
     EXPECT_EQ(judge(near, "/metrics", "User-Agent: Prometheus/2\r\nHost: other.example"), 200);
 }
+
+TEST(host_access, throttled_address_learns_nothing_from_a_guess)
+{
+    const struct host_access_visitor throttled = {.is_throttled = true};
+    config_defaults(&config, "node");
+    (void)snprintf(config.http_password, sizeof config.http_password, "right");
+    EXPECT_EQ(judge(throttled, "/metrics", "Authorization: Bearer wrong"), 429);
+    EXPECT_EQ(judge(throttled, "/metrics", "Authorization: Bearer right"), 429);
+    EXPECT_EQ(judge(throttled, "/metrics", ""), 401);
+    EXPECT_EQ(judge(throttled, "/readyz", "Authorization: Bearer wrong"), 200);
+}
+
+TEST(host_access, certificate_of_a_disabled_user_opens_nothing)
+{
+    const struct host_access_visitor disabled = {
+        .is_loopback = true, .is_tls = true, .is_certified = true, .is_disabled = true};
+    config_defaults(&config, "node");
+    EXPECT_EQ(judge(disabled, "/metrics", ""), 403);
+    EXPECT_EQ(judge(disabled, "/healthz", ""), 200);
+    (void)snprintf(config.http_password, sizeof config.http_password, "right");
+    EXPECT_EQ(judge(disabled, "/metrics", ""), 401);
+    EXPECT_EQ(judge(disabled, "/metrics", "Authorization: Bearer right"), 200);
+}
