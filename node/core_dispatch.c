@@ -7,6 +7,7 @@
 #include "node/cluster/forward.h"
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_acl.h"
 #include "node/commands/cmd_monitor.h"
 #include "node/commands/cmd_script.h"
@@ -166,8 +167,10 @@ static APART enum core_result go_away(struct core *core, struct session *session
     /* KV.LOCK without WAIT does not block, so a client that half-closes is still owed its reply. */
     if (ask->count == LOCK_ARG_COUNT && is_taken && is_write)
         session_last_forward(session)->is_patient = false;
-    if (is_taken && ask->command->kind == COMMAND_WATCH) {
-        session_last_forward(session)->take = txn_watched;
+    if (is_taken && ask->command->kind != COMMAND_ORDINARY) {
+        struct session_forward *forward = session_last_forward(session);
+        if (ask->command->kind == COMMAND_WATCH) forward->take = txn_watched;
+        if (ask->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
     }
     return done_if(is_taken);
 }
@@ -402,6 +405,7 @@ static RARE enum core_result refuse_unknown(struct core *core, struct session *s
 {
     const char *known = forward_known_answer(ask->args[0]);
     if (known != NULL) return fail(session, known);
+    if (barrier_is_next(session, ask->args[0])) return done_if(barrier_run(core, session));
     if (relay_is_recall(session, ask->args[0]))
         return result_of(session, relay_answer_recall(core, session));
     if (session->forward_count > 0) return CORE_LATER;

@@ -219,6 +219,13 @@ static bool tell_login(struct core *core, struct session *session, struct peer *
     return true;
 }
 
+void forward_update_login(struct core *core, struct session *session)
+{
+    struct peer *peer = peers_find(&core->peers, session->forward_node);
+    if (peer == NULL || session->retry_ms != 0) return; /* A new epoch begins with the login. */
+    (void)tell_login(core, session, peer);              /* forward_tick() retries. */
+}
+
 /* The requests of @session that are not sent yet, as far as there is room. */
 static void send_unsent(struct core *core, struct session *session)
 {
@@ -475,6 +482,7 @@ static void tick_all(struct core *core, struct list *sessions)
     const uint64_t leader = replica_leader(core->shard.replica);
     LIST_EACH(struct session, session, sessions, waiting) {
         forward_credit(core, session); /* Once more if the queue was full when it was due. */
+        if (!session->login->is_told) forward_update_login(core, session);
         if (session->retry_ms != 0) {
             if (core->now_ms >= session->retry_ms + core->config->park_ms) give_up(core, session);
         } else if (leader == session->forward_node) {

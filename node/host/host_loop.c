@@ -584,6 +584,7 @@ static void serve(struct host *host)
                      core_tls_of(host->core));
     host->http.answer = answer_http;
     host->http.context = host;
+    host->http.core = host->core;
     start_signals(host);
     host_signal_end();
     log_listeners(host->config);
