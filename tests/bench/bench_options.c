@@ -370,7 +370,7 @@ static void set_rest(struct bench_options *options, enum flag flag, const char *
     case INTERVAL: options->interval_s = time_s(name, value, 0.01, 3600, "10ms to 1h"); break;
     case FORMAT: options->format = (enum bench_format)choice(name, value, formats); break;
     case NO_HEADER: options->header = false; break;
-    case LABEL: snprintf(options->label, sizeof options->label, "%s", value); break;
+    case LABEL: options->label = value; break;
     case HELP:
         for (size_t i = 0; i < sizeof usage / sizeof usage[0]; i++) fputs(usage[i], stdout);
         exit(0);
@@ -483,6 +483,7 @@ static void finish(struct bench_options *options, const bool *given)
 void bench_options_parse(struct bench_options *options, int argc, char **argv)
 {
     *options = (struct bench_options){
+        .label = "",
         .connections = 50,
         .threads = 1,
         .pipeline = 1,

@@ -87,7 +87,7 @@ struct bench_options {
     bool drop;   /* with a rate: a request that finds its pipeline full does not wait */
     bool allow_remote;
     bool header; /* CSV: names of the columns first */
-    char label[64];
+    const char *label;
     bool has_tls;
     bool has_login;
     const char *ca_file, *cert_file, *key_file, *server_name, *user, *password_file; /* or NULL */

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "tests/bench/bench.h"
 
@@ -87,22 +88,36 @@ static uint32_t character_size(const uint8_t *text)
     return code >= smallest[size] && code <= 0x10ffff && code >> 11 != 0x1b ? size : 0;
 }
 
-/* A label and an error text come from outside: what is no text is replaced, and between quotes so are quotes. */
-static void print_text(const char *text, bool is_quoted)
+/* Whether a spreadsheet could evaluate the cell, even in quotes. Some skip leading spaces first. */
+static bool is_formula(const char *text)
 {
-    if (is_quoted) putchar('"');
+    for (; *text != '\0'; text++) {
+        if (strchr("=+-@\t\r\n", *text) != NULL) return true;
+        if (*text != ' ' && character_size((const uint8_t *)text) > 0) break;
+    }
+    return false;
+}
+
+/* A label and an error text come from outside. Invalid UTF-8 and control characters become spaces, except tab, CR and
+ * LF, which JSON and CSV can quote. */
+static void print_text(const char *text, enum bench_format format)
+{
+    if (format != BENCH_TEXT) putchar('"');
+    if (format == BENCH_CSV && is_formula(text)) putchar('\'');
     while (*text != '\0') {
         const uint32_t size = character_size((const uint8_t *)text);
-        if (size == 0) {
+        if (format != BENCH_TEXT && strchr("\t\r\n", *text) != NULL) {
+            printf(format == BENCH_JSON ? "\\u%04x" : "%c", *text);
+        } else if (size == 0) {
             putchar(' ');
-        } else if (is_quoted && (*text == '"' || *text == '\\')) {
-            putchar('\'');
         } else {
+            if (format == BENCH_JSON && (*text == '"' || *text == '\\')) putchar('\\');
+            if (format == BENCH_CSV && *text == '"') putchar('"');
             fwrite(text, 1, size, stdout);
         }
         text += size > 0 ? size : 1;
     }
-    if (is_quoted) putchar('"');
+    if (format != BENCH_TEXT) putchar('"');
 }
 
 /* ---- the timeline --------------------------------------------------------------------------------------------- */
@@ -124,7 +139,7 @@ static void print_interval(const struct summary *sum, uint32_t at)
                ms(row->p50_ns), ms(row->p99_ns), ms(row->max_ns), ms(row->wait_ns),
                is_last ? "" : ",");
     } else if (options->format == BENCH_CSV) {
-        print_text(options->label, true);
+        print_text(options->label, options->format);
         printf(",%.3f,%.6f,%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%.1f,%.4f,%.4f,%.4f,%.4f\n", at_s,
                seconds, counts->successes, counts->misses, counts->errors, rate, ms(row->p50_ns),
                ms(row->p99_ns), ms(row->max_ns), ms(row->wait_ns));
@@ -152,7 +167,7 @@ static void report_json(const struct summary *sum)
 {
     const struct bench_options *options = sum->options;
     printf("{\"label\":");
-    print_text(options->label, true);
+    print_text(options->label, options->format);
     printf(",\"protocol\":\"%s\",\"operation\":\"%s\",\"connections\":%u,\"pipeline\":%u,"
            "\"value_size\":%u,\"keys\":%u,\"seconds\":%.3f,",
            bench_protocol_names[options->protocol], bench_operation_names[options->operation],
@@ -164,7 +179,7 @@ static void report_json(const struct summary *sum)
            sum->counts.errors, sum->rate);
     json_latency(&sum->latencies);
     printf(",\"client_cpu_us\":%.3f,\"first_error\":", sum->client_us);
-    print_text(sum->first_error, true);
+    print_text(sum->first_error, options->format);
     printf(",\"threads\":%u,\"first_key\":%u,\"distribution\":\"%s\",\"type\":\"%s\","
            "\"elements\":%u,\"scan\":\"%s\",\"ttl_ms\":%" PRIu64 ",",
            options->threads, options->first_key, bench_distribution_names[options->distribution],
@@ -208,7 +223,7 @@ static void report_csv(const struct summary *sum)
              "threads,first_key,distribution,type,elements,scan,ttl_ms,started_unix,timed_out,"
              "target_rate,behind,late,dropped,generator_lag_ms");
     }
-    print_text(options->label, true);
+    print_text(options->label, options->format);
     printf(",%s,%s,%u,%u,%u,%u,%.3f,%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",%" PRIu64 ",",
            bench_protocol_names[options->protocol], bench_operation_names[options->operation],
            options->connections, options->pipeline, options->value_size, options->keys,
@@ -239,7 +254,7 @@ static void report_text(const struct summary *sum)
                "longest wait ms", "failed");
         print_timeline(sum);
     }
-    print_text(options->label, false);
+    print_text(options->label, options->format);
     printf("%s%s, ", options->label[0] ? ": " : "", bench_operation_names[options->operation]);
     if (options->type != BENCH_STRINGS) {
         printf("%s of %u elements, ", bench_type_names[options->type], options->elements);

@@ -118,6 +118,12 @@ static bool begins(const char *text, const char *start)
     return strncmp(text, start, strlen(start)) == 0;
 }
 
+static bool is_padded(const char *text)
+{
+    const size_t size = strlen(text);
+    return size > 0 && (strchr(" \t", text[0]) != NULL || strchr(" \t", text[size - 1]) != NULL);
+}
+
 void bench_secure_open_conn(struct bench_run *run, struct bench_conn *conn,
                             const struct bench_target *target)
 {
@@ -134,8 +140,11 @@ void bench_secure_open_conn(struct bench_run *run, struct bench_conn *conn,
         usleep(LOGIN_PAUSE_US);
     }
     /* Servers quote the arguments of a command that they do not know. */
-    bench_die("cannot log in at %s:%s: %s", target->host, target->port,
-              begins(reply, "-ERR unknown") ? "it does not know AUTH" : reply + 1);
+    bench_die("cannot log in at %s:%s: %s%s", target->host, target->port,
+              begins(reply, "-ERR unknown") ? "it does not know AUTH" : reply + 1,
+              begins(reply, "-WRONGPASS") && is_padded(run->options.password)
+                  ? " The password begins or ends with whitespace, which counts as part of it."
+                  : "");
 }
 
 /* A result of OpenSSL as one of the system. */

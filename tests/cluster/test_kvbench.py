@@ -154,18 +154,25 @@ class Workloads(unittest.TestCase):
         line = "--operation ping --rate 1k --requests 100 --threads 2"
         label = os.fsdecode('a "b",\n\u00e9\x1b'.encode() + b"\xff")
         result = measure(port, line, "--interval=20ms", "--label", label)
-        self.assertEqual("a 'b', \u00e9  ", result["label"])
+        self.assertEqual('a "b",\n\u00e9  ', result["label"])
         self.assertGreaterEqual(result["seconds"], 0.099)
         self.assertGreaterEqual(len(result["timeline"]), 5)
         self.assertEqual(100, sum(row["successes"] for row in result["timeline"]))
         text = kvbench(port, line, "--format=csv", "--label", label).stdout
         self.assertTrue(text.startswith(FIRST_COLUMNS + ","), text)
-        (row,) = csv.DictReader(text.splitlines())
+        (row,) = csv.DictReader(text.splitlines(keepends=True))
+        self.assertEqual(result["label"], row["label"])
         self.assertEqual(set(result) - {"timeline", "kinds", "first_error", "stderr"}, set(row))
         self.assertEqual(("100", "1000", "2"), (row["successes"], row["target_rate"], row["threads"]))
         self.assertNotIn(None, row.values())
         rows = list(csv.DictReader(kvbench(port, line, "--format=csv", "--interval=20ms").stdout.splitlines()))
         self.assertEqual({"label", *result["timeline"][0]}, set(rows[0]))
+        once = "--operation ping --requests 1"
+        for formula in ("=1+1", "+1", "-1", "@SUM(A1)", "\tx", " =1", '=HYPERLINK("x\\y")' + "z" * 80):
+            self.assertEqual(formula, measure(port, once, f"--label={formula}")["label"])
+            for more in ((), ("--interval=20ms",)):
+                lines = kvbench(port, once, "--format=csv", f"--label={formula}", *more).stdout.splitlines()
+                self.assertEqual("'" + formula, next(csv.DictReader(lines))["label"])
         self.assertEqual(100, sum(int(row["successes"]) for row in rows))
         text = kvbench(port, line, "--interval=20ms").stdout
         for words in ("longest wait", "100 succeeded", "1000/s were due"):
