@@ -7,7 +7,7 @@ from xml.sax.saxutils import escape
 
 WIDTH = 800
 INK = "#788391"
-COLOURS = ("#2f81f7", "#d9730d", "#2da44e", "#a371f7")
+COLOURS = ("#2f81f7", "#d9730d", "#2da44e", "#a371f7", "#d6499b")
 GOAL = "#e5534b"
 LEFT, RIGHT, TOP, BOTTOM = 58, 22, 52, 46  # room around the frame of a panel
 MARKED_POINTS_MAX = 20
@@ -103,7 +103,7 @@ def draw_panel(panel, left, top, width, height):
     yield stroke(f"M{x0} {y1}V{y0}H{x1}", INK)
     legend = []
     for place, (line, points) in enumerate(zip(panel.lines, shown)):
-        colour = COLOURS[(place if line.colour is None else line.colour) % len(COLOURS)]
+        colour = COLOURS[place if line.colour is None else line.colour]
         is_marked = len(points) <= MARKED_POINTS_MAX
         style = f' stroke-width="{2 if is_marked else 1}"' + (' stroke-dasharray="6 4"' if line.is_dashed else "")
         legend.append((line.name, colour, style))
