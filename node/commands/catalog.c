@@ -84,7 +84,7 @@ static uint32_t categories_of(const struct command *command, const struct subcom
                                                  is_any(command, "function")));
     const uint32_t access = is_like_whole ? command->flags : flags;
     const bool reads = (access & (CMD_READ | CMD_LEADER)) == CMD_READ ||
-                       is_any(command, "kv.watch");
+                       is_any(command, "kv.index kv.watch");
     return kind_of(command, part) | speed | (is_admin ? admin : 0) | category_if(reads, "read") |
            category_if((access & CMD_WRITE) != 0, "write") |
            category_if((flags & CMD_BLOCKS) != 0, "blocking") |
