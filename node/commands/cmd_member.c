@@ -596,28 +596,46 @@ static void put_row(struct eval *eval, const struct enrolment *row, const char *
     resp_put_text(eval->out, note);
 }
 
+/* The gate describes the newest configuration, which lacks a member whose removal is not committed yet. */
+static struct gate_node node_of(const struct wish *wish, const struct guard_member *member)
+{
+    for (uint32_t i = 0; i < wish->view.gate.count; i++) {
+        if (wish->view.gate.nodes[i].id == member->id) return wish->view.gate.nodes[i];
+    }
+    return (struct gate_node){.id = member->id, .name = member->address};
+}
+
 static void put_member(struct wish *wish, const struct guard_member *member)
 {
     struct core *core = wish->core;
     const struct peer *peer = peers_find(&core->peers, member->id);
     const bool is_self = member->id == core->identity.node_id;
-    for (uint32_t i = 0; i < wish->view.gate.count; i++) {
-        const struct gate_node *node = &wish->view.gate.nodes[i];
-        if (node->id != member->id) continue;
-        struct enrolment row = row_of(wish, node);
-        const char *note = steward_why(core, row.id);
-        const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
-        if (row.state == ENROLMENT_LEAVING && note[0] == 0) note = "is being removed";
-        (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-        put_row(wish->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
-                member->role == GUARD_VOTER ? "voter" : "learner", node->is_connected, note);
-    }
+    const struct gate_node node = node_of(wish, member);
+    struct enrolment row = row_of(wish, &node);
+    const char *note = steward_why(core, row.id);
+    const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
+    if (row.state == ENROLMENT_LEAVING && note[0] == 0) note = "is being removed";
+    (void)snprintf(row.address, sizeof row.address, "%s", member->address);
+    put_row(wish->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
+            member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
+}
+
+/* An uncommitted configuration may still be lost with its leader, so the list shows the one before it. */
+static void use_committed_members(struct wish *wish)
+{
+    struct replica_change newest;
+    struct replica_change committed;
+    struct guard_configuration members;
+    if (!wish->view.gate.is_changing) return;
+    if (!replica_changes(wish->core->shard.replica, &newest, &committed)) return;
+    if (guard_decode_configuration(committed.payload, &members) == OK) wish->view.members = members;
 }
 
 void cmd_member_list(struct eval *eval)
 {
     struct wish wish;
     begin(&wish, eval);
+    use_committed_members(&wish);
     uint32_t count = wish.view.members.count;
     for (uint32_t i = 0; i < wish.view.count; i++) count += is_coming(&wish, &wish.view.rows[i]);
     resp_put_array(eval->out, count);

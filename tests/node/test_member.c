@@ -210,6 +210,26 @@ TEST(member, a_lost_disk_is_replaced_under_the_same_name_and_address)
     trio_close(&trio);
 }
 
+TEST(member, an_uncommitted_removal_is_not_listed_yet)
+{
+    trio_open(&trio);
+    freeze(&trio, 2);
+    trio_run(&trio, 500);
+    const struct replica *leader = core_at(&trio, 0)->shard.replica;
+    say(&trio, 0, "KV.MEMBER REPLACE c\r\n");
+    for (int i = 0; i < 300 && strstr(heard(&trio, 0), "ok") == NULL; i++) trio_run(&trio, 1);
+    trio.members[0].to[1].is_swallowed = true;
+    for (int i = 0; i < 300 && !replica_is_changing(leader); i++) trio_run(&trio, 1);
+    say(&trio, 0, "KV.MEMBER LIST\r\n");
+    trio_run(&trio, 10);
+    EXPECT_TRUE(replica_is_changing(leader));
+    trio.members[0].to[1].is_swallowed = false;
+    trio_run(&trio, 500);
+    EXPECT_TRUE(strstr(heard(&trio, 0), "is being removed") != NULL);
+    expect_answer(0, "KV.MEMBER LIST", "*3\r\n");
+    trio_close(&trio);
+}
+
 /* The others were started again since, so that they do not know what it understands. */
 TEST(member, who_was_lost_before_the_first_change_can_be_replaced)
 {
