@@ -197,6 +197,25 @@ static bool repeats_password(struct kv_access *access, struct slice text)
     return repeats;
 }
 
+/* Files and variables pick up characters that nobody sees, or that were meant for the shell. */
+static const char *password_hint(struct kv_access *access)
+{
+    const char *hint = "";
+    (void)pthread_mutex_lock(&access->guard.mutex);
+    const char *password = access->password;
+    const size_t size = strlen(password);
+    if (size > 0 && strchr(" \t\r\n", password[size - 1]) != NULL) {
+        hint = "; the password ends with whitespace, which counts as part of it";
+    } else if (size > 0 && strchr(" \t\r\n", password[0]) != NULL) {
+        hint = "; the password begins with whitespace, which counts as part of it";
+    } else if (size > 2 && strchr("\"'", password[0]) != NULL &&
+               password[size - 1] == password[0]) {
+        hint = "; the password is in quotes, which count as part of it";
+    }
+    (void)pthread_mutex_unlock(&access->guard.mutex);
+    return hint;
+}
+
 bool kv_access_refused(struct kv_access *access, const char *address, struct slice text, char *why)
 {
     const bool has_login = access != NULL && access->has_login;
@@ -204,8 +223,8 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
     if (has_login && kv_begins(text, "WRONGPASS")) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
                        "WRONGPASS %s does not let the user %.64s in: the password is wrong, or the "
-                       "user is unknown or off",
-                       address, access->user);
+                       "user is unknown or off%s",
+                       address, access->user, password_hint(access));
         return true;
     }
     if (!has_login && kv_begins(text, "NOAUTH")) {

@@ -37,7 +37,9 @@ struct kv_cluster {
     size_t node_count;
 };
 
-/* Asks every node for its status; those that do not answer are "down". */
+/* Asks every node for its status; those that do not answer are "down". A node that runs but rejects the connection
+ * (authentication, TLS, too many clients) has the role that the others know, or "unknown" if they are not connected to
+ * it. Its version is empty, its numbers are zero, and its health is the error. */
 KV_API enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster);
 /* After kv_status(): warning @at (from 0) of cluster->nodes[@node], such as of a certificate that ends soon; NULL
  * behind the last one. What kv_status() gave stays valid. */

@@ -17,7 +17,8 @@ struct node_texts {
     char role[16];
     char version[40];
     char health[512];
-    char warnings[2048]; /* texts with their zero bytes, one behind the other */
+    bool is_voter, is_connected; /* according to the member list */
+    char warnings[2048];         /* texts with their zero bytes, one behind the other */
     size_t warning_count;
 };
 
@@ -28,6 +29,7 @@ struct kv_overview {
     char leader[NAME_SIZE];
     char leader_address[KV_ADDRESS_SIZE];
     size_t count;
+    bool has_rejection; /* A node runs, and rejected the connection or the credentials. */
 };
 
 static struct kv_overview *overview_of(struct kv *kv)
@@ -65,25 +67,33 @@ static void point(struct kv_overview *overview, size_t at)
     node->health = texts->health;
 }
 
-static enum kv_err ask_members(struct kv *kv, struct kv_overview *overview)
+/* False: @reply is no member list. */
+static bool read_members(struct kv_overview *overview, const struct kv_reply *reply)
 {
-    const struct kv_bytes args[] = {KV_TEXT("KV.MEMBERS")};
-    const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_call(kv, true, args, 1, &reply);
-    if (err != KV_OK) return err;
-    if (reply->type != KV_ARRAY) return kv_strange(kv, true);
+    if (reply->type != KV_ARRAY) return false;
     for (size_t i = 0; i < reply->count && overview->count < KV_NODES_MAX; i++) {
         const struct kv_reply *member = &reply->items[i];
-        if (member->type != KV_ARRAY || member->count < 5) return kv_strange(kv, true);
+        if (member->type != KV_ARRAY || member->count < 5) return false;
         struct node_texts *texts = &overview->texts[overview->count];
         copy_text(texts->name, sizeof texts->name, &member->items[0]);
         copy_text(texts->id, sizeof texts->id, &member->items[1]);
         copy_text(texts->peer, sizeof texts->peer, &member->items[2]);
         copy_text(texts->client, sizeof texts->client, &member->items[3]);
         copy_text(texts->role, sizeof texts->role, &member->items[4]);
+        texts->is_voter = strcmp(texts->role, "voter") == 0;
+        texts->is_connected = member->count > 5 && member->items[5].integer != 0;
         point(overview, overview->count++);
     }
-    return KV_OK;
+    return true;
+}
+
+static enum kv_err ask_members(struct kv *kv, struct kv_overview *overview)
+{
+    const struct kv_bytes args[] = {KV_TEXT("KV.MEMBERS")};
+    const struct kv_reply *reply = NULL;
+    const enum kv_err err = kv_call(kv, true, args, 1, &reply);
+    if (err != KV_OK) return err;
+    return read_members(overview, reply) ? KV_OK : kv_strange(kv, true);
 }
 
 /* The value of @field in KV.STATUS' reply, a map or the same as a flat array; a nil when it is missing. */
@@ -144,33 +154,62 @@ static void set_down(struct kv_overview *overview, size_t at, const char *why)
     (void)snprintf(texts->health, sizeof texts->health, "%s", why);
 }
 
-/* Asks the node @at, which has one try. */
-static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t at,
-                            int64_t deadline_ms)
+/* Whether the failure @err of @node shows a running node: authentication, TLS, or its limit of clients. */
+static bool is_rejection(const struct node_texts *texts, struct kv *node, enum kv_err err)
 {
-    const struct kv_bytes args[] = {KV_TEXT("KV.STATUS")};
-    const struct kv_reply *reply = NULL;
-    const char *address = overview->texts[at].client;
+    const char *why = kv_message(node);
+    if (strstr(why, "max number of clients") != NULL) return true;
+    if (strstr(why, "TLS handshake broke off") != NULL) return texts->is_connected;
+    if (strstr(why, "unknown command") != NULL || strstr(why, "HELLO 3") != NULL) return false;
+    return err == KV_ERR_FAILED && strstr(why, "LOADING") == NULL;
+}
+
+/* Its role is what the other members know of it. */
+static void set_rejecting(struct kv_overview *overview, size_t at, const char *why)
+{
+    struct node_texts *texts = &overview->texts[at];
+    const char *role = texts->is_voter ? "follower" : "learner";
+    (void)snprintf(texts->role, sizeof texts->role, "%s", texts->is_connected ? role : "unknown");
+    (void)snprintf(texts->health, sizeof texts->health, "%s", why);
+    overview->has_rejection = true;
+}
+
+/* Sends @command to @address, with one try. The caller closes *@node, which holds the reply. */
+static enum kv_err ask_at(struct kv *kv, const char *address, const char *command,
+                          int64_t deadline_ms, struct kv **node, const struct kv_reply **reply)
+{
+    const struct kv_bytes args[] = {kv_text(command)};
     struct kv_options options = kv->async->options;
-    struct kv *node = NULL;
     options.nodes = address;
     options.once = 0;
     options.database = 0;
     options.log = NULL;
-    enum kv_err err = kv_handle_create(&options, kv->async->access, &node);
+    enum kv_err err = kv_handle_create(&options, kv->async->access, node);
     if (err == KV_OK) {
-        (void)kv_stay(node, address);
-        node->async->asks_once = true;
-        node->until_ms = deadline_ms;
-        err = kv_reach(node);
+        (void)kv_stay(*node, address);
+        (*node)->async->asks_once = true;
+        (*node)->until_ms = deadline_ms;
+        err = kv_reach(*node);
     }
-    if (err == KV_OK) err = kv_call(node, true, args, 1, &reply);
+    return err == KV_OK ? kv_call(*node, true, args, 1, reply) : err;
+}
+
+static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t at,
+                            int64_t deadline_ms)
+{
+    const struct kv_reply *reply = NULL;
+    const char *address = overview->texts[at].client;
+    struct kv *node = NULL;
+    enum kv_err err = ask_at(kv, address, "KV.STATUS", deadline_ms, &node, &reply);
     if (err == KV_OK && reply->type != KV_MAP && reply->type != KV_ARRAY) {
         err = kv_strange(kv, true);
     } else if (err == KV_OK) {
         read_status(overview, at, reply);
     } else if (err == KV_ERR_NOMEM) {
         (void)kv_say(kv, err, "no memory for the status");
+    } else if (is_rejection(&overview->texts[at], node, err)) {
+        set_rejecting(overview, at, kv_message(node));
+        err = KV_OK;
     } else {
         set_down(overview, at,
                  address[0] != 0 ? kv_message(node)
@@ -198,7 +237,7 @@ static void find_leader(struct kv_overview *overview)
     }
     for (size_t i = 0; i < overview->count; i++) {
         struct kv_node *node = &overview->nodes[i];
-        if (strcmp(node->role, "down") == 0) continue;
+        if (node->version[0] == 0) continue;
         node->lag = committed > node->applied ? committed - node->applied : 0;
     }
 }
@@ -231,6 +270,87 @@ static enum kv_err look_again(struct kv *kv, struct kv_overview *overview, int64
     return err;
 }
 
+static enum kv_err ask_nodes(struct kv *kv, struct kv_overview *overview, int64_t deadline_ms)
+{
+    enum kv_err err = KV_OK;
+    for (size_t i = 0; err == KV_OK && i < overview->count; i++) {
+        /* One silent node must not take the time of those behind it. */
+        const int64_t now = kv_now_ms();
+        int64_t share = (deadline_ms - now) / (int64_t)(overview->count - i);
+        if (share > kv->async->options.connect_timeout_ms)
+            share = kv->async->options.connect_timeout_ms;
+        if (share < ASK_MIN_MS) share = ASK_MIN_MS;
+        err = ask_node(kv, overview, i, kv_after(now, share));
+    }
+    if (err == KV_OK) find_leader(overview);
+    return err;
+}
+
+static bool has_same_ids(const struct kv_overview *overview, const struct kv_reply *members)
+{
+    if (members->count != overview->count) return false;
+    for (size_t i = 0; i < members->count; i++) {
+        const struct kv_reply *row = &members->items[i];
+        if (row->type != KV_ARRAY || row->count < 2 || row->items[1].type != KV_STRING)
+            return false;
+        if (strcmp(row->items[1].data, overview->texts[i].id) != 0) return false;
+    }
+    return true;
+}
+
+/* The list came from the connected node, which may have missed a membership change. If the leader has other members,
+ * those are asked instead. */
+static enum kv_err adopt_leader_members(struct kv *kv, struct kv_overview *overview,
+                                        int64_t deadline_ms)
+{
+    const struct kv_reply *reply = NULL;
+    const char *address = "";
+    struct kv *node = NULL;
+    for (size_t i = 0; i < overview->count && overview->leader[0] != 0; i++) {
+        if (strcmp(overview->texts[i].name, overview->leader) == 0)
+            address = overview->texts[i].client;
+    }
+    if (address[0] == 0 || strcmp(address, kv_address(kv)) == 0) return KV_OK;
+    enum kv_err err = KV_OK;
+    if (ask_at(kv, address, "KV.MEMBERS", deadline_ms, &node, &reply) == KV_OK &&
+        reply->type == KV_ARRAY && reply->count > 0 && !has_same_ids(overview, reply)) {
+        memset(overview, 0, sizeof *overview);
+        err = read_members(overview, reply) ? ask_nodes(kv, overview, deadline_ms)
+                                            : kv_strange(kv, true);
+    }
+    kv_close(node);
+    return err;
+}
+
+static enum kv_err ask_leader(struct kv *kv, struct kv_overview *overview)
+{
+    const struct kv_bytes args[] = {KV_TEXT("KV.LEADER")};
+    const struct kv_reply *reply = NULL;
+    const enum kv_err err = kv_call(kv, true, args, 1, &reply);
+    if (err != KV_OK) return err;
+    if (reply->type == KV_NIL) return kv_say(kv, KV_ERR_NOT_FOUND, "there is no leader");
+    if (reply->type != KV_ARRAY || reply->count < 2) return kv_strange(kv, true);
+    copy_text(overview->leader, sizeof overview->leader, &reply->items[0]);
+    copy_text(overview->leader_address, sizeof overview->leader_address, &reply->items[1]);
+    return KV_OK;
+}
+
+/* No node said that it leads, and one rejected us: it is the leader if the connected node says so. */
+static void find_rejecting_leader(struct kv *kv, struct kv_overview *overview, int64_t deadline_ms)
+{
+    kv->until_ms = deadline_ms;
+    const enum kv_err err = ask_leader(kv, overview);
+    kv->until_ms = 0;
+    for (size_t i = 0; err == KV_OK && i < overview->count; i++) {
+        struct node_texts *texts = &overview->texts[i];
+        if (strcmp(texts->name, overview->leader) != 0) continue;
+        if (texts->version[0] != 0 || strcmp(texts->role, "follower") != 0) break;
+        (void)snprintf(texts->role, sizeof texts->role, "leader");
+        return;
+    }
+    overview->leader[0] = 0;
+}
+
 static void give(const struct kv_overview *overview, struct kv_cluster *cluster)
 {
     *cluster = (struct kv_cluster){.cluster = overview->cluster,
@@ -248,17 +368,12 @@ enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster)
     kv->until_ms = deadline_ms;
     enum kv_err err = ask_members(kv, overview);
     kv->until_ms = 0;
-    for (size_t i = 0; err == KV_OK && i < overview->count; i++) {
-        /* One silent node must not take the time of those behind it. */
-        const int64_t now = kv_now_ms();
-        int64_t share = (deadline_ms - now) / (int64_t)(overview->count - i);
-        if (share > kv->async->options.connect_timeout_ms)
-            share = kv->async->options.connect_timeout_ms;
-        if (share < ASK_MIN_MS) share = ASK_MIN_MS;
-        err = ask_node(kv, overview, i, kv_after(now, share));
-    }
+    if (err == KV_OK) err = ask_nodes(kv, overview, deadline_ms);
+    if (err == KV_OK) err = adopt_leader_members(kv, overview, deadline_ms);
     if (err != KV_OK) return err;
-    find_leader(overview);
+    if (overview->leader[0] == 0 && overview->has_rejection) {
+        find_rejecting_leader(kv, overview, deadline_ms);
+    }
     err = look_again(kv, overview, deadline_ms);
     if (err != KV_OK) return err;
     give(overview, cluster);
@@ -273,19 +388,6 @@ const char *kv_status_warning(const struct kv *kv, size_t node, size_t at)
     if (at >= texts->warning_count) return NULL;
     for (; at > 0; at--) text += strlen(text) + 1;
     return text;
-}
-
-static enum kv_err ask_leader(struct kv *kv, struct kv_overview *overview)
-{
-    const struct kv_bytes args[] = {KV_TEXT("KV.LEADER")};
-    const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_call(kv, true, args, 1, &reply);
-    if (err != KV_OK) return err;
-    if (reply->type == KV_NIL) return kv_say(kv, KV_ERR_NOT_FOUND, "there is no leader");
-    if (reply->type != KV_ARRAY || reply->count < 2) return kv_strange(kv, true);
-    copy_text(overview->leader, sizeof overview->leader, &reply->items[0]);
-    copy_text(overview->leader_address, sizeof overview->leader_address, &reply->items[1]);
-    return KV_OK;
 }
 
 enum kv_err kv_members(struct kv *kv, struct kv_cluster *cluster)
