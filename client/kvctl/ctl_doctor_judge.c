@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "node/cluster/peering.h"
 
 #define SEE_LOG "Read its log; docs/doctor.md says more."
 #define REFUSED_BY "refused by "
@@ -155,11 +156,52 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     }
 }
 
+/* Whether its health is "refused by a, b: why", with @name among them. */
+static bool is_refused_by(const struct ctl_doctor_visit *answer, const char *name)
+{
+    if (!begins(answer->health, REFUSED_BY)) return false;
+    const char *at = answer->health + strlen(REFUSED_BY);
+    for (; *at != 0 && *at != ':'; at += strspn(at, ", ")) {
+        const size_t size = strcspn(at, ",:");
+        if (size == strlen(name) && begins(at, name)) return true;
+        at += size;
+    }
+    return false;
+}
+
+/* A node of release 0.2 blames itself for any refusal. If it only disagrees with a minority, that minority is at fault,
+ * as in peering_is_refused_by(). True: so it is. */
+static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+{
+    char advice[FINDING_TEXT_SIZE];
+    uint32_t agreeing = 0;
+    uint32_t refusing = 0;
+    for (uint32_t i = 0; i < answer->row_count; i++) {
+        agreeing += answer->rows[i].is_connected;
+        refusing += is_refused_by(answer, answer->rows[i].name);
+    }
+    if (refusing == 0 || agreeing <= refusing || !peering_is_disagreement(answer->health))
+        return false;
+    (void)take(doctor, "refused", answer->name);
+    for (uint32_t i = 0; i < answer->row_count; i++) {
+        const char *name = answer->rows[i].name;
+        if (!is_refused_by(answer, name)) continue;
+        see(doctor,
+            (struct sight){"refused", FINDING_CRITICAL, name,
+                           finding_refusal_advice(name, "", advice), 0},
+            "It refuses %s, which the other members accept: it runs with the wrong data directory "
+            "or options.",
+            answer->name);
+    }
+    return true;
+}
+
 static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     char advice[FINDING_TEXT_SIZE];
     if (!answer->has_findings) judge_health(doctor, answer);
-    if (begins(answer->health, "refused")) { /* Its own finding takes some seconds. */
+    /* Its own finding takes some seconds. */
+    if (begins(answer->health, "refused") && !blame_minority(doctor, answer)) {
         see(doctor,
             (struct sight){"refused", FINDING_CRITICAL, answer->name,
                            finding_refusal_advice(answer->name, answer->health, advice), 0},
@@ -225,18 +267,12 @@ static void judge_absence(struct ctl_doctor *doctor, const struct ctl_doctor_mem
         "Neither kvctl nor the other members reach it: %s.", why);
 }
 
-/* The name of a node whose health is "refused by a, b: why", with @name among them; NULL: there is none. */
+/* The name of a node that @name refuses; NULL: there is none. */
 static const char *refused_by(const struct ctl_doctor *doctor, const char *name)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_visit *answer = doctor->members[i].answer;
-        if (answer == NULL || !begins(answer->health, REFUSED_BY)) continue;
-        const char *at = answer->health + strlen(REFUSED_BY);
-        for (; *at != 0 && *at != ':'; at += strspn(at, ", ")) {
-            const size_t size = strcspn(at, ",:");
-            if (size == strlen(name) && begins(at, name)) return answer->name;
-            at += size;
-        }
+        if (answer != NULL && is_refused_by(answer, name)) return answer->name;
     }
     return NULL;
 }

@@ -98,6 +98,19 @@ void peering_prepare_greeting(struct core *core)
     promise->last_index = store_last_index(store);
 }
 
+bool peering_is_refused_by(const struct core *core, const struct peer *peer)
+{
+    uint32_t agreeing = 1;
+    uint32_t refusing = 0;
+    if (peer->refusal[0] == 0) return false;
+    if (!peering_is_disagreement(peer->refusal)) return true;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        agreeing += core->peers.list[i].is_connected;
+        refusing += core->peers.list[i].refusal[0] != 0;
+    }
+    return agreeing <= refusing;
+}
+
 uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
 {
     uint32_t count = 0;
@@ -106,7 +119,7 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
     text[0] = 0;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
-        if (peer->refusal[0] == 0) continue;
+        if (!peering_is_refused_by(core, peer)) continue;
         buf_printf(&names, "%s%s", count > 0 ? ", " : "", peer->identity.name);
         const char *reason = strstr(peer->refusal, "): ");
         why = reason != NULL ? reason + 3 : peer->refusal;

@@ -5,10 +5,12 @@
 
 #include <stdbool.h>
 #include <stdint.h>
+#include <string.h>
 
 #include "storage/base/err.h"
 
 struct core;
+struct peer;
 
 /* Saves the identity, on a full disk with the log's reserve. Errors of the disk. */
 enum err peering_save(struct core *core);
@@ -35,7 +37,17 @@ void peering_outdated(struct core *core);
 bool peering_linked(const struct core *core, uint64_t node_id);
 /* Ours to it broke. */
 void peering_lost(struct core *core, uint64_t node_id);
-/* Who refuses this node, or did so, and why, for people; empty: nobody. Returns how many do. */
+/* Whether the text of a refusal (raft/handshake.c) only says that two nodes disagree about the cluster or its members.
+ * Either of them may be the wrong one. Other reasons are about the refused node's own data or version. */
+static inline bool peering_is_disagreement(const char *refusal)
+{
+    return strstr(refusal, "cluster-token") != NULL || strstr(refusal, "node id") != NULL ||
+           strstr(refusal, "for another node") != NULL ||
+           strstr(refusal, "no member that we know") != NULL;
+}
+/* Whether @peer refuses this node through this node's fault. A disagreement with a minority is that minority's. */
+bool peering_is_refused_by(const struct core *core, const struct peer *peer);
+/* Who refuses this node in that sense, or did so, and why, for people; empty: nobody. Returns how many do. */
 uint32_t peering_refusal(const struct core *core, char *text, uint64_t size);
 
 #endif

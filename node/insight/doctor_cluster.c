@@ -154,6 +154,29 @@ static void see_missing(struct core *core, uint32_t place, uint32_t spare)
                is_voter(peer) && spare == 0 ? " If one more voter fails, nothing is served." : "");
 }
 
+/* A member that a working cluster rejects cannot report that itself: nobody talks to it, and without the cluster's
+ * users it rejects kvctl, too. The same goes for a node of another cluster at a member's address. */
+static void see_rejected(struct core *core, uint32_t place)
+{
+    const char *name = core->peers.list[place].identity.name;
+    const char *why = core->outage.members[place].why;
+    const char *reason = strstr(why, "): ");
+    char ours[2 * NAME_SIZE_MAX + 16];
+    char advice[FINDING_TEXT_SIZE];
+    if (reason == NULL || core->peers.list[place].is_connected || !leader_in_reach(core)) return;
+    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity.name, name);
+    const struct doctor_sight sight = {DOCTOR_REFUSED, FINDING_CRITICAL, name, 0,
+                                       finding_refusal_advice(name, reason, advice)};
+    if (strstr(why, ours) != NULL) {
+        doctor_see(core, sight, "It is refused by %s: %s.", core->identity.name, reason + 3);
+    } else if (strstr(reason, "cluster-token") != NULL) {
+        doctor_see(core, sight,
+                   "The node at its address belongs to another cluster, or has another "
+                   "cluster-token, than %s and the leader.",
+                   core->identity.name);
+    }
+}
+
 static void see_no_majority(struct core *core, uint32_t count, uint32_t needed)
 {
     struct buf missing = {0};
@@ -185,9 +208,10 @@ static void look_at_reach(struct core *core)
     }
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
-        is_refused |= peer->refusal[0] != 0;
-        if (!peer_exists(peer) || core->doctor->peers[i].is_heard || peer->refusal[0] != 0)
-            continue;
+        const bool refuses = peering_is_refused_by(core, peer);
+        is_refused |= refuses;
+        if (!peer_exists(peer) || core->doctor->peers[i].is_heard || refuses) continue;
+        see_rejected(core, i);
         see_missing(core, i, count > needed ? count - needed : 0);
     }
     if (is_refused || leader_in_reach(core)) return; /* Who is refused has said so. */

@@ -10,39 +10,23 @@ static const struct consequence {
     const char *cause, *effect;
     bool is_anywhere; /* also of another member, or of the cluster */
 } consequences[] = {
-    {"disk_full", "disk_nearly_full", false},
-    {"disk_full", "disk_slow", false},
-    {"disk_full", "member_lags", false},
-    {"disk_hangs", "disk_slow", false},
-    {"disk_hangs", "member_lags", false},
-    {"disk_hangs", "member_unreachable", false},
-    {"disk_slow", "member_lags", false},
-    {"disk_slow", "frequent_elections", true},
-    {"quarantined", "member_lags", false},
-    {"quarantined", "damaged", false},
-    {"quarantined", "was_damaged", false},
-    {"damaged", "was_damaged", false},
-    {"repairing", "member_lags", false},
-    {"repairing", "member_unreachable", false},
-    {"refused", "member_lags", false},
-    {"refused", "member_unreachable", false},
-    {"member_unreachable", "member_lags", false},
-    {"member_unreachable", "link_down", true},
-    {"member_down", "member_lags", false},
-    {"member_hangs", "member_lags", false},
-    {"member_cut_off", "member_lags", false},
-    {"member_down", "link_down", false},
-    {"disk_hangs", "member_hangs", false},
-    {"disk_hangs", "member_cut_off", false},
-    {"refused", "member_cut_off", false},
-    {"member_flaps", "member_lags", false},
-    {"member_flaps", "frequent_elections", true},
-    {"index_full", "index_nearly_full", false},
-    {"no_majority", "no_leader", true},
-    {"no_majority", "member_unreachable", true},
-    {"no_majority", "link_down", true},
-    {"no_majority", "frequent_elections", true},
-    {"no_leader", "frequent_elections", true},
+    {"disk_full", "disk_nearly_full", false},    {"disk_full", "disk_slow", false},
+    {"disk_full", "member_lags", false},         {"disk_hangs", "disk_slow", false},
+    {"disk_hangs", "member_lags", false},        {"disk_hangs", "member_unreachable", false},
+    {"disk_slow", "member_lags", false},         {"disk_slow", "frequent_elections", true},
+    {"quarantined", "member_lags", false},       {"quarantined", "damaged", false},
+    {"quarantined", "was_damaged", false},       {"damaged", "was_damaged", false},
+    {"repairing", "member_lags", false},         {"repairing", "member_unreachable", false},
+    {"refused", "member_lags", false},           {"refused", "member_unreachable", false},
+    {"refused", "not_examined", false},          {"member_unreachable", "member_lags", false},
+    {"member_unreachable", "link_down", true},   {"member_down", "member_lags", false},
+    {"member_hangs", "member_lags", false},      {"member_cut_off", "member_lags", false},
+    {"member_down", "link_down", false},         {"disk_hangs", "member_hangs", false},
+    {"disk_hangs", "member_cut_off", false},     {"refused", "member_cut_off", false},
+    {"member_flaps", "member_lags", false},      {"member_flaps", "frequent_elections", true},
+    {"index_full", "index_nearly_full", false},  {"no_majority", "no_leader", true},
+    {"no_majority", "member_unreachable", true}, {"no_majority", "link_down", true},
+    {"no_majority", "frequent_elections", true}, {"no_leader", "frequent_elections", true},
 };
 
 const char *finding_severity_name(enum finding_severity severity)
@@ -93,7 +77,8 @@ const char finding_advice_crowded[] =
 const char finding_advice_disk_full[] =
     "Free space on its file system, or make that larger. Do not restart it before: it would wait "
     "for space, and answer nothing. Remove no file of the data directory. `kvctl disk` shows "
-    "garbage, and `kvctl compact` gives it back.";
+    "garbage. The newest log is kept whole, deleted data included, up to the option retention: "
+    "lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
 const char finding_advice_lost[] =
     "Write or delete the keys whose reading fails, or restore a backup (docs/backups.md). Look at "
     "its disk (`dmesg`, `smartctl`).";
@@ -119,6 +104,11 @@ const char *finding_refusal_advice(const char *name, const char *refusal,
                        "directory that it has just made, and start it with their line, mistake "
                        "included. Then correct --cluster on all, and restart one after the other "
                        "(docs/operations.md, \"A new member is refused\").",
+                       name);
+    } else if (strstr(refusal, "no member that we know") != NULL) {
+        (void)snprintf(text, FINDING_TEXT_SIZE,
+                       "If `kvctl member list` shows %s, keep it as it is: the members that refuse "
+                       "it have lost their data or lag behind. Otherwise it was removed: stop it.",
                        name);
     } else if (strstr(refusal, "too old") != NULL) {
         (void)snprintf(text, FINDING_TEXT_SIZE, "Start %s with the program that the others run.",

@@ -147,6 +147,30 @@ class Members(Case):
             self.assertIn(f"`kvctl member address {third.name} {right}`",
                           self.finds(cluster, "address_differs", third.start())["advice"])
 
+    def test_a_member_without_its_data_is_blamed_and_not_those_that_it_refuses(self):
+        with Cluster(**SMALL) as cluster:
+            joiner = cluster.joiner("node4")
+            cluster.member("ADD", joiner.name, f"{joiner.host}:{joiner.peer_port}", "LEARNER")
+            joiner.start().wait_serving()
+            leader = cluster.leader()
+            wiped, other = [node for node in cluster.nodes[:3] if node is not leader]
+            cluster.kvctl("user", "add", "admin", "allkeys", "+@all", stdin="secret\n")
+            login = ("--user", "admin", "--pass", "secret")
+            # First as a member of the initial three, which does not know the joiner; then as a cluster of its own.
+            for options, said in (({}, "is refused by"), ({"cluster": None}, "another cluster")):
+                wiped.kill()
+                shutil.rmtree(wiped.data)
+                wiped.start(options)
+                wait_until("doctor names the cause", lambda text=said: text in self.finds(
+                    cluster, "refused", wiped, *login, nodes=[leader], without=["not_examined"])["what"], 60)
+                findings = self.doctor(cluster, *login, nodes=[leader])["findings"]
+                self.assertEqual([(wiped.name, "critical")],
+                                 [(finding["member"], finding["severity"]) for finding in findings if finding["code"] == "refused"])
+                for node in (leader, other, joiner):
+                    self.assertNotIn("refused", node.status()["health"])
+                rows = json.loads(cluster.kvctl(*login, "-o", "json", "status", nodes=[leader]).stdout)["nodes"]
+                self.assertEqual([(wiped.name, "unknown")], [(row["name"], row["role"]) for row in rows if "rejected" in row])
+
     def test_members_of_the_release_before(self):
         test_upgrade.setUpModule()
         with test_upgrade.cluster_of(test_upgrade.BEFORE, None, **SMALL) as cluster:

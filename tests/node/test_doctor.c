@@ -368,6 +368,7 @@ TEST(doctor, a_disk_fills_and_that_its_member_lags_is_not_told_as_well)
     run_writing(&trio, 0, 10000);
     EXPECT_ALL_FOUND(&trio, "disk_full:c");
     EXPECT_ADVISES(trio.members[0].core, "Do not restart it");
+    EXPECT_ADVISES(trio.members[0].core, "CONFIG SET retention");
     EXPECT_TRUE(strstr(logged(), "disk_nearly_full of c has become disk_full after") != NULL);
     trio.members[2].net.log = fixture_log;
     disk->capacity = UINT64_MAX;
