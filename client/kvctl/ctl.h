@@ -108,6 +108,7 @@ void ctl_help(const char *name); /* of one command; NULL: of all */
 
 /* ctl_txn.c, ctl_watch.c, ctl_lock.c, ctl_cluster.c, ctl_member.c, ctl_shell.c, ctl_backup.c, ctl_restore.c */
 enum ctl_exit ctl_txn(struct ctl *ctl, const struct ctl_args *args);
+void ctl_txn_skip(void); /* Discards the input up to and including the next line "end". */
 enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_lock(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_elect(struct ctl *ctl, const struct ctl_args *args);
@@ -165,9 +166,12 @@ enum ctl_exit ctl_complain(const struct ctl *ctl, enum ctl_exit exit, const char
 /* Nodes wait for a leader, some of them longer than we do: then the reason of a silence is asked for. */
 bool ctl_is_leaderless(const struct ctl *ctl, enum kv_err err);
 enum ctl_exit ctl_failed(const struct ctl *ctl, enum kv_err err); /* what the library says */
+/* Flushes standard output. Gives @exit, or an error instead of CTL_DONE if any write to it has failed. */
+enum ctl_exit ctl_flush(const struct ctl *ctl, enum ctl_exit exit);
 
 /* A value as it is when it is readable text, else with escapes. With @one_line line ends are escaped, too. */
 void ctl_put_text(struct kv_bytes bytes, bool one_line);
+size_t ctl_text_width(struct kv_bytes bytes); /* terminal columns that it takes with @one_line */
 
 /* Words for people, in lines of at most 80 columns and a line end; @column of the first one is taken already, the
  * others begin @indent columns in. */

@@ -373,7 +373,7 @@ static enum job_result list_nodes(struct job *job, const char *wanted)
         uint64_t best_cost = UINT64_MAX;
         for (size_t i = 0; i < cluster.node_count && i < NODES_MAX; i++) {
             const struct kv_node *node = &cluster.nodes[i];
-            if (taken[i] || strcmp(node->role, "down") == 0) continue;
+            if (taken[i] || node->version[0] == 0) continue; /* It did not answer. */
             if (wanted != NULL && !ctl_is_member(&cluster, i, wanted)) continue;
             uint64_t cost = node->lag < UINT32_MAX ? node->lag : UINT32_MAX;
             if (strcmp(node->role, "leader") == 0) cost += UINT64_C(1) << 40;
@@ -472,6 +472,11 @@ static void tell(const struct job *job)
 enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args)
 {
     static struct job job; /* too big for the stack */
+    if (strcmp(args->words[0].data, "-") == 0) {
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "backup save cannot write to the standard output, because it reads "
+                            "the file back to verify it: give a file name, then copy that file");
+    }
     job = (struct job){.ctl = ctl, .path = args->words[0].data, .fd = -1};
     ctl_progress_begin(&job.progress, ctl, "saving");
     ctl_files_here(&job.files);

@@ -6,6 +6,9 @@
 #include <strings.h>
 #include <time.h>
 
+#include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_sync.h"
+
 #define LOOK_MS 20 /* between two looks whether the leadership has moved */
 
 static bool is(const char *a, const char *b)
@@ -21,6 +24,17 @@ bool ctl_is_member(const struct kv_cluster *cluster, size_t at, const char *want
         alike += strcasecmp(cluster->nodes[i].name, wanted) == 0;
     }
     return alike == 1 && strcasecmp(cluster->nodes[at].name, wanted) == 0;
+}
+
+static bool has_answered(const struct kv_node *node)
+{
+    return node->version[0] != 0;
+}
+
+/* It runs, and rejected kvctl's connection or credentials. */
+static bool has_rejected(const struct kv_node *node)
+{
+    return !has_answered(node) && !is(node->role, "down");
 }
 
 static void put_size(struct ctl_table *table, size_t column, uint64_t bytes)
@@ -66,6 +80,7 @@ static void put_status_json(const struct ctl *ctl, const struct kv_cluster *clus
             ctl_json_item(kv_status_warning(ctl->kv, i, at));
         }
         ctl_json_list_end();
+        if (has_rejected(node)) ctl_json_true("rejected");
         ctl_json_end();
     }
     ctl_json_list_end();
@@ -87,8 +102,9 @@ static void put_status_row(struct ctl_table *table, const struct kv_node *node)
                    is(node->health, "ok") ? CTL_GREEN
                    : down                 ? CTL_RED
                                           : CTL_YELLOW,
-                   "%s", node->health);
-    if (down) return;
+                   "%s%s%s", has_rejected(node) ? "running, but rejects kvctl: " : "", node->health,
+                   ctl_access_hint(node->health));
+    if (!has_answered(node)) return;
     ctl_table_cell(table, 3, CTL_PLAIN, "%" PRIu64, node->term);
     ctl_table_cell(table, 4, CTL_PLAIN, "%" PRIu64, node->committed);
     ctl_table_cell(table, 5, CTL_PLAIN, "%" PRIu64, node->applied);
@@ -139,6 +155,13 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
     } else {
         put_status_text(ctl, &cluster, level);
     }
+    size_t answers = 0;
+    size_t rejections = 0;
+    for (size_t i = 0; i < cluster.node_count; i++) {
+        answers += has_answered(&cluster.nodes[i]);
+        rejections += has_rejected(&cluster.nodes[i]);
+    }
+    if (answers == 0 && rejections > 0) return CTL_REFUSED;
     return cluster.leader[0] != 0 ? CTL_DONE : CTL_NO_ANSWER;
 }
 
@@ -154,7 +177,13 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
     if (args->count > 0 && !is(args->words[0].data, "0")) {
         return ctl_complain(ctl, CTL_REFUSED, "not_found", "there is only shard 0");
     }
-    const enum kv_err err = kv_leader(ctl->kv, &name, &client);
+    enum kv_err err = kv_leader(ctl->kv, &name, &client);
+    /* A node names a dead leader until its election timeout. */
+    if (err == KV_OK) {
+        err = ctl_sync_barrier(ctl);
+        if (err != KV_OK && err != KV_ERR_FAILED) return no_leader(ctl);
+        err = kv_leader(ctl->kv, &name, &client);
+    }
     if (err == KV_ERR_NOT_FOUND) return no_leader(ctl);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (ctl->json) {

@@ -22,7 +22,6 @@ struct nodes {
     struct {
         char name[NAME_SIZE];
         char client[ADDRESS_SIZE];
-        bool is_down;
     } list[NODES_MAX];
     size_t count;
 };
@@ -40,7 +39,6 @@ static enum ctl_exit find_nodes(struct ctl *ctl, const struct ctl_args *args, st
         if (wanted != NULL && !ctl_is_member(&cluster, i, wanted)) continue;
         (void)snprintf(nodes->list[nodes->count].name, NAME_SIZE, "%s", node->name);
         (void)snprintf(nodes->list[nodes->count].client, ADDRESS_SIZE, "%s", node->client);
-        nodes->list[nodes->count].is_down = strcmp(node->role, "down") == 0;
         nodes->count++;
     }
     if (nodes->count > 0) return CTL_DONE;
@@ -222,6 +220,7 @@ static void pause_ms(long ms)
 struct compacted {
     uint64_t freed; /* since the node was started */
     uint64_t kept;
+    uint64_t written; /* likewise since its start, as of the last reply */
 };
 
 /* Garbage in files that compaction leaves alone, since peers that lag may ask for their entries. */
@@ -247,6 +246,15 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
     for (;;) {
         const enum ctl_exit exit = ask(ctl, kv, name, "KV.DISK", NULL, &disk);
         if (exit != CTL_DONE) return exit;
+        /* A restart resets the counters, and forgets the request. */
+        if (ctl_field_number(disk, "total_written") < result->written ||
+            ctl_field_number(disk, "bytes_freed") < result->freed) {
+            ctl_progress_end(progress);
+            return ctl_complain(ctl, CTL_NO_ANSWER, "restarted",
+                                "%s restarted before the compaction ended: run compact again",
+                                name);
+        }
+        result->written = ctl_field_number(disk, "total_written");
         result->freed = ctl_field_number(disk, "bytes_freed");
         result->kept = kept_garbage(disk);
         if (ctl_field_number(disk, "forced") == 0) return CTL_DONE;
@@ -281,6 +289,8 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
     enum ctl_exit exit = ask(ctl, kv, name, "KV.DISK", NULL, &reply);
     if (exit == CTL_DONE) {
         before = ctl_field_number(reply, "bytes_freed");
+        result.freed = before;
+        result.written = ctl_field_number(reply, "total_written");
         exit = ask(ctl, kv, name, "KV.COMPACT", NULL, &reply);
     }
     if (exit == CTL_DONE) {
@@ -429,6 +439,11 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
     } else {
         put_check_text(ctl, round);
     }
-    if (strcmp(ctl_field_text(round, "result"), "equal") == 0) return CTL_DONE;
+    if (strcmp(ctl_field_text(round, "result"), "equal") == 0) {
+        if (is_recounted(round)) return CTL_DONE;
+        return ctl_complain(ctl, CTL_NO_ANSWER, "incomplete",
+                            "the state hashes are equal, but not every node recounted its keys: "
+                            "run check again");
+    }
     return strcmp(ctl_field_text(round, "result"), "different") == 0 ? CTL_REFUSED : CTL_NO_ANSWER;
 }

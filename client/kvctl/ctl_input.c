@@ -10,6 +10,7 @@ static struct {
     struct buf text; /* lines that were read and not yet given */
     uint64_t start;  /* of what is left of them */
     bool is_begun;
+    bool has_failed;   /* A read error was reported. */
     const char *wrong; /* with all of it */
     unsigned long count;
 } input;
@@ -32,6 +33,7 @@ static void read_wide(void)
     }
     input.text = (struct buf){0};
     input.wrong = input_decode(buf_slice(&bytes), &input.text, &text);
+    if (ferror(stdin) != 0) input.wrong = "the standard input cannot be read";
     buf_close(&bytes);
 }
 
@@ -43,7 +45,13 @@ static bool read_more(void)
     const ssize_t size = getline(&line, &capacity, stdin);
     input.text.size = 0;
     input.start = 0;
-    if (size <= 0) return false;
+    /* A read error is no end of the input: the lines before it are an incomplete script or transaction. */
+    if (ferror(stdin) != 0 && !input.has_failed) {
+        input.has_failed = true;
+        input.wrong = "the standard input cannot be read";
+        return true;
+    }
+    if (size <= 0 || input.has_failed) return false;
     buf_append(&input.text, line, (uint64_t)size);
     if (!input.is_begun && input_is_wide(buf_slice(&input.text))) read_wide();
     input.is_begun = true;

@@ -175,9 +175,16 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool agai
         (void)signal(SIGTERM, note_signal);
         result = start(&held, args);
         const bool is_done = result != CTL_DONE || attend(&held);
+        const enum kv_err unlocked = kv_unlock(ctl->kv, held.name, &held.lock);
         /* What refused the renewals, such as a right that was taken, refuses this too. */
-        const bool is_refused = kv_unlock(ctl->kv, held.name, &held.lock) == KV_ERR_FAILED;
+        const bool is_refused = unlocked == KV_ERR_FAILED;
         if (result != CTL_DONE) return result;
+        /* The lock was deleted since the last renewal, or expired while this process was suspended. */
+        if (is_done && unlocked == KV_ERR_CONDITION && exit_of(&held) == CTL_DONE) {
+            return ctl_complain(ctl, CTL_REFUSED, "lost",
+                                "the command succeeded, but the lock was no longer held at its "
+                                "end: another holder may have run at the same time");
+        }
         if (is_done) return exit_of(&held);
         (void)ctl_complain(ctl, CTL_REFUSED, "lost", "the lock was lost, the command was ended%s%s",
                            is_refused ? ": " : "", is_refused ? kv_message(ctl->kv) : "");

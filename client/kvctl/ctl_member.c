@@ -8,12 +8,12 @@
 #include <strings.h>
 #include <time.h>
 
+#include "client/kvctl/ctl_sync.h"
 #include "storage/base/input.h"
 
 #define LOOK_MS 200     /* between two looks at the members */
 #define BUSY_MS 5000    /* so long a refusal is not believed that ends by itself */
 #define CHANGE_MS 60000 /* for a change, if nobody says how long it may take */
-#define LIST_MS 2000    /* for the leader's list, which says more than that of a node */
 #define MEMBERS_MAX 80u /* with those that are expected */
 #define SENTENCE_SIZE 512u
 #define CODE_SIZE 32u
@@ -81,7 +81,7 @@ static enum kv_err look(struct ctl *ctl, int64_t timeout_ms, struct members *mem
     return err == KV_OK && !read_members(reply, members) ? KV_ERR_FAILED : err;
 }
 
-/* As the node at hand knows them: without a leader, or when it is of a version that knows nothing else. */
+/* The connected node's own copy, which may be stale. */
 static enum ctl_exit look_here(struct ctl *ctl, struct members *members)
 {
     const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
@@ -112,7 +112,7 @@ static void put_json(const struct members *members, bool is_expected)
 }
 
 /* Who is expected is no member: programs count these. */
-static void put_members_json(const struct members *members)
+static void put_members_json(const struct members *members, bool is_stale)
 {
     ctl_json_begin();
     ctl_json_list_begin("members");
@@ -121,6 +121,7 @@ static void put_members_json(const struct members *members)
     ctl_json_list_begin("expected");
     put_json(members, true);
     ctl_json_list_end();
+    if (is_stale) ctl_json_true("stale");
     ctl_json_end();
     (void)fputc('\n', stdout);
 }
@@ -157,19 +158,23 @@ enum ctl_exit ctl_member_list(struct ctl *ctl, const struct ctl_args *args)
     const char *name = NULL;
     const char *client = NULL;
     (void)args;
-    enum kv_err err = kv_leader(ctl->kv, &name, &client);
-    if (err == KV_OK) {
-        (void)snprintf(leader, sizeof leader, "%s", name);
-        err = look(ctl, ctl->timeout_ms < LIST_MS ? ctl->timeout_ms : LIST_MS, &members);
+    enum kv_err err = look(ctl, ctl->timeout_ms, &members);
+    const bool is_listed = err == KV_OK;
+    /* Release 0.1 has no KV.MEMBER, not every user may run it, and CLIENT PAUSE WRITE blocks it. */
+    if (err == KV_ERR_FAILED || (!is_listed && kv_leader(ctl->kv, &name, &client) == KV_OK)) {
+        err = ctl_sync_barrier(ctl);
     }
-    const enum ctl_exit exit = err == KV_OK ? CTL_DONE : look_here(ctl, &members);
+    const enum ctl_exit exit = is_listed ? CTL_DONE : look_here(ctl, &members);
     if (exit != CTL_DONE) return exit;
     if (ctl->json) {
-        put_members_json(&members);
+        put_members_json(&members, err != KV_OK);
     } else {
+        if (err == KV_OK && kv_leader(ctl->kv, &name, &client) == KV_OK) {
+            (void)snprintf(leader, sizeof leader, "%s", name);
+        }
         put_members_text(ctl, &members, leader);
     }
-    return CTL_DONE;
+    return err == KV_OK ? CTL_DONE : ctl_sync_complain_stale(ctl, err, "member list");
 }
 
 /* ---- changes ----------------------------------------------------------------------------------- */
@@ -183,6 +188,7 @@ struct change {
     bool is_dry;
     bool is_learner; /* it is not to vote */
     bool is_awaited;
+    bool is_removal;  /* the step of a replacement in which the old member is removed */
     int64_t until_ms; /* then nobody waits any longer; INT64_MAX: for ever */
     struct member before;
     char typed_name[64]; /* what name and address point at, without blanks */
@@ -226,13 +232,14 @@ static const struct member *find_new(const struct members *members, const struct
 static const struct member *subject(const struct members *members, const struct change *change)
 {
     const bool comes = is(change->verb, "ADD") || is(change->verb, "REPLACE");
-    return comes ? find_new(members, change) : find_id(members, change->before.id);
+    return comes && !change->is_removal ? find_new(members, change)
+                                        : find_id(members, change->before.id);
 }
 
 static bool is_done(const struct members *members, const struct change *change)
 {
     const struct member *member = subject(members, change);
-    if (is(change->verb, "REMOVE")) return member == NULL;
+    if (is(change->verb, "REMOVE") || change->is_removal) return member == NULL;
     if (member == NULL) return false;
     if (is(change->verb, "ADDRESS")) return is(member->peer, change->address);
     return is(member->role, "voter") || (change->is_learner && is(member->role, "learner"));
@@ -366,6 +373,27 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
     return CTL_DONE;
 }
 
+/* The reply to KV.MEMBER REPLACE precedes the removal. Until that is committed the old member is listed as a voter
+ * under the name, and a script would take it for the new one. */
+static enum ctl_exit await_removal(struct ctl *ctl, const struct change *change, int64_t wait_ms,
+                                   struct members *members)
+{
+    struct change removal = *change;
+    if (!is(change->verb, "REPLACE") || change->before.id[0] == 0) return CTL_DONE;
+    removal.is_removal = true;
+    removal.open = "is still listed with its old id";
+    removal.until_ms = ctl_now_ms() + wait_ms;
+    return await(ctl, &removal, members);
+}
+
+static void await_followers(struct ctl *ctl)
+{
+    struct ctl_sync sync;
+    ctl_sync_open(ctl, &sync);
+    ctl_sync_wait(ctl, &sync);
+    ctl_sync_close(&sync);
+}
+
 /* ---- what is said about it --------------------------------------------------------------------- */
 
 static void put_change_json(const struct change *change)
@@ -453,6 +481,7 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
                          (is(change->verb, "REPLACE") && is(change->before.role, "learner"));
     enum ctl_exit exit = submit(ctl, change);
+    if (exit == CTL_DONE && !change->is_dry) exit = await_removal(ctl, change, wait_ms, &members);
     if (exit != CTL_DONE) return exit;
     if (!ctl->json && change->is_dry) {
         (void)printf("%s can %s; nothing was changed\n%s%s", change->name, change->possible,
@@ -463,6 +492,7 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     }
     if (change->is_awaited) exit = await(ctl, change, &members);
     if (exit != CTL_DONE) return exit;
+    if (!change->is_dry) await_followers(ctl);
     if (ctl->json) {
         put_change_json(change);
     } else if (change->is_awaited) {

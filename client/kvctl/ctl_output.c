@@ -1,12 +1,14 @@
 #include "client/kvctl/ctl.h"
 
 #include <inttypes.h>
+#include <locale.h>
 #include <math.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <time.h>
 #include <unistd.h>
+#include <wchar.h>
 
 #include "client/kvctl/ctl_access.h"
 #include "node/types/score.h"
@@ -102,6 +104,42 @@ void ctl_put_text(struct kv_bytes bytes, bool one_line)
     } else {
         put_escaped(bytes);
     }
+}
+
+/* Of a valid UTF-8 character. The output is UTF-8 whatever the user's locale, so that is not consulted. */
+static size_t character_width(const uint8_t *at, size_t size)
+{
+    static locale_t utf8;
+    if (size == 1) return 1;
+    if (utf8 == (locale_t)0) utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
+    if (utf8 == (locale_t)0) return 1;
+    uint32_t code = at[0] & (0x7fu >> size);
+    for (size_t i = 1; i < size; i++) code = code << 6 | (at[i] & 0x3fu);
+    const locale_t before = uselocale(utf8);
+    const int width = wcwidth((wchar_t)code);
+    (void)uselocale(before);
+    return width >= 0 ? (size_t)width : 1;
+}
+
+size_t ctl_text_width(struct kv_bytes bytes)
+{
+    const bool is_escaped = !is_readable(bytes, true);
+    const uint8_t *at = bytes.data;
+    size_t width = 0;
+    for (size_t left = bytes.size; left > 0;) {
+        const size_t size = utf8_size(at, left);
+        const size_t step = size > 0 ? size : 1;
+        if (is_escaped && (*at == '\\' || *at == '\n' || *at == '\t' || *at == '\r')) {
+            width += 2;
+        } else if (size == 0 || is_control(at, size)) {
+            width += 4 * step;
+        } else {
+            width += character_width(at, size);
+        }
+        at += step;
+        left -= step;
+    }
+    return width;
 }
 
 void ctl_put_wrapped(const char *text, size_t column, size_t indent)
@@ -420,6 +458,14 @@ void ctl_note(const struct ctl *ctl, struct ctl_progress *progress, const char *
     va_end(args);
     ctl_progress_end(progress);
     say(ctl, "{\"note\":", message, "}\n");
+}
+
+enum ctl_exit ctl_flush(const struct ctl *ctl, enum ctl_exit exit)
+{
+    /* stdio drops its buffer when a write fails, so a later fflush() succeeds: only ferror() remembers. */
+    const bool is_written = fflush(stdout) == 0 && ferror(stdout) == 0;
+    if (is_written || exit != CTL_DONE) return exit;
+    return ctl_complain(ctl, CTL_REFUSED, "output", "the output could not be written");
 }
 
 bool ctl_is_leaderless(const struct ctl *ctl, enum kv_err err)

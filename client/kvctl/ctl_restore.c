@@ -43,6 +43,10 @@ static enum ctl_exit source_open(const struct ctl *ctl, struct source *source, c
     struct disk *disk = &source->files.disk;
     source->file = -1;
     backup_init(&source->backup, disk, -1);
+    if (strcmp(path, "-") == 0) {
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "a backup cannot be read from the standard input: give a file name");
+    }
     enum err err = disk->open(disk->context, path, false, &source->file);
     if (err == OK) err = disk->size(disk->context, source->file, &size);
     if (err != OK) {
@@ -173,8 +177,10 @@ static enum ctl_exit run_restore(struct ctl *ctl, struct source *source, struct 
                         message);
 }
 
-static void tell_restored(const struct ctl *ctl, const char *data, const struct restore *restore)
+static void tell_restored(const struct ctl *ctl, const char *data, const struct restore *restore,
+                          uint64_t made_ms)
 {
+    char made[40];
     const struct identity *identity = &restore->identity;
     const uint64_t index = restore->manifest.base_index;
     char id[20];
@@ -189,6 +195,10 @@ static void tell_restored(const struct ctl *ctl, const char *data, const struct 
             const struct identity_member *member = &identity->members[i];
             if (member->id == identity->node_id) (void)printf(" --peer %s ...\n", member->address);
         }
+        time_text(made_ms, made);
+        (void)printf("TTLs resume from the time of the backup, %s: keys that have expired since\n"
+                     "come back with the time to live that they had then (docs/backups.md)\n",
+                     made);
         return;
     }
     ctl_json_begin();
@@ -200,6 +210,7 @@ static void tell_restored(const struct ctl *ctl, const char *data, const struct 
     ctl_json_uint("members", identity->member_count);
     ctl_json_uint("index", index);
     ctl_json_uint("revision", index * 65536 + 65535);
+    ctl_json_uint("ttls_resume_from_ms", made_ms);
     ctl_json_end();
     (void)fputc('\n', stdout);
 }
@@ -230,7 +241,7 @@ enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)
     } else {
         restore = (struct restore){0};
         exit = run_restore(ctl, &source, &target, &config, &restore);
-        if (exit == CTL_DONE) tell_restored(ctl, data, &restore);
+        if (exit == CTL_DONE) tell_restored(ctl, data, &restore, source.backup.header.made_ms);
         restore_close(&restore);
     }
     ctl_files_close(&target);

@@ -33,6 +33,12 @@ static void shell_help(void)
                "Words with spaces stand in quotes; \"\\x00\" is any byte.");
 }
 
+static bool is_txn_section(const char *word)
+{
+    return strcasecmp(word, "if") == 0 || strcasecmp(word, "then") == 0 ||
+           strcasecmp(word, "else") == 0;
+}
+
 /* Runs one line; *@over: it was "exit". */
 static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
 {
@@ -57,6 +63,10 @@ static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
         }
     } else if (strcasecmp(first, "shell") == 0) {
         exit = ctl_complain(ctl, CTL_USAGE, "usage", "this is the shell");
+    } else if (ctl->is_script && count == 1 && is_txn_section(first)) {
+        exit = ctl_complain(ctl, CTL_USAGE, "usage",
+                            "%s without a valid txn line before it: skipped up to end", first);
+        ctl_txn_skip();
     } else if (strcasecmp(first, "select") == 0) {
         exit = ctl_set_database(&before, count == 2 ? words[1].data : "");
     } else if (count > 0) {
@@ -82,7 +92,7 @@ static enum ctl_exit run_plain(struct ctl *ctl)
     const char *wrong = NULL;
     bool over = false;
     ctl->is_script = true;
-    while (!over && (line = ctl_read_line(&wrong)) != NULL) {
+    while (!over && ferror(stdout) == 0 && (line = ctl_read_line(&wrong)) != NULL) {
         const enum ctl_exit exit = wrong == NULL
                                        ? run_line(ctl, line, &over)
                                        : ctl_complain(ctl, CTL_USAGE, "usage", "%s", wrong);

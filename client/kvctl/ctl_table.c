@@ -4,6 +4,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/kvctl/ctl.h"
+
 void ctl_table_head(struct ctl_table *table, const char *const *names, size_t columns)
 {
     table->columns = columns;
@@ -36,11 +38,12 @@ void ctl_table_cell(struct ctl_table *table, size_t column, enum ctl_colour colo
 static void put_cell(const struct ctl_cell *cell, size_t width, bool right, bool last, bool colour)
 {
     static const char *const codes[] = {"", "\033[1m", "\033[32m", "\033[33m", "\033[31m"};
-    const size_t size = strlen(cell->text);
+    const size_t size = ctl_text_width(kv_text(cell->text));
     const int gap = (int)(width > size ? width - size : 0);
     const bool painted = colour && cell->colour != CTL_PLAIN;
-    (void)printf("%*s%s%s%s", right ? gap : 0, "", painted ? codes[cell->colour] : "", cell->text,
-                 painted ? "\033[0m" : "");
+    (void)printf("%*s%s", right ? gap : 0, "", painted ? codes[cell->colour] : "");
+    ctl_put_text(kv_text(cell->text), true);
+    if (painted) (void)fputs("\033[0m", stdout);
     if (!last) (void)printf("%*s", (right ? 0 : gap) + 2, "");
 }
 
@@ -49,7 +52,7 @@ void ctl_table_print(const struct ctl_table *table, bool colour)
     size_t widths[CTL_COLUMNS_MAX] = {0};
     for (size_t row = 0; row < table->rows; row++) {
         for (size_t i = 0; i < table->columns; i++) {
-            const size_t size = strlen(table->cells[row][i].text);
+            const size_t size = ctl_text_width(kv_text(table->cells[row][i].text));
             if (size > widths[i]) widths[i] = size;
         }
     }

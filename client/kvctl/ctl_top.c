@@ -29,6 +29,7 @@ struct top {
     char asked[CTL_TOP_ADDRESS_SIZE];
     size_t failures;   /* in a row */
     char why[512];     /* of the last one */
+    bool is_rejected;  /* The first of them was an error reply or a TLS failure, not silence. */
     struct buf json;   /* the last overview */
     struct kv *leader; /* NULL: not connected */
     char leader_name[CTL_TOP_NAME_SIZE];
@@ -111,7 +112,7 @@ static enum kv_err ask_overview(struct top *top, int64_t patience_ms)
     const enum kv_err err = ask(kv, "KV.OVERVIEW", NULL, &reply);
     if (err != KV_OK || !ctl_top_take_overview(view, reply)) {
         explain(top, err);
-        top->failures++;
+        if (top->failures++ == 0) top->is_rejected = err == KV_ERR_FAILED;
         return err != KV_OK ? err : KV_ERR_FAILED;
     }
     top->failures = 0;
@@ -222,8 +223,8 @@ static void refresh(struct top *top)
                        (int)((ctl_now_ms() - top->answer_ms) / 1000), top->why);
         ctl_top_copy(view->notice, sizeof view->notice, notice);
     } else if (was_stale && strcmp(before, view->node) != 0) {
-        (void)snprintf(notice, sizeof notice, "%s did not answer: now asking %s", before,
-                       view->node);
+        (void)snprintf(notice, sizeof notice, "%s %s: now asking %s", before,
+                       top->is_rejected ? "rejected kvctl" : "did not answer", view->node);
         ctl_top_copy(view->notice, sizeof view->notice, notice);
         top->notice_ms = ctl_now_ms() + NOTICE_MS;
     } else if (was_stale || ctl_now_ms() >= top->notice_ms) {
@@ -265,10 +266,8 @@ static enum ctl_exit print(struct top *top, int64_t interval_ms)
         const struct buf *out = top->ctl->json ? &top->json : &lines;
         (void)fwrite(out->data, 1, out->size, stdout);
         buf_close(&lines);
-        if (fflush(stdout) != 0 || ferror(stdout) != 0) {
-            return ctl_complain(top->ctl, CTL_REFUSED, "output", "the output could not be written");
-        }
-        if (interval_ms == 0) return CTL_DONE;
+        const enum ctl_exit written = ctl_flush(top->ctl, CTL_DONE);
+        if (written != CTL_DONE || interval_ms == 0) return written;
         (void)nanosleep(&pause, NULL);
         const enum ctl_exit exit = ask_any(top);
         if (exit != CTL_DONE) return exit;

@@ -202,6 +202,21 @@ static bool is_blank(const char *line)
     return first == 0 || first == '#' || first == ';';
 }
 
+void ctl_txn_skip(void)
+{
+    static struct kv_bytes words[CTL_WORDS_MAX];
+    static size_t columns[CTL_WORDS_MAX];
+    const char *line = NULL;
+    const char *ignored = NULL;
+    bool is_end = false;
+    while (!is_end && (line = ctl_read_line(&ignored)) != NULL) {
+        char *memory = NULL;
+        is_end = ctl_split(line, words, columns, &memory, &ignored) == 1 &&
+                 strcasecmp(words[0].data, section_names[SECTION_END]) == 0;
+        free(memory);
+    }
+}
+
 static bool read_text(struct txn_text *text)
 {
     const char *line = NULL;
@@ -210,6 +225,8 @@ static bool read_text(struct txn_text *text)
     while (ok && text->section != SECTION_END && (line = ctl_read_line(&unread)) != NULL) {
         ok = unread == NULL ? take_line(text, line) : wrong(text, 1, unread);
     }
+    /* The shell would execute the remaining lines one by one, both branches, without the conditions. */
+    if (!ok && text->ctl->is_script && text->section != SECTION_END) ctl_txn_skip();
     /* In the shell the next command follows. Elsewhere nobody would notice that it was not read. */
     while (ok && text->section == SECTION_END && !text->ctl->in_shell &&
            (line = ctl_read_line(&unread)) != NULL) {
@@ -301,12 +318,16 @@ static enum ctl_exit put_result(const struct ctl *ctl, const struct kv_reply *re
     }
     const bool is_done = reply->items[0].integer == 1;
     const struct kv_reply *replies = &reply->items[1];
+    size_t failed = 0;
+    for (size_t i = 0; i < replies->count; i++) failed += replies->items[i].type == KV_ERROR;
     if (ctl->json) {
         ctl_json_begin();
         ctl_json_bool("succeeded", is_done);
+        if (failed > 0) ctl_json_uint("failed", failed);
         ctl_json_list_begin("replies");
     } else {
-        (void)puts(is_done ? "succeeded" : "a condition does not hold");
+        const char *held = failed == 0 ? "succeeded" : "the conditions hold, but a command failed";
+        (void)puts(is_done ? held : "a condition does not hold");
     }
     for (size_t i = 0; i < replies->count; i++) {
         put_reply(ctl, &replies->items[i]);
@@ -317,7 +338,10 @@ static enum ctl_exit put_result(const struct ctl *ctl, const struct kv_reply *re
         ctl_json_end();
         (void)fputc('\n', stdout);
     }
-    return is_done ? CTL_DONE : CTL_REFUSED;
+    if (failed == 0) return is_done ? CTL_DONE : CTL_REFUSED;
+    return ctl_complain(ctl, CTL_REFUSED, "failed",
+                        "%zu of %zu commands failed; those that succeeded are not rolled back",
+                        failed, replies->count);
 }
 
 enum ctl_exit ctl_txn(struct ctl *ctl, const struct ctl_args *args)

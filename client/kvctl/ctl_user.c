@@ -5,6 +5,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_sync.h"
 #include "storage/base/bytes.h"
 
 /* ---- the list -------------------------------------------------------------------------------- */
@@ -47,7 +48,7 @@ static struct listed read_listed(const struct kv_reply *line)
     return user;
 }
 
-static void put_list_json(const struct kv_reply *lines)
+static void put_list_json(const struct kv_reply *lines, bool is_stale)
 {
     ctl_json_begin();
     ctl_json_list_begin("users");
@@ -63,6 +64,7 @@ static void put_list_json(const struct kv_reply *lines)
         buf_close(&user.rules);
     }
     ctl_json_list_end();
+    if (is_stale) ctl_json_true("stale");
     ctl_json_end();
     (void)fputc('\n', stdout);
 }
@@ -70,19 +72,21 @@ static void put_list_json(const struct kv_reply *lines)
 /* No struct ctl_table: it would cut long rules and long lists. */
 static void put_list_text(const struct kv_reply *lines)
 {
-    int width = 4;
+    size_t width = 4;
     for (size_t i = 0; i < lines->count; i++) {
         struct listed user = read_listed(&lines->items[i]);
-        if ((int)user.name.size > width) width = (int)user.name.size;
+        const size_t own = ctl_text_width(kv_bytes_of(user.name.data, user.name.size));
+        if (own > width) width = own;
         buf_close(&user.rules);
     }
-    (void)printf("%-*s  STATE  PASSWORDS   RULES\n", width, "NAME");
+    (void)printf("%-*s  STATE  PASSWORDS   RULES\n", (int)width, "NAME");
     for (size_t i = 0; i < lines->count; i++) {
         char count[16];
         struct listed user = read_listed(&lines->items[i]);
         (void)snprintf(count, sizeof count, "%u", user.password_count);
-        ctl_put_text(kv_bytes_of(user.name.data, user.name.size), true);
-        (void)printf("%*s  %-5s  %-10s  ", width - (int)user.name.size, "",
+        const struct kv_bytes name = kv_bytes_of(user.name.data, user.name.size);
+        ctl_put_text(name, true);
+        (void)printf("%*s  %-5s  %-10s  ", (int)(width - ctl_text_width(name)), "",
                      user.is_on ? "on" : "off", user.takes_any ? "not needed" : count);
         ctl_put_text(kv_bytes_of(user.rules.data, user.rules.size), true);
         (void)fputc('\n', stdout);
@@ -95,14 +99,15 @@ enum ctl_exit ctl_user_list(struct ctl *ctl, const struct ctl_args *args)
     const struct kv_bytes words[] = {kv_text("ACL"), kv_text("LIST")};
     const struct kv_reply *lines = NULL;
     (void)args;
+    const enum kv_err barrier = ctl_sync_barrier(ctl);
     const enum kv_err err = kv_command(ctl->kv, KV_READ, words, 2, &lines);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (ctl->json) {
-        put_list_json(lines);
+        put_list_json(lines, barrier != KV_OK);
     } else {
         put_list_text(lines);
     }
-    return CTL_DONE;
+    return barrier == KV_OK ? CTL_DONE : ctl_sync_complain_stale(ctl, barrier, "user list");
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -118,7 +123,8 @@ static enum ctl_exit expect_user(struct ctl *ctl, struct kv_bytes name, bool exi
 {
     const struct kv_bytes words[] = {kv_text("ACL"), kv_text("GETUSER"), name};
     const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, words, 3, &reply);
+    enum kv_err err = ctl_sync_barrier(ctl);
+    if (err == KV_OK || err == KV_ERR_FAILED) err = kv_command(ctl->kv, KV_READ, words, 3, &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if ((reply->type != KV_NIL) == exists) return CTL_DONE;
     if (exists) return no_such_user(ctl, name);
@@ -143,6 +149,18 @@ static void put_result(const struct ctl *ctl, struct kv_bytes name, bool is_done
     (void)fputc('\n', stdout);
 }
 
+/* Executes an ACL command, and waits until the members that clients authenticate with have applied it. */
+static enum kv_err change_users(struct ctl *ctl, const struct kv_bytes *words, size_t count,
+                                const struct kv_reply **reply)
+{
+    struct ctl_sync sync;
+    ctl_sync_open(ctl, &sync);
+    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, reply);
+    if (err == KV_OK) ctl_sync_wait(ctl, &sync);
+    ctl_sync_close(&sync);
+    return err;
+}
+
 /* ACL SETUSER with the rule @first, those of @args, and the rule with a password; either may be NULL. */
 static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, const char *first,
                               const char *secret)
@@ -153,7 +171,7 @@ static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, cons
     if (first != NULL) words[count++] = kv_text(first);
     for (size_t i = 1; i < args->count; i++) words[count++] = args->words[i];
     if (secret != NULL) words[count++] = kv_text(secret);
-    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, NULL);
+    const enum kv_err err = change_users(ctl, words, count, NULL);
     /* When the outcome is unknown, this may be the only password that still lets anybody in. */
     if (err == KV_OK || (err == KV_ERR_UNKNOWN && is_generated)) {
         put_result(ctl, args->words[0], err == KV_OK, is_generated ? secret + 1 : NULL);
@@ -232,7 +250,7 @@ enum ctl_exit ctl_user_remove(struct ctl *ctl, const struct ctl_args *args)
 {
     const struct kv_bytes words[] = {kv_text("ACL"), kv_text("DELUSER"), args->words[0]};
     const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, 3, &reply);
+    const enum kv_err err = change_users(ctl, words, 3, &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (reply->integer == 0) return no_such_user(ctl, args->words[0]);
     put_result(ctl, args->words[0], true, NULL);

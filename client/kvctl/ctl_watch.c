@@ -71,7 +71,7 @@ static void show(struct watch *watch, const struct kv_feed_news *news)
             break;
         }
     }
-    watch->is_over = watch->is_over || fflush(stdout) != 0;
+    watch->is_over = watch->is_over || fflush(stdout) != 0 || ferror(stdout) != 0;
 }
 
 /* --from 0, and the first changes are not kept any more: goes on where those begin that are. */

@@ -1,6 +1,7 @@
 /* kvctl - the admin CLI: reads the command line, finds the command in its table and runs it. */
 #include "client/kvctl/ctl_complete.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -61,7 +62,8 @@ static const struct ctl_command commands[] = {
      ctl_scan, false},
     {"txn", NULL, "",
      "conditions and commands from the standard input, carried out at one moment: sections if, "
-     "then, else, and end at last; see docs/transactions.md",
+     "then, else, and end at last; 1 if a condition does not hold or a command fails; see "
+     "docs/transactions.md",
      0, 0, 0, ctl_txn, false},
     {"watch", NULL, "[PREFIX] [--from REV] [--prev] [--limit N]",
      "every change of the keys that begin so, as it happens, or from a revision on; 0: from the "
@@ -77,8 +79,10 @@ static const struct ctl_command commands[] = {
      false},
     {"leader", "transfer", "NAME", "hand the leadership over to a member, and wait for that", 1, 1,
      0, ctl_leader_transfer, false},
-    {"member", "list", "", "the members of the cluster, and what each of them waits for", 0, 0, 0,
-     ctl_member_list, false},
+    {"member", "list", "",
+     "the members of the cluster, and what each of them waits for; without a quorum one node's "
+     "possibly stale copy, and exit code 3",
+     0, 0, 0, ctl_member_list, false},
     {"member", "add", "NAME PEER-ADDRESS [--learner] [--wait] [--dry-run]",
      "expect a node that is started with --join; it votes once it has caught up, --learner: it "
      "does "
@@ -90,8 +94,9 @@ static const struct ctl_command commands[] = {
      "let a member go, and wait for that: it hands over what it does, sets its data aside and ends",
      1, 1, BIT(CTL_DRY_RUN), ctl_member_remove, false},
     {"member", "replace", "NAME [PEER-ADDRESS] [--wait] [--dry-run]",
-     "for a node whose data are lost: expect another one under its name", 1, 2,
-     BIT(CTL_WAIT) | BIT(CTL_DRY_RUN), ctl_member_replace, false},
+     "for a node whose data are lost: remove it, wait for that, and expect another one under its "
+     "name; --wait: until that one votes",
+     1, 2, BIT(CTL_WAIT) | BIT(CTL_DRY_RUN), ctl_member_replace, false},
     {"member", "address", "NAME PEER-ADDRESS [--dry-run]",
      "tell the others where a member has its peer listener now", 2, 2, BIT(CTL_DRY_RUN),
      ctl_member_address, false},
@@ -667,11 +672,18 @@ enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count
     enum ctl_exit exit = read_args(ctl, args, words, count);
     if (exit == CTL_DONE) exit = run_command(ctl, args);
     free(args);
-    /* Output that could not be written was not shown: a full disk must not look like success. */
-    if (fflush(stdout) != 0 && exit == CTL_DONE) {
-        exit = ctl_complain(ctl, CTL_REFUSED, "output", "the output could not be written");
+    return ctl_flush(ctl, exit);
+}
+
+/* A socket must not get the number of a closed standard stream: output would be sent to the server as commands. The
+ * substitute is opened in the wrong direction, so that using it still fails. */
+static bool reserve_standard_streams(void)
+{
+    for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
+        if (fcntl(fd, F_GETFD) >= 0) continue;
+        if (open("/dev/null", fd == STDIN_FILENO ? O_WRONLY : O_RDONLY) != fd) return false;
     }
-    return exit;
+    return true;
 }
 
 static bool wants_colour(void)
@@ -722,7 +734,8 @@ int main(int argc, char **argv)
 {
     struct ctl ctl = {.timeout_ms = 5000, .colour = wants_colour()};
     const size_t count = argc > 1 ? (size_t)argc - 1 : 0;
-    if (answer_questions(argc, argv)) return fflush(stdout) == 0 ? CTL_DONE : CTL_REFUSED;
+    if (!reserve_standard_streams()) return CTL_REFUSED;
+    if (answer_questions(argc, argv)) return (int)ctl_flush(&ctl, CTL_DONE);
     size_t size = 0;
     struct kv_bytes *words = take_words(argv + 1, count, &size);
     if (words == NULL) return CTL_REFUSED;

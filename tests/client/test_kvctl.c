@@ -297,6 +297,9 @@ TEST(kvctl, status_and_members)
     EXPECT_EQ(result.code, 3); /* Nobody leads. */
     EXPECT_TRUE(strstr(result.out, "cluster token, leader none\nNAME ") == result.out);
     EXPECT_TRUE(strstr(result.out, "\033") == NULL); /* No colours: this is no terminal. */
+    fake_say_leader(&fake, "node1", fake.address);
+    fake_step(&fake, FAKE_REPLY, "-NOPERM this user may not run KV.MEMBER\r\n");
+    fake_step(&fake, FAKE_REPLY, ":90\r\n");
     result = RUN(&fake, "member", "list", "-o", "json");
     (void)snprintf(want, sizeof want,
                    "{\"members\":[{\"name\":\"node1\",\"id\":\"0000000000000001\",\"peer\":\"p:1\","
@@ -306,6 +309,7 @@ TEST(kvctl, status_and_members)
                    "\"connected\":false,\"note\":\"\"}],\"expected\":[]}\n",
                    fake.address, gone.address);
     expect(&result, 0, want, "");
+    fake_step(&fake, FAKE_REPLY, "-NOPERM this user may not run KV.MEMBER\r\n");
     result = RUN(&fake, "member", "list");
     EXPECT_TRUE(strstr(result.out, "node2  0000000000000002  learner") != NULL);
     fake_stop(&fake);
@@ -337,7 +341,8 @@ TEST(kvctl, leader)
     fake_step(&fake, FAKE_REPLY, "-ERR no such member\r\n");
     result = RUN(&fake, "leader", "transfer", "node9");
     expect(&result, 1, "", "kvctl: ERR no such member\n");
-    expect_log(&fake, "KV.TRANSFER node2\nKV.TRANSFER node2\nKV.TRANSFER node9\n");
+    expect_log(&fake,
+               "KV.INDEX\nKV.INDEX\nKV.TRANSFER node2\nKV.TRANSFER node2\nKV.TRANSFER node9\n");
     fake_stop(&fake);
 }
 
@@ -348,6 +353,52 @@ static void say_two(struct fake *fake, const struct fake *other)
                    "*2\r\n*6\r\n+node1\r\n+0000000000000001\r\n+p:1\r\n+%s\r\n+voter\r\n:1\r\n"
                    "*6\r\n+node2\r\n+0000000000000002\r\n+p:2\r\n+%s\r\n+voter\r\n:1\r\n",
                    fake->address, other->address);
+}
+
+#define MEMBER(name, id, connected)                                                                \
+    "*6\r\n+" name "\r\n+" id "\r\n+p:1\r\n+%s\r\n+voter\r\n:" connected "\r\n"
+
+TEST(kvctl, status_takes_the_members_from_the_leader)
+{
+    struct fake fake = {0};
+    struct fake other = {0};
+    fake_start(&fake);
+    fake_start(&other);
+    say_two(&fake, &other);
+    (void)snprintf(other.members, sizeof other.members,
+                   "*2\r\n" MEMBER("node1", "9", "1") MEMBER("node2", "0000000000000002", "1"),
+                   fake.address, other.address);
+    for (int i = 0; i < 2; i++) {
+        fake_step(&fake, FAKE_REPLY, STATUS("follower", "3", "90", "90"));
+        fake_step(&other, FAKE_REPLY, STATUS("leader", "3", "90", "90"));
+    }
+    const struct result result = RUN(&fake, "-o", "json", "status");
+    EXPECT_EQ(result.code, 0);
+    EXPECT_TRUE(strstr(result.out, "\"name\":\"node1\",\"id\":\"9\"") != NULL);
+    fake_stop(&other);
+    fake_stop(&fake);
+}
+
+/* A node of release 0.2 reports the refusal as its own fault. */
+TEST(kvctl, doctor_blames_the_minority_that_refuses_a_working_member)
+{
+    struct fake fake = {0};
+    fake_start(&fake);
+    (void)snprintf(fake.members, sizeof fake.members,
+                   "*3\r\n" MEMBER("a", "1", "1") MEMBER("b", "2", "1") MEMBER("c", "3", "0"),
+                   fake.address, "", "");
+    for (int i = 0; i < 2; i++) { /* It asks again after a slow answer. */
+        fake_step(&fake, FAKE_REPLY,
+                  "%4\r\n+name\r\n+a\r\n+role\r\n+leader\r\n+leader\r\n+a\r\n"
+                  "+health\r\n+refused by c: it is no member that we know\r\n");
+        fake_step(&fake, FAKE_REPLY,
+                  "%1\r\n+findings\r\n*1\r\n%3\r\n+code\r\n+refused\r\n+member\r\n+a\r\n"
+                  "+severity\r\n+critical\r\n");
+    }
+    const struct result result = RUN(&fake, "doctor");
+    EXPECT_TRUE(strstr(result.out, "CRITICAL c: refused") != NULL);
+    EXPECT_TRUE(strstr(result.out, "CRITICAL a") == NULL);
+    fake_stop(&fake);
 }
 
 #define DISK(forced, freed)                                                                        \
@@ -417,6 +468,14 @@ TEST(kvctl, compact_waits_and_says_what_came_back)
     fake_step(&fake, FAKE_REPLY, "-ERR no\r\n");
     result = RUN(&fake, "compact", "node1");
     expect(&result, 1, "", "kvctl: node1: ERR no\n");
+    /* A node that restarts forgets the request, and counts from zero. */
+    fake_step(&fake, FAKE_REPLY, STATUS("follower", "3", "90", "90"));
+    fake_step(&fake, FAKE_REPLY, DISK("0", "1000"));
+    fake_step(&fake, FAKE_REPLY, "+OK\r\n");
+    fake_step(&fake, FAKE_REPLY, DISK("0", "0"));
+    result = RUN(&fake, "compact", "node1");
+    expect(&result, 3, "",
+           "kvctl: node1 restarted before the compaction ended: run compact again\n");
     /* Where nothing came back it says why. */
     fake_step(&fake, FAKE_REPLY, STATUS("follower", "3", "90", "90"));
     fake_step(&fake, FAKE_REPLY, DISK("0", "1000"));
@@ -481,6 +540,15 @@ TEST(kvctl, check_waits_and_fails_when_nodes_differ)
     result = RUN(&fake, "check");
     EXPECT_EQ(result.code, 3);
     EXPECT_TRUE(strstr(result.err, "the leader changed") != NULL);
+    for (int i = 0; i < 5; i++) {
+        fake_step(&fake, FAKE_REPLY,
+                  CHECK_ROUND("8", "equal",
+                              CHECK_NODE("node1", "equal", "aa", "right")
+                                  CHECK_NODE("node2", "equal", "aa", "none")));
+    }
+    result = RUN(&fake, "check");
+    EXPECT_EQ(result.code, 3);
+    EXPECT_TRUE(strstr(result.err, "not every node recounted") != NULL);
     fake_stop(&fake);
 }
 

@@ -24,6 +24,11 @@ TEST(kvctl, members_are_told_as_the_leader_knows_them)
     EXPECT_TRUE(strstr(result.out, "c     3   expected") != NULL);
     EXPECT_TRUE(strstr(result.out, "\nc: start it\n") != NULL);
     expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER LIST\n");
+    /* Two wide characters take four columns, as the heading does. */
+    fake_step(&fake, FAKE_REPLY, "*1\r\n" ROW("\xe5\xb1\xb1\xe7\x94\xb0", "1", "voter", ""));
+    result = RUN(&fake, "member", "list");
+    EXPECT_TRUE(strstr(result.out, "NAME  ID  ROLE") == result.out);
+    EXPECT_TRUE(strstr(result.out, "\xe7\x94\xb0  1   voter") != NULL);
     fake_stop(&fake);
 }
 
@@ -145,6 +150,20 @@ TEST(kvctl, who_adds_a_node_is_told_how_to_start_it)
            "{\"ok\":true,\"dry_run\":false,\"code\":\"ok\",\"message\":\"b is expected\"}\n", "");
     expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER REPLACE b\nKV.MEMBER LIST\nKV.MEMBER LIST\n"
                       "KV.MEMBER LIST\n");
+    fake_stop(&fake);
+}
+
+TEST(kvctl, a_replacement_waits_for_the_removal_of_the_old_member)
+{
+    struct fake fake = {0};
+    fake_start(&fake);
+    fake_step(&fake, FAKE_REPLY, TWO);
+    fake_step(&fake, FAKE_REPLY, ANSWER("ok", "b is expected"));
+    for (int i = 0; i < 20; i++) fake_step(&fake, FAKE_REPLY, TWO);
+    const struct result result = RUN(&fake, "--timeout", "1000", "member", "replace", "b");
+    EXPECT_EQ(result.code, 4);
+    EXPECT_TEXT(result.out, "");
+    EXPECT_TRUE(strstr(result.err, "b is still listed with its old id") != NULL);
     fake_stop(&fake);
 }
 

@@ -317,8 +317,8 @@ class Kvctl(unittest.TestCase):
     def test_transactions(self):
         text = "# comment\n\nif\n  absent k\nTHEN\n  set k 'hello world'\n  mget k none\n  incr k\nelse\n  get k\nend\n\n# comment\n"
         with Cluster() as cluster:
-            done = self.ctl(cluster, "txn", stdin=text).stdout.splitlines()
-            self.assertEqual(["succeeded", "OK", "hello world (nil)"], done[:3])
+            done = self.ctl(cluster, "txn", stdin=text, code=REFUSED).stdout.splitlines()
+            self.assertEqual(["the conditions hold, but a command failed", "OK", "hello world (nil)"], done[:3])
             self.assertIn("not an integer", done[3])
             done = self.ctl(cluster, "txn", stdin=text, code=REFUSED).stdout.splitlines()
             self.assertEqual(["a condition does not hold", "hello world"], done)
