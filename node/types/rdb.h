@@ -1,7 +1,8 @@
 /* rdb.h - values as Redis and Valkey serialize them: in the payloads of DUMP and RESTORE, and in RDB files.
  *
  *   payload   u8 code of the encoding, body, u16 version, u64 CRC-64 of all before
- *   file      "REDIS0011" or "VALKEY080"; notes and keys (u8 code, key, body); 0xFF, u64 CRC-64 of all before
+ *   file      "REDIS0011" or "VALKEY080"; notes and keys (u8 code, key, body); 0xFF, u64 CRC-64 of all before;
+ *             if it came by diskless replication, possibly the EOF mark of 40 hexadecimal digits
  *
  * Every encoding of the six types is read; streams are in rdb_stream.h. The oldest that can hold a value is written,
  * since a server takes only versions up to its own. Nothing here allocates but in the caller's bufs, so a task may end
@@ -87,6 +88,7 @@ const char *rdb_foreign_name(const struct rdb_reader *reader); /* "an array" */
 struct rdb_file {
     struct reader in;
     const char *wrong; /* Why it cannot be read on; NULL: it can. */
+    bool is_aof;       /* The reason is that it is an append-only file, or a part of one. */
     uint16_t version;
     uint64_t database;       /* of the last key */
     uint64_t function_count; /* libraries that were passed */
@@ -100,9 +102,12 @@ struct rdb_entry {
     struct rdb_value value;
 };
 
+#define RDB_FILE_HEAD_SIZE 512u /* rdb_file_begin() looks at no more. */
+
 /* Keeps @bytes. */
 void rdb_file_begin(struct rdb_file *file, struct slice bytes);
-/* False at the end, or see file.wrong. Of a value only the extent is verified. */
+/* False at the end, where file.in stands behind the checksum, or see file.wrong. Of a value only the extent is
+ * verified. */
 bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry);
 
 #endif

@@ -3,7 +3,8 @@
 
 #define HEAD_SIZE 9u
 #define VERSION_CHECKSUM 5u /* the first that has one */
-#define DEPTH_MAX 3u        /* of the parentheses of a layout */
+#define EOF_MARK_SIZE 40u
+#define DEPTH_MAX 3u /* of the parentheses of a layout */
 
 /* What may stand in the place of a value's code. */
 enum note {
@@ -112,12 +113,80 @@ static uint16_t version_of(struct slice head, const char *magic)
     return (uint16_t)version;
 }
 
+static bool has_at(struct slice bytes, uint64_t offset, const char *text)
+{
+    const uint64_t size = strlen(text);
+    return bytes.size >= offset + size && memcmp(bytes.data + offset, text, size) == 0;
+}
+
+/* An append-only file has commands in RESP, and annotations with times. */
+static bool has_commands(struct slice bytes)
+{
+    if (has_at(bytes, 0, "#TS:")) return true;
+    return bytes.size >= 2 && bytes.data[0] == '*' && bytes.data[1] >= '0' && bytes.data[1] <= '9';
+}
+
+static void refuse_aof(struct rdb_file *file, const char *wrong)
+{
+    file->wrong = wrong;
+    file->is_aof = true;
+}
+
+#define COMPRESSED(tool, how)                                                                      \
+    "it is compressed with " tool "; pipe it through " how " into kvctl import -"
+
+/* Names what it is instead of an RDB file. */
+static void refuse_head(struct rdb_file *file, struct slice bytes)
+{
+    static const struct {
+        uint64_t offset;
+        const char *magic, *wrong;
+    } formats[] = {
+        {0, "\x1f\x8b", COMPRESSED("gzip", "gzip -dc")},
+        {0, "\x28\xb5\x2f\xfd", COMPRESSED("zstd", "zstd -dc")},
+        {0, "\3757zXZ", COMPRESSED("xz", "xz -dc")},
+        {0, "BZh", COMPRESSED("bzip2", "bzip2 -dc")},
+        {0, "\x04\x22\x4d\x18", COMPRESSED("lz4", "lz4 -dc")},
+        {0, "PK\x03\x04", "it is a zip archive; extract the RDB file from it"},
+        {257, "ustar", "it is a tar archive; extract the RDB file from it"},
+    };
+    file->wrong = "it does not begin as an RDB file does";
+    for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
+        if (has_at(bytes, formats[i].offset, formats[i].magic)) file->wrong = formats[i].wrong;
+    }
+    if (has_commands(bytes)) refuse_aof(file, "it is an append-only file");
+    if (has_at(bytes, 0, "file ")) refuse_aof(file, "it is the manifest of an append-only file");
+}
+
 void rdb_file_begin(struct rdb_file *file, struct slice bytes)
 {
     *file = (struct rdb_file){.in = reader_of(bytes)};
     const struct slice head = reader_bytes(&file->in, HEAD_SIZE);
     file->version = version_of(head, "REDIS") | version_of(head, "VALKEY");
-    if (file->version == 0) file->wrong = "it does not begin as an RDB file does";
+    if (file->version == 0) refuse_head(file, bytes);
+}
+
+/* Redis 7 sets aof-base, Redis 4 to 6 aof-preamble. The value is the text or the number 0 in an RDB file. */
+static void take_property(struct rdb_file *file, const struct rdb_room *room)
+{
+    const struct rdb_string name = rdb_string_take(&file->in);
+    const struct rdb_string value = rdb_string_take(&file->in);
+    rdb_work(room, name.bytes.size + value.bytes.size);
+    const char one = value.first == RDB_STRING_INT ? 1 : '1';
+    if (file->in.bad || !slice_equal(value.bytes, slice_of(&one, 1))) return;
+    if (slice_equal_fold(name.bytes, "aof-base") || slice_equal_fold(name.bytes, "aof-preamble"))
+        refuse_aof(file, "it is the base or the RDB preamble of an append-only file");
+}
+
+static void check_trailer(struct rdb_file *file)
+{
+    const struct slice rest = slice_of(file->in.at, (uint64_t)(file->in.end - file->in.at));
+    bool is_mark = rest.size == EOF_MARK_SIZE;
+    for (uint64_t i = 0; is_mark && i < rest.size; i++)
+        is_mark = rest.data[i] != 0 && strchr("0123456789abcdef", rest.data[i]) != NULL;
+    if (rest.size == 0 || is_mark) return;
+    file->wrong = "unknown data follows its end; make a new copy of the file";
+    if (has_commands(rest)) refuse_aof(file, "it is an append-only file with an RDB preamble");
 }
 
 /* 0 and what is below are in the past, too. */
@@ -138,7 +207,7 @@ static bool take_note(struct rdb_file *file, uint8_t code, const struct rdb_room
     case NOTE_MODULE: pass(in, "lm", room); break;
     case NOTE_IDLE: pass(in, "l", room); break;
     case NOTE_FREQUENCY: pass(in, "1", room); break;
-    case NOTE_PROPERTY: pass(in, "ss", room); break;
+    case NOTE_PROPERTY: take_property(file, room); break;
     case NOTE_SIZES: pass(in, "ll", room); break;
     case NOTE_EXPIRY_MS: entry->expiry_ms = expiry_of((int64_t)reader_u64(in)); break;
     case NOTE_EXPIRY_S: entry->expiry_ms = expiry_of((int64_t)reader_u32(in) * 1000); break;
@@ -171,11 +240,13 @@ bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rd
     do {
         entry->value.code = reader_u8(&file->in);
     } while (!file->in.bad && take_note(file, entry->value.code, room, entry));
+    if (file->is_aof) return false;
     if (entry->value.code != NOTE_END) {
         take_key(file, room, entry);
     } else if (file->version >= VERSION_CHECKSUM) {
         file->checksum = reader_u64(&file->in);
     }
     if (file->in.bad) file->wrong = "it is cut short or damaged";
+    if (file->wrong == NULL && entry->value.code == NOTE_END) check_trailer(file);
     return file->wrong == NULL && entry->value.code != NOTE_END;
 }

@@ -118,6 +118,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct rdb_entry entry;
     rdb_file_begin(&file, slice_of(data, size));
     while (rdb_file_next(&file, &room, &entry)) check_value(&entry.value, &room, true);
+    if (file.is_aof) CHECK(file.wrong != NULL);
+    /* Only the EOF mark of replication may follow. */
+    if (file.wrong == NULL && file.in.at != file.in.end) CHECK(file.in.end - file.in.at == 40);
     if (size > 0) {
         const struct rdb_value value = {.code = data[0] & 0x7F,
                                         .version = data[0] < 0x80 ? 6 : RDB_VERSION_VALKEY,

@@ -162,3 +162,54 @@ TEST(rdb, a_stream_that_contradicts_itself_is_refused)
     EXPECT_TEXT(fixture_say(&fixture, "GET k"), "$1\r\nv\r\n");
     fixture_close(&fixture);
 }
+
+/* ---- files ----------------------------------------------------------------------------------------------- */
+
+#define BYTES(text) slice_of(text, sizeof(text) - 1)
+#define FILE_HEAD "REDIS0011"
+#define FILE_REST "\0\1k\1v\377\0\0\0\0\0\0\0\0"
+#define EOF_MARK "00112233445566778899aabbccddeeff00112233"
+
+TEST(rdb, a_file_is_told_from_an_append_only_file_and_from_other_formats)
+{
+    const struct {
+        struct slice bytes;
+        const char *wrong; /* a part of it */
+        bool is_aof;
+    } rows[] = {
+        {BYTES(FILE_HEAD FILE_REST), NULL, false},
+        {BYTES(FILE_HEAD FILE_REST EOF_MARK), NULL, false},
+        {BYTES(FILE_HEAD "\372\10aof-base\300\0" FILE_REST), NULL, false},
+        {BYTES(FILE_HEAD "\372\4bits\300\1" FILE_REST), NULL, false},
+        {BYTES(FILE_HEAD "\372\10aof-base\300\1" FILE_REST), "base", true},
+        {BYTES(FILE_HEAD "\372\14aof-preamble\0011" FILE_REST), "preamble", true},
+        {BYTES(FILE_HEAD "\372\10aof-base"), "cut short", false},
+        {BYTES(FILE_HEAD FILE_REST "*1\r\n"), "preamble", true},
+        {BYTES(FILE_HEAD FILE_REST "#TS:1\r\n"), "preamble", true},
+        {BYTES(FILE_HEAD FILE_REST "\n"), "follows", false},
+        {BYTES(FILE_HEAD FILE_REST EOF_MARK "0"), "follows", false},
+        {BYTES(FILE_HEAD FILE_REST "\0"
+                                   "0112233445566778899aabbccddeeff00112233"),
+         "follows", false},
+        {BYTES("*2\r\n$6\r\nSELECT\r\n"), "append-only", true},
+        {BYTES("file a.1.base.rdb seq 1 type b\n"), "manifest", true},
+        {BYTES("\x28\xb5\x2f\xfd"), "zstd", false},
+        {BYTES("\x04\x22\x4d\x18"), "lz4", false},
+        {BYTES("*"), "does not begin", false},
+    };
+    for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
+        struct rdb_file file;
+        struct rdb_entry entry;
+        uint64_t count = 0;
+        rdb_file_begin(&file, rows[i].bytes);
+        while (rdb_file_next(&file, &(struct rdb_room){0}, &entry)) count++;
+        EXPECT_EQ(file.is_aof, rows[i].is_aof);
+        if (rows[i].wrong == NULL) {
+            assert_null(file.wrong);
+            EXPECT_EQ(count, 1);
+        } else {
+            assert_non_null(file.wrong);
+            assert_non_null(strstr(file.wrong, rows[i].wrong));
+        }
+    }
+}
