@@ -230,6 +230,7 @@ static enum ctl_exit report(const struct ctl_import *import)
         ctl_json_uint("copied", import->copied_count);
         ctl_json_uint("bytes", import->copied_size);
         for (size_t i = 0; i < count; i++) ctl_json_uint(rows[i].name, rows[i].count);
+        ctl_json_uint("verified", import->verified_count);
         ctl_json_bool("resumed", import->is_resumed);
         ctl_json_end();
     } else {

@@ -12,7 +12,7 @@
 #define KV_KVCTL_CTL_IMPORT_H
 
 #include "client/kvctl/ctl_data.h"
-#include "node/types/rdb.h"
+#include "node/types/rdb_stream.h"
 #include "storage/base/limits.h"
 
 #define CTL_IMPORT_PREFIX "kvctl-import:"
@@ -40,6 +40,7 @@ struct ctl_import {
     bool is_resumed;
     bool ends_at_signal; /* A signal is no interruption. */
     uint64_t copied_count, copied_size, same_count, deleted_count, expired_count;
+    uint64_t verified_count; /* keys that the last verification pass found equal */
     struct ctl_progress progress;
 
     struct ctl_bookmark bookmark;
@@ -92,22 +93,31 @@ bool ctl_import_use(struct ctl_import *import, uint64_t target);
 bool ctl_import_enter(struct ctl_import *import, uint64_t target);
 /* Whether @err, of a call with import.place, is KV_OK. Else the import fails. */
 bool ctl_import_check(struct ctl_import *import, enum kv_err err);
-/* A write whose second word is its key. */
+/* A write whose key follows the name of the command. */
 void ctl_import_queue(struct ctl_import *import, const struct kv_bytes *args, size_t count);
+/* The same for one that makes too many changes for KV.ONCE. A change of leader may make it fail. */
+void ctl_import_queue_long(struct ctl_import *import, const struct kv_bytes *args, size_t count);
 void ctl_import_delete(struct ctl_import *import, struct kv_bytes key);
 bool ctl_import_flush(struct ctl_import *import); /* false: the import has failed */
 /* Runs one command behind those. The reply is a nil when that fails. */
 const struct kv_reply *ctl_import_call(struct ctl_import *import, unsigned flags,
                                        const struct kv_bytes *args, size_t count);
 
-/* ---- ctl_import_key.c: one key --------------------------------------------------------------- */
+/* ---- ctl_import_key.c, ctl_import_stream.c: one key ------------------------------------------ */
 
 /* Why the cluster cannot have a key of this name; NULL: it can. */
 const char *ctl_import_unfit(uint64_t target, struct slice key);
-/* Of content and expiry, whatever the encoding; 0: it cannot be read. */
-uint64_t ctl_import_digest(struct ctl_import *import, const struct rdb_entry *entry);
-/* Writes the key, unless @held is its digest. Gives why that cannot be, or NULL. The key is not in import.room. */
-const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry, uint64_t held);
+/* Writes the key, which is not in import.room. Gives why that cannot be, or NULL. */
+const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry);
+struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE]);
+/* As rdb_stream_read(), and reports the work to the room. */
+bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);
+/* Queues a RESTORE of the code and body in import.bufs[2], which have @count elements. */
+void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count);
+/* Builds the valid stream @value as import.partial. @item_count counts the groups, consumers and pending entries in
+ * the bytes of its @groups. */
+void ctl_import_stream(struct ctl_import *import, const struct rdb_value *value,
+                       struct slice groups, uint64_t item_count);
 
 /* ---- ctl_import_file.c, ctl_live.c: the sources ---------------------------------------------- */
 

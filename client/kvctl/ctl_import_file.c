@@ -1,14 +1,23 @@
-/* kvctl import of an RDB file. It is mapped, and verified to its end before anything is written. */
+/* kvctl import of an RDB file. It is mapped, and verified to its end before anything is written. What comes through
+ * a pipe is stored in a temporary file first. */
 #include "client/kvctl/ctl_import.h"
 
+#include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
+#include <limits.h>
+#include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #define RESIDENT_SIZE (8u * MIB) /* read before the pages are given back */
+#define CHUNK_SIZE (64u * KIB)
+#define POLL_MS 100
 
 struct source {
     struct ctl_import *import;
@@ -31,23 +40,149 @@ static void note_read(void *context, uint64_t size)
     ctl_progress_show(&source->import->progress, source->read_size / 2, source->size);
 }
 
-/* Gives what is wrong, or NULL. */
-static const char *map(struct source *source)
+/* ---- what is refused ------------------------------------------------------------------------- */
+
+static void refuse_aof(struct source *source, const char *what)
+{
+    ctl_import_fail(source->import, CTL_REFUSED, "file",
+                    "%s: %s; kvctl does not replay append-only files, so nothing was imported. "
+                    "Import the running server with redis://HOST:PORT, or the dump.rdb that SAVE "
+                    "writes. If the server is gone, start redis-server --appendonly yes on a copy "
+                    "of its directory first",
+                    source->path, what);
+}
+
+static void refuse_content(struct source *source, const struct rdb_file *file, uint64_t sound_size)
+{
+    if (file->is_aof) refuse_aof(source, file->wrong);
+    ctl_import_fail(source->import, CTL_REFUSED, "file",
+                    "%s: %s (read up to byte %" PRIu64 "); nothing was imported", source->path,
+                    file->wrong, sound_size);
+}
+
+static void refuse_path(struct source *source, const char *wrong)
+{
+    ctl_import_fail(source->import, CTL_USAGE, "file",
+                    "%s: %s; give an RDB file, or redis://HOST:PORT", source->path, wrong);
+}
+
+/* The content does not always show it: an incremental file may be empty, and a replica may use the RDB file of a full
+ * synchronization as its base. */
+static const char *aof_part_of(const char *path)
+{
+    if (fnmatch("*.[0-9]*.base.rdb", basename(path), 0) == 0 ||
+        fnmatch("*.[0-9]*.base.aof", basename(path), 0) == 0) {
+        return "it is the base of an append-only file, and lacks the later writes";
+    }
+    if (fnmatch("*.[0-9]*.incr.aof", basename(path), 0) == 0)
+        return "it is an incremental part of an append-only file";
+    if (fnmatch("*.manifest", basename(path), 0) == 0)
+        return "it is the manifest of an append-only file";
+    return NULL;
+}
+
+static void refuse_directory(struct source *source)
+{
+    DIR *directory = opendir(source->path);
+    for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
+        const char *name = entry->d_name;
+        if (aof_part_of(name) != NULL || fnmatch("*.aof", name, 0) == 0 ||
+            strcmp(name, "appendonlydir") == 0) {
+            refuse_aof(source, "it is a directory with an append-only file");
+        }
+    }
+    if (directory != NULL) (void)closedir(directory);
+    refuse_path(source, "it is a directory");
+}
+
+/* ---- opening --------------------------------------------------------------------------------- */
+
+static void map(struct source *source, int fd)
+{
+    source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
+    if (source->bytes != MAP_FAILED) return;
+    source->bytes = NULL;
+    refuse_path(source, source->size == 0 ? "it is empty" : strerror(errno));
+}
+
+/* Fills @chunk, but for the end of the input, and returns how much of it. A signal ends the wait. */
+static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SIZE])
+{
+    uint64_t size = 0;
+    while (size < CHUNK_SIZE && ctl_import_goes_on(source->import)) {
+        /* read() would report the end of a named pipe that no writer has opened yet. */
+        if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, POLL_MS) <= 0) continue;
+        const ssize_t count = read(fd, chunk + size, CHUNK_SIZE - size);
+        if (count == 0) break;
+        if (count > 0) size += (uint64_t)count;
+        if (count < 0 && errno != EAGAIN && errno != EINTR) refuse_path(source, strerror(errno));
+    }
+    return size;
+}
+
+/* False: writing failed, see errno. */
+static bool spool(struct source *source, int fd, FILE *out)
+{
+    uint8_t chunk[CHUNK_SIZE];
+    struct rdb_file file;
+    STATIC_CHECK(CHUNK_SIZE >= RDB_FILE_HEAD_SIZE, "the first chunk shows what it is");
+    for (uint64_t size; (size = read_chunk(source, fd, chunk)) > 0; source->size += size) {
+        if (source->size == 0) {
+            rdb_file_begin(&file, slice_of(chunk, size));
+            if (file.wrong != NULL) refuse_content(source, &file, 0);
+        }
+        if (fwrite(chunk, 1, size, out) != size) return false;
+    }
+    return fflush(out) == 0;
+}
+
+static void map_pipe(struct source *source, int fd)
+{
+    char path[PATH_MAX];
+    const char *directory = getenv("TMPDIR");
+    if (directory == NULL || directory[0] == 0) directory = "/tmp";
+    (void)snprintf(path, sizeof path, "%s/kvctl-import-XXXXXX", directory);
+    const int temporary = mkostemp(path, O_CLOEXEC);
+    FILE *out = temporary >= 0 && unlink(path) == 0 ? fdopen(temporary, "w") : NULL;
+    if (out == NULL || !spool(source, fd, out)) {
+        ctl_import_fail(source->import, CTL_REFUSED, "file",
+                        "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
+                        "space for the whole file",
+                        source->path, directory, strerror(errno));
+    }
+    if (source->import->exit == CTL_DONE) map(source, temporary);
+    if (out != NULL) {
+        (void)fclose(out); /* It was flushed, and the mapping keeps the file. */
+    } else if (temporary >= 0) {
+        (void)close(temporary);
+    }
+}
+
+/* Sets source.bytes, or the import fails. */
+static void open_source(struct source *source, const char *path)
 {
     struct stat status;
-    const char *wrong = NULL;
-    const int fd = open(source->path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    if (fd < 0) return strerror(errno);
-    if (fstat(fd, &status) != 0 || !S_ISREG(status.st_mode) || status.st_size == 0) {
-        wrong = "it is empty, or no regular file";
-    } else {
+    const bool is_stdin = strcmp(path, "-") == 0;
+    const int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
+    source->path = is_stdin ? "standard input" : path;
+    if (fd < 0 || fstat(fd, &status) != 0) {
+        refuse_path(source, strerror(errno));
+    } else if (S_ISDIR(status.st_mode)) {
+        refuse_directory(source);
+    } else if (aof_part_of(path) != NULL) {
+        refuse_aof(source, aof_part_of(path));
+    } else if (S_ISREG(status.st_mode)) {
         source->size = (uint64_t)status.st_size;
-        source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
-        if (source->bytes == MAP_FAILED) wrong = strerror(errno);
+        map(source, fd);
+    } else if (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)) {
+        map_pipe(source, fd);
+    } else {
+        refuse_path(source, "it is neither a regular file nor a pipe");
     }
-    (void)close(fd);
-    return wrong;
+    if (fd >= 0 && !is_stdin) (void)close(fd);
 }
+
+/* ---- importing ------------------------------------------------------------------------------- */
 
 static uint64_t offset_of(const struct source *source, const struct rdb_file *file)
 {
@@ -68,20 +203,21 @@ static uint64_t verify(struct source *source)
         note_read(source, entry.key.size);
         sound_size = offset_of(source, &file);
     }
-    if (file.wrong == NULL && file.in.at != file.in.end) {
-        file.wrong = "more follows its end, as in an append-only file; let Redis load and SAVE it";
-    }
     if (file.wrong == NULL) {
-        sum = rdb_checksum(slice_of(source->bytes, source->size - sizeof sum), &source->room);
+        const uint64_t size = offset_of(source, &file) - sizeof sum;
+        sum = rdb_checksum(slice_of(source->bytes, size), &source->room);
         if (file.checksum != 0 && file.checksum != sum) file.wrong = "its checksum is wrong";
     }
     if (file.wrong != NULL) {
-        ctl_import_fail(import, CTL_REFUSED, "file",
-                        "%s: %s (read up to byte %" PRIu64 "); nothing was imported", source->path,
-                        file.wrong, sound_size);
-    } else if (file.function_count > 0) {
-        ctl_note(import->ctl, &import->progress, CTL_IMPORT_FUNCTIONS, file.function_count);
+        refuse_content(source, &file, sound_size);
+        return 0;
     }
+    if (file.checksum == 0) {
+        ctl_note(import->ctl, &import->progress,
+                 "%s has no checksum, so a corrupt value would go unnoticed", source->path);
+    }
+    if (file.function_count > 0)
+        ctl_note(import->ctl, &import->progress, CTL_IMPORT_FUNCTIONS, file.function_count);
     return sum;
 }
 
@@ -93,7 +229,7 @@ static void copy_key(struct ctl_import *import, uint64_t database, const struct 
         return;
     }
     const char *why = ctl_import_unfit(target, entry->key);
-    if (why == NULL && ctl_import_enter(import, target)) why = ctl_import_put(import, entry, 0);
+    if (why == NULL && ctl_import_enter(import, target)) why = ctl_import_put(import, entry);
     if (why != NULL) ctl_import_skip(import, database, entry->key, why);
 }
 
@@ -121,13 +257,9 @@ static void copy(struct source *source)
 void ctl_import_file(struct ctl_import *import, const char *path)
 {
     struct buf key = {0};
-    struct source source = {.import = import, .path = path};
-    const char *wrong = map(&source);
-    if (wrong != NULL) {
-        ctl_import_fail(import, CTL_USAGE, "file", "%s: %s; give an RDB file, or redis://HOST:PORT",
-                        path, wrong);
-        return;
-    }
+    struct source source = {.import = import};
+    open_source(&source, path);
+    if (source.bytes == NULL) return;
     import->room.work = note_read;
     import->room.context = &source;
     source.room = import->room;

@@ -4,13 +4,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/types/rdb_stream.h"
 #include "node/types/score.h"
-#include "storage/base/hash.h"
-#include "storage/base/mem.h"
 #include "storage/reserved.h"
 
 #define PIECE_COUNT 512u /* elements of one command */
+/* Elements of a RESTORE within KV.ONCE. Each makes up to two changes. */
+#define ONCE_COUNT_MAX (COMMAND_EFFECTS_MAX / 8)
 #define TOO_LONG "a value is longer than the cluster's option max-value"
 
 const char *ctl_import_unfit(uint64_t target, struct slice key)
@@ -21,7 +20,7 @@ const char *ctl_import_unfit(uint64_t target, struct slice key)
     return reserved_key(key) ? "its name begins as the cluster's own keys do" : NULL;
 }
 
-static struct kv_bytes digits_of(uint64_t number, char text[RDB_DIGITS_SIZE])
+struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE])
 {
     (void)snprintf(text, RDB_DIGITS_SIZE, "%" PRIu64, number);
     return kv_text(text);
@@ -33,9 +32,8 @@ struct survey {
     const char *unfit;
     enum key_type type;
     uint64_t count, size;
-    uint64_t digest;
-    struct rdb_stream_item head; /* Of a stream, */
-    struct slice groups;         /* and the bytes behind that. */
+    struct slice groups; /* Of a stream: the bytes behind its head, */
+    uint64_t item_count; /* and the groups, consumers and pending entries in them. */
 };
 
 /* As rdb_read(), and tells the room: a file gives back the pages that were read. */
@@ -48,15 +46,7 @@ static bool next(struct rdb_reader *reader, struct element *element)
     return true;
 }
 
-static uint64_t digest_of(const struct element *element, uint64_t rank)
-{
-    const uint64_t parts[] = {hash64(element->name.data, element->name.size),
-                              hash64(element->value.data, element->value.size),
-                              element_score_order(element->score), element->expiry_ms, rank};
-    return hash64(parts, sizeof parts);
-}
-
-static bool next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
+bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     const struct rdb_room *room = stream->reader->room;
     if (!rdb_stream_read(stream, item)) return false;
@@ -64,24 +54,15 @@ static bool next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
     return true;
 }
 
-/* Times are not in the digest: they are kept by another clock here. */
 static void survey_stream(struct ctl_import *import, struct rdb_reader *reader,
                           struct survey *survey)
 {
     struct rdb_stream_item item;
     struct rdb_stream stream = {.reader = reader, .index = &import->bufs[3]};
-    while (survey->unfit == NULL && next_item(&stream, &item)) {
-        const uint64_t parts[] = {survey->digest,
-                                  item.kind,
-                                  item.id.ms,
-                                  item.id.sequence,
-                                  item.count,
-                                  item.deleted.ms,
-                                  item.deleted.sequence,
-                                  hash64(item.bytes.data, item.bytes.size)};
+    while (survey->unfit == NULL && ctl_import_next_item(&stream, &item)) {
         struct slice value = item.bytes;
         uint64_t count = 0;
-        if (item.kind == RDB_STREAM_HEAD) survey->head = item;
+        survey->item_count += item.kind >= RDB_STREAM_GROUP;
         if (item.kind != RDB_STREAM_ENTRY) {
             if (value.size > ELEMENT_NAME_SIZE_MAX)
                 survey->unfit = "the name of a group or consumer is longer than 65500 bytes";
@@ -91,11 +72,8 @@ static void survey_stream(struct ctl_import *import, struct rdb_reader *reader,
             survey->unfit = "an entry has more than 65532 fields";
         }
         survey->size += item.bytes.size;
-        survey->digest = hash64(parts, sizeof parts);
     }
     survey->groups = stream.groups;
-    if (stream.groups.size + 2 * RDB_FRAME_SIZE > import->value_size_max)
-        survey->unfit = "its groups are longer than the cluster's option max-value";
 }
 
 static struct survey survey_of(struct ctl_import *import, const struct rdb_entry *entry)
@@ -103,8 +81,7 @@ static struct survey survey_of(struct ctl_import *import, const struct rdb_entry
     struct rdb_reader reader;
     struct element element;
     rdb_read_begin(&reader, &entry->value, &import->room);
-    const uint64_t head[] = {reader.type, entry->expiry_ms};
-    struct survey survey = {.type = reader.type, .digest = hash64(head, sizeof head)};
+    struct survey survey = {.type = reader.type};
     if (reader.type == KEY_STREAM) survey_stream(import, &reader, &survey);
     while (reader.type != KEY_STREAM && survey.unfit == NULL && next(&reader, &element)) {
         if (element.value.size > import->value_size_max) survey.unfit = TOO_LONG;
@@ -112,19 +89,12 @@ static struct survey survey_of(struct ctl_import *import, const struct rdb_entry
             survey.unfit = "a field or member is longer than 65500 bytes";
         }
         survey.size += element.name.size + element.value.size;
-        survey.digest += digest_of(&element, reader.type == KEY_LIST ? reader.count : 0);
     }
     survey.count = reader.count;
     if (reader.status == RDB_TOO_LONG) survey.unfit = TOO_LONG;
     if (reader.status == RDB_FOREIGN) survey.unfit = rdb_foreign_name(&reader);
     if (reader.status == RDB_BAD) survey.unfit = "it is malformed, or of a newer server";
     return survey;
-}
-
-uint64_t ctl_import_digest(struct ctl_import *import, const struct rdb_entry *entry)
-{
-    const struct survey survey = survey_of(import, entry);
-    return survey.unfit == NULL ? survey.digest : 0;
 }
 
 /* ---- in one command -------------------------------------------------------------------------- */
@@ -137,12 +107,12 @@ static void put_string(struct ctl_import *import, const struct rdb_entry *entry)
     rdb_read_begin(&reader, &entry->value, &import->room);
     (void)next(&reader, &string); /* The survey has read it. */
     const struct kv_bytes args[] = {kv_text("SET"), ctl_bytes(entry->key), ctl_bytes(string.value),
-                                    kv_text("PXAT"), digits_of(entry->expiry_ms, expiry)};
+                                    kv_text("PXAT"), ctl_digits(entry->expiry_ms, expiry)};
     ctl_import_queue(import, args, entry->expiry_ms != 0 ? 5 : 3);
 }
 
-/* With the code and body in bufs[2]. Its encoding is a known one, though its version may not be. */
-static void send_restore(struct ctl_import *import, const struct rdb_entry *entry)
+/* Its encoding is a known one, though its version may not be. */
+void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count)
 {
     char expiry[RDB_DIGITS_SIZE];
     struct buf *payload = &import->bufs[2];
@@ -150,20 +120,20 @@ static void send_restore(struct ctl_import *import, const struct rdb_entry *entr
     rdb_payload_seal(payload, is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_REDIS, &import->room);
     const struct kv_bytes args[] = {kv_text("RESTORE"),
                                     ctl_bytes(entry->key),
-                                    digits_of(entry->expiry_ms, expiry),
+                                    ctl_digits(entry->expiry_ms, expiry),
                                     ctl_bytes(buf_slice(payload)),
                                     kv_text("REPLACE"),
                                     kv_text("ABSTTL")};
-    ctl_import_queue(import, args, 6);
+    (count > ONCE_COUNT_MAX ? ctl_import_queue_long : ctl_import_queue)(import, args, 6);
 }
 
-static void put_whole(struct ctl_import *import, const struct rdb_entry *entry)
+static void put_whole(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count)
 {
     struct buf *payload = &import->bufs[2];
     payload->size = 0;
     buf_u8(payload, entry->value.code);
     buf_append(payload, entry->value.body.data, entry->value.body.size);
-    send_restore(import, entry);
+    ctl_import_restore(import, entry, count);
 }
 
 /* ---- in pieces ------------------------------------------------------------------------------- */
@@ -192,7 +162,7 @@ static void send_expiring(struct ctl_import *import, const struct element *field
 {
     char expiry[RDB_DIGITS_SIZE];
     const struct kv_bytes args[] = {kv_text("HSETEX"),      kv_text(import->partial),
-                                    kv_text("PXAT"),        digits_of(field->expiry_ms, expiry),
+                                    kv_text("PXAT"),        ctl_digits(field->expiry_ms, expiry),
                                     kv_text("FIELDS"),      kv_text("1"),
                                     ctl_bytes(field->name), ctl_bytes(field->value)};
     ctl_import_queue(import, args, 8);
@@ -205,7 +175,7 @@ static void publish(struct ctl_import *import, const struct rdb_entry *entry)
     const struct kv_bytes key = ctl_bytes(entry->key);
     const struct kv_bytes rename[] = {kv_text("RENAME"), kv_text(import->partial), key};
     const struct kv_bytes expire[] = {kv_text("PEXPIREAT"), key,
-                                      digits_of(entry->expiry_ms, expiry)};
+                                      ctl_digits(entry->expiry_ms, expiry)};
     const struct kv_words then[] = {{KV_WRITE, rename, 3}, {KV_WRITE, expire, 3}};
     const struct kv_condition exists = {.kind = KV_IF_EXISTS, .key = rename[1]};
     const struct kv_txn txn = {.conditions = &exists,
@@ -214,6 +184,8 @@ static void publish(struct ctl_import *import, const struct rdb_entry *entry)
                                .then_count = entry->expiry_ms != 0 ? 2 : 1};
     const struct kv_reply *replies = NULL;
     int held = 0;
+    ctl_import_save(import); /* A run that took over has deleted the pieces so far. */
+    if (import->exit != CTL_DONE) return;
     const enum kv_err err = kv_txn(import->place->kv, &txn, &held, &replies);
     if (!ctl_import_check(import, err)) return;
     if (!held) ctl_import_delete(import, key);
@@ -241,81 +213,21 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
         }
     }
     send_piece(import, reader.type, words);
-    ctl_import_save(import); /* A run that took over has deleted the pieces so far. */
-    if (import->exit == CTL_DONE) publish(import, entry);
+    publish(import, entry);
 }
 
-static void send_entry(struct ctl_import *import, const struct rdb_stream_item *entry)
-{
-    char text[STREAM_ID_TEXT_SIZE];
-    struct slice value = entry->bytes;
-    struct slice string;
-    uint64_t count = 0;
-    CHECK(stream_take_count(&value, &count));
-    struct kv_bytes *args = mem_alloc((3 + count) * sizeof *args);
-    args[0] = kv_text("XADD");
-    args[1] = kv_text(import->partial);
-    args[2] = ctl_bytes(stream_id_text(entry->id, text));
-    for (uint64_t i = 0; i < count; i++) {
-        CHECK(stream_take_string(&value, &string));
-        args[3 + i] = ctl_bytes(string);
-    }
-    ctl_import_queue(import, args, 3 + count);
-    mem_free(args);
-}
-
-static void send_head(struct ctl_import *import, const struct survey *survey)
-{
-    char last[STREAM_ID_TEXT_SIZE];
-    char deleted[STREAM_ID_TEXT_SIZE];
-    char added[RDB_DIGITS_SIZE];
-    const struct rdb_stream_item *head = &survey->head;
-    const struct kv_bytes args[] = {kv_text("XSETID"),
-                                    kv_text(import->partial),
-                                    ctl_bytes(stream_id_text(head->id, last)),
-                                    kv_text("ENTRIESADDED"),
-                                    digits_of(head->count, added),
-                                    kv_text("MAXDELETEDID"),
-                                    ctl_bytes(stream_id_text(head->deleted, deleted))};
-    ctl_import_queue(import, args, 7);
-}
-
-/* Its groups come first, in one piece: no other command makes an entry pending that is not there any more. */
-static void put_stream(struct ctl_import *import, const struct rdb_entry *entry,
-                       const struct survey *survey)
-{
-    struct buf *payload = &import->bufs[2];
-    struct rdb_reader reader;
-    struct rdb_stream stream = {.reader = &reader, .index = &import->bufs[3]};
-    struct rdb_stream_item item;
-    rdb_read_begin(&reader, &entry->value, &import->room);
-    payload->size = 0;
-    buf_u8(payload, entry->value.code);
-    rdb_stream_put_groups(&reader, survey->groups, payload);
-    send_restore(import,
-                 &(struct rdb_entry){.key = slice_text(import->partial), .value = entry->value});
-    while (ctl_import_goes_on(import) && next_item(&stream, &item) && item.kind == RDB_STREAM_ENTRY)
-        send_entry(import, &item);
-    send_head(import, survey);
-    ctl_import_save(import); /* As with other pieces. */
-    if (import->exit == CTL_DONE) publish(import, entry);
-}
-
-const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry, uint64_t held)
+const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry)
 {
     const struct survey survey = survey_of(import, entry);
     if (survey.unfit != NULL || survey.count == 0) return survey.unfit;
-    if (survey.digest == held) {
-        import->same_count++;
-        return NULL;
-    }
     if (survey.type == KEY_STRING) {
         put_string(import, entry);
     } else if (survey.count <= PIECE_COUNT && survey.size <= CTL_IMPORT_PIECE_SIZE &&
                entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max) {
-        put_whole(import, entry);
+        put_whole(import, entry, survey.count);
     } else if (survey.type == KEY_STREAM) {
-        put_stream(import, entry, &survey);
+        ctl_import_stream(import, &entry->value, survey.groups, survey.item_count);
+        publish(import, entry);
     } else {
         put_pieces(import, entry);
     }

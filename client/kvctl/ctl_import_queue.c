@@ -67,19 +67,33 @@ bool ctl_import_enter(struct ctl_import *import, uint64_t target)
     return ctl_import_use(import, target);
 }
 
-void ctl_import_queue(struct ctl_import *import, const struct kv_bytes *args, size_t count)
+static void queue(struct ctl_import *import, const struct kv_bytes *args, size_t count,
+                  bool is_long)
 {
     uint64_t size = 0;
     if (import->exit != CTL_DONE) return;
     for (size_t i = 0; i < count; i++) size += args[i].size;
-    const unsigned flags = size > ONCE_SIZE_MAX ? KV_NOT_ONCE : KV_WRITE;
+    const unsigned flags = is_long || size > ONCE_SIZE_MAX ? KV_NOT_ONCE : KV_WRITE;
     if (!ctl_import_check(import, kv_pipeline_add(import->place->pipeline, flags, args, count)))
         return;
-    buf_sized(&import->queued_keys, slice_of(args[1].data, args[1].size));
+    const size_t at = count > 2 && slice_equal_fold(slice_of(args[0].data, args[0].size), "xgroup")
+                          ? 2
+                          : 1;
+    buf_sized(&import->queued_keys, slice_of(args[at].data, args[at].size));
     import->queued_size += size;
     if (++import->queued_count == CTL_IMPORT_BATCH_COUNT || import->queued_size > QUEUE_SIZE_MAX) {
         (void)ctl_import_flush(import); /* A failure stays. */
     }
+}
+
+void ctl_import_queue(struct ctl_import *import, const struct kv_bytes *args, size_t count)
+{
+    queue(import, args, count, false);
+}
+
+void ctl_import_queue_long(struct ctl_import *import, const struct kv_bytes *args, size_t count)
+{
+    queue(import, args, count, true);
 }
 
 void ctl_import_delete(struct ctl_import *import, struct kv_bytes key)

@@ -10,65 +10,12 @@
 #define IDLE_MS 1000
 #define ROUND_MS 50 /* A key that changes all the time is copied once in a round. */
 #define RETRY_MS 200
-#define FAILURES_MAX 5u /* walks in a row that a lost connection ends */
+#define FAILURES_MAX 5u /* walks in a row that do not lead to following, or to the end */
+#define STOP_MS 5000    /* Writers get so long to stop when the import is due to end. */
+#define PASSES_MAX 3u   /* of the verification */
+#define INSPECT_MS 100  /* during a pass */
 #define PAGE_COUNT "1000"
 #define CHANGED_SIZE_DUE (16u * MIB) /* A walk is put off for so many changed keys. */
-
-/* ---- beginning ------------------------------------------------------------------------------- */
-
-static bool has(struct slice info, const char *name, const char *value)
-{
-    return slice_equal_fold(ctl_live_field(info, name), value);
-}
-
-static void tell_what_stays(struct ctl_live *live, struct slice info)
-{
-    struct ctl_import *import = live->import;
-    const uint64_t library_count = ctl_live_number(ctl_live_field(info, "number_of_libraries:"));
-    if (library_count > 0)
-        ctl_note(import->ctl, &import->progress, CTL_IMPORT_FUNCTIONS, library_count);
-    if (has(info, "cluster_enabled:", "1")) {
-        ctl_note(import->ctl, &import->progress,
-                 "%s has a part of a cluster's keys: import each primary", live->url.address);
-    }
-}
-
-/* Why the server that says @info of itself cannot be imported; NULL: it can. */
-static const char *objection_to(const struct ctl_live *live, struct slice info, uint64_t run_id)
-{
-    if (ctl_live_field(info, "flashkv_version:").size > 0) {
-        return "it is a node of FlashKV; those move by kvctl backup";
-    }
-    if (has(info, "_mode:", "sentinel")) return "it is a Sentinel; name the primary";
-    if (has(info, "\nloading:", "1")) return "it is loading its data; wait for that";
-    if (live->listens && has(info, "\nrole:", "slave")) {
-        return "it is a replica, which does not notify of all; name the primary, or give "
-               "--no-follow";
-    }
-    if (live->run_id != 0 && live->run_id != run_id) {
-        return "it has started anew; make sure that it has its data, since the import deletes "
-               "what it has lost";
-    }
-    return NULL;
-}
-
-static void greet(struct ctl_live *live)
-{
-    ctl_redis_close(&live->events);
-    ctl_redis_open(&live->data, &live->url);
-    live->selected = 0;
-    live->gap = NULL;
-    const struct slice info = ctl_redis_call(&live->data, "INFO", CTL_NO_WORD)->text;
-    const struct slice id = ctl_live_field(info, "run_id:");
-    const uint64_t run_id = hash64(id.data, id.size);
-    const char *objection = objection_to(live, info, run_id);
-    if (objection != NULL) ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "%s", objection);
-    if (!ctl_live_is_well(live)) return;
-    if (live->run_id == 0) tell_what_stays(live, info);
-    live->run_id = run_id;
-    ctl_redis_put(&live->data, "PEXPIRETIME " CTL_IMPORT_PREFIX, CTL_NO_WORD);
-    live->has_expiry_time = ctl_redis_read(&live->data)->kind == RESP_INT;
-}
 
 /* ---- all keys -------------------------------------------------------------------------------- */
 
@@ -80,9 +27,11 @@ static void visit_page(struct ctl_live *live, struct ctl_names *page, enum ctl_l
     live->walked_count += page->count;
     ctl_live_visit(live, page, mode);
     if (live->changed.size > CHANGED_SIZE_DUE) ctl_live_visit(live, &live->changed, CTL_LIVE_COPY);
-    (void)snprintf(text, sizeof text, "%s: %" PRIu64 " of about %" PRIu64 " keys, %s written",
-                   doings[mode], live->walked_count, live->total_count,
-                   ctl_size_text(live->import->copied_size, size));
+    if (live->is_verifying && ctl_now_ms() - live->inspected_ms >= INSPECT_MS)
+        ctl_live_catch_up(live);
+    (void)snprintf(text, sizeof text, "%s%s: %" PRIu64 " of about %" PRIu64 " keys, %s written",
+                   live->is_verifying ? "verifying, " : "", doings[mode], live->walked_count,
+                   live->total_count, ctl_size_text(live->import->copied_size, size));
     ctl_progress_say(&live->import->progress, text);
 }
 
@@ -108,17 +57,20 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
     } while (cursor != 0 && ctl_live_is_well(live));
 }
 
-/* INFO has a line "db3:keys=12,…" for each database with keys. */
+/* INFO lists the databases that have keys. A proxy may list none, so the usual one is walked in any case. */
 static void walk(struct ctl_live *live, enum ctl_live_mode mode)
 {
+    const int64_t only = live->import->only_database;
+    const uint64_t usual = only < 0 ? 0 : (uint64_t)only;
     struct buf databases = {0};
     struct slice info = ctl_redis_call(&live->data, "INFO keyspace", CTL_NO_WORD)->text;
     live->walked_count = 0;
     live->total_count = 0;
-    for (struct slice line; (line = ctl_live_field(info, "\ndb")).size > 0;) {
-        info = slice_of(line.data, (uint64_t)(info.data + info.size - line.data));
-        if (!ctl_import_wants(live->import, ctl_live_number(line), CTL_NO_WORD)) continue;
-        buf_u64(&databases, ctl_live_number(line));
+    buf_u64(&databases, usual);
+    for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
+        const uint64_t database = ctl_live_number(line);
+        if (!ctl_import_wants(live->import, database, CTL_NO_WORD)) continue;
+        if (database != usual) buf_u64(&databases, database);
         live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
     }
     for (uint64_t at = 0; at < databases.size && ctl_live_is_well(live); at += sizeof(uint64_t)) {
@@ -159,8 +111,22 @@ static void prune(struct ctl_live *live)
     ctl_live_visit(live, &skipped, CTL_LIVE_PRUNE);
 }
 
+/* Keys whose slot has moved since an earlier run belong to the import of another primary. */
+static void prune_after_gap(struct ctl_live *live)
+{
+    prune(live);
+    if (live->moved_count > 0) {
+        ctl_note(live->import->ctl, &live->import->progress,
+                 "%s: the slots of %" PRIu64 " imported keys have moved; these keys stay as they "
+                 "are until you import their new primaries",
+                 live->url.address, live->moved_count);
+    }
+    live->moved_count = 0;
+}
+
 /* ---- the changes ----------------------------------------------------------------------------- */
 
+/* Deliveries, claims and acknowledgements are not notified. To find them here saves a verification pass. */
 static void compare_streams(struct ctl_live *live)
 {
     struct ctl_names streams = {0};
@@ -171,35 +137,101 @@ static void compare_streams(struct ctl_live *live)
     live->import->same_count = same_count; /* They were counted when they were met. */
 }
 
-/* True: it was the last one, which has all that was written before the signal or the silence. */
-static bool run_round(struct ctl_live *live)
+/* Copies what was notified before the call. */
+static void run_round(struct ctl_live *live)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
     const int64_t begin_ms = ctl_now_ms();
-    const bool is_told = ctl_import_is_signalled();
     ctl_live_catch_up(live);
-    const bool is_idle = live->idle_ms >= 0 && begin_ms - live->written_ms >= live->idle_ms;
     const uint64_t count = live->changed.count;
     ctl_live_visit(live, &live->changed, CTL_LIVE_COPY);
-    if ((is_told || is_idle) && ctl_import_flush(live->import)) compare_streams(live);
     if (ctl_import_is_save_due(live->import)) ctl_import_save(live->import);
-    if (!ctl_import_flush(live->import)) return true;
+    if (!ctl_import_flush(live->import) || !live->listens) return;
     (void)snprintf(text, sizeof text,
                    "following: %" PRIu64 " keys in %" PRId64 " ms; the last write was %" PRId64
                    " s ago",
                    count, ctl_now_ms() - begin_ms, (ctl_now_ms() - live->written_ms) / 1000);
     ctl_progress_say(&live->import->progress, text);
-    return is_told || is_idle;
 }
 
-static void follow(struct ctl_live *live)
+static void fail_as_busy(struct ctl_live *live)
+{
+    const bool has_gap = live->gap != NULL;
+    ctl_import_fail(
+        live->import, CTL_REFUSED, "busy",
+        "%s is still being written to%s%s%s, so the copy cannot be complete; stop its writers",
+        live->url.address, has_gap ? " (" : "", has_gap ? live->gap : "", has_gap ? ")" : "");
+}
+
+/* Follows until the signal, if the import waits for one, and until the source is idle. */
+static void await_idle(struct ctl_live *live)
+{
+    const bool is_patient = live->listens && live->idle_ms >= 0;
+    const int64_t idle_ms = is_patient ? live->idle_ms : IDLE_MS;
+    int64_t deadline_ms = INT64_MAX;
+    while (ctl_live_is_well(live)) {
+        const int64_t begin_ms = ctl_now_ms();
+        const bool may_end = !live->import->ends_at_signal || ctl_import_is_signalled();
+        run_round(live);
+        if (may_end && begin_ms - live->written_ms >= idle_ms) return;
+        if (may_end && !is_patient && deadline_ms == INT64_MAX)
+            deadline_ms = ctl_now_ms() + STOP_MS;
+        if (live->written_ms > deadline_ms && ctl_live_is_well(live)) fail_as_busy(live);
+        (void)poll(NULL, 0, ROUND_MS);
+    }
+}
+
+/* ---- the verification ------------------------------------------------------------------------ */
+
+/* One pass. True: the cluster has what the source has. */
+static bool verify(struct ctl_live *live)
+{
+    struct ctl_import *import = live->import;
+    const uint64_t write_count = live->write_count;
+    const bool is_last = ++live->pass_count >= PASSES_MAX;
+    ctl_note(import->ctl, &import->progress, "verifying all keys against %s", live->url.address);
+    import->verified_count = 0;
+    live->difference_count = 0;
+    live->names_differences = is_last;
+    live->is_verifying = true;
+    walk(live, CTL_LIVE_COMPARE);
+    prune(live);
+    live->is_verifying = false;
+    run_round(live);
+    if (is_last && live->gap != NULL) fail_as_busy(live);
+    if (!ctl_live_is_well(live)) return false;
+    const bool was_written = live->write_count != write_count;
+    if (!was_written && live->difference_count == 0) return true;
+    if (!is_last) {
+        ctl_note(import->ctl, &import->progress, "%s%" PRIu64 " keys differed and were repaired",
+                 was_written ? "the source was written to during the verification; " : "",
+                 live->difference_count);
+    } else if (was_written) {
+        fail_as_busy(live);
+    } else {
+        ctl_import_fail(import, CTL_REFUSED, "unverified",
+                        "%" PRIu64 " keys differ from %s after %u verification passes; stop all "
+                        "writers of these keys on both sides, and check that the clocks agree",
+                        live->difference_count, live->url.address, PASSES_MAX);
+    }
+    return false;
+}
+
+/* After a walk. Returns with a verified copy, a gap or a failure. */
+static void finish(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     if (!ctl_import_flush(import) || !ctl_live_is_well(live)) return;
     import->ends_at_signal = live->idle_ms < 0;
-    ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
-             import->ends_at_signal ? "Ctrl-C or SIGTERM" : "nobody writes to the source any more");
-    while (!run_round(live) && ctl_live_is_well(live)) (void)poll(NULL, 0, ROUND_MS);
+    if (live->listens) {
+        ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
+                 import->ends_at_signal ? "Ctrl-C or SIGTERM"
+                                        : "nobody writes to the source any more");
+    }
+    do {
+        await_idle(live);
+        if (live->listens) compare_streams(live);
+    } while (ctl_live_is_well(live) && !verify(live));
     /* After a signal a gap is closed all the same. */
     import->ends_at_signal = import->ends_at_signal && ctl_import_is_signalled();
 }
@@ -234,7 +266,7 @@ static void reconnect(struct ctl_live *live)
              failed != NULL ? failed->why : live->gap);
     do {
         (void)poll(NULL, 0, RETRY_MS);
-        greet(live);
+        ctl_live_connect(live);
     } while (live->data.state == CTL_REDIS_LOST && ctl_now_ms() < end_ms &&
              ctl_import_goes_on(import));
 }
@@ -243,17 +275,27 @@ static void run(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     uint32_t failure_count = 0;
+    live->forgets_moved = import->is_resumed;
     for (bool has_gap = import->is_resumed; ctl_live_is_well(live); has_gap = true) {
         ctl_names_close(&live->changed);
         if (live->listens) ctl_live_listen(live);
+        ctl_live_mark(live);
         if (has_gap && ctl_live_is_well(live)) ctl_import_save(import);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
-        if (has_gap) prune(live);
-        failure_count = ctl_live_is_well(live) ? 0 : failure_count + 1;
-        if (live->listens) follow(live);
-        if (ctl_live_is_well(live) || failure_count == FAILURES_MAX) return;
+        if (has_gap) prune_after_gap(live);
+        live->forgets_moved = false;
+        const bool follows = ctl_live_is_well(live) && live->listens && !ctl_import_is_signalled();
+        failure_count = follows ? 0 : failure_count + 1;
+        finish(live);
+        if (ctl_live_is_well(live)) {
+            ctl_note(import->ctl, &import->progress, "verified: %" PRIu64 " keys are equal",
+                     import->verified_count);
+            return;
+        }
+        if (failure_count == FAILURES_MAX) break;
         reconnect(live);
     }
+    if (live->gap != NULL && failed_of(live) == NULL) fail_as_busy(live);
 }
 
 /* ---- the command line ------------------------------------------------------------------------ */
@@ -302,8 +344,8 @@ static bool take_options(struct ctl_live *live, const struct ctl_args *args)
 
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
 {
-    struct ctl_live live = {.import = import};
-    if (take_options(&live, args)) greet(&live);
+    struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
+    if (take_options(&live, args)) ctl_live_connect(&live);
     if (ctl_live_is_well(&live)) {
         ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
         import->bookmark.skipped_count = 0; /* They are met again. */
@@ -324,5 +366,6 @@ void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
     ctl_names_close(&live.changed);
     ctl_names_close(&live.skipped);
     ctl_names_close(&live.streams);
+    buf_close(&live.slots);
     explicit_bzero(live.url.password, sizeof live.url.password);
 }

@@ -5,12 +5,19 @@
 #include <search.h>
 #include <stdio.h>
 
+#include "client/kvctl/ctl_import_digest.h"
 #include "storage/base/mem.h"
 
 #define NAME_OVERHEAD_SIZE 80u
 /* Of values that are asked for together: the server holds them. */
 #define ASKED_SIZE_MAX (16u * MIB)
 #define SIZE_ASSUMED (256u * KIB) /* where it does not tell */
+#define DUMP_SIZE_MAX (4u * MIB)  /* The copy of a larger key is read in pages. */
+/* Reading both sides of a group of keys takes less than this, and than a second for each MiB. */
+#define HORIZON_MS 10000u
+/* Without PEXPIRETIME an expiry is known only up to the latency of the server. */
+#define PTTL_TOLERANCE_MS 1000u
+#define NAMED_COUNT_MAX 20u /* keys that differ */
 
 /* ---- sets of keys ---------------------------------------------------------------------------- */
 
@@ -95,9 +102,11 @@ struct batch {
     uint64_t size; /* of the keys */
     struct row {
         struct slice key;
-        enum fate { FATE_NONE, FATE_COPY, FATE_DELETE } fate;
-        uint64_t size; /* of the value, about */
-        uint64_t held; /* digest of what the cluster has; 0: none */
+        enum fate { FATE_NONE, FATE_COPY, FATE_DELETE, FATE_FORGET } fate;
+        bool is_absent;         /* at the source */
+        uint64_t size;          /* of the value, about */
+        int64_t expiry_ms;      /* at the source, as PEXPIRETIME gives it */
+        struct ctl_digest held; /* of what the cluster has */
     } rows[CTL_IMPORT_BATCH_COUNT];
 };
 
@@ -120,15 +129,16 @@ static bool is_stored(struct slice type)
     return false;
 }
 
-static enum fate fate_of(struct batch *batch, struct slice key, struct slice type)
+static enum fate fate_of(struct batch *batch, struct row *row, struct slice type)
 {
+    const struct slice key = row->key;
     char why[CTL_IMPORT_TEXT_SIZE + 16];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = batch->live->import;
     const char *unfit = ctl_import_unfit(ctl_import_target(import, batch->database), key);
     if (slice_equal_fold(type, "none")) {
         judge(batch, key, NULL);
-        import->deleted_count += unfit == NULL;
+        row->is_absent = unfit == NULL;
     } else if (unfit == NULL && is_stored(type)) {
         if (slice_equal_fold(type, "stream"))
             (void)ctl_names_add(&batch->live->streams, batch->database, key);
@@ -140,20 +150,34 @@ static enum fate fate_of(struct batch *batch, struct slice key, struct slice typ
     return unfit == NULL ? FATE_DELETE : FATE_NONE;
 }
 
+static void take_fate(struct batch *batch, struct row *row)
+{
+    struct ctl_live *live = batch->live;
+    const struct resp_node *type = ctl_redis_read(&live->data);
+    if (!ctl_live_is_redirect(type)) {
+        type = ctl_redis_check(&live->data, type, "TYPE");
+        if (live->data.state == CTL_REDIS_OPEN) row->fate = fate_of(batch, row, type->text);
+    } else if (live->forgets_moved && batch->mode == CTL_LIVE_PRUNE) {
+        row->fate = FATE_FORGET;
+        live->moved_count++;
+    } else {
+        ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, CTL_LIVE_SLOTS_MOVE);
+    }
+}
+
 static void ask_fates(struct batch *batch)
 {
     struct ctl_redis *data = &batch->live->data;
+    const bool needs_sizes = batch->mode != CTL_LIVE_PRUNE;
     ctl_live_select(batch->live, batch->database);
     for (uint32_t i = 0; i < batch->count; i++) {
         ctl_redis_put(data, "TYPE", batch->rows[i].key);
-        ctl_redis_put(data, "MEMORY USAGE", batch->rows[i].key);
+        if (needs_sizes) ctl_redis_put(data, "MEMORY USAGE", batch->rows[i].key);
     }
     for (struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
-        const struct resp_node *type = ctl_redis_expect(data, "TYPE");
-        if (data->state != CTL_REDIS_OPEN) return;
-        row->fate = fate_of(batch, row->key, type->text);
-        const struct resp_node *size = ctl_redis_read(data);
-        row->size = size->kind == RESP_ERROR ? SIZE_ASSUMED : (uint64_t)size->integer;
+        take_fate(batch, row);
+        const struct resp_node *size = needs_sizes ? ctl_redis_read(data) : NULL;
+        row->size = size != NULL && size->kind == RESP_INT ? (uint64_t)size->integer : SIZE_ASSUMED;
     }
 }
 
@@ -170,65 +194,136 @@ static void queue_keys(struct batch *batch, const char *name, const char *first,
     if (count > head_count) ctl_import_queue(batch->live->import, args, count);
 }
 
-static uint64_t digest_at(struct ctl_import *import, struct kv_pipeline *pipeline, size_t at)
+/* ---- comparing ------------------------------------------------------------------------------- */
+
+/* From the replies to PEXPIRETIME and DUMP at @at. False: they are of no use. */
+static bool take_dump(struct ctl_import *import, size_t at, struct ctl_digest *digest)
 {
     const struct kv_reply *reply = NULL;
-    struct rdb_entry entry = {0};
-    if (kv_pipeline_result(pipeline, at, &reply) != KV_OK) return 0;
-    if (reply->integer > 0) entry.expiry_ms = (uint64_t)reply->integer;
-    if (kv_pipeline_result(pipeline, at + 1, &reply) != KV_OK ||
-        !rdb_payload_open(slice_of(reply->data, reply->size), &import->room, &entry.value)) {
-        return 0;
-    }
-    return ctl_import_digest(import, &entry);
+    struct rdb_value value;
+    if (kv_pipeline_result(import->place->pipeline, at, &reply) != KV_OK) return false;
+    if (reply->integer > 0) digest->expiry_ms = (uint64_t)reply->integer;
+    if (kv_pipeline_result(import->place->pipeline, at + 1, &reply) != KV_OK) return false;
+    if (reply->type == KV_NIL) return true;
+    return rdb_payload_open(slice_of(reply->data, reply->size), &import->room, &value) &&
+           ctl_digest_add_value(digest, import, &value);
 }
 
-static void ask_held(struct ctl_import *import, struct row *rows, uint32_t count)
+/* The rows have about @size bytes. */
+static void ask_held(struct ctl_import *import, struct row *rows, uint32_t count, uint64_t size)
 {
     struct kv_pipeline *pipeline = import->place->pipeline;
+    size_t asked_count = 0;
     if (!ctl_import_flush(import)) return;
+    const uint64_t horizon_ms = (uint64_t)ctl_wall_ms() + HORIZON_MS + size / MIB * 1000;
     for (uint32_t i = 0; i < 2 * count; i++) {
         const struct kv_bytes args[] = {kv_text(i % 2 == 0 ? "PEXPIRETIME" : "DUMP"),
                                         ctl_bytes(rows[i / 2].key)};
+        if (rows[i / 2].size > DUMP_SIZE_MAX) continue;
         if (!ctl_import_check(import, kv_pipeline_add(pipeline, KV_READ, args, 2))) return;
+        asked_count++;
     }
-    (void)kv_pipeline_execute(pipeline); /* What cannot be compared is copied. */
-    for (size_t i = 0; i < count; i++) rows[i].held = digest_at(import, pipeline, 2 * i);
+    if (asked_count > 0) (void)kv_pipeline_execute(pipeline); /* Each result is checked below. */
+    for (size_t i = 0, at = 0; i < count; i++) {
+        const bool is_dumped = rows[i].size <= DUMP_SIZE_MAX;
+        rows[i].held = (struct ctl_digest){.horizon_ms = horizon_ms};
+        if (!is_dumped || !take_dump(import, at, &rows[i].held))
+            ctl_digest_read(&rows[i].held, import, rows[i].key);
+        at += is_dumped ? 2 : 0;
+    }
 }
 
-/* Expiries count from @base_ms. A key that changes between its two answers is named again. */
-static void take_value(struct batch *batch, const struct row *row, uint64_t base_ms)
+/* @entry is NULL if the source does not have the key. */
+static enum ctl_match match_of(struct batch *batch, const struct row *row,
+                               const struct rdb_entry *entry)
+{
+    struct ctl_live *live = batch->live;
+    struct ctl_digest source = {.horizon_ms = row->held.horizon_ms,
+                                .expiry_ms = entry != NULL ? entry->expiry_ms : 0};
+    if (entry != NULL && !ctl_digest_add_value(&source, live->import, &entry->value))
+        return CTL_MATCH_DIFFERENT;
+    return ctl_digest_compare(&source, &row->held, live->has_expiry_time ? 0 : PTTL_TOLERANCE_MS);
+}
+
+static void note_difference(struct batch *batch, const struct row *row)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    struct ctl_live *live = batch->live;
+    if (!live->is_verifying || !ctl_live_is_well(live)) return;
+    if (++live->difference_count > NAMED_COUNT_MAX || !live->names_differences) return;
+    ctl_progress_end(&live->import->progress);
+    (void)ctl_complain(live->import->ctl, CTL_REFUSED, "differs",
+                       "differs from the source: \"%s\" of database %" PRIu64,
+                       ctl_import_key_text(row->key, text), batch->database);
+}
+
+/* ---- copying --------------------------------------------------------------------------------- */
+
+static void delete_absent(struct batch *batch, const struct row *row)
+{
+    struct ctl_live *live = batch->live;
+    const struct kv_bytes args[] = {kv_text("SREM"), kv_text(live->import->ledger),
+                                    ctl_bytes(row->key)};
+    if (live->is_verifying && match_of(batch, row, NULL) == CTL_MATCH_DIFFERENT) {
+        note_difference(batch, row);
+        live->import->deleted_count++;
+    }
+    ctl_import_delete(live->import, ctl_bytes(row->key));
+    ctl_import_queue(live->import, args, 3);
+    judge(batch, row->key, NULL);
+}
+
+/* Gives why it cannot be imported, or NULL. */
+static const char *copy_value(struct batch *batch, const struct row *row, struct slice dump)
 {
     struct ctl_import *import = batch->live->import;
-    struct ctl_redis *data = &batch->live->data;
-    const int64_t expiry = ctl_redis_expect(data, "PTTL")->integer;
-    const struct resp_node *dump = ctl_redis_expect(data, "DUMP");
-    const bool is_gone = expiry == -2 || dump->kind == RESP_NULL;
     struct rdb_entry entry = {.key = row->key,
-                              .expiry_ms = expiry < 0 ? 0 : base_ms + (uint64_t)expiry};
-    const char *why = NULL;
-    if (data->state != CTL_REDIS_OPEN) return;
-    if (!is_gone) {
-        why = rdb_payload_open(dump->text, &import->room, &entry.value)
-                  ? ctl_import_put(import, &entry, row->held)
-                  : "the checksum of its DUMP is wrong";
+                              .expiry_ms = row->expiry_ms < 0 ? 0 : (uint64_t)row->expiry_ms};
+    if (!rdb_payload_open(dump, &import->room, &entry.value))
+        return "the checksum of its DUMP is wrong";
+    if (batch->mode == CTL_LIVE_COPY) return ctl_import_put(import, &entry);
+    const enum ctl_match match = match_of(batch, row, &entry);
+    if (match == CTL_MATCH_EQUAL) {
+        ++*(batch->live->is_verifying ? &import->verified_count : &import->same_count);
+        return NULL;
     }
+    const char *why = ctl_import_put(import, &entry);
+    if (why == NULL && match == CTL_MATCH_DIFFERENT) note_difference(batch, row);
+    return why;
+}
+
+/* A key that changes between its two answers is named again, or differs in the verification. */
+static void take_value(struct batch *batch, const struct row *row)
+{
+    struct ctl_redis *data = &batch->live->data;
+    const struct resp_node *dump = ctl_redis_expect(data, "DUMP");
+    if (data->state != CTL_REDIS_OPEN || !ctl_import_goes_on(batch->live->import)) return;
+    if (row->expiry_ms == -2 || dump->kind == RESP_NULL) {
+        delete_absent(batch, row);
+        return;
+    }
+    const char *why = copy_value(batch, row, dump->text);
     /* An older copy must not pass for the present value. */
-    if (is_gone || why != NULL) ctl_import_delete(import, ctl_bytes(row->key));
+    if (why != NULL) ctl_import_delete(batch->live->import, ctl_bytes(row->key));
     judge(batch, row->key, why);
 }
 
-static void copy_group(struct batch *batch, struct row *rows, uint32_t count)
+/* The expiries are requested first, so that no DUMP delays a PTTL. */
+static void copy_group(struct batch *batch, struct row *rows, uint32_t count, uint64_t size)
 {
     struct ctl_live *live = batch->live;
+    const char *command = live->has_expiry_time ? "PEXPIRETIME" : "PTTL";
     if (count == 0 || !ctl_live_is_well(live)) return;
-    if (batch->mode == CTL_LIVE_COMPARE) ask_held(live->import, rows, count);
+    if (batch->mode == CTL_LIVE_COMPARE || live->is_verifying)
+        ask_held(live->import, rows, count, size);
+    for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, command, rows[i].key);
+    for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, "DUMP", rows[i].key);
+    const int64_t base_ms = live->has_expiry_time ? 0 : ctl_wall_ms();
     for (uint32_t i = 0; i < count; i++) {
-        ctl_redis_put(&live->data, live->has_expiry_time ? "PEXPIRETIME" : "PTTL", rows[i].key);
-        ctl_redis_put(&live->data, "DUMP", rows[i].key);
+        const int64_t expiry = ctl_redis_expect(&live->data, command)->integer;
+        rows[i].expiry_ms = expiry < 0 ? expiry : (int64_t)((uint64_t)base_ms + (uint64_t)expiry);
     }
-    const uint64_t base_ms = live->has_expiry_time ? 0 : (uint64_t)ctl_wall_ms();
-    for (uint32_t i = 0; i < count; i++) take_value(batch, &rows[i], base_ms);
+    for (uint32_t i = 0; i < count; i++) take_value(batch, &rows[i]);
 }
 
 /* Each group gathers at the front of the rows. */
@@ -241,11 +336,24 @@ static void copy_values(struct batch *batch)
         size += batch->rows[i].size;
         batch->rows[count++] = batch->rows[i];
         if (size < ASKED_SIZE_MAX) continue;
-        copy_group(batch, batch->rows, count);
+        copy_group(batch, batch->rows, count, size);
         count = 0;
         size = 0;
     }
-    copy_group(batch, batch->rows, count);
+    copy_group(batch, batch->rows, count, size);
+}
+
+/* The verification compares an absent key, too: if it has expired on both sides, that is no difference. */
+static void count_absent(struct batch *batch)
+{
+    for (struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
+        if (!row->is_absent) continue;
+        if (batch->live->is_verifying) {
+            row->fate = FATE_COPY;
+        } else {
+            batch->live->import->deleted_count++;
+        }
+    }
 }
 
 /* A key is in the ledger before it is written, and until it is deleted. */
@@ -257,7 +365,9 @@ static void run_batch(struct batch *batch)
     if (batch->count == 0) return;
     if (ctl_live_is_well(live)) ask_fates(batch);
     if (ctl_live_is_well(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
+        count_absent(batch);
         queue_keys(batch, "DEL", NULL, FATE_DELETE);
+        queue_keys(batch, "SREM", import->ledger, FATE_FORGET);
         queue_keys(batch, "SREM", import->ledger, FATE_DELETE);
         queue_keys(batch, "SADD", import->ledger, FATE_COPY);
         copy_values(batch);

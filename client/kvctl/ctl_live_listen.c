@@ -1,31 +1,14 @@
-/* What changes on a server while it is imported: its notifications, and what they leave out. */
+/* What changes on a server while it is imported: its notifications. */
 #include "client/kvctl/ctl_live.h"
 
 #include <stdio.h>
+
+#include "storage/base/hash.h"
 
 #define OPTION "notify-keyspace-events"
 /* Beyond it notifications wait at the server, which may hang up. */
 #define CHANGED_SIZE_MAX (128u * MIB)
 #define HEARD_COUNT_MAX 200000u /* at a time: a server may be quicker than we are */
-
-struct slice ctl_live_field(struct slice info, const char *name)
-{
-    const uint8_t *at = info.size > 0 ? memmem(info.data, info.size, name, strlen(name)) : NULL;
-    if (at == NULL) return slice_text("");
-    at += strlen(name);
-    const uint64_t size = (uint64_t)(info.data + info.size - at);
-    const uint8_t *end = memchr(at, '\r', size);
-    return slice_of(at, end != NULL ? (uint64_t)(end - at) : size);
-}
-
-uint64_t ctl_live_number(struct slice text)
-{
-    uint64_t number = 0;
-    for (uint64_t i = 0; i < text.size && text.data[i] >= '0' && text.data[i] <= '9'; i++) {
-        number = number * 10 + text.data[i] - '0';
-    }
-    return number;
-}
 
 /* ---- the server's option --------------------------------------------------------------------- */
 
@@ -95,32 +78,23 @@ void ctl_live_leave(struct ctl_live *live)
 
 /* ---- notifications --------------------------------------------------------------------------- */
 
-static uint64_t count_flushes(struct ctl_live *live)
-{
-    const struct slice info = ctl_redis_call(&live->data, "INFO commandstats", CTL_NO_WORD)->text;
-    return ctl_live_number(ctl_live_field(info, "cmdstat_flushall:calls=")) +
-           ctl_live_number(ctl_live_field(info, "cmdstat_flushdb:calls=")) +
-           ctl_live_number(ctl_live_field(info, "cmdstat_swapdb:calls="));
-}
-
-/* Since the last call. A save in between can hide changes, but makes none up. */
-static bool has_changed(struct ctl_live *live)
-{
-    const struct slice info = ctl_redis_call(&live->data, "INFO persistence", CTL_NO_WORD)->text;
-    const uint64_t before = live->change_count;
-    live->change_count = ctl_live_number(ctl_live_field(info, "rdb_changes_since_last_save:"));
-    return live->change_count > before;
-}
-
 void ctl_live_listen(struct ctl_live *live)
 {
     if (live->configures) turn_on(live);
     if (!ctl_live_is_well(live)) return;
     ctl_redis_open(&live->events, &live->url);
     (void)ctl_redis_call(&live->events, "PSUBSCRIBE __keyevent@*", CTL_NO_WORD);
-    live->flush_count = count_flushes(live);
-    (void)has_changed(live); /* The walk finds what was before. */
     live->written_ms = ctl_now_ms();
+}
+
+/* When the last field of a hash expires, "del" follows "hexpired". */
+static bool is_expiry(struct ctl_live *live, struct slice event, struct slice key)
+{
+    const uint64_t before = live->expired_hash;
+    const bool is_field = slice_equal_fold(event, "hexpired");
+    live->expired_hash = is_field ? hash64(key.data, key.size) : 0;
+    if (is_field || slice_equal_fold(event, "expired")) return true;
+    return before != 0 && slice_equal_fold(event, "del") && before == hash64(key.data, key.size);
 }
 
 /* ["pmessage", pattern, "__keyevent@0__:set", key]. False: something else came. */
@@ -135,9 +109,7 @@ static bool hear_one(struct ctl_live *live)
     /* Our own look at a deleted key is a miss. */
     if (slice_equal_fold(event, "keymiss") || !ctl_import_wants(live->import, database, key))
         return true;
-    if (!slice_equal_fold(event, "expired") && !slice_equal_fold(event, "hexpired")) {
-        live->written_ms = ctl_now_ms();
-    }
+    if (!is_expiry(live, event, key)) ctl_live_note_write(live);
     (void)ctl_names_add(&live->changed, database, key);
     return true;
 }
@@ -153,11 +125,12 @@ void ctl_live_hear(void *context)
 void ctl_live_catch_up(struct ctl_live *live)
 {
     char letters[sizeof live->import->bookmark.events];
-    const bool is_owed = !live->configures && !live->has_heard && live->streams.count == 0 &&
-                         has_changed(live);
+    const bool has_changed = ctl_live_inspect(live);
+    const bool is_owed = has_changed && !live->configures && live->streams.count == 0;
+    live->inspected_ms = ctl_now_ms();
+    if (!live->listens) return;
     ctl_redis_put(&live->events, "PING", CTL_NO_WORD);
     while (hear_one(live)) continue;
-    if (count_flushes(live) != live->flush_count) live->gap = "a database was flushed or swapped";
     if (live->configures && !is_notifying(live, letters, sizeof letters)) {
         live->gap = "its " OPTION " was changed";
     }

@@ -152,9 +152,9 @@ const struct resp_node *ctl_redis_read(struct ctl_redis *redis)
     return &null;
 }
 
-const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *name)
+const struct resp_node *ctl_redis_check(struct ctl_redis *redis, const struct resp_node *reply,
+                                        const char *name)
 {
-    const struct resp_node *reply = ctl_redis_read(redis);
     const struct slice text = reply->text;
     if (reply->kind != RESP_ERROR) return reply;
     const bool wants_login = text.size >= 6 && memcmp(text.data, "NOAUTH", 6) == 0;
@@ -163,6 +163,11 @@ const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *na
                    (const char *)text.data,
                    wants_login ? " Give the password in the URL, or as KVCTL_SOURCE_PASS" : "");
     return &null;
+}
+
+const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *name)
+{
+    return ctl_redis_check(redis, ctl_redis_read(redis), name);
 }
 
 const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *words,

@@ -55,7 +55,10 @@ void ctl_redis_fail(struct ctl_redis *redis, enum ctl_redis_state state, const c
 void ctl_redis_put(struct ctl_redis *redis, const char *words, struct slice last);
 /* Sends what is queued, and gives the nodes of the next reply until the next call. */
 const struct resp_node *ctl_redis_read(struct ctl_redis *redis);
-/* The same, where an error is a failure of the command @name. */
+/* Gives @reply, unless it is an error: that is a failure of the command @name. */
+const struct resp_node *ctl_redis_check(struct ctl_redis *redis, const struct resp_node *reply,
+                                        const char *name);
+/* Read and check. */
 const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *name);
 /* Put and expect. */
 const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *words,

@@ -63,17 +63,21 @@ class Redis:
     """redis-server without persistence: the machine's own, or one of RELEASES. It notices timeouts soon, and
     sorts by bytes."""
 
-    def __init__(self, release=None):
+    def __init__(self, release=None, options=()):
+        self.options = [str(option) for option in options]
         self.program = fetch(release) if release else "redis-server"
 
     def __enter__(self):
         self.port = free_port()
         self.directory = work_directory("redis")
+        self.start()
+        return self
+
+    def start(self):
         self.process = spawn([self.program, "--port", str(self.port), "--bind", "127.0.0.1", "--save", "",
-                              "--appendonly", "no", "--hz", "500", "--dir", self.directory],
+                              "--appendonly", "no", "--hz", "500", "--dir", self.directory, *self.options],
                              os.path.join(self.directory, "redis.log"), {**os.environ, "LC_ALL": "C"})
         wait_until("redis-server answers", self.answers)
-        return self
 
     def answers(self):
         try:
@@ -83,5 +87,8 @@ class Redis:
             return False
 
     def __exit__(self, *_):
+        self.stop()
+
+    def stop(self):
         self.process.kill()
         self.process.wait()

@@ -1,0 +1,322 @@
+/* Reads a key of the cluster in pages, and makes its digest. */
+#include "client/kvctl/ctl_import_digest.h"
+
+#include <stdio.h>
+
+#include "node/types/score.h"
+
+#define PAGE_SIZE (512u * KIB) /* Half of the smallest output-limit. */
+#define PAGE_COUNT_FIRST 16u
+#define PAGE_COUNT_MAX 1000u
+
+struct reading {
+    struct ctl_import *import;
+    struct ctl_digest *digest;
+    struct kv_bytes key;
+    uint64_t page_count; /* elements to ask for next */
+    struct buf scratch;
+};
+
+static const struct kv_reply nil = {.type = KV_NIL};
+
+static struct slice text_of(const struct kv_reply *reply)
+{
+    return slice_of(reply->data, reply->size);
+}
+
+static const struct kv_reply *item_of(const struct kv_reply *reply, size_t at)
+{
+    return at < reply->count ? &reply->items[at] : &nil;
+}
+
+static struct stream_id id_of(const struct kv_reply *reply)
+{
+    struct stream_id id = {0};
+    return stream_id_parse(text_of(reply), 0, &id) ? id : (struct stream_id){0};
+}
+
+/* The reply is valid until the next call; a nil: the import has failed. NULL, only if @may_shrink: the reply was too
+ * large, and the page is smaller now. */
+static const struct kv_reply *request(struct reading *reading, const struct kv_bytes *args,
+                                      size_t count, bool may_shrink)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    struct ctl_import *import = reading->import;
+    const struct kv_reply *reply = NULL;
+    if (!ctl_import_goes_on(import)) return &nil;
+    if (import->flushed != NULL) import->flushed(import->context);
+    const enum kv_err err = kv_command(import->place->kv, KV_READ, args, count, &reply);
+    if (err == KV_OK) return reply;
+    if (err == KV_ERR_FAILED && may_shrink && reading->page_count > 1) {
+        reading->page_count /= 2;
+        return NULL;
+    }
+    /* XINFO and XPENDING fail for a stream that has expired meanwhile. */
+    if (err == KV_ERR_FAILED && ctl_digest_is_expiring(reading->digest, reading->digest->expiry_ms))
+        return &nil;
+    ctl_import_fail(import, ctl_exit_of(err), kv_err_name(err),
+                    "cannot read the key \"%s\" from the cluster to verify it: %s",
+                    ctl_import_key_text(slice_of(reading->key.data, reading->key.size), text),
+                    kv_message(import->place->kv));
+    return &nil;
+}
+
+/* Sizes the next page by the last one, which had @size bytes. */
+static void adapt(struct reading *reading, uint64_t size)
+{
+    if (size > PAGE_SIZE) {
+        reading->page_count = 1 + (reading->page_count - 1) * PAGE_SIZE / size;
+    } else if (size < PAGE_SIZE / 2) {
+        reading->page_count *= 2;
+        if (reading->page_count > PAGE_COUNT_MAX) reading->page_count = PAGE_COUNT_MAX;
+    }
+}
+
+/* ---- strings and lists ----------------------------------------------------------------------- */
+
+static const struct kv_reply *request_range(struct reading *reading, const char *command,
+                                            uint64_t first, uint64_t count)
+{
+    char digits[2][RDB_DIGITS_SIZE];
+    const struct kv_bytes args[] = {kv_text(command), reading->key, ctl_digits(first, digits[0]),
+                                    ctl_digits(first + count - 1, digits[1])};
+    return request(reading, args, 4, true);
+}
+
+/* Each GETRANGE costs the node as much as the whole value, so its pages are as large as output-limit allows. */
+static void read_string(struct reading *reading)
+{
+    struct buf *value = &reading->scratch;
+    reading->page_count = VALUE_SIZE_MAX / PAGE_SIZE;
+    for (;;) {
+        const uint64_t size = reading->page_count * PAGE_SIZE;
+        const struct kv_reply *page = request_range(reading, "GETRANGE", value->size, size);
+        if (page == NULL) continue;
+        buf_append(value, page->data, page->size);
+        if (page->size < size) break;
+    }
+    ctl_digest_add(reading->digest, KEY_STRING, &(struct element){.value = buf_slice(value)}, 0);
+}
+
+static void read_list(struct reading *reading)
+{
+    for (uint64_t rank = 0;;) {
+        const struct kv_reply *page = request_range(reading, "LRANGE", rank, reading->page_count);
+        uint64_t size = 0;
+        if (page == NULL) continue;
+        if (page->count == 0) return;
+        for (size_t i = 0; i < page->count; i++) {
+            const struct element element = {.value = text_of(&page->items[i])};
+            ctl_digest_add(reading->digest, KEY_LIST, &element, rank++);
+            size += element.value.size;
+        }
+        adapt(reading, size);
+    }
+}
+
+/* ---- sets, sorted sets and hashes ------------------------------------------------------------ */
+
+/* The names and values of @count fields are in reading.scratch. */
+static void add_fields(struct reading *reading, uint64_t count)
+{
+    char digits[RDB_DIGITS_SIZE];
+    struct kv_bytes args[4 + PAGE_COUNT_MAX] = {kv_text("HPEXPIRETIME"), reading->key,
+                                                kv_text("FIELDS")};
+    struct slice values[PAGE_COUNT_MAX];
+    struct reader in = reader_of(buf_slice(&reading->scratch));
+    while (count > 0) {
+        const uint64_t part_count = count < PAGE_COUNT_MAX ? count : PAGE_COUNT_MAX;
+        args[3] = ctl_digits(part_count, digits);
+        for (uint64_t i = 0; i < part_count; i++) {
+            args[4 + i] = ctl_bytes(reader_sized(&in));
+            values[i] = reader_sized(&in);
+        }
+        const struct kv_reply *expiries = request(reading, args, 4 + part_count, false);
+        for (uint64_t i = 0; i < part_count; i++) {
+            const int64_t expiry_ms = item_of(expiries, i)->integer;
+            const struct element field = {.name = slice_of(args[4 + i].data, args[4 + i].size),
+                                          .value = values[i],
+                                          .expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0};
+            /* -2: it has expired since the scan. */
+            if (expiry_ms != -2) ctl_digest_add(reading->digest, KEY_HASH, &field, 0);
+        }
+        count -= part_count;
+    }
+}
+
+static void add_scanned(struct reading *reading, enum key_type type, const struct kv_reply *items)
+{
+    uint64_t size = 0;
+    reading->scratch.size = 0;
+    for (size_t i = 0; i < items->count; i++) size += items->items[i].size;
+    adapt(reading, size);
+    if (type == KEY_HASH) {
+        for (size_t i = 0; i < items->count; i++)
+            buf_sized(&reading->scratch, text_of(&items->items[i]));
+        add_fields(reading, items->count / 2);
+        return;
+    }
+    for (size_t i = 0; i < items->count; i += type == KEY_ZSET ? 2 : 1) {
+        struct element member = {.name = text_of(&items->items[i])};
+        /* A score that does not parse makes the digest differ. */
+        if (type == KEY_ZSET) (void)score_parse(text_of(item_of(items, i + 1)), &member.score);
+        ctl_digest_add(reading->digest, type, &member, 0);
+    }
+}
+
+/* A scan of the cluster returns each element exactly once. */
+static void read_scan(struct reading *reading, enum key_type type, const char *command)
+{
+    char cursor[RDB_DIGITS_SIZE] = "0";
+    char digits[RDB_DIGITS_SIZE];
+    for (;;) {
+        const struct kv_bytes args[] = {kv_text(command), reading->key, kv_text(cursor),
+                                        kv_text("COUNT"), ctl_digits(reading->page_count, digits)};
+        const struct kv_reply *page = request(reading, args, 5, true);
+        if (page == NULL) continue;
+        if (item_of(page, 0)->type != KV_STRING) return;
+        (void)snprintf(cursor, sizeof cursor, "%s", page->items[0].data);
+        add_scanned(reading, type, item_of(page, 1));
+        if (strcmp(cursor, "0") == 0) return;
+    }
+}
+
+/* ---- streams --------------------------------------------------------------------------------- */
+
+static void read_entries(struct reading *reading)
+{
+    char text[STREAM_ID_TEXT_SIZE];
+    char digits[RDB_DIGITS_SIZE];
+    struct buf *value = &reading->scratch;
+    for (struct rdb_stream_item item = {.kind = RDB_STREAM_ENTRY};;) {
+        const struct kv_bytes args[] = {
+            kv_text("XRANGE"), reading->key,     ctl_bytes(stream_id_text(item.id, text)),
+            kv_text("+"),      kv_text("COUNT"), ctl_digits(reading->page_count, digits)};
+        const struct kv_reply *page = request(reading, args, 6, true);
+        uint64_t size = 0;
+        if (page == NULL) continue;
+        for (size_t i = 0; i < page->count; i++) {
+            const struct kv_reply *strings = item_of(&page->items[i], 1);
+            value->size = 0;
+            stream_put_count(value, strings->count);
+            for (size_t at = 0; at < strings->count; at++)
+                stream_put_string(value, text_of(&strings->items[at]));
+            item.id = id_of(item_of(&page->items[i], 0));
+            item.bytes = buf_slice(value);
+            ctl_digest_add_item(reading->digest, &item);
+            size += value->size;
+        }
+        if (page->count == 0 || !stream_id_next(&item.id)) return;
+        adapt(reading, size);
+    }
+}
+
+static void read_pending(struct reading *reading, struct slice group, struct slice consumer,
+                         uint64_t left)
+{
+    char text[STREAM_ID_TEXT_SIZE];
+    char digits[RDB_DIGITS_SIZE];
+    struct rdb_stream_item item = {.kind = RDB_STREAM_PENDING};
+    while (left > 0) {
+        const struct kv_bytes args[] = {
+            kv_text("XPENDING"), reading->key,
+            ctl_bytes(group),    ctl_bytes(stream_id_text(item.id, text)),
+            kv_text("+"),        ctl_digits(reading->page_count, digits),
+            ctl_bytes(consumer)};
+        const struct kv_reply *page = request(reading, args, 7, true);
+        if (page == NULL) continue;
+        for (size_t i = 0; i < page->count; i++) {
+            item.id = id_of(item_of(&page->items[i], 0));
+            item.count = (uint64_t)item_of(&page->items[i], 3)->integer;
+            ctl_digest_add_item(reading->digest, &item);
+        }
+        if (page->count == 0 || page->count >= left || !stream_id_next(&item.id)) return;
+        left -= page->count;
+        adapt(reading, page->count * consumer.size);
+    }
+}
+
+static void read_consumers(struct reading *reading, struct slice group)
+{
+    struct buf *consumers = &reading->scratch;
+    const struct kv_bytes args[] = {kv_text("XINFO"), kv_text("CONSUMERS"), reading->key,
+                                    ctl_bytes(group)};
+    const struct kv_reply *reply = request(reading, args, 4, false);
+    consumers->size = 0;
+    for (size_t i = 0; i < reply->count; i++) {
+        buf_sized(consumers, text_of(ctl_field(&reply->items[i], "name")));
+        buf_u64(consumers, ctl_field_number(&reply->items[i], "pending"));
+    }
+    for (struct reader in = reader_of(buf_slice(consumers)); in.at != in.end;) {
+        const struct rdb_stream_item item = {.kind = RDB_STREAM_CONSUMER,
+                                             .bytes = reader_sized(&in)};
+        ctl_digest_add_item(reading->digest, &item);
+        read_pending(reading, group, item.bytes, reader_u64(&in));
+    }
+}
+
+static void read_groups(struct reading *reading)
+{
+    struct buf groups = {0};
+    const struct kv_bytes args[] = {kv_text("XINFO"), kv_text("GROUPS"), reading->key};
+    const struct kv_reply *reply = request(reading, args, 3, false);
+    for (size_t i = 0; i < reply->count; i++) {
+        const struct kv_reply *group = &reply->items[i];
+        const struct kv_reply *read = ctl_field(group, "entries-read");
+        buf_sized(&groups, text_of(ctl_field(group, "name")));
+        stream_id_put(buf_extend(&groups, STREAM_ID_SIZE),
+                      id_of(ctl_field(group, "last-delivered-id")));
+        buf_u64(&groups,
+                (uint64_t)(read->type == KV_INTEGER ? read->integer : STREAM_READ_UNKNOWN));
+        buf_u64(&groups, ctl_field_number(group, "consumers"));
+    }
+    for (struct reader in = reader_of(buf_slice(&groups)); in.at != in.end;) {
+        struct rdb_stream_item item = {.kind = RDB_STREAM_GROUP, .bytes = reader_sized(&in)};
+        item.id = stream_id_at(reader_bytes(&in, STREAM_ID_SIZE).data);
+        item.count = reader_u64(&in);
+        ctl_digest_add_item(reading->digest, &item);
+        if (reader_u64(&in) > 0) read_consumers(reading, item.bytes);
+    }
+    buf_close(&groups);
+}
+
+static void read_stream(struct reading *reading)
+{
+    const struct kv_bytes args[] = {kv_text("XINFO"), kv_text("STREAM"), reading->key};
+    const struct kv_reply *info = request(reading, args, 3, false);
+    const struct rdb_stream_item head = {.kind = RDB_STREAM_HEAD,
+                                         .id = id_of(ctl_field(info, "last-generated-id")),
+                                         .count = ctl_field_number(info, "entries-added"),
+                                         .deleted = id_of(ctl_field(info, "max-deleted-entry-id"))};
+    ctl_digest_add_item(reading->digest, &head);
+    read_groups(reading);
+    read_entries(reading);
+}
+
+/* ---- any key --------------------------------------------------------------------------------- */
+
+void ctl_digest_read(struct ctl_digest *digest, struct ctl_import *import, struct slice key)
+{
+    struct reading reading = {
+        .import = import, .digest = digest, .key = ctl_bytes(key), .page_count = PAGE_COUNT_FIRST};
+    struct kv_bytes args[] = {kv_text("PEXPIRETIME"), reading.key};
+    const int64_t expiry_ms = request(&reading, args, 2, false)->integer;
+    *digest = (struct ctl_digest){.horizon_ms = digest->horizon_ms,
+                                  .expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0};
+    args[0] = kv_text("TYPE");
+    const struct slice type = text_of(request(&reading, args, 2, false));
+    if (slice_equal_fold(type, "string")) {
+        read_string(&reading);
+    } else if (slice_equal_fold(type, "list")) {
+        read_list(&reading);
+    } else if (slice_equal_fold(type, "set")) {
+        read_scan(&reading, KEY_SET, "SSCAN");
+    } else if (slice_equal_fold(type, "zset")) {
+        read_scan(&reading, KEY_ZSET, "ZSCAN");
+    } else if (slice_equal_fold(type, "hash")) {
+        read_scan(&reading, KEY_HASH, "HSCAN");
+    } else if (slice_equal_fold(type, "stream")) {
+        read_stream(&reading);
+    }
+    buf_close(&reading.scratch);
+}
