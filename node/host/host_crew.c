@@ -4,7 +4,6 @@
 
 #include "node/host/host_connection.h"
 #include "node/host/host_log.h"
-#include "node/host/host_process.h"
 #include "node/host/host_share.h"
 #include "node/host/host_tsan.h"
 #include "storage/base/check.h"
@@ -285,7 +284,7 @@ void host_crew_start(struct host_crew *crew, struct host_net *net, const uv_idle
     list_init(&crew->coming);
     list_init(&crew->handed);
     if (threads == 0) {
-        threads = host_crew_auto((uint32_t)least(host_share_processors(), host_process_quota("")));
+        threads = host_crew_auto(host_share_processors());
         threads = (uint32_t)least(threads, most + 1);
         crew->keep_count = HOST_CREW_KEPT_MAX;
     }

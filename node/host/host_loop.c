@@ -565,7 +565,7 @@ static void on_log_timer(uv_timer_t *timer)
 /* Polling needs a processor that the disk's threads do not miss. And a quota that can be used up may be shared. */
 static bool has_spare_processor(void)
 {
-    const uint32_t processors = host_share_processors();
+    const uint32_t processors = host_share_cpu_count();
     return processors >= 2 && host_process_quota("") >= processors;
 }
 

@@ -1,8 +1,16 @@
 #include "node/host/host_share.h"
 
+#include <errno.h>
+#include <sched.h>
 #include <stdbool.h>
+#include <unistd.h>
 
 #include <uv.h>
+
+#include "node/host/host_process.h"
+#include "storage/base/mem.h"
+
+#define MASK_CPUS_MAX (1u << 20) /* Linux supports 8,192. */
 
 struct thread {
     uv_thread_t thread;
@@ -17,9 +25,28 @@ static void thread_main(void *context)
     thread->work(thread->part);
 }
 
+/* Not uv_available_parallelism(): libuv 1.49 and 1.50 scale that by the cgroup's quota and weight. */
+uint32_t host_share_cpu_count(void)
+{
+    /* The kernel answers EINVAL until the mask has a bit for every CPU that the machine could have. */
+    for (uint32_t cpus = CPU_SETSIZE; cpus <= MASK_CPUS_MAX; cpus *= 2) {
+        const size_t size = CPU_ALLOC_SIZE(cpus);
+        cpu_set_t *mask = mem_zero(size);
+        const int error = sched_getaffinity(0, size, mask) == 0 ? 0 : errno;
+        const int count = CPU_COUNT_S(size, mask);
+        mem_free(mask);
+        if (error == 0 && count > 0) return (uint32_t)count;
+        if (error != EINVAL) break;
+    }
+    const long online = sysconf(_SC_NPROCESSORS_ONLN);
+    return online > 0 ? (uint32_t)online : 1;
+}
+
 uint32_t host_share_processors(void)
 {
-    return uv_available_parallelism();
+    const uint32_t count = host_share_cpu_count();
+    const uint32_t quota = host_process_quota("");
+    return quota < count ? quota : count;
 }
 
 void host_share(void *context, void (*work)(void *part), void *const *parts, uint32_t count)

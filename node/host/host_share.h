@@ -8,7 +8,9 @@
 
 #define HOST_SHARE_MAX 16u
 
-/* Processors that this process may use. */
+/* CPUs in the affinity mask of the calling thread; at least 1. */
+uint32_t host_share_cpu_count(void);
+/* CPUs that this process can keep busy: that count, capped by the CPU quota of its cgroup. */
 uint32_t host_share_processors(void);
 /* As disk.h says; @context is not used. At most HOST_SHARE_MAX parts run at a time. */
 void host_share(void *context, void (*work)(void *part), void *const *parts, uint32_t count);

@@ -20,7 +20,7 @@
 #define HOST_WORKER_AHEAD_SIZE (128u * KIB)
 #define HOST_WORKER_TELL_SIZE (32u * KIB)
 #define HOST_WORKER_FILES                                                                          \
-    5u /* handles: its bell, and libuv's epoll, eventfd and pipe for signals */
+    6u /* handles: its bell, and libuv's epoll, eventfd, pipe for signals and, since 1.45, io_uring */
 
 /* Letters to a worker. They are about what host_worker_adopt() gave, but for the last two. */
 enum host_order {

@@ -1,6 +1,11 @@
 /* Parts of a start on threads: an index made so is whole, and thread sanitizer finds nothing in common. */
 #include "node/host/host_share.h"
 
+#include <errno.h>
+#include <sched.h>
+#include <unistd.h>
+
+#include "node/host/host_process.h"
 #include "storage/base/bytes.h"
 #include "storage/keydir.h"
 #include "tests/test.h"
@@ -84,4 +89,45 @@ TEST(host_share, more_parts_than_threads_run_once_each)
     for (uint32_t i = 0; i <= 3 * HOST_SHARE_MAX; i++) list[i] = &runs[i];
     host_share(NULL, count_one, list, 3 * HOST_SHARE_MAX + 1);
     for (uint32_t i = 0; i <= 3 * HOST_SHARE_MAX; i++) EXPECT_EQ(runs[i], 1);
+}
+
+/* The machine that sched_getaffinity() reports in this program. */
+static struct {
+    uint32_t possible_count;
+    uint32_t allowed_count; /* the highest-numbered ones */
+    int error;
+} machine = {.possible_count = 2, .allowed_count = 2};
+
+int sched_getaffinity(pid_t pid, size_t size, cpu_set_t *mask)
+{
+    (void)pid;
+    errno = size * 8 < machine.possible_count ? EINVAL : machine.error;
+    if (errno != 0) return -1;
+    CPU_ZERO_S(size, mask);
+    for (uint32_t i = 1; i <= machine.allowed_count; i++) {
+        CPU_SET_S(machine.possible_count - i, size, mask);
+    }
+    return 0;
+}
+
+TEST(host_share, cpus_are_counted_in_an_affinity_mask_of_any_size)
+{
+    const uint32_t counts[][2] = {{1, 1}, {16, 5}, {1024, 1024}, {1025, 3}, {8192, 5000}};
+    const uint32_t quota = host_process_quota("");
+    for (uint32_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        machine.possible_count = counts[i][0];
+        machine.allowed_count = counts[i][1];
+        EXPECT_EQ(host_share_cpu_count(), counts[i][1]);
+        EXPECT_EQ(host_share_processors(), quota < counts[i][1] ? quota : counts[i][1]);
+    }
+}
+
+TEST(host_share, online_cpus_are_counted_when_the_mask_cannot_be_read)
+{
+    const int errors[] = {EPERM, EINVAL};
+    for (uint32_t i = 0; i < 2; i++) {
+        machine.error = errors[i];
+        EXPECT_EQ(host_share_cpu_count(), sysconf(_SC_NPROCESSORS_ONLN));
+    }
+    machine.error = 0;
 }
