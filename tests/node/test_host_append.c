@@ -234,7 +234,7 @@ static int start_filtered(uint32_t verdict)
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
     };
     const struct sock_fprog filter = {.len = 5, .filter = steps};
-    /* Before the filter: libuv 1.50 itself calls io_uring_setup() here, which nothing can turn off. */
+    /* Before the filter: libuv 1.50 itself sets up an io_uring here, which nothing can turn off. */
     if (uv_loop_init(&loop) != 0) return 3;
     if (prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) != 0) return 1;
     if (prctl(PR_SET_SECCOMP, SECCOMP_MODE_FILTER, &filter) != 0) return 2;
