@@ -10,6 +10,12 @@ replicas: 3
 # How many began the cluster. The same as replicas when it is installed; never change it afterwards.
 firstMembers: 3
 
+rollout:
+  # A pod that is deleted while another one is down keeps running for up to this long, until that one is back.
+  waitSeconds: 3600
+  # `helm upgrade` refuses to restart pods while one is down. The refusal names the number that overrides it, once.
+  forceRevision: 0
+
 # Names of secrets. docs/install.md has the commands that make them.
 tls:
   # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.

@@ -181,6 +181,8 @@ class Pod:
             None  # network.place() sets the first two
         )
         self.stopped = 0.0  # when it was asked to stop
+        self.is_deleted = False
+        self.hook = None  # the process of preStop
         self.started = self.probed = 0.0
         self.is_ready = False
         self.restarts = -1
@@ -228,11 +230,12 @@ class Pod:
     def start(self):
         scripts = self.machine.scripts(self.told["spec"]["volumes"])
         data = self.machine.volume(self.told["spec"]["volumes"])
+        self.variables = self.environment()
         command = [
             "/usr/sbin/chroot",
             f"--userspec={USER}:{USER}",
             self.machine.root,
-            *self.container["command"],
+            *(["bash", "-c", "exit 1"] if self.is_broken() else self.container["command"]),
         ]
         self.process = harness.spawn(
             [
@@ -248,13 +251,30 @@ class Pod:
                 self.machine.hosts,
                 scripts,
                 self.secrets(),
-                *self.environment(),
+                *self.variables,
                 *command,
             ],
             self.log_path,
         )
         self.started = time.monotonic()
         self.restarts += 1
+
+    def is_broken(self):
+        return self.told["metadata"]["uid"] in self.machine.broken or self.container["image"].endswith(":broken")
+
+    def start_hook(self):
+        """Executes preStop in the running container, if there are both."""
+        command = self.container.get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command")
+        if not command or self.process.poll() is not None:
+            return
+        self.hook = harness.spawn(
+            [
+                *("nsenter", f"--target={self.process.pid}", "--mount", "--net"),
+                *("env", "-i", *self.variables),
+                *("/usr/sbin/chroot", f"--userspec={USER}:{USER}", self.machine.root, *command),
+            ],
+            os.path.join(self.machine.folder, f"{self.name}-hook.log"),
+        )
 
     def tell(self, **status):
         self.machine.control.call(
@@ -304,13 +324,22 @@ class Pod:
     def care(self, told):
         """False: it is over."""
         if told is None or told["metadata"].get("deletionTimestamp"):
+            if not self.is_deleted:
+                self.is_deleted = True
+                self.machine.write_hosts()
+                self.start_hook()
+            if self.hook and self.hook.poll() is None:
+                if self.process.poll() is None:
+                    return True
+                self.hook.kill()  # It ends with its container.
+                self.hook.wait()
             if not self.stopped:
                 self.process.terminate()
                 self.stopped = time.monotonic()
             if self.process.poll() is None and time.monotonic() - self.stopped < 60:
                 return True
             # Until its script has begun nothing takes the signal.
-            assert self.process.poll() in (0, -signal.SIGTERM), (
+            assert self.is_broken() or self.process.poll() in (0, -signal.SIGTERM), (
                 f"{self.name}, stopped: {self.process.poll()}"
             )
             self.machine.control.call("DELETE", self.path, {"gracePeriodSeconds": 0})
@@ -343,6 +372,7 @@ class Machine:
         self.hosts = os.path.join(self.folder, "hosts")
         open(self.hosts, "wb").close()
         self.pods = {}  # by uid
+        self.broken = set()  # uids of pods whose command fails, as that of an image with the tag `broken` does
 
     def scripts(self, volumes):
         """A folder with the files of the pod's ConfigMap, as they are now."""
@@ -354,8 +384,10 @@ class Machine:
         for key, text in self.control.call("GET", f"{self.path}/configmaps/{name}")[
             "data"
         ].items():
-            with open(os.path.join(folder, key), "w", encoding="utf-8") as file:
+            # Replaced in one step, as a kubelet does: other pods are executing these scripts.
+            with open(os.path.join(folder, ".new"), "w", encoding="utf-8") as file:
                 file.write(text)
+            os.rename(file.name, os.path.join(folder, key))
         return folder
 
     def volume(self, volumes):
@@ -384,8 +416,9 @@ class Machine:
         lines = ["127.0.0.1 localhost"]
         for pod in self.pods.values():
             release = pod.name.rpartition("-")[0]
-            lines.append(f"{pod.host} {pod.name}.{release}-nodes.{self.domain}")
-            if pod.is_ready:
+            if self.control.call("GET", f"{self.path}/services/{release}-nodes"):
+                lines.append(f"{pod.host} {pod.name}.{release}-nodes.{self.domain}")
+            if pod.is_ready and not pod.is_deleted:
                 lines.append(f"{pod.host} {release}.{self.domain}")
         with open(self.hosts, "r+b") as file:
             file.write("\n".join(lines).encode().ljust(8192, b"\n"))

@@ -9,6 +9,7 @@ import re
 import ssl
 import subprocess
 import sys
+import time
 import unittest
 
 sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
@@ -26,6 +27,9 @@ CHART = os.path.join(harness.TOP, "deploy", "helm")
 # So that a member is lost by its volume, and not by the time that its log takes.
 SETTINGS = ("--set", "options.retention=16mb", "--set", "options.segment-size=1mb")
 INSECURE = ("--set", "insecure=true")
+SECRETS = "tls.secret=db-tls,tls.peerSecret=db-peers,users.secret=db-users"
+STATEFUL_SET = "/apis/apps/v1/namespaces/prod/statefulsets/db"
+RELEASE_0_2 = "1928528"
 
 
 def helm(*arguments, **more):
@@ -56,7 +60,8 @@ class Templates(unittest.TestCase):
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_insecure_with_the_values_of_an_older_chart(self):
-        text = self.render("--set", "tls=null,users=null").stdout
+        text = self.render("--set", "tls=null,users=null,rollout=null").stdout
+        self.assertIn('/etc/flashkv/stop, "3600"', text)
         self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
         self.assertEqual(3, text.count("scheme: HTTP }"))
         self.assertNotIn("/secrets/", text)
@@ -163,7 +168,8 @@ class Release(unittest.TestCase):
         self.scale(3)
 
     def pods(self):
-        return {pod.name: pod for pod in self.machine.pods.values()}
+        """Those of the nodes. The pods of jobs that are done stay, since no garbage collector runs."""
+        return {pod.name: pod for pod in self.machine.pods.values() if "-members-" not in pod.name}
 
     def call(self, name, *command):
         """The answer of a pod's node; None: there is none now."""
@@ -194,8 +200,8 @@ class Release(unittest.TestCase):
         )
 
     @classmethod
-    def change(cls, *arguments):
-        """Runs helm, and meanwhile the pods that it waits for."""
+    def change(cls, *arguments, code=0):
+        """Runs helm, and meanwhile the pods that it waits for. Returns the end of its output."""
         where = ["--kubeconfig", cls.control.config, "--namespace", "prod"]
         log = os.path.join(cls.machine.folder, "helm.log")
         process = harness.spawn(
@@ -205,7 +211,10 @@ class Release(unittest.TestCase):
         )
         cls.machine.until("helm is done", lambda: process.poll() is not None, 120)
         with open(log, encoding="utf-8") as file:
-            assert process.returncode == 0, file.read()[-2000:]
+            said = file.read()[-2000:]
+        os.remove(log)
+        assert process.returncode == code, said
+        return said
 
     def scale(self, count):
         self.change(
@@ -261,22 +270,169 @@ class Release(unittest.TestCase):
         )
 
     def roll(self, settings):
-        before = set(self.machine.pods)
-        self.change("upgrade", "db", CHART, "--reuse-values", "--set", settings)
-        self.machine.until("all pods are new", lambda: not before & self.machine.pods.keys(), 180)
+        before = set(self.pods().values())
+        self.upgrade(settings)
+        self.machine.until("all pods are new", lambda: before.isdisjoint(self.pods().values()), 180)
         self.wait_ready()
 
     def wait_ready(self):
         self.machine.until("three serve", lambda: sum(pod.is_ready for pod in self.pods().values()) == 3)
 
-    def test_securing_an_open_release(self):
-        if not harness.LONG:
-            self.skipTest("only with --long")
+    def uninstall(self):
         self.change("uninstall", "db")
         claims = f"{self.machine.path}/persistentvolumeclaims"
         self.control.call("DELETE", f"{self.machine.path}/pods")  # No collector of garbage runs.
         self.control.call("DELETE", claims)
         self.machine.until("it is gone", lambda: not self.pods() and not self.control.call("GET", claims)["items"])
+
+    def upgrade(self, settings, code=0):
+        return self.change("upgrade", "db", CHART, "--reuse-values", "--set", settings, code=code)
+
+    def stateful_set(self):
+        return self.control.call("GET", STATEFUL_SET)
+
+    def break_pod(self, name):
+        """It crashes at every start, until its uid leaves `machine.broken` or it is deleted."""
+        pod = self.pods()[name]
+        self.machine.broken.add(pod.told["metadata"]["uid"])
+        self.addCleanup(self.machine.broken.clear)
+        pod.process.kill()
+        others = [other for other in self.pods().values() if other is not pod]
+
+        def is_known():
+            """Not before an election is over, during which no pod is ready."""
+            if pod.is_ready or any(self.call(other.name, "SET", "elected", 1) != "OK" for other in others):
+                return False
+            return all(other.is_ready for other in others) and self.stateful_set()["status"].get("readyReplicas") == 2
+
+        self.machine.until(f"{name} alone is down", is_known)
+
+    def restart(self):
+        """What `kubectl rollout restart` sends."""
+        annotations = {"kubectl.kubernetes.io/restartedAt": str(time.time())}
+        patch = {"spec": {"template": {"metadata": {"annotations": annotations}}}}
+        self.control.call("PATCH", STATEFUL_SET, patch, "application/merge-patch+json")
+
+    def stop_log(self, pod):
+        path = pathlib.Path(self.machine.volume(pod.told["spec"]["volumes"]), "stop.log")
+        try:
+            return path.read_text(encoding="utf-8")
+        except FileNotFoundError:
+            return ""
+
+    def assert_waits(self, name, down):
+        """The pod is deleted, and the quorum outlasts the time in which it would have stopped."""
+        pod = self.pods()[name]
+        self.machine.until(f"{name} is deleted", lambda: pod.is_deleted)
+
+        def says_so():
+            self.assertIsNone(pod.process.poll(), f"{name} was stopped while {down} is down")
+            return f"waiting for {down}" in self.stop_log(pod)
+
+        self.machine.until(f"{name} waits", says_so)
+        end = time.monotonic() + 3
+        self.machine.until("it keeps waiting", lambda: says_so() and time.monotonic() > end)
+        self.machine.until("a write succeeds", lambda: says_so() and self.call(name, "SET", "k", name) == "OK")
+
+    def wait_rolled_out(self):
+        def is_done():
+            wanted = self.stateful_set()
+            revisions = {pod.told["metadata"]["labels"]["controller-revision-hash"] for pod in self.pods().values()}
+            return (
+                wanted["status"]["observedGeneration"] == wanted["metadata"]["generation"]
+                and revisions == {wanted["status"]["updateRevision"]}
+                and sum(pod.is_ready and not pod.is_deleted for pod in self.pods().values()) == 3
+            )
+
+        self.machine.until("all pods are up to date", is_done, 180)
+
+    def test_no_rollout_stops_a_second_pod(self):
+        self.break_pod("db-0")
+        generation = self.stateful_set()["metadata"]["generation"]
+        said = self.upgrade("options.park=1001", code=1)
+        self.assertIn("db-0 is not ready", said)
+        self.assertEqual(generation, self.stateful_set()["metadata"]["generation"])
+        self.upgrade("service.annotations.restarts=none")
+        self.restart()
+        first = self.pods()["db-2"]
+        self.assert_waits("db-2", "db-0")
+        self.machine.broken.clear()
+        self.machine.until("db-2 is new", lambda: self.pods().get("db-2", first) is not first and self.pods()["db-2"].is_ready)
+        # Now one fails in the middle of the rollout. Its successor has the new template.
+        self.break_pod("db-0")
+        self.assert_waits("db-1", "db-0")
+        self.control.call("DELETE", self.pods()["db-0"].path)
+        self.wait_rolled_out()
+        self.assertEqual(b"db-1", self.call("db-0", "GET", "k"))
+
+    def test_a_bad_image_is_rolled_back(self):
+        before = {name: self.pods()[name] for name in ("db-0", "db-1")}
+        for remedy in (lambda: self.change("rollback", "db"), lambda: self.upgrade("image.tag=0.2.0")):
+            self.upgrade("image.tag=broken")
+            self.machine.until("db-2 crashes", lambda: any(pod.is_broken() and pod.restarts for pod in self.pods().values()))
+            remedy()
+            self.wait_rolled_out()
+        self.assertEqual(before, {name: self.pods()[name] for name in before})
+
+    def test_an_upgrade_is_forced_once_for_the_pod_that_needs_it(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.break_pod("db-1")
+        force = re.search(r"--set (rollout\.forceRevision=\d+)", self.upgrade("options.park=1002", code=1)).group(1)
+        self.upgrade(f"options.park=1002,{force}")
+        self.assert_waits("db-2", "db-1")
+        self.upgrade("options.park=1003", code=1)
+        self.control.call("DELETE", self.pods()["db-1"].path)
+        self.wait_rolled_out()
+
+    def test_the_wait_has_a_limit(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.addCleanup(self.roll, "rollout.waitSeconds=3600")
+        self.roll("rollout.waitSeconds=3")
+        self.break_pod("db-0")
+        pod = self.pods()["db-1"]
+        self.control.call("DELETE", pod.path)
+        self.machine.until("db-1 stops", lambda: pod.process.poll() is not None)
+        self.assertIn("although db-0", self.stop_log(pod))
+        self.machine.broken.clear()
+        self.wait_ready()
+
+    def test_all_pods_are_deleted_at_once(self):
+        self.assertEqual("OK", self.call("db-2", "SET", "k", "deleted"))
+        before = set(self.machine.pods)
+        self.control.call("DELETE", f"{self.machine.path}/pods")
+        self.machine.until("all pods are new", lambda: not before & self.machine.pods.keys())
+        self.wait_members(3)
+        self.assertEqual(b"deleted", self.call("db-0", "GET", "k"))
+
+    def test_upgrade_from_the_chart_of_release_0_2(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        old = subprocess.run(["git", "-C", harness.TOP, "archive", RELEASE_0_2, "deploy/helm"], capture_output=True, check=False)
+        if old.returncode != 0:
+            self.skipTest("git does not have release 0.2")
+        folder = harness.work_directory("-chart")
+        subprocess.run(["tar", "-x", "-C", folder], input=old.stdout, check=True)
+        self.break_pod("db-0")  # The others must not wait for it when the release is gone.
+        self.uninstall()
+        self.change("install", "db", f"{folder}/deploy/helm", *SETTINGS, "--set", SECRETS)
+        self.wait_members(3)
+        self.assertEqual("OK", self.call("db-0", "SET", "k", "old"))
+        self.break_pod("db-0")
+        self.assertIn("db-0 is not ready", self.upgrade("replicas=3", code=1))
+        self.machine.broken.clear()
+        self.wait_members(3)
+        self.roll("replicas=3")
+        self.assertEqual(3660, self.pods()["db-0"].told["spec"]["terminationGracePeriodSeconds"])
+        self.change("rollback", "db")
+        self.wait_rolled_out()
+        self.assertEqual(b"old", self.call("db-1", "GET", "k"))
+
+    def test_securing_an_open_release(self):
+        if not harness.LONG:
+            self.skipTest("only with --long")
+        self.uninstall()
         self.change("install", "db", CHART, *INSECURE, *SETTINGS)
         self.wait_ready()
         with Client(6379, 10, self.pods()["db-0"].host) as client:

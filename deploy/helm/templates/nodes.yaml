@@ -4,6 +4,7 @@
 {{- if and .Release.IsInstall (ne (int .Values.replicas) (int .Values.firstMembers)) }}
 {{- fail "replicas and firstMembers are the same number at the installation: all nodes begin the cluster together" }}
 {{- end }}
+{{- define "flashkv.podTemplate" }}
 {{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
 {{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
 {{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
@@ -38,21 +39,6 @@
 {{- end }}
 {{- end }}
 {{- $reserved = concat $reserved (keys $own) }}
-apiVersion: apps/v1
-kind: StatefulSet
-metadata:
-  name: {{ .Release.Name }}
-  labels:
-    {{- include "flashkv.labels" . | nindent 4 }}
-spec:
-  replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-nodes
-  # None serves before a majority is there.
-  podManagementPolicy: Parallel
-  minReadySeconds: 5
-  selector:
-    matchLabels:
-      {{- include "flashkv.selector" . | nindent 6 }}
   template:
     metadata:
       labels:
@@ -63,7 +49,9 @@ spec:
       {{- end }}
     spec:
       {{- include "flashkv.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      {{- /* With --reuse-values `rollout` may be missing. `default` would also replace 0. */}}
+      {{- $wait := dig "waitSeconds" 3600 (.Values.rollout | default dict) | int }}
+      terminationGracePeriodSeconds: {{ add $wait 60 }}
       affinity:
         podAntiAffinity:
           {{- if eq .Values.antiAffinity "required" }}
@@ -92,6 +80,10 @@ spec:
         - name: node
           {{- include "flashkv.image" . | nindent 10 }}
           command: [bash, /etc/flashkv/start]
+          lifecycle:
+            preStop:
+              exec:
+                command: [bash, /etc/flashkv/stop, {{ $wait | quote }}]
           env:
             {{- include "flashkv.environment" . | nindent 12 }}
             - name: FLASHKV_FIRST
@@ -149,6 +141,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 60
           readinessProbe:
             httpGet: { path: /readyz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
@@ -183,6 +176,28 @@ spec:
           secret:
             secretName: {{ $secret | quote }}
         {{- end }}
+{{- end }}
+{{- $pod := include "flashkv.podTemplate" . }}
+{{- include "flashkv.checkRollout" (dict "top" . "checksum" (sha256sum $pod)) }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name }}
+  labels:
+    {{- include "flashkv.labels" . | nindent 4 }}
+  annotations:
+    flashkv/pod-checksum: {{ sha256sum $pod | quote }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ .Release.Name }}-nodes
+  # None serves before a majority is there. With this policy a rolling update ignores unready pods with lower ordinals:
+  # _rollout.tpl and files/stop make up for that.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels:
+      {{- include "flashkv.selector" . | nindent 6 }}
+  {{- $pod }}
   volumeClaimTemplates:
     - metadata:
         name: data

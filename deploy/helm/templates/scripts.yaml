@@ -11,3 +11,5 @@ data:
     {{- .Files.Get "files/common" | nindent 4 }}
   start: |
     {{- .Files.Get "files/start" | nindent 4 }}
+  stop: |
+    {{- .Files.Get "files/stop" | nindent 4 }}
