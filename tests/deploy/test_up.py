@@ -177,6 +177,15 @@ class Up(unittest.TestCase):
         self.assertIn("node1 ended", done.stderr)
         self.assertLess(time.monotonic() - begin, 15)
 
+    def test_port_in_use_names_the_option_that_moves_it(self):
+        port = int(self.ports[self.ports.index("--cluster-port") + 1])
+        with socket.create_server(("127.0.0.1", port)):
+            done = self.up("--nodes", "1", *self.ports, ok=False)
+        self.assertEqual(1, done.returncode)
+        self.assertRegex(done.stderr, f"port {port} of node1 is in use .*--cluster-port")
+        self.assertNotIn("--client-port", done.stderr)
+        self.assertIn(f"127.0.0.1:{port} (--cluster-port)", self.up().stdout)
+
     def test_a_node_that_the_others_refuse_is_named_at_once(self):
         self.up(*self.ports)
         os.kill(self.pid(3), signal.SIGKILL)
