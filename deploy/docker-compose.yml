@@ -17,6 +17,8 @@ x-environment: &environment
   # For trying: no TLS and no passwords. The ports are published on this machine's loopback only.
   KVNODE_INSECURE: "yes"
   KVNODE_CLUSTER: node1=node1:7379,node2=node2:7379,node3=node3:7379
+  # With FLASHKV_JOIN=1 a node with an empty volume joins the running cluster. A node with data ignores it.
+  KVNODE_JOIN: ${FLASHKV_JOIN:+node1:6379,node2:6379,node3:6379}
   KVNODE_CLUSTER_CLIENT: 0.0.0.0:6380
   # What nodes say of their addresses is for this machine, but for clients within containers, which the engine gives these
   # addresses.

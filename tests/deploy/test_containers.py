@@ -14,6 +14,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import tools  # noqa: I001 - it finds the others
 
+import checkout
 import harness
 import pages
 from engine import COMPOSE, Engine
@@ -117,7 +118,7 @@ class Containers(unittest.TestCase):
         )
 
     @classmethod
-    def compose(cls, *words, check=True):
+    def compose(cls, *words, check=True, **variables):
         return cls.engine.run(
             cls.compose_path,
             "--project-name",
@@ -129,7 +130,7 @@ class Containers(unittest.TestCase):
             *words,
             check=check,
             cwd=harness.TOP,
-            environment={"FLASHKV_NETWORK": "10.79.1"},
+            environment={"FLASHKV_NETWORK": "10.79.1", **variables},
         ).stdout
 
     def up(self):
@@ -162,6 +163,25 @@ class Containers(unittest.TestCase):
             "--version",
         ).stdout
         self.assertIn("kvnode", version)
+
+    def test_the_build_context_has_the_sources_and_no_secrets(self):
+        top = checkout.copy(os.path.join(self.folder, "checkout"))
+        litter = checkout.litter(top)
+        with open(os.path.join(self.folder, "context"), "w", encoding="ascii") as file:
+            file.write('FROM scratch\nCOPY . /src\nCMD ["none"]\n')
+        name = f"{IMAGE}-context"
+        self.engine.run("docker", "build", "--file", file.name, "--tag", name, top)
+        self.addCleanup(self.engine.run, "docker", "rmi", name)
+        self.engine.run("docker", "create", "--name", name, name)
+        self.addCleanup(self.engine.run, "docker", "rm", name)
+        context = os.path.join(self.folder, "copied")
+        self.engine.run("docker", "cp", f"{name}:/src", context)
+        copied = checkout.files(context)
+        self.assertEqual(set(), copied & litter)
+        code = r"(client|node|raft|storage)/.*(?<!\.py)|LICENSE|deploy/(certs|deps|ready|rootfs)"
+        self.assertEqual(set(), {path for path in checkout.files(top) - litter - copied if re.fullmatch(code, path)})
+        self.engine.run("cmake", "--preset", "release", "-DKV_TESTS=OFF", cwd=context)
+        self.engine.run("cmake", "--build", "--preset", "release", "--target", "page_files.c", cwd=context)
 
     def test_a_stop_is_heard_at_any_moment(self):
         for pause in (0, 0.05, 0.5):
@@ -265,6 +285,48 @@ class Containers(unittest.TestCase):
                     self.compose(*command)
                 with self.client("node3") as client:
                     self.assertEqual(b"kept", client.call("GET", "k"))
+
+    def replace(self, lost, other, steps=None):
+        """Types the documented commands with these nodes for node2 and node3."""
+        names = {"node2": lost, "node3": other}
+        for command in pages.commands("Replacing a lost volume")[:steps]:
+            command = re.sub(r"node[23]", lambda match: names[match.group()], command)
+            variables, compose, rest = command.partition("docker compose -f deploy/docker-compose.yml ")
+            if compose:
+                words = rest.replace("exec", "exec -T").replace("up ", "up --no-build ").split()
+                self.compose(*words, **dict(pair.split("=") for pair in variables.split()))
+            else:
+                self.engine.run(*command.replace("flashkv_", f"{IMAGE}_").split())
+
+    def voters(self, name):
+        with self.client(name) as client:
+            return {row[0].decode(): row[1] for row in client.call("KV.MEMBER", "LIST") if row[4] == b"voter"}
+
+    def test_each_node_is_replaced_after_losing_its_volume(self):
+        self.up()
+        with self.client("node1") as client:
+            self.assertEqual("OK", client.call("SET", "k", "outlives all volumes"))
+        before = self.voters("node1")
+        for lost, other in zip(NODES, NODES[1:] + NODES[:1]):
+            if lost == "node2":  # It was started with an empty volume before anybody noticed.
+                self.compose("rm", "--stop", "--force", lost)
+                self.engine.run("docker", "volume", "rm", f"{IMAGE}_{lost}")
+                self.compose("up", "--detach", "--no-build", lost)
+            if lost == "node3":  # A first attempt is interrupted.
+                self.replace(lost, other, steps=3)
+            self.replace(lost, other)
+            harness.wait_until(
+                f"the new {lost} votes", lambda lost=lost, other=other: self.voters(other).get(lost) not in (None, before[lost]), 60
+            )
+        after = self.voters("node1")
+        self.assertEqual(set(NODES), after.keys())
+        # First the containers that have FLASHKV_JOIN restart; then `up` makes new ones without it.
+        self.compose("restart")
+        self.up()
+        for name in NODES:
+            with self.client(name) as client:
+                self.assertEqual(b"outlives all volumes", client.call("GET", "k"))
+            self.assertEqual(after, self.voters(name))
 
     def test_nodes_come_back_with_the_engine(self):
         if self.engine.process is None:
