@@ -6,29 +6,32 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.." || exit 1
 jobs=$(nproc)
 PATH=/usr/lib/go-1.21/bin:$PATH # where deploy/deps puts the Go of jepsen/ on Debian 12
 
-# The commit of the release before, whose nodes run in one cluster with those of today while it is upgraded.
-release_before=8a11aaf
+# Released versions, whose nodes run in one cluster with those of today while it is upgraded.
+declare -A releases=([release-before]=8a11aaf [release-0.2]=1928528)
 
-# Its programs, in build/release-before/bin/. They are built from the history of this repository; where that is missing,
-# as in a shallow clone or an archive of the sources, there are none afterwards, and the output says so.
+# build_release_before [NAME]: the programs of that release, in build/NAME/bin/. They are built from the history of this
+# repository; where that is missing, as in a shallow clone or an archive of the sources, there are none afterwards, and
+# the output says so.
 build_release_before() {
-    local folder=build/release-before commit
-    if ! commit=$(git rev-parse --verify --quiet "$release_before^{commit}"); then
-        echo "SKIPPED the release before: the history of these sources lacks its commit $release_before"
+    local name=${1:-release-before} commit
+    local folder=build/$name
+    if ! commit=$(git rev-parse --verify --quiet "${releases[$name]}^{commit}"); then
+        echo "SKIPPED the release before: the history of these sources lacks its commit ${releases[$name]}"
         echo '0 passed, 0 failed'
         return 0
     fi
     [ "$(cat "$folder/built" 2>/dev/null)" != "$commit" ] || return 0
+    # 0.2 builds in half the time without link-time optimisation; 0.1 ignores the option.
     rm -rf "$folder" && mkdir -p "$folder/source" &&
         git archive "$commit" | tar -x -C "$folder/source" &&
-        cmake -S "$folder/source" --preset release -B "$folder" -DKV_TESTS=OFF &&
+        cmake -S "$folder/source" --preset release -B "$folder" -DKV_TESTS=OFF -DKV_LTO=OFF &&
         cmake --build "$folder" --parallel "$jobs" --target kvnode kvctl &&
         echo "$commit" >"$folder/built"
 }
 
 configure_and_build() {
-    if [ "$1" = release-before ]; then
-        build_release_before
+    if [ -n "${releases[$1]:-}" ]; then
+        build_release_before "$1"
         return
     fi
     local options=(-DKV_TESTS=ON)
@@ -130,7 +133,7 @@ check_page() {
 
 check_scripts() {
     local file status=0
-    for file in deploy/up deploy/down deploy/common.sh deploy/rootfs deploy/helm/files/* deploy/deps deploy/package tests/run .ci/run; do
+    for file in deploy/up deploy/down deploy/common.sh deploy/rootfs deploy/helm/files/* deploy/deps deploy/package deploy/sources tests/run .ci/run; do
         bash -n "$file" || status=1
     done
     dash -n deploy/deps deploy/debian/flashkv.postrm || status=1

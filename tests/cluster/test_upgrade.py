@@ -20,6 +20,7 @@ from test_catchup import INSTALLED, make_leader
 from test_damage import sealed
 
 BEFORE = os.path.join(TOP, "build/release-before/bin")
+RELEASE_0_2 = os.path.join(TOP, "build/release-0.2/bin")
 TODAY = None  # the programs under test
 
 
@@ -29,10 +30,11 @@ def run(*command, timeout):
 
 
 def setUpModule():
-    done = run(os.path.join(TOP, "tests/steps.sh"), "build_release_before", timeout=900)
-    assert done.returncode == 0, f"the release before cannot be built:\n{done.stdout[-4000:]}{done.stderr}"
-    if done.stdout.startswith("SKIPPED "):
-        raise unittest.SkipTest(done.stdout.splitlines()[0].removeprefix("SKIPPED "))
+    for name in ("release-before", "release-0.2"):
+        done = run(os.path.join(TOP, "tests/steps.sh"), "build_release_before", name, timeout=900)
+        assert done.returncode == 0, f"{name} cannot be built:\n{done.stdout[-4000:]}{done.stderr}"
+        if done.stdout.startswith("SKIPPED "):
+            raise unittest.SkipTest(done.stdout.splitlines()[0].removeprefix("SKIPPED "))
 
 
 def cluster_of(*programs, **options):
@@ -81,7 +83,29 @@ class InUse(unittest.TestCase):
         load.check(cluster.nodes)
 
     def test_every_node_leads_while_one_after_the_other_is_upgraded(self):
-        with cluster_of(BEFORE, BEFORE, BEFORE) as cluster:
+        self.upgrade_in_use(BEFORE)
+
+    def test_every_node_leads_while_a_cluster_of_0_2_is_upgraded(self):
+        self.upgrade_in_use(RELEASE_0_2)
+
+    def test_users_scripts_and_both_tools_work_beside_nodes_of_0_2_whoever_leads(self):
+        with cluster_of(RELEASE_0_2, TODAY, TODAY) as cluster:
+            cluster.start()
+            sha = cluster.nodes[0].call("SCRIPT", "LOAD", "return redis.call('incr', KEYS[1])")
+            for leader in cluster.nodes[:2]:
+                make_leader(cluster, leader)
+                for node in cluster.nodes:
+                    name = f"{leader.name}-{node.name}"
+                    self.assertEqual("OK", node.call("ACL", "SETUSER", name, "on", ">secret", "allkeys", "+@all"))
+                    with node.client() as client:
+                        self.assertEqual("OK", client.call("AUTH", name, "secret"))
+                        self.assertEqual(1, client.call("EVALSHA", sha, 1, name))
+                for program in (RELEASE_0_2, TODAY):
+                    for command in (("member", "list"), ("user", "list"), ("leader",), ("status",), ("check",)):
+                        kvctl(program, "--nodes", addresses(cluster.nodes), *command)
+
+    def upgrade_in_use(self, release):
+        with cluster_of(release, release, release) as cluster:
             cluster.start()
             with Load(cluster.nodes) as load, Applications(cluster.nodes) as applications:
                 self.expect_served(load, applications)
