@@ -23,7 +23,7 @@ static void look_at_space(struct core *core)
 {
     static const char advice[] =
         "Free space on its file system, or make that larger. Remove no file of the data directory. "
-        "`kvctl disk` shows garbage, and `kvctl compact` gives it back.";
+        "`kvctl disk` shows garbage. Lower `retention` (`CONFIG SET`), then run `kvctl compact`.";
     struct store *store = core->shard.store;
     char free_text[FINDING_SIZE_TEXT];
     char data_text[FINDING_SIZE_TEXT];
