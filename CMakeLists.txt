@@ -3,7 +3,7 @@
 cmake_minimum_required(VERSION 3.25)
 
 # The version of everything here: programs, library, packages.
-project(flashkv VERSION 0.2.0 DESCRIPTION "Replicated key-value cluster" LANGUAGES C)
+project(flashkv VERSION 0.3.0 DESCRIPTION "Replicated key-value cluster" LANGUAGES C)
 
 # Projects that take these sources in (FetchContent, add_subdirectory) want flashkv::kvclient and nothing else.
 option(KV_SERVER "Build the node, its tools and the tests; off: the client library alone" ${PROJECT_IS_TOP_LEVEL})

@@ -367,7 +367,7 @@ class Release(unittest.TestCase):
 
     def test_a_bad_image_is_rolled_back(self):
         before = {name: self.pods()[name] for name in ("db-0", "db-1")}
-        for remedy in (lambda: self.change("rollback", "db"), lambda: self.upgrade("image.tag=0.2.0")):
+        for remedy in (lambda: self.change("rollback", "db"), lambda: self.upgrade("image.tag=0.3.0")):
             self.upgrade("image.tag=broken")
             self.machine.until("db-2 crashes", lambda: any(pod.is_broken() and pod.restarts for pod in self.pods().values()))
             remedy()
