@@ -233,8 +233,9 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
     const bool is_long = reply->size > ONCE_REPLY_SIZE_MAX || (ok && !is_reply(buf_slice(reply)));
     bool has_room = false;
     /* A retry may succeed, so such an error is not remembered. */
-    const bool has_failed = ok && eval->failure != EVAL_NO_FAILURE && reply->size > 0 &&
-                            reply->data[0] == '-';
+    const bool is_error = reply->size > 0 && reply->data[0] == '-';
+    const bool has_failed = ok && (eval->failure == EVAL_BROKEN ||
+                                   (eval->failure == EVAL_REJECTED && is_error));
     if (ok && !is_long && !has_failed) {
         entry->reply = buf_slice(reply);
         remember(once, *entry);

@@ -5,7 +5,6 @@
 #include "node/commands/cmd_script.h"
 #include "node/commands/cmd_tracking.h"
 #include "node/shard/shard.h"
-#include "storage/base/check.h"
 #include "storage/base/limits.h"
 
 /* What the scripts do; "own" is a key whose value is the first argument. */
@@ -235,9 +234,10 @@ static bool gets_next(const struct run *run, bool are_all_own)
     }
 }
 
-/* How many keys are there, and how many own. False: not now, or an error was replied. */
+/* How many keys are there, and how many own. @owns, unless NULL, gets an enum own byte for each key.
+ * False: not now, or an error was replied. */
 static bool count_all(struct run *run, struct slice value, bool is_prefix, uint32_t *present,
-                      uint32_t *owned)
+                      uint32_t *owned, struct buf *owns)
 {
     bool ok = true;
     *present = 0;
@@ -250,6 +250,7 @@ static bool count_all(struct run *run, struct slice value, bool is_prefix, uint3
         if (is_other || judge(run, &item, value, is_prefix, &own)) {
             *present += own != OWN_ABSENT;
             *owned += own == OWN_YES;
+            if (owns != NULL) buf_u8(owns, (uint8_t)own);
         } else {
             ok = false;
             if (!run->eval->waits || !eval_wants_more(run->eval)) return false;
@@ -290,17 +291,18 @@ static void delete_own(struct run *run)
     uint32_t present = 0;
     uint32_t owned = 0;
     int64_t count = 0;
-    if (!count_all(run, run->args[0], false, &present, &owned)) return;
-    for (uint32_t i = 0; i < run->key_count; i++) {
-        struct item item;
-        enum own own;
-        CHECK(look(run, i, &own, &item));
-        if (own != OWN_YES) continue;
+    struct buf owns = {0}; /* A second read of a value could fail after the first delete. */
+    const bool ok = count_all(run, run->args[0], false, &present, &owned, &owns);
+    for (uint32_t i = 0; ok && i < run->key_count; i++) {
+        if (owns.data[i] != OWN_YES) continue;
+        const struct item item = eval_peek(eval, run->keys[i]);
+        if (!item.exists) continue; /* It is named twice. */
         eval_delete(eval, run->keys[i], &item);
         count++;
     }
+    buf_close(&owns);
     const bool is_missing = run->op == OP_DELETE_TELL && present == 0;
-    resp_put_int(eval->out, is_missing ? -1 : count);
+    if (ok) resp_put_int(eval->out, is_missing ? -1 : count);
 }
 
 static void expire_own(struct run *run)
@@ -330,7 +332,7 @@ static void set_all(struct run *run)
     uint32_t present = 0;
     uint32_t owned = 0;
     struct eval *eval = run->eval;
-    if (!count_all(run, run->args[0], false, &present, &owned)) return;
+    if (!count_all(run, run->args[0], false, &present, &owned, NULL)) return;
     bool holds = run->op == OP_SET_OWN ? owned == run->key_count : present == 0;
     if (run->op == OP_SET_OWN_OR_NEW) {
         const bool may_be_new = slice_equal(run->args[2], slice_text("yes"));
@@ -390,7 +392,7 @@ static void all_or_none(struct run *run)
     if (is_obtain && !slice_int64(run->args[1], &size)) size = (int64_t)value.size;
     if (is_obtain && size >= 0 && (uint64_t)size < value.size) value.size = (uint64_t)size;
     /* Of no bytes nothing but an empty value is made. */
-    if (!count_all(run, value, is_obtain && value.size > 0, &present, &owned)) return;
+    if (!count_all(run, value, is_obtain && value.size > 0, &present, &owned, NULL)) return;
     if (owned != run->key_count && !(is_obtain && present == 0)) {
         resp_put_null(eval->out, eval->protocol);
         return;

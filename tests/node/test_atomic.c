@@ -76,7 +76,9 @@ TEST(atomic, f07_kv_once_does_not_remember_a_failure_of_the_server)
 {
     begin_with_corruption();
     EXPECT_BEGINS(ask("kv.once me 1 append s x"), "-" CORRUPT);
+    EXPECT_BEGINS(ask("kv.once me 2 kv.txn then 1 2 get s"), "-" CORRUPT);
     EXPECT_TEXT(ask("set s repaired\r\nkv.once me 1 append s x"), "+OK :9 ");
+    EXPECT_HAS(ask("kv.once me 2 kv.txn then 1 2 get s"), "repairedx");
     end();
 }
 
@@ -91,6 +93,22 @@ TEST(atomic, a_limit_that_one_command_exceeds_discards_the_transaction)
         DISCARDED "TOOBIG");
     EXPECT_BEGINS(ask("kv.txn then 2 3 decrby a 30 4 setrange s 2000 x"), "-TOOBIG");
     expect_unchanged();
+    end();
+}
+
+TEST(atomic, a_native_lock_script_reads_each_value_once)
+{
+    struct buf line = {0};
+    begin();
+    fixture.config.output_limit_size = MIB; /* A command may read 17 MiB then. */
+    EXPECT_TEXT(ask("set own me\r\nsetrange large 59999 x"), "+OK :60000 ");
+    buf_text(&line, "evalsha e4612211c9f8f51c257e26e056b0a654b3187242 202 own own");
+    for (int i = 0; i < 200; i++) buf_text(&line, " large");
+    buf_append(&line, " me", sizeof " me");
+    post(0, (const char *)line.data);
+    EXPECT_TEXT(answer(0), ":1 ");
+    EXPECT_TEXT(ask("exists own large"), ":1 ");
+    buf_close(&line);
     end();
 }
 
