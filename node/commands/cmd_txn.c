@@ -71,6 +71,10 @@ void cmd_watch(struct eval *eval)
                             : item.revision != 0 ? item.revision
                                                  : REVISION_UNKNOWN);
     }
+    if (eval->shard->jobs.is_hit) { /* It is retried after a job, and would keep this token. */
+        buf_close(&revisions);
+        return;
+    }
     /* A key that was found expired counts as changed before. */
     token.count = eval->shard->batches.change_count;
     if (session_is_proxy(eval->session)) {

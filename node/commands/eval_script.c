@@ -315,7 +315,8 @@ static struct long_run *open_long(struct eval *eval, const struct script_call *c
     scratch_open(&own->scratch, eval);
     /* Holding the declared keys from the start spares most scripts a conflict. */
     for (uint32_t i = 0; i < call->key_count; i++) {
-        if (!job_hold(eval->job, eval->database, call->keys[i])) job_exit_if_aborted(eval->job);
+        job_declare(eval->job, eval->database, call->keys[i]);
+        job_exit_if_aborted(eval->job);
         task_work(eval, 1);
     }
     job_prepare(eval->job);

@@ -10,6 +10,7 @@
 #define SWEEP_REPEAT_GENTLE_MS 10u
 #define SWEEP_EFFECTS_MAX 1000u
 #define SWEEP_REPEAT_MS 5u
+#define SWEEP_SKIPS_MAX 32768u /* keys that it passes over while a job pauses expiry */
 #define SWEEP_LAG_MS 30000u
 #define SWEEP_IDLE_MS 100u /* after the last command */
 
@@ -121,18 +122,24 @@ APART void expiry_sweep(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
     uint32_t count = 0;
+    uint32_t skips = 0;
     expiry->sweep_ms = now_ms + SWEEP_INTERVAL_MS;
     if (!shard_may_delete(shard)) return;
     struct gone gone = gone_first(shard, shard->now);
     const bool is_gentle = sweeps_gently(shard, now_ms);
     const uint32_t max = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
-    while (gone.entry != NULL && count < max && !shard_is_full(shard)) {
+    while (gone.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX && !shard_is_full(shard)) {
+        const uint64_t before = shard->expired_count;
         delete_applied(shard, &gone);
-        count++;
+        /* The job's keys stay at the front, and must not use up every slice. */
+        const bool is_skipped = shard->jobs.paused_ms != 0 && shard->expired_count == before;
+        skips += is_skipped;
+        count += !is_skipped;
         gone_next(shard, &gone);
     }
     if (gone.entry == NULL) return;
     expiry->swept_space = gone.space;
+    if (skips == SWEEP_SKIPS_MAX) return;
     expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
 }
 

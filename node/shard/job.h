@@ -81,12 +81,15 @@ void jobs_check(const struct shard *shard); /* Between turns. */
 void job_prepare(struct job *job);
 /* The job is about to look at @key. False: it is aborted. */
 bool job_hold(struct job *job, uint32_t database, struct slice key);
+/* Holds @key ahead of its use. The job depends on its expiry only once it looks at it. */
+void job_declare(struct job *job, uint32_t database, struct slice key);
 /* The job has seen @item, and depends on its expiry and that of its fields. */
 void job_observe(struct job *job, const struct item *item);
 /* The job is about to look at all keys. False: it is aborted, or has to ask again after a pause, while other jobs hold
  * some. No further job gets one meanwhile. */
 bool job_hold_all(struct job *job, uint32_t database);
-/* The job has seen all keys of @database, in which nothing is in flight. */
+/* The job has seen all keys of @database, in which nothing is in flight. A hash is gone with its last field, so it
+ * depends on the expiry of fields, too. */
 void job_observe_all(struct job *job, uint32_t database);
 /* The job has read the clock. This one may be called at any point. */
 void job_fix_time(struct job *job);

@@ -20,8 +20,9 @@ struct job {
 
     /* TASK_HELD or TASK_CONFLICT once it is aborted; else TASK_DONE. */
     enum task_end abort;
-    struct keydir *held[SPACE_DATABASES]; /* NULL: none */
-    uint32_t wanted_all, held_all;        /* A bit for each database. */
+    /* NULL: none. A declared key has the expiry that it had then. */
+    struct keydir *held[SPACE_DATABASES];
+    uint32_t wanted_all, held_all; /* A bit for each database. */
     /* The first expiry that it depends on, by the log's time and by the wall clock; 0: none. */
     uint64_t expiries[2];
     /* batches.change_count when it began, and when its time last advanced. */

@@ -2,6 +2,7 @@
 #include "node/core_inner.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/recent_keys.h"
+#include "node/shard/view.h"
 #include "storage/base/hash.h"
 
 static bool has_bit(uint32_t databases, uint32_t database)
@@ -61,6 +62,14 @@ static void check_expiries(struct job *job)
     if (job->pauses_expiry) return;
     if (moment_passed(now, job->expiries[0]) || moment_passed(now, job->expiries[1]))
         conflict_of_expiry(job);
+}
+
+static void depend_on(struct job *job, uint64_t expiry_ms)
+{
+    uint64_t *first = &job->expiries[(expiry_ms & EXPIRY_WALL) != 0];
+    if (expiry_ms == 0 || moment_passed(job->eval.gone, expiry_ms)) return;
+    if (*first == 0 || expiry_ms < *first) *first = expiry_ms;
+    check_expiries(job); /* Its time may be in the past. */
 }
 
 void job_validate(struct job *job)
@@ -143,7 +152,8 @@ bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
         if (job == own) continue;
-        if (has_bit(job->wanted_all, database) && own != NULL && !holds_some(own, database))
+        if (has_bit(job->wanted_all, database) && own != NULL && !holds_some(own, database) &&
+            !reserved_key(key))
             return true;
         if (holds(job, database, key)) return true;
     }
@@ -188,10 +198,24 @@ bool job_hold(struct job *job, uint32_t database, struct slice key)
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     if (job->held[database] == NULL) job->held[database] = keydir_create(shard->storage_id);
-    if (keydir_find(job->held[database], key) != NULL) return true;
-    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
-    check_unchanged(job, database, key);
+    const struct keydir_entry *entry = keydir_find(job->held[database], key);
+    if (entry != NULL) {
+        /* A declared key may have been deleted, although it is alive at the job's time. */
+        depend_on(job, keydir_info(entry).expiry_ms);
+    } else {
+        keydir_put(job->held[database], key, (struct slice){0}, 0, 0, 0, (struct place){0}, NULL);
+        check_unchanged(job, database, key);
+    }
     return !job_is_aborted(job);
+}
+
+void job_declare(struct job *job, uint32_t database, struct slice key)
+{
+    if (key.size == 0 || key.size > KEY_SIZE_MAX || !job_hold(job, database, key)) return;
+    const struct item item = view_find(job->eval.shard, space_of_keys(database), key, false);
+    if (item.expiry_ms == 0) return;
+    keydir_put(job->held[database], key, (struct slice){0}, 0, 0, item.expiry_ms, (struct place){0},
+               NULL);
 }
 
 /* Only this function waits for other jobs while it holds keys. One job at a time may, so there is no deadlock. */
@@ -221,14 +245,6 @@ bool job_hold_all(struct job *job, uint32_t database)
 
 /* ---- expiry ---------------------------------------------------------------------------------------------- */
 
-static void depend_on(struct job *job, uint64_t expiry_ms)
-{
-    uint64_t *first = &job->expiries[(expiry_ms & EXPIRY_WALL) != 0];
-    if (expiry_ms == 0 || moment_passed(job->eval.gone, expiry_ms)) return;
-    if (*first == 0 || expiry_ms < *first) *first = expiry_ms;
-    check_expiries(job); /* Its time may be in the past. */
-}
-
 void job_observe(struct job *job, const struct item *item)
 {
     struct anchor anchor;
@@ -241,7 +257,7 @@ void job_observe(struct job *job, const struct item *item)
 
 void job_observe_all(struct job *job, uint32_t database)
 {
-    const struct shard *shard = job->eval.shard;
+    struct shard *shard = job->eval.shard;
     const struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
     const struct moment now = job->eval.gone;
     /* Keys that expired after its time may have been deleted already. */
@@ -250,6 +266,11 @@ void job_observe_all(struct job *job, uint32_t database)
         conflict_of_expiry(job);
     depend_on(job, keydir_expiry_after(keys, now.log_ms));
     depend_on(job, keydir_expiry_after(keys, EXPIRY_WALL | now.wall_ms));
+    struct sweep_timer timers[] = {{.due = now.log_ms + 1},
+                                   {.due = EXPIRY_WALL | (now.wall_ms + 1)}};
+    for (uint32_t i = 0; i < 2; i++) {
+        if (sweep_timer_next(shard, database, &timers[i])) depend_on(job, timers[i].due);
+    }
 }
 
 bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,

@@ -4,6 +4,8 @@
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 
+#define TIMERS_MAX 256u /* fired in one attempt */
+
 STATIC_CHECK(SCRATCH_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
              "a command begins in a batch that is not full, and is bounded");
 
@@ -161,8 +163,25 @@ void scratch_look(const struct eval *part, struct slice key)
     change_places(part->scratch);
 }
 
-static void look_at_all(struct scratch *scratch, uint32_t database)
+/* Hashes whose last field has expired must be gone before keys are listed or counted. @from: as sweep_timer.due. */
+static void expire_all_fields(const struct eval *part, uint64_t from)
 {
+    struct eval look = looker(part);
+    struct sweep_timer timer = {.due = from};
+    for (uint32_t i = 0; i < TIMERS_MAX && sweep_timer_next(part->shard, part->database, &timer);
+         i++) {
+        if (!moment_passed(part->gone, timer.due)) return;
+        /* The script's own change of a key names the revision that it saw. */
+        if (!batches_find(&part->scratch->batches, eval_space(part, timer.key), timer.key)
+                 .is_flying)
+            expire_fields(part, &look, timer.key);
+    }
+}
+
+static void look_at_all(const struct eval *part)
+{
+    struct scratch *scratch = part->scratch;
+    const uint32_t database = part->database;
     struct job *job = scratch->job->job;
     const uint32_t bit = 1u << database;
     if (!job_hold_all(job, database)) {
@@ -173,14 +192,16 @@ static void look_at_all(struct scratch *scratch, uint32_t database)
     scratch->walked |= bit;
     if (scratch->is_stale) return;
     job_observe_all(job, database);
-    scratch->observed |= bit;
+    expire_all_fields(part, 0);
+    expire_all_fields(part, EXPIRY_WALL);
+    if (!scratch->is_stale) scratch->observed |= bit;
 }
 
 void scratch_look_all(const struct eval *part)
 {
     if ((part->scratch->observed & 1u << part->database) != 0) return;
     change_places(part->scratch);
-    look_at_all(part->scratch, part->database);
+    look_at_all(part);
     change_places(part->scratch);
 }
 

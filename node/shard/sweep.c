@@ -145,6 +145,25 @@ APART void sweep_fields(struct shard *shard, uint32_t database, struct slice key
     buf_close(&bytes);
 }
 
+bool sweep_timer_next(struct shard *shard, uint32_t database, struct sweep_timer *timer)
+{
+    const uint16_t space = space_of_elements(database);
+    if ((store_spaces(shard->store)->made & 1u << space) == 0) return false;
+    if (timer->entry == NULL) {
+        const struct slice first = element_key_timer(&shard->sweep.key, timer->due,
+                                                     (struct slice){0});
+        timer->entry = keydir_seek(store_keydir(shard->store, space), first, &timer->cursor);
+    } else {
+        timer->entry = keydir_next(&timer->cursor);
+    }
+    if (timer->entry == NULL) return false;
+    const struct slice key = keydir_info(timer->entry).key;
+    if (key.data[0] != ELEMENT_TIMER || key.size <= TIMER_HEADER_SIZE) return false;
+    timer->due = element_number(key.data + 1);
+    timer->key = slice_of(key.data + TIMER_HEADER_SIZE, key.size - TIMER_HEADER_SIZE);
+    return true;
+}
+
 /* ---- a slice --------------------------------------------------------------------------------------------- */
 
 struct sweeping {
@@ -306,16 +325,9 @@ static void fire_timers(struct sweeping *work, uint64_t from)
 {
     struct shard *shard = work->shard;
     struct sweep *sweep = &shard->sweep;
-    struct keydir_cursor cursor;
     const uint32_t database = space_database(work->space);
-    const struct keydir_entry *entry = keydir_seek(
-        work->keys, element_key_timer(&sweep->key, from, (struct slice){0}), &cursor);
-    for (; entry != NULL; entry = keydir_next(&cursor)) {
-        const struct slice timer = keydir_info(entry).key;
-        if (timer.data[0] != ELEMENT_TIMER || timer.size <= TIMER_HEADER_SIZE) return;
-        const struct slice key = slice_of(timer.data + TIMER_HEADER_SIZE,
-                                          timer.size - TIMER_HEADER_SIZE);
-        const int64_t left_ms = moment_left(shard->now, element_number(timer.data + 1));
+    for (struct sweep_timer timer = {.due = from}; sweep_timer_next(shard, database, &timer);) {
+        const int64_t left_ms = moment_left(shard->now, timer.due);
         if (left_ms > 0) {
             const uint64_t due_ms = work->now_ms +
                                     (uint64_t)(left_ms < TIMER_MS_MAX ? left_ms : TIMER_MS_MAX);
@@ -324,8 +336,9 @@ static void fire_timers(struct sweeping *work, uint64_t from)
         }
         work->has_chores = true;
         if (!has_room(work)) return;
-        if (stands(work, timer) && !jobs_hold(&shard->jobs, NULL, database, key))
-            sweep_fields(shard, database, key, shard->now, 0);
+        if (stands(work, keydir_info(timer.entry).key) &&
+            !jobs_hold(&shard->jobs, NULL, database, timer.key))
+            sweep_fields(shard, database, timer.key, shard->now, 0);
     }
 }
 

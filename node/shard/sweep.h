@@ -8,6 +8,7 @@
 
 #include "storage/anchor.h"
 #include "storage/effect.h"
+#include "storage/keydir.h"
 
 #define SWEEP_FIELDS_MAX 256u /* of one hash at once */
 
@@ -43,6 +44,16 @@ bool sweep_is_merging(struct shard *shard, uint32_t database, const struct ancho
 /* Deletes fields of @key that have expired at @now, unless it is being merged. @joined: flag of the first effect. */
 void sweep_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                   uint8_t joined);
+
+/* A walk over the applied timers of a database. It begins at .due, with the rest zero. */
+struct sweep_timer {
+    uint64_t due;     /* The first expiry among the fields */
+    struct slice key; /* of this hash. */
+    const struct keydir_entry *entry;
+    struct keydir_cursor cursor;
+};
+/* False: there is no further one. Those of the wall clock follow those of the log's time. */
+bool sweep_timer_next(struct shard *shard, uint32_t database, struct sweep_timer *timer);
 
 /* Leader, when commands had their turn. */
 void sweep_turn(struct shard *shard, uint64_t now_ms);

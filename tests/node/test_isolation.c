@@ -1,4 +1,6 @@
 /* test_isolation.c - what a job may observe, and what others observe of it (node/shard/job.h). */
+#include <inttypes.h>
+
 #include "node/shard/recent_keys.h"
 #include "tests/node/turn_fixture.h"
 
@@ -82,6 +84,60 @@ TEST(isolation, while_expiry_is_paused_only_readers_of_held_keys_wait_and_stamps
     EXPECT_TEXT(answer(2), "$1 1 ");
     EXPECT_TEXT(answer(3), ":2 ");
     EXPECT_EQ(shard()->jobs.paused_ms, 0);
+    end();
+}
+
+TEST(isolation, hashes_that_a_script_has_listed_do_not_lose_their_last_field_under_it)
+{
+    begin();
+    for (int i = 0; i < 1500; i++) {
+        char line[64];
+        (void)snprintf(line, sizeof line, "hsetex h:%d px %d fields 1 f v", i, 20 + i);
+        post(0, line);
+    }
+    (void)answer(0);
+    EXPECT_TEXT(run("local keys, count = redis.call('keys', '*'), redis.call('dbsize')" LONG
+                    "local found = 0 for _, key in ipairs(keys) do "
+                    "found = found + redis.call('hlen', key) end "
+                    "return {#keys > 50, #keys - found, count - redis.call('dbsize')}"),
+                "*3 :1 :0 :0 ");
+    end();
+}
+
+TEST(isolation, a_declared_key_does_not_expire_before_the_time_of_its_script)
+{
+    begin();
+    const uint64_t expiry_ms = fixture.wall_ms + 100;
+    EXPECT_TEXT(ask("set lease 1 pxat %" PRIu64, expiry_ms), "+OK ");
+    EXPECT_TEXT(ask("eval \"local now = " NOW LONG "return (now < %" PRIu64
+                    ") == (redis.call('exists', KEYS[1]) == 1)\" 1 lease",
+                    expiry_ms),
+                ":1 ");
+    end();
+}
+
+TEST(isolation, a_watch_that_waits_for_paused_expiry_begins_after_the_job)
+{
+    begin();
+    EXPECT_TEXT(ask("set first 1 px 50\r\nset held 1 px 150"), "+OK +OK ");
+    begin_long(1, "redis.call('get', 'first') redis.call('persist', 'held')" LONG);
+    UNTIL(shard()->jobs.paused_ms != 0)
+    pass(150);
+    EXPECT_TEXT(ask("watch held\r\nmulti\r\nincr held\r\nexec"), "+OK +OK +QUEUED *1 :2 ");
+    end();
+}
+
+TEST(isolation, a_lock_expires_on_time_behind_many_keys_whose_expiry_is_paused)
+{
+    begin();
+    EXPECT_TEXT(run("for i = 1, 1500 do redis.call('set', 'page:' .. i, 1, 'px', 400) end"),
+                "$-1 ");
+    EXPECT_TEXT(ask("set first 1 px 50\r\nkv.lock lock 450 one"), "+OK :1 ");
+    begin_long(1, "redis.call('get', 'first') "
+                  "for i = 1, 1500 do redis.call('get', 'page:' .. i) end" LONG LONG LONG LONG);
+    EXPECT_TEXT(ask("kv.lock lock 450 two wait 5000"), ":2 ");
+    EXPECT_TRUE(shard()->jobs.paused_ms != 0);
+    EXPECT_TEXT(answer(1), "$-1 ");
     end();
 }
 
@@ -170,6 +226,16 @@ TEST(isolation, scripts_that_want_the_databases_of_each_other_all_end_within_the
         post_script(at, script);
     }
     for (int at = 1; at <= 4; at++) EXPECT_TEXT(answer(at), ":0 ");
+    end();
+}
+
+TEST(isolation, a_script_is_not_run_again_because_another_holds_database_0)
+{
+    begin();
+    begin_long(1, "redis.call('dbsize')" LONG LONG LONG);
+    EXPECT_TEXT(run("redis.call('select', 1)" LONG "return redis.call('incr', 'n')"), ":1 ");
+    EXPECT_FALSE(is_answered(1));
+    EXPECT_TEXT(answer(1), "$-1 ");
     end();
 }
 
