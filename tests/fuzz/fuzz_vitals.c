@@ -1,12 +1,14 @@
 /* fuzz_vitals.c - a node that is told VITALS and HISTORY of any content still gives an overview that is one reply, and
  * JSON without a raw control byte; kvctl top takes the same bytes for INFO. Each input is tried as a whole body, and
- * behind its first byte as the field of that tag. */
+ * behind its first byte as the field of that tag. A follower's report of a script call is such a body, too. */
 #include "client/kvctl/ctl_top.h"
 #include "node/core_inner.h"
 #include "node/insight/doctor.h"
 #include "node/insight/overview.h"
 #include "node/insight/vitals.h"
 #include "tests/node/core_fixture.h"
+
+#define REPORT_SIZE 46u
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -15,6 +17,10 @@ static void hear(struct core *core, struct slice body)
     static const uint8_t types[] = {WIRE_VITALS, WIRE_HISTORY};
     for (size_t i = 0; i < sizeof types; i++) {
         const struct wire_frame frame = {.type = types[i], .from = 2, .body = body};
+        if (frame.type == WIRE_VITALS && scripts_take_report(core, &frame)) {
+            CHECK(body.size == REPORT_SIZE);
+            continue;
+        }
         const enum err err = vitals_receive(core, &frame);
         CHECK(err == OK || err == ERR_CORRUPT);
     }
@@ -63,6 +69,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     if (fixture.core == NULL) {
         fixture_open_sized(&fixture, MIB);
         CHECK(peers_add(&fixture.core->peers, 2, "other", "host:1") == OK);
+        /* The corpus has a report of this script. */
+        CHECK(fixture_say(&fixture, "SCRIPT LOAD \"return 1\"")[0] == '$');
     }
     vitals_close(fixture.core);
     vitals_open(fixture.core);
