@@ -64,15 +64,20 @@ void backlog_tick(struct core *core)
 {
     const uint64_t budget = core->config->max_inflight_size;
     uint64_t total = core->backlog_size;
-    uint64_t count = 0;
+    uint64_t high = 0;
     if (total <= budget) return;
     LIST_EACH(const struct session, session, &core->sessions, all) {
-        count += session->backlog_size > 0;
+        if (session->backlog_size > high) high = session->backlog_size;
     }
-    LIST_EACH(struct session, session, &core->sessions, all) {
-        if (total <= budget) return;
-        if (session->backlog_size * count <= budget) continue; /* It is within its share. */
-        total -= session->backlog_size;
-        disconnect(core, session);
+    /* The largest first. Each pass takes those within an eighth of each other, so that there are few passes. */
+    while (total > budget && high > 0) {
+        const uint64_t low = high - high / 8 - 1;
+        LIST_EACH(struct session, session, &core->sessions, all) {
+            if (total <= budget) return;
+            if (session->backlog_size <= low || session->backlog_size > high) continue;
+            total -= session->backlog_size;
+            disconnect(core, session);
+        }
+        high = low;
     }
 }

@@ -24,7 +24,6 @@
 #include "storage/base/limits.h"
 
 #define FORWARD_COUNT_MAX 2048u
-#define LOCK_ARG_COUNT 4u /* of KV.LOCK without WAIT, its name included */
 #define REFUSAL_SIZE_MAX 192u
 #define STEPS_PER_COMMAND 256u /* of patterns, that cost as much as a small command */
 
@@ -164,8 +163,9 @@ static APART enum core_result go_away(struct core *core, struct session *session
     const bool is_taken = forward_send(core, session, leader->identity.node_id, request,
                                        ask->command, is_write);
     buf_close(&encoded);
-    /* KV.LOCK without WAIT does not block, so a client that half-closes is still owed its reply. */
-    if (ask->count == LOCK_ARG_COUNT && is_taken && is_write)
+    /* A command that cannot block still owes its reply to a client that half-closes. */
+    if (is_taken && (ask->command->flags & CMD_BLOCKS) != 0 &&
+        !getkeys_may_block(ask->command, ask->args, ask->count))
         session_last_forward(session)->is_patient = false;
     if (is_taken && ask->command->kind != COMMAND_ORDINARY) {
         struct session_forward *forward = session_last_forward(session);

@@ -45,6 +45,11 @@ static struct getkeys_run streams(const struct slice *args, uint32_t count, bool
 bool getkeys_may_block(const struct command *command, const struct slice *args, uint32_t count)
 {
     bool blocks = false;
+    int64_t wait_ms = 0;
+    if (strcmp(command->name, "kv.lock") == 0) {
+        return count == 6 && slice_equal_fold(args[4], "wait") && slice_int64(args[5], &wait_ms) &&
+               wait_ms > 0;
+    }
     return !getkeys_of_streams(command) || (streams(args, count, &blocks).first != 0 && blocks);
 }
 

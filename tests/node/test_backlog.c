@@ -77,17 +77,39 @@ TEST(backlog, above_the_budget_the_largest_is_closed_and_the_others_keep_waiting
     }
 }
 
-TEST(backlog, a_lock_without_wait_is_answered_after_a_half_close)
+TEST(backlog, an_older_client_with_less_input_is_not_closed_in_place_of_the_largest)
 {
     struct stage stage;
-    stage_open(&stage, 1);
-    stage.trio.members[0].is_frozen = true;
-    put(&stage, 0, "KV.LOCK l 1000 a\n");
-    core_client_eof(core_of(&stage, 1), stage.clients[0].session);
-    trio_run(&stage.trio, 60); /* A tick finds it unanswered. */
-    stage.trio.members[0].is_frozen = false;
-    EXPECT_TEXT(await(&stage, 0), ":1");
+    open_with_budget(&stage, 0, 2 * MIB);
+    for (int at = 0; at < 4; at++) EXPECT_TEXT(ask(&stage, at, "BLPOP q 0"), "");
+    trio_run(&stage.trio, 2 * (uint64_t)BACKLOG_SHORT_WAIT_MS);
+    EXPECT_TRUE(pipeline(&stage, 0, 1) > 0 && pipeline(&stage, 1, 1) > 0);
+    EXPECT_TRUE(pipeline(&stage, 2, 600 * KIB) >= 600 * KIB); /* More than its share. */
+    EXPECT_TRUE(pipeline(&stage, 3, 2 * MIB) < 2 * MIB);
+    trio_run(&stage.trio, 200);
+    EXPECT_TRUE(stage.clients[3].is_closed && !stage.clients[2].is_closed);
     stage_close(&stage);
+}
+
+TEST(backlog, only_a_lock_that_may_wait_is_abandoned_after_a_half_close)
+{
+    static const char *const cases[][2] = {{"KV.LOCK l 1000 a\n", ":1"},
+                                           {"KV.LOCK l 1000 a wait 0\n", ":1"},
+                                           {"KV.LOCK l 1000 a WAIT\n", "-ERR syntax error"},
+                                           {"KV.LOCK l 1000 a WAIT 1\n", ""}};
+    for (uint32_t i = 0; i < COUNT_OF(cases); i++) {
+        struct stage stage;
+        stage_open(&stage, 1);
+        stage.trio.members[0].is_frozen = true;
+        put(&stage, 0, cases[i][0]);
+        core_client_eof(core_of(&stage, 1), stage.clients[0].session);
+        trio_run(&stage.trio, 60); /* A tick finds it unanswered. */
+        stage.trio.members[0].is_frozen = false;
+        trio_run(&stage.trio, 80);
+        EXPECT_TEXT(got(&stage, 0), cases[i][1]);
+        EXPECT_TRUE(stage.clients[0].is_closed);
+        stage_close(&stage);
+    }
 }
 
 TEST(backlog, a_request_is_put_before_a_long_pipeline_without_copying_that)
