@@ -1,5 +1,6 @@
 #include "node/dismiss.h"
 
+#include "node/commands/barrier.h"
 #include "node/commands/cmd_face.h"
 #include "node/commands/command.h"
 #include "node/commands/txn.h"
@@ -42,6 +43,11 @@ bool dismiss_expects_requests(const struct core *core)
 void dismiss_idle(struct core *core)
 {
     LIST_EACH(struct session, session, &core->sessions, all) {
+        if (session->login->held_reply.size > 0) { /* Its barrier would never be executed. */
+            barrier_release(session);
+            sessions_mark_dirty(core, session);
+            core->more = true;
+        }
         /* A subscriber may still be sent what the last writes publish. */
         if (session->push != NULL || !has_all_replies(session)) continue;
         if (session->sent == session->released) cmd_client_close(core, session);

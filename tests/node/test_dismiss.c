@@ -56,3 +56,20 @@ TEST(dismiss, an_idle_connection_does_not_stay_open_while_others_wait_for_the_le
     EXPECT_TEXT(await(&stage, 0), "corked +OK");
     stage_close(&stage);
 }
+
+TEST(dismiss, a_forwarded_acl_change_is_answered_although_no_command_is_served_any_more)
+{
+    struct stage stage;
+    stage_open(&stage, 1);
+    stop_until_closing(&stage, 40);
+    put(&stage, 0, "ACL SETUSER app on\n");
+    for (int i = 0; i < 20 && stage.clients[0].session->forward_count == 0; i++)
+        trio_run(&stage.trio, 1);
+    stage.trio.members[0].is_frozen = true;
+    trio_run(&stage.trio, 50);
+    EXPECT_EQ(core_of(&stage, 1)->stage, CORE_CLOSING);
+    stage.trio.members[0].is_frozen = false;
+    EXPECT_TEXT(await(&stage, 0), "+OK");
+    EXPECT_TRUE(stage.clients[0].is_closed);
+    stage_close(&stage);
+}
