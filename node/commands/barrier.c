@@ -10,12 +10,11 @@
 bool barrier_login(struct core *core, struct session *session)
 {
     const struct config *config = core->config;
-    struct head_access *head = &session->head.access;
+    const struct head *head = &session->head;
     const uint64_t shortest_ms = 2 * config->heartbeat_ms;
     const uint64_t half_ms = config->election_timeout_ms / 2;
     const uint64_t limit_ms = half_ms > shortest_ms ? half_ms : shortest_ms;
-    if (head->is_asking && core->now_ms - session->head.read.since_ms >= limit_ms)
-        head->is_caught_up = true;
+    if (head->access.is_asking && core->now_ms - head->read.since_ms >= limit_ms) return true;
     /* A snapshot takes longer than the limit, and operators must be able to see its progress. */
     return replica_installing(core->shard.replica) || access_catch_up(core, session);
 }

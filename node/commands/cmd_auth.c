@@ -141,11 +141,13 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
     if (*paid == 0) pay(&attempt);
     if (*paid == 1 && !has_turn(&attempt)) return false;
     if (*paid == 1) pay(&attempt);
-    if (!access_catch_up(core, session)) return later(eval); /* The user may be a moment old. */
+    if (!is_current(eval)) return false;
     const enum passwords_state state = prove(&attempt);
     if (state == PASSWORDS_WAITS) return later(eval);
     if (state == PASSWORDS_FULL) return eval_error(eval, PASSWORDS_FULL_TEXT);
-    return is_recognised(&attempt) ? admit(&attempt, LOGIN_PROVEN) : reject(&attempt);
+    if (is_recognised(&attempt)) return admit(&attempt, LOGIN_PROVEN);
+    /* The user or the password may be newer than what this node has applied, so a rejection waits longer. */
+    return access_catch_up(core, session) ? reject(&attempt) : later(eval);
 }
 
 void cmd_auth(struct eval *eval)

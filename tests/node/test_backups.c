@@ -147,6 +147,43 @@ TEST(backups, backups_are_few_and_end_by_themselves)
     fixture_close(&f);
 }
 
+TEST(backups, a_user_that_loses_the_permission_gets_no_further_piece)
+{
+    static const char *const cases[][2] = {{"ACL SETUSER app -kv.backup\r\n", "-NOPERM "},
+                                           {"ACL SETUSER app resetkeys ~key:*\r\n", "-NOPERM "},
+                                           {"ACL SETUSER app off\r\n", "-NOAUTH "}};
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct manifest manifest = {0};
+        char line[128];
+        fixture_open_sized(&f, 64 * KIB);
+        fill(3);
+        EXPECT_TEXT(fixture_say(&f, "ACL SETUSER app on nopass ~* +@all"), "+OK\r\n");
+        EXPECT_TEXT(fixture_say(&f, "AUTH app any"), "+OK\r\n");
+        const int64_t id = field(begin_backup(), "id");
+        manifest_of(&manifest);
+        (void)snprintf(line, sizeof line, "KV.BACKUP READ %lld %016llx 0 10\r\n", (long long)id,
+                       (unsigned long long)manifest.files[0].file_id);
+        EXPECT_EQ(fixture_ask_lines(&f, line)[0], '$');
+        /* The change takes effect while the next piece is read from the disk. */
+        f.clients[0].out.size = 0;
+        f.disk.latency_min = f.disk.latency_max = 100;
+        fixture_put(&f, 0, line);
+        fixture_run(&f, 2);
+        EXPECT_EQ(f.clients[0].out.size, 0);
+        f.disk.latency_min = f.disk.latency_max = 0;
+        fixture_put(&f, 1, cases[i][0]);
+        fixture_run(&f, 300);
+        EXPECT_TEXT(fixture_got(&f, 1), "+OK\r\n");
+        EXPECT_EQ(strncmp(fixture_got(&f, 0), cases[i][1], 8), 0);
+        EXPECT_EQ(strncmp(fixture_ask_lines(&f, line), cases[i][1], 8), 0);
+        /* It cannot end the backup either, so its files are released after the idle time. */
+        fixture_run(&f, BACKUPS_IDLE_MS + 200);
+        EXPECT_TRUE(!backups_active(&f.core->backups));
+        manifest_close(&manifest);
+        fixture_close(&f);
+    }
+}
+
 TEST(backups, a_read_under_way_at_the_stop_and_one_nobody_fetches)
 {
     struct manifest manifest = {0};

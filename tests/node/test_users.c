@@ -1,4 +1,5 @@
 /* Users where time and order matter. What each command allows is tried in tests/cluster/test_users.py. */
+#include "node/clients/query_inner.h"
 #include "tests/node/trio.h"
 #include "tests/test.h"
 
@@ -278,6 +279,76 @@ TEST(users, login_needs_no_quorum)
     trio_run(&trio, 3 * election_ms);
     EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\n", 2), "+OK\r\n");
     trio_close(&trio);
+}
+
+TEST(users, first_login_at_a_lagging_follower_has_the_same_time_limit)
+{
+    struct trio trio;
+    trio_open(&trio);
+    const uint64_t election_ms = trio.members[1].config.election_timeout_ms;
+    EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app on >pw +@all\r\n", 100), "+OK\r\n");
+    trio.members[1].to[0].is_swallowed = true; /* It hears the leader, but gets no read index. */
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app pw\r\n", election_ms * 3 / 4), "+OK\r\n");
+    trio_close(&trio);
+}
+
+TEST(users, new_password_is_not_rejected_by_a_follower_that_lags_beyond_that_limit)
+{
+    struct trio trio;
+    open_with_app(&trio);
+    const uint64_t election_ms = trio.members[1].config.election_timeout_ms;
+    trio.members[0].to[1].is_swallowed = true;
+    EXPECT_TEXT(trio_ask(&trio, 0, "ACL SETUSER app >new\r\n", 100), "+OK\r\n");
+    EXPECT_TEXT(trio_ask(&trio, 1, "AUTH app new\r\n", election_ms * 3 / 5), "");
+    trio.members[0].to[1].is_swallowed = false;
+    trio_run(&trio, election_ms);
+    EXPECT_TEXT(heard(&trio, 1), "+OK\r\n");
+    trio_close(&trio);
+}
+
+/* Client 1 is within KEYS, and has passed the key "a". Then @change is executed. */
+static const char *keys_across(struct fixture *f, const char *change)
+{
+    struct buf request = {0};
+    fixture_open_sized(f, MIB);
+    buf_text(&request, "MSET a 1 z 1");
+    for (uint32_t i = 0; i < 20 * QUERY_TURN_UNITS; i++) {
+        buf_printf(&request, "%s k%u 1", i % 1000 == 0 ? "\r\nMSET" : "", i);
+    }
+    buf_text(&request, "\r\n");
+    (void)fixture_ask(f, 0, request.data, request.size);
+    buf_close(&request);
+    fixture_run(f, 200);
+    EXPECT_TEXT(fixture_say(f, "ACL SETUSER app on nopass ~a ~z +@all"), "+OK\r\n");
+    EXPECT_TEXT(fixture_say_as(f, 1, "AUTH app any"), "+OK\r\n");
+    f->clients[1].out.size = 0;
+    fixture_put(f, 1, "KEYS *\r\n");
+    const struct head *head = &f->clients[1].session->head;
+    for (int i = 0; i < 100 && (head->query == NULL || head->query->done == 0); i++)
+        fixture_run(f, 1);
+    EXPECT_EQ(head->query->done, 1);
+    fixture_put(f, 0, change);
+    fixture_run(f, 200);
+    buf_u8(&f->clients[1].out, 0);
+    return (const char *)f->clients[1].out.data;
+}
+
+TEST(users, keys_in_progress_goes_by_the_changed_user)
+{
+    static const char *const cases[][2] = {
+        {"ACL SETUSER app resetkeys ~z\r\n", "*1\r\n$1\r\nz\r\n"},
+        {"ACL SETUSER app -keys\r\n",
+         "-NOPERM User app has no permissions to run the 'keys' command\r\n"},
+        {"ACL SETUSER app off\r\n", NOAUTH},
+        {"ACL DELUSER app\r\n", ""},
+        {"ACL SETUSER other on\r\n", "*2\r\n$1\r\na\r\n$1\r\nz\r\n"}};
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct fixture f;
+        EXPECT_TEXT(keys_across(&f, cases[i][0]), cases[i][1]);
+        EXPECT_EQ(f.clients[1].is_closed, cases[i][1][0] == 0);
+        EXPECT_EQ(f.core->query_count, 0);
+        fixture_close(&f);
+    }
 }
 
 TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
