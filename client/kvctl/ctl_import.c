@@ -95,7 +95,7 @@ bool ctl_import_goes_on(struct ctl_import *import)
 
 /* ---- the bookmark ---------------------------------------------------------------------------- */
 
-static uint64_t home_of(const struct ctl_import *import)
+uint64_t ctl_import_home(const struct ctl_import *import)
 {
     return import->only_database < 0 ? 0
                                      : ctl_import_target(import, (uint64_t)import->only_database);
@@ -127,7 +127,7 @@ void ctl_import_save(struct ctl_import *import)
                    mark->events);
     const struct kv_bytes args[] = {kv_text("SET"), kv_text(import->name), kv_text(text),
                                     kv_text(is_new ? "NX" : "IFEQ"), kv_text(import->saved)};
-    if (!ctl_import_use(import, home_of(import))) return;
+    if (!ctl_import_use(import, ctl_import_home(import))) return;
     if (ctl_import_call(import, KV_WRITE, args, is_new ? 4 : 5)->type == KV_NIL) {
         ctl_import_fail(import, CTL_REFUSED, "ousted",
                         "another import of this source has begun, or the cluster was flushed");
@@ -185,17 +185,18 @@ void ctl_import_begin(struct ctl_import *import, uint64_t identity)
 {
     const uint64_t source[] = {identity, (uint64_t)import->only_database};
     const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (home_of(import) >= SPACE_DATABASES ||
+    if (ctl_import_home(import) >= SPACE_DATABASES ||
         (import->only_database < 0 && import->ctl->database > 0)) {
         ctl_import_fail(import, CTL_USAGE, "usage",
                         "to import one database under another number give both: --source-db N, or "
                         "/N in the URL, and --db with 0 to 15");
     }
     if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
-    if (!ctl_import_use(import, home_of(import))) return;
+    if (!ctl_import_use(import, ctl_import_home(import))) return;
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(source, sizeof source));
     (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);
+    (void)snprintf(import->library_ledger, sizeof import->library_ledger, "%s:libs", import->name);
     import->value_size_max = ask_value_size(import->place->kv);
     const struct kv_bytes args[] = {kv_text("GET"), kv_text(import->name)};
     const struct kv_reply *saved = ctl_import_call(import, KV_READ, args, 2);
@@ -208,7 +209,10 @@ void ctl_import_end(struct ctl_import *import)
 {
     ctl_import_save(import);
     delete_everywhere(import, import->ledger);
-    if (ctl_import_use(import, home_of(import))) ctl_import_delete(import, kv_text(import->name));
+    if (!ctl_import_use(import, ctl_import_home(import))) return;
+    if ((import->bookmark.databases & CTL_BOOKMARK_LIBRARIES) != 0)
+        ctl_import_delete(import, kv_text(import->library_ledger));
+    ctl_import_delete(import, kv_text(import->name));
     (void)ctl_import_flush(import); /* import.exit has the result. */
 }
 
@@ -231,6 +235,8 @@ static enum ctl_exit report(const struct ctl_import *import)
         ctl_json_uint("bytes", import->copied_size);
         for (size_t i = 0; i < count; i++) ctl_json_uint(rows[i].name, rows[i].count);
         ctl_json_uint("verified", import->verified_count);
+        ctl_json_uint("libraries", import->library_count);
+        ctl_json_uint("libraries_skipped", import->skipped_library_count);
         ctl_json_bool("resumed", import->is_resumed);
         ctl_json_end();
     } else {
@@ -239,9 +245,14 @@ static enum ctl_exit report(const struct ctl_import *import)
         for (size_t i = 0; i < count; i++) {
             if (rows[i].count > 0) (void)printf(", %" PRIu64 " %s", rows[i].count, rows[i].name);
         }
+        if (import->library_count + import->skipped_library_count > 0)
+            (void)printf("\nfunction libraries: %" PRIu64 " copied", import->library_count);
+        if (import->skipped_library_count > 0)
+            (void)printf(", %" PRIu64 " skipped", import->skipped_library_count);
     }
     (void)fputc('\n', stdout);
-    return import->bookmark.skipped_count > 0 ? CTL_REFUSED : CTL_DONE;
+    return import->bookmark.skipped_count + import->skipped_library_count > 0 ? CTL_REFUSED
+                                                                              : CTL_DONE;
 }
 
 static void run(struct ctl_import *import, const struct ctl_args *args)
@@ -284,5 +295,6 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
     for (size_t i = 0; i < sizeof import.bufs / sizeof import.bufs[0]; i++)
         buf_close(&import.bufs[i]);
     buf_close(&import.queued_keys);
+    buf_close(&import.named_libraries);
     return import.exit != CTL_DONE ? import.exit : report(&import);
 }

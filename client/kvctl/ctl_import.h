@@ -5,6 +5,7 @@
  *
  *   kvctl-import:SOURCE        its bookmark
  *   kvctl-import:SOURCE:keys   in each database: the keys that came from a server. Only these are pruned.
+ *   kvctl-import:SOURCE:libs   the function libraries that it loaded. Only these are deleted.
  *   kvctl-import:SOURCE:RUN    a collection that comes in pieces, until it is renamed
  *
  * Writes carry ids, so a change of leader repeats none. The first failure stays: all later calls do nothing. */
@@ -16,12 +17,13 @@
 #include "storage/base/limits.h"
 
 #define CTL_IMPORT_PREFIX "kvctl-import:"
-#define CTL_IMPORT_FUNCTIONS                                                                       \
-    "libraries of functions are not imported; the source has %" PRIu64                             \
-    ": move them with FUNCTION DUMP and FUNCTION RESTORE"
+#define CTL_IMPORT_WHY_SIZE 512u
 #define CTL_IMPORT_TEXT_SIZE 192u
 #define CTL_IMPORT_BATCH_COUNT 256u /* commands that are sent together: as many as have ids, */
 #define CTL_IMPORT_PIECE_SIZE (128u * KIB) /* and bytes of one that has many words */
+
+/* In bookmark.databases: the import may have loaded function libraries. */
+#define CTL_BOOKMARK_LIBRARIES (UINT64_C(1) << SPACE_DATABASES)
 
 struct ctl_bookmark {
     uint64_t run;           /* A random number. */
@@ -41,12 +43,14 @@ struct ctl_import {
     bool ends_at_signal; /* A signal is no interruption. */
     uint64_t copied_count, copied_size, same_count, deleted_count, expired_count;
     uint64_t verified_count; /* keys that the last verification pass found equal */
+    uint64_t library_count, skipped_library_count; /* in the last copy of the libraries */
+    struct buf named_libraries;                    /* hashes of what was reported as skipped */
     struct ctl_progress progress;
 
     struct ctl_bookmark bookmark;
     char saved[CTL_IMPORT_TEXT_SIZE]; /* as the cluster has it; empty: it has none */
     int64_t saved_ms;
-    char name[32], ledger[64], partial[64]; /* the three keys */
+    char name[32], ledger[64], library_ledger[64], partial[64]; /* its keys */
 
     struct ctl_import_place {
         struct kv *kv;
@@ -71,7 +75,8 @@ static inline struct kv_bytes ctl_bytes(struct slice slice)
 void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *code,
                      const char *format, ...) __attribute__((format(printf, 4, 5)));
 bool ctl_import_is_signalled(void);
-bool ctl_import_goes_on(struct ctl_import *import); /* neither failed nor interrupted */
+bool ctl_import_goes_on(struct ctl_import *import);        /* neither failed nor interrupted */
+uint64_t ctl_import_home(const struct ctl_import *import); /* the database of the bookmark */
 /* Takes over the bookmark of the source with this @identity, or makes one. */
 void ctl_import_begin(struct ctl_import *import, uint64_t identity);
 void ctl_import_save(struct ctl_import *import); /* the bookmark, behind all that is queued */
@@ -118,6 +123,16 @@ void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry
  * the bytes of its @groups. */
 void ctl_import_stream(struct ctl_import *import, const struct rdb_value *value,
                        struct slice groups, uint64_t item_count);
+
+/* ---- ctl_import_library.c: function libraries ------------------------------------------------ */
+
+void ctl_import_add_library(struct buf *libraries, struct slice name, struct slice code);
+/* Loads @libraries, which are all that the source has, and deletes imported ones that are not among them. Counts from
+ * 0. A library that the cluster refuses is skipped. */
+void ctl_import_libraries(struct ctl_import *import, struct slice libraries);
+/* Counts libraries that cannot be imported, and reports each @what once. */
+void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const char *what,
+                               const char *why);
 
 /* ---- ctl_import_file.c, ctl_live.c: the sources ---------------------------------------------- */
 

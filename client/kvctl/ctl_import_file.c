@@ -15,6 +15,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "node/types/rdb_function.h"
+
 #define RESIDENT_SIZE (8u * MIB) /* read before the pages are given back */
 #define CHUNK_SIZE (64u * KIB)
 #define POLL_MS 100
@@ -27,6 +29,7 @@ struct source {
     uint64_t read_size; /* so far, some of it several times */
     bool is_verified;
     struct rdb_room room; /* for keys */
+    struct buf functions; /* as in rdb_file.functions */
 };
 
 static void note_read(void *context, uint64_t size)
@@ -198,6 +201,7 @@ static uint64_t verify(struct source *source)
     uint64_t sound_size = 0;
     uint64_t sum = 0;
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
+    file.functions = &source->functions;
     while (rdb_file_next(&file, &source->room, &entry)) {
         if (!ctl_import_goes_on(import)) return 0;
         note_read(source, entry.key.size);
@@ -216,9 +220,22 @@ static uint64_t verify(struct source *source)
         ctl_note(import->ctl, &import->progress,
                  "%s has no checksum, so a corrupt value would go unnoticed", source->path);
     }
-    if (file.function_count > 0)
-        ctl_note(import->ctl, &import->progress, CTL_IMPORT_FUNCTIONS, file.function_count);
     return sum;
+}
+
+static void copy_libraries(struct source *source)
+{
+    struct ctl_import *import = source->import;
+    struct rdb_functions functions = {.in = reader_of(buf_slice(&source->functions))};
+    struct buf libraries = {0};
+    for (struct slice code; rdb_function_next(&functions, &import->room, &code);)
+        ctl_import_add_library(&libraries, rdb_function_name(code), code);
+    ctl_import_libraries(import, buf_slice(&libraries));
+    if (functions.error != NULL) {
+        ctl_import_skip_libraries(import, 1, "an unreadable function library and those after it",
+                                  functions.error);
+    }
+    buf_close(&libraries);
 }
 
 static void copy_key(struct ctl_import *import, uint64_t database, const struct rdb_entry *entry)
@@ -271,9 +288,11 @@ void ctl_import_file(struct ctl_import *import, const char *path)
     ctl_progress_begin(&import->progress, import->ctl, "importing");
     ctl_import_begin(import, identity);
     ctl_import_save(import);
+    copy_libraries(&source);
     copy(&source);
     ctl_import_end(import);
     import->room = (struct rdb_room){0};
     buf_close(&key);
+    buf_close(&source.functions);
     (void)munmap(source.bytes, source.size);
 }

@@ -197,6 +197,7 @@ static bool verify(struct ctl_live *live)
     walk(live, CTL_LIVE_COMPARE);
     prune(live);
     live->is_verifying = false;
+    ctl_live_copy_libraries(live);
     run_round(live);
     if (is_last && live->gap != NULL) fail_as_busy(live);
     if (!ctl_live_is_well(live)) return false;
@@ -281,6 +282,7 @@ static void run(struct ctl_live *live)
         if (live->listens) ctl_live_listen(live);
         ctl_live_mark(live);
         if (has_gap && ctl_live_is_well(live)) ctl_import_save(import);
+        ctl_live_copy_libraries(live);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
         if (has_gap) prune_after_gap(live);
         live->forgets_moved = false;

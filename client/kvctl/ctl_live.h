@@ -33,6 +33,7 @@ struct ctl_names {
 struct ctl_live_counters {
     uint64_t history; /* A hash of the replication ID, which a promotion changes. */
     uint64_t flush_count, debug_count, config_count; /* calls of commands that can make a gap */
+    uint64_t function_count;                         /* calls of commands that change libraries */
     uint64_t change_count;                           /* of its keys since it last saved */
     bool is_ours; /* Each change is a client's write to a database that is imported. */
 };
@@ -52,7 +53,8 @@ struct ctl_live {
     struct buf slots;                  /* these at the beginning. */
     struct ctl_live_counters counters; /* at the last inspection */
     int64_t inspected_ms;
-    bool has_heard; /* A notification has come. */
+    bool has_changed_libraries; /* The server counts that as a change, and does not notify of it. */
+    bool has_heard;             /* A notification has come. */
     uint64_t
         expired_hash;     /* Of the key of the last notification, if that was "hexpired"; else 0. */
     const char *gap;      /* What made one since the walk began; NULL: nothing. */
@@ -105,6 +107,11 @@ enum ctl_live_mode {
 };
 /* Takes the keys out of @names. */
 void ctl_live_visit(struct ctl_live *live, struct ctl_names *names, enum ctl_live_mode mode);
+
+/* ---- ctl_live_library.c ---------------------------------------------------------------------- */
+
+/* Gives the cluster the function libraries that the server has now. */
+void ctl_live_copy_libraries(struct ctl_live *live);
 
 /* ---- ctl_live_listen.c ----------------------------------------------------------------------- */
 

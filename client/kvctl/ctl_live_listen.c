@@ -126,7 +126,8 @@ void ctl_live_catch_up(struct ctl_live *live)
 {
     char letters[sizeof live->import->bookmark.events];
     const bool has_changed = ctl_live_inspect(live);
-    const bool is_owed = has_changed && !live->configures && live->streams.count == 0;
+    const bool is_owed = has_changed && !live->configures && live->streams.count == 0 &&
+                         !live->has_changed_libraries;
     live->inspected_ms = ctl_now_ms();
     if (!live->listens) return;
     ctl_redis_put(&live->events, "PING", CTL_NO_WORD);

@@ -138,7 +138,6 @@ static void note_slots(struct ctl_live *live)
 
 void ctl_live_connect(struct ctl_live *live)
 {
-    struct ctl_import *import = live->import;
     const bool is_first = live->run_id == 0;
     ctl_redis_close(&live->events);
     ctl_redis_open(&live->data, &live->url);
@@ -146,12 +145,9 @@ void ctl_live_connect(struct ctl_live *live)
     live->gap = NULL;
     const struct slice info = ask_info(live);
     if (!ctl_live_is_well(live)) return;
-    const uint64_t library_count = number_of(info, "number_of_libraries:");
     const bool is_clustered = has(info, "cluster_enabled:", "1");
     const bool is_replica = has(info, "\nrole:", "slave");
     live->run_id = hash_of(info, "run_id:");
-    if (is_first && library_count > 0)
-        ctl_note(import->ctl, &import->progress, CTL_IMPORT_FUNCTIONS, library_count);
     if (is_first && is_clustered) note_slots(live);
     check_slots(live);
     if (is_clustered && is_replica) (void)ctl_redis_call(&live->data, "READONLY", CTL_NO_WORD);
@@ -196,6 +192,10 @@ static struct ctl_live_counters ask_counters(struct ctl_live *live)
                            number_of(info, "cmdstat_swapdb:calls=");
     counters.debug_count = number_of(info, "cmdstat_debug:calls=");
     counters.config_count = number_of(info, "cmdstat_config|set:calls=");
+    counters.function_count = number_of(info, "cmdstat_function|load:calls=") +
+                              number_of(info, "cmdstat_function|delete:calls=") +
+                              number_of(info, "cmdstat_function|restore:calls=") +
+                              number_of(info, "cmdstat_function|flush:calls=");
     return counters;
 }
 
@@ -222,6 +222,7 @@ bool ctl_live_inspect(struct ctl_live *live)
     if (now.debug_count != before.debug_count) live->gap = "DEBUG may have reloaded its data";
     if (now.flush_count != before.flush_count) live->gap = "a database was flushed or swapped";
     if (now.history != before.history) live->gap = "its replication ID has changed";
+    if (now.function_count != before.function_count) live->has_changed_libraries = true;
     /* A save in between resets the count: it can hide changes, but makes none up. Expiries do not count. */
     const bool has_changed = now.change_count > before.change_count;
     if (has_changed && before.is_ours && now.is_ours) ctl_live_note_write(live);

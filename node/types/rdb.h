@@ -90,9 +90,10 @@ struct rdb_file {
     const char *wrong; /* Why it cannot be read on; NULL: it can. */
     bool is_aof;       /* The reason is that it is an append-only file, or a part of one. */
     uint16_t version;
-    uint64_t database;       /* of the last key */
-    uint64_t function_count; /* libraries that were passed */
-    uint64_t checksum;       /* At the end: of all bytes before it; 0: none was written. */
+    uint64_t database; /* of the last key */
+    uint64_t checksum; /* At the end: of all bytes before it; 0: none was written. */
+    /* If the caller sets it: collects the function libraries, as the body of a payload of rdb_function.h. */
+    struct buf *functions;
     char digits[RDB_DIGITS_SIZE];
 };
 

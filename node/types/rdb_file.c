@@ -178,6 +178,15 @@ static void take_property(struct rdb_file *file, const struct rdb_room *room)
         refuse_aof(file, "it is the base or the RDB preamble of an append-only file");
 }
 
+static void take_function(struct rdb_file *file, const struct rdb_room *room)
+{
+    const uint8_t *begin = file->in.at;
+    pass(&file->in, "s", room);
+    if (file->functions == NULL || file->in.bad) return;
+    buf_u8(file->functions, NOTE_FUNCTION);
+    buf_append(file->functions, begin, (uint64_t)(file->in.at - begin));
+}
+
 static void check_trailer(struct rdb_file *file)
 {
     const struct slice rest = slice_of(file->in.at, (uint64_t)(file->in.end - file->in.at));
@@ -203,7 +212,7 @@ static bool take_note(struct rdb_file *file, uint8_t code, const struct rdb_room
     switch (code) {
     case NOTE_EXTRA: pass(in, file->version >= RDB_VERSION_VALKEY ? "s(ll)" : "(4m)", room); break;
     case NOTE_SLOT: pass(in, "lll", room); break;
-    case NOTE_FUNCTION: pass(in, "s", room); break;
+    case NOTE_FUNCTION: take_function(file, room); break;
     case NOTE_MODULE: pass(in, "lm", room); break;
     case NOTE_IDLE: pass(in, "l", room); break;
     case NOTE_FREQUENCY: pass(in, "1", room); break;
@@ -214,7 +223,6 @@ static bool take_note(struct rdb_file *file, uint8_t code, const struct rdb_room
     case NOTE_DATABASE: file->database = rdb_length(in); break;
     default: return false;
     }
-    file->function_count += code == NOTE_FUNCTION;
     return true;
 }
 

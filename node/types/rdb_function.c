@@ -55,3 +55,17 @@ bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *r
     *code = string.bytes;
     return status == RDB_OK;
 }
+
+struct slice rdb_function_name(struct slice code)
+{
+    const uint64_t size = strlen("name=");
+    for (uint64_t at = 0; at + size <= code.size && code.data[at] != '\n'; at++) {
+        if (!slice_equal_fold(slice_of(code.data + at, size), "name=")) continue;
+        uint64_t begin = at + size;
+        if (begin < code.size && (code.data[begin] == '"' || code.data[begin] == '\'')) begin++;
+        uint64_t end = begin;
+        while (end < code.size && code.data[end] > '\'') end++; /* up to a space or a quote */
+        return slice_of(code.data + begin, end - begin);
+    }
+    return slice_text("");
+}

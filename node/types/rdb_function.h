@@ -19,5 +19,7 @@ void rdb_function_begin(struct rdb_functions *functions, struct slice payload);
 /* False at the end, or see functions.error. @code is borrowed until the next call. */
 bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *room,
                        struct slice *code);
+/* The name in the first line of @code, "#!lua name=NAME"; empty: there is none. Borrows. */
+struct slice rdb_function_name(struct slice code);
 
 #endif

@@ -159,8 +159,7 @@ class Moving(ImportTest):
         run(self.theirs, [("RPUSH", "huge", *(os.urandom(700_000) for _ in range(3)))])
         fit = content(self.theirs)
         run(self.theirs, [("XADD", "stream", "*", "f", "v" * 2 ** 21), ("SETRANGE", "value", 2 ** 21, "x"),
-                          ("SADD", "member", "m" * 70_000), ("SET", "k" * 70_000, 1), ("SET", "", 1),
-                          ("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() end)")])
+                          ("SADD", "member", "m" * 70_000), ("SET", "k" * 70_000, 1), ("SET", "", 1)])
         named = ['"stream" .*max-value', '"value" .*max-value', '"member" .*65500', '"kkk.*65500', '"" .*empty']
         if self.release == "8.8":
             run(self.theirs, [("ARSET", "array", 5, "text that is long", 7, "0.5", "s"),
@@ -169,7 +168,7 @@ class Moving(ImportTest):
         for source in ((self.url, "--no-follow"), (self.saved(),)):
             self.ours.call("FLUSHALL")
             done = self.copy(*source, code=REFUSED)
-            for text in (*named, "functions are not imported"):
+            for text in named:
                 self.assertRegex(done.stderr, text)
             self.assertIn(f"{len(named)} skipped", done.stdout)
             self.assert_same(fit)

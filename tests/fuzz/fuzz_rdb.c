@@ -2,6 +2,7 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "node/types/rdb_function.h"
 #include "node/types/rdb_stream.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -117,7 +118,13 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct rdb_file file;
     struct rdb_entry entry;
     rdb_file_begin(&file, slice_of(data, size));
+    struct buf collected = {0};
+    file.functions = &collected;
     while (rdb_file_next(&file, &room, &entry)) check_value(&entry.value, &room, true);
+    struct rdb_functions functions = {.in = reader_of(buf_slice(&collected))};
+    for (struct slice code; rdb_function_next(&functions, &room, &code);)
+        CHECK(rdb_function_name(code).size <= code.size);
+    buf_close(&collected);
     if (file.is_aof) CHECK(file.wrong != NULL);
     /* Only the EOF mark of replication may follow. */
     if (file.wrong == NULL && file.in.at != file.in.end) CHECK(file.in.end - file.in.at == 40);

@@ -2,6 +2,7 @@
  * tests/cluster/test_import.py has the others, from real servers. */
 #include "node/types/rdb.h"
 
+#include "node/types/rdb_function.h"
 #include "tests/node/core_fixture.h"
 #include "tests/test.h"
 
@@ -212,4 +213,27 @@ TEST(rdb, a_file_is_told_from_an_append_only_file_and_from_other_formats)
             assert_non_null(strstr(file.wrong, rows[i].wrong));
         }
     }
+}
+
+TEST(rdb, the_libraries_of_a_file_are_collected_and_named)
+{
+    static const char *const names[] = {"a_1", "b", ""};
+    struct buf collected = {0};
+    struct rdb_file file;
+    struct rdb_entry entry;
+    struct slice code;
+    const struct rdb_room room = {.size_max = 100};
+    rdb_file_begin(&file, BYTES(FILE_HEAD "\365\020#!lua name=a_1\nx"
+                                          "\365\016#!lua NAME='b'"
+                                          "\365\014#!lua\nname=c" FILE_REST));
+    file.functions = &collected;
+    assert_true(rdb_file_next(&file, &room, &entry));
+    struct rdb_functions functions = {.in = reader_of(buf_slice(&collected))};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        assert_true(rdb_function_next(&functions, &room, &code));
+        assert_true(slice_equal(rdb_function_name(code), slice_text(names[i])));
+    }
+    assert_false(rdb_function_next(&functions, &room, &code));
+    assert_null(functions.error);
+    buf_close(&collected);
 }
