@@ -10,10 +10,11 @@
 #define IDLE_MS 1000
 #define ROUND_MS 50 /* A key that changes all the time is copied once in a round. */
 #define RETRY_MS 200
-#define FAILURES_MAX 5u /* walks in a row that do not lead to following, or to the end */
-#define STOP_MS 5000    /* Writers get so long to stop when the import is due to end. */
-#define PASSES_MAX 3u   /* of the verification */
-#define INSPECT_MS 100  /* during a pass */
+#define FAILURES_MAX 5u        /* walks in a row that do not lead to following, or to the end */
+#define STOP_MS 5000           /* Writers get so long to stop when the import is due to end. */
+#define PASSES_MAX 3u          /* of the verification */
+#define INSPECT_MS 100         /* during a pass */
+#define PROBED_COUNT_MAX 1024u /* databases */
 #define PAGE_COUNT "1000"
 #define CHANGED_SIZE_DUE (16u * MIB) /* A walk is put off for so many changed keys. */
 
@@ -50,20 +51,35 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
         }
         cursor = ctl_live_number(reply[1].text);
         for (uint32_t i = 3; i < reply->span; i++) {
-            if (!ctl_import_wants(live->import, database, reply[i].text)) continue;
+            if (!ctl_live_wants(live, database, reply[i].text)) continue;
             (void)ctl_names_add(&page, database, reply[i].text);
         }
         visit_page(live, &page, mode);
     } while (cursor != 0 && ctl_live_is_well(live));
 }
 
-/* INFO lists the databases that have keys. A proxy may list none, so the usual one is walked in any case. */
+/* Adds the databases from 1 on that the server lets us select. */
+static void probe_databases(struct ctl_live *live, struct buf *databases)
+{
+    for (uint64_t database = 1; database < PROBED_COUNT_MAX; database++) {
+        char words[32];
+        (void)snprintf(words, sizeof words, "SELECT %" PRIu64, database);
+        ctl_redis_put(&live->data, words, CTL_NO_WORD);
+        if (ctl_redis_read(&live->data)->kind != RESP_SIMPLE) return;
+        live->selected = database;
+        buf_u64(databases, database);
+    }
+}
+
+/* INFO lists the databases that have keys. A proxy or a hosted server may list none: then all are walked. */
 static void walk(struct ctl_live *live, enum ctl_live_mode mode)
 {
     const int64_t only = live->import->only_database;
     const uint64_t usual = only < 0 ? 0 : (uint64_t)only;
     struct buf databases = {0};
-    struct slice info = ctl_redis_call(&live->data, "INFO keyspace", CTL_NO_WORD)->text;
+    ctl_redis_put(&live->data, "INFO keyspace", CTL_NO_WORD);
+    struct slice info = ctl_redis_read(&live->data)->text;
+    const bool is_listed = ctl_live_field(info, "\ndb").size > 0;
     live->walked_count = 0;
     live->total_count = 0;
     buf_u64(&databases, usual);
@@ -73,6 +89,7 @@ static void walk(struct ctl_live *live, enum ctl_live_mode mode)
         if (database != usual) buf_u64(&databases, database);
         live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
     }
+    if (!is_listed && only < 0) probe_databases(live, &databases);
     for (uint64_t at = 0; at < databases.size && ctl_live_is_well(live); at += sizeof(uint64_t)) {
         walk_database(live, get_u64(databases.data + at), mode);
     }

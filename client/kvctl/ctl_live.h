@@ -32,10 +32,11 @@ struct ctl_names {
 /* Of INFO. */
 struct ctl_live_counters {
     uint64_t history; /* A hash of the replication ID, which a promotion changes. */
-    uint64_t flush_count, debug_count, config_count; /* calls of commands that can make a gap */
-    uint64_t function_count;                         /* calls of commands that change libraries */
-    uint64_t change_count;                           /* of its keys since it last saved */
-    bool is_ours; /* Each change is a client's write to a database that is imported. */
+    uint64_t flush_count, debug_count; /* calls of commands that can make a gap */
+    uint64_t function_count;           /* calls of commands that change libraries */
+    uint64_t change_count;             /* of its keys since it last saved */
+    uint64_t evicted_count;
+    bool is_primary; /* A replica also counts the keys that its primary expires as changes. */
 };
 
 struct ctl_live {
@@ -54,7 +55,10 @@ struct ctl_live {
     struct ctl_live_counters counters; /* at the last inspection */
     int64_t inspected_ms;
     bool has_changed_libraries; /* The server counts that as a change, and does not notify of it. */
-    bool has_heard;             /* A notification has come. */
+    bool
+        has_other_keys; /* It has had keys that are not imported, so its count of changes is of no use. */
+    bool has_evicted; /* That was reported. */
+    bool has_heard;   /* A notification has come. */
     uint64_t
         expired_hash;     /* Of the key of the last notification, if that was "hexpired"; else 0. */
     const char *gap;      /* What made one since the walk began; NULL: nothing. */
@@ -80,6 +84,8 @@ void ctl_live_mark(struct ctl_live *live);
 /* Checks the server as at connecting, and looks for a gap and for writes since the last call or mark. True: it has
  * counted changes in any database. */
 bool ctl_live_inspect(struct ctl_live *live);
+/* As ctl_import_wants(), for a key or database that the server has shown. */
+bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key);
 void ctl_live_note_write(struct ctl_live *live);
 bool ctl_live_is_redirect(const struct resp_node *reply); /* MOVED or ASK */
 /* The rest of the line of INFO that has @name; empty: there is none. And the number with which a text begins. */

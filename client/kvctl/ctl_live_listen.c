@@ -107,8 +107,7 @@ static bool hear_one(struct ctl_live *live)
     const struct slice key = message[4].text;
     live->has_heard = true;
     /* Our own look at a deleted key is a miss. */
-    if (slice_equal_fold(event, "keymiss") || !ctl_import_wants(live->import, database, key))
-        return true;
+    if (slice_equal_fold(event, "keymiss") || !ctl_live_wants(live, database, key)) return true;
     if (!is_expiry(live, event, key)) ctl_live_note_write(live);
     (void)ctl_names_add(&live->changed, database, key);
     return true;

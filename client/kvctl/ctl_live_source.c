@@ -166,15 +166,14 @@ bool ctl_live_is_redirect(const struct resp_node *reply)
 
 /* ---- what is not notified -------------------------------------------------------------------- */
 
-/* Whether each change that the server counts is a client's write to a database that is imported. A replica also
- * counts the keys that its primary expires. */
-static bool counts_our_writes(const struct ctl_live *live, struct slice info)
+bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key)
 {
-    if (has(info, "\nrole:", "slave")) return false;
-    for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
-        if (!ctl_import_wants(live->import, ctl_live_number(line), CTL_NO_WORD)) return false;
-    }
-    return true;
+    /* Amazon ElastiCache keeps writing the time to this key. */
+    const bool is_heartbeat = slice_equal(key, slice_text("ElastiCacheMasterReplicationTimestamp"));
+    const bool is_wanted = !is_heartbeat && ctl_import_wants(live->import, database, key);
+    if (is_heartbeat || !ctl_import_wants(live->import, database, CTL_NO_WORD))
+        live->has_other_keys = true;
+    return is_wanted;
 }
 
 static struct ctl_live_counters ask_counters(struct ctl_live *live)
@@ -183,7 +182,10 @@ static struct ctl_live_counters ask_counters(struct ctl_live *live)
     struct ctl_live_counters counters = {
         .history = hash_of(info, "master_replid:"),
         .change_count = number_of(info, "rdb_changes_since_last_save:"),
-        .is_ours = counts_our_writes(live, info)};
+        .evicted_count = number_of(info, "\nevicted_keys:"),
+        .is_primary = !has(info, "\nrole:", "slave")};
+    for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;)
+        (void)ctl_live_wants(live, ctl_live_number(line), CTL_NO_WORD); /* for has_other_keys */
     /* If this is refused, it is the verification that finds what was missed. */
     ctl_redis_put(&live->data, "INFO commandstats", CTL_NO_WORD);
     info = ctl_redis_read(&live->data)->text;
@@ -191,7 +193,6 @@ static struct ctl_live_counters ask_counters(struct ctl_live *live)
                            number_of(info, "cmdstat_flushdb:calls=") +
                            number_of(info, "cmdstat_swapdb:calls=");
     counters.debug_count = number_of(info, "cmdstat_debug:calls=");
-    counters.config_count = number_of(info, "cmdstat_config|set:calls=");
     counters.function_count = number_of(info, "cmdstat_function|load:calls=") +
                               number_of(info, "cmdstat_function|delete:calls=") +
                               number_of(info, "cmdstat_function|restore:calls=") +
@@ -217,14 +218,20 @@ bool ctl_live_inspect(struct ctl_live *live)
     check_slots(live);
     if (!ctl_live_is_well(live)) return false;
     live->counters = now;
-    if (live->listens && now.config_count != before.config_count)
-        live->gap = "CONFIG SET may have suspended its notifications";
+    if (now.evicted_count > before.evicted_count && !live->has_evicted) {
+        live->has_evicted = true;
+        ctl_note(live->import->ctl, &live->import->progress,
+                 "%s evicts keys, and the copy loses them too; the import's buffers count toward "
+                 "its maxmemory, so raise that to keep all keys",
+                 live->url.address);
+    }
     if (now.debug_count != before.debug_count) live->gap = "DEBUG may have reloaded its data";
     if (now.flush_count != before.flush_count) live->gap = "a database was flushed or swapped";
     if (now.history != before.history) live->gap = "its replication ID has changed";
     if (now.function_count != before.function_count) live->has_changed_libraries = true;
     /* A save in between resets the count: it can hide changes, but makes none up. Expiries do not count. */
     const bool has_changed = now.change_count > before.change_count;
-    if (has_changed && before.is_ours && now.is_ours) ctl_live_note_write(live);
+    if (has_changed && before.is_primary && now.is_primary && !live->has_other_keys)
+        ctl_live_note_write(live);
     return has_changed;
 }

@@ -133,9 +133,10 @@ static const struct ctl_command commands[] = {
      "{redis[s]://[USER:PASSWORD@]HOST:PORT[/DB] | FILE.rdb | -} [--source-db N] "
      "[--idle TIME | --follow | --no-follow] [--notified] [--keep] [--source-cacert FILE] "
      "[--source-cert FILE] [--source-key FILE]",
-     "copy the keys of a Redis, then its changes until none came for --idle (1s), or with --follow "
+     "copy the keys and function libraries of a Redis, then its changes until none came for "
+     "--idle (1s), or with --follow "
      "until Ctrl-C, then verify all keys; -: an RDB file from standard input; resumes when it is "
-     "run again; 1 if a key was left out or the source is still being written to; "
+     "run again; 1 if a key or library was left out or the source is still being written to; "
      "--notified: do not "
      "change the source's notify-keyspace-events; --keep: resume after the end, too; the source's "
      "password may be in KVCTL_SOURCE_PASS; see "

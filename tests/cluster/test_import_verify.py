@@ -17,10 +17,11 @@ from importing import EVENTS, LATER, REFUSED, ImportTest, content, run, woven
 
 
 class Proxy:
-    """Stands before a Redis, and calls `action` before it forwards a request that contains `command`."""
+    """Stands before a Redis, and calls `action` before it forwards a request that contains `command`.
+    `edit` changes what passes in either direction."""
 
-    def __init__(self, port, command, action):
-        self.target, self.command, self.action = port, command, action
+    def __init__(self, port, command=b"", action=lambda: None, edit=lambda data: data):
+        self.target, self.command, self.action, self.edit = port, command, action, edit
         self.listener = socket.create_server(("127.0.0.1", harness.free_port()))
         self.url = f"redis://127.0.0.1:{self.listener.getsockname()[1]}"
         self.thread, self.is_open = threading.Thread(target=self.serve), True
@@ -53,7 +54,7 @@ class Proxy:
             data = source.recv(1 << 16)
             if b"\n" + self.command + b"\r" in data:
                 self.action()
-            target.sendall(data)
+            target.sendall(self.edit(data))
         except ConnectionError:
             return False
         return bool(data)
@@ -182,7 +183,7 @@ class Verifying(ImportTest):
             self.end(process)
         self.assert_same(expected)
 
-    def test_a_reload_and_a_pause_of_notifications_are_noticed_while_following(self):
+    def test_a_reload_is_noticed_while_following_and_a_pause_of_notifications_at_the_end(self):
         self.theirs.call("SET", "saved", 1)
         self.saved()
         self.theirs.call("RENAME", "saved", "unsaved")
@@ -191,7 +192,6 @@ class Verifying(ImportTest):
         wait_until("it compares", lambda: self.has_walked(2))
         self.assertEqual([1, 0], [self.ours.call("EXISTS", key) for key in ("saved", "unsaved")])
         run(self.theirs, [("MULTI",), ("CONFIG", "SET", EVENTS, ""), ("SET", "quiet", 1), ("CONFIG", "SET", EVENTS, "EA"), ("EXEC",)])
-        wait_until("it copies", lambda: self.ours.call("EXISTS", "quiet"))
         process.terminate()
         self.end(process)
         self.assert_same()
@@ -216,11 +216,56 @@ class Verifying(ImportTest):
         self.copy(self.before_each(b"INFO", lambda: self.theirs.call("INCR", "n")) + "/0", "--idle", "10")
         self.assertEqual({(0, b"k")}, set(content(self.ours)))
 
+    def test_writes_to_another_database_that_is_mostly_empty_do_not_matter(self):
+        run(self.theirs, [("SET", "k", 1), ("SELECT", 1)])
+        url = self.before_each(b"INFO", lambda: run(self.theirs, [("RPUSH", "jobs", 1), ("LPOP", "jobs")]))
+        process = self.start(url + "/0", "--follow")
+        wait_until("it follows", self.has_walked)
+        process.terminate()
+        self.end(process)
+        self.assertEqual({(0, b"k")}, set(content(self.ours)))
+
+    def test_a_database_that_has_become_empty_does_not_matter_without_notifications(self):
+        run(self.theirs, [("SET", "k", 1), ("SELECT", 1), ("RPUSH", "jobs", 1)])
+        url = self.before_each(b"SCAN", lambda: run(self.theirs, [("RPUSH", "jobs", 1), ("DEL", "jobs")]))
+        self.copy(url + "/0", "--no-follow")
+
     def test_keys_that_keep_differing_are_named(self):
         self.theirs.call("MSET", "contested", 0, "other", 0)
         done = self.copy(self.before_each(b"SCAN", lambda: self.ours.call("INCR", "contested")), "--no-follow", code=REFUSED)
         self.assertRegex(done.stderr, '(?s)differs from the source: "contested".*1 keys differ .* resumes')
         self.assertNotIn('"other"', done.stderr)
+
+    # ---- hosted servers ----
+
+    def test_the_heartbeat_of_elasticache_is_no_write(self):
+        self.theirs.call("SET", "k", 1)
+        url = self.before_each(b"INFO", lambda: self.theirs.call("INCR", "ElastiCacheMasterReplicationTimestamp"))
+        self.copy(url, "--no-follow")
+        self.assertEqual({(0, b"k")}, set(content(self.ours)))
+
+    def test_a_controller_that_keeps_setting_options_does_not_matter(self):
+        self.theirs.call("SET", "k", 1)
+        process = self.start(self.before_each(b"SCAN", lambda: self.theirs.call("CONFIG", "SET", "maxmemory", 0)), "--follow")
+        wait_until("it follows", self.has_walked)
+        process.terminate()
+        self.end(process)
+        self.assert_same()
+
+    def test_evictions_are_reported(self):
+        def evict():
+            run(self.theirs, [("CONFIG", "SET", "maxmemory-policy", "volatile-lru", "maxmemory", 1), ("CONFIG", "SET", "maxmemory", 0)])
+        run(self.theirs, [("SET", "k", 1), ("SET", "cached", 1, "PXAT", LATER)])
+        self.assertIn("evicts keys", self.copy(self.before_the_verification(evict), "--no-follow").stderr)
+        self.assertEqual({(0, b"k")}, set(content(self.ours)))
+
+    def test_all_databases_are_found_if_info_lists_none(self):
+        run(self.theirs, [("SET", "a", 1), ("SELECT", 5), ("SET", "b", 1), ("SELECT", 15), ("SET", "c", 1)])
+        for edit in (lambda data: data.replace(b"\nkeyspace\r", b"\nnonesuch\r"),
+                     lambda data: data.replace(b"INFO\r\n$8\r\nkeyspace", b"NONE\r\n$8\r\nkeyspace")):
+            self.ours.call("FLUSHALL")
+            self.copy(self.enterContext(Proxy(self.redis.port, edit=edit)).url, "--no-follow")
+            self.assert_same()
 
     # ---- replication ----
 
