@@ -228,7 +228,11 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
         return true;
     }
     if (!has_login && kv_begins(text, "NOAUTH")) {
-        (void)snprintf(why, KV_MESSAGE_SIZE, "NOAUTH %s wants a user and a password", address);
+        (void)snprintf(
+            why, KV_MESSAGE_SIZE, "NOAUTH %s wants a user and a password%s", address,
+            kv_access_names_user(access)
+                ? ": the client certificate names no user, or one that is unknown or disabled"
+                : "");
         return true;
     }
     /* Servers quote the arguments of a command that they do not know. */

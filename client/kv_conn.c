@@ -584,6 +584,8 @@ static void note_refusal(struct kv_conn *conn)
     if (conn->state != KV_CONN_GREETING || batch->count == 0 || !batch->items[0].answered) return;
     if (!kv_batch_error(&conn->greeting.batch, 0, &text)) return;
     conn->is_unwelcome = kv_access_refused(conn->async->access, conn->address, text, conn->why);
+    /* Without credentials the refusal is final: a node that has lost its users would accept us, and serve nothing. */
+    conn->is_rejected = conn->is_unwelcome && kv_access_names_user(conn->async->access);
 }
 
 void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)

@@ -411,6 +411,11 @@ static void wake(struct kv_op *op, int64_t now)
     struct kv_async *async = op->async;
     if (now >= op->deadline_ms) {
         if (op->state == KV_OP_SENT) suspect(op);
+        if (op->state == KV_OP_PENDING && async->round.rejection[0] != 0) {
+            kv_op_abandon(op, KV_ERR_FAILED, async->round.rejection);
+            if (async->pending.first == NULL) async->round = (struct kv_round){0};
+            return;
+        }
         if (op->state == KV_OP_PENDING && async->distrust.try_count > 0) {
             kv_op_abandon(op, KV_ERR_FAILED, async->distrust.why);
             return;

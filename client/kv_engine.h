@@ -139,6 +139,7 @@ struct kv_conn {
     short events; /* of poll(), without one */
     void *lookup;
     bool is_unwelcome; /* the node does not want us */
+    bool is_rejected;  /* because of our credentials, which another node may accept */
     char why[KV_MESSAGE_SIZE];
 };
 
@@ -185,6 +186,7 @@ struct kv_async {
     uint32_t nobody_count;  /* of them, the last ones where nobody listened */
     uint32_t slow_count;    /* log-ins that took too long, since the last one that did not */
     struct kv_distrust distrust;
+    struct kv_round round;
     int64_t dial_ready_ms; /* not before */
     bool
         is_seeking; /* a main one is wanted though no operation waits, to hear who the members are */

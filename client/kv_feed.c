@@ -38,6 +38,7 @@ struct kv_feed {
     uint32_t node;       /* to ask next, modulo the number of nodes */
     uint32_t try;
     struct kv_distrust distrust;
+    struct kv_round round;
     int64_t ready_ms; /* when to dial */
     int64_t heard_ms; /* when a node served it last */
     bool paused;
@@ -184,7 +185,7 @@ bool kv_feed_is_paused(const struct kv_feed *feed)
 static void dial(struct kv_feed *feed, int64_t now)
 {
     struct kv_async *async = feed->async;
-    const char *address = kv_nodes_choose(&async->nodes, &feed->node);
+    const char *address = kv_round_choose(&feed->round, &async->nodes, &feed->node);
     feed->node++;
     feed->state = FEED_DIALED;
     feed->conn = kv_conn_create(async, address, kv_after(now, kv_route_connect_ms(async)), feed);
@@ -224,6 +225,7 @@ void kv_feed_greeted(struct kv_feed *feed)
 {
     feed->watch.status = KV_SOCKET_OK;
     feed->distrust.try_count = 0;
+    feed->round = (struct kv_round){0};
     /* The answer to KV.WATCH may take as long as a read. */
     feed->heard_ms = feed->heard_ms > 0 ? feed->heard_ms : kv_now_ms();
     if (!add_watch(feed)) end(feed, KV_ERR_NOMEM, "no memory for the feed");
@@ -305,9 +307,13 @@ void kv_feed_lost(struct kv_feed *feed, enum kv_socket_status status)
     feed->conn = NULL;
     if (conn == NULL || feed->state == FEED_ENDED) return;
     conn->feed = NULL;
-    if (status == KV_SOCKET_TOO_BIG || conn->is_unwelcome) {
+    if (status == KV_SOCKET_TOO_BIG || (conn->is_unwelcome && !conn->is_rejected)) {
         end(feed, KV_ERR_FAILED, conn->why);
-    } else if (kv_nodes_distrusted(&feed->async->nodes, &feed->distrust, status, conn->why)) {
+    } else if (kv_round_failed(&feed->round, &feed->async->nodes, conn->address,
+                               conn->is_rejected ? conn->why : NULL)) {
+        end(feed, KV_ERR_FAILED, feed->round.rejection);
+    } else if (feed->round.rejection[0] == 0 &&
+               kv_nodes_distrusted(&feed->async->nodes, &feed->distrust, status, conn->why)) {
         end(feed, KV_ERR_FAILED, feed->distrust.why);
     } else if (status == KV_SOCKET_NOMEM) {
         end(feed, KV_ERR_NOMEM, conn->why);

@@ -47,6 +47,19 @@ struct kv_distrust {
 /* Notes a try that failed. True: all nodes had theirs since, and distrust->why is the reason to give up. */
 bool kv_nodes_distrusted(const struct kv_nodes *nodes, struct kv_distrust *distrust,
                          enum kv_socket_status status, const char *why);
+/* One round of attempts to connect. A node that has lost its data knows no users, so credentials are wrong only if
+ * no node accepts them. All zero: no round is in progress. */
+struct kv_round {
+    bool was_tried[KV_NODES_MAX];
+    char rejection[KV_MESSAGE_SIZE]; /* the first authentication failure; empty: none */
+};
+/* As kv_nodes_choose(), but after a rejection it skips the nodes that were tried in @round. */
+const char *kv_round_choose(const struct kv_round *round, const struct kv_nodes *nodes,
+                            uint32_t *next);
+/* Records a failed attempt; @rejection is NULL unless authentication failed. True: every node was tried and one
+ * rejected the credentials. The caller then reports round->rejection and clears @round. */
+bool kv_round_failed(struct kv_round *round, const struct kv_nodes *nodes, const char *address,
+                     const char *rejection);
 /* How long to wait before the next try. */
 int64_t kv_backoff_ms(uint64_t *state, uint32_t try);
 uint64_t kv_random_next(uint64_t *state); /* for waits, not for secrets */

@@ -103,6 +103,32 @@ bool kv_nodes_distrusted(const struct kv_nodes *nodes, struct kv_distrust *distr
     return true;
 }
 
+const char *kv_round_choose(const struct kv_round *round, const struct kv_nodes *nodes,
+                            uint32_t *next)
+{
+    (void)kv_nodes_choose(nodes, next);
+    for (uint32_t i = 0; round->rejection[0] != 0 && i < nodes->count; i++) {
+        if (!round->was_tried[*next]) break;
+        *next = (*next + 1) % nodes->count;
+    }
+    return nodes->list[*next];
+}
+
+bool kv_round_failed(struct kv_round *round, const struct kv_nodes *nodes, const char *address,
+                     const char *rejection)
+{
+    const uint32_t at = find(nodes, address);
+    if (at < nodes->count) round->was_tried[at] = true;
+    if (rejection != NULL && round->rejection[0] == 0) {
+        (void)snprintf(round->rejection, sizeof round->rejection, "%s", rejection);
+    }
+    for (uint32_t i = 0; i < nodes->count; i++) {
+        if (!round->was_tried[i]) return false;
+    }
+    memset(round->was_tried, 0, sizeof round->was_tried);
+    return round->rejection[0] != 0;
+}
+
 uint64_t kv_random_next(uint64_t *state)
 {
     *state ^= *state << 13;

@@ -60,7 +60,7 @@ void kv_route_ensure(struct kv_async *async)
         if (async->main != NULL || async->dialed != NULL || !is_wanted) return;
         const int64_t now = kv_now_ms();
         if (now < async->dial_ready_ms) return;
-        begin(async, kv_nodes_choose(&async->nodes, &async->nodes.next),
+        begin(async, kv_round_choose(&async->round, &async->nodes, &async->nodes.next),
               patience_end_ms(async, now));
     }
 }
@@ -149,6 +149,7 @@ void kv_route_greeted(struct kv_conn *conn)
     async->dial_failures = 0;
     async->nobody_count = 0;
     async->distrust.try_count = 0;
+    async->round = (struct kv_round){0};
     async->is_seeking = false;
     async->why[0] = 0;
     if (old != NULL) kv_conn_leave(old);
@@ -230,6 +231,31 @@ void kv_route_told(struct kv_conn *conn, struct slice push)
     kv_loop_wake(async);
 }
 
+/* Ends the pending operations if no further attempt can succeed after that of @conn. */
+static void give_up_if_final(struct kv_conn *conn, enum kv_socket_status status)
+{
+    struct kv_async *async = conn->async;
+    const bool is_nobody = async->nobody_count >= async->nodes.count || async->asks_once;
+    const struct kv_op *op = async->pending.first;
+    if (conn->is_unwelcome && !conn->is_rejected) { /* Another node would say the same. */
+        async->is_seeking = false;
+        give_up(async, KV_ERR_FAILED, conn->why);
+    } else if (kv_round_failed(&async->round, &async->nodes, conn->address,
+                               conn->is_rejected ? conn->why : NULL)) {
+        async->is_seeking = false;
+        async->distrust.try_count = 0;
+        give_up(async, KV_ERR_FAILED, async->round.rejection);
+    } else if (status == KV_SOCKET_NOMEM) {
+        give_up(async, KV_ERR_NOMEM, conn->why);
+    } else if (async->round.rejection[0] != 0) {
+        return; /* The round ends first. */
+    } else if (kv_nodes_distrusted(&async->nodes, &async->distrust, status, conn->why)) {
+        give_up(async, KV_ERR_FAILED, async->distrust.why);
+    } else if (is_nobody && op != NULL && op->batch.count == 0) {
+        give_up(async, KV_ERR_REFUSED, async->asks_once ? conn->why : async->why);
+    }
+}
+
 void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
 {
     struct kv_async *async = conn->async;
@@ -268,18 +294,8 @@ void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status)
         async->dial_ready_ms = now + kv_backoff_ms(&async->random, round - 1);
         async->is_seeking = false;
     }
-    const bool is_nobody = async->nobody_count >= async->nodes.count || async->asks_once;
-    const struct kv_op *op = async->pending.first;
-    if (conn->is_unwelcome) { /* It makes no sense to wait for another answer. */
-        async->is_seeking = false;
-        give_up(async, KV_ERR_FAILED, conn->why);
-    } else if (kv_nodes_distrusted(&async->nodes, &async->distrust, status, conn->why)) {
-        give_up(async, KV_ERR_FAILED, async->distrust.why);
-    } else if (status == KV_SOCKET_NOMEM) {
-        give_up(async, KV_ERR_NOMEM, conn->why);
-    } else if (is_nobody && op != NULL && op->batch.count == 0) {
-        give_up(async, KV_ERR_REFUSED, async->asks_once ? conn->why : async->why);
-    }
+    give_up_if_final(conn, status);
+    if (async->pending.first == NULL && !async->is_seeking) async->round = (struct kv_round){0};
 }
 
 struct kv_conn *kv_route_aside(struct kv_async *async)
@@ -306,6 +322,7 @@ void kv_route_stay(struct kv_async *async, const char *address)
     async->nodes = (struct kv_nodes){.count = 0};
     async->dial_ready_ms = 0;
     async->distrust.try_count = 0;
+    async->round = (struct kv_round){0};
     kv_nodes_add(&async->nodes, address, strlen(address));
     async->nodes.given_count = 1;
 }

@@ -12,9 +12,11 @@
  * given. This holds for the addresses that the cluster names, too. The check cannot be turned off. A node that fails it
  * is sent nothing, and the others are tried. When none is left, the call ends with KV_ERR_FAILED and the reason.
  *
- * Users. The first command on a connection logs in, and no call is sent before that succeeded. A wrong password
- * (WRONGPASS), a missing one (NOAUTH) and a missing right (NOPERM) are KV_ERR_FAILED at once. Only a write of which an
- * earlier try got no answer stays KV_ERR_UNKNOWN. A node that cannot check passwords at the moment is asked again.
+ * Users. The first command on a connection logs in, and no call is sent before that succeeded. When a node rejects
+ * the password (WRONGPASS) or the certificate's user (NOAUTH), each other node is tried once: that node may have lost
+ * its data. If none accepts, the call ends with KV_ERR_FAILED and the first rejection. Missing credentials (NOAUTH)
+ * and a missing right (NOPERM) are KV_ERR_FAILED at once. Only a write of which an earlier try got no answer stays
+ * KV_ERR_UNKNOWN. A node that cannot check passwords at the moment is asked again, unless another one rejects them.
  * Without TLS the password crosses the network readably. It is in no message and no line of the log hook, and the
  * library wipes its copies.
  *

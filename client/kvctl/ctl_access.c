@@ -151,6 +151,8 @@ enum kv_err ctl_access_connect(const struct ctl *ctl, const char *nodes, struct 
 const char *ctl_access_hint(const char *message)
 {
     static const char *const hints[][2] = {
+        {"certificate names no user",
+         "; check `kvctl user list`, or give --user NAME and --pass-file FILE"},
         {"wants a user", "; give --user NAME and --pass-file FILE"},
         {"port wants TLS", "; give --tls or --cacert FILE"},
         {"the cluster's authority", " with --cacert"},

@@ -59,6 +59,8 @@ struct ctl_doctor {
     const char *cluster, *leader; /* "": none */
     bool
         is_outside; /* Who answers is refused by members that cannot be asked: they may have a leader. */
+    char recovery
+        [FINDING_TEXT_SIZE]; /* the steps to a quorum, if it is lost and a voter is refused; else empty */
     struct findings findings;
 };
 

@@ -277,6 +277,25 @@ static const char *refused_by(const struct ctl_doctor *doctor, const char *name)
     return NULL;
 }
 
+/* Without a leader no member reports a node as refused, and one that has lost its users rejects kvctl. The reason why
+ * the others do not reach it still shows the refusal. True: it does. */
+static bool judge_rejected(struct ctl_doctor *doctor, const char *name)
+{
+    char text[FINDING_TEXT_SIZE];
+    const struct finding *missed = findings_find(&doctor->findings, "member_unreachable", name);
+    if (missed == NULL || doctor->leader[0] != 0) return false;
+    (void)snprintf(text, sizeof text, " refuses %s (", name);
+    const char *refusal = strstr(missed->what, text);
+    const char *reason = refusal != NULL ? strstr(refusal, "): ") : NULL;
+    if (reason == NULL) return false;
+    see(doctor,
+        (struct sight){"refused", FINDING_CRITICAL, name,
+                       finding_refusal_advice(name, reason, text), missed->since_ms},
+        "It rejects kvctl, and the other members refuse it: %s", reason + 3);
+    (void)take(doctor, "member_unreachable", name);
+    return true;
+}
+
 static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_member *member)
 {
     const struct ctl_doctor_visit *attempt = member->attempt;
@@ -329,6 +348,7 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
         see(doctor, sight, "It has all the clients that it can take, and refuses more.");
         break;
     case CTL_DOCTOR_DENIED:
+        if (judge_rejected(doctor, sight.member)) break;
         sight = (struct sight){"not_examined", FINDING_WARNING, sight.member,
                                "Clients may fare the same: compare its users and its certificate "
                                "with those of the others.",
@@ -402,22 +422,86 @@ static void judge_nobody(struct ctl_doctor *doctor)
     buf_close(&whys);
 }
 
+/* The finding that @member is refused, so that its vote does not count; NULL: there is none. A member that is merely
+ * unknown to a node without data is not at fault. */
+static struct finding *refusal_of(const struct ctl_doctor *doctor,
+                                  const struct ctl_doctor_member *member)
+{
+    struct finding *finding = findings_find(&doctor->findings, "refused", member->row.name);
+    return finding != NULL && strstr(finding->what, "no member that we know") == NULL ? finding
+                                                                                      : NULL;
+}
+
+/* There is no quorum. Replacing a member needs one, so the voters that are down come first. */
+static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
+{
+    struct buf down = {0};
+    struct buf steps = {0};
+    uint32_t intact = 0;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_member *member = &doctor->members[i];
+        if (!member->row.is_voter || refusal_of(doctor, member) != NULL) continue;
+        intact++;
+        if (!is_there(member))
+            buf_printf(&down, "%s%s", down.size > 0 ? ", " : "", member->row.name);
+    }
+    buf_u8(&down, 0);
+    if (intact >= needed)
+        buf_printf(&steps, "Start %s to restore the quorum. ", (const char *)down.data);
+    const uint64_t start_size = steps.size;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        struct finding *refusal = refusal_of(doctor, &doctor->members[i]);
+        if (refusal == NULL) continue;
+        const char *name = refusal->member;
+        char *command = strstr(refusal->advice, "`kvctl member replace");
+        const size_t room = command != NULL
+                                ? sizeof refusal->advice - (size_t)(command - refusal->advice)
+                                : 0;
+        if (command != NULL && intact >= needed) {
+            (void)snprintf(
+                command, room,
+                "first start %s, then run `kvctl member replace %s`, which needs a quorum.",
+                (const char *)down.data, name);
+            buf_printf(&steps, "Then, if %s has lost its data: `kvctl member replace %s`. ", name,
+                       name);
+            continue;
+        }
+        if (command != NULL)
+            (void)snprintf(command, room,
+                           "too few voters are left to replace it; see docs/backups.md.");
+        buf_printf(&steps, "%s runs, but is refused and cannot vote. ", name);
+    }
+    if (steps.size > start_size) {
+        (void)snprintf(doctor->recovery, sizeof doctor->recovery, "%.*s%s", (int)steps.size - 1,
+                       (const char *)steps.data,
+                       intact >= needed ? ""
+                                        : " If a majority has lost its data: docs/backups.md.");
+    }
+    buf_close(&down);
+    buf_close(&steps);
+}
+
 /* True: it is not for an election that this moment has no leader. */
 static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
 {
     uint32_t there = 0;
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        there += doctor->members[i].row.is_voter && is_there(&doctor->members[i]);
+        const struct ctl_doctor_member *member = &doctor->members[i];
+        there += member->row.is_voter && is_there(member) && refusal_of(doctor, member) == NULL;
     }
     const uint32_t needed = voters / 2 + 1;
     struct finding *split = findings_find(&doctor->findings, "no_majority", "");
     if (there < needed) {
         const uint64_t since_ms = take(doctor, "no_majority", "");
+        plan_recovery(doctor, needed);
         see(doctor,
-            (struct sight){"no_majority", FINDING_CRITICAL, "",
-                           "Bring back the members that are missing. If they are lost for good: "
-                           "docs/backups.md.",
-                           since_ms},
+            (struct sight){
+                "no_majority", FINDING_CRITICAL, "",
+                doctor->recovery[0] != 0
+                    ? doctor->recovery
+                    : "Bring back the members that are missing. If they are lost for good: "
+                      "docs/backups.md.",
+                since_ms},
             "Nothing is served: of %u voters %u %s there, and %u are needed.", voters, there,
             there == 1 ? "is" : "are", needed);
         return true;
@@ -477,6 +561,7 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
     bool is_settled = true;
     doctor->findings.count = 0;
     doctor->is_outside = false;
+    doctor->recovery[0] = 0;
     find_leader(doctor);
     if (doctor->member_count == 0) {
         judge_nobody(doctor);

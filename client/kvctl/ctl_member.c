@@ -8,12 +8,14 @@
 #include <strings.h>
 #include <time.h>
 
+#include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_sync.h"
 #include "storage/base/input.h"
 
 #define LOOK_MS 200     /* between two looks at the members */
 #define BUSY_MS 5000    /* so long a refusal is not believed that ends by itself */
 #define CHANGE_MS 60000 /* for a change, if nobody says how long it may take */
+#define SURVEY_MS 1000  /* for each node, when all are asked why there is no leader */
 #define MEMBERS_MAX 80u /* with those that are expected */
 #define SENTENCE_SIZE 512u
 #define CODE_SIZE 32u
@@ -257,6 +259,30 @@ static const char *read_refusal(const char *message, char code[CODE_SIZE])
     return at + size + 1;
 }
 
+/* The connected node may be one that the cluster refuses, whose view is wrong, so all nodes are asked. CTL_DONE: no
+ * node is refused, and nothing was printed. */
+static enum ctl_exit complain_refused(const struct ctl *ctl)
+{
+    static struct ctl_doctor doctor;
+    struct ctl brief = *ctl;
+    brief.has_timeout = true;
+    brief.timeout_ms = SURVEY_MS;
+    memset(&doctor, 0, sizeof doctor);
+    enum ctl_exit exit = ctl_doctor_ask(&brief, &doctor);
+    if (exit == CTL_DONE) (void)ctl_doctor_judge(&doctor);
+    if (doctor.recovery[0] != 0) {
+        exit = ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
+                            "there is no leader, which takes a majority of the voters. %s",
+                            doctor.recovery);
+    } else if (doctor.is_outside) {
+        exit = ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
+                            "the node that answers is refused by other members, which may have a "
+                            "leader: add their addresses to --nodes");
+    }
+    ctl_doctor_close(&doctor);
+    return exit;
+}
+
 /* Only a leader changes the members, so the way out is to bring back who is away. */
 static enum ctl_exit complain_leaderless(struct ctl *ctl)
 {
@@ -265,6 +291,8 @@ static enum ctl_exit complain_leaderless(struct ctl *ctl)
     const struct kv_reply *reply = NULL;
     char away[SENTENCE_SIZE] = "";
     size_t size = 0;
+    const enum ctl_exit exit = complain_refused(ctl);
+    if (exit != CTL_DONE) return exit;
     const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, &reply);
     if (err != KV_OK || !read_members(reply, &members)) members.count = 0;
     for (size_t i = 0; i < members.count && size < sizeof away; i++) {

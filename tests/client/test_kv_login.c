@@ -34,6 +34,45 @@ TEST(kv_login, a_wrong_password_is_tried_once_and_no_call_is_sent)
     fake_stop(&fake);
 }
 
+TEST(kv_login, a_wrong_password_is_tried_once_at_each_node)
+{
+    struct fake fakes[3];
+    char nodes[256];
+    struct kv_options options;
+    for (int i = 0; i < 3; i++) {
+        options = begin(&fakes[i]);
+        for (int k = 0; k < 4; k++)
+            fake_step(&fakes[i], FAKE_REPLY, i == 1 ? "-LOADING wait\r\n" : "-WRONGPASS no\r\n");
+    }
+    (void)snprintf(nodes, sizeof nodes, "%s,%s,%s", fakes[0].address, fakes[1].address,
+                   fakes[2].address);
+    options.nodes = nodes;
+    expect_refusal(&options, "does not let the user app in");
+    for (int i = 0; i < 3; i++) {
+        expect_log(&fakes[i], HELLO HELLO HELLO HELLO);
+        fake_stop(&fakes[i]);
+    }
+}
+
+TEST(kv_login, a_rejection_at_one_node_moves_on_to_the_next)
+{
+    struct fake wiped;
+    struct fake intact;
+    char nodes[256];
+    (void)begin(&wiped);
+    struct kv_options options = begin(&intact);
+    fake_step(&wiped, FAKE_REPLY, "-WRONGPASS no\r\n");
+    (void)snprintf(nodes, sizeof nodes, "%s,%s", wiped.address, intact.address);
+    options.nodes = nodes;
+    struct kv *kv = connected(&options);
+    EXPECT_EQ(set(kv, "k", "v"), KV_OK);
+    expect_log(&wiped, HELLO);
+    expect_log(&intact, HELLO "SET k v\n");
+    kv_close(kv);
+    fake_stop(&wiped);
+    fake_stop(&intact);
+}
+
 TEST(kv_login, a_node_that_cannot_check_it_yet_is_asked_again)
 {
     struct fake fake;

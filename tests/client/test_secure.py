@@ -333,6 +333,8 @@ class WithCluster(AnyServer, Secured):
         self.done(self.kvctl(*carl, "set", "carl:k", "v"))
         self.refused("NOPERM", self.kvctl(*carl, "set", "k", "v"))
         self.refused("WRONGPASS", self.kvctl(*self.trust, "--user", "carl", "set", "carl:k", "v"))
+        self.user("rules", "carl", "off")
+        self.refused("unknown or disabled", self.kvctl(*carl, "set", "carl:k", "v"))
 
     def test_examples(self):
         for path in sorted(pathlib.Path(harness.TOP, "client", "examples").glob("*.c")):

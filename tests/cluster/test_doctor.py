@@ -171,6 +171,27 @@ class Members(Case):
                 rows = json.loads(cluster.kvctl(*login, "-o", "json", "status", nodes=[leader]).stdout)["nodes"]
                 self.assertEqual([(wiped.name, "unknown")], [(row["name"], row["role"]) for row in rows if "rejected" in row])
 
+    def test_one_member_is_down_and_one_has_lost_its_data(self):
+        for login in ((), ("--user", "admin", "--pass", "secret")):
+            with self.subTest(login=login), Cluster(**SMALL) as cluster:
+                wiped, down, _ = cluster.nodes
+                cluster.leader()
+                self.assertEqual(0, cluster.kvctl("user", "add", "admin", "allkeys", "+@all", stdin="secret\n").returncode)
+                down.kill()
+                wiped.kill()
+                shutil.rmtree(wiped.data)
+                wiped.start()
+                steps = f"(?i)start {down.name}.* then.*`kvctl member replace {wiped.name}`"
+                self.assertRegex(self.finds(cluster, "refused", wiped, *login)["advice"], steps)
+                self.assertRegex(self.finds(cluster, "no_majority", None, *login)["advice"], steps)
+                for nodes in (cluster.nodes, cluster.nodes[::-1]):
+                    done = cluster.kvctl(*login, "--timeout", "1s", "member", "replace", wiped.name, nodes=nodes)
+                    self.assertEqual(3, done.returncode, done.stderr)
+                    self.assertRegex(done.stderr, steps)
+                down.start().wait_serving()
+                done = cluster.kvctl(*login, "--timeout", "15s", "member", "replace", wiped.name)
+                self.assertEqual(0, done.returncode, done.stderr)
+
     def test_members_of_the_release_before(self):
         test_upgrade.setUpModule()
         with test_upgrade.cluster_of(test_upgrade.BEFORE, None, **SMALL) as cluster:
