@@ -12,8 +12,10 @@
 #define NAME_SIZE 64u
 #define ADDRESS_SIZE 264u
 #define POLL_MS 100
-#define SILENT_MS 60000    /* without any progress a compaction is given up on */
-#define CHECK_MS 600000    /* the longest that a comparison is waited for */
+#define SILENT_MS 60000  /* without any progress a compaction is given up on */
+#define CHECK_MS 600000  /* the longest wait for a comparison without --timeout */
+#define REPLY_MIN_MS 500 /* for a poll near the deadline */
+#define NAMES_SIZE 512u
 #define CHECK_TRIES_MAX 5u /* one that was under way already may not have counted anew */
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
@@ -354,25 +356,73 @@ static bool is_recounted(const struct kv_reply *round)
     return true;
 }
 
+/* "no reply from node2, node3": the nodes of @round that have @result. Empty if there are none. */
+static void name_missing(const struct kv_reply *round, const char *result, char text[NAMES_SIZE])
+{
+    const struct kv_reply *nodes = ctl_field(round, "nodes");
+    size_t size = 0;
+    text[0] = 0;
+    for (size_t i = 0; is_list(nodes) && i < nodes->count && size < NAMES_SIZE; i++) {
+        if (strcmp(node_text(&nodes->items[i], 1), result) != 0) continue;
+        size += (size_t)snprintf(text + size, NAMES_SIZE - size, "%s%s",
+                                 size > 0 ? ", " : "no reply from ",
+                                 node_text(&nodes->items[i], 0));
+    }
+}
+
+/* Empty if it is not known. */
+static void copy_leader(struct ctl *ctl, char leader[NAME_SIZE])
+{
+    const char *name = NULL;
+    const char *client = NULL;
+    kv_next_timeout(ctl->kv, REPLY_MIN_MS);
+    (void)snprintf(leader, NAME_SIZE, "%s",
+                   kv_leader(ctl->kv, &name, &client) == KV_OK ? name : "");
+}
+
+/* KV.CHECK reports another round than ours: that of a new leader, or a later one of the same. */
+static enum ctl_exit complain_superseded(struct ctl *ctl, const char *leader, const char *missing)
+{
+    char now[NAME_SIZE];
+    copy_leader(ctl, now);
+    if (now[0] == 0 || strcmp(now, leader) != 0) {
+        return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
+                            "the leader changed while the nodes were compared: try again");
+    }
+    return ctl_complain(ctl, CTL_NO_ANSWER, "incomplete",
+                        "%s started another comparison before the result was read%s%s; see `kvctl "
+                        "status`, then run check again",
+                        leader, missing[0] != 0 ? ", with " : "", missing);
+}
+
 /* Begins a comparison and waits for its end. */
 static enum ctl_exit run_check(struct ctl *ctl, const struct kv_reply **round)
 {
-    const int64_t end_ms = ctl_now_ms() + CHECK_MS;
+    const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHECK_MS;
+    const int64_t end_ms = ctl_now_ms() + wait_ms;
+    char leader[NAME_SIZE];
+    char missing[NAMES_SIZE] = "";
+    copy_leader(ctl, leader);
     enum ctl_exit exit = ask(ctl, ctl->kv, "check", "KV.CHECK", "START", round);
     uint64_t begun = exit == CTL_DONE ? ctl_field_number(*round, "round") : 0;
     uint32_t tries = 1;
     while (exit == CTL_DONE) {
         const bool is_over = strcmp(ctl_field_text(*round, "result"), "running") != 0;
         if (ctl_field_number(*round, "round") != begun || begun == 0) {
-            return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
-                                "the leader changed while the nodes were compared: try again");
+            return complain_superseded(ctl, leader, missing);
         }
         if (is_over && (is_recounted(*round) || tries == CHECK_TRIES_MAX)) return CTL_DONE;
-        if (ctl_now_ms() >= end_ms) {
+        name_missing(*round, "running", missing);
+        const int64_t left_ms = end_ms - ctl_now_ms();
+        if (left_ms <= 0) {
             return ctl_complain(ctl, CTL_NO_ANSWER, "timeout",
-                                "the comparison did not end within %d s", CHECK_MS / 1000);
+                                "the comparison did not end within %" PRId64 " ms%s%s; see `kvctl "
+                                "status`, or give a longer --timeout",
+                                wait_ms, missing[0] != 0 ? ": " : "", missing);
         }
         pause_ms(POLL_MS);
+        if (ctl->has_timeout)
+            kv_next_timeout(ctl->kv, left_ms > REPLY_MIN_MS ? left_ms : REPLY_MIN_MS);
         exit = ask(ctl, ctl->kv, "check", "KV.CHECK", is_over ? "START" : NULL, round);
         if (is_over) {
             tries++;
@@ -445,5 +495,10 @@ enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args)
                             "the state hashes are equal, but not every node recounted its keys: "
                             "run check again");
     }
-    return strcmp(ctl_field_text(round, "result"), "different") == 0 ? CTL_REFUSED : CTL_NO_ANSWER;
+    if (strcmp(ctl_field_text(round, "result"), "different") == 0) return CTL_REFUSED;
+    char missing[NAMES_SIZE];
+    name_missing(round, "silent", missing);
+    return ctl_complain(ctl, CTL_NO_ANSWER, "incomplete",
+                        "not every node was compared%s%s; see `kvctl status`, then run check again",
+                        missing[0] != 0 ? ": " : "", missing);
 }

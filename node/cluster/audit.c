@@ -11,6 +11,7 @@
 #define ANSWER_MS 5000u       /* for an answer; */
 #define ANSWER_FULL_MS 60000u /* for one that needs a recount */
 #define ASK_PAUSE_MS 200u     /* before the first repeated question; doubles */
+#define KEEP_MS 1000u         /* for clients to read the result of a KV.CHECK */
 #define ENTRIES_MAX 10000u    /* entries after which the next round begins early */
 #define SLICE_MS 20u          /* between two slices of a recount that nobody waits for */
 #define SLICE_MAX 4000u       /* entries in one slice */
@@ -113,6 +114,12 @@ static void answer(struct shard *shard, uint64_t now_ms)
 
 /* ---- the leader's round -------------------------------------------------------------------------------- */
 
+/* A peer that is busy recounting still answers heartbeats; a hung one only keeps its connection open. */
+static bool is_hung(const struct peer *peer, uint64_t now_ms)
+{
+    return peer->heard_ms != 0 && now_ms >= peer->heard_ms + ANSWER_MS;
+}
+
 /* Asks those who have not answered. One in quarantine is waited for, and asked when that is over. */
 static void ask(struct shard *shard, uint64_t now_ms)
 {
@@ -124,7 +131,8 @@ static void ask(struct shard *shard, uint64_t now_ms)
         struct audit_answer *one = &round->answers[i];
         struct peer *peer = peers_find(shard->peers, one->node_id);
         if (one->is_here) continue;
-        one->is_asked = peer != NULL && peer->is_connected;
+        one->is_asked = peer != NULL && peer->is_connected &&
+                        !(round->is_full && is_hung(peer, now_ms));
         if (!one->is_asked || peer->quarantined) continue;
         body[16] = round->is_full && one->recount == AUDIT_UNCOUNTED ? 1 : 0;
         (void)peer_send(shard->peers, peer, WIRE_CHECK_ASK, slice_of(body, sizeof body));
@@ -231,6 +239,7 @@ static APART void judge(struct shard *shard, uint64_t now_ms)
     struct audit_round *round = &audit->round;
     const struct audit_answer *own = &round->answers[round->count - 1];
     round->is_running = false;
+    if (round->is_full) audit->kept_ms = now_ms + KEEP_MS;
     find_majority(round);
     const bool is_certain = round->has_majority || own->is_known;
     const uint64_t expected = round->has_majority ? round->hash : own->hash;
@@ -274,7 +283,7 @@ static void advance_round(struct shard *shard, uint64_t now_ms)
     }
     if (shard->config->check_interval_ms == 0 || peers_others(shard->peers) == 0) return;
     const bool is_due = now_ms >= audit->next_ms || applied - audit->last_index >= ENTRIES_MAX;
-    if (!is_due) return;
+    if (!is_due || now_ms < audit->kept_ms) return;
     audit->next_ms = now_ms + shard->config->check_interval_ms;
     if (applied == audit->last_index) return; /* Nothing happened since: nobody is troubled. */
     audit->last_index = applied;
@@ -347,10 +356,11 @@ uint64_t audit_deadline(const struct shard *shard)
     }
     const uint64_t end = audit->round.started_ms +
                          (audit->round.is_full ? ANSWER_FULL_MS : ANSWER_MS);
+    const uint64_t next = audit->next_ms > audit->kept_ms ? audit->next_ms : audit->kept_ms;
     const uint64_t round = audit->round.is_running
                                ? (audit->round.ask_ms < end ? audit->round.ask_ms : end)
                            : shard_ready(shard) && interval > 0 && peers_others(shard->peers) > 0
-                               ? audit->next_ms
+                               ? next
                                : UINT64_MAX;
     return round < deadline ? round : deadline;
 }

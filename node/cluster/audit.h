@@ -57,6 +57,7 @@ struct audit_round {
 struct audit {
     struct audit_round round; /* as leader: the newest */
     uint64_t next_ms;
+    uint64_t kept_ms; /* No periodic round replaces the result of a KV.CHECK before this time. */
     uint64_t last_index;
     struct audit_question {
         bool is_open;
