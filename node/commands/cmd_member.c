@@ -230,6 +230,13 @@ static struct enrolment row_of(const struct wish *wish, const struct gate_node *
     return row;
 }
 
+/* Its connection is open, but nothing has arrived on it for an election timeout, and for at least a second. */
+static bool is_hung(const struct wish *wish, const struct gate_node *node)
+{
+    return node->is_connected && node->silent_ms != UINT64_MAX && node->silent_ms >= 1000 &&
+           node->silent_ms > wish->view.gate.election_ms;
+}
+
 static bool refuse_unknown(struct wish *wish, struct slice name)
 {
     const struct enrolment *row = find_other(wish, name);
@@ -457,6 +464,14 @@ void cmd_member_remove(struct eval *eval)
 /* Who is replaced goes at once. Its vote is one that nobody gets any more, so there is nothing to lose by it. */
 static bool remove_dead(struct wish *wish, const struct gate_node *node, struct enrolment *gone)
 {
+    if (is_hung(wish, node)) {
+        buf_printf(&wish->text,
+                   "%s has not answered for %" PRIu64 " s, but its connection is still open, so it "
+                   "may be hung and resume: kill its process, or run `kvctl member remove %s`, "
+                   "then replace it",
+                   node->name, node->silent_ms / 1000, node->name);
+        return refuse(wish, "alive");
+    }
     if (node->is_connected) {
         buf_printf(&wish->text, "%s answers: stop it first, or `kvctl member remove %s`",
                    node->name, node->name);
@@ -615,6 +630,14 @@ static void put_member(struct wish *wish, const struct guard_member *member)
     const char *note = steward_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
     if (row.state == ENROLMENT_LEAVING && note[0] == 0) note = "is being removed";
+    char silence[128];
+    if (note[0] == 0 && is_hung(wish, &node)) {
+        (void)snprintf(silence, sizeof silence,
+                       "has not answered for %" PRIu64
+                       " s, but its connection is still open: it may be hung",
+                       node.silent_ms / 1000);
+        note = silence;
+    }
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
     put_row(wish->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
