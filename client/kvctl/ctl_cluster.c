@@ -9,7 +9,8 @@
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_sync.h"
 
-#define LOOK_MS 20 /* between two looks whether the leadership has moved */
+#define LOOK_MS 20          /* between two looks whether the leadership has moved */
+#define CONFIRM_MIN_MS 1000 /* for confirming a quorum, even if silent nodes used up the timeout */
 
 static bool is(const char *a, const char *b)
 {
@@ -143,10 +144,62 @@ static void put_status_text(const struct ctl *ctl, const struct kv_cluster *clus
     put_warnings(ctl, cluster);
 }
 
+/* The node with @id; NULL: any node. */
+static bool is_down(const struct kv_cluster *cluster, const char *id)
+{
+    for (size_t i = 0; i < cluster->node_count; i++) {
+        const struct kv_node *node = &cluster->nodes[i];
+        if (is(node->role, "down") && (id == NULL || is(node->id, id))) return true;
+    }
+    return false;
+}
+
+/* Whether kvctl itself has seen a majority of the voters running. */
+static bool has_seen_quorum(struct ctl *ctl, const struct kv_cluster *cluster)
+{
+    const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
+    const struct kv_reply *rows = NULL;
+    size_t voters = 0;
+    size_t up = 0;
+    if (!is_down(cluster, NULL)) return true;
+    /* The status does not say whether a node that is down votes. */
+    if (kv_command(ctl->kv, KV_READ, args, 1, &rows) != KV_OK || rows->type != KV_ARRAY)
+        return false;
+    for (size_t i = 0; i < rows->count; i++) {
+        const struct kv_reply *row = rows->items[i].items;
+        if (rows->items[i].type != KV_ARRAY || rows->items[i].count < 5) return false;
+        if (row[1].type != KV_STRING || row[4].type != KV_STRING) return false;
+        if (!is(row[4].data, "voter")) continue;
+        voters++;
+        up += !is_down(cluster, row[1].data);
+    }
+    return up > voters / 2;
+}
+
+/* Whether the leader reaches a quorum, which kvctl may be unable to see. KV.INDEX is answered only then. For a user
+ * without that permission the evidence is a leader that does not step down until @until_ms. */
+static bool confirms_quorum(struct ctl *ctl, int64_t until_ms)
+{
+    const struct kv_bytes args[] = {kv_text("KV.INDEX")};
+    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
+    const char *name = NULL;
+    const char *client = NULL;
+    const int64_t left_ms = until_ms - ctl_now_ms();
+    kv_next_timeout(ctl->kv, left_ms > CONFIRM_MIN_MS ? left_ms : CONFIRM_MIN_MS);
+    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, NULL);
+    if (err != KV_ERR_FAILED) return err == KV_OK;
+    while (kv_leader(ctl->kv, &name, &client) == KV_OK) {
+        if (ctl_now_ms() >= until_ms) return true;
+        (void)nanosleep(&pause, NULL);
+    }
+    return false;
+}
+
 enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
 {
     struct kv_cluster cluster;
     (void)args;
+    const int64_t until_ms = ctl_now_ms() + ctl->timeout_ms;
     const enum kv_err err = kv_status(ctl->kv, &cluster);
     if (err != KV_OK) return ctl_failed(ctl, err);
     const uint64_t level = ask_level(ctl);
@@ -162,7 +215,12 @@ enum ctl_exit ctl_status(struct ctl *ctl, const struct ctl_args *args)
         rejections += has_rejected(&cluster.nodes[i]);
     }
     if (answers == 0 && rejections > 0) return CTL_REFUSED;
-    return cluster.leader[0] != 0 ? CTL_DONE : CTL_NO_ANSWER;
+    if (cluster.leader[0] == 0) return CTL_NO_ANSWER;
+    (void)fflush(stdout); /* The confirmation may take a while. */
+    if (has_seen_quorum(ctl, &cluster) || confirms_quorum(ctl, until_ms)) return CTL_DONE;
+    return ctl_complain(ctl, CTL_NO_ANSWER, "no_quorum",
+                        "no majority of the voters is up, and the leader did not confirm a quorum: "
+                        "start or resume the nodes that are down");
 }
 
 static enum ctl_exit no_leader(const struct ctl *ctl)

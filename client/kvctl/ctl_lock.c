@@ -154,6 +154,16 @@ static enum ctl_exit exit_of(const struct held *held)
     return (enum ctl_exit)(128 + WTERMSIG(held->status));
 }
 
+/* The command ended by itself, without the lock. Its own failure takes precedence as the exit code. */
+static enum ctl_exit complain_lost(const struct held *held)
+{
+    const enum ctl_exit exit = exit_of(held);
+    return ctl_complain(held->ctl, exit == CTL_DONE ? CTL_REFUSED : exit, "lost",
+                        "the lock was lost: it was no longer held when the command ended with exit "
+                        "code %d, and another holder may have run at the same time",
+                        (int)exit);
+}
+
 static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool again)
 {
     struct held held = {.ctl = ctl, .name = args->words[0], .ttl_ms = TTL_DEFAULT_MS};
@@ -175,17 +185,14 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool agai
         (void)signal(SIGTERM, note_signal);
         result = start(&held, args);
         const bool is_done = result != CTL_DONE || attend(&held);
+        const bool has_expired = kv_lock_left(&held.lock) == 0;
         const enum kv_err unlocked = kv_unlock(ctl->kv, held.name, &held.lock);
         /* What refused the renewals, such as a right that was taken, refuses this too. */
         const bool is_refused = unlocked == KV_ERR_FAILED;
         if (result != CTL_DONE) return result;
         /* The lock was deleted since the last renewal, or expired while this process was suspended. */
-        if (is_done && unlocked == KV_ERR_CONDITION && exit_of(&held) == CTL_DONE) {
-            return ctl_complain(ctl, CTL_REFUSED, "lost",
-                                "the command succeeded, but the lock was no longer held at its "
-                                "end: another holder may have run at the same time");
-        }
-        if (is_done) return exit_of(&held);
+        const bool is_lost = unlocked == KV_ERR_CONDITION || (unlocked != KV_OK && has_expired);
+        if (is_done) return is_lost ? complain_lost(&held) : exit_of(&held);
         (void)ctl_complain(ctl, CTL_REFUSED, "lost", "the lock was lost, the command was ended%s%s",
                            is_refused ? ": " : "", is_refused ? kv_message(ctl->kv) : "");
         if (!again || signal_to_pass != 0) return CTL_REFUSED;

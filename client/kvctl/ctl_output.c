@@ -464,8 +464,11 @@ enum ctl_exit ctl_flush(const struct ctl *ctl, enum ctl_exit exit)
 {
     /* stdio drops its buffer when a write fails, so a later fflush() succeeds: only ferror() remembers. */
     const bool is_written = fflush(stdout) == 0 && ferror(stdout) == 0;
-    if (is_written || exit != CTL_DONE) return exit;
-    return ctl_complain(ctl, CTL_REFUSED, "output", "the output could not be written");
+    if (is_written || (exit != CTL_DONE && ctl->effect == NULL)) return exit;
+    return ctl_complain(ctl, exit == CTL_DONE ? CTL_REFUSED : exit, "output",
+                        "the output could not be written%s%s%s",
+                        ctl->effect != NULL ? ", but " : "", ctl->effect != NULL ? ctl->effect : "",
+                        ctl->is_script ? "; earlier lines were executed, later ones are not" : "");
 }
 
 bool ctl_is_leaderless(const struct ctl *ctl, enum kv_err err)

@@ -352,6 +352,10 @@ enum ctl_exit ctl_txn(struct ctl *ctl, const struct ctl_args *args)
     (void)args;
     if (read_text(&text)) {
         const enum kv_err err = kv_command(ctl->kv, KV_WRITE, text.args, text.count, &reply);
+        if (err == KV_OK) {
+            ctl->effect =
+                "the transaction was executed and its changes were made: do not retry it blindly";
+        }
         exit = err == KV_OK ? put_result(ctl, reply) : ctl_failed(ctl, err);
     }
     for (size_t i = 0; i < text.memory_count; i++) free(text.memory[i]);

@@ -161,6 +161,19 @@ static enum kv_err change_users(struct ctl *ctl, const struct kv_bytes *words, s
     return err;
 }
 
+/* The output is the only copy of a generated password. */
+static void note_generated(struct ctl *ctl, struct kv_bytes name, bool is_done)
+{
+    static char effect[512];
+    (void)snprintf(
+        effect, sizeof effect,
+        "the change %s made and the generated password is lost: do not retry blindly; set "
+        "another with `kvctl user password %.200s --generate`, as another administrator if "
+        "this user can no longer authenticate",
+        is_done ? "was" : "may have been", (const char *)name.data);
+    ctl->effect = effect;
+}
+
 /* ACL SETUSER with the rule @first, those of @args, and the rule with a password; either may be NULL. */
 static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, const char *first,
                               const char *secret)
@@ -172,6 +185,9 @@ static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, cons
     for (size_t i = 1; i < args->count; i++) words[count++] = args->words[i];
     if (secret != NULL) words[count++] = kv_text(secret);
     const enum kv_err err = change_users(ctl, words, count, NULL);
+    if (is_generated && (err == KV_OK || err == KV_ERR_UNKNOWN)) {
+        note_generated(ctl, args->words[0], err == KV_OK);
+    }
     /* When the outcome is unknown, this may be the only password that still lets anybody in. */
     if (err == KV_OK || (err == KV_ERR_UNKNOWN && is_generated)) {
         put_result(ctl, args->words[0], err == KV_OK, is_generated ? secret + 1 : NULL);

@@ -2,6 +2,7 @@
 #include "client/kvctl/ctl_complete.h"
 
 #include <fcntl.h>
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
@@ -270,6 +271,7 @@ void ctl_help(const char *name)
         "  -o text|json                output for people or for programs\n"
         "  --timeout TIME              the longest that a command may take, in ms or as 10s;\n"
         "                              default 5000; for a change of the members 60s;\n"
+        "                              for check 10m;\n"
         "                              for each step of an import 30s;\n"
         "                              for each node that doctor asks 3s, that top asks 1.5s\n"
         "  --help, --version\n"
@@ -645,6 +647,47 @@ static enum ctl_exit complain_of_part(const struct ctl *ctl, const struct ctl_ar
                         name);
 }
 
+/* Whether success means that the cluster or a file was changed. */
+static bool makes_change(const struct ctl_command *command, const struct ctl_args *args)
+{
+    static enum ctl_exit (*const changing[])(struct ctl *,
+                                             const struct ctl_args *) = {ctl_set,
+                                                                         ctl_del,
+                                                                         ctl_incr,
+                                                                         ctl_txn,
+                                                                         ctl_leader_transfer,
+                                                                         ctl_member_add,
+                                                                         ctl_member_promote,
+                                                                         ctl_member_remove,
+                                                                         ctl_member_replace,
+                                                                         ctl_member_address,
+                                                                         ctl_user_add,
+                                                                         ctl_user_rules,
+                                                                         ctl_user_password,
+                                                                         ctl_user_remove,
+                                                                         ctl_compact,
+                                                                         ctl_backup_save,
+                                                                         ctl_backup_restore,
+                                                                         ctl_import};
+    for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
+        if (changing[i] == command->run) return args->options[CTL_DRY_RUN].data == NULL;
+    }
+    return false;
+}
+
+/* SIGPIPE is ignored meanwhile: it would end kvctl without a word about the change. */
+static enum ctl_exit run_change(struct ctl *ctl, const struct ctl_command *command,
+                                const struct ctl_args *args)
+{
+    void (*const handler)(int) = signal(SIGPIPE, SIG_IGN);
+    const enum ctl_exit exit = command->run(ctl, args);
+    if (exit == CTL_DONE && ctl->effect == NULL)
+        ctl->effect = "the change was made: do not retry it blindly";
+    (void)fflush(stdout); /* ctl_flush() reports a failure. */
+    (void)signal(SIGPIPE, handler);
+    return exit;
+}
+
 static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
 {
     size_t taken = 0;
@@ -664,8 +707,8 @@ static enum ctl_exit run_command(struct ctl *ctl, struct ctl_args *args)
     memmove(args->words, args->words + taken, args->count * sizeof args->words[0]);
     enum ctl_exit exit = check_args(ctl, command, args);
     if (exit == CTL_DONE && !command->offline) exit = ctl_connect(ctl);
-    if (exit == CTL_DONE) exit = command->run(ctl, args);
-    return exit;
+    if (exit != CTL_DONE) return exit;
+    return makes_change(command, args) ? run_change(ctl, command, args) : command->run(ctl, args);
 }
 
 enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count)
@@ -675,7 +718,9 @@ enum ctl_exit ctl_run_line(struct ctl *ctl, struct kv_bytes *words, size_t count
     enum ctl_exit exit = read_args(ctl, args, words, count);
     if (exit == CTL_DONE) exit = run_command(ctl, args);
     free(args);
-    return ctl_flush(ctl, exit);
+    exit = ctl_flush(ctl, exit);
+    ctl->effect = NULL;
+    return exit;
 }
 
 /* A socket must not get the number of a closed standard stream: output would be sent to the server as commands. The

@@ -4,6 +4,7 @@
 import json
 import os
 import shutil
+import socket
 import subprocess
 import sys
 import unittest
@@ -87,6 +88,57 @@ class Members(Case):
             wait_until("the leadership moves", lambda: cluster.leader() is target)
 
 
+class Hung(Case):
+    def test_a_hung_member_is_named(self):
+        with Cluster(**SMALL) as cluster:
+            leader, hung = cluster.leader(), cluster.followers()[0]
+            self.ctl(cluster, "check")
+            hung.pause()
+            done = self.ctl(cluster, "--timeout", "1s", "check", code=NO_ANSWER, nodes=[leader])
+            self.assertRegex(done.stderr, f"within 1000 ms: no reply from .*{hung.name}")
+            done = self.ctl(cluster, "check", code=NO_ANSWER, nodes=[leader])
+            self.assertRegex(done.stdout, f"{hung.name} +silent")
+            self.assertIn(f"no reply from {hung.name};", done.stderr)
+            silence = r"has not answered for \d+ s, but its connection is still open"
+            self.assertRegex(self.ctl(cluster, "member", "list", nodes=[leader]).stdout, f"{hung.name}: {silence}")
+            done = self.ctl(cluster, "member", "replace", hung.name, code=REFUSED, nodes=[leader])
+            self.assertRegex(done.stderr, f"{silence}.*member remove {hung.name}")
+            for verb in ("remove", "replace"):
+                self.ctl(cluster, "member", verb, hung.name, nodes=[leader])
+            hung.kill()
+
+    def test_periodic_comparisons_do_not_replace_the_result_of_a_check(self):
+        with Cluster(check_interval="10ms", **SMALL) as cluster:
+            leader = cluster.leader()
+            with subprocess.Popen(command(leader, "check"), stdout=subprocess.DEVNULL, env=harness.clean_environment()) as check:
+                wait_until("it ends during writes", lambda: leader.call("INCR", "n") and check.poll() is not None, 20)
+            self.assertEqual(DONE, check.returncode)
+
+    def test_status_fails_before_the_leader_notices_the_loss_of_its_quorum(self):
+        with Cluster(**{**SMALL, "election_timeout": "2s"}) as cluster:
+            leader, followers = cluster.leader(), cluster.followers()
+            self.ctl(cluster, "status")
+            for node in followers:
+                node.pause()
+            self.ctl(cluster, "--timeout", "400ms", "status", code=NO_ANSWER, nodes=[leader])
+            for node in followers:
+                node.kill()
+
+    def test_status_accepts_a_quorum_that_only_the_leader_reaches(self):
+        with Cluster(start=False, **SMALL) as cluster, socket.socket() as closed:
+            closed.bind(("127.0.0.1", 0))
+            first = cluster.nodes[0]
+            for node in cluster.nodes[1:]:
+                node.options["advertise-client"] = f"127.0.0.1:{closed.getsockname()[1]}"
+            cluster.start()
+            cluster.leader().call("KV.TRANSFER", first.name)
+            wait_until("it leads", lambda: cluster.leader() is first)
+            first.call("ACL", "SETUSER", "viewer", "on", ">secret", "+@all", "-kv.index")
+            for login in ((), ("--user", "viewer", "--pass", "secret", "--timeout", str(1000 * harness.SLOW))):
+                status = self.json(cluster, *login, "status", nodes=[first])
+                self.assertEqual(["down", "down", "leader"], sorted(node["role"] for node in status["nodes"]))
+
+
 class Users(Case):
     def test_a_change_holds_at_every_node(self):
         with Cluster(**SMALL) as cluster:
@@ -168,6 +220,28 @@ class Alone(Case):
             os.close(writer)
             self.assertEqual(0, node.call("EXISTS", "injected", "after"))
 
+    def test_lost_output_says_whether_a_change_was_made(self):
+        with Cluster(1, **SMALL) as cluster, open("/dev/full", "wb") as full:
+            node = cluster.nodes[0]
+
+            def lost(*arguments, stdout=full, text=""):
+                done = run(command(node, *arguments), stdout=stdout, input=text)
+                self.assertEqual((REFUSED, 1), (done.returncode, done.stderr.count("could not be written")), done.stderr)
+                return done.stderr
+            for arguments in (("incr", "n"), ("set", "k", "v"), ("del", "k"), ("member", "add", "new", "127.0.0.1:1")):
+                self.assertIn("the change was made: do not retry", lost(*arguments))
+            for arguments in (("get", "n"), ("member", "remove", "new", "--dry-run")):
+                self.assertNotIn("change", lost(*arguments))
+            for verb in ("add", "password"):
+                self.assertRegex(lost("user", verb, "app", "--generate"), "change was made.*kvctl user password app --generate")
+            self.assertIn("was executed", lost("txn", text="if\nvalue n = 0\nthen\nget n\nelse\nincr n\n"))
+            self.assertRegex(lost("shell", text="incr n\nincr n\n"), "change was made.*later ones are not")
+            reader, writer = os.pipe()
+            os.close(reader)
+            self.addCleanup(os.close, writer)
+            self.assertIn("the change was made", lost("incr", "n", stdout=writer))
+            self.assertEqual(b"4", node.call("GET", "n"))
+
     def test_unreadable_input_is_not_an_empty_script(self):
         with Cluster(1, **SMALL) as cluster:
             directory = os.open(cluster.directory, os.O_RDONLY)
@@ -198,6 +272,11 @@ class Alone(Case):
             done = self.ctl(cluster, "lock", "job", "--ttl", "10m", "--", *command(node, "del", "job"), code=REFUSED)
             self.assertIn("no longer held", done.stderr)
             self.ctl(cluster, "lock", "job", "--", "true")
+            for word in ("lock", "elect"):
+                done = self.ctl(cluster, word, "job", "--ttl", "10m", "--", "sh", "-c", '"$@"; exit 7', "sh",
+                                *command(node, "del", "job"), code=7)
+                self.assertIn("the lock was lost", done.stderr)
+            self.assertEqual("", self.ctl(cluster, "lock", "job", "--", "sh", "-c", "exit 7", code=7).stderr)
 
     def test_backups_need_files_and_a_restore_explains_ttls(self):
         with Cluster(1, **SMALL) as cluster:
