@@ -13,13 +13,13 @@
 #include "node/commands/status.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
-#include "node/dismiss.h"
+#include "node/drain.h"
 #include "node/insight/monitors.h"
 #include "node/insight/stalls.h"
 #include "node/insight/vitals.h"
 #include "node/insight/doctor.h"
 #include "node/setup/listed.h"
-#include "node/stuck.h"
+#include "node/output_stall.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -45,7 +45,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     locks_init(&core->locks);
     blocking_init(&core->blocking);
     relay_init(&core->relay);
-    meter_open(&core->meter);
+    commandstats_open(&core->commandstats);
     core->stalls = stalls_create();
     errors_reset(&core->errors);
     stages_init(&core->stages, seed);
@@ -57,7 +57,7 @@ struct core *core_create(struct config *config, struct disk *disk, struct net *n
     list_init(&core->hogs);
     list_init(&core->links);
     list_init(&core->holding);
-    list_init(&core->unreads.clients);
+    list_init(&core->output_limits.clients);
     feeds_init(&core->feeds);
     pubsub_init(&core->pubsub, config->notify_events);
     tracking_init(&core->tracking);
@@ -226,7 +226,7 @@ void core_destroy(struct core *core)
     roster_close(&core->roster);
     doctor_destroy(core->doctor);
     core_access_close(core);
-    meter_close(&core->meter);
+    commandstats_close(&core->commandstats);
     monitors_close(core);
     stalls_destroy(core->stalls);
     vitals_close(core);
@@ -242,7 +242,7 @@ static bool is_repairing(const struct core *core)
 }
 
 /* Leadership is gone: every reply that still waits gets its answer now, then what was in flight is forgotten. */
-static RARE void lose_leadership(struct core *core)
+static COLD void lose_leadership(struct core *core)
 {
     struct shard *shard = &core->shard;
     const uint64_t retired = shard->batches.retired_number;
@@ -277,12 +277,12 @@ static RARE void lose_leadership(struct core *core)
     shard->retired_seen = shard->batches.retired_number;
     shard->confirmed_seen = replica_read_confirmed(shard->replica);
     const struct net_field fields[] = {{.name = "term", .number = shard->term}, {0}};
-    logger_figures(core, CONFIG_INFO, "leader_stepped_down", fields,
+    logger_metrics(core, CONFIG_INFO, "leader_stepped_down", fields,
                    "no longer leading (term %" PRIu64 ")", shard->term);
 }
 
 /* Replies whose entries are applied and whose rounds are confirmed may leave. */
-static APART void release_waiting(struct core *core)
+static NOINLINE void release_waiting(struct core *core)
 {
     const uint64_t retired = core->shard.retired_seen;
     const uint64_t confirmed = core->shard.confirmed_seen;
@@ -304,7 +304,7 @@ static void release_replies(struct core *core)
 }
 
 /* Moves what waits for @peer in lanes to its queue, as far as that is short. */
-static APART void fill(struct core *core, struct peer *peer)
+static NOINLINE void fill(struct core *core, struct peer *peer)
 {
     struct fragment_piece piece;
     while (peer_pump(&core->peers, peer, &piece)) {
@@ -318,7 +318,7 @@ static APART void fill(struct core *core, struct peer *peer)
     }
 }
 
-APART void core_flush_peer(struct core *core, struct peer *peer)
+NOINLINE void core_flush_peer(struct core *core, struct peer *peer)
 {
     peer->entries_size = 0;
     for (uint32_t i = 0; i < FLUSHES_MAX; i++) {
@@ -343,7 +343,7 @@ APART void core_flush_peer(struct core *core, struct peer *peer)
     core->more = true;
 }
 
-static APART void flush_lanes(struct core *core, struct peer *peer)
+static NOINLINE void flush_lanes(struct core *core, struct peer *peer)
 {
     const struct fragment_lane *requests = peer_lane(peer, WIRE_FORWARD);
     const struct fragment_lane *replies = peer_lane(peer, WIRE_FORWARD_REPLY);
@@ -359,7 +359,7 @@ static void flush_peers(struct core *core)
         struct peer *peer = &core->peers.list[i];
         if (peer_lanes_busy(peer)) {
             flush_lanes(core, peer);
-        } else if (peer->out.size > 0 && !thrift_holds(&core->shard, peer)) {
+        } else if (peer->out.size > 0 && !lazy_replicate_holds(&core->shard, peer)) {
             core_flush_peer(core, peer);
         }
     }
@@ -368,7 +368,7 @@ static void flush_peers(struct core *core)
 static bool all_answered(const struct core *core)
 {
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
-    if (core->config->io_threads > 1 && core->unreads.count > 0) return false;
+    if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
     return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
 }
 
@@ -379,7 +379,7 @@ static bool is_parting(const struct core *core)
 }
 
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
-static RARE void advance_stop(struct core *core)
+static COLD void advance_stop(struct core *core)
 {
     struct shard *shard = &core->shard;
     const bool others = peers_others(&core->peers) > 0;
@@ -404,15 +404,15 @@ static RARE void advance_stop(struct core *core)
         (core->now_ms >= core->stage_ms || core->session_count == 0)) {
         const uint64_t drain_ms = others ? core->config->drain_ms : 0;
         core->stage = CORE_DISMISSING;
-        core->stage_ms = core->now_ms + (drain_ms < DISMISS_MS ? drain_ms : DISMISS_MS);
+        core->stage_ms = core->now_ms + (drain_ms < DRAIN_MS ? drain_ms : DRAIN_MS);
     }
     if (core->stage == CORE_DISMISSING &&
-        (core->now_ms >= core->stage_ms || !dismiss_expects_requests(core))) {
+        (core->now_ms >= core->stage_ms || !drain_expects_requests(core))) {
         core->stage = CORE_CLOSING;
         core->stage_ms = core->now_ms + CLOSING_MS;
         relay_recall_all(core);
     }
-    if (core->stage == CORE_CLOSING) dismiss_idle(core);
+    if (core->stage == CORE_CLOSING) drain_idle(core);
     if (core->stage == CORE_CLOSING && (all_answered(core) || core->now_ms >= core->stage_ms)) {
         for (struct list *at = core->sessions.next, *next; at != &core->sessions; at = next) {
             next = at->next;
@@ -430,7 +430,7 @@ static void begin_stop(struct core *core)
 }
 
 /* This node is to be removed, or was: its clients go elsewhere, as when it stops. */
-static RARE void leave(struct core *core)
+static COLD void leave(struct core *core)
 {
     logger_write(core, CONFIG_INFO, "leaving",
                  "leaving the cluster: %s is removed from its members", core->identity.name);
@@ -438,7 +438,7 @@ static RARE void leave(struct core *core)
     begin_stop(core);
 }
 
-static RARE void fail(struct core *core, enum err err, const char *message)
+static COLD void fail(struct core *core, enum err err, const char *message)
 {
     logger_write(core, CONFIG_ERROR, "failed", "%s", message[0] != 0 ? message : err_name(err));
     /* What a running node lacked space or handles for is done by a start that finds some: it may be tried again. */
@@ -447,7 +447,7 @@ static RARE void fail(struct core *core, enum err err, const char *message)
 }
 
 /* A turn while the log is being repaired: there are only the other nodes. */
-static RARE void turn_repairing(struct core *core, char *message)
+static COLD void turn_repairing(struct core *core, char *message)
 {
     /* Who was removed meanwhile gets nothing from the others. */
     if (core->stage != CORE_RUNNING || core->peers.self_removed) {
@@ -471,7 +471,7 @@ static RARE void turn_repairing(struct core *core, char *message)
 }
 
 /* Looks at timeouts. */
-static APART void tick(struct core *core, uint64_t now_ms)
+static NOINLINE void tick(struct core *core, uint64_t now_ms)
 {
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
@@ -479,7 +479,7 @@ static APART void tick(struct core *core, uint64_t now_ms)
     scripts_tick(core);
     core_access_tick(core);
     core_tick_links(core);
-    meter_tick(core);
+    commandstats_tick(core);
     stages_tick(core);
     ping_tick(core);
     doctor_look(core);
@@ -494,7 +494,7 @@ static APART void tick(struct core *core, uint64_t now_ms)
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
 }
 
-static APART enum err advance_timed(struct core *core, char *message)
+static NOINLINE enum err advance_timed(struct core *core, char *message)
 {
     const struct stages_before before = stages_before_log(core);
     const enum err err = integrity_advance(&core->shard, core->now_ms, message);
@@ -543,7 +543,7 @@ static void pass_on(struct core *core)
 static void tell_clients(struct core *core)
 {
     if (!list_empty(&core->holding)) {
-        stuck_close_over(core);
+        output_stall_close_over(core);
         push_turn(core);
     }
     if (replica_leader(core->shard.replica) != core->leader_told) cmd_sentinel_turn(core);
@@ -557,11 +557,12 @@ static void watch_cluster(struct core *core)
     if (core->now_ms >= core->outage.look_ms) outage_turn(core);
     if (core->now_ms >= core->skew.look_ms) skew_turn(core);
     if (core->now_ms >= core->reach.look_ms) reach_turn(core);
-    if (gate_is_due(&core->gate, core->shard.replica, core->now_ms)) gate_turn(core);
-    if (core->now_ms >= core->steward.look_ms) steward_turn(core);
+    if (member_check_is_due(&core->member_check, core->shard.replica, core->now_ms))
+        member_check_turn(core);
+    if (core->now_ms >= core->member_reconcile.look_ms) member_reconcile_turn(core);
 }
 
-FLAT void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
+FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
 {
     char message[512];
     message[0] = 0;
@@ -582,7 +583,7 @@ FLAT void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     }
     shard_begin(shard, now_ms, wall_ms);
     core->query_left = QUERY_TURN_UNITS;
-    spikes_turn(core);
+    latency_monitor_turn(core);
     if (shard->lost) lose_leadership(core);
     core_access_turn(core);
     release_replies(core);
@@ -604,11 +605,11 @@ FLAT void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     if (core->stages.followed_count > 0) stages_look(core);
     core_flush_clients(core);
     if (core->stages.followed_count > 0) stages_look(core);
-    if (core->unreads.count > 0) stuck_turn(core);
+    if (core->output_limits.count > 0) output_stall_turn(core);
     flush_peers(core);
     if (now_ms >= core->tick_ms) tick(core, now_ms);
     watch_cluster(core);
-    const bool is_leaving = core->steward.is_leaving || core->peers.self_removed;
+    const bool is_leaving = core->member_reconcile.is_leaving || core->peers.self_removed;
     if (is_leaving && core->stage == CORE_RUNNING) leave(core);
     if (core->stage != CORE_RUNNING) advance_stop(core);
 }
@@ -618,7 +619,7 @@ static uint64_t earlier(uint64_t a, uint64_t b)
     return a < b ? a : b;
 }
 
-FLAT uint64_t core_deadline(const struct core *core)
+FLATTEN uint64_t core_deadline(const struct core *core)
 {
     if (core->failed != 0 || core->stage == CORE_STOPPED) return UINT64_MAX;
     if (core->more || core->shard.fetches.more) return core->now_ms;
@@ -629,7 +630,8 @@ FLAT uint64_t core_deadline(const struct core *core)
     deadline = earlier(deadline, integrity_deadline(&core->shard));
     deadline = earlier(deadline, readindex_deadline(core));
     if (core->locks.count > 0) deadline = earlier(deadline, locks_deadline(core));
-    if (core->steward.is_busy) deadline = earlier(deadline, steward_deadline(core));
+    if (core->member_reconcile.is_busy)
+        deadline = earlier(deadline, member_reconcile_deadline(core));
     if (core->pause.until_ms != 0) deadline = earlier(deadline, core->pause.until_ms);
     const bool ticking = core->session_count > 0 || core->proxy_count > 0 || core->link_count > 0 ||
                          core->stage != CORE_RUNNING || backups_active(&core->backups) ||
@@ -720,16 +722,17 @@ void core_reload(struct core *core, const struct config *fresh)
 void core_note_busy(struct core *core, uint64_t us)
 {
     latency_add(&core->rounds, us);
-    spikes_add(core, SPIKE_TURN, us / 1000);
+    latency_monitor_add(core, SPIKE_TURN, us / 1000);
     if (us >= 1000) stalls_note(core, STALL_WORK, us / 1000);
-    if (core->net->busy_ns != NULL) core->meter.busy_ns = core->net->busy_ns(core->net->context);
+    if (core->net->busy_ns != NULL)
+        core->commandstats.busy_ns = core->net->busy_ns(core->net->context);
 }
 
 void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 {
     stalls_note(core, is_by_disk ? STALL_DISK : STALL_PROCESSOR, ms);
-    spikes_add(core, SPIKE_BLOCKED, ms);
-    if (!is_by_disk) gather_blocked(&core->shard.gather, core->now_ms, ms);
+    latency_monitor_add(core, SPIKE_BLOCKED, ms);
+    if (!is_by_disk) commit_delay_blocked(&core->shard.commit_delay, core->now_ms, ms);
 }
 
 struct store *core_store(struct core *core)
@@ -762,7 +765,7 @@ void core_check(const struct core *core)
     CHECK(count == core->session_count);
     CHECK(requests == core->request_size);
     CHECK(backlogs == core->backlog_size);
-    CHECK(reserved == core->unreads.reserved);
+    CHECK(reserved == core->output_limits.reserved);
     count = 0;
     for (const struct list *at = core->proxies.next; at != &core->proxies; at = at->next) {
         session_check(LIST_ITEM(at, const struct session, all));

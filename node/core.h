@@ -85,9 +85,9 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
 void core_client_secure(struct core *core, struct session *session, const char *user);
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
                        uint64_t size);
-/* The same with the @outline of the commands in them (node/shard/outline.h), which may be empty. */
+/* The same with the @preparse of the commands in them (node/shard/preparse.h), which may be empty. */
 void core_client_commands(struct core *core, struct session *session, struct slice bytes,
-                          struct slice outline);
+                          struct slice preparse);
 void core_client_writable(struct core *core, struct session *session);
 /* The client sends nothing more (a half-closed connection): what it asked is answered, then it is closed. */
 void core_client_eof(struct core *core, struct session *session);

@@ -64,7 +64,7 @@ static bool is_current(struct core *core)
     return readindex_ready(core, &core->users.read) == READINDEX_OK;
 }
 
-static APART void follow_users(struct core *core)
+static NOINLINE void follow_users(struct core *core)
 {
     struct users *users = &core->users;
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
@@ -85,7 +85,7 @@ void core_access_turn(struct core *core)
     if (applied == users->looked_index && users->version == users->saved && !users->is_ahead)
         return;
     users->looked_index = applied;
-    if (!list_empty(&core->meter.flushes.confirmed)) flushes_report(core);
+    if (!list_empty(&core->commandstats.flushes.confirmed)) flushes_report(core);
     if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard.store)).count == 0)
         return;

@@ -8,7 +8,7 @@
 #include "node/core_inner.h"
 #include "node/shard/buffers.h"
 #include "node/shard/warm.h"
-#include "node/stuck.h"
+#include "node/output_stall.h"
 #include "storage/base/mem.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
@@ -62,15 +62,15 @@ static bool may_run(const struct session *session)
 static enum resp_status parse(struct core *core, struct session *session,
                               const struct resp_limits *limits, struct slice input)
 {
-    struct outline *outline = &session->outline;
-    if (outline->left == 0 || !outline_take(outline, &session->parser, limits, input))
+    struct preparse *preparse = &session->preparse;
+    if (preparse->left == 0 || !preparse_take(preparse, &session->parser, limits, input))
         return resp_parse(&session->parser, limits, input);
-    core->stats.outlined_total++;
+    core->stats.preparsed_total++;
     return RESP_OK;
 }
 
 /* Requests the memory that the next commands will need: of @session, and of those in @work behind it. */
-static APART void look_ahead(struct core *core, struct session *session, const struct list *work)
+static NOINLINE void look_ahead(struct core *core, struct session *session, const struct list *work)
 {
     struct warm warm; /* It is large, and only what is counted is read. */
     const struct list *next = work->next;
@@ -81,10 +81,10 @@ static APART void look_ahead(struct core *core, struct session *session, const s
     if (!shard_ready(&core->shard)) return;
     for (uint32_t i = 0; i < WARM_MAX; i++) {
         const struct slice input = session_input_bytes(session);
-        struct slice outline = {0};
-        if (session->outline.left > 0) outline = outline_find(&session->outline, input.size);
-        if (!(outline.size > 0 ? warm_look_outline(&warm, input, outline)
-                               : warm_look(&warm, input)))
+        struct slice preparse = {0};
+        if (session->preparse.left > 0) preparse = preparse_find(&session->preparse, input.size);
+        if (!(preparse.size > 0 ? warm_look_preparse(&warm, input, preparse)
+                                : warm_look(&warm, input)))
             break;
         if (next == work) break;
         session = LIST_ITEM(next, struct session, ready);
@@ -122,12 +122,12 @@ static bool add_unread(struct core *core, const struct session *proxy)
                             proxy->credit + proxy->unread.admitted;
     const struct peer *peer = peers_find(&core->peers, proxy->origin_node);
     /* What one leaves short of a credit means nothing. */
-    if (peer == NULL || unread < 2 * UNREAD_LARGE_SIZE) return false;
+    if (peer == NULL || unread < 2 * OUTPUT_LIMIT_LARGE_SIZE) return false;
     core->proxy_unread[peer - core->peers.list] += unread;
     return true;
 }
 
-static APART void measure_loads(struct core *core)
+static NOINLINE void measure_loads(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         core->proxy_load[i] = peer_queued(&core->peers.list[i]);
@@ -145,7 +145,7 @@ static APART void measure_loads(struct core *core)
 }
 
 /* Only a proxy that runs gets replies. */
-static APART void begin_measuring(struct core *core, struct session *proxy)
+static NOINLINE void begin_measuring(struct core *core, struct session *proxy)
 {
     if (proxy->unread.is_measured) return;
     proxy->unread.is_measured = true;
@@ -167,7 +167,7 @@ static bool is_loaded(struct core *core, const struct session *session)
 }
 
 /* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. */
-static APART void succeed(struct core *core, struct session *session)
+static NOINLINE void succeed(struct core *core, struct session *session)
 {
     struct buf request = {0};
     if (core->successor.size > 0) {
@@ -181,7 +181,7 @@ static APART void succeed(struct core *core, struct session *session)
 }
 
 /* What comes is no command: the reason is the last thing that is answered. */
-static RARE void break_off(struct core *core, struct session *session)
+static COLD void break_off(struct core *core, struct session *session)
 {
     core->stats.protocol_errors_total++;
     if (session->forward_count > 0) return; /* Its turn has not come yet. */
@@ -249,7 +249,8 @@ static bool run_session(struct core *core, struct session *session, const struct
             return false;
         }
         session->begun_ms = 0;
-        if (session->unread.asked_ms + session->unread.admitted > 0) unread_replied(core, session);
+        if (session->unread.asked_ms + session->unread.admitted > 0)
+            output_limit_replied(core, session);
         add_load(core, session, session_end(session) - end);
         session->command_count++;
         core->stats.commands_total++;
@@ -292,7 +293,7 @@ static bool is_over(const struct core *core, const struct session *session)
            core->hogs.next != &session->hog;
 }
 
-static APART void apply_backpressure(struct core *core, struct session *session)
+static NOINLINE void apply_backpressure(struct core *core, struct session *session)
 {
     const bool must_read = backlog_update(core, session);
     count_requests(core, session);
@@ -311,7 +312,7 @@ static APART void apply_backpressure(struct core *core, struct session *session)
 }
 
 /* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
-static APART void regulate(struct core *core, struct session *session)
+static NOINLINE void regulate(struct core *core, struct session *session)
 {
     STATIC_CHECK(SESSIONS_CROWDED_SIZE <= STRANGER_SIZE, "less input than this never pauses");
     if (session_is_proxy(session)) return;
@@ -362,8 +363,8 @@ static void put_off(struct core *core, struct list *work)
 }
 
 /* As run_session(), and sees to its replies. */
-static FLAT APART bool serve(struct core *core, struct session *session, const struct list *work,
-                             uint32_t commands_max)
+static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
+                                   const struct list *work, uint32_t commands_max)
 {
     list_remove(&session->ready);
     const uint64_t end = session_end(session);
@@ -377,7 +378,7 @@ static FLAT APART bool serve(struct core *core, struct session *session, const s
     sessions_mark_waiting(core, session);
     if (session_is_proxy(session)) {
         begin_measuring(core, session);
-        if (session_end(session) >= end + UNREAD_LARGE_SIZE)
+        if (session_end(session) >= end + OUTPUT_LIMIT_LARGE_SIZE)
             session->unread.bulky_ms = core->now_ms + BULKY_MS;
         /* Replies that wait for nothing leave at once. */
         proxy_release(core, session, core->shard.retired_seen, core->shard.confirmed_seen);
@@ -421,7 +422,7 @@ static void take_ready(struct core *core, struct list *work)
     list_remove(&core->ready);
 }
 
-static APART void serve_ready(struct core *core, bool is_signalled)
+static NOINLINE void serve_ready(struct core *core, bool is_signalled)
 {
     struct list work;
     take_ready(core, &work);
@@ -504,7 +505,7 @@ void core_tick_clients(struct core *core)
             core->stats.idle_closed++;
             cmd_client_close(core, session);
         } else {
-            stuck_tick(core, session, &is_first);
+            output_stall_tick(core, session, &is_first);
         }
     }
     backlog_tick(core);

@@ -47,7 +47,7 @@ static enum core_result done_if(bool is_done)
 }
 
 /* The reply is one error, once all before it is answered. */
-static RARE enum core_result fail(struct session *session, const char *text)
+static COLD enum core_result fail(struct session *session, const char *text)
 {
     if (session->forward_count > 0) return CORE_LATER;
     core_reply_error(session, text);
@@ -55,7 +55,7 @@ static RARE enum core_result fail(struct session *session, const char *text)
 }
 
 /* Likewise; a transaction that is open fails with it. */
-static RARE enum core_result fail_all(struct session *session, const char *text)
+static COLD enum core_result fail_all(struct session *session, const char *text)
 {
     txn_break(session);
     return fail(session, text);
@@ -74,8 +74,8 @@ static bool is_lost(struct core *core, const struct session *session, const stru
 }
 
 /* @state says so far what holds on any node. */
-static APART enum where where_follower(struct core *core, const struct session *session,
-                                       const struct command *command, struct where_state state)
+static NOINLINE enum where where_follower(struct core *core, const struct session *session,
+                                          const struct command *command, struct where_state state)
 {
     const struct peer *leader = leader_peer(core);
     state.reads_old = readindex_is_spared(core);
@@ -100,7 +100,7 @@ static enum where where_of(struct core *core, const struct shard *shard,
 }
 
 /* There is no leader to ask: the command waits, up to the option park. */
-static RARE enum core_result park(struct core *core, struct session *session)
+static COLD enum core_result park(struct core *core, struct session *session)
 {
     session->head.applied_batch = 0;
     if (session->parked_ms == 0) {
@@ -120,8 +120,8 @@ static bool is_blocking_pop(const struct ask *ask)
 }
 
 /* To the leader, or the client is told to go there. */
-static APART enum core_result go_away(struct core *core, struct session *session,
-                                      const struct ask *ask, bool is_elsewhere)
+static NOINLINE enum core_result go_away(struct core *core, struct session *session,
+                                         const struct ask *ask, bool is_elsewhere)
 {
     const struct peer *leader = leader_peer(core);
     struct slice request = ask->request;
@@ -175,13 +175,13 @@ static APART enum core_result go_away(struct core *core, struct session *session
     return done_if(is_taken);
 }
 
-static APART enum core_result run_local(struct shard *shard, struct session *session,
-                                        const struct ask *ask)
+static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
+                                           const struct ask *ask)
 {
     struct eval eval = eval_begin(shard, session, ask->command, ask->args, ask->count);
     ask->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
-    shard->core->meter.seen |= METER_RAN;
+    shard->core->commandstats.seen |= COMMANDSTATS_RAN;
     if (shard->core->successor.size > 0) return CORE_EXEC;
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
@@ -206,8 +206,8 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
 }
 
 /* From the applied keys; @is_indexed: once they are new enough. */
-static APART enum core_result run_applied(struct shard *shard, struct session *session,
-                                          const struct ask *ask, bool is_indexed)
+static NOINLINE enum core_result run_applied(struct shard *shard, struct session *session,
+                                             const struct ask *ask, bool is_indexed)
 {
     if (is_indexed) {
         if (session->wait_count > 0) return CORE_LATER;
@@ -220,7 +220,8 @@ static APART enum core_result run_applied(struct shard *shard, struct session *s
 }
 
 /* Large values that it sets are packed before it is evaluated (prepare.h). False: more of that in the next turn. */
-static APART bool is_prepared(struct shard *shard, struct session *session, const struct ask *ask)
+static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
+                                 const struct ask *ask)
 {
     struct core *core = shard->core;
     const struct command *command = ask->command;
@@ -267,7 +268,7 @@ static enum core_result run_leading(struct shard *shard, struct session *session
 }
 
 /* A request of another node that we cannot carry out: it goes back, and so does everything behind it. */
-static RARE enum core_result send_back(struct session *proxy)
+static COLD enum core_result send_back(struct session *proxy)
 {
     proxy->moved = true;
     session_add_wait(proxy, (struct session_wait){.moved = true});
@@ -341,7 +342,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
 
 static enum core_result exec(struct core *core, struct session *session)
 {
-    core->meter.seen |= METER_RAN;
+    core->commandstats.seen |= COMMANDSTATS_RAN;
     if (!txn_is_open(session)) return fail(session, "ERR EXEC without MULTI");
     char text[ACCESS_TEXT_SIZE];
     const char *denial = txn_denial(core, session, text);
@@ -362,8 +363,8 @@ static enum core_result exec(struct core *core, struct session *session)
     return CORE_DONE;
 }
 
-static APART enum core_result in_transaction(struct core *core, struct session *session,
-                                             const struct ask *ask)
+static NOINLINE enum core_result in_transaction(struct core *core, struct session *session,
+                                                const struct ask *ask)
 {
     const struct command *command = ask->command;
     /* Whether a key is watched, or a transaction open, is known once what came before is answered. */
@@ -378,7 +379,7 @@ static APART enum core_result in_transaction(struct core *core, struct session *
 }
 
 /* What follows a transaction with a SELECT waits to learn whether that took place. False: not known yet. */
-static RARE bool settle_select(const struct shard *shard, struct session *session,
+static COLD bool settle_select(const struct shard *shard, struct session *session,
                                const struct command *command)
 {
     if (command->kind == COMMAND_TRANSACTION) return true;
@@ -400,7 +401,7 @@ static bool is_http(struct slice name)
 }
 
 /* No such command, unless its name stands for an answer that is known already. */
-static RARE enum core_result refuse_unknown(struct core *core, struct session *session,
+static COLD enum core_result refuse_unknown(struct core *core, struct session *session,
                                             const struct ask *ask)
 {
     const char *known = forward_known_answer(ask->args[0]);
@@ -420,7 +421,7 @@ static RARE enum core_result refuse_unknown(struct core *core, struct session *s
 }
 
 /* Too few arguments, or too many. */
-static RARE enum core_result refuse_count(struct core *core, struct session *session,
+static COLD enum core_result refuse_count(struct core *core, struct session *session,
                                           const struct command *command)
 {
     char text[REFUSAL_SIZE_MAX];
@@ -433,7 +434,7 @@ static RARE enum core_result refuse_count(struct core *core, struct session *ses
 }
 
 /* Its user may not, as far as this node knows. */
-static RARE enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
+static COLD enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
                                   struct access_verdict verdict)
 {
     char text[ACCESS_TEXT_SIZE];
@@ -507,8 +508,8 @@ static enum core_result dispatch(struct core *core, struct session *session, con
 }
 
 /* It is over, and its reply begins at @end. */
-static APART void note_audited(struct core *core, struct session *session, const struct ask *ask,
-                               uint64_t end, enum core_result result)
+static NOINLINE void note_audited(struct core *core, struct session *session, const struct ask *ask,
+                                  uint64_t end, enum core_result result)
 {
     const uint64_t size = session_end(session) - end;
     const struct slice reply = size > 0
@@ -520,11 +521,11 @@ static APART void note_audited(struct core *core, struct session *session, const
 }
 
 /* Carries out a command, and notes that and how long it took. */
-static FLAT APART enum core_result run_noted(struct core *core, struct session *session,
-                                             const struct slice *args, uint32_t count,
-                                             struct slice request)
+static FLATTEN NOINLINE enum core_result run_noted(struct core *core, struct session *session,
+                                                   const struct slice *args, uint32_t count,
+                                                   struct slice request)
 {
-    struct meter *meter = &core->meter;
+    struct commandstats *commandstats = &core->commandstats;
     const struct command *command = command_find_again(args[0], session->guess);
     if (command == NULL && relay_unwrap(core, session, args, count)) {
         args += RELAY_WRAP_COUNT;
@@ -533,25 +534,26 @@ static FLAT APART enum core_result run_noted(struct core *core, struct session *
     }
     const struct ask ask = {.command = command, .args = args, .count = count, .request = request};
     const uint64_t end = session_end(session);
-    struct meter_row *row = meter_row(meter, ask.command);
+    struct commandstats_row *row = commandstats_row(commandstats, ask.command);
     session->guess = ask.command;
-    const bool is_timed = meter_begin(meter, row, session, count, request.size);
-    const uint64_t begun_ns = is_timed ? meter_now(core) : 0;
+    const bool is_timed = commandstats_begin(commandstats, row, session, count, request.size);
+    const uint64_t begun_ns = is_timed ? commandstats_now(core) : 0;
     const enum core_result result = dispatch(core, session, &ask);
     if (core->monitors != NULL && result != CORE_EXEC)
         cmd_monitor_note(core, session, command, args, count, result == CORE_DONE);
-    if (!is_timed && meter->seen == METER_RAN && (ask.command->flags & CMD_AUDITED) == 0) {
+    if (!is_timed && commandstats->seen == COMMANDSTATS_RAN &&
+        (ask.command->flags & CMD_AUDITED) == 0) {
         row->calls++;
         return result;
     }
-    const struct meter_call call = {.command = ask.command,
-                                    .args = args,
-                                    .count = count,
-                                    .size = request.size,
-                                    .end = end,
-                                    .begun_ns = begun_ns,
-                                    .is_done = result == CORE_DONE};
-    meter_end(core, session, &call);
+    const struct commandstats_call call = {.command = ask.command,
+                                           .args = args,
+                                           .count = count,
+                                           .size = request.size,
+                                           .end = end,
+                                           .begun_ns = begun_ns,
+                                           .is_done = result == CORE_DONE};
+    commandstats_end(core, session, &call);
     if (result != CORE_LATER && ask.command != NULL && (ask.command->flags & CMD_AUDITED) != 0)
         note_audited(core, session, &ask, end, result);
     return result;
@@ -570,9 +572,9 @@ static bool has_flag(struct slice name, enum command_flag flag)
     return command != NULL && (command->flags & flag) != 0;
 }
 
-static APART enum core_result run_muted(struct core *core, struct session *session,
-                                        const struct slice *args, uint32_t count,
-                                        struct slice request)
+static NOINLINE enum core_result run_muted(struct core *core, struct session *session,
+                                           const struct slice *args, uint32_t count,
+                                           struct slice request)
 {
     const uint64_t end = session_end(session);
     const uint32_t waits = session->wait_count;
@@ -597,7 +599,7 @@ enum core_result core_run(struct core *core, struct session *session, const stru
     return run_noted(core, session, args, count, request);
 }
 
-RARE void core_refuse_big(struct core *core, struct session *session)
+COLD void core_refuse_big(struct core *core, struct session *session)
 {
     static const enum session_answer answers[] = {[RESP_FITS] = SESSION_ASK,
                                                   [RESP_LONG_ARG] = SESSION_LONG_ARG,

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "client/resp/slot.h"
-#include "node/clients/standpoint.h"
+#include "node/clients/advertise.h"
 #include "node/commands/audited.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
@@ -42,8 +42,8 @@ void core_unknown_command(struct session *session, const struct slice *args, uin
 static bool address_for(const struct core *core, const struct session *session,
                         const struct peer *leader, struct config_address *address)
 {
-    return standpoint_find(core, standpoint_of(session, session->face == CORE_FACE_CLUSTER),
-                           &leader->identity, address);
+    return advertise_find(core, advertise_of(session, session->face == CORE_FACE_CLUSTER),
+                          &leader->identity, address);
 }
 
 bool core_sends_away(const struct core *core, const struct session *session,

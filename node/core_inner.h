@@ -9,7 +9,7 @@
 #include "node/clients/pubsub.h"
 #include "node/clients/query.h"
 #include "node/clients/tracking.h"
-#include "node/cluster/gate_look.h"
+#include "node/cluster/member_check_collect.h"
 #include "node/cluster/integrity.h"
 #include "node/cluster/leader.h"
 #include "node/cluster/outage.h"
@@ -19,12 +19,12 @@
 #include "node/cluster/readindex.h"
 #include "node/cluster/relay.h"
 #include "node/cluster/skew.h"
-#include "node/cluster/steward.h"
+#include "node/cluster/member_reconcile.h"
 #include "node/commands/catalog.h"
 #include "node/commands/cmd_pause.h"
-#include "node/commands/meter.h"
+#include "node/commands/commandstats.h"
 #include "node/commands/scripts.h"
-#include "node/commands/spikes.h"
+#include "node/commands/latency_monitor.h"
 #include "node/core.h"
 #include "node/core_face.h"
 #include "node/insight/counters.h"
@@ -71,7 +71,7 @@ enum core_stage {
     CORE_RUNNING,
     CORE_HANDING_OVER,
     CORE_DRAINING,
-    CORE_DISMISSING, /* node/dismiss.h */
+    CORE_DISMISSING, /* node/drain.h */
     CORE_CLOSING,
     CORE_LEFT, /* Has no clients any more, and is a member until the others have removed it. */
     CORE_STOPPED
@@ -88,10 +88,10 @@ struct core {
     bool roster_unsaved; /* it is not on the disk as it is: */
     uint64_t roster_ms;  /* not tried again before */
     struct peers peers;
-    struct steward steward;
+    struct member_reconcile member_reconcile;
     struct outage outage;
     struct skew skew;
-    struct gate_watch gate;
+    struct member_check_watch member_check;
     struct reach reach;
     struct pings pings;
     struct shard shard;
@@ -121,10 +121,10 @@ struct core {
     struct list forwarding; /* have unanswered forwards, by session.waiting */
     struct list hogs;       /* hold much of request_size, by session.hog, the earliest first */
     struct list holding;    /* have messages that were held and may leave, by push.holding */
-    struct unreads unreads; /* what clients have not taken */
-    uint64_t request_size;  /* bytes of clients' commands, taken and not answered */
-    uint64_t backlog_size;  /* bytes of input behind blocked commands (node/backlog.h) */
-    uint64_t txn_size;      /* bytes that transactions hold which are not carried out yet */
+    struct output_limits output_limits; /* what clients have not taken */
+    uint64_t request_size;              /* bytes of clients' commands, taken and not answered */
+    uint64_t backlog_size; /* bytes of input behind blocked commands (node/backlog.h) */
+    uint64_t txn_size;     /* bytes that transactions hold which are not carried out yet */
     uint64_t session_count, proxy_count;
     uint32_t query_count; /* commands that are carried out in slices, */
     int64_t query_left;   /* what they may still cost in this turn (node/clients/query.h), */
@@ -160,8 +160,8 @@ struct core {
     struct core_tls tls;
     struct latency rounds; /* Processor time of the host's rounds; short ones count together. */
     struct errors errors;
-    struct meter meter;
-    struct spikes spikes;
+    struct commandstats commandstats;
+    struct latency_monitor latency_monitor;
     struct stages stages;
     struct vitals *vitals; /* This and the next six: node/insight/, owned. */
     struct history *history;

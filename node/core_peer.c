@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/enrolment.h"
+#include "node/cluster/member_intent.h"
 #include "node/cluster/forward.h"
 #include "node/cluster/proxy.h"
 #include "node/commands/status.h"
@@ -57,12 +57,12 @@ static struct core_said *said_of(struct core *core, struct core_said *list, uint
 
 /* A certificate is held against the name that the log has for an id. A member may have become known here by its id
  * alone, before its row was applied. */
-static RARE void learn_names(struct core *core)
+static COLD void learn_names(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
-        struct enrolment row;
-        if (!peer_exists(peer) || !enrolment_find(core, peer->identity.node_id, &row)) continue;
+        struct member_intent row;
+        if (!peer_exists(peer) || !member_intent_find(core, peer->identity.node_id, &row)) continue;
         if (row.name[0] != 0) memcpy(peer->identity.name, row.name, sizeof row.name);
     }
 }
@@ -276,7 +276,7 @@ static enum err take_probe(struct core *core, const struct wire_frame *frame)
     return err;
 }
 
-static APART enum err take_vitals(struct core *core, const struct wire_frame *frame)
+static NOINLINE enum err take_vitals(struct core *core, const struct wire_frame *frame)
 {
     if (frame->type == WIRE_VITALS && scripts_take_report(core, frame)) return OK;
     return vitals_receive(core, frame);
@@ -323,7 +323,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
 }
 
 /* The first answer to a node that dialled us. What it said of itself is on the disk before that leaves. */
-static RARE enum err greet_link(struct core *core, struct core_link *link, uint64_t before)
+static COLD enum err greet_link(struct core *core, struct core_link *link, uint64_t before)
 {
     const enum err err = peering_remember(core, before);
     if (err != OK) {
@@ -337,7 +337,7 @@ static RARE enum err greet_link(struct core *core, struct core_link *link, uint6
 }
 
 /* @from: the node behind the link, 0: it was not let in, and says that it is @claimed. */
-static RARE void say_closed(struct core *core, uint64_t from, uint64_t claimed, const char *why)
+static COLD void say_closed(struct core *core, uint64_t from, uint64_t claimed, const char *why)
 {
     if (from == 0 && !may_say(core, said_of(core, core->link_said, claimed), why)) return;
     /* Strangers may come as often as they like, each with another reason; the log has a line a second for them. */
@@ -352,7 +352,7 @@ static RARE void say_closed(struct core *core, uint64_t from, uint64_t claimed, 
 
 /* A client of the Redis protocol is told at once, and in its own words, that it is at the wrong port. No frame begins
  * as its commands do. */
-static RARE void turn_away_client(struct core *core, struct core_link *link)
+static COLD void turn_away_client(struct core *core, struct core_link *link)
 {
     status_deny_client(core, "the other nodes", &link->link.out);
     send_answer(core, link);
@@ -362,13 +362,13 @@ static RARE void turn_away_client(struct core *core, struct core_link *link)
 }
 
 /* Who was a member is told that it is none any more. */
-static RARE void refuse_removed(struct core *core, struct link *link,
+static COLD void refuse_removed(struct core *core, struct link *link,
                                 const struct wire_frame *frame)
 {
     char text[128];
-    struct enrolment row;
+    struct member_intent row;
     if (frame->type != WIRE_HELLO || frame->cluster_id != core->peers.cluster_id) return;
-    if (!enrolment_find(core, frame->from, &row) || row.state != ENROLMENT_GONE) return;
+    if (!member_intent_find(core, frame->from, &row) || row.state != MEMBER_INTENT_GONE) return;
     (void)snprintf(text, sizeof text, "%s was removed from the cluster", row.name);
     link->out.size = 0;
     handshake_refuse(&core->peers, frame->from, text, HANDSHAKE_REMOVED, &link->out);

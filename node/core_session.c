@@ -2,12 +2,12 @@
 #include <stdio.h>
 
 #include "node/clients/push.h"
-#include "node/clients/standpoint.h"
+#include "node/clients/advertise.h"
 #include "node/cluster/forward.h"
 #include "node/commands/barrier.h"
 #include "node/commands/cmd_face.h"
 #include "node/core_inner.h"
-#include "node/dismiss.h"
+#include "node/drain.h"
 #include "node/shard/buffers.h"
 #include "storage/base/mem.h"
 
@@ -40,7 +40,7 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
     struct session *session = session_create(core->next_session_id++, connection, core->now_ms);
     session->face = (uint8_t)face;
     (void)snprintf(session->address, sizeof session->address, "%s", address);
-    session->is_internal = standpoint_is_internal(core, address);
+    session->is_internal = advertise_is_internal(core, address);
     list_append(&core->sessions, &session->all);
     struct session **chain = &core->session_table[session->id % CORE_TABLE_SIZE];
     session->table_next = *chain;
@@ -62,14 +62,14 @@ void core_client_secure(struct core *core, struct session *session, const char *
 }
 
 void core_client_commands(struct core *core, struct session *session, struct slice bytes,
-                          struct slice outline)
+                          struct slice preparse)
 {
     const uint64_t size = bytes.size;
     core->stats.bytes_in_total += size;
     session->active_ms = core->now_ms;
     if (session->closing) return; /* Nothing after QUIT or a protocol error is read. */
-    if (outline.size > 0 || session->outline.left > 0)
-        outline_add(&session->outline, session_input(session), size, outline);
+    if (preparse.size > 0 || session->preparse.left > 0)
+        preparse_add(&session->preparse, session_input(session), size, preparse);
     buf_append(&session->in, bytes.data, size);
     if (--core->stages.reads.left == 0 || session->is_followed) stages_arrived(core, session, size);
     sessions_mark_ready(core, session);
@@ -104,7 +104,7 @@ void core_client_closed(struct core *core, struct session *session)
 
 /* ---- output ------------------------------------------------------------------------------------------- */
 
-static FLAT APART void flush_session(struct core *core, struct session *session)
+static FLATTEN NOINLINE void flush_session(struct core *core, struct session *session)
 {
     const uint64_t size = session->released - session->sent;
     if (size > 0 && !session->clogged) {
@@ -115,7 +115,8 @@ static FLAT APART void flush_session(struct core *core, struct session *session)
         session->active_ms = core->now_ms;
         session->clogged = sent < size;
         session_sent(session, sent);
-        if (session->clogged || session->unread.counted > 0) unread_count(core, session, sent);
+        if (session->clogged || session->unread.counted > 0)
+            output_limit_count(core, session, sent);
         if (sent > 0 && session_input(session) > 0) {
             sessions_mark_ready(core, session);
             core->more = true;
@@ -123,7 +124,7 @@ static FLAT APART void flush_session(struct core *core, struct session *session)
         if (session->forward_bytes > 0) forward_credit(core, session);
         buffers_after_replies(session, core->session_count);
     } else if (session->clogged) {
-        unread_count(core, session, 0); /* Replies go on gathering behind a full socket. */
+        output_limit_count(core, session, 0); /* Replies go on gathering behind a full socket. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));
     if (is_done && session->sent == session_end(session) && session->forward_count == 0) {
@@ -144,7 +145,7 @@ void core_flush_clients(struct core *core)
 {
     if (list_empty(&core->dirty)) return;
     const uint64_t end = core->stats.bytes_out_total + TURN_SENT_SIZE;
-    if (core->stage >= CORE_DISMISSING) dismiss_with_replies(core);
+    if (core->stage >= CORE_DISMISSING) drain_with_replies(core);
     while (!list_empty(&core->dirty)) {
         if (core->stats.bytes_out_total >= end) {
             core->more = true; /* Those that are left are the first in the next turn. */

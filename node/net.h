@@ -61,7 +61,7 @@ struct net {
     /* These may be NULL: what nobody can guess; an event for the audit log, as fields of a JSON object; memory holds
      * secrets from here on; aclfile is read again, or @message says why not. */
     void (*random)(void *context, uint8_t *bytes, uint64_t size);
-    void (*trail)(void *context, const char *fields);
+    void (*audit_log)(void *context, const char *fields);
     void (*keep_secret)(void *context);
     bool (*load_users)(void *context, char *message);
     /* NULL: nobody knows. */

@@ -31,7 +31,7 @@ void link_feed(struct link *link, struct slice bytes)
     buf_append(&link->in, bytes.data, bytes.size);
 }
 
-static RARE enum err refuse(struct peers *peers, struct link *link, uint64_t to, enum err err,
+static COLD enum err refuse(struct peers *peers, struct link *link, uint64_t to, enum err err,
                             const char *message)
 {
     handshake_refuse(peers, to, message, HANDSHAKE_OTHER, &link->out);
@@ -40,7 +40,7 @@ static RARE enum err refuse(struct peers *peers, struct link *link, uint64_t to,
 }
 
 /* The first frame must be a HELLO of somebody whom we know. */
-static RARE enum err greet(struct peers *peers, struct link *link, const struct wire_frame *frame,
+static COLD enum err greet(struct peers *peers, struct link *link, const struct wire_frame *frame,
                            char *message)
 {
     if (frame->type != WIRE_HELLO) {

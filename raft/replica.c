@@ -64,8 +64,8 @@ static bool is_leader(const struct replica *replica)
     return replica->ended == OK && replica->raft.state == RAFT_LEADER;
 }
 
-APART enum err replica_submit(struct replica *replica, struct buf *record, bool is_given,
-                              uint64_t stamp_ms, uint64_t now_ms, uint64_t *index)
+NOINLINE enum err replica_submit(struct replica *replica, struct buf *record, bool is_given,
+                                 uint64_t stamp_ms, uint64_t now_ms, uint64_t *index)
 {
     struct store *store = replica->store;
     CHECK(record->size >= RECORD_HEADER_SIZE);
@@ -158,7 +158,7 @@ static bool is_in_reach(const struct replica *replica, const struct peer *peer)
            peer->heard_ms + 3 * replica->config.heartbeat_ms >= replica->now_ms;
 }
 
-RARE enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
+COLD enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms)
 {
     struct guard_configuration members;
     uint64_t target = 0;
@@ -194,7 +194,7 @@ RARE enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t no
 /* The library sends its one TIMEOUT_NOW with the first answer, even when the target lags,
  * and never again. So proposals stop first, and the library is told once the target has
  * everything. */
-static RARE void advance_transfer(struct replica *replica)
+static COLD void advance_transfer(struct replica *replica)
 {
     struct raft_event event;
     const uint64_t end_ms = replica->transfer_ms + replica->config.election_timeout_ms;
@@ -293,7 +293,7 @@ static bool may_probe(const struct replica *replica)
            store_term_at(replica->store, replica->committed) == replica->raft.current_term;
 }
 
-static FLAT APART void admit_reads(struct replica *replica)
+static FLATTEN NOINLINE void admit_reads(struct replica *replica)
 {
     struct readgate *gate = &replica->gate;
     struct guard_configuration members;
@@ -316,7 +316,7 @@ static FLAT APART void admit_reads(struct replica *replica)
     readgate_settle(gate, &members, replica->config.id, &ground, applied);
 }
 
-static RARE void advance_install(struct replica *replica)
+static COLD void advance_install(struct replica *replica)
 {
     const enum ship_state state = ship_turn(&replica->ship_in, replica->store, replica->peers,
                                             replica_leader(replica), replica->now_ms);
@@ -332,7 +332,7 @@ static RARE void advance_install(struct replica *replica)
 
 /* What a leader counts on: a peer that comes back with less runs on an older copy of its disk (handshake.h). Entries
  * may be cut, but only under another term, or give way to a base that ends before them. */
-static APART void note_acknowledged(struct replica *replica)
+static NOINLINE void note_acknowledged(struct replica *replica)
 {
     const uint64_t term = replica->raft.current_term;
     replica->has_stepped = false;
@@ -384,7 +384,7 @@ static void hasten_election(struct replica *replica)
     if (raft_timeout(raft) < replica->timer_ms) replica->timer_ms = raft_timeout(raft);
 }
 
-FLAT APART enum err replica_turn(struct replica *replica, uint64_t now_ms)
+FLATTEN NOINLINE enum err replica_turn(struct replica *replica, uint64_t now_ms)
 {
     struct store *store = replica->store;
     if (now_ms > replica->now_ms) replica->now_ms = now_ms;
@@ -497,7 +497,7 @@ uint64_t replica_stalled_ms(const struct replica *replica)
     return replica->is_writing ? replica->writing_ms : 0;
 }
 
-static RARE bool most_voters_are_full(const struct replica *replica)
+static COLD bool most_voters_are_full(const struct replica *replica)
 {
     struct guard_configuration members;
     uint32_t voters = 0;
@@ -522,7 +522,7 @@ bool replica_nospace(const struct replica *replica)
     return false;
 }
 
-RARE uint64_t replica_roomier(const struct replica *replica)
+COLD uint64_t replica_roomier(const struct replica *replica)
 {
     struct guard_configuration members;
     uint32_t voters = 0;

@@ -195,7 +195,7 @@ static void forget_big(struct replica *replica, uint64_t from)
 /* The library believes that a base is on its way to this peer, which is idle, or has an older one and can go on from
  * there. It listens only to a refusal of just that base, but its heartbeats ask for the newest one: under load nothing
  * would be sent until the install times out. */
-static RARE enum err refuse_awaited(struct replica *replica, const struct peer *peer,
+static COLD enum err refuse_awaited(struct replica *replica, const struct peer *peer,
                                     const char *address, const struct message *message)
 {
     if (peer == NULL) return OK;
@@ -249,7 +249,7 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
 
 /* ---- votes --------------------------------------------------------------------------------------- */
 
-static RARE enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
+static COLD enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
                                   const struct message *message)
 {
     struct raft_event event;
@@ -278,7 +278,7 @@ static RARE enum err receive_vote(struct replica *replica, uint64_t from, const 
     return blame(replica_step(replica, &event, &source));
 }
 
-static RARE enum err receive_vote_result(struct replica *replica, uint64_t from,
+static COLD enum err receive_vote_result(struct replica *replica, uint64_t from,
                                          const char *address, const struct message *message)
 {
     struct raft_event event;
@@ -296,7 +296,7 @@ static RARE enum err receive_vote_result(struct replica *replica, uint64_t from,
     return blame(replica_step(replica, &event, &(struct replica_source){.message = message}));
 }
 
-static RARE enum err receive_timeout_now(struct replica *replica, uint64_t from,
+static COLD enum err receive_timeout_now(struct replica *replica, uint64_t from,
                                          const char *address, const struct message *message)
 {
     struct raft_event event;
@@ -335,7 +335,7 @@ static enum err check_manifest(const struct replica *replica, const struct messa
     return err;
 }
 
-static RARE enum err receive_install(struct replica *replica, uint64_t from, const char *address,
+static COLD enum err receive_install(struct replica *replica, uint64_t from, const char *address,
                                      const struct message *message)
 {
     struct raft_event event;
@@ -423,8 +423,8 @@ static void remember(struct peer_memory *memory, uint64_t self, uint64_t from,
     memory->vote = message->type == WIRE_VOTE ? from : self;
 }
 
-static APART enum err receive_raft(struct replica *replica, const struct wire_frame *frame,
-                                   struct peer *peer)
+static NOINLINE enum err receive_raft(struct replica *replica, const struct wire_frame *frame,
+                                      struct peer *peer)
 {
     struct message message;
     const char *address = peer->identity.peer_address;
@@ -463,8 +463,8 @@ static APART enum err receive_raft(struct replica *replica, const struct wire_fr
  * and we hear it. What is committed here it holds too, or it could not lead: so a heartbeat that says only that is
  * true, and it is stepped in the place of those that wait behind the big message. Its answer tells the leader that we
  * hear it. */
-static APART enum err receive_part(struct replica *replica, const struct wire_frame *frame,
-                                   const char *address)
+static NOINLINE enum err receive_part(struct replica *replica, const struct wire_frame *frame,
+                                      const char *address)
 {
     const bool is_leaders = frame->part == WIRE_APPEND || frame->part == WIRE_INSTALL;
     if (!is_leaders || frame->body.size < MESSAGE_APPEND_SIZE) return OK;
@@ -516,7 +516,7 @@ static enum err receive_probe_result(struct replica *replica, const struct wire_
     return OK;
 }
 
-static APART enum err receive_ship(struct replica *replica, const struct wire_frame *frame)
+static NOINLINE enum err receive_ship(struct replica *replica, const struct wire_frame *frame)
 {
     const struct peer *peer = peers_find(replica->peers, frame->from);
     enum err err = OK;

@@ -89,7 +89,7 @@ void replica_retain_drop(struct replica *replica, uint32_t place)
 }
 
 /* Follows the peer at @place, which was offered a base. */
-static RARE void follow(struct replica *replica, uint32_t place)
+static COLD void follow(struct replica *replica, uint32_t place)
 {
     struct replica_retained *retained = &replica->retained[place];
     const uint64_t match = replica_match(replica, replica->peers->list[place].identity.node_id);

@@ -153,7 +153,7 @@ static bool is_on_its_way(const struct replica *replica, const struct peer *peer
 
 /* The entry behind @message->prev_index, which is @size bytes long, in a frame of its own whose bytes are fetched
  * when they leave. */
-static RARE bool send_big(struct replica *replica, struct peer *peer, struct message *message,
+static COLD bool send_big(struct replica *replica, struct peer *peer, struct message *message,
                           uint64_t size)
 {
     struct replica_big *big = &replica->bigs[place_of(replica, peer)];
@@ -177,7 +177,7 @@ static RARE bool send_big(struct replica *replica, struct peer *peer, struct mes
     return true;
 }
 
-RARE void replica_drop_bigs(struct replica *replica)
+COLD void replica_drop_bigs(struct replica *replica)
 {
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         if (!peer_exists(&replica->peers->list[i])) continue;
@@ -331,7 +331,7 @@ static void send_append_result(struct replica *replica, struct peer *peer,
     send_message(replica, peer, &message);
 }
 
-static RARE void send_vote(struct replica *replica, struct peer *peer,
+static COLD void send_vote(struct replica *replica, struct peer *peer,
                            const struct raft_request_vote *vote)
 {
     send_message(replica, peer,
@@ -345,7 +345,7 @@ static RARE void send_vote(struct replica *replica, struct peer *peer,
                                    .pre_vote = vote->pre_vote});
 }
 
-static RARE void send_vote_result(struct replica *replica, struct peer *peer,
+static COLD void send_vote_result(struct replica *replica, struct peer *peer,
                                   const struct raft_request_vote_result *result)
 {
     const struct guard_view view = replica_view(replica);
@@ -362,7 +362,7 @@ static RARE void send_vote_result(struct replica *replica, struct peer *peer,
     send_message(replica, peer, &message);
 }
 
-static RARE void send_install(struct replica *replica, struct peer *peer,
+static COLD void send_install(struct replica *replica, struct peer *peer,
                               const struct raft_install_snapshot *install)
 {
     const struct store_base base = store_base(replica->store);
@@ -389,7 +389,7 @@ static RARE void send_install(struct replica *replica, struct peer *peer,
     replica->stats.snapshots_sent++;
 }
 
-static RARE void send_timeout_now(struct replica *replica, struct peer *peer,
+static COLD void send_timeout_now(struct replica *replica, struct peer *peer,
                                   const struct raft_timeout_now *now)
 {
     send_message(replica, peer,
@@ -400,8 +400,8 @@ static RARE void send_timeout_now(struct replica *replica, struct peer *peer,
                                    .last_term = now->last_log_term});
 }
 
-APART void replica_send(struct replica *replica, const struct raft_message *message,
-                        const struct replica_source *source)
+NOINLINE void replica_send(struct replica *replica, const struct raft_message *message,
+                           const struct replica_source *source)
 {
     struct peer *peer = peers_find(replica->peers, message->server_id);
     CHECK(message->server_id != replica->config.id);
@@ -423,7 +423,7 @@ APART void replica_send(struct replica *replica, const struct raft_message *mess
     UNREACHABLE();
 }
 
-APART void replica_send_probes(struct replica *replica)
+NOINLINE void replica_send_probes(struct replica *replica)
 {
     struct guard_configuration members;
     replica_newest_members(replica, &members);

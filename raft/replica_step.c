@@ -58,7 +58,7 @@ static void save_ballot(struct replica *replica)
 
 /* The barrier that the library makes by itself when it becomes leader; its payload is ours to
  * free. */
-static RARE void append_library_barrier(struct replica *replica, const struct raft_update *update)
+static COLD void append_library_barrier(struct replica *replica, const struct raft_update *update)
 {
     CHECK(update->entries.n == 1);
     CHECK(update->entries.batch[0].type == RAFT_BARRIER);
@@ -74,8 +74,8 @@ static RARE void append_library_barrier(struct replica *replica, const struct ra
 }
 
 /* True when a change is among them. */
-static APART bool append_entries(struct replica *replica, const struct raft_update *update,
-                                 const struct replica_source *source)
+static NOINLINE bool append_entries(struct replica *replica, const struct raft_update *update,
+                                    const struct replica_source *source)
 {
     struct store *store = replica->store;
     const struct raft_entry *batch = update->entries.batch;
@@ -117,7 +117,7 @@ static APART bool append_entries(struct replica *replica, const struct raft_upda
     return has_change;
 }
 
-static RARE void begin_install(struct replica *replica, struct raft_update *update,
+static COLD void begin_install(struct replica *replica, struct raft_update *update,
                                const struct replica_source *source)
 {
     CHECK(source->message != NULL);
@@ -170,7 +170,7 @@ static void advance_commit(struct replica *replica)
     replica->committed = committed;
 }
 
-static RARE void lead(struct replica *replica)
+static COLD void lead(struct replica *replica)
 {
     replica->stats.elections_won++;
     replica->barrier_wanted = true;
@@ -201,7 +201,7 @@ static bool is_benign(const struct raft_event *event, int rv)
     return rv == RAFT_NOTLEADER || rv == RAFT_NOSPACE || rv == RAFT_CANTCHANGE;
 }
 
-static RARE void fail(struct replica *replica, const struct raft_event *event, int rv)
+static COLD void fail(struct replica *replica, const struct raft_event *event, int rv)
 {
     /* While a base is being installed, what is contradicted is that base and not what we hold. */
     if (rv == RAFT_SHUTDOWN && !replica->is_installing) {
@@ -240,8 +240,8 @@ static int step_library(struct replica *replica, struct raft_event *event,
     return rv;
 }
 
-FLAT APART int replica_step(struct replica *replica, struct raft_event *event,
-                            const struct replica_source *source)
+FLATTEN NOINLINE int replica_step(struct replica *replica, struct raft_event *event,
+                                  const struct replica_source *source)
 {
     struct raft *raft = &replica->raft;
     struct raft_update update;
@@ -283,7 +283,7 @@ FLAT APART int replica_step(struct replica *replica, struct raft_event *event,
 
 /* ---- what follows from a step -------------------------------------------------------------------- */
 
-RARE void replica_configure(struct replica *replica, uint64_t index)
+COLD void replica_configure(struct replica *replica, uint64_t index)
 {
     struct raft_event event;
     struct guard_configuration configuration;
@@ -316,7 +316,7 @@ static uint64_t next_change(const struct replica *replica)
     return oldest;
 }
 
-static RARE void propose_barrier(struct replica *replica)
+static COLD void propose_barrier(struct replica *replica)
 {
     struct store *store = replica->store;
     const struct guard_view view = replica_view(replica);
@@ -333,7 +333,7 @@ static RARE void propose_barrier(struct replica *replica)
     CHECK(replica_propose(replica, RECORD_BARRIER, buf_slice(&replica->scratch)) == 0);
 }
 
-APART void replica_settle(struct replica *replica)
+NOINLINE void replica_settle(struct replica *replica)
 {
     while (replica->ended == OK && !replica->is_installing) {
         const uint64_t change = next_change(replica);
@@ -350,7 +350,7 @@ APART void replica_settle(struct replica *replica)
     }
 }
 
-APART int replica_propose(struct replica *replica, uint8_t type, struct slice record)
+NOINLINE int replica_propose(struct replica *replica, uint8_t type, struct slice record)
 {
     struct raft_event event;
     struct raft_entry entry;
@@ -381,7 +381,7 @@ APART int replica_propose(struct replica *replica, uint8_t type, struct slice re
 
 /* Up to where this node's disk has all that an acknowledgement stands for. Who votes is part of that: a node that loses
  * its log must know by which members it had acknowledged what is gone. */
-static RARE uint64_t reportable(const struct replica *replica, uint64_t persisted)
+static COLD uint64_t reportable(const struct replica *replica, uint64_t persisted)
 {
     struct replica_change newest;
     struct replica_change committed;
@@ -389,7 +389,7 @@ static RARE uint64_t reportable(const struct replica *replica, uint64_t persiste
     return newest.index <= persisted ? newest.index - 1 : persisted;
 }
 
-static APART void report_persisted(struct replica *replica, uint64_t persisted)
+static NOINLINE void report_persisted(struct replica *replica, uint64_t persisted)
 {
     struct raft_event event;
     const struct guard_view view = replica_view(replica);
@@ -418,7 +418,7 @@ static bool is_reluctant(const struct replica *replica)
            !replica->is_sole_voter && replica->now_ms - since_ms < wait_ms;
 }
 
-APART void replica_fire_timer(struct replica *replica)
+NOINLINE void replica_fire_timer(struct replica *replica)
 {
     struct raft *raft = &replica->raft;
     struct raft_event event;
@@ -450,7 +450,7 @@ APART void replica_fire_timer(struct replica *replica)
 }
 
 /* The store sealed files: the library may forget what is before them. */
-static RARE void report_base(struct replica *replica)
+static COLD void report_base(struct replica *replica)
 {
     struct raft_event event;
     struct guard_configuration configuration;

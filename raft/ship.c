@@ -45,8 +45,8 @@ static void ask(struct ship_in *in, struct peers *peers, uint64_t file_id, uint6
     if (peer != NULL) (void)peer_send(peers, peer, WIRE_SHIP_WANT, slice_of(body, sizeof body));
 }
 
-APART enum ship_state ship_turn(struct ship_in *in, struct store *store, struct peers *peers,
-                                uint64_t leader, uint64_t now_ms)
+NOINLINE enum ship_state ship_turn(struct ship_in *in, struct store *store, struct peers *peers,
+                                   uint64_t leader, uint64_t now_ms)
 {
     uint64_t file_id = 0;
     uint64_t offset = 0;
@@ -266,8 +266,8 @@ static void allow(struct ship_out *out, uint64_t now_ms)
     out->allowance = out->allowance + more < most ? out->allowance + more : most;
 }
 
-static APART void send_to(struct ship_out *out, uint32_t place, struct store *store,
-                          struct peers *peers)
+static NOINLINE void send_to(struct ship_out *out, uint32_t place, struct store *store,
+                             struct peers *peers)
 {
     if (!peer_exists(&peers->list[place])) return;
     if (peer_queued(&peers->list[place]) > SHIP_QUEUE_SIZE) return;

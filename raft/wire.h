@@ -26,7 +26,7 @@
  * only to nodes of that level. */
 enum wire_level {
     WIRE_LEVEL_CLOCK = 1,   /* CLOCK, and keys that expire by the wall clock (storage/moment.h) */
-    WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/gate.h) */
+    WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/member_check.h) */
     WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
     WIRE_LEVEL_TYPES = 4,   /* collections and databases (storage/space.h); frames from 91 on */
 };

@@ -117,7 +117,7 @@ static inline bool is_plain_put(const uint8_t *at)
 }
 
 /* Do kind, flags, key and value of the effect at @at go together? All of it is there. */
-static APART enum err check_form(const uint8_t *at)
+static NOINLINE enum err check_form(const uint8_t *at)
 {
     const struct effect effect = effect_at(at);
     if (!kind_known(effect.kind)) return ERR_NEWER;
@@ -160,7 +160,7 @@ enum err effect_decode_trusted(struct slice bytes, struct effect *effect, uint64
 }
 
 /* Apart, so that the frequent case needs no room for an effect. */
-static APART bool is_any_put(struct slice bytes, bool is_packed)
+static NOINLINE bool is_any_put(struct slice bytes, bool is_packed)
 {
     struct effect effect;
     uint64_t size = 0;
@@ -228,7 +228,7 @@ enum err effect_walk_next(struct effect_walk *walk, struct effect *effect)
     return OK;
 }
 
-FLAT APART enum err effect_body_check(struct slice payload)
+FLATTEN NOINLINE enum err effect_body_check(struct slice payload)
 {
     struct effect_walk walk;
     struct effect effect;

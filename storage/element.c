@@ -57,11 +57,11 @@ struct slice element_key(struct buf *key, const struct element_id *id, uint8_t s
     return buf_slice(key);
 }
 
-struct slice element_key_chore(struct buf *key, enum element_chore chore,
-                               const struct element_id *id)
+struct slice element_key_gc_task(struct buf *key, enum element_gc_task gc_task,
+                                 const struct element_id *id)
 {
     key->size = 0;
-    buf_u8(key, (uint8_t)chore);
+    buf_u8(key, (uint8_t)gc_task);
     buf_append(key, id->bytes, ELEMENT_ID_SIZE);
     return buf_slice(key);
 }

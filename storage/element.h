@@ -1,4 +1,4 @@
-/* element.h - the elements of spread collections (anchor.h), as keys in the space of elements (space.h).
+/* element.h - the elements of spread collections (metadata.h), as keys in the space of elements (space.h).
  *
  * Numbers in keys are big-endian, so that the order of the bytes is theirs. A key begins with the id of its
  * collection, 2 bytes of slot and 8 that no other collection of this log has, and one byte for the section:
@@ -14,7 +14,7 @@
  * A stage has an id of its own. It holds changes for another collection under the keys that they will have there; each
  * value has one more byte in front: the kind of the effect.
  *
- * Chores of the sweeper (node/shard/sweep.h) begin with a byte that no slot begins with:
+ * Chores of the sweeper (node/shard/gc.h) begin with a byte that no slot begins with:
  *
  *   MERGE     id of a stage                  id of the collection that is to get its changes
  *   TRASH     id                             none: the elements are to be deleted
@@ -44,7 +44,7 @@ enum element_section {
     ELEMENT_PENDING,
     ELEMENT_OWNED,
 };
-enum element_chore { ELEMENT_MERGE = 0xF0, ELEMENT_TRASH, ELEMENT_TIMER };
+enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_TRASH, ELEMENT_TIMER };
 
 /* All zero: none. */
 struct element_id {
@@ -78,8 +78,8 @@ struct slice element_key_name(struct buf *key, const struct element_id *id, uint
 /* Of the other sections. */
 struct slice element_key(struct buf *key, const struct element_id *id, uint8_t section,
                          uint64_t number, struct slice rest);
-struct slice element_key_chore(struct buf *key, enum element_chore chore,
-                               const struct element_id *id);
+struct slice element_key_gc_task(struct buf *key, enum element_gc_task gc_task,
+                                 const struct element_id *id);
 struct slice element_key_timer(struct buf *key, uint64_t expiry_ms, struct slice hash);
 
 /* Scores, but for NaN, as numbers in the same order. Both zeros are one. */

@@ -334,8 +334,8 @@ static inline bool holds(const struct hashdir *dir, uint32_t ref, struct slice k
     return slice_equal_short(keydir_entry_key(slab_at(dir->slab, ref)), key);
 }
 
-static APART uint32_t *find_further(const struct hashdir *dir, struct hashdir_bucket *bucket,
-                                    uint16_t tag, struct slice key)
+static NOINLINE uint32_t *find_further(const struct hashdir *dir, struct hashdir_bucket *bucket,
+                                       uint16_t tag, struct slice key)
 {
     for (struct node node = node_of(bucket); node_next(dir, &node);) {
         for (uint32_t i = 0; i < node.count; i++) {
@@ -369,8 +369,9 @@ static inline uint32_t guess(const struct hashdir *dir, struct hashdir_bucket *b
     return 0;
 }
 
-FLAT APART void hashdir_warm(const struct hashdir *dir, const struct slice *keys, uint32_t count,
-                             const struct keydir_entry **guesses, uint64_t *hashes)
+FLATTEN NOINLINE void hashdir_warm(const struct hashdir *dir, const struct slice *keys,
+                                   uint32_t count, const struct keydir_entry **guesses,
+                                   uint64_t *hashes)
 {
     struct hashdir_bucket *buckets[KEYDIR_WARM_MAX];
     CHECK(count <= KEYDIR_WARM_MAX);
@@ -393,7 +394,7 @@ FLAT APART void hashdir_warm(const struct hashdir *dir, const struct slice *keys
     }
 }
 
-APART void hashdir_insert(struct hashdir *dir, uint64_t hash, uint32_t ref)
+NOINLINE void hashdir_insert(struct hashdir *dir, uint64_t hash, uint32_t ref)
 {
     grow(dir);
     dir->count++;
@@ -440,7 +441,7 @@ void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_s
     hashdir_close(from);
 }
 
-APART void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot)
+NOINLINE void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot)
 {
     CHECK(dir->count > 0);
     CHECK(*slot != 0);

@@ -61,7 +61,7 @@ void hint_expect(struct hint *hint, uint64_t source_size)
 }
 
 /* Of each effect a hint holds at most as many bytes as the file does, so the largest has some for its chunks beside. */
-static APART void chunk_begin(struct hint *hint)
+static NOINLINE void chunk_begin(struct hint *hint)
 {
     const uint64_t chunks = hint->source_size / HINT_CHUNK_SIZE + 1;
     const uint64_t most = HINT_HEADER_SIZE + hint->source_size + chunks * CHUNK_HEADER_SIZE;
@@ -72,7 +72,7 @@ static APART void chunk_begin(struct hint *hint)
     (void)buf_extend(&hint->bytes, CHUNK_HEADER_SIZE);
 }
 
-static APART void chunk_seal(struct hint *hint)
+static NOINLINE void chunk_seal(struct hint *hint)
 {
     if (hint->chunk_count == 0) return;
     uint8_t *chunk = hint->bytes.data + hint->chunk_start;

@@ -109,7 +109,7 @@ static bool grave_step(struct grave *grave)
     return slab_close_some(&grave->slab, BURY_REGIONS);
 }
 
-APART bool keydir_bury(struct keydir *keydir, uint32_t steps)
+NOINLINE bool keydir_bury(struct keydir *keydir, uint32_t steps)
 {
     for (uint32_t i = 0; i < steps && keydir->graves != NULL; i++) {
         struct grave *grave = keydir->graves;
@@ -129,7 +129,7 @@ void keydir_destroy(struct keydir *keydir)
     mem_free(keydir);
 }
 
-APART void keydir_clear(struct keydir *keydir)
+NOINLINE void keydir_clear(struct keydir *keydir)
 {
     keydir->hash = 0;
     keydir->rehash_sum = 0; /* Wherever its cursor stands, nothing is before it. */
@@ -218,7 +218,8 @@ uint64_t keydir_expiring(const struct keydir *keydir)
     return keydir->by_expiry.count;
 }
 
-FLAT APART const struct keydir_entry *keydir_find(const struct keydir *keydir, struct slice key)
+FLATTEN NOINLINE const struct keydir_entry *keydir_find(const struct keydir *keydir,
+                                                        struct slice key)
 {
     const uint32_t *slot = hashdir_find(&keydir->dir, hashdir_hash(&keydir->dir, key), key);
     return slot != NULL ? slab_at(&keydir->slab, *slot) : NULL;
@@ -391,7 +392,8 @@ static bool update_fixed(struct keydir_entry *entry, const struct content *conte
 }
 
 /* Lets the entry in @slot hold @content, in another allocation if this one does not suit. */
-static APART void update_all(struct keydir *keydir, uint32_t *slot, const struct content *content)
+static NOINLINE void update_all(struct keydir *keydir, uint32_t *slot,
+                                const struct content *content)
 {
     const uint32_t before = *slot;
     struct keydir_entry *entry = slab_at(&keydir->slab, before);
@@ -454,7 +456,7 @@ static void count_reserved(struct keydir *keydir, const struct keydir_entry *ent
     keydir->reserved.size += is_new ? entry->value_size : 0 - (uint64_t)entry->value_size;
 }
 
-static APART void insert(struct keydir *keydir, uint64_t hash, const struct content *content)
+static NOINLINE void insert(struct keydir *keydir, uint64_t hash, const struct content *content)
 {
     const struct slice key = content->key;
     const uint32_t ref = entry_create(keydir, content);
@@ -505,8 +507,8 @@ void keydir_put(struct keydir *keydir, struct slice key, struct slice value, uin
     keydir_put_hashed(keydir, 0, key, value, flags, revision, expiry_ms, place, dead);
 }
 
-APART bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision,
-                         uint64_t expiry_ms)
+NOINLINE bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revision,
+                            uint64_t expiry_ms)
 {
     const uint64_t hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);
@@ -524,7 +526,7 @@ APART bool keydir_expire(struct keydir *keydir, struct slice key, uint64_t revis
     return true;
 }
 
-APART bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
+NOINLINE bool keydir_remove(struct keydir *keydir, struct slice key, struct keydir_dead *dead)
 {
     const uint64_t hash = hashdir_hash(&keydir->dir, key);
     uint32_t *slot = hashdir_find(&keydir->dir, hash, key);

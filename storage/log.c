@@ -188,7 +188,7 @@ uint64_t log_room(const struct log *log)
 }
 
 /* log_fits() of a @group that is larger than a usual segment. */
-static RARE bool large_fits(const struct log *log, uint64_t group)
+static COLD bool large_fits(const struct log *log, uint64_t group)
 {
     struct disk *disk = log->config.disk;
     uint64_t available = 0;
@@ -271,7 +271,7 @@ static void spare_expect(struct log *log)
 }
 
 /* It holds nothing. */
-static RARE void spare_discard(struct log *log)
+static COLD void spare_discard(struct log *log)
 {
     struct disk *disk = log->config.disk;
     CHECK(spare_ready(log));
@@ -306,7 +306,7 @@ static void log_spare_done(struct disk_op *op)
     spare_expect(log);
 }
 
-static RARE void spare_request(struct log *log)
+static COLD void spare_request(struct log *log)
 {
     CHECK(!log->spare_pending);
     CHECK(!spare_ready(log));
@@ -383,7 +383,7 @@ static bool has_room(const struct log_segment *segment, uint64_t size)
 }
 
 /* Lists the spare as the new active segment. */
-static RARE void spare_adopt(struct log *log)
+static COLD void spare_adopt(struct log *log)
 {
     struct log_segment *segment = log->spare;
     log->spare = NULL;
@@ -403,7 +403,7 @@ static RARE void spare_adopt(struct log *log)
 
 /* Sees to an active segment with room for a group of @size. False: not yet. The disk is full and
  * @may_spend: with the space that was kept for this. */
-static APART bool make_room(struct log *log, uint64_t size, bool may_spend)
+static NOINLINE bool make_room(struct log *log, uint64_t size, bool may_spend)
 {
     if (log->is_roll_wanted) log_roll(log);
     if (log->active != NULL && has_room(log->active, size)) return true;
@@ -420,8 +420,8 @@ static APART bool make_room(struct log *log, uint64_t size, bool may_spend)
 }
 
 /* Gives @bytes, an image with @records records, to the disk as the next group. Takes the bytes. */
-static APART void submit(struct log *log, struct buf *bytes, uint32_t records, uint64_t first_index,
-                         uint64_t last_index)
+static NOINLINE void submit(struct log *log, struct buf *bytes, uint32_t records,
+                            uint64_t first_index, uint64_t last_index)
 {
     struct log_segment *segment = log->active;
     CHECK(!log->write_pending);
@@ -483,7 +483,7 @@ uint64_t log_flushing(const struct log *log)
     return log->write_pending ? log->write_op.data.size : 0;
 }
 
-APART uint64_t log_placeable_index(const struct log *log)
+NOINLINE uint64_t log_placeable_index(const struct log *log)
 {
     const uint64_t submitted = log_index_submitted(log);
     if (log->images_count == 0 || log->active == NULL || log->stopped) return submitted;
@@ -535,7 +535,7 @@ enum err log_flush_wait(struct log *log)
 }
 
 /* Tells a later start that the newest group is durable. False: no segment has room yet. */
-static RARE bool write_mark(struct log *log)
+static COLD bool write_mark(struct log *log)
 {
     CHECK(log->images_count == 0);
     if (!make_room(log, segment_group_size(0), false)) return false;
@@ -590,7 +590,7 @@ uint64_t log_deadline(const struct log *log)
     return log->mark_ms < deadline ? log->mark_ms : deadline;
 }
 
-RARE void log_roll(struct log *log)
+COLD void log_roll(struct log *log)
 {
     log->is_roll_wanted = log->active != NULL && (log->write_pending || log_is_placed(log));
     if (log->is_roll_wanted || log->active == NULL) return;

@@ -14,7 +14,7 @@ void shelf_close(struct shelf *shelf)
 }
 
 /* Position of the first file whose number is not below @number. */
-static APART uint32_t position_of(const struct shelf *shelf, uint32_t number)
+static NOINLINE uint32_t position_of(const struct shelf *shelf, uint32_t number)
 {
     uint32_t low = 0;
     uint32_t high = shelf->count;
@@ -65,7 +65,7 @@ struct shelf_file *shelf_add(struct shelf *shelf, const struct log_file *file)
     return added;
 }
 
-APART struct shelf_file *shelf_of_index(const struct shelf *shelf, uint64_t index)
+NOINLINE struct shelf_file *shelf_of_index(const struct shelf *shelf, uint64_t index)
 {
     uint32_t low = 0; /* the first file that reaches @index */
     uint32_t high = shelf->order_count;
@@ -148,8 +148,8 @@ void shelf_dead(struct shelf *shelf, uint16_t space, const struct keydir_dead *d
     expiry_dead(shelf, put, space, dead->revision, key_size);
 }
 
-APART void shelf_expiry(struct shelf *shelf, struct shelf_file *file, uint16_t space,
-                        const struct keydir_info *before)
+NOINLINE void shelf_expiry(struct shelf *shelf, struct shelf_file *file, uint16_t space,
+                           const struct keydir_info *before)
 {
     const struct shelf_file *put = shelf_find(shelf, before->place.file);
     CHECK(put != NULL);
@@ -157,7 +157,7 @@ APART void shelf_expiry(struct shelf *shelf, struct shelf_file *file, uint16_t s
     if (put != file) shelf_live_add(file, space, expiry_size(before->key.size));
 }
 
-APART void shelf_flush(struct shelf *shelf, uint32_t database)
+NOINLINE void shelf_flush(struct shelf *shelf, uint32_t database)
 {
     for (uint32_t i = 0; i < shelf->count; i++) {
         shelf_live_take(shelf->files[i], space_of_keys(database), UINT64_MAX);

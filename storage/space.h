@@ -28,7 +28,7 @@ static inline bool space_has_elements(uint16_t space)
     return space % 2u == 1;
 }
 
-/* Three bits of an effect's flags. The value of any key but a string is an anchor (anchor.h). */
+/* Three bits of an effect's flags. The value of any key but a string is an anchor (metadata.h). */
 enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
 
 /* As TYPE answers it. */

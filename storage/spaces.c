@@ -19,7 +19,7 @@ void spaces_close(struct spaces *spaces)
     *spaces = (struct spaces){0};
 }
 
-RARE struct keydir *spaces_make(struct spaces *spaces, uint16_t space)
+COLD struct keydir *spaces_make(struct spaces *spaces, uint16_t space)
 {
     CHECK(spaces->keydirs[space] == NULL);
     spaces->keydirs[space] = keydir_create(spaces->hash_seed);
@@ -70,13 +70,13 @@ void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t cou
     }
 }
 
-RARE void spaces_flush(struct spaces *spaces, uint32_t database)
+COLD void spaces_flush(struct spaces *spaces, uint32_t database)
 {
     const uint32_t both = 1u << space_of_keys(database) | 1u << space_of_elements(database);
     SPACES_EACH(space, spaces->made & both) keydir_clear(spaces->keydirs[space]);
 }
 
-APART bool spaces_bury(struct spaces *spaces, uint32_t steps)
+NOINLINE bool spaces_bury(struct spaces *spaces, uint32_t steps)
 {
     SPACES_EACH(space, spaces->made) {
         if (!keydir_bury(spaces->keydirs[space], 0)) continue;
@@ -122,7 +122,7 @@ uint64_t spaces_key_count(struct spaces *spaces, struct moment now)
     return count;
 }
 
-APART uint64_t spaces_load(const struct spaces *spaces)
+NOINLINE uint64_t spaces_load(const struct spaces *spaces)
 {
     uint64_t used = 0;
     uint64_t taken = 0;

@@ -108,7 +108,7 @@ uint64_t store_voted_for(const struct store *store)
     return store->ballot.ballot.voted_for;
 }
 
-RARE void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
+COLD void store_save_ballot(struct store *store, uint64_t term, uint64_t voted_for)
 {
     CHECK(term >= store_term(store));
     const enum err err = ballot_save(&store->ballot, term, voted_for);
@@ -134,7 +134,7 @@ uint64_t store_persisted_index(const struct store *store)
     return store->log.persisted_index;
 }
 
-APART uint64_t store_term_at(const struct store *store, uint64_t index)
+NOINLINE uint64_t store_term_at(const struct store *store, uint64_t index)
 {
     if (index == 0) return 0;
     const uint64_t term = log_term_at(&store->log, index);
@@ -142,8 +142,8 @@ APART uint64_t store_term_at(const struct store *store, uint64_t index)
     return term;
 }
 
-APART bool store_change_at(const struct store *store, uint64_t index, uint64_t *change_index,
-                           struct slice *payload)
+NOINLINE bool store_change_at(const struct store *store, uint64_t index, uint64_t *change_index,
+                              struct slice *payload)
 {
     /* The log has loaded everything from some entry on, so a change it knows of is the newest. */
     if (log_change_at(&store->log, index, change_index, payload)) return true;
@@ -178,7 +178,7 @@ void store_append_from(struct store *store, struct slice record, struct buf *own
     log_append_from(&store->log, record, owner);
 }
 
-RARE void store_cut(struct store *store, uint64_t index)
+COLD void store_cut(struct store *store, uint64_t index)
 {
     CHECK(!store->log.stopped);
     CHECK(index > store->applied_index);
@@ -195,7 +195,7 @@ uint64_t store_flushing(const struct store *store)
     return log_flushing(&store->log);
 }
 
-RARE enum err store_flush_wait(struct store *store)
+COLD enum err store_flush_wait(struct store *store)
 {
     return log_flush_wait(&store->log);
 }
@@ -340,7 +340,7 @@ struct store_base store_base(const struct store *store)
 
 /* ---- damage, comparisons -------------------------------------------------------------------------- */
 
-APART void store_note_damage(struct store *store, uint32_t file, uint64_t offset, uint64_t size)
+NOINLINE void store_note_damage(struct store *store, uint32_t file, uint64_t offset, uint64_t size)
 {
     for (uint32_t i = 0; i < store->manifest.file_count; i++) {
         if (store->manifest.files[i].number != file) continue;

@@ -73,7 +73,7 @@ static void note_databases(struct store *store, struct slice table, uint64_t rev
     }
 }
 
-APART void store_note_reserved(struct store *store, const struct hint_entry *entry)
+NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *entry)
 {
     if (entry->kind != EFFECT_PUT) return;
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
@@ -122,9 +122,9 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
 }
 
 /* The next effects of @record that change keys, KEYDIR_WARM_MAX unless it ends; others are noted on the way. */
-static FLAT APART uint32_t next_changes(struct store *store, struct effect_walk *from,
-                                        const struct record *record, struct place place,
-                                        struct hint_entry *entries)
+static FLATTEN NOINLINE uint32_t next_changes(struct store *store, struct effect_walk *from,
+                                              const struct record *record, struct place place,
+                                              struct hint_entry *entries)
 {
     struct effect_walk walk = *from;
     struct effect effect;
@@ -142,9 +142,9 @@ static FLAT APART uint32_t next_changes(struct store *store, struct effect_walk 
     return count;
 }
 
-static FLAT APART void apply_changes(struct store *store, struct shelf_file *file,
-                                     struct hint *hint, const struct hint_entry *entries,
-                                     uint32_t count)
+static FLATTEN NOINLINE void apply_changes(struct store *store, struct shelf_file *file,
+                                           struct hint *hint, const struct hint_entry *entries,
+                                           uint32_t count)
 {
     for (const struct hint_entry *entry = entries; entry < entries + count; entry++) {
         store_apply_entry(store, file, entry);
@@ -207,8 +207,8 @@ uint64_t store_placeable_index(const struct store *store)
     return log_placeable_index(&store->log);
 }
 
-APART enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one,
-                                uint64_t *work)
+NOINLINE enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one,
+                                   uint64_t *work)
 {
     CHECK(!store->is_replaced);
     log_place(&store->log, index);

@@ -98,7 +98,7 @@ void store_repair_failed(struct store *store)
 }
 
 /* A damaged file in the log's window is repaired when the base has moved on, see retention_apply(). */
-static RARE void roll_for_damage(struct store *store)
+static COLD void roll_for_damage(struct store *store)
 {
     const struct manifest *manifest = &store->manifest;
     const struct log_segment *active = store->log.active;

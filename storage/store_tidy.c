@@ -70,7 +70,7 @@ static bool is_flushed(const struct store *store, const struct shelf_file *file)
 
 /* Old values stay readable (store_past.h) as long as the log tells of their end, but only in so much space beside the
  * log's window, and not on a full disk. */
-static APART void release_held(struct store *store)
+static NOINLINE void release_held(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
     const bool is_full = log_nospace(&store->log);
@@ -97,7 +97,7 @@ static bool is_removable(const struct store *store, const struct shelf_file *fil
     return file->readers == 0 && !store_is_read(store, file->file.number);
 }
 
-static APART void remove_next(struct store *store, struct shelf_file *file)
+static NOINLINE void remove_next(struct store *store, struct shelf_file *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -116,7 +116,7 @@ static APART void remove_next(struct store *store, struct shelf_file *file)
     submit(store, (struct disk_op){.kind = DISK_REMOVE, .file = -1, .name = tidy->name});
 }
 
-static APART void trim_next(struct store *store, struct shelf_file *file)
+static NOINLINE void trim_next(struct store *store, struct shelf_file *file)
 {
     struct store_tidy *tidy = &store->tidy;
     struct disk *disk = store->config.disk;
@@ -146,7 +146,7 @@ static void removed(struct store *store, struct shelf_file *file)
     shelf_drop(&store->shelf, file);
 }
 
-static APART void result(struct store *store)
+static NOINLINE void result(struct store *store)
 {
     struct store_tidy *tidy = &store->tidy;
     struct shelf_file *file = shelf_find(&store->shelf, tidy->number);
@@ -168,7 +168,7 @@ static APART void result(struct store *store)
 }
 
 /* The file to look after next; NULL: none. One of which the hint is gone comes first. */
-static APART struct shelf_file *next_file(struct store *store)
+static NOINLINE struct shelf_file *next_file(struct store *store)
 {
     const struct shelf *shelf = &store->shelf;
     if (store->tidy.is_hint_gone) return shelf_find(&store->shelf, store->tidy.number);

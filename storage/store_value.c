@@ -33,8 +33,8 @@ static struct wanted wanted_of(const struct keydir_info *info)
 }
 
 /* The open file in which @place lies. ERR_CORRUPT: no file that we know reaches so far. */
-static APART enum err file_of(struct store *store, struct place place, uint64_t size,
-                              disk_file *file)
+static NOINLINE enum err file_of(struct store *store, struct place place, uint64_t size,
+                                 disk_file *file)
 {
     uint64_t used = 0;
     if (store_file_handle(store, place.file, file, &used) != OK) return ERR_CORRUPT;
@@ -56,8 +56,8 @@ static enum err from_memory(struct store *store, const struct keydir_info *info,
     return value_of(memory, &wanted, false, stored);
 }
 
-static FLAT APART enum err from_disk(struct store *store, const struct keydir_entry *entry,
-                                     uint64_t size, bool may_wait, struct slice *stored)
+static FLATTEN NOINLINE enum err from_disk(struct store *store, const struct keydir_entry *entry,
+                                           uint64_t size, bool may_wait, struct slice *stored)
 {
     const struct keydir_info info = keydir_info(entry);
     disk_file file = -1;
@@ -196,8 +196,9 @@ static struct slice warm_value(struct store *store, const struct keydir_info *in
     return memory;
 }
 
-FLAT APART void store_warm(struct store *store, uint16_t space, const struct slice *keys,
-                           const bool *values, uint32_t count, const struct keydir_entry **guesses)
+FLATTEN NOINLINE void store_warm(struct store *store, uint16_t space, const struct slice *keys,
+                                 const bool *values, uint32_t count,
+                                 const struct keydir_entry **guesses)
 {
     struct slice found[KEYDIR_WARM_MAX];
     uint32_t found_count = 0;

@@ -93,7 +93,7 @@ struct slice tail_add(struct tail *tail, uint32_t file, uint32_t offset, struct 
 }
 
 /* The last image that does not begin behind @place, which is not before the oldest one. NULL: its file is none here. */
-static APART const struct tail_image *search(const struct tail *tail, uint64_t place)
+static NOINLINE const struct tail_image *search(const struct tail *tail, uint64_t place)
 {
     uint32_t at = 0;
     /* Tables are numbered among the segments, and all their values are asked for here. */

@@ -31,7 +31,7 @@ MUTANTS = [
     (
         "jobs: a field may expire under a job",
         "node/shard/job_isolation.c",
-        "    depend_on(job, anchor.dues[0]);\n",
+        "    depend_on(job, metadata.dues[0]);\n",
         "",
         ["sim --jobs"],
     ),
@@ -121,23 +121,23 @@ MUTANTS = [
     ),
     (
         "jobs: trash waits for all merges",
-        "node/shard/sweep.c",
+        "node/shard/gc.c",
         "if (has_trash) empty_trash(work);",
         "if (has_trash && merge_count == 0) empty_trash(work);",
         ["test_job"],
     ),
     (
         "jobs: trash is emptied before its stage is merged",
-        "node/shard/sweep.c",
+        "node/shard/gc.c",
         "if (targets != NULL && keydir_find(",
         "if (false && keydir_find(",
         ["test_job"],
     ),
     (
         "jobs: writes outrun the sweeper",
-        "node/shard/sweep.c",
-        "sweep->stalls_writes = sweep->debt > DEBT_MAX;",
-        "sweep->stalls_writes = sweep->debt > DEBT_MAX * 1000;",
+        "node/shard/gc.c",
+        "gc->stalls_writes = gc->debt > DEBT_MAX;",
+        "gc->stalls_writes = gc->debt > DEBT_MAX * 1000;",
         ["test_job"],
     ),
     (
@@ -156,21 +156,21 @@ MUTANTS = [
     ),
     (
         "scripts: a long one does not wait for a change in flight",
-        "node/shard/scratch.c",
-        "    wait_for(scratch, look.batch);\n",
+        "node/shard/write_set.c",
+        "    wait_for(write_set, look.batch);\n",
         "",
         ["test_eval"],
     ),
     (
         "scripts: a long one does not hold its keys",
         "node/shard/eval.c",
-        "        scratch_look(eval, key);\n",
+        "        write_set_look(eval, key);\n",
         "",
         ["sim"],
     ),
     (
         "scripts: effects keep the places that they had in the scratch",
-        "node/shard/scratch.c",
+        "node/shard/write_set.c",
         "effect.previous_revision += base;",
         "effect.previous_revision += base * 0;",
         ["test_eval"],
@@ -523,9 +523,9 @@ MUTANTS = [
     ),
     (
         "members: nobody asks whether the next voters can answer",
-        "node/cluster/gate.c",
-        "    if (fit > voters_of(wish->to) / 2) return GATE_OPEN;\n",
-        "    if (fit + 1 > voters_of(wish->to) / 2) return GATE_OPEN;\n",
+        "node/cluster/member_check.c",
+        "    if (fit > voters_of(wish->to) / 2) return MEMBER_CHECK_OPEN;\n",
+        "    if (fit + 1 > voters_of(wish->to) / 2) return MEMBER_CHECK_OPEN;\n",
         ["test_gate"],
     ),
     (
@@ -579,7 +579,7 @@ MUTANTS = [
     ),
     (
         "types, stream: a claimed entry stays with its former consumer, too",
-        "node/types/groups.c",
+        "node/types/stream_groups.c",
         "if (before != 0)",
         "if (before == UINT64_MAX)",
         ["sim --types"],
@@ -600,7 +600,7 @@ MUTANTS = [
     ),
     (
         "types, stream: a long script does not wait for deliveries in flight",
-        "node/shard/scratch.c",
+        "node/shard/write_set.c",
         ".type == KEY_STREAM && is_new)",
         ".type == KEY_TYPES && is_new)",
         ["test_job"],
@@ -621,9 +621,9 @@ MUTANTS = [
     ),
     (
         "types, sweep: a collection is read while it is merged",
-        "node/shard/sweep.c",
-        "return chore.exists || chore.flight != 0;",
-        "return chore.flight != 0;",
+        "node/shard/gc.c",
+        "return gc_task.exists || gc_task.flight != 0;",
+        "return gc_task.flight != 0;",
         ["test_job"],
     ),
     (

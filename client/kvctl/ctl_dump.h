@@ -68,8 +68,8 @@ void ctl_dump_expiry(struct ctl_dump *dump, const char *name, uint64_t expiry_ms
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key); /* false: it is none */
 void ctl_dump_events(struct ctl_dump *dump, uint8_t first, uint8_t second);
 /* Ends the line of its key. Embedded elements follow as values do, a line each. */
-void ctl_dump_anchor(struct ctl_dump *dump, uint64_t offset, enum key_type type,
-                     struct slice value);
+void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type type,
+                       struct slice value);
 /* ctl_dump_small.c: all the others */
 void ctl_dump_hint(struct ctl_dump *dump);
 void ctl_dump_manifest(struct ctl_dump *dump);

@@ -1,11 +1,11 @@
-/* kvctl dump of what collections are made of: anchors (storage/anchor.h), elements and chores (storage/element.h). */
+/* kvctl dump of what collections are made of: anchors (storage/metadata.h), elements and chores (storage/element.h). */
 #include "client/kvctl/ctl_dump.h"
 
 #include <math.h>
 #include <stdio.h>
 
 #include "node/types/score.h"
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 
 #define HEX_SHOWN 32u
 
@@ -32,7 +32,7 @@ static struct slice behind(struct slice bytes, uint64_t size)
 
 /* ---- keys of elements ------------------------------------------------------------------------ */
 
-static bool put_chore(struct ctl_dump *dump, struct slice key)
+static bool put_gc_task(struct ctl_dump *dump, struct slice key)
 {
     if (key.size >= 1 + 8 && key.data[0] == ELEMENT_TIMER) {
         ctl_dump_text(dump, "chore", "timer");
@@ -80,7 +80,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
 {
     static const char *const names[] = {NULL, "name", "score", "position", "due"};
     struct element element;
-    if (key.size > 0 && key.data[0] >= ELEMENT_MERGE) return put_chore(dump, key);
+    if (key.size > 0 && key.data[0] >= ELEMENT_MERGE) return put_gc_task(dump, key);
     const uint8_t section = key.size >= ELEMENT_PREFIX_SIZE ? key.data[ELEMENT_ID_SIZE] : 0;
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
     if (section > ELEMENT_DUE) return put_stream_key(dump, key);
@@ -105,24 +105,26 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
 
 void ctl_dump_events(struct ctl_dump *dump, uint8_t first, uint8_t second)
 {
-    if (anchor_event_name(first) != NULL) ctl_dump_text(dump, "event", anchor_event_name(first));
-    if (anchor_event_name(second) != NULL) ctl_dump_text(dump, "then", anchor_event_name(second));
+    if (metadata_event_name(first) != NULL)
+        ctl_dump_text(dump, "event", metadata_event_name(first));
+    if (metadata_event_name(second) != NULL)
+        ctl_dump_text(dump, "then", metadata_event_name(second));
 }
 
-static void put_head(struct ctl_dump *dump, const struct anchor *anchor)
+static void put_head(struct ctl_dump *dump, const struct metadata *metadata)
 {
-    const bool is_spread = (anchor->flags & ANCHOR_SPREAD) != 0;
-    ctl_dump_text(dump, "anchor", is_spread ? "spread" : "embedded");
-    ctl_dump_number(dump, "count", anchor->count);
-    ctl_dump_events(dump, anchor->events[0], anchor->events[1]);
-    if (!is_spread) return;
-    put_hex(dump, "collection", slice_of(anchor->id.bytes, ELEMENT_ID_SIZE));
-    if ((anchor->flags & ANCHOR_STREAM) != 0) {
-        put_id(dump, "last", anchor->last);
-        ctl_dump_number(dump, "added", anchor->added_count);
+    const bool is_subkeys = (metadata->flags & METADATA_SUBKEYS) != 0;
+    ctl_dump_text(dump, "anchor", is_subkeys ? "spread" : "embedded");
+    ctl_dump_number(dump, "count", metadata->count);
+    ctl_dump_events(dump, metadata->events[0], metadata->events[1]);
+    if (!is_subkeys) return;
+    put_hex(dump, "collection", slice_of(metadata->id.bytes, ELEMENT_ID_SIZE));
+    if ((metadata->flags & METADATA_STREAM) != 0) {
+        put_id(dump, "last", metadata->last);
+        ctl_dump_number(dump, "added", metadata->added_count);
     }
-    if (element_id_is_none(&anchor->stage)) return;
-    put_hex(dump, "stage", slice_of(anchor->stage.bytes, ELEMENT_ID_SIZE));
+    if (element_id_is_none(&metadata->delta)) return;
+    put_hex(dump, "stage", slice_of(metadata->delta.bytes, ELEMENT_ID_SIZE));
 }
 
 static void put_element(struct ctl_dump *dump, uint64_t offset, enum key_type type,
@@ -137,15 +139,17 @@ static void put_element(struct ctl_dump *dump, uint64_t offset, enum key_type ty
     ctl_dump_end(dump);
 }
 
-void ctl_dump_anchor(struct ctl_dump *dump, uint64_t offset, enum key_type type, struct slice value)
+void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type type,
+                       struct slice value)
 {
-    struct anchor anchor;
+    struct metadata metadata;
     struct element element;
-    bool is_sound = type < KEY_TYPES && anchor_decode(value, &anchor);
-    if (is_sound) put_head(dump, &anchor);
+    bool is_sound = type < KEY_TYPES && metadata_decode(value, &metadata);
+    if (is_sound) put_head(dump, &metadata);
     ctl_dump_end(dump);
-    for (uint64_t i = 0; is_sound && (anchor.flags & ANCHOR_SPREAD) == 0 && i < anchor.count; i++) {
-        is_sound = anchor_element_read(type, &anchor.embedded, &element);
+    for (uint64_t i = 0; is_sound && (metadata.flags & METADATA_SUBKEYS) == 0 && i < metadata.count;
+         i++) {
+        is_sound = metadata_element_read(type, &metadata.embedded, &element);
         if (is_sound && dump->values) put_element(dump, offset, type, &element);
     }
     if (!is_sound) ctl_dump_damage(dump, offset, value.size, "this is no anchor of a collection");

@@ -91,7 +91,7 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     if ((change->flags & EFFECT_FLAG_EXPIRED) != 0) ctl_dump_text(dump, "why", "expired");
     if ((change->flags & EFFECT_FLAG_LZ4) != 0) ctl_dump_text(dump, "packed", "lz4");
     if (has_value && is_collection) {
-        ctl_dump_anchor(dump, change->offset, type, change->value);
+        ctl_dump_metadata(dump, change->offset, type, change->value);
         return;
     }
     if (has_value) put_value(dump, change);

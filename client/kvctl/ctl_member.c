@@ -1,7 +1,7 @@
 /* kvctl's commands about the members of the cluster.
  *
- * A node takes the wish for a change, and whoever leads fulfils it step by step (node/cluster/steward.h). So the answer
- * says that the change was accepted, and the list of members when it is done. */
+ * A node takes the wish for a change, and whoever leads fulfils it step by step (node/cluster/member_reconcile.h). So
+ * the answer says that the change was accepted, and the list of members when it is done. */
 #include "client/kvctl/ctl_access.h"
 
 #include <stdio.h>

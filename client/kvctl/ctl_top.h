@@ -19,7 +19,7 @@
 /* ---- ctl_top_view.c: what is known ----------------------------------------------------------- */
 
 /* Of a member, and some of the whole cluster. */
-enum ctl_top_figure {
+enum ctl_top_metric {
     CTL_TOP_LAG,
     CTL_TOP_COMMANDS,
     CTL_TOP_READS,
@@ -37,7 +37,7 @@ enum ctl_top_figure {
     CTL_TOP_DISK,
     CTL_TOP_FREE,
     CTL_TOP_UPTIME,
-    CTL_TOP_FIGURES,
+    CTL_TOP_METRICS,
 };
 
 struct ctl_top_member {
@@ -46,7 +46,7 @@ struct ctl_top_member {
     char health[400];
     char client[CTL_TOP_ADDRESS_SIZE];
     uint64_t state_ms;
-    uint64_t figures[CTL_TOP_FIGURES];
+    uint64_t metrics[CTL_TOP_METRICS];
 };
 
 /* A finding or an event. */
@@ -67,7 +67,7 @@ struct ctl_top_command {
 struct ctl_top_view {
     char node[CTL_TOP_NAME_SIZE], cluster[CTL_TOP_NAME_SIZE], leader[CTL_TOP_NAME_SIZE];
     uint64_t term, time_ms;
-    uint64_t total[CTL_TOP_FIGURES];
+    uint64_t total[CTL_TOP_METRICS];
     struct ctl_top_member members[CTL_TOP_MEMBERS_MAX];
     struct ctl_top_note findings[CTL_TOP_NOTES_MAX], events[CTL_TOP_NOTES_MAX];
     size_t member_count, finding_count, event_count;

@@ -202,7 +202,7 @@ static const struct column {
     enum unit unit;
     int width; /* with the gap before it */
     int rank;  /* the lowest get room first */
-} columns[CTL_TOP_FIGURES] = {
+} columns[CTL_TOP_METRICS] = {
     [CTL_TOP_LAG] = {"LAG", COUNT, 6, 0},          [CTL_TOP_COMMANDS] = {"CMD/S", COUNT, 7, 1},
     [CTL_TOP_READS] = {"READ/S", COUNT, 7, 11},    [CTL_TOP_WRITES] = {"WRITE/S", COUNT, 8, 10},
     [CTL_TOP_ERRORS] = {"ERR/S", COUNT, 6, 7},     [CTL_TOP_P50] = {"p50", MICROS, 7, 12},
@@ -217,13 +217,13 @@ static const struct column {
 /* Columns of a lower rank than this fit into @width. */
 static int rank_that_fits(size_t width)
 {
-    for (int rank = 0; rank < CTL_TOP_FIGURES; rank++) {
+    for (int rank = 0; rank < CTL_TOP_METRICS; rank++) {
         size_t at = 0;
         while (columns[at].rank != rank) at++;
         if ((size_t)columns[at].width > width) return rank;
         width -= (size_t)columns[at].width;
     }
-    return CTL_TOP_FIGURES;
+    return CTL_TOP_METRICS;
 }
 
 static bool is_unwell(const struct ctl_top_member *member)
@@ -251,12 +251,12 @@ static void draw_member(struct pen *pen, const struct ctl_top_member *member, in
         end_line(pen);
         return;
     }
-    for (size_t i = 0; i < CTL_TOP_FIGURES; i++) {
+    for (size_t i = 0; i < CTL_TOP_METRICS; i++) {
         if (columns[i].rank >= rank) continue;
         put(pen, PLAIN, " %*s", columns[i].width - 1,
-            text_of(member->figures[i], columns[i].unit, text));
+            text_of(member->metrics[i], columns[i].unit, text));
     }
-    if (rank == CTL_TOP_FIGURES && columns_left(pen) >= 9) put(pen, PLAIN, "  %s", member->version);
+    if (rank == CTL_TOP_METRICS && columns_left(pen) >= 9) put(pen, PLAIN, "  %s", member->version);
     end_line(pen);
 }
 
@@ -271,10 +271,10 @@ static void draw_members(struct pen *pen, const struct ctl_top_view *view)
     const size_t taken = least(width + 1 + ROLE_WIDTH, pen->room.columns);
     const int rank = rank_that_fits(pen->room.columns - taken);
     put(pen, BOLD, "%-*s %-*s", (int)width, "NAME", ROLE_WIDTH, "ROLE");
-    for (size_t i = 0; i < CTL_TOP_FIGURES; i++) {
+    for (size_t i = 0; i < CTL_TOP_METRICS; i++) {
         if (columns[i].rank < rank) put(pen, BOLD, "%*s", columns[i].width, columns[i].title);
     }
-    if (rank == CTL_TOP_FIGURES && columns_left(pen) >= 9) put(pen, BOLD, "  VERSION");
+    if (rank == CTL_TOP_METRICS && columns_left(pen) >= 9) put(pen, BOLD, "  VERSION");
     end_line(pen);
     for (size_t i = 0; i < view->member_count; i++) {
         const size_t more = view->member_count - i;

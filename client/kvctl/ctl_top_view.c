@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "node/insight/tree.h"
+#include "node/insight/json.h"
 
 #define COPY(to, map, name) ctl_top_copy(to, sizeof(to), ctl_field_text(map, name))
 
@@ -29,9 +29,9 @@ static size_t count_of(const struct kv_reply *list, size_t most)
     return list->count < most ? list->count : most;
 }
 
-static void take_figures(uint64_t *figures, const struct kv_reply *map)
+static void take_metrics(uint64_t *metrics, const struct kv_reply *map)
 {
-    static const char *const names[CTL_TOP_FIGURES] = {
+    static const char *const names[CTL_TOP_METRICS] = {
         [CTL_TOP_LAG] = "lag_entries",
         [CTL_TOP_COMMANDS] = "commands_s",
         [CTL_TOP_READS] = "reads_s",
@@ -50,7 +50,7 @@ static void take_figures(uint64_t *figures, const struct kv_reply *map)
         [CTL_TOP_FREE] = "disk_free_bytes",
         [CTL_TOP_UPTIME] = "uptime_s",
     };
-    for (size_t i = 0; i < CTL_TOP_FIGURES; i++) figures[i] = number_of(ctl_field(map, names[i]));
+    for (size_t i = 0; i < CTL_TOP_METRICS; i++) metrics[i] = number_of(ctl_field(map, names[i]));
 }
 
 static size_t take_notes(struct ctl_top_note *notes, const struct kv_reply *list, const char *kind,
@@ -75,7 +75,7 @@ bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *rep
     COPY(view->leader, reply, "leader");
     view->term = number_of(ctl_field(reply, "term"));
     view->time_ms = ctl_field_number(reply, "time_ms");
-    take_figures(view->total, ctl_field(reply, "total"));
+    take_metrics(view->total, ctl_field(reply, "total"));
     view->member_count = count_of(members, CTL_TOP_MEMBERS_MAX);
     for (size_t i = 0; i < view->member_count; i++) {
         const struct kv_reply *told = &members->items[i];
@@ -90,7 +90,7 @@ bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *rep
         /* One that hangs was silent for a while before it counted as unreachable. */
         const uint64_t heard_ms = ctl_field_number(told, "heard_ms");
         if (heard_ms > member->state_ms) member->state_ms = heard_ms;
-        take_figures(member->figures, told);
+        take_metrics(member->metrics, told);
     }
     view->finding_count = take_notes(view->findings, ctl_field(reply, "findings"), "severity",
                                      "what", "since_ms");
@@ -177,43 +177,43 @@ void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const ch
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
 /* True: it is a map or a list, whose items have to follow. */
-static bool put_value(struct tree *tree, const char *name, const struct kv_reply *value)
+static bool put_value(struct json *json, const char *name, const struct kv_reply *value)
 {
-    const bool has_room = tree->depth < TREE_DEPTH_MAX;
+    const bool has_room = json->depth < JSON_DEPTH_MAX;
     if (value->type == KV_MAP && has_room) {
-        tree_map(tree, name);
+        json_map(json, name);
         return true;
     }
     if (value->type == KV_ARRAY && has_room) {
-        tree_list(tree, name);
+        json_list(json, name);
         return true;
     }
     if (value->type == KV_BOOL) {
-        tree_bool(tree, name, value->integer != 0);
+        json_bool(json, name, value->integer != 0);
     } else if (value->type == KV_STRING) {
-        tree_text(tree, name, value->data);
+        json_text(json, name, value->data);
     } else {
-        tree_number(tree, name, number_of(value));
+        json_number(json, name, number_of(value));
     }
     return false;
 }
 
 void ctl_top_json(const struct kv_reply *reply, struct buf *out)
 {
-    struct tree tree = {.out = out, .form = TREE_JSON};
-    const struct kv_reply *open[TREE_DEPTH_MAX] = {reply};
-    if (!put_value(&tree, NULL, reply)) buf_u8(out, '\n');
-    while (tree.depth > 0) {
-        const struct kv_reply *whole = open[tree.depth - 1];
+    struct json json = {.out = out, .form = JSON_AS_TEXT};
+    const struct kv_reply *open[JSON_DEPTH_MAX] = {reply};
+    if (!put_value(&json, NULL, reply)) buf_u8(out, '\n');
+    while (json.depth > 0) {
+        const struct kv_reply *whole = open[json.depth - 1];
         const size_t width = whole->type == KV_MAP ? 2 : 1;
-        const size_t at = tree.levels[tree.depth - 1].count * width;
+        const size_t at = json.levels[json.depth - 1].count * width;
         if (at + width > whole->count) {
-            tree_end(&tree);
+            json_end(&json);
             continue;
         }
         const struct kv_reply *key = &whole->items[at];
         const struct kv_reply *value = key + width - 1;
         const char *name = width == 1 ? NULL : key->type == KV_STRING ? key->data : "";
-        if (put_value(&tree, name, value)) open[tree.depth - 1] = value;
+        if (put_value(&json, name, value)) open[json.depth - 1] = value;
     }
 }

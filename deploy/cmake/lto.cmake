@@ -9,7 +9,7 @@ endif()
 set(hot_sources client/resp/resp.c storage/base/bytes.c
   node/core.c node/core_access.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
   node/clients/feed.c node/clients/pubsub_notify.c node/clients/query.c
-  node/commands/command.c node/commands/cmd_set.c node/commands/cmd_string.c node/commands/spikes.c)
+  node/commands/command.c node/commands/cmd_set.c node/commands/cmd_string.c node/commands/latency_monitor.c)
 foreach(name audit follow integrity leader loss readindex)
   list(APPEND hot_sources node/cluster/${name}.c)
 endforeach()

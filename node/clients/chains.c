@@ -1,6 +1,6 @@
 #include "node/clients/chains.h"
 
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
@@ -11,7 +11,7 @@
 /* Links are numbered from 1, in the order of the effects. */
 struct chain_link {
     struct element_id id;
-    bool is_anchor;
+    bool is_metadata;
     uint32_t offset;
     uint32_t before; /* 0: none */
 };
@@ -20,13 +20,13 @@ struct chain_link {
 static bool read_link(const struct effect *effect, struct chain_link *link)
 {
     const struct slice key = effect->key;
-    struct anchor anchor;
-    link->is_anchor = !space_has_elements(effect->space);
-    if (link->is_anchor) {
-        if (effect_type(effect) == KEY_STRING || !anchor_decode(effect->value, &anchor))
+    struct metadata metadata;
+    link->is_metadata = !space_has_elements(effect->space);
+    if (link->is_metadata) {
+        if (effect_type(effect) == KEY_STRING || !metadata_decode(effect->value, &metadata))
             return false;
-        link->id = anchor.id;
-        return (anchor.flags & ANCHOR_SPREAD) != 0;
+        link->id = metadata.id;
+        return (metadata.flags & METADATA_SUBKEYS) != 0;
     }
     if (key.size < ELEMENT_PREFIX_SIZE || key.data[0] >= ELEMENT_MERGE) return false;
     link->id = element_id_at(key.data);
@@ -57,7 +57,7 @@ static enum err link_all(struct effect_walk *walk, struct chain_link *links)
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) first = number;
         if (!read_link(&effect, link)) continue;
         uint32_t *place = place_of(newest, size, links, &link->id);
-        if (*place >= first && !links[*place].is_anchor) link->before = *place;
+        if (*place >= first && !links[*place].is_metadata) link->before = *place;
         *place = number;
     }
     mem_free(newest);

@@ -1,4 +1,4 @@
-/* chains.h - which effects on elements belong to the put of a spread anchor (storage/anchor.h).
+/* chains.h - which effects on elements belong to the put of a spread anchor (storage/metadata.h).
  *
  * They have its id and stand before it, back to the start of the command or transaction, or to the anchor before that
  * has this id. Those of other collections may stand between them. So an entry is gone through once, each such effect

@@ -6,10 +6,10 @@
 
 #define OFFSET_SIZE 4u
 
-static void put_events(struct buf *out, const struct anchor *anchor)
+static void put_events(struct buf *out, const struct metadata *metadata)
 {
-    const char *first = anchor_event_name(anchor->events[0]);
-    const char *second = anchor_event_name(anchor->events[1]);
+    const char *first = metadata_event_name(metadata->events[0]);
+    const char *second = metadata_event_name(metadata->events[1]);
     resp_put_array(out, (uint64_t)(first != NULL) + (second != NULL));
     if (first != NULL) resp_put_text(out, first);
     if (second != NULL) resp_put_text(out, second);
@@ -19,22 +19,22 @@ enum err change_begin(struct core *core, struct change *change, struct slice pay
                       struct slice value, int64_t *budget)
 {
     struct buf *out = change->to.out;
-    struct anchor anchor;
+    struct metadata metadata;
     enum err err = OK;
-    if (!contents_decode(change->to.type, value, &anchor)) return ERR_CORRUPT;
+    if (!contents_decode(change->to.type, value, &metadata)) return ERR_CORRUPT;
     resp_put_text(out, space_type_name(change->to.type));
-    resp_put_int(out, (int64_t)anchor.count);
-    put_events(out, &anchor);
-    if ((anchor.flags & ANCHOR_SPREAD) == 0) {
+    resp_put_int(out, (int64_t)metadata.count);
+    put_events(out, &metadata);
+    if ((metadata.flags & METADATA_SUBKEYS) == 0) {
         resp_put_text(out, "whole");
-        contents_put_embedded(&change->to, &anchor);
-        *budget -= (int64_t)anchor.count;
+        contents_put_embedded(&change->to, &metadata);
+        *budget -= (int64_t)metadata.count;
         return OK;
     }
-    if ((anchor.flags & ANCHOR_UNTOLD) != 0 || payload.size == 0) {
+    if ((metadata.flags & METADATA_UNTOLD) != 0 || payload.size == 0) {
         resp_put_text(out, "untold");
     } else {
-        resp_put_text(out, (anchor.flags & ANCHOR_FRESH) != 0 ? "whole" : "changes");
+        resp_put_text(out, (metadata.flags & METADATA_FRESH) != 0 ? "whole" : "changes");
         err = chains_find(&core->feeds.chains, payload, change->revision, &change->offsets, budget);
     }
     resp_put_array(out, change->offsets.size / OFFSET_SIZE);

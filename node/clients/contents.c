@@ -7,7 +7,7 @@
 #include "storage/base/check.h"
 #include "storage/moment.h"
 
-STATIC_CHECK(ANCHOR_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a byte is position enough");
+STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a byte is position enough");
 
 void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl_ms)
 {
@@ -77,38 +77,39 @@ void contents_put_element(const struct contents *to, const struct element *eleme
     resp_put_int(to->out, is_removed ? -1 : moment_unix(to->offset_ms, element->expiry_ms));
 }
 
-bool contents_decode(enum key_type type, struct slice value, struct anchor *anchor)
+bool contents_decode(enum key_type type, struct slice value, struct metadata *metadata)
 {
     struct element element;
-    if (!anchor_decode(value, anchor)) return false;
-    if (((anchor->flags & ANCHOR_STREAM) != 0) != (type == KEY_STREAM)) return false;
-    if ((anchor->flags & ANCHOR_SPREAD) != 0) return true;
-    struct slice rest = anchor->embedded;
-    for (uint64_t i = 0; i < anchor->count; i++) {
-        if (!anchor_element_read(type, &rest, &element)) return false;
+    if (!metadata_decode(value, metadata)) return false;
+    if (((metadata->flags & METADATA_STREAM) != 0) != (type == KEY_STREAM)) return false;
+    if ((metadata->flags & METADATA_SUBKEYS) != 0) return true;
+    struct slice rest = metadata->embedded;
+    for (uint64_t i = 0; i < metadata->count; i++) {
+        if (!metadata_element_read(type, &rest, &element)) return false;
     }
     return true;
 }
 
-void contents_put_embedded(const struct contents *to, const struct anchor *anchor)
+void contents_put_embedded(const struct contents *to, const struct metadata *metadata)
 {
-    struct slice rest = anchor->embedded;
-    resp_put_array(to->out, anchor->count);
-    for (uint64_t rank = 0; rank < anchor->count; rank++) {
+    struct slice rest = metadata->embedded;
+    resp_put_array(to->out, metadata->count);
+    for (uint64_t rank = 0; rank < metadata->count; rank++) {
         const uint8_t position = (uint8_t)rank;
         struct element element;
-        CHECK(anchor_element_read(to->type, &rest, &element));
+        CHECK(metadata_element_read(to->type, &rest, &element));
         if (to->type == KEY_LIST) element.name = slice_of(&position, 1);
         contents_put_element(to, &element, false);
     }
 }
 
-void contents_put_row(struct buf *out, const struct keydir_info *info, const struct anchor *anchor)
+void contents_put_row(struct buf *out, const struct keydir_info *info,
+                      const struct metadata *metadata)
 {
     resp_put_array(out, 5);
     resp_put_bulk(out, info->key);
     resp_put_text(out, ""); /* Programs that know only strings go on to the next row. */
     resp_put_int(out, (int64_t)info->revision);
     resp_put_text(out, space_type_name(info->type));
-    resp_put_int(out, (int64_t)anchor->count);
+    resp_put_int(out, (int64_t)metadata->count);
 }

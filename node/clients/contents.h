@@ -9,7 +9,7 @@
 #ifndef KV_CLIENTS_CONTENTS_H
 #define KV_CLIENTS_CONTENTS_H
 
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/keydir.h"
 
 /* Where the elements of one collection are told, and how. */
@@ -24,11 +24,12 @@ struct contents {
 void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl_ms);
 void contents_put_element(const struct contents *to, const struct element *element,
                           bool is_removed);
-/* As anchor_decode(), and all embedded elements are whole. */
-bool contents_decode(enum key_type type, struct slice value, struct anchor *anchor);
-/* The array of the elements of an embedded @anchor, which that gave. */
-void contents_put_embedded(const struct contents *to, const struct anchor *anchor);
+/* As metadata_decode(), and all embedded elements are whole. */
+bool contents_decode(enum key_type type, struct slice value, struct metadata *metadata);
+/* The array of the elements of an embedded @metadata, which that gave. */
+void contents_put_embedded(const struct contents *to, const struct metadata *metadata);
 /* A row of KV.RANGE. */
-void contents_put_row(struct buf *out, const struct keydir_info *info, const struct anchor *anchor);
+void contents_put_row(struct buf *out, const struct keydir_info *info,
+                      const struct metadata *metadata);
 
 #endif

@@ -294,7 +294,7 @@ static void look(struct core *core, int64_t *budget)
     core->more = true;
 }
 
-static APART void tell_feeds(struct core *core)
+static NOINLINE void tell_feeds(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
     int64_t budget = FEED_TURN_UNITS;

@@ -333,7 +333,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
 bool feed_is_full(const struct core *core, const struct feed *feed)
 {
     const struct session *session = feed->push->session;
-    const uint64_t pause_size = unread_is_much(core) ? 1 : FEED_PAUSE_SIZE;
+    const uint64_t pause_size = output_limit_is_much(core) ? 1 : FEED_PAUSE_SIZE;
     return session->closing || session->head.query != NULL || feed->push->held_count > 0 ||
            session_end(session) - session->sent >= pause_size;
 }

@@ -65,7 +65,7 @@ bool pubsub_all_pass(const struct push *push,
 
 /* To the clients of this node: at once, or as far as a turn allows and then in the order of the messages. */
 void pubsub_tell(struct core *core, struct slice channel, struct slice text);
-/* Only to those who stand there (standpoint.h), or who read the key that the channel or the text names. */
+/* Only to those who stand there (advertise.h), or who read the key that the channel or the text names. */
 enum pubsub_audience {
     PUBSUB_ALL,
     PUBSUB_KEYSPACE,

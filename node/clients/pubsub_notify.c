@@ -2,7 +2,7 @@
 #include "node/clients/pubsub.h"
 #include "node/core_inner.h"
 #include "node/setup/config.h"
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/effect.h"
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
@@ -50,7 +50,7 @@ static void tell_event(struct core *core, uint8_t event, const struct effect *ef
                                                 [KEY_ZSET] = CONFIG_EVENT_ZSET,
                                                 [KEY_HASH] = CONFIG_EVENT_HASH,
                                                 [KEY_STREAM] = CONFIG_EVENT_STREAM};
-    const char *name = anchor_event_name(event);
+    const char *name = metadata_event_name(event);
     if (name == NULL) return;
     tell(core, is_of_key(event) ? CONFIG_EVENT_GENERIC : classes[effect_type(effect)], name,
          effect);
@@ -58,14 +58,14 @@ static void tell_event(struct core *core, uint8_t event, const struct effect *ef
 
 static void tell_put(struct core *core, const struct effect *effect)
 {
-    struct anchor anchor = {0};
+    struct metadata metadata = {0};
     const bool is_string = effect_type(effect) == KEY_STRING;
-    if (!is_string && !anchor_decode(effect->value, &anchor)) return;
-    if (effect->previous_revision == 0 || is_of_key(anchor.events[0]))
+    if (!is_string && !metadata_decode(effect->value, &metadata)) return;
+    if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
         tell(core, CONFIG_EVENT_NEW, "new", effect);
     if (is_string) tell(core, CONFIG_EVENT_STRING, "set", effect);
-    tell_event(core, anchor.events[0], effect);
-    tell_event(core, anchor.events[1], effect);
+    tell_event(core, metadata.events[0], effect);
+    tell_event(core, metadata.events[1], effect);
 }
 
 static void tell_delete(struct core *core, const struct effect *effect)
@@ -130,7 +130,7 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
 }
 
 /* Tells of the entries up to @applied. */
-static APART void notify(struct core *core, uint64_t applied)
+static NOINLINE void notify(struct core *core, uint64_t applied)
 {
     struct pubsub *pubsub = &core->pubsub;
     struct store *store = core->shard.store;

@@ -61,14 +61,14 @@ struct push_text *push_make(struct core *core, struct slice bytes)
     text->references = 1;
     text->size = bytes.size;
     memcpy(text->bytes, bytes.data, bytes.size);
-    core->unreads.messages += sizeof *text + text->size;
+    core->output_limits.messages += sizeof *text + text->size;
     return text;
 }
 
 void push_release(struct core *core, struct push_text *text)
 {
     if (text == NULL || --text->references > 0) return;
-    core->unreads.messages -= sizeof *text + text->size;
+    core->output_limits.messages -= sizeof *text + text->size;
     mem_free(text);
 }
 
@@ -81,7 +81,7 @@ static bool is_busy(const struct push *push)
 static void count(struct core *core, const struct push *push)
 {
     push->session->unread.beside = push->held_count * sizeof(struct push_text *);
-    unread_count(core, push->session, 0);
+    output_limit_count(core, push->session, 0);
 }
 
 static void hold(struct core *core, struct push *push, struct push_text *text)

@@ -35,7 +35,7 @@ enum query_result query_compacted(struct query *query, struct eval *eval)
 {
     uint64_t oldest = store_oldest_revision(eval->shard->store, query->database);
     /* Its elements may have to be read as they were before that entry. */
-    if (query->is_spread) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
+    if (query->has_subkeys) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
     eval_errorf(eval, "COMPACTED revision %" PRIu64 " is not kept any more: the oldest is %" PRIu64,
                 query->revision, oldest);
     return QUERY_DONE;
@@ -43,7 +43,7 @@ enum query_result query_compacted(struct query *query, struct eval *eval)
 
 static bool is_too_old(const struct query *query)
 {
-    const uint64_t needed = query->is_spread ? query->spread.revision : query->revision;
+    const uint64_t needed = query->has_subkeys ? query->subkeys.revision : query->revision;
     return needed < store_oldest_revision(query->core->shard.store, query->database);
 }
 
@@ -61,7 +61,7 @@ static void end(struct query *query)
     struct store *store = query->core->shard.store;
     if (!query->is_kept) query->core->query_count--;
     query_close_pasts(query);
-    query_spread_close(&query->spread);
+    query_subkeys_close(&query->subkeys);
     change_close(&query->change);
     /* What was asked of a store that was closed is gone with it. */
     const bool is_same = query->epoch == query->core->shard.fetches.epoch;
@@ -189,7 +189,7 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     }
     const uint64_t newest = store_newest_revision(store);
     query->database = eval->database;
-    query->is_spread = false;
+    query->has_subkeys = false;
     query->revision = query->options.has_at ? query->options.at : newest;
     if (query->revision > newest) {
         eval_errorf(eval, "ERR revision %" PRIu64 " lies ahead: the newest is %" PRIu64,
@@ -292,7 +292,7 @@ static enum query_result open_past(struct query *query, struct eval *eval)
 {
     /* Without AT the walk finds that out, and begins anew. */
     if (query->options.has_at && is_too_old(query)) return query_compacted(query, eval);
-    if (query->is_spread ? query_spread_open(query) : open_keys(query)) return QUERY_AGAIN;
+    if (query->has_subkeys ? query_subkeys_open(query) : open_keys(query)) return QUERY_AGAIN;
     query_tick(eval->core, true);
     if (eval->core->now_ms - query->since_ms < eval->core->config->park_ms) return QUERY_MORE;
     eval_errorf(eval,
@@ -374,8 +374,8 @@ void query_put_header(struct query *query, struct eval *eval)
 {
     if (query->has_begun) return;
     query->has_begun = true;
-    if (query->is_spread)
-        contents_put_head(&query->spread.to, query->spread.key_revision, query->spread.ttl_ms);
+    if (query->has_subkeys)
+        contents_put_head(&query->subkeys.to, query->subkeys.key_revision, query->subkeys.ttl_ms);
     if (query->options.tells_revision) {
         resp_put_array(eval->out, 2);
         resp_put_int(eval->out, (int64_t)query->revision);
@@ -396,11 +396,11 @@ static int64_t ttl_of(const struct query *query, const struct keydir_info *info)
 static enum err put_collection(struct query *query, struct eval *eval,
                                const struct keydir_info *info, struct slice value)
 {
-    struct anchor anchor;
-    if (!contents_decode(info->type, value, &anchor)) return ERR_CORRUPT;
+    struct metadata metadata;
+    if (!contents_decode(info->type, value, &metadata)) return ERR_CORRUPT;
     if (query->kind == QUERY_RANGE) {
         query_put_header(query, eval);
-        contents_put_row(eval->out, info, &anchor);
+        contents_put_row(eval->out, info, &metadata);
         query->done++;
         return OK;
     }
@@ -408,14 +408,14 @@ static enum err put_collection(struct query *query, struct eval *eval,
                                 .type = info->type,
                                 .protocol = eval->protocol,
                                 .offset_ms = store_offset(eval->shard->store, query->revision)};
-    if ((anchor.flags & ANCHOR_SPREAD) != 0) {
-        query->spread.to = to;
-        query->spread.ttl_ms = ttl_of(query, info);
-        query_spread_note(query, info, &anchor);
+    if ((metadata.flags & METADATA_SUBKEYS) != 0) {
+        query->subkeys.to = to;
+        query->subkeys.ttl_ms = ttl_of(query, info);
+        query_subkeys_note(query, info, &metadata);
         return OK;
     }
     contents_put_head(&to, info->revision, ttl_of(query, info));
-    contents_put_embedded(&to, &anchor);
+    contents_put_embedded(&to, &metadata);
     query->done++;
     return OK;
 }
@@ -426,7 +426,7 @@ static enum err put_element(struct query *query, struct eval *eval,
 {
     const struct keydir_info info = keydir_info(entry);
     struct slice value;
-    if (query->is_spread) return query_spread_put(query, eval, entry, budget);
+    if (query->has_subkeys) return query_subkeys_put(query, eval, entry, budget);
     if (query->kind == QUERY_KEYS) {
         const struct slice pattern = buf_slice(&query->pattern);
         uint64_t steps = 0;
@@ -554,7 +554,7 @@ void query_begin_sending(struct query *query)
 /* A stage is over. */
 static enum query_result next_stage(struct query *query, struct eval *eval)
 {
-    if (query->stage == QUERY_COUNT && query->is_spread && query->count == 0) {
+    if (query->stage == QUERY_COUNT && query->has_subkeys && query->count == 0) {
         resp_put_null_array(eval->out, eval->protocol); /* All its fields have expired. */
         return QUERY_DONE;
     }
@@ -566,7 +566,7 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
         query_begin_sending(query);
         return QUERY_AGAIN;
     }
-    if (query->is_spread && !space_has_elements(query->past->space)) {
+    if (query->has_subkeys && !space_has_elements(query->past->space)) {
         query_close_pasts(query);
         query->stage = QUERY_OPEN;
         query->since_ms = eval->core->now_ms;
@@ -577,9 +577,9 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
     } else if (query->kind == QUERY_KEYS) {
         resp_put_array(eval->out, query->done);
         buf_append(eval->out, query->gathered.data, query->gathered.size);
-    } else if (query->kind == QUERY_POINT && !query->is_spread) {
+    } else if (query->kind == QUERY_POINT && !query->has_subkeys) {
         if (query->done == 0) resp_put_null_array(eval->out, eval->protocol);
-    } else if (query->is_spread && query->count == 0) {
+    } else if (query->has_subkeys && query->count == 0) {
         query_put_header(query, eval); /* A stream without entries. */
     } else if (query->done < query->count) {
         logger_write(eval->core, CONFIG_ERROR, "range_inconsistent",
@@ -598,8 +598,8 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     if (err == ERR_AGAIN) return QUERY_MORE;
     if (err != OK) return give_up(query, eval, err);
     query->has_sent = false;
-    const enum query_result result = query->is_spread
-                                         ? query_spread_window(query, eval, budget, &err)
+    const enum query_result result = query->has_subkeys
+                                         ? query_subkeys_window(query, eval, budget, &err)
                                          : walk_window(query, eval, budget, &err);
     if (err != OK && err != ERR_AGAIN) return give_up(query, eval, err);
     query->is_blocked = err == ERR_AGAIN;
@@ -681,8 +681,8 @@ bool query_takes(const struct session *session, const struct command *command,
             slice_equal_fold(args[1], "getkeysinslot"));
 }
 
-APART bool query_run(struct shard *shard, struct session *session, const struct command *command,
-                     const struct slice *args, uint32_t count)
+NOINLINE bool query_run(struct shard *shard, struct session *session, const struct command *command,
+                        const struct slice *args, uint32_t count)
 {
     struct core *core = shard->core;
     struct eval eval = eval_begin(shard, session, command, args, count);
@@ -691,7 +691,7 @@ APART bool query_run(struct shard *shard, struct session *session, const struct 
     if (session->head.query == NULL) session->head.query = query_begin(&eval);
     struct query *query = session->head.query;
     if (query == NULL) {
-        core->meter.seen |= METER_RAN;
+        core->commandstats.seen |= COMMANDSTATS_RAN;
         session_add_wait(session, (struct session_wait){0});
         return true;
     }
@@ -707,7 +707,7 @@ APART bool query_run(struct shard *shard, struct session *session, const struct 
         session_add_wait(session, (struct session_wait){0});
     }
     if (result == QUERY_DONE) shard->read_count++;
-    if (result == QUERY_DONE) core->meter.seen |= METER_RAN;
+    if (result == QUERY_DONE) core->commandstats.seen |= COMMANDSTATS_RAN;
     if (result == QUERY_DONE) session->head.query = NULL;
     if (result == QUERY_DONE && (session->closing || !keep_page(query))) end(query);
     if (result != QUERY_DONE && !is_waiting(query, session)) core->more = true;

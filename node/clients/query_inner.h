@@ -19,9 +19,9 @@ enum query_stage {
 };
 
 /* The spread collection that a point turned out to be. */
-struct query_spread {
+struct query_subkeys {
     struct contents to;
-    struct anchor anchor;
+    struct metadata metadata;
     uint64_t key_revision;
     int64_t ttl_ms;
     struct moment now;          /* Fields that expired until then are left out. */
@@ -55,8 +55,8 @@ struct query {
     uint64_t done;       /* elements that were sent */
     struct buf gathered; /* a reply that is not sent before it is complete */
     /* A spread collection: then past is that of its elements. */
-    bool is_spread;
-    struct query_spread spread;
+    bool has_subkeys;
+    struct query_subkeys subkeys;
     struct store_past *staged; /* NULL: it has no stage */
     /* A history. */
     struct change change; /* What is left of the last row, */
@@ -91,16 +91,16 @@ void query_put_header(struct query *query, struct eval *eval);
 enum err query_send(struct query *query, struct eval *eval, struct store_past *past,
                     struct past_walk *walk, const struct keydir_entry *entry, int64_t *budget);
 
-/* The key of a point has this spread @anchor. */
-void query_spread_note(struct query *query, const struct keydir_info *info,
-                       const struct anchor *anchor);
+/* The key of a point has this spread @metadata. */
+void query_subkeys_note(struct query *query, const struct keydir_info *info,
+                        const struct metadata *metadata);
 /* Opens its pasts. False: there is no room for them now. */
-bool query_spread_open(struct query *query);
+bool query_subkeys_open(struct query *query);
 /* The elements of one window, and one of them: as walk_window() and put_element() of query.c. */
-enum query_result query_spread_window(struct query *query, struct eval *eval, int64_t *budget,
-                                      enum err *err);
-enum err query_spread_put(struct query *query, struct eval *eval, const struct keydir_entry *entry,
-                          int64_t *budget);
-void query_spread_close(struct query_spread *spread);
+enum query_result query_subkeys_window(struct query *query, struct eval *eval, int64_t *budget,
+                                       enum err *err);
+enum err query_subkeys_put(struct query *query, struct eval *eval, const struct keydir_entry *entry,
+                           int64_t *budget);
+void query_subkeys_close(struct query_subkeys *subkeys);
 
 #endif

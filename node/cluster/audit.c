@@ -17,7 +17,7 @@
 #define SLICE_MAX 4000u       /* entries in one slice */
 #define SLICE_MIN 200u
 
-static APART void forget_answers(struct audit_round *round)
+static NOINLINE void forget_answers(struct audit_round *round)
 {
     for (uint32_t i = 0; i < round->count; i++) {
         round->answers[i].is_here = false;
@@ -45,7 +45,7 @@ void audit_void(struct audit *audit)
 
 /* ---- recount ------------------------------------------------------------------------------------------ */
 
-static APART void count_begin(struct shard *shard, bool is_urgent, uint64_t now_ms)
+static NOINLINE void count_begin(struct shard *shard, bool is_urgent, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     /* What somebody asks for is counted from now on, not from some time before. */
@@ -65,7 +65,7 @@ static uint64_t slice_of_keys(const struct shard *shard)
     return count < SLICE_MIN ? SLICE_MIN : count;
 }
 
-static APART void count_on(struct shard *shard, uint64_t now_ms)
+static NOINLINE void count_on(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     uint64_t hash = 0;
@@ -81,8 +81,8 @@ static APART void count_on(struct shard *shard, uint64_t now_ms)
 
 /* ---- what is asked of us ------------------------------------------------------------------------------- */
 
-static APART void tell(struct shard *shard, struct peer *peer, uint64_t round, uint64_t index,
-                       uint8_t recount)
+static NOINLINE void tell(struct shard *shard, struct peer *peer, uint64_t round, uint64_t index,
+                          uint8_t recount)
 {
     uint8_t body[TELL_SIZE] = {0};
     uint64_t hash = 0;
@@ -141,7 +141,7 @@ static void ask(struct shard *shard, uint64_t now_ms)
     round->pause_ms *= 2;
 }
 
-APART bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
+NOINLINE bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct audit_round *round = &audit->round;
@@ -167,7 +167,7 @@ APART bool audit_begin(struct shard *shard, bool is_full, uint64_t now_ms)
     return true;
 }
 
-static APART void answer_self(struct shard *shard)
+static NOINLINE void answer_self(struct shard *shard)
 {
     struct audit_round *round = &shard->integrity->audit.round;
     struct audit_answer *own = &round->answers[round->count - 1];
@@ -179,7 +179,7 @@ static APART void answer_self(struct shard *shard)
 }
 
 /* Asks again. When everybody answered and some do not know what they had, they are asked for what they have now. */
-static APART void ask_again(struct shard *shard, uint64_t now_ms)
+static NOINLINE void ask_again(struct shard *shard, uint64_t now_ms)
 {
     struct audit_round *round = &shard->integrity->audit.round;
     bool is_missing = false;
@@ -193,7 +193,7 @@ static APART void ask_again(struct shard *shard, uint64_t now_ms)
     ask(shard, now_ms);
 }
 
-static APART bool is_complete(const struct audit_round *round)
+static NOINLINE bool is_complete(const struct audit_round *round)
 {
     for (uint32_t i = 0; i < round->count; i++) {
         const struct audit_answer *one = &round->answers[i];
@@ -233,7 +233,7 @@ static void propose_check(struct shard *shard, uint64_t now_ms)
     if (err != OK) shard->integrity->audit.next_ms = now_ms; /* The next round says it again. */
 }
 
-static APART void judge(struct shard *shard, uint64_t now_ms)
+static NOINLINE void judge(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct audit_round *round = &audit->round;
@@ -293,7 +293,7 @@ static void advance_round(struct shard *shard, uint64_t now_ms)
 /* ---- what follows --------------------------------------------------------------------------------------- */
 
 /* A CHECK was applied: is what we had at that index what most nodes had? */
-static RARE void look_at_check(struct shard *shard, uint64_t now_ms)
+static COLD void look_at_check(struct shard *shard, uint64_t now_ms)
 {
     struct audit *audit = &shard->integrity->audit;
     struct damage_fault fault;
@@ -316,7 +316,7 @@ static RARE void look_at_check(struct shard *shard, uint64_t now_ms)
     loss_enter(shard, &fault, now_ms);
 }
 
-static RARE void look_at_count(struct shard *shard, uint64_t now_ms)
+static COLD void look_at_count(struct shard *shard, uint64_t now_ms)
 {
     struct damage_fault fault;
     shard->integrity->audit.differences_total++;

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/cluster/enrolment.h"
+#include "node/cluster/member_intent.h"
 #include "node/core_inner.h"
 #include "node/setup/listed.h"
 #include "raft/guard.h"
@@ -43,10 +43,10 @@ static struct identity_member member_of(const struct core *core, const struct gu
 {
     struct identity_member member = {.id = from->id};
     const struct roster_node *node = roster_find(&core->roster, from->id);
-    struct enrolment row;
+    struct member_intent row;
     if (node != NULL) {
         (void)snprintf(member.name, sizeof member.name, "%s", node->name);
-    } else if (enrolment_find(core, from->id, &row)) {
+    } else if (member_intent_find(core, from->id, &row)) {
         (void)snprintf(member.name, sizeof member.name, "%s", row.name);
     }
     (void)snprintf(member.address, sizeof member.address, "%s", from->address);
@@ -80,10 +80,10 @@ static const char *address_of(struct core *core, const struct identity_member *m
 static uint64_t directory_of(const struct core *core, uint64_t node_id)
 {
     const struct roster_node *node = roster_find(&core->roster, node_id);
-    struct enrolment row;
+    struct member_intent row;
     /* An earlier version of the program forgets in the file `peers` who is none of the first members. */
     if (node != NULL && node->directory_id != 0) return node->directory_id;
-    return enrolment_find(core, node_id, &row) ? row.directory_id : 0;
+    return member_intent_find(core, node_id, &row) ? row.directory_id : 0;
 }
 
 static void add_member(struct core *core, const struct guard_member *from)
@@ -252,7 +252,7 @@ static bool is_settled(const struct core *core)
            !loss_quarantined(&core->shard);
 }
 
-static RARE void follow_changes(struct core *core)
+static COLD void follow_changes(struct core *core)
 {
     struct replica *replica = core->shard.replica;
     if (core->peers.heard.index > 0) hear(core);

@@ -70,7 +70,7 @@ static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
 }
 
 /* The replica has ended with @err. */
-static RARE enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
+static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
 {
     struct loss *loss = &shard->integrity->loss;
     const bool is_unreadable = (err == ERR_CORRUPT || err == ERR_IO) &&
@@ -97,7 +97,7 @@ enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message)
 
 void integrity_turn(struct shard *shard, uint64_t now_ms)
 {
-    shard_say(shard, now_ms);
+    shard_log(shard, now_ms);
     loss_turn(shard, now_ms);
     audit_turn(shard, now_ms);
     if (repair_values_is_busy(&shard->integrity->values, shard->store))

@@ -101,7 +101,7 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
     return OK;
 }
 
-RARE void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
+COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint64_t now_ms)
 {
     if (loss_quarantined(shard)) return;
     if (peers_other_voters(shard->peers) == 0) {
@@ -148,7 +148,7 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
 
 /* ---- the end of a quarantine ------------------------------------------------------------------------- */
 
-static RARE void lift(struct shard *shard)
+static COLD void lift(struct shard *shard)
 {
     struct loss *loss = &shard->integrity->loss;
     loss->is_lifted = true;
@@ -160,7 +160,7 @@ static RARE void lift(struct shard *shard)
 }
 
 /* What was set aside is removed file by file, and the note about the loss last: a crash before repeats the end. */
-static RARE void tidy(struct shard *shard, uint64_t now_ms)
+static COLD void tidy(struct shard *shard, uint64_t now_ms)
 {
     struct quarantine *quarantine = &shard->integrity->loss.quarantine;
     const uint32_t at_once = 1;
@@ -234,7 +234,7 @@ static void ask_how_they_are(struct shard *shard, uint64_t now_ms)
 
 /* What a start would begin a quarantine for. While the node runs it still serves what it can, so it waits until that
  * costs the cluster nothing. */
-static RARE void give_up_lost(struct shard *shard, uint64_t now_ms)
+static COLD void give_up_lost(struct shard *shard, uint64_t now_ms)
 {
     struct loss *loss = &shard->integrity->loss;
     struct damage_fault fault = {0};
@@ -254,7 +254,7 @@ static RARE void give_up_lost(struct shard *shard, uint64_t now_ms)
 
 /* ---- what a leader does for others ------------------------------------------------------------------- */
 
-static RARE void propose_present(struct shard *shard, const struct peer *peer, uint64_t now_ms)
+static COLD void propose_present(struct shard *shard, const struct peer *peer, uint64_t now_ms)
 {
     struct buf record = {0};
     uint64_t index = 0;
@@ -289,7 +289,7 @@ static void advance_others(struct shard *shard, uint64_t now_ms)
 }
 
 /* Is there somebody to hand leadership to? @sound: who has nothing to repair. */
-static RARE bool has_heir(const struct shard *shard, bool sound)
+static COLD bool has_heir(const struct shard *shard, bool sound)
 {
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];

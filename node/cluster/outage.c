@@ -163,7 +163,8 @@ static void change(struct core *core, enum outage_state state)
     struct outage *outage = &core->outage;
     if (outage->is_told && state < outage->state) say_over(core);
     outage->ended_ms[outage->state] = core->now_ms;
-    if (core->now_ms - outage->ended_ms[state] >= CALM_MS) outage->paces[state] = (struct pace){0};
+    if (core->now_ms - outage->ended_ms[state] >= CALM_MS)
+        outage->paces[state] = (struct log_backoff){0};
     outage->state = state;
     outage->since_ms = core->now_ms;
     outage->is_told = false;
@@ -181,9 +182,9 @@ void outage_turn(struct core *core)
     if (state != outage->state) change(core, state);
     if (state == OUTAGE_NONE || core->now_ms < outage->since_ms + PATIENCE_MS) return;
     const bool is_leader = state == OUTAGE_LEADER;
-    if (!pace_due(&outage->paces[state], core->now_ms,
-                  is_leader ? LEADER_FIRST_MS : MEMBER_FIRST_MS,
-                  is_leader ? LEADER_LAST_MS : MEMBER_LAST_MS)) {
+    if (!log_backoff_due(&outage->paces[state], core->now_ms,
+                         is_leader ? LEADER_FIRST_MS : MEMBER_FIRST_MS,
+                         is_leader ? LEADER_LAST_MS : MEMBER_LAST_MS)) {
         return;
     }
     outage->is_told = true;

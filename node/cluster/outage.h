@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/cluster/pace.h"
+#include "node/cluster/log_backoff.h"
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 
@@ -31,7 +31,7 @@ struct outage {
     uint64_t followed_ms; /* the last look at which this node did not lead */
     bool is_told;
     /* Of each state: what comes back at once is the same trouble, and said no more often. */
-    struct pace paces[OUTAGE_LEADER + 1];
+    struct log_backoff paces[OUTAGE_LEADER + 1];
     uint64_t ended_ms[OUTAGE_LEADER + 1];
     struct outage_member members[PEERS_MAX]; /* as in peers */
 };

@@ -5,7 +5,7 @@
 #include "node/cluster/follow.h"
 #include "node/cluster/forward.h"
 #include "node/core_inner.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
@@ -91,7 +91,7 @@ void peering_prepare_greeting(struct core *core)
     struct peer_promise *promise = &core->peers.self_promise;
     *promise = (struct peer_promise){0};
     if (store == NULL) return;
-    const uint8_t level = level_logged(&core->shard);
+    const uint8_t level = cluster_version_logged(&core->shard);
     core->peers.level_needed = level >= WIRE_LEVEL_MEMBERS ? level : 0;
     promise->term = store_term(store);
     promise->vote = store_voted_for(store);

@@ -101,7 +101,8 @@ static bool take_client(struct session *proxy, struct reader *reader)
         memcpy(proxy->name, name.data, name.size);
     }
     proxy->origin_slow_us = slow_us;
-    if (slow_us < METER_ALL_US && proxy->work_ns == 0) proxy->work_ns = 1; /* So it is timed. */
+    if (slow_us < COMMANDSTATS_ALL_US && proxy->work_ns == 0)
+        proxy->work_ns = 1; /* So it is timed. */
     return true;
 }
 

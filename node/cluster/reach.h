@@ -1,7 +1,7 @@
 /* reach.h - who is connected to whom, as a leader knows it.
  *
  * Each node dials all others, and only it knows which of them it reaches. It tells the leader, in a frame REACH, when
- * that or the leader has changed: whoever gets a vote must be within reach of all who have one (gate.h).
+ * that or the leader has changed: whoever gets a vote must be within reach of all who have one (member_check.h).
  *
  *   REACH   0 u32 flags: 1, the sender leaves the cluster and has let its clients go   4 u32 count
  *           8 the u64 ids of the nodes to which the sender's own connection is up */

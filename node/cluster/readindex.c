@@ -93,7 +93,7 @@ static bool tell(struct core *core, struct peer *peer, uint64_t number, uint64_t
 }
 
 /* Everything that was acknowledged when the question came was applied here before. */
-static APART void answer(struct core *core)
+static NOINLINE void answer(struct core *core)
 {
     struct readindex *reads = &core->readindex;
     const bool is_valid = is_leading(core) && core->shard.term == reads->asks_term;
@@ -199,7 +199,7 @@ static bool is_stale(const struct core *core)
 }
 
 /* For the reads of this node. */
-static APART void advance(struct core *core)
+static NOINLINE void advance(struct core *core)
 {
     struct readindex *reads = &core->readindex;
     if (reads->is_flying && is_stale(core)) {

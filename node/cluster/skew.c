@@ -49,7 +49,8 @@ void skew_turn(struct core *core)
     }
     if (skew->since_ms == 0) skew->since_ms = core->now_ms;
     skew_describe(core, text, sizeof text);
-    if (text[0] == 0 || !pace_due(&skew->pace, core->now_ms, FIRST_MS, LAST_MS)) return;
+    if (text[0] == 0 || !log_backoff_due(&skew->log_backoff, core->now_ms, FIRST_MS, LAST_MS))
+        return;
     skew->is_told = true;
     logger_write(
         core, CONFIG_WARN, "clocks_apart",

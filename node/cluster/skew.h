@@ -7,7 +7,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/cluster/pace.h"
+#include "node/cluster/log_backoff.h"
 
 struct core;
 
@@ -17,7 +17,7 @@ struct skew {
     uint64_t since_ms; /* monotonic; 0: they agree, but for what the way between nodes takes */
     uint64_t look_ms;  /* the next look */
     bool is_told;
-    struct pace pace;
+    struct log_backoff log_backoff;
 };
 
 /* Once in each turn; cheap. It needs a turn each second, which outage.h sees to. */

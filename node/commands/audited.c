@@ -4,7 +4,7 @@
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/core_inner.h"
-#include "node/users/trail.h"
+#include "node/users/audit_log.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
@@ -114,7 +114,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const char *event = core->net->trail != NULL ? event_of(args, count) : NULL;
+    const char *event = core->net->audit_log != NULL ? event_of(args, count) : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
     if (event == NULL || slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {
@@ -126,9 +126,9 @@ void audited_note(struct core *core, const struct session *session, const struct
     if (count > ARGS_MAX) count = ARGS_MAX;
     struct slice *shown = mem_copy(args, count * sizeof *args);
     for (uint32_t at = 0; at < count; at++) {
-        if (audited_is_secret(args, at)) shown[at] = slice_text(TRAIL_HIDDEN);
+        if (audited_is_secret(args, at)) shown[at] = slice_text(AUDIT_LOG_HIDDEN);
     }
     if (slice_equal_fold(args[0], ACL_CHANGE)) shown[0] = slice_text("ACL");
-    trail_command(core, session, event, shown, count, outcome);
+    audit_log_command(core, session, event, shown, count, outcome);
     mem_free(shown);
 }

@@ -1,4 +1,4 @@
-/* audited.h - which commands go to the audit log (node/users/trail.h), and which of their arguments are secret. */
+/* audited.h - which commands go to the audit log (node/users/audit_log.h), and which of their arguments are secret. */
 #ifndef KV_COMMANDS_AUDITED_H
 #define KV_COMMANDS_AUDITED_H
 

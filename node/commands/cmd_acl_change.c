@@ -5,7 +5,7 @@
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "storage/base/mem.h"
 
 #define NAMES_MAX 1024u                    /* of one DELUSER */
@@ -212,7 +212,7 @@ void cmd_acl_save(struct eval *eval)
 /* A program that knows no users would serve everybody. */
 static bool is_understood(struct eval *eval)
 {
-    return level_has(eval->shard, WIRE_LEVEL_USERS) || eval_error(eval, ACL_TOO_OLD_TEXT);
+    return cluster_version_has(eval->shard, WIRE_LEVEL_USERS) || eval_error(eval, ACL_TOO_OLD_TEXT);
 }
 
 static void count_change(struct eval *eval)

@@ -11,7 +11,7 @@
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 #include "node/users/throttle.h"
-#include "node/users/trail.h"
+#include "node/users/audit_log.h"
 #include "storage/base/hash.h"
 
 #define PATIENCE_MS 3000u
@@ -58,7 +58,8 @@ static bool admit(const struct attempt *attempt, enum login_way way)
         core->more = true; /* Others may wait for their turn. */
     }
     login_set(core, session, attempt->user, way);
-    trail_login(core, session, attempt->name, way == LOGIN_NOPASS ? "nopass" : "password", "ok");
+    audit_log_login(core, session, attempt->name, way == LOGIN_NOPASS ? "nopass" : "password",
+                    "ok");
     if (!access_may_listen(session)) access_dismiss(core, session);
     return true;
 }
@@ -71,7 +72,7 @@ static bool reject(const struct attempt *attempt)
     if (attempt->user == NULL && users_are_behind(&core->users))
         return eval_error(eval, ACCESS_BEHIND_TEXT);
     access_note(core, eval->session, verdict, "toplevel", attempt->name);
-    trail_login(core, eval->session, attempt->name, "password", "WRONGPASS");
+    audit_log_login(core, eval->session, attempt->name, "password", "WRONGPASS");
     return eval_error(eval, "WRONGPASS invalid username-password pair or user is disabled.");
 }
 

@@ -103,7 +103,7 @@ void cmd_client_gone(struct core *core, struct session *session)
     txn_drop(core, session);
     push_drop(core, session);
     query_drop(session);
-    unread_drop(core, session);
+    output_limit_drop(core, session);
     login_close(core, session);
     session_destroy(session);
 }
@@ -188,7 +188,8 @@ static void put_buffers(const struct session *session, struct buf *out)
     const uint64_t unread = session_end(session) - session->sent + push_held_size(push);
     const uint64_t all = sizeof *session + session->in.capacity + session->out.capacity +
                          session->forwarded.capacity + parser->arg_capacity * sizeof *parser->args +
-                         session->outline.words.capacity + txn_size(session) + push_held_size(push);
+                         session->preparse.words.capacity + txn_size(session) +
+                         push_held_size(push);
     buf_printf(out,
                " qbuf=%" PRIu64 " qbuf-free=%" PRIu64 " argv-mem=%" PRIu64 " multi-mem=%" PRIu64
                " rbs=%" PRIu64 " rbp=%" PRIu64 " obl=%" PRIu64 " oll=%u omem=%" PRIu64

@@ -20,14 +20,14 @@ void cmd_node_id(const struct core *core, uint64_t node_id, char *text)
                    core->identity.cluster_id, node_id, 0u);
 }
 
-bool cmd_node_at(const struct core *core, uint32_t at, struct standpoint standpoint,
+bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node)
 {
     struct config_address address;
     const struct peer *peer = at > 0 ? &core->peers.list[at - 1] : NULL;
     const struct peer_identity *identity = peer != NULL ? &peer->identity : &core->peers.self;
     if (peer != NULL && !peer->is_known) return false;
-    if (!standpoint_find(core, standpoint, identity, &address)) return false;
+    if (!advertise_find(core, advertise, identity, &address)) return false;
     *node = (struct cmd_node){.identity = identity,
                               .port = address.port,
                               .is_up = peer == NULL || peer->is_connected,
@@ -44,7 +44,7 @@ static struct topology look(const struct eval *eval)
     struct topology topology = {0};
     for (uint32_t i = 0; i <= core->peers.count; i++) {
         struct cmd_node *node = &topology.nodes[topology.count];
-        if (!cmd_node_at(core, i, standpoint_of(eval->session, true), node)) continue;
+        if (!cmd_node_at(core, i, advertise_of(eval->session, true), node)) continue;
         if (node->leads) {
             const struct cmd_node leader = *node;
             *node = topology.nodes[0];

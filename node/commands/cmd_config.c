@@ -284,10 +284,10 @@ void cmd_config_take(struct core *core, const struct config *fresh)
                                       .compaction_rate = config->compaction_rate,
                                       .scrub_rate = config->scrub_rate};
     core->pubsub.events = config->notify_events;
-    meter_retime(&core->meter);
+    commandstats_retime(&core->commandstats);
     /* With their logins the leader learns what is slow for this node. */
     LIST_EACH(struct session, session, &core->sessions, all) session->login->is_told = false;
-    slowlog_cut(&core->meter.slowlog, config->slowlog_max);
+    slowlog_cut(&core->commandstats.slowlog, config->slowlog_max);
     /* A store or replica that is opened later takes what is in force then. */
     if (shard->store != NULL) store_set_rates(shard->store, &rates);
     if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
@@ -309,7 +309,7 @@ void cmd_config_resetstat(struct eval *eval)
     core->tracking.evicted_total = core->tracking.doubts_total = 0;
     errors_reset(&core->errors);
     stages_reset(&core->stages);
-    meter_reset(&core->meter);
+    commandstats_reset(&core->commandstats);
     memset(core->stalls->counts, 0, sizeof core->stalls->counts);
     eval_ok(eval);
 }

@@ -1,6 +1,6 @@
 /* cmd_dump_stream.c - DUMP and RESTORE of streams (node/types/rdb_stream.h). */
 #include "node/commands/cmd_dump.h"
-#include "node/types/groups.h"
+#include "node/types/stream_groups.h"
 #include "node/types/rdb_stream.h"
 
 /* ---- DUMP ----------------------------------------------------------------------------------------------- */
@@ -19,10 +19,10 @@ static void dump_pending(const struct rdb_stream_writer *writer, const struct gr
     struct eval *eval = group->stream->eval;
     struct pending pending;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = groups_walk_pending(groups_all_pending(group, consumer),
-                                                           UINT64_MAX, 0, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        stream_groups_all_pending(group, consumer), UINT64_MAX, 0, &count);
     rdb_stream_write_count(writer, count);
-    while (groups_next_pending(group, walk, &pending)) {
+    while (stream_groups_next_pending(group, walk, &pending)) {
         const struct rdb_stream_item item = {
             .kind = RDB_STREAM_PENDING,
             .id = pending.id,
@@ -44,9 +44,9 @@ static void dump_group(const struct rdb_stream_writer *writer, const struct grou
                                          .id = group->is.last,
                                          .count = (uint64_t)group->is.read_count});
     dump_pending(writer, group, 0);
-    struct collection_raw_walk *walk = groups_walk_consumers(group, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_consumers(group, &count);
     rdb_stream_write_count(writer, count);
-    while (groups_next_consumer(group, walk, &consumer)) {
+    while (stream_groups_next_consumer(group, walk, &consumer)) {
         write_item(eval, writer,
                    &(struct rdb_stream_item){
                        .kind = RDB_STREAM_CONSUMER,
@@ -59,27 +59,27 @@ static void dump_group(const struct rdb_stream_writer *writer, const struct grou
 
 void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
 {
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    const struct rdb_stream_item head = {.id = stream.anchor->last,
-                                         .count = stream.anchor->added_count,
-                                         .deleted = entries_deleted(&stream)};
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    const struct rdb_stream_item head = {.id = stream.metadata->last,
+                                         .count = stream.metadata->added_count,
+                                         .deleted = stream_entries_deleted(&stream)};
     struct rdb_stream_writer writer = {.to = *to, .pack = task_buf(eval)};
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     struct group group;
     uint64_t entry_count = 0;
     uint64_t group_count = 0;
-    struct collection_raw_walk *groups = groups_walk(&stream, &group_count);
-    struct collection_raw_walk *walk = entries_walk(&stream, (struct stream_id){0}, STREAM_ID_MAX,
-                                                    UINT64_MAX, 0, &entry_count);
+    struct collection_raw_walk *groups = stream_groups_walk(&stream, &group_count);
+    struct collection_raw_walk *walk = stream_entries_walk(
+        &stream, (struct stream_id){0}, STREAM_ID_MAX, UINT64_MAX, 0, &entry_count);
     rdb_stream_write_begin(&writer, entry_count, group_count > 0);
-    while (entries_next(walk, &entry)) {
+    while (stream_entries_next(walk, &entry)) {
         cmd_dump_check_size(eval, to->out->size + writer.pack->size + entry.value.size);
         if (!rdb_stream_write_entry(&writer, entry.id, entry.value))
             collection_raw_fail(stream.collection);
     }
-    rdb_stream_write_head(&writer, entry_count, entries_edge(&stream, 0), &head);
+    rdb_stream_write_head(&writer, entry_count, stream_entries_edge(&stream, 0), &head);
     rdb_stream_write_count(&writer, group_count);
-    while (groups_next(&stream, groups, &group)) dump_group(&writer, &group);
+    while (stream_groups_next(&stream, groups, &group)) dump_group(&writer, &group);
     rdb_stream_write_end(&writer);
 }
 
@@ -100,13 +100,14 @@ static int64_t log_time(const struct eval *eval, int64_t unix_ms)
 static void restore_group(struct restoring *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
-    if (groups_find(stream, item->bytes, &to->group)) task_fail(stream->eval, DUMP_BAD_FORMAT);
+    if (stream_groups_find(stream, item->bytes, &to->group))
+        task_fail(stream->eval, DUMP_BAD_FORMAT);
     to->group.is.last = item->id;
     /* Without entries it may be the beginning of one that kvctl imports in pieces. */
-    to->group.is.read_count = to->is_old && stream->anchor->count > 0
-                                  ? groups_place_of(stream, item->id)
+    to->group.is.read_count = to->is_old && stream->metadata->count > 0
+                                  ? stream_groups_place_of(stream, item->id)
                                   : (int64_t)item->count;
-    groups_add(&to->group);
+    stream_groups_add(&to->group);
 }
 
 static void restore_item(struct restoring *to, const struct rdb_stream_item *item)
@@ -118,22 +119,25 @@ static void restore_item(struct restoring *to, const struct rdb_stream_item *ite
         .is = {.delivered_ms = log_time(eval, item->time_ms), .delivery_count = item->count}};
     switch (item->kind) {
     case RDB_STREAM_ENTRY:
-        entries_append(stream, &(struct entries_entry){.id = item->id, .value = item->bytes});
+        stream_entries_append(stream,
+                              &(struct stream_entries_entry){.id = item->id, .value = item->bytes});
         break;
     case RDB_STREAM_HEAD:
-        stream->anchor->last = item->id;
-        stream->anchor->added_count = item->count;
-        if (!stream_id_is_zero(item->deleted)) entries_note_deleted(stream, item->deleted);
+        stream->metadata->last = item->id;
+        stream->metadata->added_count = item->count;
+        if (!stream_id_is_zero(item->deleted)) stream_entries_note_deleted(stream, item->deleted);
         break;
     case RDB_STREAM_GROUP: restore_group(to, item); break;
     case RDB_STREAM_CONSUMER:
-        if (groups_find_consumer(&to->group, item->bytes, &to->consumer))
+        if (stream_groups_find_consumer(&to->group, item->bytes, &to->consumer))
             task_fail(eval, DUMP_BAD_FORMAT);
         to->consumer.is.seen_ms = log_time(eval, item->time_ms);
         to->consumer.is.active_ms = stream_log_time(eval->now, item->active_ms);
-        groups_add_consumer(&to->consumer);
+        stream_groups_add_consumer(&to->consumer);
         break;
-    case RDB_STREAM_PENDING: groups_assign(&to->group, &pending, to->consumer.is.number); break;
+    case RDB_STREAM_PENDING:
+        stream_groups_assign(&to->group, &pending, to->consumer.is.number);
+        break;
     }
 }
 
@@ -144,8 +148,8 @@ void cmd_dump_restore_stream(struct eval *eval, struct rdb_reader *reader, uint6
     struct restoring to = {.is_old = rdb_stream_is_old(reader)};
     struct rdb_stream_item item;
     if (!has_passed) {
-        to.stream = entries_create(eval, eval->args[1], expiry_ms);
-        entries_change(&to.stream, EVENT_RESTORE);
+        to.stream = stream_entries_create(eval, eval->args[1], expiry_ms);
+        stream_entries_change(&to.stream, EVENT_RESTORE);
     }
     while (rdb_stream_read(&from, &item)) {
         task_work(eval, 1);

@@ -77,7 +77,7 @@ bool cmd_elements_value(struct eval *eval, struct collection *hash, struct slice
     return true;
 }
 
-void cmd_elements_remove(struct eval *eval, enum key_type type, enum anchor_event event)
+void cmd_elements_remove(struct eval *eval, enum key_type type, enum metadata_event event)
 {
     int64_t count = 0;
     struct collection *collection = collection_open(eval, eval->args[1], type);

@@ -11,7 +11,7 @@ void cmd_elements_scan(struct eval *eval, enum key_type type);
 /* HRANDFIELD, SRANDMEMBER, ZRANDMEMBER. */
 void cmd_elements_random(struct eval *eval, enum key_type type);
 /* HDEL, SREM, ZREM. */
-void cmd_elements_remove(struct eval *eval, enum key_type type, enum anchor_event event);
+void cmd_elements_remove(struct eval *eval, enum key_type type, enum metadata_event event);
 
 /* ---- their pieces --------------------------------------------------------------------------------------- */
 

@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/clients/standpoint.h"
+#include "node/clients/advertise.h"
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 
@@ -40,7 +40,7 @@ struct cmd_node {
 };
 /* Node @at of all, as a client sees it: 0 is this one. False: it has no listener for such clients, or has not
  * introduced itself yet. */
-bool cmd_node_at(const struct core *core, uint32_t at, struct standpoint standpoint,
+bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node);
 /* Once a turn: tells who listens to +switch-master when another node leads. */
 void cmd_sentinel_turn(struct core *core);

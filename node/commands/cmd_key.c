@@ -78,8 +78,8 @@ void cmd_type(struct eval *eval)
 struct target {
     uint8_t database;
     struct slice key;
-    bool replaces;                          /* a key that is there */
-    enum anchor_event from_event, to_event; /* Without the first the source stays. */
+    bool replaces;                            /* a key that is there */
+    enum metadata_event from_event, to_event; /* Without the first the source stays. */
 };
 
 enum transfer { TRANSFER_DONE, TRANSFER_NO_SOURCE, TRANSFER_TAKEN };

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/clients/contents.h"
-#include "node/clients/standpoint.h"
+#include "node/clients/advertise.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/status.h"
 #include "node/core_inner.h"
@@ -14,10 +14,10 @@
 
 /* ---- keys --------------------------------------------------------------------------------------------------- */
 
-static bool read_anchor(struct eval *eval, enum key_type type, struct slice value,
-                        struct anchor *anchor)
+static bool read_metadata(struct eval *eval, enum key_type type, struct slice value,
+                          struct metadata *metadata)
 {
-    return contents_decode(type, value, anchor) ||
+    return contents_decode(type, value, metadata) ||
            eval_error_broken(
                eval,
                "ERR the collection is damaged on this node: ask another one, and see kvctl check");
@@ -32,7 +32,7 @@ static struct contents contents_for(struct eval *eval, const struct item *item)
 }
 
 /* A task: a transaction cannot wait for slices. */
-static void get_spread(struct eval *eval)
+static void get_subkeys(struct eval *eval)
 {
     const struct item item = eval_find(eval, eval->args[1]);
     const struct contents to = contents_for(eval, &item);
@@ -55,15 +55,15 @@ static void get_collection(struct eval *eval, const struct item *item, struct sl
                            uint64_t revision)
 {
     const struct contents to = contents_for(eval, item);
-    struct anchor anchor;
-    if (!read_anchor(eval, to.type, value, &anchor)) return;
-    if ((anchor.flags & ANCHOR_SPREAD) == 0) {
+    struct metadata metadata;
+    if (!read_metadata(eval, to.type, value, &metadata)) return;
+    if ((metadata.flags & METADATA_SUBKEYS) == 0) {
         contents_put_head(&to, revision, eval_ttl(eval, item->expiry_ms));
-        contents_put_embedded(&to, &anchor);
+        contents_put_embedded(&to, &metadata);
     } else if (eval->whole == NULL && !session_is_proxy(eval->session)) {
         query_take_over(eval);
     } else {
-        task_run(eval, get_spread);
+        task_run(eval, get_subkeys);
     }
 }
 
@@ -123,9 +123,9 @@ static bool range_add(struct range *range, const struct keydir_entry *entry)
     if (!eval_entry_value(range->eval, entry, &value)) return eval_wants_more(range->eval);
     if (range->eval->waits) return true; /* It goes on only to ask for what else is missing. */
     if (info.type != KEY_STRING) {
-        struct anchor anchor;
-        if (!read_anchor(range->eval, info.type, value, &anchor)) return false;
-        contents_put_row(&range->out, &info, &anchor);
+        struct metadata metadata;
+        if (!read_metadata(range->eval, info.type, value, &metadata)) return false;
+        contents_put_row(&range->out, &info, &metadata);
         return true;
     }
     resp_put_array(&range->out, 3);
@@ -192,8 +192,9 @@ void cmd_kv_status(struct eval *eval)
     eval_field_int(eval, "disk_bytes", status.disk_size);
     eval_field(eval, "version", status.version);
     eval_field(eval, "health", status.health);
-    eval_field(eval, "client",
-               standpoint_client(eval->core, eval->session, &eval->core->peers.self, client));
+    eval_field(
+        eval, "client",
+        advertise_client_address(eval->core, eval->session, &eval->core->peers.self, client));
     eval_field(eval, "peer", status.peer);
     eval_field(eval, "cluster", status.cluster);
     eval_field_int(eval, "level", status.level);
@@ -206,7 +207,7 @@ void cmd_kv_status(struct eval *eval)
 
 void cmd_kv_overview(struct eval *eval)
 {
-    const enum tree_form form = eval->protocol == 3 ? TREE_RESP3 : TREE_RESP2;
+    const enum json_form form = eval->protocol == 3 ? JSON_AS_RESP3 : JSON_AS_RESP2;
     if (eval->count == 1) {
         overview_put(eval->core, eval->session, form, eval->out);
     } else if (eval->count == 2 && slice_equal_fold(eval->args[1], "history")) {
@@ -228,9 +229,9 @@ void cmd_kv_leader(struct eval *eval)
     }
     resp_put_array(eval->out, 2);
     resp_put_text(eval->out, peers_name(&core->peers, leader));
-    resp_put_text(eval->out,
-                  standpoint_client(core, eval->session,
-                                    peer != NULL ? &peer->identity : &core->peers.self, address));
+    resp_put_text(eval->out, advertise_client_address(
+                                 core, eval->session,
+                                 peer != NULL ? &peer->identity : &core->peers.self, address));
 }
 
 static void put_row(struct eval *eval, const struct peer_identity *identity, bool is_voter,
@@ -243,7 +244,8 @@ static void put_row(struct eval *eval, const struct peer_identity *identity, boo
     resp_put_text(eval->out, identity->name);
     resp_put_text(eval->out, id);
     resp_put_text(eval->out, identity->peer_address);
-    resp_put_text(eval->out, standpoint_client(eval->core, eval->session, identity, address));
+    resp_put_text(eval->out,
+                  advertise_client_address(eval->core, eval->session, identity, address));
     resp_put_text(eval->out, is_voter ? "voter" : "learner");
     resp_put_int(eval->out, is_connected ? 1 : 0);
 }

@@ -13,13 +13,13 @@
 
 void cmd_latency_commands(struct core *core, struct buf *out)
 {
-    const struct meter *meter = &core->meter;
+    const struct commandstats *commandstats = &core->commandstats;
     char room[48];
     const char *name = NULL;
-    for (uint32_t i = 0; (name = meter_name(meter, i, room)) != NULL; i++) {
-        const struct meter_row *row = &meter->rows[i];
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+        const struct commandstats_row *row = &commandstats->rows[i];
         if (row->calls + row->rejected == 0) continue;
-        const uint64_t ns = meter_sum_ns(row);
+        const uint64_t ns = commandstats_sum_ns(row);
         const uint64_t each = row->calls > 0 ? ns / row->calls / 10 : 0; /* hundredths of a µs */
         buf_printf(out,
                    "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64 ",usec_per_call=%" PRIu64
@@ -39,34 +39,35 @@ void cmd_latency_errors(struct core *core, struct buf *out)
     }
 }
 
-static uint64_t timed_count(const struct meter_row *row)
+static uint64_t timed_count(const struct commandstats_row *row)
 {
     uint64_t count = 0;
-    for (uint32_t i = 0; i < METER_BUCKETS; i++) count += meter_count_at(row, i);
+    for (uint32_t i = 0; i < COMMANDSTATS_BUCKETS; i++) count += commandstats_count_at(row, i);
     return count;
 }
 
 /* The duration that so many thousandths of the calls do not exceed. */
-static uint64_t percentile_ns(const struct meter_row *row, uint64_t count, uint64_t thousandths)
+static uint64_t percentile_ns(const struct commandstats_row *row, uint64_t count,
+                              uint64_t thousandths)
 {
     const uint64_t rank = (count * thousandths + 999) / 1000;
     uint64_t below = 0;
     uint32_t at = 0;
-    while (at < METER_BUCKETS - 1 && (below += meter_count_at(row, at)) < rank) at++;
-    return meter_bound_ns(at);
+    while (at < COMMANDSTATS_BUCKETS - 1 && (below += commandstats_count_at(row, at)) < rank) at++;
+    return commandstats_bound_ns(at);
 }
 
 void cmd_latency_percentiles(struct core *core, struct buf *out)
 {
-    const struct meter *meter = &core->meter;
+    const struct commandstats *commandstats = &core->commandstats;
     char room[48];
     const char *name = NULL;
-    for (uint32_t i = 0; (name = meter_name(meter, i, room)) != NULL; i++) {
-        const uint64_t count = timed_count(&meter->rows[i]);
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+        const uint64_t count = timed_count(&commandstats->rows[i]);
         if (count == 0) continue;
-        const uint64_t half = percentile_ns(&meter->rows[i], count, 500);
-        const uint64_t most = percentile_ns(&meter->rows[i], count, 990);
-        const uint64_t nearly_all = percentile_ns(&meter->rows[i], count, 999);
+        const uint64_t half = percentile_ns(&commandstats->rows[i], count, 500);
+        const uint64_t most = percentile_ns(&commandstats->rows[i], count, 990);
+        const uint64_t nearly_all = percentile_ns(&commandstats->rows[i], count, 999);
         buf_printf(out,
                    "latency_percentiles_usec_%s:p50=%" PRIu64 ".%03u,p99=%" PRIu64
                    ".%03u,p99.9=%" PRIu64 ".%03u\r\n",
@@ -92,16 +93,16 @@ static bool is_asked(const struct eval *eval, const char *name)
 }
 
 /* Counts of all that took at most 1, 2, 4 ... µs, where they grow: powers of two of 1024 ns, as in Redis. */
-static void put_histogram(struct eval *eval, const struct meter_row *row, uint64_t count)
+static void put_histogram(struct eval *eval, const struct commandstats_row *row, uint64_t count)
 {
     struct buf pairs = {0};
     uint64_t bound_ns = 1024;
     uint64_t below = 0;
     uint64_t told = 0;
     uint64_t steps = 0;
-    for (uint32_t i = 0; i < METER_BUCKETS; i++) {
-        below += meter_count_at(row, i);
-        if (meter_bound_ns(i) < bound_ns) continue;
+    for (uint32_t i = 0; i < COMMANDSTATS_BUCKETS; i++) {
+        below += commandstats_count_at(row, i);
+        if (commandstats_bound_ns(i) < bound_ns) continue;
         if (below > told) {
             resp_put_int(&pairs, (int64_t)(bound_ns / 1000));
             resp_put_int(&pairs, (int64_t)below);
@@ -120,18 +121,18 @@ static void put_histogram(struct eval *eval, const struct meter_row *row, uint64
 
 void cmd_latency_histogram(struct eval *eval)
 {
-    const struct meter *meter = &eval->core->meter;
+    const struct commandstats *commandstats = &eval->core->commandstats;
     struct buf *out = eval->out;
     struct buf rows = {0};
     char room[48];
     const char *name = NULL;
     uint64_t shown = 0;
     eval->out = &rows;
-    for (uint32_t i = 0; (name = meter_name(meter, i, room)) != NULL; i++) {
-        const uint64_t count = timed_count(&meter->rows[i]);
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+        const uint64_t count = timed_count(&commandstats->rows[i]);
         if (count == 0 || !is_asked(eval, name)) continue;
         resp_put_text(&rows, name);
-        put_histogram(eval, &meter->rows[i], count);
+        put_histogram(eval, &commandstats->rows[i], count);
         shown++;
     }
     eval->out = out;
@@ -145,23 +146,24 @@ void cmd_latency_histogram(struct eval *eval)
 static const struct spike_series *series_of(const struct eval *eval, struct slice name)
 {
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        if (slice_equal_fold(name, spikes_name(i))) return &eval->core->spikes.series[i];
+        if (slice_equal_fold(name, latency_monitor_name(i)))
+            return &eval->core->latency_monitor.series[i];
     }
     return NULL;
 }
 
 void cmd_latency_latest(struct eval *eval)
 {
-    const struct spikes *spikes = &eval->core->spikes;
+    const struct latency_monitor *latency_monitor = &eval->core->latency_monitor;
     uint32_t count = 0;
-    for (uint32_t i = 0; i < SPIKE_KINDS; i++) count += spikes->series[i].count > 0;
+    for (uint32_t i = 0; i < SPIKE_KINDS; i++) count += latency_monitor->series[i].count > 0;
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        const struct spike_series *series = &spikes->series[i];
+        const struct spike_series *series = &latency_monitor->series[i];
         if (series->count == 0) continue;
-        const struct spike *last = spikes_at(series, series->count - 1);
+        const struct spike *last = latency_monitor_at(series, series->count - 1);
         resp_put_array(eval->out, 4);
-        resp_put_text(eval->out, spikes_name(i));
+        resp_put_text(eval->out, latency_monitor_name(i));
         resp_put_int(eval->out, (int64_t)last->wall_s);
         resp_put_int(eval->out, (int64_t)last->ms);
         resp_put_int(eval->out, (int64_t)series->max_ms);
@@ -174,7 +176,7 @@ void cmd_latency_history(struct eval *eval)
     const uint32_t count = series == NULL ? 0 : series->count;
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i < count; i++) {
-        const struct spike *spike = spikes_at(series, i);
+        const struct spike *spike = latency_monitor_at(series, i);
         resp_put_array(eval->out, 2);
         resp_put_int(eval->out, (int64_t)spike->wall_s);
         resp_put_int(eval->out, (int64_t)spike->ms);
@@ -185,7 +187,7 @@ void cmd_latency_reset(struct eval *eval)
 {
     int64_t count = 0;
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        struct spike_series *series = &eval->core->spikes.series[i];
+        struct spike_series *series = &eval->core->latency_monitor.series[i];
         bool is_meant = eval->count == 2;
         for (uint32_t at = 2; at < eval->count; at++) {
             is_meant = is_meant || series_of(eval, eval->args[at]) == series;
@@ -216,12 +218,13 @@ static void put_columns(struct buf *text, const struct spike_series *series, uin
     uint64_t high = 1;
     bool has_more = true;
     for (uint32_t i = 0; i < shown; i++) {
-        const uint64_t ms = spikes_at(series, first + i)->ms;
+        const uint64_t ms = latency_monitor_at(series, first + i)->ms;
         if (ms > high) high = ms;
     }
     for (uint32_t row = GRAPH_ROWS; row > 0; row--) {
         for (uint32_t i = 0; i < shown; i++) {
-            const uint64_t height = spikes_at(series, first + i)->ms * 2 * GRAPH_ROWS / high;
+            const uint64_t height = latency_monitor_at(series, first + i)->ms * 2 * GRAPH_ROWS /
+                                    high;
             buf_u8(text, height >= 2 * row ? '#' : height + 1 == 2 * row || row == 1 ? '_' : ' ');
         }
         buf_text(text, "\n");
@@ -231,7 +234,7 @@ static void put_columns(struct buf *text, const struct spike_series *series, uin
         buf_text(text, "\n");
         for (uint32_t i = 0; i < shown; i++) {
             struct buf ago = {0};
-            const uint64_t then_s = spikes_at(series, first + i)->wall_s;
+            const uint64_t then_s = latency_monitor_at(series, first + i)->wall_s;
             put_ago(&ago, now_s > then_s ? now_s - then_s : 0);
             buf_u8(text, line < ago.size ? ago.data[line] : ' ');
             has_more = has_more || line + 1 < ago.size;
@@ -254,14 +257,14 @@ void cmd_latency_graph(struct eval *eval)
     uint64_t low = UINT64_MAX;
     uint64_t high = 0;
     for (uint32_t i = 0; i < series->count; i++) {
-        const uint64_t ms = spikes_at(series, i)->ms;
+        const uint64_t ms = latency_monitor_at(series, i)->ms;
         if (ms < low) low = ms;
         if (ms > high) high = ms;
     }
     buf_printf(&text,
                "%s - high %" PRIu64 " ms, low %" PRIu64 " ms (all time high %" PRIu64 " ms)\n",
-               spikes_name((enum spike_kind)(series - eval->core->spikes.series)), high, low,
-               series->max_ms);
+               latency_monitor_name((enum spike_kind)(series - eval->core->latency_monitor.series)),
+               high, low, series->max_ms);
     for (uint32_t i = 0; i < GRAPH_COLUMNS; i++) buf_u8(&text, '-');
     buf_text(&text, "\n");
     put_columns(&text, series, eval->core->wall_ms / 1000);
@@ -279,18 +282,19 @@ void cmd_latency_doctor(struct eval *eval)
                         "milliseconds or longer.\n");
     }
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        const struct spike_series *series = &core->spikes.series[i];
+        const struct spike_series *series = &core->latency_monitor.series[i];
         uint64_t sum_ms = 0;
-        for (uint32_t at = 0; at < series->count; at++) sum_ms += spikes_at(series, at)->ms;
+        for (uint32_t at = 0; at < series->count; at++)
+            sum_ms += latency_monitor_at(series, at)->ms;
         if (series->count == 0) continue;
-        const uint64_t then_s = spikes_at(series, series->count - 1)->wall_s;
+        const uint64_t then_s = latency_monitor_at(series, series->count - 1)->wall_s;
         const uint64_t now_s = core->wall_ms / 1000;
         buf_printf(&text,
                    "%s: %u times, %" PRIu64 " ms on average, %" PRIu64
                    " ms at most, the last time ",
-                   spikes_name(i), series->count, sum_ms / series->count, series->max_ms);
+                   latency_monitor_name(i), series->count, sum_ms / series->count, series->max_ms);
         put_ago(&text, now_s > then_s ? now_s - then_s : 0);
-        buf_printf(&text, " ago. %s\n", spikes_advice(i));
+        buf_printf(&text, " ago. %s\n", latency_monitor_advice(i));
     }
     if (text.size == 0) {
         buf_printf(

@@ -1,16 +1,17 @@
 /* cmd_member.c - members come and go: KV.MEMBER for who runs the cluster, KV.JOIN for a node that comes.
  *
- * A command asks the gate what would happen and writes the wish into the log; the steward fulfils it (steward.h). */
+ * A command asks the gate what would happen and writes the wish into the log; the steward fulfils it
+ * (member_reconcile.h). */
 #include <inttypes.h>
 #include <stdio.h>
 #include <time.h>
 
-#include "node/cluster/steward_view.h"
+#include "node/cluster/member_reconcile_view.h"
 #include "node/commands/status.h"
 #include "node/core_inner.h"
 #include "node/setup/admission.h"
 #include "node/shard/eval.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "raft/guard.h"
 
 #define DAY_SIZE 11u
@@ -18,7 +19,7 @@
 struct wish {
     struct eval *eval;
     struct core *core;
-    struct steward_view view;
+    struct member_reconcile_view view;
     struct guard_configuration next; /* the members if it were fulfilled */
     struct buf text;                 /* what people are told */
     bool is_dry;                     /* It is only asked for. */
@@ -72,10 +73,10 @@ static void begin(struct wish *wish, struct eval *eval)
 {
     struct core *core = eval->core;
     *wish = (struct wish){.eval = eval, .core = core};
-    steward_look(core, &wish->view);
+    member_reconcile_look(core, &wish->view);
     wish->next = wish->view.members;
     /* What all members understand now is logged with the first wish. */
-    wish->view.gate.level = peers_level(&core->peers, wish->view.gate.level, 0);
+    wish->view.member_check.level = peers_level(&core->peers, wish->view.member_check.level, 0);
 }
 
 static void end(struct wish *wish)
@@ -87,10 +88,10 @@ static void end(struct wish *wish)
 static void note_intent(struct wish *wish, uint64_t but)
 {
     for (uint32_t i = 0; i < wish->view.count; i++) {
-        const struct enrolment *row = &wish->view.rows[i];
-        if (row->state != ENROLMENT_LEAVING || row->id == but) continue;
+        const struct member_intent *row = &wish->view.rows[i];
+        if (row->state != MEMBER_INTENT_LEAVING || row->id == but) continue;
         (void)snprintf(wish->intent, sizeof wish->intent, "%s is being removed", row->name);
-        wish->view.gate.intent = wish->intent;
+        wish->view.member_check.intent = wish->intent;
     }
 }
 
@@ -100,22 +101,22 @@ static bool refuse(struct wish *wish, const char *code)
                        (const char *)wish->text.data);
 }
 
-static void put(struct wish *wish, const struct enrolment *row)
+static void put(struct wish *wish, const struct member_intent *row)
 {
     struct buf key = {0};
     struct buf value = {0};
-    enrolment_encode(wish->core, row, &key, &value);
+    member_intent_encode(wish->core, row, &key, &value);
     const struct item before = eval_find(wish->eval, buf_slice(&key));
     eval_put(wish->eval, buf_slice(&key), buf_slice(&value), 0, &before);
     buf_close(&key);
     buf_close(&value);
 }
 
-static void drop(struct wish *wish, const struct enrolment *row)
+static void drop(struct wish *wish, const struct member_intent *row)
 {
     struct buf key = {0};
     struct buf value = {0};
-    enrolment_encode(wish->core, row, &key, &value);
+    member_intent_encode(wish->core, row, &key, &value);
     const struct item before = eval_find(wish->eval, buf_slice(&key));
     if (before.exists) eval_delete(wish->eval, buf_slice(&key), &before);
     buf_close(&key);
@@ -123,17 +124,18 @@ static void drop(struct wish *wish, const struct enrolment *row)
 }
 
 /* The answer: a word for programs and a sentence for people. */
-static void reply(struct wish *wish, enum gate_answer answer)
+static void reply(struct wish *wish, enum member_check_answer answer)
 {
     resp_put_array(wish->eval->out, 2);
-    resp_put_text(wish->eval->out, gate_code(answer));
+    resp_put_text(wish->eval->out, member_check_code(answer));
     resp_put_bulk(wish->eval->out, buf_slice(&wish->text));
 }
 
 /* All members understand what now goes into the log. */
 static bool is_for_real(struct wish *wish)
 {
-    return !wish->is_dry && level_has_without(&wish->core->shard, WIRE_LEVEL_MEMBERS, wish->leaver);
+    return !wish->is_dry &&
+           cluster_version_has_without(&wish->core->shard, WIRE_LEVEL_MEMBERS, wish->leaver);
 }
 
 /* A wish that goes into the log is for members that all understand it. True: one may not, and that was replied. */
@@ -141,15 +143,15 @@ static bool is_too_early(struct wish *wish)
 {
     const char *name = "a member";
     if (wish->is_dry || is_for_real(wish)) return false;
-    for (uint32_t i = 0; i < wish->view.gate.count; i++) {
-        const struct gate_node *node = &wish->view.gate.nodes[i];
+    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
+        const struct member_check_node *node = &wish->view.member_check.nodes[i];
         if (node->level < WIRE_LEVEL_MEMBERS && node->id != wish->leaver) name = node->name;
     }
     wish->text.size = 0;
     buf_printf(&wish->text,
                "%s has not said yet whether it knows changes of members: start it, or upgrade it",
                name);
-    (void)refuse(wish, gate_code(GATE_TOO_OLD));
+    (void)refuse(wish, member_check_code(MEMBER_CHECK_TOO_OLD));
     return true;
 }
 
@@ -157,13 +159,13 @@ static bool is_too_early(struct wish *wish)
 
 /* The member of this name; NULL: there is none. Capitals make no difference, unless they are all that tells two members
  * apart. */
-static const struct gate_node *find_member(const struct wish *wish, struct slice name)
+static const struct member_check_node *find_member(const struct wish *wish, struct slice name)
 {
-    const struct gate_view *gate = &wish->view.gate;
-    const struct gate_node *found = NULL;
+    const struct member_check_view *member_check = &wish->view.member_check;
+    const struct member_check_node *found = NULL;
     uint32_t count = 0;
-    for (uint32_t i = 0; i < gate->count; i++) {
-        const struct gate_node *node = &gate->nodes[i];
+    for (uint32_t i = 0; i < member_check->count; i++) {
+        const struct member_check_node *node = &member_check->nodes[i];
         if (slice_equal(name, slice_text(node->name))) return node;
         if (!slice_equal_fold(name, node->name)) continue;
         found = node;
@@ -185,18 +187,18 @@ static const struct guard_member *find_address(const struct wish *wish, struct s
 
 static const char *name_of(const struct wish *wish, uint64_t id)
 {
-    for (uint32_t i = 0; i < wish->view.gate.count; i++) {
-        if (wish->view.gate.nodes[i].id == id) return wish->view.gate.nodes[i].name;
+    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
+        if (wish->view.member_check.nodes[i].id == id) return wish->view.member_check.nodes[i].name;
     }
     return "another member";
 }
 
 /* The newest row of this name that is none of a member. */
-static const struct enrolment *find_other(const struct wish *wish, struct slice name)
+static const struct member_intent *find_other(const struct wish *wish, struct slice name)
 {
-    const struct enrolment *found = NULL;
+    const struct member_intent *found = NULL;
     for (uint32_t i = 0; i < wish->view.count; i++) {
-        const struct enrolment *row = &wish->view.rows[i];
+        const struct member_intent *row = &wish->view.rows[i];
         if (guard_role(&wish->view.members, row->id) != GUARD_NO_MEMBER) continue;
         if (!slice_equal_fold(name, row->name)) continue;
         const bool is_better = found == NULL || row->state < found->state ||
@@ -207,16 +209,17 @@ static const struct enrolment *find_other(const struct wish *wish, struct slice 
 }
 
 /* Is to be a member, and is none yet. */
-static bool is_coming(const struct wish *wish, const struct enrolment *row)
+static bool is_coming(const struct wish *wish, const struct member_intent *row)
 {
-    return (row->state == ENROLMENT_EXPECTED || row->state == ENROLMENT_MEMBER) &&
+    return (row->state == MEMBER_INTENT_EXPECTED || row->state == MEMBER_INTENT_MEMBER) &&
            guard_role(&wish->view.members, row->id) == GUARD_NO_MEMBER;
 }
 
 /* What was agreed about a member; the first ones have no row yet. */
-static struct enrolment row_of(const struct wish *wish, const struct gate_node *node)
+static struct member_intent row_of(const struct wish *wish, const struct member_check_node *node)
 {
-    struct enrolment row = {.id = node->id, .state = ENROLMENT_MEMBER, .level = node->level};
+    struct member_intent row = {
+        .id = node->id, .state = MEMBER_INTENT_MEMBER, .level = node->level};
     for (uint32_t i = 0; i < wish->view.count; i++) {
         if (wish->view.rows[i].id == node->id) return wish->view.rows[i];
     }
@@ -231,18 +234,18 @@ static struct enrolment row_of(const struct wish *wish, const struct gate_node *
 }
 
 /* Its connection is open, but nothing has arrived on it for an election timeout, and for at least a second. */
-static bool is_hung(const struct wish *wish, const struct gate_node *node)
+static bool is_hung(const struct wish *wish, const struct member_check_node *node)
 {
     return node->is_connected && node->silent_ms != UINT64_MAX && node->silent_ms >= 1000 &&
-           node->silent_ms > wish->view.gate.election_ms;
+           node->silent_ms > wish->view.member_check.election_ms;
 }
 
 static bool refuse_unknown(struct wish *wish, struct slice name)
 {
-    const struct enrolment *row = find_other(wish, name);
-    if (row != NULL && row->state == ENROLMENT_GONE) {
+    const struct member_intent *row = find_other(wish, name);
+    if (row != NULL && row->state == MEMBER_INTENT_GONE) {
         buf_printf(&wish->text, "%s was removed already", row->name);
-    } else if (row != NULL && row->state == ENROLMENT_EXPECTED) {
+    } else if (row != NULL && row->state == MEMBER_INTENT_EXPECTED) {
         buf_printf(&wish->text,
                    "%s has not joined yet: `kvctl member add` once more changes where and as what "
                    "it is expected",
@@ -261,14 +264,14 @@ static uint64_t new_id(struct wish *wish)
 
 /* Who goes is remembered at the address that it has now. That is a part of the row's key, and stays what it was when a
  * member moves. */
-static void put_leaving(struct wish *wish, struct enrolment *row)
+static void put_leaving(struct wish *wish, struct member_intent *row)
 {
-    const struct guard_member *member = steward_member(&wish->view.members, row->id);
+    const struct guard_member *member = member_reconcile_member(&wish->view.members, row->id);
     if (strcmp(member->address, row->address) != 0) {
         drop(wish, row);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
-    row->state = ENROLMENT_LEAVING;
+    row->state = MEMBER_INTENT_LEAVING;
     put(wish, row);
 }
 
@@ -286,30 +289,32 @@ static const char *day_of(struct wish *wish, uint64_t ms)
 /* ---- KV.MEMBER ADD --------------------------------------------------------------------------------------- */
 
 /* The others have to do with @row as with a member already. What is only too early now passes by itself. */
-static bool is_lasting(enum gate_answer answer)
+static bool is_lasting(enum member_check_answer answer)
 {
     switch (answer) {
-    case GATE_TOO_OLD:
-    case GATE_FULL:
-    case GATE_ADDRESS_USED:
-    case GATE_NAME_USED:
-    case GATE_INVALID: return true;
+    case MEMBER_CHECK_TOO_OLD:
+    case MEMBER_CHECK_FULL:
+    case MEMBER_CHECK_ADDRESS_USED:
+    case MEMBER_CHECK_NAME_USED:
+    case MEMBER_CHECK_INVALID: return true;
     default: return false;
     }
 }
 
-static enum gate_answer ask_to_add(struct wish *wish, const struct enrolment *row,
-                                   const struct enrolment *before)
+static enum member_check_answer ask_to_add(struct wish *wish, const struct member_intent *row,
+                                           const struct member_intent *before)
 {
-    steward_introduce(&wish->view, row);
-    struct gate_node *node = &wish->view.gate.nodes[wish->view.gate.count - 1];
+    member_reconcile_introduce(&wish->view, row);
+    struct member_check_node *node =
+        &wish->view.member_check.nodes[wish->view.member_check.count - 1];
     node->level = WIRE_LEVEL_MEMBERS; /* It tells when it comes. */
-    if (before != NULL && before->state == ENROLMENT_GONE) {
+    if (before != NULL && before->state == MEMBER_INTENT_GONE) {
         node->removed = day_of(wish, before->removed_ms);
     }
     wish->next.members[wish->next.count++] = (struct guard_member){
         .id = row->id, .address = row->address, .role = GUARD_STANDBY};
-    return gate_ask(&wish->view.gate, &wish->view.members, &wish->next, &wish->text);
+    return member_check_ask(&wish->view.member_check, &wish->view.members, &wish->next,
+                            &wish->text);
 }
 
 /* There is a row for each of them. */
@@ -317,12 +322,12 @@ static bool has_room(struct wish *wish)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < wish->view.count; i++) {
-        count += wish->view.rows[i].state != ENROLMENT_GONE;
+        count += wish->view.rows[i].state != MEMBER_INTENT_GONE;
     }
-    if (count + ENROLMENT_GONE_MAX + 2 <= ENROLMENT_MAX) return true;
+    if (count + MEMBER_INTENT_GONE_MAX + 2 <= MEMBER_INTENT_MAX) return true;
     wish->text.size = 0;
     buf_text(&wish->text, "too many nodes are expected: remove one that does not come");
-    return refuse(wish, gate_code(GATE_FULL));
+    return refuse(wish, member_check_code(MEMBER_CHECK_FULL));
 }
 
 /* Who is let in at the address of another one never becomes a member. The gate sees that only then, and knows nobody
@@ -333,18 +338,18 @@ static bool is_address_used(struct wish *wish, const struct config_member *membe
     const struct guard_member *owner = find_address(wish, slice_text(member->address));
     const char *other = owner != NULL ? name_of(wish, owner->id) : member->name;
     for (uint32_t i = 0; i < wish->view.count && slice_equal_fold(name, other); i++) {
-        const struct enrolment *row = &wish->view.rows[i];
+        const struct member_intent *row = &wish->view.rows[i];
         if (is_coming(wish, row) && strcmp(row->address, member->address) == 0) other = row->name;
     }
     if (slice_equal_fold(name, other)) return false;
     wish->text.size = 0;
     buf_printf(&wish->text, "%s is the address of %s: name another one, or remove %s first",
                member->address, other, other);
-    (void)refuse(wish, gate_code(GATE_ADDRESS_USED));
+    (void)refuse(wish, member_check_code(MEMBER_CHECK_ADDRESS_USED));
     return true;
 }
 
-static void expect(struct wish *wish, const struct enrolment *row)
+static void expect(struct wish *wish, const struct member_intent *row)
 {
     if (wish->text.size > 0) buf_text(&wish->text, ". ");
     buf_printf(&wish->text,
@@ -356,12 +361,12 @@ static void expect(struct wish *wish, const struct enrolment *row)
 
 static void add(struct wish *wish, const struct config_member *member)
 {
-    const struct enrolment *before = find_other(wish, slice_text(member->name));
-    const bool is_expected = before != NULL && before->state == ENROLMENT_EXPECTED;
-    struct enrolment row = {.state = ENROLMENT_EXPECTED, .shall_vote = !wish->is_learner};
-    if (before != NULL && before->state == ENROLMENT_MEMBER) {
+    const struct member_intent *before = find_other(wish, slice_text(member->name));
+    const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
+    struct member_intent row = {.state = MEMBER_INTENT_EXPECTED, .shall_vote = !wish->is_learner};
+    if (before != NULL && before->state == MEMBER_INTENT_MEMBER) {
         buf_printf(&wish->text, "%s has come, and is about to be a member", before->name);
-        reply(wish, GATE_OPEN);
+        reply(wish, MEMBER_CHECK_OPEN);
         return;
     }
     if (!is_expected && !has_room(wish)) return;
@@ -369,19 +374,19 @@ static void add(struct wish *wish, const struct config_member *member)
     row.replaces = is_expected ? before->replaces : 0;
     (void)snprintf(row.name, sizeof row.name, "%s", member->name);
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-    const enum gate_answer answer = ask_to_add(wish, &row, before);
+    const enum member_check_answer answer = ask_to_add(wish, &row, before);
     if (is_lasting(answer)) {
-        (void)refuse(wish, gate_code(answer));
+        (void)refuse(wish, member_check_code(answer));
         return;
     }
     if (is_address_used(wish, member) || is_too_early(wish)) return;
-    if (answer != GATE_OPEN) wish->text.size = 0; /* It passes until the node comes. */
+    if (answer != MEMBER_CHECK_OPEN) wish->text.size = 0; /* It passes until the node comes. */
     /* Another address or spelling than it was said to have: both are in the key of its row. */
     const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
                                               strcmp(before->name, row.name) != 0);
     if (is_corrected && !wish->is_dry) drop(wish, before);
     expect(wish, &row);
-    reply(wish, GATE_OPEN);
+    reply(wish, MEMBER_CHECK_OPEN);
 }
 
 void cmd_member_add(struct eval *eval)
@@ -398,43 +403,45 @@ void cmd_member_add(struct eval *eval)
 /* ---- KV.MEMBER REMOVE ------------------------------------------------------------------------------------ */
 
 /* Nobody comes under @row any more. Who was let in already, and is no member yet, hears that it was removed. */
-static void call_off(struct wish *wish, const struct enrolment *row)
+static void call_off(struct wish *wish, const struct member_intent *row)
 {
-    struct enrolment leaving = *row;
-    leaving.state = ENROLMENT_LEAVING;
-    if (row->state == ENROLMENT_EXPECTED) drop(wish, row);
-    if (row->state == ENROLMENT_MEMBER) put(wish, &leaving);
+    struct member_intent leaving = *row;
+    leaving.state = MEMBER_INTENT_LEAVING;
+    if (row->state == MEMBER_INTENT_EXPECTED) drop(wish, row);
+    if (row->state == MEMBER_INTENT_MEMBER) put(wish, &leaving);
 }
 
 static void remove_expected(struct wish *wish, struct slice name)
 {
-    const struct enrolment *row = find_other(wish, name);
-    if (row == NULL || row->state == ENROLMENT_GONE) {
+    const struct member_intent *row = find_other(wish, name);
+    if (row == NULL || row->state == MEMBER_INTENT_GONE) {
         (void)refuse_unknown(wish, name);
         return;
     }
     if (is_too_early(wish)) return;
     if (!wish->is_dry) buf_printf(&wish->text, "%s is not expected any more", row->name);
     if (is_for_real(wish)) call_off(wish, row);
-    reply(wish, GATE_OPEN);
+    reply(wish, MEMBER_CHECK_OPEN);
 }
 
-static enum gate_answer ask_without(struct wish *wish, uint64_t id)
+static enum member_check_answer ask_without(struct wish *wish, uint64_t id)
 {
     const struct core *core = wish->core;
     wish->leaver = id;
-    wish->view.gate.level = peers_level(&core->peers, level_logged(&core->shard), id);
+    wish->view.member_check.level = peers_level(&core->peers, cluster_version_logged(&core->shard),
+                                                id);
     note_intent(wish, id);
-    steward_remove(&wish->next, steward_member(&wish->next, id));
-    return gate_ask(&wish->view.gate, &wish->view.members, &wish->next, &wish->text);
+    member_reconcile_remove(&wish->next, member_reconcile_member(&wish->next, id));
+    return member_check_ask(&wish->view.member_check, &wish->view.members, &wish->next,
+                            &wish->text);
 }
 
-static void remove_one(struct wish *wish, const struct gate_node *node)
+static void remove_one(struct wish *wish, const struct member_check_node *node)
 {
-    struct enrolment row = row_of(wish, node);
-    const enum gate_answer answer = ask_without(wish, node->id);
-    if (answer != GATE_OPEN && answer != GATE_HAND_OVER) {
-        (void)refuse(wish, gate_code(answer));
+    struct member_intent row = row_of(wish, node);
+    const enum member_check_answer answer = ask_without(wish, node->id);
+    if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_HAND_OVER) {
+        (void)refuse(wish, member_check_code(answer));
         return;
     }
     if (is_too_early(wish)) return;
@@ -446,7 +453,7 @@ void cmd_member_remove(struct eval *eval)
 {
     struct wish wish;
     begin(&wish, eval);
-    const struct gate_node *node = find_member(&wish, eval->args[2]);
+    const struct member_check_node *node = find_member(&wish, eval->args[2]);
     if (!read_options(&wish, 3, false)) {
         end(&wish);
         return;
@@ -462,7 +469,8 @@ void cmd_member_remove(struct eval *eval)
 /* ---- KV.MEMBER REPLACE ----------------------------------------------------------------------------------- */
 
 /* Who is replaced goes at once. Its vote is one that nobody gets any more, so there is nothing to lose by it. */
-static bool remove_dead(struct wish *wish, const struct gate_node *node, struct enrolment *gone)
+static bool remove_dead(struct wish *wish, const struct member_check_node *node,
+                        struct member_intent *gone)
 {
     if (is_hung(wish, node)) {
         buf_printf(&wish->text,
@@ -477,21 +485,21 @@ static bool remove_dead(struct wish *wish, const struct gate_node *node, struct 
                    node->name, node->name);
         return refuse(wish, "alive");
     }
-    const enum gate_answer answer = ask_without(wish, node->id);
-    if (answer != GATE_OPEN) return refuse(wish, gate_code(answer));
+    const enum member_check_answer answer = ask_without(wish, node->id);
+    if (answer != MEMBER_CHECK_OPEN) return refuse(wish, member_check_code(answer));
     *gone = row_of(wish, node);
     return true;
 }
 
 static void replace(struct wish *wish, struct slice name, struct slice address)
 {
-    struct enrolment gone = {0};
+    struct member_intent gone = {0};
     struct config_member member;
-    const struct gate_node *node = find_member(wish, name);
-    const struct enrolment *other = find_other(wish, name);
+    const struct member_check_node *node = find_member(wish, name);
+    const struct member_intent *other = find_other(wish, name);
     if (node != NULL) {
         if (!remove_dead(wish, node, &gone)) return;
-    } else if (other != NULL && other->state == ENROLMENT_GONE) {
+    } else if (other != NULL && other->state == MEMBER_INTENT_GONE) {
         gone = *other;
     } else if (other == NULL) {
         (void)refuse_unknown(wish, name);
@@ -501,15 +509,15 @@ static void replace(struct wish *wish, struct slice name, struct slice address)
     }
     if (is_too_early(wish) || !has_room(wish)) return;
     if (address.size == 0) {
-        const struct guard_member *old = steward_member(&wish->view.members, gone.id);
+        const struct guard_member *old = member_reconcile_member(&wish->view.members, gone.id);
         address = slice_text(old != NULL ? old->address : gone.address);
     }
     if (!read_member(wish->eval, slice_text(gone.name), address, &member)) return;
     if (is_address_used(wish, &member)) return;
-    struct enrolment row = {.id = new_id(wish),
-                            .state = ENROLMENT_EXPECTED,
-                            .shall_vote = gone.shall_vote,
-                            .replaces = gone.id};
+    struct member_intent row = {.id = new_id(wish),
+                                .state = MEMBER_INTENT_EXPECTED,
+                                .shall_vote = gone.shall_vote,
+                                .replaces = gone.id};
     (void)snprintf(row.name, sizeof row.name, "%s", member.name);
     (void)snprintf(row.address, sizeof row.address, "%s", member.address);
     const bool is_real = is_for_real(wish);
@@ -518,7 +526,7 @@ static void replace(struct wish *wish, struct slice name, struct slice address)
     if (is_real && other != NULL) call_off(wish, other);
     expect(wish, &row);
     if (!wish->is_dry) buf_text(&wish->text, ", with an empty data directory");
-    reply(wish, GATE_OPEN);
+    reply(wish, MEMBER_CHECK_OPEN);
 }
 
 void cmd_member_replace(struct eval *eval)
@@ -538,7 +546,7 @@ void cmd_member_promote(struct eval *eval)
 {
     struct wish wish;
     begin(&wish, eval);
-    const struct gate_node *node = find_member(&wish, eval->args[2]);
+    const struct member_check_node *node = find_member(&wish, eval->args[2]);
     if (!read_options(&wish, 3, false)) {
         end(&wish);
         return;
@@ -548,22 +556,23 @@ void cmd_member_promote(struct eval *eval)
         end(&wish);
         return;
     }
-    struct enrolment row = row_of(&wish, node);
-    if (row.state == ENROLMENT_LEAVING) {
+    struct member_intent row = row_of(&wish, node);
+    if (row.state == MEMBER_INTENT_LEAVING) {
         buf_printf(&wish.text, "%s is being removed", row.name);
-        (void)refuse(&wish, gate_code(GATE_BUSY));
+        (void)refuse(&wish, member_check_code(MEMBER_CHECK_BUSY));
         end(&wish);
         return;
     }
     row.shall_vote = true;
-    for (uint32_t i = 0; i < wish.view.gate.count; i++) {
-        if (wish.view.gate.nodes[i].id == row.id) wish.view.gate.nodes[i].shall_vote = true;
+    for (uint32_t i = 0; i < wish.view.member_check.count; i++) {
+        if (wish.view.member_check.nodes[i].id == row.id)
+            wish.view.member_check.nodes[i].shall_vote = true;
     }
-    steward_member(&wish.next, row.id)->role = GUARD_VOTER;
-    const enum gate_answer answer = gate_ask(&wish.view.gate, &wish.view.members, &wish.next,
-                                             &wish.text);
+    member_reconcile_member(&wish.next, row.id)->role = GUARD_VOTER;
+    const enum member_check_answer answer = member_check_ask(
+        &wish.view.member_check, &wish.view.members, &wish.next, &wish.text);
     if (is_lasting(answer)) {
-        (void)refuse(&wish, gate_code(answer));
+        (void)refuse(&wish, member_check_code(answer));
     } else if (!is_too_early(&wish)) {
         if (is_for_real(&wish)) put(&wish, &row);
         reply(&wish, answer);
@@ -576,18 +585,18 @@ void cmd_member_address(struct eval *eval)
     struct wish wish;
     struct config_member member;
     begin(&wish, eval);
-    const struct gate_node *node = find_member(&wish, eval->args[2]);
+    const struct member_check_node *node = find_member(&wish, eval->args[2]);
     if (node == NULL) {
         (void)refuse_unknown(&wish, eval->args[2]);
     } else if (read_options(&wish, 4, false) &&
                read_member(eval, slice_text(node->name), eval->args[3], &member)) {
-        steward_member(&wish.next, node->id)->address = member.address;
-        const enum gate_answer answer = gate_ask(&wish.view.gate, &wish.view.members, &wish.next,
-                                                 &wish.text);
-        if (answer != GATE_OPEN) {
-            (void)refuse(&wish, gate_code(answer));
+        member_reconcile_member(&wish.next, node->id)->address = member.address;
+        const enum member_check_answer answer = member_check_ask(
+            &wish.view.member_check, &wish.view.members, &wish.next, &wish.text);
+        if (answer != MEMBER_CHECK_OPEN) {
+            (void)refuse(&wish, member_check_code(answer));
         } else {
-            if (is_for_real(&wish)) steward_move(wish.core, node->id, member.address);
+            if (is_for_real(&wish)) member_reconcile_move(wish.core, node->id, member.address);
             reply(&wish, answer);
         }
     }
@@ -596,7 +605,7 @@ void cmd_member_address(struct eval *eval)
 
 /* ---- KV.MEMBER LIST -------------------------------------------------------------------------------------- */
 
-static void put_row(struct eval *eval, const struct enrolment *row, const char *client,
+static void put_row(struct eval *eval, const struct member_intent *row, const char *client,
                     const char *role, bool is_connected, const char *note)
 {
     char id[20];
@@ -612,12 +621,13 @@ static void put_row(struct eval *eval, const struct enrolment *row, const char *
 }
 
 /* The gate describes the newest configuration, which lacks a member whose removal is not committed yet. */
-static struct gate_node node_of(const struct wish *wish, const struct guard_member *member)
+static struct member_check_node node_of(const struct wish *wish, const struct guard_member *member)
 {
-    for (uint32_t i = 0; i < wish->view.gate.count; i++) {
-        if (wish->view.gate.nodes[i].id == member->id) return wish->view.gate.nodes[i];
+    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
+        if (wish->view.member_check.nodes[i].id == member->id)
+            return wish->view.member_check.nodes[i];
     }
-    return (struct gate_node){.id = member->id, .name = member->address};
+    return (struct member_check_node){.id = member->id, .name = member->address};
 }
 
 static void put_member(struct wish *wish, const struct guard_member *member)
@@ -625,11 +635,11 @@ static void put_member(struct wish *wish, const struct guard_member *member)
     struct core *core = wish->core;
     const struct peer *peer = peers_find(&core->peers, member->id);
     const bool is_self = member->id == core->identity.node_id;
-    const struct gate_node node = node_of(wish, member);
-    struct enrolment row = row_of(wish, &node);
-    const char *note = steward_why(core, row.id);
+    const struct member_check_node node = node_of(wish, member);
+    struct member_intent row = row_of(wish, &node);
+    const char *note = member_reconcile_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
-    if (row.state == ENROLMENT_LEAVING && note[0] == 0) note = "is being removed";
+    if (row.state == MEMBER_INTENT_LEAVING && note[0] == 0) note = "is being removed";
     char silence[128];
     if (note[0] == 0 && is_hung(wish, &node)) {
         (void)snprintf(silence, sizeof silence,
@@ -649,7 +659,7 @@ static void use_committed_members(struct wish *wish)
     struct replica_change newest;
     struct replica_change committed;
     struct guard_configuration members;
-    if (!wish->view.gate.is_changing) return;
+    if (!wish->view.member_check.is_changing) return;
     if (!replica_changes(wish->core->shard.replica, &newest, &committed)) return;
     if (guard_decode_configuration(committed.payload, &members) == OK) wish->view.members = members;
 }
@@ -666,8 +676,8 @@ void cmd_member_list(struct eval *eval)
         put_member(&wish, &wish.view.members.members[i]);
     }
     for (uint32_t i = 0; i < wish.view.count; i++) {
-        const struct enrolment *row = &wish.view.rows[i];
-        const char *note = steward_why(wish.core, row->id);
+        const struct member_intent *row = &wish.view.rows[i];
+        const char *note = member_reconcile_why(wish.core, row->id);
         if (!is_coming(&wish, row)) continue;
         if (note[0] == 0) note = "start it with --join";
         put_row(eval, row, "", "expected", false, note);
@@ -684,7 +694,7 @@ static void meet(struct roster *roster, const struct peer_identity *identity)
 }
 
 /* Whose cluster it is in, who it is there, and who the others are. */
-static void admit(struct wish *wish, const struct enrolment *row)
+static void admit(struct wish *wish, const struct member_intent *row)
 {
     const struct core *core = wish->core;
     const struct roster_change *change = roster_committed(&core->roster);
@@ -710,18 +720,18 @@ static void admit(struct wish *wish, const struct enrolment *row)
 
 /* It is asked again and again until somebody has let it in. */
 static void let_wait(struct wish *wish, struct slice name, struct slice address,
-                     const struct enrolment *row)
+                     const struct member_intent *row)
 {
     struct eval *eval = wish->eval;
-    const struct gate_node *node = find_member(wish, name);
+    const struct member_check_node *node = find_member(wish, name);
     const struct guard_member *neighbour = find_address(wish, address);
-    if (node != NULL || (row != NULL && row->state == ENROLMENT_MEMBER)) {
+    if (node != NULL || (row != NULL && row->state == MEMBER_INTENT_MEMBER)) {
         eval_errorf(eval,
                     "WAIT %.*s is a member with another data directory: if that is lost, run "
                     "`kvctl member replace %.*s`",
                     (int)name.size, (const char *)name.data, (int)name.size,
                     (const char *)name.data);
-    } else if (row != NULL && row->state == ENROLMENT_GONE) {
+    } else if (row != NULL && row->state == MEMBER_INTENT_GONE) {
         eval_errorf(eval,
                     "WAIT %s was removed on %s: run `kvctl member replace %s`, or give this node "
                     "another name",
@@ -751,26 +761,27 @@ void cmd_join(struct eval *eval)
         return;
     }
     begin(&wish, eval);
-    const struct enrolment *row = NULL;
+    const struct member_intent *row = NULL;
     for (uint32_t i = 0; i < wish.view.count; i++) {
-        const struct enrolment *one = &wish.view.rows[i];
-        const bool is_its_own = one->state == ENROLMENT_MEMBER && one->directory_id == directory_id;
+        const struct member_intent *one = &wish.view.rows[i];
+        const bool is_its_own = one->state == MEMBER_INTENT_MEMBER &&
+                                one->directory_id == directory_id;
         if (!slice_equal(name, slice_text(one->name))) continue;
-        if (is_its_own || one->state == ENROLMENT_EXPECTED) row = one;
+        if (is_its_own || one->state == MEMBER_INTENT_EXPECTED) row = one;
     }
     if (row == NULL) {
         let_wait(&wish, name, address, find_other(&wish, name));
-    } else if (row->state == ENROLMENT_EXPECTED && !is_for_real(&wish)) {
+    } else if (row->state == MEMBER_INTENT_EXPECTED && !is_for_real(&wish)) {
         /* A claim that is not in the log would be nobody's. */
         (void)eval_error(eval,
                          "WAIT a member has not said yet whether it knows changes of members");
     } else {
-        struct enrolment claimed = *row;
-        claimed.state = ENROLMENT_MEMBER;
+        struct member_intent claimed = *row;
+        claimed.state = MEMBER_INTENT_MEMBER;
         claimed.directory_id = directory_id;
         claimed.level = (uint8_t)level;
         /* Only one of two that have the same name. */
-        if (row->state == ENROLMENT_EXPECTED) put(&wish, &claimed);
+        if (row->state == MEMBER_INTENT_EXPECTED) put(&wish, &claimed);
         admit(&wish, &claimed);
     }
     end(&wish);

@@ -48,7 +48,7 @@ static bool is_due(const struct core *core, const struct head *head, bool is_ove
     if (head->is_shown) return false;
     if (!is_over) return head->lock != NULL || (head->blocked != NULL && head->blocked->is_asleep);
     if (head->blocked != NULL && blocking_is_cancelled(head->blocked)) return false;
-    return (core->meter.seen & METER_RAN) != 0;
+    return (core->commandstats.seen & COMMANDSTATS_RAN) != 0;
 }
 
 /* How the client spelled it does not travel: it is spelled as the first command of the transaction was. */

@@ -38,16 +38,16 @@ static bool has_integers_only(struct collection *set)
 /* Redis' names of its compact forms stand for embedded, the others for spread. */
 static void encoding_of_collection(struct eval *eval)
 {
-    static const char *const spread[KEY_TYPES] = {[KEY_LIST] = "quicklist",
-                                                  [KEY_SET] = "hashtable",
-                                                  [KEY_ZSET] = "skiplist",
-                                                  [KEY_HASH] = "hashtable",
-                                                  [KEY_STREAM] = "stream"};
+    static const char *const subkeys[KEY_TYPES] = {[KEY_LIST] = "quicklist",
+                                                   [KEY_SET] = "hashtable",
+                                                   [KEY_ZSET] = "skiplist",
+                                                   [KEY_HASH] = "hashtable",
+                                                   [KEY_STREAM] = "stream"};
     eval->hits = 0; /* Opening counts it again. */
     const enum key_type type = collection_type(eval, eval->args[2]);
     struct collection *collection = collection_open(eval, eval->args[2], type);
     if (!collection_is_embedded(collection)) {
-        resp_put_text(eval->out, spread[type]);
+        resp_put_text(eval->out, subkeys[type]);
     } else {
         resp_put_text(eval->out,
                       type == KEY_SET && has_integers_only(collection) ? "intset" : "listpack");
@@ -75,15 +75,15 @@ void cmd_object(struct eval *eval)
 }
 
 /* An estimate from the first elements. */
-static uint64_t memory_of_elements(struct eval *eval, const struct anchor *anchor)
+static uint64_t memory_of_elements(struct eval *eval, const struct metadata *metadata)
 {
     const struct keydir_entry *entries[SAMPLE_COUNT];
     uint64_t memory = 0;
-    const bool is_stream = (anchor->flags & ANCHOR_STREAM) != 0;
+    const bool is_stream = (metadata->flags & METADATA_STREAM) != 0;
     const uint8_t last = is_stream ? ELEMENT_OWNED : ELEMENT_DUE;
     for (uint8_t section = is_stream ? ELEMENT_ENTRY : ELEMENT_NAME; section <= last; section++) {
         const struct order_range range = order_range(eval->shard, space_of_elements(eval->database),
-                                                     &anchor->id, section,
+                                                     &metadata->id, section,
                                                      eval->is_local || eval->is_applied);
         const uint32_t count = order_count(&range) < SAMPLE_COUNT ? (uint32_t)order_count(&range)
                                                                   : SAMPLE_COUNT;
@@ -121,12 +121,12 @@ void cmd_memory_usage(struct eval *eval)
     }
     uint64_t elements = 0;
     if (item.type != KEY_STRING) {
-        struct anchor anchor;
+        struct metadata metadata;
         struct slice value;
         if (!eval_any_value(eval, &item, &value)) return;
         size = value.size;
-        if (anchor_decode(value, &anchor) && (anchor.flags & ANCHOR_SPREAD) != 0)
-            elements = memory_of_elements(eval, &anchor);
+        if (metadata_decode(value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0)
+            elements = memory_of_elements(eval, &metadata);
     } else if (!eval_value_size(eval, &item, &size)) {
         return;
     }

@@ -80,12 +80,12 @@ struct collection_walk *cmd_pop_walk(struct collection *collection, enum pop_end
     return collection_walk(collection, all - 1, count, WALK_REVERSE);
 }
 
-static enum anchor_event push_event(enum pop_end end)
+static enum metadata_event push_event(enum pop_end end)
 {
     return end == POP_FRONT ? EVENT_LPUSH : EVENT_RPUSH;
 }
 
-static enum anchor_event pop_event(const struct pop *pop)
+static enum metadata_event pop_event(const struct pop *pop)
 {
     if (pop->type == KEY_LIST) return pop->end == POP_FRONT ? EVENT_LPOP : EVENT_RPOP;
     return pop->end == POP_FRONT ? EVENT_ZPOPMIN : EVENT_ZPOPMAX;

@@ -11,11 +11,11 @@
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 
-static bool place_of_leader(const struct core *core, struct standpoint standpoint,
+static bool place_of_leader(const struct core *core, struct advertise advertise,
                             struct cmd_node *place)
 {
     for (uint32_t i = 0; i <= core->peers.count; i++) {
-        if (cmd_node_at(core, i, standpoint, place) && place->leads) return true;
+        if (cmd_node_at(core, i, advertise, place) && place->leads) return true;
     }
     return false;
 }
@@ -66,7 +66,7 @@ void cmd_sentinel_master(struct eval *eval)
 {
     struct core *core = eval->core;
     struct cmd_node leader;
-    if (!place_of_leader(core, standpoint_of(eval->session, false),
+    if (!place_of_leader(core, advertise_of(eval->session, false),
                          &leader)) { /* Asked for within a transaction, which cannot wait. */
         resp_put_map(eval->out, 0, eval->protocol);
         return;
@@ -89,7 +89,7 @@ void cmd_sentinel_masters(struct eval *eval)
 void cmd_sentinel_address(struct eval *eval)
 {
     struct cmd_node leader;
-    if (!place_of_leader(eval->core, standpoint_of(eval->session, false), &leader)) {
+    if (!place_of_leader(eval->core, advertise_of(eval->session, false), &leader)) {
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
@@ -102,18 +102,17 @@ void cmd_sentinel_replicas(struct eval *eval)
 {
     struct core *core = eval->core;
     struct cmd_node leader;
-    const struct standpoint standpoint = standpoint_of(eval->session, false);
+    const struct advertise advertise = advertise_of(eval->session, false);
     struct cmd_node place;
     uint32_t count = 0;
-    const bool has_leader = place_of_leader(core, standpoint_of(eval->session, false), &leader);
+    const bool has_leader = place_of_leader(core, advertise_of(eval->session, false), &leader);
     for (uint32_t i = 0; i <= core->peers.count && has_leader; i++) {
-        count += cmd_node_at(core, i, standpoint, &place) && place.identity != leader.identity;
+        count += cmd_node_at(core, i, advertise, &place) && place.identity != leader.identity;
     }
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i <= core->peers.count && has_leader; i++) {
         char name[ADDRESS_SIZE_MAX + 16];
-        if (!cmd_node_at(core, i, standpoint, &place) || place.identity == leader.identity)
-            continue;
+        if (!cmd_node_at(core, i, advertise, &place) || place.identity == leader.identity) continue;
         const bool is_v6 = strchr(place.host, ':') != NULL;
         (void)snprintf(name, sizeof name, is_v6 ? "[%s]:%u" : "%s:%u", place.host, place.port);
         resp_put_map(eval->out, PLACE_FIELDS + 6, eval->protocol);
@@ -131,14 +130,14 @@ void cmd_sentinel_replicas(struct eval *eval)
 void cmd_sentinel_sentinels(struct eval *eval)
 {
     struct core *core = eval->core;
-    const struct standpoint standpoint = standpoint_of(eval->session, false);
+    const struct advertise advertise = advertise_of(eval->session, false);
     struct cmd_node place;
     uint32_t count = 0;
     for (uint32_t i = 1; i <= core->peers.count; i++)
-        count += cmd_node_at(core, i, standpoint, &place);
+        count += cmd_node_at(core, i, advertise, &place);
     resp_put_array(eval->out, count);
     for (uint32_t i = 1; i <= core->peers.count; i++) {
-        if (!cmd_node_at(core, i, standpoint, &place)) continue;
+        if (!cmd_node_at(core, i, advertise, &place)) continue;
         resp_put_map(eval->out, PLACE_FIELDS, eval->protocol);
         put_place(eval, place.id, &place,
                   place.is_up ? "sentinel" : "s_down,sentinel,disconnected");
@@ -193,14 +192,14 @@ void cmd_sentinel(struct eval *eval)
 /* ---- +switch-master -------------------------------------------------------------------------------------- */
 
 /* To those who stand there. False: it cannot be told yet. */
-static bool tell_switch(struct core *core, struct standpoint standpoint)
+static bool tell_switch(struct core *core, struct advertise advertise)
 {
     struct cmd_node old = {.identity = NULL};
     struct cmd_node new;
     char text[NAME_SIZE_MAX + 2 * ADDRESS_SIZE_MAX + 32];
-    if (!place_of_leader(core, standpoint, &new)) return false;
+    if (!place_of_leader(core, advertise, &new)) return false;
     for (uint32_t i = 0; i <= core->peers.count; i++) {
-        const bool is_known = cmd_node_at(core, i, standpoint, &old);
+        const bool is_known = cmd_node_at(core, i, advertise, &old);
         if (is_known && old.identity->node_id == core->leader_told) break;
         old.identity = NULL;
     }
@@ -208,7 +207,7 @@ static bool tell_switch(struct core *core, struct standpoint standpoint)
     (void)snprintf(text, sizeof text, "%s %s %u %s %u", core->config->sentinel_master, old.host,
                    old.port, new.host, new.port);
     pubsub_tell_some(core, slice_text("+switch-master"), slice_text(text),
-                     pubsub_audience_of(standpoint.is_internal, standpoint.is_tls));
+                     pubsub_audience_of(advertise.is_internal, advertise.is_tls));
     return true;
 }
 
@@ -216,9 +215,9 @@ void cmd_sentinel_turn(struct core *core)
 {
     const uint64_t leader = replica_leader(core->shard.replica);
     if (leader == 0 || leader == core->leader_told || !leader_in_reach(core)) return;
-    bool is_told = tell_switch(core, (struct standpoint){.is_internal = false});
-    is_told |= tell_switch(core, (struct standpoint){.is_internal = true});
-    is_told |= tell_switch(core, (struct standpoint){.is_internal = false, .is_tls = true});
-    is_told |= tell_switch(core, (struct standpoint){.is_internal = true, .is_tls = true});
+    bool is_told = tell_switch(core, (struct advertise){.is_internal = false});
+    is_told |= tell_switch(core, (struct advertise){.is_internal = true});
+    is_told |= tell_switch(core, (struct advertise){.is_internal = false, .is_tls = true});
+    is_told |= tell_switch(core, (struct advertise){.is_internal = true, .is_tls = true});
     if (is_told) core->leader_told = leader;
 }

@@ -1,12 +1,12 @@
 /* cmd_server.c - INFO, TIME and ROLE: what describes this node to clients of Redis. */
-#include "node/clients/standpoint.h"
-#include "node/commands/figures.h"
+#include "node/clients/advertise.h"
+#include "node/commands/metrics.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 
 /* ---- INFO ------------------------------------------------------------------------------------------------- */
 
-static bool info_wanted(const struct eval *eval, const struct figures_section *section)
+static bool info_wanted(const struct eval *eval, const struct metrics_section *section)
 {
     if (eval->count == 1) return !section->is_extra;
     for (uint32_t i = 1; i < eval->count; i++) {
@@ -21,12 +21,12 @@ static bool info_wanted(const struct eval *eval, const struct figures_section *s
 void cmd_info(struct eval *eval)
 {
     struct buf out = {0};
-    struct figures figures = {.core = eval->core, .session = eval->session};
-    const struct figures_section *section = NULL;
-    for (uint32_t at = 0; (section = figures_section(at)) != NULL; at++) {
+    struct metrics metrics = {.core = eval->core, .session = eval->session};
+    const struct metrics_section *section = NULL;
+    for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
         if (!info_wanted(eval, section)) continue;
         if (out.size > 0) buf_text(&out, "\r\n");
-        figures_info(&figures, section, &out);
+        metrics_info(&metrics, section, &out);
     }
     eval_page(eval, &out);
 }
@@ -43,8 +43,7 @@ void cmd_time(struct eval *eval)
 static void put_member(struct eval *eval, const struct peer *peer, uint64_t offset)
 {
     struct config_address client = {0};
-    (void)standpoint_find(eval->core, standpoint_of(eval->session, false), &peer->identity,
-                          &client);
+    (void)advertise_find(eval->core, advertise_of(eval->session, false), &peer->identity, &client);
     resp_put_array(eval->out, 3);
     resp_put_text(eval->out, client.host);
     resp_put_decimal(eval->out, client.port);
@@ -59,8 +58,7 @@ void cmd_role(struct eval *eval)
     const uint64_t applied = store_applied_index(core->shard.store);
     if (replica_role(replica) != REPLICA_LEADER && leader != NULL) {
         struct config_address client = {0};
-        (void)standpoint_find(core, standpoint_of(eval->session, false), &leader->identity,
-                              &client);
+        (void)advertise_find(core, advertise_of(eval->session, false), &leader->identity, &client);
         resp_put_array(eval->out, 5);
         resp_put_text(eval->out, "slave");
         resp_put_text(eval->out, client.host);

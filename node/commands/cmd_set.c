@@ -73,7 +73,7 @@ static bool set_option(struct eval *eval, uint32_t at, struct set_options *optio
     return eval_syntax_error(eval);
 }
 
-static APART bool set_options(struct eval *eval, struct set_options *options)
+static NOINLINE bool set_options(struct eval *eval, struct set_options *options)
 {
     uint32_t used = 0;
     for (uint32_t at = 3; at < eval->count; at += used) {
@@ -92,12 +92,12 @@ static bool set_holds(const struct set_options *options, const struct item *item
     return item->exists && item->revision == options->revision;
 }
 
-static APART bool reply_old(struct eval *eval, struct item item)
+static NOINLINE bool reply_old(struct eval *eval, struct item item)
 {
     return cmd_reply_value(eval, &item);
 }
 
-FLAT void cmd_set(struct eval *eval)
+FLATTEN void cmd_set(struct eval *eval)
 {
     struct set_options options = {0};
     bool holds = true;

@@ -229,7 +229,7 @@ static void reply_combined(struct eval *eval, void (*combine)(struct combination
 }
 
 static void store_combined(struct eval *eval, void (*combine)(struct combination *all),
-                           enum anchor_event event)
+                           enum metadata_event event)
 {
     struct combination all = open_sets(eval, 2, eval->count - 2);
     all.target = collection_create(eval, eval->args[1], KEY_SET, 0);

@@ -45,7 +45,7 @@ static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool
 /* As many as the argument at @place says, if there is one. */
 static void put_entries(struct eval *eval, uint32_t place, bool is_named)
 {
-    const struct slowlog *slowlog = &eval->core->meter.slowlog;
+    const struct slowlog *slowlog = &eval->core->commandstats.slowlog;
     int64_t wanted = ENTRIES_USUAL;
     if (eval->count > place && (!slice_int64(eval->args[place], &wanted) || wanted < -1)) {
         eval_error(eval, "ERR count should be greater than or equal to -1");
@@ -83,11 +83,11 @@ void cmd_kv_slowlog(struct eval *eval)
 
 void cmd_slowlog_len(struct eval *eval)
 {
-    resp_put_int(eval->out, eval->core->meter.slowlog.count);
+    resp_put_int(eval->out, eval->core->commandstats.slowlog.count);
 }
 
 void cmd_slowlog_reset(struct eval *eval)
 {
-    slowlog_cut(&eval->core->meter.slowlog, 0);
+    slowlog_cut(&eval->core->commandstats.slowlog, 0);
     eval_ok(eval);
 }

@@ -67,7 +67,7 @@ void cmd_stream_put_id(struct eval *eval, struct stream_id id)
     resp_put_bulk(eval->out, stream_id_text(id, text));
 }
 
-void cmd_stream_put_entry(const struct entries *stream, const struct entries_entry *entry)
+void cmd_stream_put_entry(const struct entries *stream, const struct stream_entries_entry *entry)
 {
     struct eval *eval = stream->eval;
     struct slice rest = entry->value;
@@ -87,11 +87,11 @@ void cmd_stream_put_entry(const struct entries *stream, const struct entries_ent
 void cmd_stream_put_range(const struct entries *stream, struct stream_id low, struct stream_id high,
                           uint64_t limit, uint32_t flags)
 {
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = entries_walk(stream, low, high, limit, flags, &count);
+    struct collection_raw_walk *walk = stream_entries_walk(stream, low, high, limit, flags, &count);
     resp_put_array(stream->eval->out, count);
-    while (entries_next(walk, &entry)) cmd_stream_put_entry(stream, &entry);
+    while (stream_entries_next(walk, &entry)) cmd_stream_put_entry(stream, &entry);
 }
 
 void cmd_stream_recount(struct eval *eval, uint64_t begin, uint64_t count)
@@ -168,17 +168,17 @@ static void check_trim(struct eval *eval, struct trim *trim, bool is_needed)
 static uint64_t excess_of(const struct entries *stream, const struct trim *trim,
                           const struct stream_id *coming)
 {
-    const uint64_t all = stream->anchor->count + (coming != NULL);
+    const uint64_t all = stream->metadata->count + (coming != NULL);
     uint64_t excess = 0;
     if (trim->kind == TRIM_MAXLEN && all > trim->length) excess = all - trim->length;
     if (trim->kind == TRIM_MINID) {
-        excess = entries_count_before(stream, trim->id) +
+        excess = stream_entries_count_before(stream, trim->id) +
                  (coming != NULL && stream_id_compare(*coming, trim->id) < 0);
     }
     if (trim->limit > 0 && excess > trim->limit) excess = trim->limit;
     if (!trim->is_rough || excess == all) return excess;
     /* Blocks are counted from the first entry that was ever added. */
-    const uint64_t beyond = (stream->anchor->added_count - all + excess) %
+    const uint64_t beyond = (stream->metadata->added_count - all + excess) %
                             cmd_stream_block_count(stream->eval);
     return excess > beyond ? excess - beyond : 0;
 }
@@ -190,7 +190,7 @@ void cmd_xtrim(struct eval *eval)
         if (!read_trim(eval, &at, &trim)) task_fail(eval, SYNTAX_TEXT);
     }
     check_trim(eval, &trim, true);
-    const struct entries stream = entries_open(eval, eval->args[1]);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
     const uint64_t excess = excess_of(&stream, &trim, NULL);
     if (excess > 0) {
         collection_event(stream.collection, EVENT_XTRIM);
@@ -250,19 +250,19 @@ static struct slice value_of(struct eval *eval, uint32_t at)
     return buf_slice(&value);
 }
 
-static void add(const struct entries *stream, const struct entries_entry *entry,
+static void add(const struct entries *stream, const struct stream_entries_entry *entry,
                 const struct trim *trim)
 {
-    struct anchor *anchor = stream->anchor;
-    const uint64_t count = anchor->count;
-    anchor->last = entry->id;
-    anchor->added_count++;
+    struct metadata *metadata = stream->metadata;
+    const uint64_t count = metadata->count;
+    metadata->last = entry->id;
+    metadata->added_count++;
     const uint64_t excess = excess_of(stream, trim, &entry->id);
     collection_event(stream->collection, EVENT_XADD);
     if (excess > 0 && count > 0)
         collection_raw_trim(stream->collection, excess < count ? excess : count);
-    entries_change(stream, excess > 0 ? EVENT_XTRIM : EVENT_XADD);
-    if (excess <= count) entries_append(stream, entry);
+    stream_entries_change(stream, excess > 0 ? EVENT_XTRIM : EVENT_XADD);
+    if (excess <= count) stream_entries_append(stream, entry);
 }
 
 void cmd_xadd(struct eval *eval)
@@ -284,12 +284,12 @@ void cmd_xadd(struct eval *eval)
         task_fail(eval, "ERR wrong number of arguments for 'xadd' command");
     if (wish.kind == WISH_EXACT && stream_id_is_zero(wish.id))
         task_fail(eval, "ERR The ID specified in XADD must be greater than 0-0");
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    if (!makes && !entries_exist(&stream)) {
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (!makes && !stream_entries_exist(&stream)) {
         resp_put_null(eval->out, eval->protocol);
         return;
     }
-    struct entries_entry entry = {.id = new_id(eval, wish, stream.anchor->last)};
+    struct stream_entries_entry entry = {.id = new_id(eval, wish, stream.metadata->last)};
     entry.value = value_of(eval, at + 1);
     add(&stream, &entry, &trim);
     cmd_stream_put_id(eval, entry.id);
@@ -299,7 +299,7 @@ void cmd_xadd(struct eval *eval)
 
 void cmd_xlen(struct eval *eval)
 {
-    resp_put_int(eval->out, (int64_t)entries_open(eval, eval->args[1]).anchor->count);
+    resp_put_int(eval->out, (int64_t)stream_entries_open(eval, eval->args[1]).metadata->count);
 }
 
 static void range(struct eval *eval, uint32_t flags)
@@ -313,8 +313,8 @@ static void range(struct eval *eval, uint32_t flags)
             task_fail(eval, SYNTAX_TEXT);
         limit = cmd_stream_int(eval, at + 1, NULL);
     }
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    if (limit <= 0 && entries_exist(&stream)) {
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (limit <= 0 && stream_entries_exist(&stream)) {
         resp_put_null_array(eval->out, eval->protocol);
     } else {
         cmd_stream_put_range(&stream, low, high, (uint64_t)limit, flags);
@@ -333,21 +333,21 @@ void cmd_xrevrange(struct eval *eval)
 
 void cmd_xdel(struct eval *eval)
 {
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    const uint64_t before = stream.anchor->count;
-    if (entries_exist(&stream)) {
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    const uint64_t before = stream.metadata->count;
+    if (stream_entries_exist(&stream)) {
         const struct stream_id *ids = cmd_stream_ids(eval, 2);
-        const struct stream_id deleted = entries_deleted(&stream);
+        const struct stream_id deleted = stream_entries_deleted(&stream);
         struct stream_id highest = deleted;
         for (uint32_t i = 0; i < eval->count - 2; i++) {
-            if (!entries_get(&stream, ids[i], NULL)) continue;
-            entries_change(&stream, EVENT_XDEL);
-            entries_remove(&stream, ids[i]);
+            if (!stream_entries_get(&stream, ids[i], NULL)) continue;
+            stream_entries_change(&stream, EVENT_XDEL);
+            stream_entries_remove(&stream, ids[i]);
             if (stream_id_compare(ids[i], highest) > 0) highest = ids[i];
         }
-        if (stream_id_compare(highest, deleted) > 0) entries_note_deleted(&stream, highest);
+        if (stream_id_compare(highest, deleted) > 0) stream_entries_note_deleted(&stream, highest);
     }
-    resp_put_int(eval->out, (int64_t)(before - stream.anchor->count));
+    resp_put_int(eval->out, (int64_t)(before - stream.metadata->count));
 }
 
 #define BELOW_TEXT "ERR The ID specified in XSETID is smaller than "
@@ -368,19 +368,19 @@ void cmd_xsetid(struct eval *eval)
             task_fail(eval, SYNTAX_TEXT);
         }
     }
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    if (!entries_exist(&stream)) task_fail(eval, "ERR no such key");
-    if (stream_id_compare(last, entries_deleted(&stream)) < 0)
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (!stream_entries_exist(&stream)) task_fail(eval, "ERR no such key");
+    if (stream_id_compare(last, stream_entries_deleted(&stream)) < 0)
         task_fail(eval, BELOW_TEXT "current max_deleted_entry_id");
-    if (stream_id_compare(last, entries_edge(&stream, WALK_REVERSE)) < 0)
+    if (stream_id_compare(last, stream_entries_edge(&stream, WALK_REVERSE)) < 0)
         task_fail(eval, BELOW_TEXT "the target stream top item");
-    if (added_count < stream.anchor->count) {
+    if (added_count < stream.metadata->count) {
         task_fail(eval, "ERR The entries_added specified in XSETID is smaller than the target "
                         "stream length");
     }
-    entries_change(&stream, EVENT_XSETID);
-    stream.anchor->last = last;
-    if (added_count != UINT64_MAX) stream.anchor->added_count = added_count;
-    if (!stream_id_is_zero(deleted)) entries_note_deleted(&stream, deleted);
+    stream_entries_change(&stream, EVENT_XSETID);
+    stream.metadata->last = last;
+    if (added_count != UINT64_MAX) stream.metadata->added_count = added_count;
+    if (!stream_id_is_zero(deleted)) stream_entries_note_deleted(&stream, deleted);
     eval_ok(eval);
 }

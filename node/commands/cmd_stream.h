@@ -2,7 +2,7 @@
 #ifndef KV_COMMANDS_CMD_STREAM_H
 #define KV_COMMANDS_CMD_STREAM_H
 
-#include "node/types/groups.h"
+#include "node/types/stream_groups.h"
 
 /* A name within an error, as '%.*s' wants it. */
 #define STREAM_NAME(name) ((name).size < 256 ? (int)(name).size : 256), (const char *)(name).data
@@ -43,8 +43,8 @@ int64_t cmd_stream_idle(int64_t now_ms, int64_t then_ms);
 /* ---- replies -------------------------------------------------------------------------------------------- */
 
 void cmd_stream_put_id(struct eval *eval, struct stream_id id);
-void cmd_stream_put_entry(const struct entries *stream, const struct entries_entry *entry);
-/* An array of those that entries_walk() gives. */
+void cmd_stream_put_entry(const struct entries *stream, const struct stream_entries_entry *entry);
+/* An array of those that stream_entries_walk() gives. */
 void cmd_stream_put_range(const struct entries *stream, struct stream_id low, struct stream_id high,
                           uint64_t limit, uint32_t flags);
 /* The array or map that begins at @begin of the output has @count items, which is not more than it said. */

@@ -16,7 +16,7 @@ struct group cmd_stream_named_group(const struct entries *stream)
 {
     struct eval *eval = stream->eval;
     struct group group;
-    if (groups_find(stream, eval->args[3], &group)) return group;
+    if (stream_groups_find(stream, eval->args[3], &group)) return group;
     eval_errorf(eval, "NOGROUP No such consumer group '%.*s' for key name '%.*s'",
                 STREAM_NAME(eval->args[3]), STREAM_NAME(eval->args[2]));
     task_abort(eval);
@@ -32,9 +32,9 @@ void cmd_stream_add_consumer(struct consumer *consumer, int64_t now_ms)
 {
     const struct entries *stream = consumer->group->stream;
     cmd_stream_need_room(stream->eval);
-    entries_change(stream, EVENT_XGROUP_CREATECONSUMER);
+    stream_entries_change(stream, EVENT_XGROUP_CREATECONSUMER);
     consumer->is.seen_ms = now_ms;
-    groups_add_consumer(consumer);
+    stream_groups_add_consumer(consumer);
 }
 
 void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active)
@@ -42,7 +42,7 @@ void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active)
     if (consumer->is.seen_ms == now_ms && (!is_active || consumer->is.active_ms == now_ms)) return;
     consumer->is.seen_ms = now_ms;
     if (is_active) consumer->is.active_ms = now_ms;
-    groups_put_consumer(consumer);
+    stream_groups_put_consumer(consumer);
 }
 
 int64_t cmd_stream_idle(int64_t now_ms, int64_t then_ms)
@@ -74,8 +74,8 @@ static int64_t read_options(struct eval *eval, bool *makes)
 
 static struct entries open_stream(struct eval *eval, bool may_be_absent)
 {
-    const struct entries stream = entries_open(eval, eval->args[2]);
-    if (may_be_absent || entries_exist(&stream)) return stream;
+    const struct entries stream = stream_entries_open(eval, eval->args[2]);
+    if (may_be_absent || stream_entries_exist(&stream)) return stream;
     task_fail(eval, "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you "
                     "may want to use the MKSTREAM option to create an empty stream automatically.");
 }
@@ -88,13 +88,13 @@ void cmd_xgroup_create(struct eval *eval)
     cmd_stream_need_room(eval);
     const struct entries stream = open_stream(eval, makes);
     if (eval->count > 8) cmd_stream_misuse(eval, "XGROUP");
-    const struct stream_id last = cmd_stream_is(eval->args[4], '$') ? stream.anchor->last
+    const struct stream_id last = cmd_stream_is(eval->args[4], '$') ? stream.metadata->last
                                                                     : cmd_stream_id(eval, 4);
-    if (groups_find(&stream, eval->args[3], &group))
+    if (stream_groups_find(&stream, eval->args[3], &group))
         task_fail(eval, "BUSYGROUP Consumer Group name already exists");
-    entries_change(&stream, EVENT_XGROUP_CREATE);
+    stream_entries_change(&stream, EVENT_XGROUP_CREATE);
     group.is = (struct stream_group){.last = last, .read_count = read_count};
-    groups_add(&group);
+    stream_groups_add(&group);
     eval_ok(eval);
 }
 
@@ -104,11 +104,11 @@ void cmd_xgroup_setid(struct eval *eval)
     const struct entries stream = open_stream(eval, false);
     struct group group = cmd_stream_named_group(&stream);
     if (eval->count > 7) cmd_stream_misuse(eval, "XGROUP");
-    group.is.last = cmd_stream_is(eval->args[4], '$') ? stream.anchor->last
+    group.is.last = cmd_stream_is(eval->args[4], '$') ? stream.metadata->last
                                                       : cmd_stream_any_id(eval, 4, 0);
     group.is.read_count = read_count;
-    entries_change(&stream, EVENT_XGROUP_SETID);
-    groups_put(&group);
+    stream_entries_change(&stream, EVENT_XGROUP_SETID);
+    stream_groups_put(&group);
     eval_ok(eval);
 }
 
@@ -116,10 +116,10 @@ void cmd_xgroup_destroy(struct eval *eval)
 {
     struct group group;
     const struct entries stream = open_stream(eval, false);
-    const bool is_there = groups_find(&stream, eval->args[3], &group);
+    const bool is_there = stream_groups_find(&stream, eval->args[3], &group);
     if (is_there) {
-        entries_change(&stream, EVENT_XGROUP_DESTROY);
-        groups_remove(&group);
+        stream_entries_change(&stream, EVENT_XGROUP_DESTROY);
+        stream_groups_remove(&group);
     }
     resp_put_int(eval->out, is_there);
 }
@@ -129,7 +129,7 @@ void cmd_xgroup_createconsumer(struct eval *eval)
     struct consumer consumer;
     const struct entries stream = open_stream(eval, false);
     const struct group group = cmd_stream_named_group(&stream);
-    const bool is_new = !groups_find_consumer(&group, eval->args[4], &consumer);
+    const bool is_new = !stream_groups_find_consumer(&group, eval->args[4], &consumer);
     if (is_new) cmd_stream_add_consumer(&consumer, (int64_t)eval_now(eval).log_ms);
     resp_put_int(eval->out, is_new);
 }
@@ -140,9 +140,9 @@ void cmd_xgroup_delconsumer(struct eval *eval)
     const struct entries stream = open_stream(eval, false);
     const struct group group = cmd_stream_named_group(&stream);
     uint64_t count = 0;
-    if (groups_find_consumer(&group, eval->args[4], &consumer)) {
-        entries_change(&stream, EVENT_XGROUP_DELCONSUMER);
-        count = groups_remove_consumer(&consumer);
+    if (stream_groups_find_consumer(&group, eval->args[4], &consumer)) {
+        stream_entries_change(&stream, EVENT_XGROUP_DELCONSUMER);
+        count = stream_groups_remove_consumer(&consumer);
     }
     resp_put_int(eval->out, (int64_t)count);
 }

@@ -5,8 +5,8 @@
 
 static struct entries open_stream(struct eval *eval)
 {
-    const struct entries stream = entries_open(eval, eval->args[2]);
-    if (!entries_exist(&stream)) task_fail(eval, "ERR no such key");
+    const struct entries stream = stream_entries_open(eval, eval->args[2]);
+    if (!stream_entries_exist(&stream)) task_fail(eval, "ERR no such key");
     return stream;
 }
 
@@ -34,7 +34,7 @@ static void put_if_known(struct eval *eval, const char *name, bool is_known, int
 static void put_progress(struct eval *eval, const struct group *group)
 {
     int64_t lag = 0;
-    const bool has_lag = groups_lag(group, &lag);
+    const bool has_lag = stream_groups_lag(group, &lag);
     put_id_field(eval, "last-delivered-id", group->is.last);
     put_if_known(eval, "entries-read", group->is.read_count != STREAM_READ_UNKNOWN,
                  group->is.read_count);
@@ -46,12 +46,13 @@ void cmd_xinfo_groups(struct eval *eval)
     const struct entries stream = open_stream(eval);
     struct group group;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = groups_walk(&stream, &count);
+    struct collection_raw_walk *walk = stream_groups_walk(&stream, &count);
     resp_put_array(eval->out, count);
-    while (groups_next(&stream, walk, &group)) {
+    while (stream_groups_next(&stream, walk, &group)) {
         put_name(eval, 6, group.name);
-        eval_field_int(eval, "consumers", groups_count_consumers(&group));
-        eval_field_int(eval, "pending", groups_count_pending(groups_all_pending(&group, 0)));
+        eval_field_int(eval, "consumers", stream_groups_count_consumers(&group));
+        eval_field_int(eval, "pending",
+                       stream_groups_count_pending(stream_groups_all_pending(&group, 0)));
         put_progress(eval, &group);
     }
 }
@@ -63,13 +64,14 @@ void cmd_xinfo_consumers(struct eval *eval)
     const struct group group = cmd_stream_named_group(&stream);
     struct consumer consumer;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = groups_walk_consumers(&group, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_consumers(&group, &count);
     resp_put_array(eval->out, count);
-    while (groups_next_consumer(&group, walk, &consumer)) {
+    while (stream_groups_next_consumer(&group, walk, &consumer)) {
         const int64_t active_ms = consumer.is.active_ms;
         put_name(eval, 4, consumer.name);
-        eval_field_int(eval, "pending",
-                       groups_count_pending(groups_all_pending(&group, consumer.is.number)));
+        eval_field_int(
+            eval, "pending",
+            stream_groups_count_pending(stream_groups_all_pending(&group, consumer.is.number)));
         eval_field_int(eval, "idle", (uint64_t)cmd_stream_idle(now_ms, consumer.is.seen_ms));
         resp_put_text(eval->out, "inactive");
         resp_put_int(eval->out,
@@ -83,18 +85,18 @@ void cmd_xinfo_consumers(struct eval *eval)
 static void put_pending(struct eval *eval, const struct group *group, uint64_t consumer,
                         uint64_t limit)
 {
-    const struct groups_range range = groups_all_pending(group, consumer);
+    const struct stream_groups_range range = stream_groups_all_pending(group, consumer);
     struct pending pending;
     uint64_t count = 0;
-    eval_field_int(eval, "pel-count", groups_count_pending(range));
+    eval_field_int(eval, "pel-count", stream_groups_count_pending(range));
     resp_put_text(eval->out, "pending");
-    struct collection_raw_walk *walk = groups_walk_pending(range, limit, 0, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(range, limit, 0, &count);
     resp_put_array(eval->out, count);
-    while (groups_next_pending(group, walk, &pending)) {
+    while (stream_groups_next_pending(group, walk, &pending)) {
         resp_put_array(eval->out, consumer == 0 ? 4 : 3);
         cmd_stream_put_id(eval, pending.id);
         if (consumer == 0)
-            resp_put_bulk(eval->out, groups_consumer_name(group, pending.is.consumer));
+            resp_put_bulk(eval->out, stream_groups_consumer_name(group, pending.is.consumer));
         resp_put_int(eval->out, stream_unix_time(eval->now, pending.is.delivered_ms));
         resp_put_int(eval->out, (int64_t)pending.is.delivery_count);
     }
@@ -108,9 +110,9 @@ static void put_group(struct eval *eval, const struct group *group, uint64_t lim
     put_progress(eval, group);
     put_pending(eval, group, 0, limit);
     resp_put_text(eval->out, "consumers");
-    struct collection_raw_walk *walk = groups_walk_consumers(group, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_consumers(group, &count);
     resp_put_array(eval->out, count);
-    while (groups_next_consumer(group, walk, &consumer)) {
+    while (stream_groups_next_consumer(group, walk, &consumer)) {
         put_name(eval, 5, consumer.name);
         put_if_known(eval, "seen-time", true, stream_unix_time(eval->now, consumer.is.seen_ms));
         put_if_known(eval, "active-time", true, stream_unix_time(eval->now, consumer.is.active_ms));
@@ -126,18 +128,19 @@ static void put_full(const struct entries *stream, uint64_t limit)
     resp_put_text(eval->out, "entries");
     cmd_stream_put_range(stream, (struct stream_id){0}, STREAM_ID_MAX, limit, 0);
     resp_put_text(eval->out, "groups");
-    struct collection_raw_walk *walk = groups_walk(stream, &count);
+    struct collection_raw_walk *walk = stream_groups_walk(stream, &count);
     resp_put_array(eval->out, count);
-    while (groups_next(stream, walk, &group)) put_group(eval, &group, limit);
+    while (stream_groups_next(stream, walk, &group)) put_group(eval, &group, limit);
 }
 
 static void put_edge(const struct entries *stream, const char *name, uint32_t flags)
 {
     struct eval *eval = stream->eval;
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     resp_put_text(eval->out, name);
-    if (entries_next(entries_walk(stream, (struct stream_id){0}, STREAM_ID_MAX, 1, flags, NULL),
-                     &entry)) {
+    if (stream_entries_next(
+            stream_entries_walk(stream, (struct stream_id){0}, STREAM_ID_MAX, 1, flags, NULL),
+            &entry)) {
         cmd_stream_put_entry(stream, &entry);
     } else {
         resp_put_null(eval->out, eval->protocol);
@@ -158,23 +161,23 @@ static uint64_t read_limit(struct eval *eval)
 void cmd_xinfo_stream(struct eval *eval)
 {
     const struct entries stream = open_stream(eval);
-    const struct anchor *anchor = stream.anchor;
+    const struct metadata *metadata = stream.metadata;
     const uint64_t limit = eval->count > 3 ? read_limit(eval) : 0;
     const uint64_t block = cmd_stream_block_count(eval);
-    const uint64_t blocks = (anchor->count + block - 1) / block;
+    const uint64_t blocks = (metadata->count + block - 1) / block;
     resp_put_map(eval->out, limit > 0 ? 9 : 10, eval->protocol);
-    eval_field_int(eval, "length", anchor->count);
+    eval_field_int(eval, "length", metadata->count);
     eval_field_int(eval, "radix-tree-keys", blocks);
     eval_field_int(eval, "radix-tree-nodes", blocks + 1);
-    put_id_field(eval, "last-generated-id", anchor->last);
-    put_id_field(eval, "max-deleted-entry-id", entries_deleted(&stream));
-    eval_field_int(eval, "entries-added", anchor->added_count);
-    put_id_field(eval, "recorded-first-entry-id", entries_edge(&stream, 0));
+    put_id_field(eval, "last-generated-id", metadata->last);
+    put_id_field(eval, "max-deleted-entry-id", stream_entries_deleted(&stream));
+    eval_field_int(eval, "entries-added", metadata->added_count);
+    put_id_field(eval, "recorded-first-entry-id", stream_entries_edge(&stream, 0));
     if (limit > 0) {
         put_full(&stream, limit);
         return;
     }
-    eval_field_int(eval, "groups", groups_count(&stream));
+    eval_field_int(eval, "groups", stream_groups_count(&stream));
     put_edge(&stream, "first-entry", 0);
     put_edge(&stream, "last-entry", WALK_REVERSE);
 }

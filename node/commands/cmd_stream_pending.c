@@ -10,7 +10,7 @@ static struct group group_of(const struct entries *stream)
 {
     struct eval *eval = stream->eval;
     struct group group;
-    if (groups_find(stream, eval->args[2], &group)) return group;
+    if (stream_groups_find(stream, eval->args[2], &group)) return group;
     eval_errorf(eval, "NOGROUP No such key '%.*s' or consumer group '%.*s'",
                 STREAM_NAME(eval->args[1]), STREAM_NAME(eval->args[2]));
     task_abort(eval);
@@ -21,12 +21,12 @@ void cmd_xack(struct eval *eval)
     struct group group;
     struct pending pending;
     int64_t count = 0;
-    const struct entries stream = entries_open(eval, eval->args[1]);
-    if (groups_find(&stream, eval->args[2], &group)) {
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (stream_groups_find(&stream, eval->args[2], &group)) {
         const struct stream_id *ids = cmd_stream_ids(eval, 3);
         for (uint32_t i = 0; i < eval->count - 3; i++) {
-            if (!groups_find_pending(&group, ids[i], &pending)) continue;
-            groups_remove_pending(&group, &pending);
+            if (!stream_groups_find_pending(&group, ids[i], &pending)) continue;
+            stream_groups_remove_pending(&group, &pending);
             count++;
         }
     }
@@ -38,9 +38,9 @@ void cmd_xack(struct eval *eval)
 static void put_edge(struct eval *eval, const struct group *group, uint32_t flags)
 {
     struct pending pending;
-    struct collection_raw_walk *walk = groups_walk_pending(groups_all_pending(group, 0), 1, flags,
-                                                           NULL);
-    if (groups_next_pending(group, walk, &pending)) {
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        stream_groups_all_pending(group, 0), 1, flags, NULL);
+    if (stream_groups_next_pending(group, walk, &pending)) {
         cmd_stream_put_id(eval, pending.id);
     } else {
         resp_put_null(eval->out, eval->protocol);
@@ -49,9 +49,9 @@ static void put_edge(struct eval *eval, const struct group *group, uint32_t flag
 
 static void put_summary(struct eval *eval)
 {
-    const struct entries stream = entries_open(eval, eval->args[1]);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
     const struct group group = group_of(&stream);
-    const uint64_t all = groups_count_pending(groups_all_pending(&group, 0));
+    const uint64_t all = stream_groups_count_pending(stream_groups_all_pending(&group, 0));
     struct consumer consumer;
     uint64_t count = 0;
     resp_put_array(eval->out, 4);
@@ -62,11 +62,12 @@ static void put_summary(struct eval *eval)
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
-    struct collection_raw_walk *walk = groups_walk_consumers(&group, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_consumers(&group, &count);
     const uint64_t begin = eval->out->size;
     resp_put_array(eval->out, count);
-    for (count = 0; groups_next_consumer(&group, walk, &consumer);) {
-        const uint64_t own = groups_count_pending(groups_all_pending(&group, consumer.is.number));
+    for (count = 0; stream_groups_next_consumer(&group, walk, &consumer);) {
+        const uint64_t own = stream_groups_count_pending(
+            stream_groups_all_pending(&group, consumer.is.number));
         if (own == 0) continue;
         resp_put_array(eval->out, 2);
         resp_put_bulk(eval->out, consumer.name);
@@ -76,21 +77,22 @@ static void put_summary(struct eval *eval)
     cmd_stream_recount(eval, begin, count);
 }
 
-static void put_rows(struct eval *eval, struct groups_range range, uint64_t limit, int64_t idle_ms)
+static void put_rows(struct eval *eval, struct stream_groups_range range, uint64_t limit,
+                     int64_t idle_ms)
 {
     const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
     const uint64_t begin = eval->out->size;
     struct pending pending;
     uint64_t count = 0;
-    struct collection_raw_walk *walk = groups_walk_pending(range, idle_ms > 0 ? UINT64_MAX : limit,
-                                                           0, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(
+        range, idle_ms > 0 ? UINT64_MAX : limit, 0, &count);
     resp_put_array(eval->out, count < limit ? count : limit);
-    for (count = 0; count < limit && groups_next_pending(range.group, walk, &pending);) {
+    for (count = 0; count < limit && stream_groups_next_pending(range.group, walk, &pending);) {
         const int64_t own_ms = cmd_stream_idle(now_ms, pending.is.delivered_ms);
         if (own_ms < idle_ms) continue;
         resp_put_array(eval->out, 4);
         cmd_stream_put_id(eval, pending.id);
-        resp_put_bulk(eval->out, groups_consumer_name(range.group, pending.is.consumer));
+        resp_put_bulk(eval->out, stream_groups_consumer_name(range.group, pending.is.consumer));
         resp_put_int(eval->out, own_ms);
         resp_put_int(eval->out, (int64_t)pending.is.delivery_count);
         count++;
@@ -109,12 +111,13 @@ void cmd_xpending(struct eval *eval)
     const int64_t idle_ms = at == 5 ? cmd_stream_int(eval, 4, NULL) : 0;
     if (at + 3 > eval->count) task_fail(eval, SYNTAX_TEXT);
     const int64_t limit = cmd_stream_int(eval, at + 2, NULL);
-    struct groups_range range = {.low = cmd_stream_bound(eval, at, false)};
+    struct stream_groups_range range = {.low = cmd_stream_bound(eval, at, false)};
     range.high = cmd_stream_bound(eval, at + 1, true);
-    const struct entries stream = entries_open(eval, eval->args[1]);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
     const struct group group = group_of(&stream);
     struct consumer consumer = {0};
-    if (at + 3 < eval->count && !groups_find_consumer(&group, eval->args[at + 3], &consumer)) {
+    if (at + 3 < eval->count &&
+        !stream_groups_find_consumer(&group, eval->args[at + 3], &consumer)) {
         resp_put_array(eval->out, 0);
         return;
     }
@@ -148,7 +151,7 @@ static struct claim claim_of(struct eval *eval, const char *refusal)
 
 static void find_consumer(struct claim *claim)
 {
-    if (!groups_find_consumer(&claim->group, claim->eval->args[3], &claim->consumer))
+    if (!stream_groups_find_consumer(&claim->group, claim->eval->args[3], &claim->consumer))
         cmd_stream_add_consumer(&claim->consumer, claim->now_ms);
 }
 
@@ -164,7 +167,7 @@ static bool take(struct claim *claim, struct pending *pending)
     pending->is.delivery_count = claim->delivery_count >= 0
                                      ? (uint64_t)claim->delivery_count
                                      : pending->is.delivery_count + !claim->ids_only;
-    groups_assign(&claim->group, pending, claim->consumer.is.number);
+    stream_groups_assign(&claim->group, pending, claim->consumer.is.number);
     buf_append(claim->taken, &pending->id, sizeof pending->id);
     return true;
 }
@@ -172,12 +175,12 @@ static bool take(struct claim *claim, struct pending *pending)
 /* @ids is a buf of them. */
 static void put_ids(const struct entries *stream, const struct buf *ids, bool with_fields)
 {
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     resp_put_array(stream->eval->out, ids->size / sizeof entry.id);
     for (uint64_t at = 0; at < ids->size; at += sizeof entry.id) {
         memcpy(&entry.id, ids->data + at, sizeof entry.id);
         if (with_fields) {
-            CHECK(entries_get(stream, entry.id, &entry.value));
+            CHECK(stream_entries_get(stream, entry.id, &entry.value));
             cmd_stream_put_entry(stream, &entry);
         } else {
             task_work(stream->eval, 1);
@@ -234,7 +237,7 @@ static struct stream_id read_claim_options(struct claim *claim, uint32_t at)
 
 void cmd_xclaim(struct eval *eval)
 {
-    const struct entries stream = entries_open(eval, eval->args[1]);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
     const struct group group = group_of(&stream);
     struct claim claim = claim_of(eval, "ERR Invalid min-idle-time argument for XCLAIM");
     struct stream_id *ids = task_alloc(eval, (eval->count - 5) * sizeof *ids);
@@ -247,13 +250,13 @@ void cmd_xclaim(struct eval *eval)
     claim.group = group;
     if (stream_id_compare(last, group.is.last) > 0) {
         claim.group.is.last = last;
-        groups_put(&claim.group);
+        stream_groups_put(&claim.group);
     }
     find_consumer(&claim);
     for (uint32_t i = 0; i < count; i++) {
-        const bool is_pending = groups_find_pending(&group, ids[i], &pending);
-        if (!entries_get(&stream, ids[i], NULL)) {
-            if (is_pending) groups_remove_pending(&group, &pending);
+        const bool is_pending = stream_groups_find_pending(&group, ids[i], &pending);
+        if (!stream_entries_get(&stream, ids[i], NULL)) {
+            if (is_pending) stream_groups_remove_pending(&group, &pending);
         } else if (is_pending || claim.is_forced) {
             (void)take(&claim, &pending); /* The reply tells. */
         }
@@ -283,26 +286,26 @@ static uint64_t read_autoclaim_options(struct claim *claim)
 void cmd_xautoclaim(struct eval *eval)
 {
     struct claim claim = claim_of(eval, "ERR Invalid min-idle-time argument for XAUTOCLAIM");
-    struct groups_range range = groups_all_pending(&claim.group, 0);
+    struct stream_groups_range range = stream_groups_all_pending(&claim.group, 0);
     range.low = cmd_stream_bound(eval, 5, false);
     uint64_t left = read_autoclaim_options(&claim);
     uint64_t looks = left * AUTOCLAIM_LOOKS;
-    const struct entries stream = entries_open(eval, eval->args[1]);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
     struct buf *gone = task_buf(eval);
     struct pending pending;
     claim.group = group_of(&stream);
     find_consumer(&claim);
-    struct collection_raw_walk *walk = groups_walk_pending(range, looks + 1, 0, NULL);
-    bool has_more = groups_next_pending(&claim.group, walk, &pending);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(range, looks + 1, 0, NULL);
+    bool has_more = stream_groups_next_pending(&claim.group, walk, &pending);
     for (; has_more && looks > 0 && left > 0; looks--) {
-        if (entries_get(&stream, pending.id, NULL)) {
+        if (stream_entries_get(&stream, pending.id, NULL)) {
             left -= take(&claim, &pending);
         } else {
-            groups_remove_pending(&claim.group, &pending);
+            stream_groups_remove_pending(&claim.group, &pending);
             buf_append(gone, &pending.id, sizeof pending.id);
             left--;
         }
-        has_more = groups_next_pending(&claim.group, walk, &pending);
+        has_more = stream_groups_next_pending(&claim.group, walk, &pending);
     }
     resp_put_array(eval->out, 3);
     cmd_stream_put_id(eval, has_more ? pending.id : (struct stream_id){0});

@@ -99,8 +99,8 @@ static void open_source(const struct read *read, uint32_t i)
     struct eval *eval = read->eval;
     struct source *source = &read->sources[i];
     const uint32_t at = eval->count - read->key_count + i;
-    source->stream = entries_open(eval, read->keys[i]);
-    if (read->is_grouped && !groups_find(&source->stream, read->group, &source->group)) {
+    source->stream = stream_entries_open(eval, read->keys[i]);
+    if (read->is_grouped && !stream_groups_find(&source->stream, read->group, &source->group)) {
         eval_errorf(eval,
                     "NOGROUP No such key '%.*s' or consumer group '%.*s' in XREADGROUP with GROUP "
                     "option",
@@ -117,7 +117,7 @@ static void open_source(const struct read *read, uint32_t i)
         const struct slice marks = blocking_marks(eval);
         source->after = marks.size == (uint64_t)read->key_count * STREAM_ID_SIZE
                             ? stream_id_at(marks.data + (uint64_t)i * STREAM_ID_SIZE)
-                            : source->stream.anchor->last;
+                            : source->stream.metadata->last;
     } else if (cmd_stream_is(eval->args[at], '>')) {
         if (!read->is_grouped) {
             task_fail(eval, "ERR The > ID can be specified only when calling XREADGROUP using the "
@@ -143,24 +143,25 @@ static struct collection_raw_walk *walk_after(const struct read *read, uint32_t 
                                               struct stream_id id, uint64_t *count)
 {
     const uint64_t limit = stream_id_next(&id) ? read->limit : 0;
-    return entries_walk(&read->sources[i].stream, id, STREAM_ID_MAX, limit, 0, count);
+    return stream_entries_walk(&read->sources[i].stream, id, STREAM_ID_MAX, limit, 0, count);
 }
 
 static bool serve_plain(const struct read *read, uint32_t i)
 {
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     uint64_t count = 0;
     struct collection_raw_walk *walk = walk_after(read, i, read->sources[i].after, &count);
     if (count == 0) return false;
     put_head(read, i, count);
-    while (entries_next(walk, &entry)) cmd_stream_put_entry(&read->sources[i].stream, &entry);
+    while (stream_entries_next(walk, &entry))
+        cmd_stream_put_entry(&read->sources[i].stream, &entry);
     return true;
 }
 
 static struct consumer consumer_of(const struct read *read, const struct group *group)
 {
     struct consumer consumer;
-    if (!groups_find_consumer(group, read->consumer, &consumer))
+    if (!stream_groups_find_consumer(group, read->consumer, &consumer))
         cmd_stream_add_consumer(&consumer, read->now_ms);
     return consumer;
 }
@@ -177,7 +178,7 @@ static bool serve_new(const struct read *read, uint32_t i)
 {
     struct source *source = &read->sources[i];
     struct group *group = &source->group;
-    struct entries_entry entry;
+    struct stream_entries_entry entry;
     struct pending pending;
     uint64_t count = 0;
     struct collection_raw_walk *walk = walk_after(read, i, group->is.last, &count);
@@ -187,19 +188,19 @@ static bool serve_new(const struct read *read, uint32_t i)
         see_in_vain(read, &consumer);
         return false;
     }
-    const struct stream_id deleted = entries_deleted(&source->stream);
+    const struct stream_id deleted = stream_entries_deleted(&source->stream);
     put_head(read, i, count);
-    for (bool is_first = true; entries_next(walk, &entry); is_first = false) {
+    for (bool is_first = true; stream_entries_next(walk, &entry); is_first = false) {
         cmd_stream_put_entry(&source->stream, &entry);
-        groups_advance(group, entry.id, deleted, is_first);
+        stream_groups_advance(group, entry.id, deleted, is_first);
         if (read->acknowledges) continue;
-        (void)groups_find_pending(group, entry.id,
-                                  &pending); /* It is, if the group was set back. */
+        (void)stream_groups_find_pending(group, entry.id,
+                                         &pending); /* It is, if the group was set back. */
         pending.is.delivered_ms = read->now_ms;
         pending.is.delivery_count = 1;
-        groups_assign(group, &pending, consumer.is.number);
+        stream_groups_assign(group, &pending, consumer.is.number);
     }
-    groups_put(group);
+    stream_groups_put(group);
     cmd_stream_see(&consumer, read->now_ms, !read->acknowledges);
     return true;
 }
@@ -209,16 +210,17 @@ static bool serve_history(const struct read *read, uint32_t i)
     struct eval *eval = read->eval;
     const struct source *source = &read->sources[i];
     struct consumer consumer = consumer_of(read, &source->group);
-    struct groups_range range = groups_all_pending(&source->group, consumer.is.number);
+    struct stream_groups_range range = stream_groups_all_pending(&source->group,
+                                                                 consumer.is.number);
     struct pending pending;
     uint64_t count = 0;
     range.low = source->after;
     CHECK(stream_id_next(&range.low));
-    struct collection_raw_walk *walk = groups_walk_pending(range, read->limit, 0, &count);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(range, read->limit, 0, &count);
     put_head(read, i, count);
-    while (groups_next_pending(&source->group, walk, &pending)) {
-        struct entries_entry entry = {.id = pending.id};
-        if (!entries_get(&source->stream, entry.id, &entry.value)) {
+    while (stream_groups_next_pending(&source->group, walk, &pending)) {
+        struct stream_entries_entry entry = {.id = pending.id};
+        if (!stream_entries_get(&source->stream, entry.id, &entry.value)) {
             resp_put_array(eval->out, 2);
             cmd_stream_put_id(eval, entry.id);
             resp_put_null_array(eval->out, eval->protocol);
@@ -227,7 +229,7 @@ static bool serve_history(const struct read *read, uint32_t i)
         cmd_stream_put_entry(&source->stream, &entry);
         pending.is.delivered_ms = read->now_ms;
         pending.is.delivery_count++;
-        groups_assign(&source->group, &pending, consumer.is.number);
+        stream_groups_assign(&source->group, &pending, consumer.is.number);
     }
     if (count == 0) see_in_vain(read, &consumer);
     if (count > 0) cmd_stream_see(&consumer, read->now_ms, false);
@@ -239,7 +241,7 @@ static bool serve(const struct read *read, uint32_t i)
     struct source *source = &read->sources[i];
     if (!read->is_grouped) return serve_plain(read, i);
     /* A stream may be named twice. */
-    if (i > 0) CHECK(groups_find(&source->stream, read->group, &source->group));
+    if (i > 0) CHECK(stream_groups_find(&source->stream, read->group, &source->group));
     return stream_id_compare(source->after, STREAM_ID_MAX) == 0 ? serve_new(read, i)
                                                                 : serve_history(read, i);
 }

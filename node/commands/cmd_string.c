@@ -9,7 +9,7 @@
 
 #define DIGEST_SIZE 16u
 
-FLAT bool cmd_reply_value(struct eval *eval, struct item *item)
+FLATTEN bool cmd_reply_value(struct eval *eval, struct item *item)
 {
     struct slice value;
     if ((eval->command->flags & CMD_WRITE) != 0) eval_note_read(eval, item->exists);
@@ -35,7 +35,7 @@ static bool add_value(struct eval *eval, struct item *item)
     return true;
 }
 
-FLAT void cmd_get(struct eval *eval)
+FLATTEN void cmd_get(struct eval *eval)
 {
     struct item item = eval_find(eval, eval->args[1]);
     (void)cmd_reply_value(eval, &item);
@@ -213,8 +213,8 @@ bool cmd_condition_valid(struct eval *eval, const struct cmd_condition *conditio
     return is_hex;
 }
 
-APART bool cmd_condition_check(struct eval *eval, struct item *item,
-                               const struct cmd_condition *condition, bool *holds)
+NOINLINE bool cmd_condition_check(struct eval *eval, struct item *item,
+                                  const struct cmd_condition *condition, bool *holds)
 {
     char text[DIGEST_SIZE + 1];
     struct slice value;

@@ -15,7 +15,7 @@ double cmd_zset_number(struct eval *eval, uint32_t at, const char *error)
 }
 
 struct collection *cmd_zset_destination(struct eval *eval, struct slice key,
-                                        enum anchor_event event)
+                                        enum metadata_event event)
 {
     struct collection *zset = collection_create(eval, key, KEY_ZSET, 0);
     collection_event(zset, event);

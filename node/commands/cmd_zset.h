@@ -23,7 +23,7 @@ void cmd_zset_add(struct eval *eval, uint32_t flags, const struct zset_member *m
 
 /* An empty sorted set that replaces @key, for a command that stores its result. */
 struct collection *cmd_zset_destination(struct eval *eval, struct slice key,
-                                        enum anchor_event event);
+                                        enum metadata_event event);
 void cmd_zset_put(struct collection *zset, struct slice name, double score);
 
 /* A reply of @count members, and each of them. */

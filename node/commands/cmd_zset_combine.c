@@ -262,7 +262,7 @@ static void reply_combined(struct eval *eval, enum operation operation)
     }
 }
 
-static void store_combined(struct eval *eval, enum operation operation, enum anchor_event event)
+static void store_combined(struct eval *eval, enum operation operation, enum metadata_event event)
 {
     struct combination all = read_combination(eval, operation, TO_KEY);
     all.destination = cmd_zset_destination(eval, eval->args[1], event);

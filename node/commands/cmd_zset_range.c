@@ -159,7 +159,7 @@ void cmd_zlexcount(struct eval *eval)
     count_range(eval, ZRANGE_BY_NAME);
 }
 
-static void remove_range(struct eval *eval, enum zrange_by by, enum anchor_event event)
+static void remove_range(struct eval *eval, enum zrange_by by, enum metadata_event event)
 {
     const struct zrange range = zrange_parse(eval, by, eval->args[2], eval->args[3]);
     struct collection *zset = collection_open(eval, eval->args[1], KEY_ZSET);

@@ -55,7 +55,7 @@ static int compare_fold(struct slice name, const char *text)
     return text[name.size] == 0 ? 0 : -1;
 }
 
-APART const struct command *command_find(struct slice name)
+NOINLINE const struct command *command_find(struct slice name)
 {
     uint32_t low = 0;
     uint32_t high = command_count();

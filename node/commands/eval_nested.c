@@ -80,7 +80,8 @@ bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin)
 {
     if (!part->waits) {
         const bool has_failed = part->out->size > begin && part->out->data[begin] == '-';
-        meter_part(&eval->core->meter, part->command, part->args, part->count, has_failed);
+        commandstats_part(&eval->core->commandstats, part->command, part->args, part->count,
+                          has_failed);
     }
     eval->hits += part->hits;
     eval->misses += part->misses;

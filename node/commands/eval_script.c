@@ -12,7 +12,7 @@
 #include "node/core_inner.h"
 #include "node/insight/doctor.h"
 #include "node/insight/stalls.h"
-#include "node/shard/scratch.h"
+#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 
 #define AT_ONCE_UNITS (2 * TASK_SLICE_UNITS)
@@ -75,7 +75,7 @@ static void note_error(struct eval *eval, const struct eval_script_run *run, uin
     const struct buf *out = eval->out;
     if (out->size == begin || out->data[begin] != '-') return;
     if (run->reply.size > 0 && run->reply.data[0] == '-') {
-        if (eval->whole == NULL) eval->core->meter.seen |= METER_FAILED;
+        if (eval->whole == NULL) eval->core->commandstats.seen |= COMMANDSTATS_FAILED;
         return;
     }
     const uint64_t size = out->size - begin - 1;
@@ -99,7 +99,7 @@ static void refuse(struct eval *eval, const struct eval_script_run *run, enum sc
     } else if (end == SCRIPT_TOO_LONG) {
         eval_error(eval, "TOOBIG the reply of the script would be longer than output-limit: "
                          "nothing was changed");
-    } else if (run->scratch == NULL && eval->shard->work_left < 0) {
+    } else if (run->write_set == NULL && eval->shard->work_left < 0) {
         eval_error(eval, "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may run for about "
                          "100 ms: nothing was changed");
     } else {
@@ -292,27 +292,27 @@ struct long_run {
     struct eval_script_run run;
     struct eval whole;
     struct eval_mark root;
-    struct scratch scratch;
+    struct write_set write_set;
     struct script_machine *machine;
 };
 
 static void close_long(void *context)
 {
     struct long_run *own = context;
-    const enum task_end end = own->scratch.job->task->end;
+    const enum task_end end = own->write_set.job->task->end;
     script_destroy(own->machine);
-    scratch_close(&own->scratch);
+    write_set_close(&own->write_set);
     eval_script_close(&own->run, end == TASK_DONE || end == TASK_FAILED);
 }
 
 static struct long_run *open_long(struct eval *eval, const struct script_call *call)
 {
     struct long_run *own = task_alloc(eval, sizeof *own);
-    *own = (struct long_run){.run = {.whole = &own->whole, .scratch = &own->scratch},
+    *own = (struct long_run){.run = {.whole = &own->whole, .write_set = &own->write_set},
                              .machine = script_create()};
     job_own(eval->job, close_long, own);
     own->whole = *eval;
-    scratch_open(&own->scratch, eval);
+    write_set_open(&own->write_set, eval);
     /* Holding the declared keys from the start spares most scripts a conflict. */
     for (uint32_t i = 0; i < call->key_count; i++) {
         job_declare(eval->job, eval->database, call->keys[i]);
@@ -326,7 +326,7 @@ static struct long_run *open_long(struct eval *eval, const struct script_call *c
     own->whole.task = NULL;
     own->whole.job = NULL;
     own->whole.root = &own->root;
-    own->root.batches = batches_mark(&own->scratch.batches);
+    own->root.batches = batches_mark(&own->write_set.batches);
     return own;
 }
 
@@ -367,7 +367,7 @@ static void run_long(struct eval *eval, const struct eval_script *script)
     while (shard_is_full(shard) || (run->messages.size > 0 && outbox_is_full(shard)))
         job_pause(eval->job, true);
     if (is_replaced(eval, script)) task_exit(eval, TASK_WAITS);
-    scratch_commit(&own->scratch);
+    write_set_commit(&own->write_set);
     eval->task->is_script = true;
     eval->wrote = own->whole.wrote;
     eval->hits = own->whole.hits;
@@ -413,7 +413,7 @@ bool eval_script_goes_on(struct eval *eval)
                     "TOOBIG the script ran for more than %" PRIu64
                     " ms (script-time-limit): nothing was changed",
                     limit_ms);
-    } else if (head->job == NULL && shard->jobs.scratch_count >= EVAL_SCRIPT_JOBS_MAX) {
+    } else if (head->job == NULL && shard->jobs.write_set_count >= EVAL_SCRIPT_JOBS_MAX) {
         eval->waits = true;
     } else {
         run_slice(eval);
@@ -423,7 +423,7 @@ bool eval_script_goes_on(struct eval *eval)
 
 bool eval_script_kill(struct shard *shard)
 {
-    if (shard->jobs.scratch_count == 0) return false;
+    if (shard->jobs.write_set_count == 0) return false;
     shard->jobs.kill_count++;
     shard->core->more = true;
     return true;

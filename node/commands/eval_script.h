@@ -1,7 +1,7 @@
 /* eval_script.h - a script or a function as one command: what it calls are parts (eval_nested.h), all of one entry.
  *
  * It is tried at once, in the machine that the shard keeps. One that has more work than fits in a turn is undone, and
- * run anew as a job, with a machine and a batch of its own (node/shard/scratch.h). So it can be dropped in any pause,
+ * run anew as a job, with a machine and a batch of its own (node/shard/write_set.h). So it can be dropped in any pause,
  * and is at its time limit and by SCRIPT KILL.
  *
  * As in Redis an error of the script leaves what it has done. A limit leaves nothing. */

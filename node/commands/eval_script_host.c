@@ -12,7 +12,7 @@
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
 #include "node/shard/databases.h"
-#include "node/shard/scratch.h"
+#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 
 #define CALL_UNITS 4u
@@ -35,8 +35,8 @@ static bool work(struct eval_script_run *run, uint64_t units)
 {
     struct shard *shard = run->whole->shard;
     run->units += units;
-    if (run->scratch != NULL) {
-        task_work(run->scratch->job, units);
+    if (run->write_set != NULL) {
+        task_work(run->write_set->job, units);
         return true;
     }
     shard->work_left -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
@@ -189,13 +189,13 @@ static void run_on_keys(struct eval_script_run *run, struct eval *part)
 {
     const struct command *command = part->command;
     cmd_tracking_note_call(part);
-    if (run->scratch == NULL) {
+    if (run->write_set == NULL) {
         eval_part_run(part);
     } else if (command->key_first == 0 && is_any(command, UNSLICED)) {
         run->flushes = true;
     } else {
-        part->scratch = run->scratch;
-        scratch_run(part, eval_part_run);
+        part->write_set = run->write_set;
+        write_set_run(part, eval_part_run);
     }
 }
 
@@ -207,7 +207,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
     uint64_t units = CALL_UNITS + count / 2;
     uint64_t steps = 0;
     run->reply.size = 0;
-    if (run->scratch != NULL) scratch_set_time(run->scratch, run->whole);
+    if (run->write_set != NULL) write_set_set_time(run->write_set, run->whole);
     struct eval part = eval_part(run->whole, command, args, count, &run->reply);
     part.protocol = protocol;
     part.is_scripted = true;

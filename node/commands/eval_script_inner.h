@@ -11,9 +11,9 @@
 #define EVAL_SCRIPT_NO_SLOT UINT32_MAX
 
 struct eval_script_run {
-    struct eval *whole;      /* Of its parts. */
-    struct scratch *scratch; /* NULL: it runs at once. */
-    bool is_unsliced;        /* It has the work of a transaction. */
+    struct eval *whole;          /* Of its parts. */
+    struct write_set *write_set; /* NULL: it runs at once. */
+    bool is_unsliced;            /* It has the work of a transaction. */
     bool is_read_only;
     bool has_one_slot; /* All its keys must have */
     uint32_t slot;     /* this one, once it is known. */

@@ -5,7 +5,7 @@
 
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
-#include "node/users/trail.h"
+#include "node/users/audit_log.h"
 #include "storage/base/mem.h"
 
 struct flush {
@@ -14,7 +14,7 @@ struct flush {
     uint32_t ordinal;
     bool is_swap;
     uint8_t stored_database; /* one that a flush empties */
-    struct trail_flush line;
+    struct audit_log_flush line;
 };
 
 void flushes_init(struct flushes *flushes)
@@ -38,7 +38,7 @@ void flushes_close(struct flushes *flushes)
 static void describe(const struct eval *eval, struct flush *flush)
 {
     const struct session *session = eval->session;
-    struct trail_flush *line = &flush->line;
+    struct audit_log_flush *line = &flush->line;
     (void)snprintf(line->user, sizeof line->user, "%s", login_name(session));
     (void)snprintf(line->address, sizeof line->address, "%s", slowlog_address(eval->core, session));
     line->through = session_is_proxy(session) ? session->origin_node : 0;
@@ -55,8 +55,8 @@ static void describe(const struct eval *eval, struct flush *flush)
 
 void flushes_note(const struct eval *eval, uint32_t ordinal)
 {
-    struct meter *meter = &eval->core->meter;
-    struct list *noted = &meter->flushes.noted;
+    struct commandstats *commandstats = &eval->core->commandstats;
+    struct list *noted = &commandstats->flushes.noted;
     /* Those whose place in the batch is taken again were rolled back. */
     while (!list_empty(noted) && LIST_ITEM(noted->prev, struct flush, all)->ordinal >= ordinal)
         drop(LIST_ITEM(noted->prev, struct flush, all));
@@ -68,7 +68,7 @@ void flushes_note(const struct eval *eval, uint32_t ordinal)
     flush->stored_database = eval->database;
     describe(eval, flush);
     list_append(noted, &flush->all);
-    meter->seen |= METER_FLUSHED;
+    commandstats->seen |= COMMANDSTATS_FLUSHED;
 }
 
 static bool is_in_open_batch(const struct batches *batches, const struct flush *flush)
@@ -80,7 +80,7 @@ static bool is_in_open_batch(const struct batches *batches, const struct flush *
 
 void flushes_confirm(struct core *core, const struct session *session, bool is_done)
 {
-    struct flushes *flushes = &core->meter.flushes;
+    struct flushes *flushes = &core->commandstats.flushes;
     const bool wrote = is_done && session->wait_count > 0 && session_last_wait(session)->wrote;
     LIST_EACH(struct flush, flush, &flushes->noted, all) {
         if (wrote && is_in_open_batch(&core->shard.batches, flush)) {
@@ -93,7 +93,7 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
 }
 
 /* @line has no revision if leadership was lost before its batch was applied: the next leader may commit it. */
-static void write_lines(struct core *core, const struct trail_flush *line)
+static void write_lines(struct core *core, const struct audit_log_flush *line)
 {
     char outcome[80] = "may have taken effect: this node lost leadership meanwhile";
     const struct net_field fields[] = {
@@ -105,9 +105,9 @@ static void write_lines(struct core *core, const struct trail_flush *line)
         {0}};
     if (line->revision != 0)
         (void)snprintf(outcome, sizeof outcome, "took effect at revision %" PRIu64, line->revision);
-    logger_figures(core, CONFIG_INFO, "flush", fields, "%s by user %s at %s (database %u) %s",
+    logger_metrics(core, CONFIG_INFO, "flush", fields, "%s by user %s at %s (database %u) %s",
                    line->command, line->user, line->address, line->database, outcome);
-    trail_flush(core, line);
+    audit_log_flush(core, line);
 }
 
 /* Of the entry of a batch in flight; UINT64_MAX: it is not proposed yet. */
@@ -122,7 +122,7 @@ static uint64_t index_of(const struct batches *batches, uint64_t number)
 void flushes_report(struct core *core)
 {
     const struct shard *shard = &core->shard;
-    LIST_EACH(struct flush, flush, &core->meter.flushes.confirmed, all) {
+    LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
         if (flush->batch > shard->batches.retired_number) { /* Otherwise it was dropped. */
             const uint64_t index = index_of(&shard->batches, flush->batch);
             if (index > store_applied_index(shard->store)) return;

@@ -80,9 +80,9 @@ static void put_rest(struct core *core, struct buf *body, const struct session *
 
 /* What stands for EXEC between nodes is told as EXEC and the names of its commands. */
 static void put_call(struct core *core, struct buf *body, const struct session *session,
-                     const struct meter_call *call, uint64_t us)
+                     const struct commandstats_call *call, uint64_t us)
 {
-    const struct meter *meter = &core->meter;
+    const struct commandstats *commandstats = &core->commandstats;
     struct slice names[SLOWLOG_ARGS_MAX] = {slice_text("EXEC")};
     char texts[SLOWLOG_ARGS_MAX][48];
     const char *trace = traceparent_of(session, call->command);
@@ -92,10 +92,12 @@ static void put_call(struct core *core, struct buf *body, const struct session *
         memcpy(names + 1, call->args + 1, 2 * sizeof *names);
         put_rest(core, body, session, trace, names, 3);
     } else if (call->command->name[0] == '\r') {
-        const uint32_t parts = (meter->seen & METER_PARTS) != 0 ? (uint32_t)meter->parts.size / 2
-                                                                : 0;
+        const uint32_t parts = (commandstats->seen & COMMANDSTATS_PARTS) != 0
+                                   ? (uint32_t)commandstats->parts.size / 2
+                                   : 0;
         for (uint32_t i = 0; i < parts && i + 1 < SLOWLOG_ARGS_MAX; i++) {
-            const char *name = meter_name(meter, meter_part_at(meter, i), texts[i]);
+            const char *name = commandstats_name(commandstats,
+                                                 commandstats_part_at(commandstats, i), texts[i]);
             names[i + 1] = slice_text(name != NULL ? name : "");
         }
         put_rest(core, body, session, trace, names, parts + 1);
@@ -106,7 +108,7 @@ static void put_call(struct core *core, struct buf *body, const struct session *
 
 static void add(struct core *core, struct slice body, uint64_t node)
 {
-    struct slowlog *slowlog = &core->meter.slowlog;
+    struct slowlog *slowlog = &core->commandstats.slowlog;
     struct slowlog_entry *entry = mem_zero(sizeof *entry);
     entry->id = slowlog->next_id++;
     entry->wall_s = core->wall_ms / 1000;
@@ -128,8 +130,8 @@ static void note_stall(struct core *core, const struct session *session,
     stalls_command(core, ms, &told);
 }
 
-void slowlog_note(struct core *core, const struct session *session, const struct meter_call *call,
-                  uint64_t us)
+void slowlog_note(struct core *core, const struct session *session,
+                  const struct commandstats_call *call, uint64_t us)
 {
     struct buf body = {0};
     const bool is_slow_here = us >= core->config->slowlog_us;

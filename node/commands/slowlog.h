@@ -22,7 +22,7 @@
 #define SLOWLOG_REDACTED "(redacted)"
 
 struct core;
-struct meter_call;
+struct commandstats_call;
 struct session;
 struct wire_frame;
 
@@ -52,8 +52,8 @@ void slowlog_init(struct slowlog *slowlog);
 /* Forgets all entries but the newest @count. */
 void slowlog_cut(struct slowlog *slowlog, uint64_t count);
 /* A command was carried out here, and took @us. */
-void slowlog_note(struct core *core, const struct session *session, const struct meter_call *call,
-                  uint64_t us);
+void slowlog_note(struct core *core, const struct session *session,
+                  const struct commandstats_call *call, uint64_t us);
 /* A SLOW. ERR_CORRUPT: nonsense. */
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
 /* False: nonsense. */

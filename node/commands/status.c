@@ -3,13 +3,13 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/commands/figures.h"
+#include "node/commands/metrics.h"
 #include "node/core_inner.h"
 #include "node/insight/page.h"
 #include "node/insight/overview.h"
 #include "node/insight/vitals.h"
 #include "node/setup/exposure.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "node/version.h"
 
 static const char *role_of(const struct core *core)
@@ -72,7 +72,7 @@ void status_of(struct core *core, struct status *status)
         .client = status_client(&core->peers.self, false),
         .peer = core->peers.self.peer_address,
         .cluster = core->config->cluster_token,
-        .level = level_logged(&core->shard),
+        .level = cluster_version_logged(&core->shard),
     };
     (void)snprintf(status->id, sizeof status->id, "%016" PRIx64, core->identity.node_id);
     add_warnings(core, status);
@@ -130,17 +130,17 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
     }
     if (strcmp(path, "/metrics") == 0) {
         *type = "text/plain; version=0.0.4; charset=utf-8";
-        figures_metrics(core, body);
+        metrics_prometheus(core, body);
         return 200;
     }
     if (strcmp(path, "/overview") == 0) {
         *type = "application/json";
-        overview_put(core, NULL, TREE_JSON, body);
+        overview_put(core, NULL, JSON_AS_TEXT, body);
         return 200;
     }
     if (strcmp(path, "/overview/history") == 0) {
         *type = "application/json";
-        overview_put_history(core, TREE_JSON, body);
+        overview_put_history(core, JSON_AS_TEXT, body);
         return 200;
     }
     if (is_repairing) {

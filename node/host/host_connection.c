@@ -53,11 +53,11 @@ void host_connection_drop(struct host_connection *connection)
     write_waiting(connection);
     connection->is_dropped = true;
     if (connection->linger_ms != 0) net->closing_count--;
-    host_door_leave(&connection->caller);
+    host_tls_accept_leave(&connection->caller);
     list_remove(&connection->all);
     list_remove(&connection->broken);
-    if (net->crew != NULL) host_crew_drop(net->crew, connection);
-    if (connection->remote.hand == NULL)
+    if (net->io_threads != NULL) host_io_threads_drop(net->io_threads, connection);
+    if (connection->remote.handle == NULL)
         uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
 
@@ -87,8 +87,8 @@ static bool is_owed(const struct host_connection *connection)
 {
     const struct host_remote *remote = &connection->remote;
     if (!connection->is_eof || connection->linger_count == HOST_LINGER_COUNT_MAX) return false;
-    return remote->hand != NULL ? remote->written_size < remote->given_size
-                                : host_socket_is_writing(&connection->socket);
+    return remote->handle != NULL ? remote->written_size < remote->given_size
+                                  : host_socket_is_writing(&connection->socket);
 }
 
 static void on_linger(uv_timer_t *timer)
@@ -146,8 +146,8 @@ static void close_gently(struct host_connection *connection)
     list_remove(&connection->all);
     list_append(&net->closing, &connection->all);
     if (first) arm_linger(net);
-    if (connection->remote.hand != NULL) {
-        host_crew_finish(connection);
+    if (connection->remote.handle != NULL) {
+        host_io_threads_finish(connection);
     } else if (!host_socket_is_writing(&connection->socket)) {
         send_end(connection);
     }
@@ -183,7 +183,8 @@ static void enter(struct host_connection *connection)
         if (tls != NULL) core_link_secure(connection->session, tls->names);
     } else {
         if (tls != NULL) core_client_secure(core, connection->session, tls->names);
-        if (connection->net->crew != NULL) host_crew_enter(connection->net->crew, connection);
+        if (connection->net->io_threads != NULL)
+            host_io_threads_enter(connection->net->io_threads, connection);
     }
 }
 
@@ -201,12 +202,13 @@ static void tell_plain(struct host_connection *connection, struct slice said)
     buf_close(&text);
 }
 
-static void read_at_door(struct host_connection *connection, struct slice *bytes)
+static void read_at_tls_accept(struct host_connection *connection, struct slice *bytes)
 {
-    const enum host_door_verdict verdict = host_door_read(&connection->caller, bytes);
-    if (verdict == HOST_DOOR_ENTER) enter(connection);
-    if (verdict == HOST_DOOR_PLAIN) tell_plain(connection, *bytes);
-    if (verdict == HOST_DOOR_PLAIN || verdict == HOST_DOOR_REFUSED) close_gently(connection);
+    const enum host_tls_accept_verdict verdict = host_tls_accept_read(&connection->caller, bytes);
+    if (verdict == HOST_TLS_ACCEPT_ENTER) enter(connection);
+    if (verdict == HOST_TLS_ACCEPT_PLAIN) tell_plain(connection, *bytes);
+    if (verdict == HOST_TLS_ACCEPT_PLAIN || verdict == HOST_TLS_ACCEPT_REFUSED)
+        close_gently(connection);
 }
 
 void host_connection_expel(struct host_socket *socket, bool is_plain)
@@ -254,7 +256,8 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     const uint64_t left = is_link ? net->read_peers_left : net->read_clients_left;
     unsigned size = is_link ? HOST_READ_SIZE : HOST_READ_CLIENT_SIZE;
     if (left == 0) size = connection->read_turn == net->turn ? 0 : HOST_READ_LATE_SIZE;
-    if (connection->caller.door != NULL) size = host_door_read_size(&connection->caller);
+    if (connection->caller.tls_accept != NULL)
+        size = host_tls_accept_read_size(&connection->caller);
     connection->read_turn = net->turn;
     if (size > 0 && !connection->is_batched && !connection->is_bulky && joins_batch(connection)) {
         add_to_batch(connection, net->batch.count * (uint64_t)BATCH_READ_SIZE,
@@ -308,8 +311,8 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     }
     if (size == 0) return;
     struct slice bytes = slice_of(buffer->base, (uint64_t)size);
-    if (connection->caller.door != NULL) {
-        read_at_door(connection, &bytes);
+    if (connection->caller.tls_accept != NULL) {
+        read_at_tls_accept(connection, &bytes);
     } else if (connection->session != NULL) {
         (void)host_socket_receive(&connection->socket, &bytes); /* follow_tls() */
     }
@@ -440,8 +443,8 @@ static void net_cork(void *context, void *pointer)
 {
     struct host_connection *connection = pointer;
     (void)context;
-    if (connection->remote.hand != NULL) {
-        host_crew_cork(connection);
+    if (connection->remote.handle != NULL) {
+        host_io_threads_cork(connection);
     } else {
         host_socket_cork(&connection->socket);
     }
@@ -484,7 +487,7 @@ void host_connection_bind(struct net *net)
 /* ---- accepting ------------------------------------------------------------------------------------------ */
 
 void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
-                            struct host_door *door)
+                            struct host_tls_accept *tls_accept)
 {
     struct host_connection *connection = mem_zero(sizeof *connection);
     connection->net = net;
@@ -508,8 +511,8 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     host_socket_note_far(&connection->socket);
     start_reading(connection);
     connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
-    if (door != NULL) {
-        host_door_come(door, &connection->caller);
+    if (tls_accept != NULL) {
+        host_tls_accept_come(tls_accept, &connection->caller);
     } else {
         enter(connection);
     }

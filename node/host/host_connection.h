@@ -14,7 +14,7 @@
 #ifndef KV_HOST_HOST_CONNECTION_H
 #define KV_HOST_HOST_CONNECTION_H
 
-#include "node/host/host_crew.h"
+#include "node/host/host_io_threads.h"
 #include "node/host/host_net.h"
 
 struct host_connection {
@@ -41,13 +41,13 @@ struct host_connection {
 
 /* Sets the functions of @net for clients and links. */
 void host_connection_bind(struct net *net);
-/* Takes who waits at the listener of @face, which is of this @kind. @door: NULL without TLS. */
+/* Takes who waits at the listener of @face, which is of this @kind. @tls_accept: NULL without TLS. */
 void host_connection_accept(struct host_net *net, enum host_face face, enum config_listener kind,
-                            struct host_door *door);
+                            struct host_tls_accept *tls_accept);
 /* Both run net->batch and empty it: the first gives the core what was read, the second calls no function of it. */
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);
-/* As struct host_door_setup says. */
+/* As struct host_tls_accept_setup says. */
 void host_connection_expel(struct host_socket *socket, bool is_plain);
 /* Both close it at once. The first tells the core, unless that knows. */
 void host_connection_lose(struct host_connection *connection);

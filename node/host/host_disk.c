@@ -15,7 +15,7 @@
 #include "node/host/host_log.h"
 #include "node/host/host_read.h"
 #include "node/host/host_reclaim.h"
-#include "node/host/host_share.h"
+#include "node/host/host_parallel.h"
 #include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -622,8 +622,8 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
                 .list = disk_list,
                 .space = disk_space,
                 .capacity = disk_capacity,
-                .processors = host_share_processors(),
-                .share = host_share,
+                .processors = host_parallel_processors(),
+                .share = host_parallel,
                 .submit = disk_submit,
                 .wait = disk_wait,
             },

@@ -139,7 +139,7 @@ static void close_now(struct http_connection *connection)
 {
     if (uv_is_closing((const uv_handle_t *)&connection->socket.tcp)) return;
     list_remove(&connection->all);
-    host_door_leave(&connection->caller);
+    host_tls_accept_leave(&connection->caller);
     connection->http->count--;
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
@@ -306,22 +306,22 @@ static void turn_away_client(struct http_connection *connection)
 /* False: *@bytes are not yet those of a request, or never will be. */
 static bool unwrap(struct http_connection *connection, struct slice *bytes)
 {
-    if (connection->caller.door == NULL) {
+    if (connection->caller.tls_accept == NULL) {
         if (host_socket_receive(&connection->socket, bytes) != HOST_TLS_FAILED) return true;
         close_now(connection);
         return false;
     }
-    const enum host_door_verdict verdict = host_door_read(&connection->caller, bytes);
-    if (verdict == HOST_DOOR_PLAIN && bytes->data[0] == '*') {
+    const enum host_tls_accept_verdict verdict = host_tls_accept_read(&connection->caller, bytes);
+    if (verdict == HOST_TLS_ACCEPT_PLAIN && bytes->data[0] == '*') {
         turn_away_client(connection);
-    } else if (verdict == HOST_DOOR_PLAIN) {
+    } else if (verdict == HOST_TLS_ACCEPT_PLAIN) {
         respond(connection, 400, "text/plain; charset=utf-8",
                 slice_text("this port takes only TLS: use https://\n"), false);
-    } else if (verdict == HOST_DOOR_REFUSED) {
+    } else if (verdict == HOST_TLS_ACCEPT_REFUSED) {
         connection->is_answered = true; /* by an alert, which a reset would overtake */
         send_more(connection);
     }
-    return verdict == HOST_DOOR_ENTER;
+    return verdict == HOST_TLS_ACCEPT_ENTER;
 }
 
 static void on_expelled(struct host_socket *socket, bool is_plain)
@@ -337,8 +337,9 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     if (connection->is_answered) connection->in_size = 0;
     *buffer = uv_buf_init((char *)connection->in + connection->in_size,
                           (unsigned)(sizeof connection->in - connection->in_size));
-    STATIC_CHECK(HOST_DOOR_READ_SIZE <= HOST_HTTP_REQUEST_MAX, "the door's reads fit");
-    if (connection->caller.door != NULL) buffer->len = host_door_read_size(&connection->caller);
+    STATIC_CHECK(HOST_TLS_ACCEPT_READ_SIZE <= HOST_HTTP_REQUEST_MAX, "the door's reads fit");
+    if (connection->caller.tls_accept != NULL)
+        buffer->len = host_tls_accept_read_size(&connection->caller);
 }
 
 static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
@@ -418,7 +419,8 @@ static void accept_one(struct host_listener *listener)
     host_socket_note_far(&connection->socket);
     connection->origin = host_socket_origin(&connection->socket);
     connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
-    if (config_takes_tls(http->config, kind)) host_door_come(&http->door, &connection->caller);
+    if (config_takes_tls(http->config, kind))
+        host_tls_accept_come(&http->tls_accept, &connection->caller);
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
     if (http->count > http->count_max) close_now(surplus(connection));
 }
@@ -433,7 +435,7 @@ void host_http_init(struct host_http *http, uv_loop_t *loop)
     http->listener.accept = accept_one;
     http->listener.owner = http;
     http->tls_listener = http->listener;
-    host_door_init(&http->door, loop);
+    host_tls_accept_init(&http->tls_accept, loop);
     CHECK(uv_timer_init(loop, &http->timer) == 0);
     http->timer.data = http;
 }
@@ -452,7 +454,7 @@ void host_http_secure(struct host_http *http, const struct host_trust *trust, st
 {
     /* Never demanded: probes of health have no certificate. */
     const bool is_asked = http->config->tls_auth_clients != CONFIG_CERTIFY_NO;
-    http->door.setup = (struct host_door_setup){
+    http->tls_accept.setup = (struct host_tls_accept_setup){
         .config = http->config,
         .trust = trust,
         .told = told,
@@ -468,17 +470,17 @@ void host_http_turn(struct host_http *http)
         host_listener_turn(&http->listener);
         return;
     }
-    host_door_turn(&http->door);
-    host_door_listen(config_takes_tls(http->config, CONFIG_HTTP) ? &http->door : NULL,
-                     &http->listener);
-    host_door_listen(&http->door, &http->tls_listener);
+    host_tls_accept_turn(&http->tls_accept);
+    host_tls_accept_listen(config_takes_tls(http->config, CONFIG_HTTP) ? &http->tls_accept : NULL,
+                           &http->listener);
+    host_tls_accept_listen(&http->tls_accept, &http->tls_listener);
 }
 
 void host_http_close(struct host_http *http)
 {
     host_listener_close(&http->listener);
     host_listener_close(&http->tls_listener);
-    host_door_close(&http->door);
+    host_tls_accept_close(&http->tls_accept);
     while (!list_empty(&http->connections)) {
         close_now(LIST_ITEM(http->connections.next, struct http_connection, all));
     }

@@ -8,7 +8,7 @@
 
 #include <uv.h>
 
-#include "node/host/host_door.h"
+#include "node/host/host_tls_accept.h"
 #include "node/host/host_listen.h"
 #include "node/host/host_socket.h"
 #include "storage/base/bytes.h"
@@ -44,7 +44,7 @@ struct host_http {
     uv_loop_t *loop;
     const struct config *config;
     struct host_listener listener, tls_listener;
-    struct host_door door;
+    struct host_tls_accept tls_accept;
     struct list connections; /* oldest first, which is also the order of their deadlines */
     uint32_t count;
     uint32_t count_max;

@@ -6,7 +6,7 @@
 #include <uv.h>
 
 #include "client/kv.h"
-#include "node/cluster/pace.h"
+#include "node/cluster/log_backoff.h"
 #include "node/host/host_disk.h"
 #include "node/host/host_folder.h"
 #include "node/host/host_log.h"
@@ -71,7 +71,7 @@ static enum err ask_until_admitted(const struct config *config, uint64_t directo
 {
     struct kv_options options;
     struct kv *kv = NULL;
-    struct pace pace = {0};
+    struct log_backoff log_backoff = {0};
     char said[256] = "";
     const char *why = "";
     kv_options_init(&options);
@@ -82,8 +82,8 @@ static enum err ask_until_admitted(const struct config *config, uint64_t directo
     if (kv_connect(&options, &kv) == KV_ERR_NOMEM) return ERR_IO;
     while (ask(kv, config, directory_id, admission, &why) != OK) {
         const char *text = without_code(why);
-        if (strncmp(said, text, sizeof said - 1) != 0) pace = (struct pace){0};
-        if (pace_due(&pace, uv_hrtime() / 1000000, SAY_AGAIN_MS, SAY_AGAIN_MAX_MS)) {
+        if (strncmp(said, text, sizeof said - 1) != 0) log_backoff = (struct log_backoff){0};
+        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, SAY_AGAIN_MS, SAY_AGAIN_MAX_MS)) {
             const bool is_login = strstr(text, "NOAUTH") != NULL ||
                                   strstr(text, "WRONGPASS") != NULL ||
                                   strstr(text, "NOPERM") != NULL;

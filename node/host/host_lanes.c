@@ -27,7 +27,7 @@ struct disk_op *host_lanes_dequeue(struct host_queue *queue)
 
 void host_lanes_wake(struct host_lanes *lanes)
 {
-    if (!atomic_exchange(&lanes->is_rung, true)) CHECK(eventfd_write(lanes->bell, 1) == 0);
+    if (!atomic_exchange(&lanes->is_rung, true)) CHECK(eventfd_write(lanes->wakeup, 1) == 0);
 }
 
 static void sleep_on(sem_t *semaphore)
@@ -153,14 +153,14 @@ bool host_lanes_is_awaited(struct host_lanes *lanes, enum disk_lane which)
     return is_awaited;
 }
 
-static void on_bell(uv_poll_t *poll, int status, int events)
+static void on_wakeup(uv_poll_t *poll, int status, int events)
 {
     struct host_lanes *lanes = poll->data;
     eventfd_t count;
     (void)events;
     CHECK(status == 0);
     /* In this order: who completes after the look at its lane finds is_rung cleared, and its ring stays. */
-    (void)eventfd_read(lanes->bell, &count);
+    (void)eventfd_read(lanes->wakeup, &count);
     atomic_store(&lanes->is_rung, false);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) (void)lane_report(&lanes->list[i], NULL);
 }
@@ -169,10 +169,10 @@ bool host_lanes_start(struct host_lanes *lanes, uv_loop_t *loop, struct host_wat
                       enum err (*run)(void *context, struct disk_op *op), void *context)
 {
     *lanes = (struct host_lanes){.run = run, .context = context, .watch = watch};
-    lanes->bell = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (lanes->bell < 0 || uv_poll_init(loop, &lanes->poll, lanes->bell) != 0) return false;
+    lanes->wakeup = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
+    if (lanes->wakeup < 0 || uv_poll_init(loop, &lanes->poll, lanes->wakeup) != 0) return false;
     lanes->poll.data = lanes;
-    CHECK(uv_poll_start(&lanes->poll, UV_READABLE, on_bell) == 0);
+    CHECK(uv_poll_start(&lanes->poll, UV_READABLE, on_wakeup) == 0);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) {
         struct host_lane *lane = &lanes->list[i];
         lane->owner = lanes;
@@ -202,5 +202,5 @@ void host_lanes_stop(struct host_lanes *lanes)
         (void)pthread_mutex_destroy(&lane->mutex);
     }
     uv_close((uv_handle_t *)&lanes->poll, NULL); /* It stops at once: the handle may go. */
-    (void)close(lanes->bell);
+    (void)close(lanes->wakeup);
 }

@@ -47,7 +47,7 @@ struct host_lanes {
     enum err (*run)(void *context, struct disk_op *op); /* on the thread of a lane */
     void *context;
     struct host_watchdog *watch;
-    int bell;             /* an eventfd: something is complete */
+    int wakeup;           /* an eventfd: something is complete */
     _Atomic bool is_rung; /* The loop is going to look: nobody needs to ring again. */
     uv_poll_t poll;
     struct host_lane list[DISK_LANE_COUNT];

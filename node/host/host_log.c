@@ -37,7 +37,7 @@ struct allowance {
 
 static _Atomic int level_now = 1;
 static _Atomic bool is_json;
-static _Atomic uint64_t unread_count; /* lines that standard error did not take */
+static _Atomic uint64_t output_limit_count; /* lines that standard error did not take */
 static char node_name[NAME_SIZE_MAX + 1];
 static struct allowance allowances[EVENTS_MAX];
 static pthread_mutex_t allowances_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -131,7 +131,7 @@ static bool try_output(const struct net_line *line)
 
 static void output(const struct net_line *line)
 {
-    if (!try_output(line)) unread_count++;
+    if (!try_output(line)) output_limit_count++;
 }
 
 /* ---- the end of the process ------------------------------------------------------------------------------------- */
@@ -204,7 +204,7 @@ static bool is_allowed(const struct net_line *line)
 static void tell_unread(void)
 {
     char text[128];
-    const uint64_t count = unread_count;
+    const uint64_t count = output_limit_count;
     if (count == 0) return;
     const struct net_field fields[] = {{.name = "count", .number = count}, {0}};
     (void)snprintf(text, sizeof text,
@@ -212,7 +212,7 @@ static void tell_unread(void)
                    count);
     if (try_output(
             &(struct net_line){.level = 2, .event = "lines_lost", .text = text, .fields = fields}))
-        unread_count -= count;
+        output_limit_count -= count;
 }
 
 void host_log_tell_left_out(void)

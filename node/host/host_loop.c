@@ -13,12 +13,12 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "node/cluster/pace.h"
+#include "node/cluster/log_backoff.h"
 #include "node/core.h"
-#include "node/host/host_crew.h"
+#include "node/host/host_io_threads.h"
 #include "node/host/host_disk.h"
 #include "node/host/host_folder.h"
-#include "node/host/host_guard.h"
+#include "node/host/host_auth.h"
 #include "node/host/host_hash.h"
 #include "node/host/host_http.h"
 #include "node/host/host_join.h"
@@ -26,7 +26,7 @@
 #include "node/host/host_net.h"
 #include "node/host/host_poll.h"
 #include "node/host/host_process.h"
-#include "node/host/host_share.h"
+#include "node/host/host_parallel.h"
 #include "node/host/host_signal.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
@@ -54,7 +54,7 @@ struct host {
     struct host_disk disk;
     struct host_certs certs;
     struct host_net net;
-    struct host_crew crew;
+    struct host_io_threads io_threads;
     struct host_http http;
     struct host_poll poll;
     struct core *core;
@@ -271,7 +271,7 @@ static void turn(struct host *host)
 static void on_prepare(uv_prepare_t *prepare)
 {
     struct host *host = prepare->data;
-    if (host->net.crew != NULL) host_crew_post(&host->crew);
+    if (host->net.io_threads != NULL) host_io_threads_post(&host->io_threads);
     host->poll.rule.window_ns = host->net.net.may_poll ? host->config->busy_poll_us * 1000 : 0;
     host_poll_wait(&host->poll, &host->loop);
 }
@@ -281,10 +281,10 @@ static void on_check(uv_check_t *check)
     turn(check->data);
 }
 
-static void on_check_with_crew(uv_check_t *check)
+static void on_check_with_io_threads(uv_check_t *check)
 {
     struct host *host = check->data;
-    host_crew_take(&host->crew);
+    host_io_threads_take(&host->io_threads);
     turn(host);
 }
 
@@ -333,13 +333,13 @@ static void on_reload(uv_signal_t *handle, int number)
     host_certs_reload(&host->certs);
     if (host_options_load(host->options, fresh, message) == OK) {
         core_reload(host->core, fresh);
-        host_guard_reload(fresh);
+        host_auth_reload(fresh);
         memcpy(host->given->requirepass, fresh->requirepass, sizeof fresh->requirepass);
         memcpy(host->given->acl_file, fresh->acl_file, sizeof fresh->acl_file);
         say_reloaded(host, fresh);
     } else {
         host_log_printf(2, "options_refused", "options not read again: %s", message);
-        host_guard_reload(NULL);
+        host_auth_reload(NULL);
     }
     mem_free(fresh);
 }
@@ -380,7 +380,7 @@ static uint32_t files_reserved(uint64_t files)
 
 static uint32_t files_of_workers(const struct config *config)
 {
-    return (uint32_t)(config->io_threads - 1) * HOST_WORKER_FILES;
+    return (uint32_t)(config->io_threads - 1) * HOST_IO_THREAD_FILES;
 }
 
 /* Says so when a limit of @files allows fewer clients than max-connections. Returns how many files are kept for what is
@@ -461,12 +461,12 @@ static enum err listen_once(struct host *host, char *message)
  * anybody's help, so it is waited for. Signals end the wait (host_signal.h). */
 static enum err listen_all(struct host *host, char *message)
 {
-    struct pace pace = {0};
+    struct log_backoff log_backoff = {0};
     const uint64_t since_ns = uv_hrtime();
     enum err err = listen_once(host, message);
     const bool has_waited = err == ERR_AGAIN;
     while (err == ERR_AGAIN) {
-        if (pace_due(&pace, uv_hrtime() / 1000000, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
+        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
             host_log_printf(2, "listen_waits", "%s; the node waits until that changes", message);
         }
         uv_sleep(LISTEN_AGAIN_MS);
@@ -483,7 +483,7 @@ static enum err listen_all(struct host *host, char *message)
  * starts a node again that has refused its directory. A first start is refused: somebody is setting it up. */
 static enum err start_core(struct host *host, uint64_t seed, char *message, int *code)
 {
-    struct pace pace = {0};
+    struct log_backoff log_backoff = {0};
     for (;;) {
         host->core = core_create(host->config, &host->disk.disk, &host->net.net, seed++);
         uv_update_time(&host->loop);
@@ -491,7 +491,7 @@ static enum err start_core(struct host *host, uint64_t seed, char *message, int 
         const enum err err = core_start(host->core, now_ms, wall_ms(), message, code);
         if (err != ERR_NOSPACE || !core_begun(host->core)) return err;
         core_destroy(host->core);
-        if (pace_due(&pace, now_ms, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
+        if (log_backoff_due(&log_backoff, now_ms, WAIT_SAY_MS, WAIT_SAY_MAX_MS)) {
             host_log_printf(3, "start_waits", "%s; the node waits: free or add space for %s",
                             message, host->config->data);
         }
@@ -517,7 +517,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;
     enum err err = listen_all(host, message);
     tell_ports(config, host->given);
-    if (err == OK) err = host_guard_listen(public_listeners(host), message);
+    if (err == OK) err = host_auth_listen(public_listeners(host), message);
     if (err != OK) return EXIT_BAD_CONFIG;
     err = host_disk_open(&host->disk, config->data, message);
     if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
@@ -538,7 +538,7 @@ static int start(struct host *host, uint64_t seed, char *message)
     (void)malloc_trim(TRIM_SIZE / 4); /* What it took to make the keydir. */
 #endif
     if (err != OK) return code;
-    err = host_guard_start(host->core, &host->disk.disk, message);
+    err = host_auth_start(host->core, &host->disk.disk, message);
     return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
 }
 
@@ -565,13 +565,13 @@ static void on_log_timer(uv_timer_t *timer)
 /* Polling needs a processor that the disk's threads do not miss. And a quota that can be used up may be shared. */
 static bool has_spare_processor(void)
 {
-    const uint32_t processors = host_share_cpu_count();
+    const uint32_t processors = host_parallel_cpu_count();
     return processors >= 2 && host_process_quota("") >= processors;
 }
 
 static void serve(struct host *host)
 {
-    host_crew_start(&host->crew, &host->net, &host->idle, host->file_limit);
+    host_io_threads_start(&host->io_threads, &host->net, &host->idle, host->file_limit);
     const uint32_t reserved = divide_files(host->config, host->file_limit);
     host->reserved = reserved;
     host->beside_data = FILES_RESERVED_MIN + files_of_workers(host->config);
@@ -599,8 +599,8 @@ static void serve(struct host *host)
     host->timer.data = host;
     host->check.data = host;
     host->armed_ms = UINT64_MAX;
-    CHECK(uv_check_start(&host->check, host->net.crew != NULL ? on_check_with_crew : on_check) ==
-          0);
+    CHECK(uv_check_start(&host->check,
+                         host->net.io_threads != NULL ? on_check_with_io_threads : on_check) == 0);
     CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
     arm(host, uv_now(&host->loop));
     (void)uv_run(&host->loop, UV_RUN_DEFAULT);
@@ -617,7 +617,7 @@ static void stop(struct host *host)
     core_destroy(host->core);
     if (is_removed) host_join_leave(&host->disk.disk, host->config->name);
     host_certs_stop(&host->certs);
-    host_crew_stop(&host->crew);
+    host_io_threads_stop(&host->io_threads);
     host_net_close(&host->net);
     host_http_close(&host->http);
     host_disk_close(&host->disk);
@@ -645,7 +645,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     const uint64_t seed = random_seed();
     bool is_over = false;
     (void)umask(077);
-    if (host_guard_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
+    if (host_auth_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
     const int code = host_join_run(config, seed ^ 2, &is_over, message);
     if (is_over) return 0;
     if (code != 0) return fail_start(code, message);
@@ -658,14 +658,15 @@ int host_loop_run(struct host_options *options, struct config *config)
     host_net_init(&host->net, &host->loop, seed ^ 1);
     host_http_init(&host->http, &host->loop);
     host_hash_start(&host->loop);
-    host_guard_bind(&host->net.net);
+    host_auth_bind(&host->net.net);
     host->file_limit = raise_file_limit();
     host->exit_code = start(host, seed, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */
     if (host->exit_code != 0) return fail_start(host->exit_code, message);
     serve(host);
     if (host->exit_code != 0) {
-        host_crew_stop(&host->crew);      /* They would use OpenSSL while exit() takes it apart. */
+        host_io_threads_stop(
+            &host->io_threads);           /* They would use OpenSSL while exit() takes it apart. */
         host_watchdog_shut_connections(); /* A hung disk may keep the process for longer. */
         return host->exit_code;
     }

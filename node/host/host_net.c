@@ -17,10 +17,10 @@ static const enum config_listener listener_of[HOST_FACE_COUNT] = {
 };
 
 /* NULL: that listener has no TLS. */
-static struct host_door *door_of(struct host_net *net, enum host_face face)
+static struct host_tls_accept *tls_accept_of(struct host_net *net, enum host_face face)
 {
     if (!config_takes_tls(net->config, listener_of[face])) return NULL;
-    return &net->doors[face == HOST_FACE_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
+    return &net->tls_accepts[face == HOST_FACE_LINK ? CORE_SIDE_PEERS : CORE_SIDE_CLIENTS];
 }
 
 static uint64_t net_peer_send(void *context, uint64_t node_id, const uint8_t *data, uint64_t size)
@@ -54,14 +54,14 @@ static void accept_one(struct host_listener *listener)
 {
     struct host_net *net = listener->owner;
     const enum host_face face = (enum host_face)(listener - net->listeners);
-    host_connection_accept(net, face, listener_of[face], door_of(net, face));
+    host_connection_accept(net, face, listener_of[face], tls_accept_of(net, face));
 }
 
 /* The youngest client goes, unless a worker is about to close a handle. */
 static void give_way(struct host_listener *listener)
 {
     struct host_net *net = listener->owner;
-    if (net->crew != NULL && net->crew->dropped_count > 0) return;
+    if (net->io_threads != NULL && net->io_threads->dropped_count > 0) return;
     for (struct list *at = net->open.prev; at != &net->open; at = at->prev) {
         struct host_connection *connection = LIST_ITEM(at, struct host_connection, all);
         if (connection->face == HOST_FACE_LINK) continue;
@@ -134,7 +134,7 @@ void host_net_init(struct host_net *net, uv_loop_t *loop, uint64_t seed)
         net->listeners[i].give_way = give_way;
         net->listeners[i].owner = net;
     }
-    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_init(&net->doors[i], loop);
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_tls_accept_init(&net->tls_accepts[i], loop);
     /* libuv looks names up on half of its threads, which it starts for the first name. With its usual four, two names
      * that hang would keep us from dialling anybody else. */
     STATIC_CHECK(2 * PEERS_MAX <= 32, "each peer has a thread for its name");
@@ -172,7 +172,7 @@ void host_net_start(struct host_net *net, struct core *core, const struct host_c
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         const bool is_peer = i == CORE_SIDE_PEERS;
         const uint32_t count_max = is_peer ? HOST_HANDSHAKES_PEER_MAX : HOST_HANDSHAKES_CLIENT_MAX;
-        net->doors[i].setup = (struct host_door_setup){
+        net->tls_accepts[i].setup = (struct host_tls_accept_setup){
             .config = net->config,
             .trust = &certs->sides[i].trust,
             .told = core_tls_of(core),
@@ -186,15 +186,18 @@ void host_net_start(struct host_net *net, struct core *core, const struct host_c
 
 static void turn_listeners(struct host_net *net)
 {
-    bool is_door_due = false;
-    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) is_door_due |= host_door_is_due(&net->doors[i]);
-    for (uint32_t i = 0; is_door_due && i < CORE_SIDE_COUNT; i++) host_door_turn(&net->doors[i]);
+    bool is_tls_accept_due = false;
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++)
+        is_tls_accept_due |= host_tls_accept_is_due(&net->tls_accepts[i]);
+    for (uint32_t i = 0; is_tls_accept_due && i < CORE_SIDE_COUNT; i++)
+        host_tls_accept_turn(&net->tls_accepts[i]);
     for (enum host_face face = 0; face < HOST_FACE_COUNT; face++) {
         struct host_listener *listener = &net->listeners[face];
-        listener->is_due |= is_door_due;
-        if (!listener->is_due || (face != HOST_FACE_LINK && host_crew_is_behind(net->crew)))
+        listener->is_due |= is_tls_accept_due;
+        if (!listener->is_due ||
+            (face != HOST_FACE_LINK && host_io_threads_is_behind(net->io_threads)))
             continue;
-        host_door_listen(door_of(net, face), listener);
+        host_tls_accept_listen(tls_accept_of(net, face), listener);
     }
 }
 
@@ -267,7 +270,7 @@ void host_net_close(struct host_net *net)
         host_connection_drop(LIST_ITEM(net->closing.next, struct host_connection, all));
     }
     uv_close((uv_handle_t *)&net->linger_timer, NULL);
-    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_door_close(&net->doors[i]);
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) host_tls_accept_close(&net->tls_accepts[i]);
     host_peers_close(&net->peers);
 }
 

@@ -8,7 +8,7 @@
 #include "node/core.h"
 #include "node/host/host_batch.h"
 #include "node/host/host_certs.h"
-#include "node/host/host_door.h"
+#include "node/host/host_tls_accept.h"
 #include "node/host/host_listen.h"
 #include "node/host/host_peer.h"
 #include "node/host/host_socket.h"
@@ -60,9 +60,9 @@ struct host_net {
     uint64_t batch_size; /* of the bytes to be written, which are in read_buffer */
     bool is_turning, is_first_done;
     struct host_peers peers;
-    struct host_crew *crew; /* NULL: there are no workers */
+    struct host_io_threads *io_threads; /* NULL: there are no workers */
     const struct host_certs *certs;
-    struct host_door doors[CORE_SIDE_COUNT];
+    struct host_tls_accept tls_accepts[CORE_SIDE_COUNT];
     uint64_t rules; /* by which the open connections were judged last */
 };
 

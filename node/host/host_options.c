@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/commands/figures.h"
+#include "node/commands/metrics.h"
 #include "node/commands/manual.h"
 #include "node/version.h"
 
@@ -149,7 +149,7 @@ static enum err find_special(struct host_options *options, const char **file, ch
                   {"-h", HOST_WISH_HELP},
                   {"--version", HOST_WISH_VERSION},
                   {"--commands", HOST_WISH_COMMANDS},
-                  {"--figures", HOST_WISH_FIGURES}};
+                  {"--figures", HOST_WISH_METRICS}};
     *file = getenv("KVNODE_CONFIG");
     options->wish = HOST_WISH_RUN;
     for (int at = 1; at < options->argc;) {
@@ -316,7 +316,7 @@ void host_options_tell(enum host_wish wish)
         printf("kvnode %s (answers as Redis %s)\n", KV_VERSION, KV_REDIS_VERSION);
     }
     if (wish == HOST_WISH_COMMANDS) manual_page(&page);
-    if (wish == HOST_WISH_FIGURES) figures_page(&page);
+    if (wish == HOST_WISH_METRICS) metrics_page(&page);
     if (page.size > 0) (void)fwrite(page.data, 1, page.size, stdout);
     buf_close(&page);
 }

@@ -14,7 +14,7 @@ enum host_wish {
     HOST_WISH_HELP,
     HOST_WISH_VERSION,
     HOST_WISH_COMMANDS, /* docs/commands.md */
-    HOST_WISH_FIGURES,  /* docs/metrics.md */
+    HOST_WISH_METRICS,  /* docs/metrics.md */
 };
 
 struct host_options {

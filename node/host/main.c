@@ -1,7 +1,7 @@
 /* main.c - kvnode: reads the options, then runs the node, or rescues one (kvnode recover). */
 #include <unistd.h>
 
-#include "node/host/host_guard.h"
+#include "node/host/host_auth.h"
 #include "node/host/host_log.h"
 #include "node/host/host_loop.h"
 #include "node/host/host_options.h"
@@ -17,7 +17,7 @@ int main(int argc, char **argv)
     if (host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
     host_signal_begin();
     options.argc = argc;
-    options.argv = host_guard_hide(argc, argv);
+    options.argv = host_auth_hide(argc, argv);
     if (host_options_load(&options, &config, message) != OK) {
         host_log_setup(CONFIG_ERROR, host_options_want_json(&options), "");
         host_log_refusal(message);

@@ -144,7 +144,7 @@ static void log_begin(struct core *core, const struct finding *finding)
                                        {"member", finding->member, 0},
                                        {"severity", severity, 0},
                                        {NULL, NULL, 0}};
-    logger_figures(core, level_of(finding), "finding", fields, "finding %s of %s (%s): %s",
+    logger_metrics(core, level_of(finding), "finding", fields, "finding %s of %s (%s): %s",
                    finding->code, subject_of(finding), severity, finding->what);
 }
 
@@ -170,7 +170,7 @@ static void log_end(struct core *core, const struct doctor_case *one)
     const struct net_field fields[] = {
         {"code", finding->code, 0}, {"member", finding->member, 0}, {NULL, NULL, 0}};
     char time[FINDING_SIZE_TEXT];
-    logger_figures(core, level_of(finding), "finding_over", fields,
+    logger_metrics(core, level_of(finding), "finding_over", fields,
                    "finding %s of %s has %s%s after %s", finding->code, subject_of(finding),
                    successor != NULL ? "become " : "ended", successor != NULL ? successor : "",
                    finding_time_text(core->now_ms - finding->since_ms, time));

@@ -2,7 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/enrolment.h"
+#include "node/cluster/member_intent.h"
 #include "node/core_inner.h"
 #include "node/insight/doctor_inner.h"
 
@@ -332,13 +332,13 @@ static void look_at_addresses(struct core *core)
 /* True: a voter is to come. Only the leader tells of it: the rows of another one may be out of date. */
 static bool look_at_expected(struct core *core)
 {
-    struct enrolment rows[ENROLMENT_MAX];
-    const uint32_t count = enrolment_list(core, rows);
+    struct member_intent rows[MEMBER_INTENT_MAX];
+    const uint32_t count = member_intent_list(core, rows);
     char advice[FINDING_TEXT_SIZE];
     bool is_voter_expected = false;
     for (uint32_t i = 0; i < count; i++) {
-        const struct enrolment *row = &rows[i];
-        if (row->state != ENROLMENT_EXPECTED) continue;
+        const struct member_intent *row = &rows[i];
+        if (row->state != MEMBER_INTENT_EXPECTED) continue;
         is_voter_expected |= row->shall_vote;
         if (!shard_ready(&core->shard)) continue;
         const bool is_missed = row->replaces != 0 ||

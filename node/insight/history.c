@@ -25,7 +25,7 @@ void history_advance(struct history *history, uint64_t now_ms)
     }
     history->step = step;
     history->looks = history->commands = history->errors = 0;
-    history->requests = (struct tally){.counts = {0}};
+    history->requests = (struct histogram){.counts = {0}};
 }
 
 void history_add(struct history *history, const struct history_point *now)
@@ -41,12 +41,12 @@ void history_add(struct history *history, const struct history_point *now)
     values[HISTORY_MEMORY] = now->values[HISTORY_MEMORY];
 }
 
-void history_add_requests(struct history *history, const struct tally *requests)
+void history_add_requests(struct history *history, const struct histogram *requests)
 {
     uint64_t *values = history->points[place_of(history, 0)].values;
-    tally_add(&history->requests, requests);
-    values[HISTORY_P50] = tally_percentile_us(&history->requests, 50);
-    values[HISTORY_P99] = tally_percentile_us(&history->requests, 99);
+    histogram_add(&history->requests, requests);
+    values[HISTORY_P50] = histogram_percentile_us(&history->requests, 50);
+    values[HISTORY_P99] = histogram_percentile_us(&history->requests, 99);
 }
 
 const struct history_point *history_at(const struct history *history, uint32_t back)

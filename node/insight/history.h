@@ -5,7 +5,7 @@
 
 #include <stdint.h>
 
-#include "node/insight/tally.h"
+#include "node/insight/histogram.h"
 
 #define HISTORY_STEP_MS 5000u
 #define HISTORY_POINTS 720u
@@ -34,14 +34,14 @@ struct history {
     uint64_t step; /* that one, as now_ms / HISTORY_STEP_MS */
     /* What it has had so far. */
     uint64_t looks, commands, errors;
-    struct tally requests;
+    struct histogram requests;
 };
 
 /* Before all else: steps that are over stay as they are, those that were missed are gaps. */
 void history_advance(struct history *history, uint64_t now_ms);
 /* The cluster as it is, about once a second; but for the percentiles, which are those of history_add_requests(). */
 void history_add(struct history *history, const struct history_point *now);
-void history_add_requests(struct history *history, const struct tally *requests);
+void history_add_requests(struct history *history, const struct histogram *requests);
 /* The point @back steps before the one that is going on; @back is less than history->count. */
 const struct history_point *history_at(const struct history *history, uint32_t back);
 /* What another node has of that step takes its place, unless it is a gap there. 0 < @back < HISTORY_POINTS. */

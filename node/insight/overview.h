@@ -3,15 +3,15 @@
 #ifndef KV_INSIGHT_OVERVIEW_H
 #define KV_INSIGHT_OVERVIEW_H
 
-#include "node/insight/tree.h"
+#include "node/insight/json.h"
 
 struct core;
 struct session;
 
 /* Both append to @out, and need neither a leader nor a store. @session: who asks, and is told the addresses that it can
  * use; NULL: those that members advertise. */
-void overview_put(struct core *core, const struct session *session, enum tree_form form,
+void overview_put(struct core *core, const struct session *session, enum json_form form,
                   struct buf *out);
-void overview_put_history(struct core *core, enum tree_form form, struct buf *out);
+void overview_put_history(struct core *core, enum json_form form, struct buf *out);
 
 #endif

@@ -216,7 +216,7 @@ static void say(struct core *core)
                is_parked ? ", commands wait %s for one (park)" : ", the election timeout is %s",
                time_text(limit_ms, room));
     buf_u8(&text, 0);
-    logger_figures(core, CONFIG_WARN, "stall", fields, "stall: %s", (const char *)text.data);
+    logger_metrics(core, CONFIG_WARN, "stall", fields, "stall: %s", (const char *)text.data);
     /* Events reach whoever may look at the cluster, which is not who may see its clients. */
     if (cause == STALL_COMMAND) {
         events_add(core, EVENT_STALL, "stalled: the command %s worked for %s", stalls->command,

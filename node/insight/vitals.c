@@ -86,7 +86,7 @@ struct vitals_total vitals_total(const struct core *core)
         total.clients += or_zero(numbers->clients);
         total.disk_size = larger(total.disk_size, numbers->disk_size);
         total.memory_size = larger(total.memory_size, numbers->memory_size);
-        tally_add_window(&total.requests, &member->requests);
+        histogram_add_window(&total.requests, &member->requests);
         if (numbers->applied == VITALS_UNKNOWN || numbers->applied < applied) continue;
         applied = numbers->applied;
         total.keys = numbers->keys;

@@ -9,7 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/insight/tally.h"
+#include "node/insight/histogram.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
@@ -35,7 +35,7 @@ struct vitals_numbers {
     uint64_t commands_s;        /* of its own clients */
     uint64_t reads_s, writes_s; /* that it carried out, for whose clients ever */
     uint64_t errors_s;
-    uint64_t sync_p99_us; /* of the last TALLY_SECONDS */
+    uint64_t sync_p99_us; /* of the last HISTOGRAM_SECONDS */
     uint64_t cpu_percent; /* of one processor */
     uint64_t disk_size, disk_free_size, disk_total_size;
     uint64_t memory_size, index_size, index_size_max;
@@ -69,7 +69,7 @@ struct vitals_member {
     uint64_t lag_entries, lag_ms; /* as the leader said last; unknown without one */
     uint64_t round_trip_us;       /* from this node */
     struct vitals_told told;
-    struct tally_window requests; /* how long those of its clients took */
+    struct histogram_window requests; /* how long those of its clients took */
 };
 
 /* These make and end core->vitals, core->history and core->events. */
@@ -92,7 +92,7 @@ struct vitals_total {
     uint64_t commands_s, reads_s, writes_s, errors_s, clients; /* sums */
     uint64_t keys;                   /* of the one that has applied most */
     uint64_t disk_size, memory_size; /* of the one that has most */
-    struct tally requests;
+    struct histogram requests;
 };
 struct vitals_total vitals_total(const struct core *core);
 

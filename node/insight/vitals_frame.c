@@ -59,12 +59,12 @@ static void put_event(const struct core *core, const struct event *event, struct
     end_field(body, start);
 }
 
-static void put_requests(const struct tally *requests, struct buf *body)
+static void put_requests(const struct histogram *requests, struct buf *body)
 {
     const uint64_t start = begin_field(body, FIELD_REQUESTS);
-    for (uint32_t i = 0; i < TALLY_BUCKETS; i++) {
+    for (uint32_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
         if (requests->counts[i] == 0) continue;
-        buf_u64(body, tally_bound_us(i));
+        buf_u64(body, histogram_bound_us(i));
         buf_u64(body, requests->counts[i]);
     }
     end_field(body, start);
@@ -156,17 +156,17 @@ static void read_numbers(const struct reading *reading, struct reader *field)
 
 static void read_requests(const struct reading *reading, struct reader *field)
 {
-    struct tally requests = {.counts = {0}};
+    struct histogram requests = {.counts = {0}};
     uint64_t total = 0;
     while (left_of(field) > 0 && !field->bad) {
         const uint64_t bound_us = reader_u64(field);
         const uint64_t count = reader_u64(field);
         if (count > COUNT_MAX - total) field->bad = true;
         total += count;
-        tally_note(&requests, bound_us, count);
+        histogram_note(&requests, bound_us, count);
     }
     if (!reading->takes) return;
-    tally_push(&reading->from->requests, &requests);
+    histogram_push(&reading->from->requests, &requests);
     history_add_requests(reading->core->history, &requests);
 }
 

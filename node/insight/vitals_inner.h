@@ -40,8 +40,8 @@ struct vitals {
     struct vitals_start starts[VITALS_MEMBERS_MAX];
     struct vitals_before before;
     struct vitals_seen seen;
-    struct tally second; /* the requests between the last two looks */
-    struct tally_window syncs;
+    struct histogram second; /* the requests between the last two looks */
+    struct histogram_window syncs;
     uint64_t look_ms;  /* the next one */
     uint64_t tick_ms;  /* the last one */
     uint64_t awake_ms; /* since when ticks come without a pause */

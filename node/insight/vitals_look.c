@@ -96,7 +96,7 @@ static void look_at_rates(struct core *core, const struct net_process *process,
     struct vitals_numbers *numbers = &self->told.numbers;
     const bool is_first = before->at_ms == 0;
     const uint64_t passed_ms = is_first ? VITALS_EVERY_MS : core->now_ms - before->at_ms;
-    struct tally syncs = {.counts = {0}};
+    struct histogram syncs = {.counts = {0}};
     if (passed_ms < RATES_MS_MIN) return;
     before->at_ms = core->now_ms;
     /* What was forwarded to this node counts where its client is. */
@@ -114,15 +114,16 @@ static void look_at_rates(struct core *core, const struct net_process *process,
 
     STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
     for (uint32_t i = 0; i < STAGES_KINDS; i++) {
-        tally_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
+        histogram_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
     }
-    tally_scale(&vitals->second, commands);
-    tally_push(&self->requests, &vitals->second);
-    if (core->shard.store != NULL) tally_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
-    tally_push(&vitals->syncs, &syncs);
-    syncs = (struct tally){.counts = {0}};
-    tally_add_window(&syncs, &vitals->syncs);
-    numbers->sync_p99_us = tally_percentile_us(&syncs, 99);
+    histogram_scale(&vitals->second, commands);
+    histogram_push(&self->requests, &vitals->second);
+    if (core->shard.store != NULL)
+        histogram_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
+    histogram_push(&vitals->syncs, &syncs);
+    syncs = (struct histogram){.counts = {0}};
+    histogram_add_window(&syncs, &vitals->syncs);
+    numbers->sync_p99_us = histogram_percentile_us(&syncs, 99);
 }
 
 static void look_at_shard(const struct shard *shard, struct vitals_numbers *numbers)
@@ -194,7 +195,7 @@ void vitals_look(struct core *core)
     struct net_process process = {0};
     if (core->net->process != NULL) core->net->process(core->net->context, &process);
     self->heard_ms = core->now_ms;
-    core->vitals->second = (struct tally){.counts = {0}};
+    core->vitals->second = (struct histogram){.counts = {0}};
     look_at_rates(core, &process, self);
     look_at_shard(&core->shard, numbers);
     if (numbers->role == VITALS_LEADER) look_at_lags(core);

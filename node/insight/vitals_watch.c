@@ -128,7 +128,7 @@ static void watch_link(struct core *core, uint32_t place)
         member->state_ms = core->now_ms;
         if (member->was_reached) tell_link(core, place, is_reached);
     }
-    if (state != VITALS_UP) member->requests = (struct tally_window){.next = 0};
+    if (state != VITALS_UP) member->requests = (struct histogram_window){.next = 0};
     if (state == VITALS_OLD) {
         vitals_forget(&member->told);
         member->heard_ms = 0;

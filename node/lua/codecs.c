@@ -35,12 +35,12 @@ uint8_t *codecs_room_extend(struct codecs_room *room, uint64_t more)
 void codecs_room_append(struct codecs_room *room, const void *data, uint64_t size)
 {
     memcpy(codecs_room_extend(room, size), data, size);
-    if (size >= CODECS_BYTES_PER_UNIT) box_work(room->lua, size / CODECS_BYTES_PER_UNIT);
+    if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(room->lua, size / CODECS_BYTES_PER_UNIT);
 }
 
 void codecs_room_push(const struct codecs_room *room)
 {
-    box_work(room->lua, 1 + room->size / CODECS_BYTES_PER_UNIT);
+    sandbox_work(room->lua, 1 + room->size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(room->lua, (const char *)room->data, room->size);
 }
 
@@ -53,19 +53,19 @@ static int guard_bit(lua_State *lua)
     const int count = lua_gettop(lua);
     for (int i = 1; i <= count; i++) {
         if (lua_type(lua, i) != LUA_TSTRING) continue;
-        box_work(lua, 1 + lua_objlen(lua, i) / 16);
+        sandbox_work(lua, 1 + lua_objlen(lua, i) / 16);
         if (!lua_isnumber(lua, i)) continue;
         lua_pushnumber(lua, lua_tonumber(lua, i));
         lua_replace(lua, i);
     }
-    if (count >= (int)CODECS_STEPS_PER_CHARGE) box_work(lua, (uint64_t)count / 8);
+    if (count >= (int)CODECS_STEPS_PER_CHARGE) sandbox_work(lua, (uint64_t)count / 8);
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
 /* The library negates a count of digits, and then trusts it: the least integer stays negative (CVE-2024-31449). */
 static int guard_tohex(lua_State *lua)
 {
-    if (lua_type(lua, 2) == LUA_TSTRING) box_work(lua, 1 + lua_objlen(lua, 2) / 16);
+    if (lua_type(lua, 2) == LUA_TSTRING) sandbox_work(lua, 1 + lua_objlen(lua, 2) / 16);
     /* As it makes 32 bits of a number. */
     const double shifted = lua_tonumber(lua, 2) + 0x1.8p52;
     if (get_u32((const uint8_t *)&shifted) == UINT32_C(1) << 31) {
@@ -94,8 +94,8 @@ static void open_bit(lua_State *lua)
 
 static void publish(lua_State *lua, const char *name)
 {
-    box_seal(lua);
-    box_set_global(lua, name);
+    sandbox_seal(lua);
+    sandbox_set_global(lua, name);
 }
 
 void codecs_open(lua_State *lua)

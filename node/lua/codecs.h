@@ -6,7 +6,7 @@
 
 #include <lua.h>
 
-/* Makes them globals of the box (box.h). From within box_call(). */
+/* Makes them globals of the box (sandbox.h). From within sandbox_call(). */
 void codecs_open(lua_State *lua);
 /* Before each run: no setting of the run before is left. Next to free when there was none. */
 void codecs_reset(lua_State *lua);

@@ -4,7 +4,7 @@
 
 #include <lauxlib.h>
 
-#include "node/lua/box.h"
+#include "node/lua/sandbox.h"
 #include "node/lua/codecs.h"
 
 #define CODECS_BYTES_PER_UNIT 256u /* that are copied in a unit of work */
@@ -30,7 +30,7 @@ void codecs_room_push(const struct codecs_room *room); /* as a string */
 /* Counts a step of some 100 ns. */
 static inline void codecs_step(lua_State *lua, uint32_t *steps)
 {
-    if (++*steps % CODECS_STEPS_PER_CHARGE == 0) box_work(lua, CODECS_STEPS_PER_CHARGE / 2);
+    if (++*steps % CODECS_STEPS_PER_CHARGE == 0) sandbox_work(lua, CODECS_STEPS_PER_CHARGE / 2);
 }
 
 /* Each pushes the table of a library. */

@@ -93,7 +93,7 @@ static int json_new(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
         {"encode", codecs_json_encode}, {"decode", codecs_json_decode}, {"new", json_new}};
-    box_work(lua, 16);
+    sandbox_work(lua, 16);
     *(struct json_settings *)lua_newuserdata(lua, sizeof defaults) = defaults;
     lua_newtable(lua);
     for (uint64_t i = 0; i < sizeof functions / sizeof functions[0]; i++) {

@@ -157,7 +157,7 @@ static void take_number(struct decoder *decoder)
     lua_pushnumber(decoder->lua, strtod(first, &end));
     if (end == first) refuse(decoder, "invalid number", first);
     decoder->at = end;
-    box_work(decoder->lua, 1 + (uint64_t)(end - first) / 16);
+    sandbox_work(decoder->lua, 1 + (uint64_t)(end - first) / 16);
 }
 
 static bool take_word(struct decoder *decoder, const char *word)
@@ -172,7 +172,7 @@ static enum token take_token(struct decoder *decoder, const char *expected)
     lua_State *lua = decoder->lua;
     const char *at = decoder->at;
     for (; *at == ' ' || *at == '\n' || *at == '\t' || *at == '\r'; at++) {
-        if ((at - decoder->text) % PIECE_SIZE == 0) box_work(lua, PIECE_SIZE / 128);
+        if ((at - decoder->text) % PIECE_SIZE == 0) sandbox_work(lua, PIECE_SIZE / 128);
     }
     decoder->expected = expected;
     decoder->token_start = at;
@@ -281,6 +281,6 @@ int codecs_json_decode(lua_State *lua)
         if (!end_value(&decoder, &token)) break;
     }
     expect(&decoder, take_token(&decoder, "the end"), TOKEN_END);
-    box_work(lua, 1 + decoder.steps % CODECS_STEPS_PER_CHARGE / 2);
+    sandbox_work(lua, 1 + decoder.steps % CODECS_STEPS_PER_CHARGE / 2);
     return 1;
 }

@@ -86,7 +86,7 @@ static void put_number(struct encoder *encoder, int index)
     int size = is_integer ? (int)decimal_text(number, text) : INT_MAX;
     if (size > precision) {
         size = snprintf(text, sizeof text, "%.*g", precision, number);
-        box_work(encoder->lua, FRACTION_UNITS);
+        sandbox_work(encoder->lua, FRACTION_UNITS);
     }
     codecs_room_append(&encoder->out, text, (uint64_t)size);
 }
@@ -206,7 +206,7 @@ int codecs_json_encode(lua_State *lua)
         }
         codecs_step(lua, &encoder.steps);
     } while (push_next(&encoder));
-    box_work(lua, encoder.steps % CODECS_STEPS_PER_CHARGE / 2);
+    sandbox_work(lua, encoder.steps % CODECS_STEPS_PER_CHARGE / 2);
     codecs_room_push(&encoder.out);
     return 1;
 }

@@ -172,7 +172,7 @@ static int msgpack_pack(lua_State *lua)
         lua_pushvalue(lua, i);
         put_value(&out, lua, &steps);
     }
-    box_work(lua, steps % CODECS_STEPS_PER_CHARGE / 2);
+    sandbox_work(lua, steps % CODECS_STEPS_PER_CHARGE / 2);
     codecs_room_push(&out);
     return 1;
 }
@@ -223,7 +223,7 @@ static lua_Number take_number(struct input *in, uint32_t tag)
 static void take_string(struct input *in, uint64_t size)
 {
     const uint8_t *bytes = take(in, size);
-    if (size >= CODECS_BYTES_PER_UNIT) box_work(in->lua, size / CODECS_BYTES_PER_UNIT);
+    if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(in->lua, size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(in->lua, (const char *)bytes, size);
 }
 
@@ -313,7 +313,7 @@ static int unpack_from(lua_State *lua, lua_Integer limit, lua_Integer offset)
     codecs_room_init(&in.levels, lua);
     int count = 0;
     for (; in.rest.size > 0 && (is_all || count < limit); count++) take_value(&in);
-    box_work(lua, 1 + in.steps % CODECS_STEPS_PER_CHARGE / 2);
+    sandbox_work(lua, 1 + in.steps % CODECS_STEPS_PER_CHARGE / 2);
     if (is_all) return count;
     lua_pushinteger(lua, in.rest.size == 0 ? -1 : (lua_Integer)(size - in.rest.size));
     lua_replace(lua, in.levels.slot);

@@ -34,7 +34,7 @@ struct field {
 
 static struct format format_of(lua_State *lua)
 {
-    box_work(lua, 2);
+    sandbox_work(lua, 2);
     return (struct format){.lua = lua, .rest = luaL_checkstring(lua, 1), .alignment = 1};
 }
 
@@ -148,7 +148,7 @@ static void put_number(struct codecs_room *out, const struct format *format,
                        const struct field *field, int index)
 {
     if (lua_type(format->lua, index) == LUA_TSTRING) {
-        box_work(format->lua, lua_objlen(format->lua, index) / 16);
+        sandbox_work(format->lua, lua_objlen(format->lua, index) / 16);
     }
     const lua_Number number = luaL_checknumber(format->lua, index);
     uint64_t bits = integer_bits(number);
@@ -240,7 +240,7 @@ static uint64_t push_string(lua_State *lua, const struct field *field, struct sl
     } else if (size == 0) {
         size = take_size(lua, has_result, rest.size);
     }
-    if (size >= CODECS_BYTES_PER_UNIT) box_work(lua, size / CODECS_BYTES_PER_UNIT);
+    if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(lua, size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(lua, (const char *)rest.data, size);
     return size + (field->kind == KIND_TEXT);
 }

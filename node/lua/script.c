@@ -12,7 +12,7 @@
 #define SOURCE_NAME_SIZE_MAX 4096u
 #define ARGS_PER_CHARGE 64u
 
-STATIC_CHECK(SCRIPT_STACK_SIZE >= BOX_STACK_SIZE, "a script runs in a box");
+STATIC_CHECK(SCRIPT_STACK_SIZE >= SANDBOX_STACK_SIZE, "a script runs in a box");
 
 /* The argument of a function that the box calls. */
 struct errand {
@@ -41,7 +41,7 @@ static void note_place(struct script_machine *machine, lua_State *lua)
 static int see_error(lua_State *lua)
 {
     lua_settop(lua, 1);
-    if (box_is_ending(box_of(lua))) return 1;
+    if (sandbox_is_ending(sandbox_of(lua))) return 1;
     note_place(script_machine_of(lua), lua);
     if (lua_istable(lua, 1) || lua_isstring(lua, 1)) return 1;
     lua_getglobal(lua, "tostring");
@@ -88,22 +88,22 @@ static int furnish(lua_State *lua)
     return 0;
 }
 
-static void drop_box_if_large(struct script_machine *machine)
+static void drop_sandbox_if_large(struct script_machine *machine)
 {
-    if (machine->box == NULL || box_size(machine->box) <= SCRIPT_IDLE_SIZE_MAX) return;
-    box_destroy(machine->box);
-    machine->box = NULL;
+    if (machine->sandbox == NULL || sandbox_size(machine->sandbox) <= SCRIPT_IDLE_SIZE_MAX) return;
+    sandbox_destroy(machine->sandbox);
+    machine->sandbox = NULL;
     script_cache_clear(&machine->cache);
 }
 
-static void need_box(struct script_machine *machine)
+static void need_sandbox(struct script_machine *machine)
 {
-    static const struct box_run unbounded = {.work = go_on, .memory_max = SCRIPT_IDLE_SIZE_MAX};
-    drop_box_if_large(machine);
-    if (machine->box != NULL) return;
-    machine->box = box_create();
+    static const struct sandbox_run unbounded = {.work = go_on, .memory_max = SCRIPT_IDLE_SIZE_MAX};
+    drop_sandbox_if_large(machine);
+    if (machine->sandbox != NULL) return;
+    machine->sandbox = sandbox_create();
     machine->has_arguments = false;
-    CHECK(box_call(machine->box, &unbounded, furnish, machine) == BOX_DONE);
+    CHECK(sandbox_call(machine->sandbox, &unbounded, furnish, machine) == SANDBOX_DONE);
 }
 
 struct script_machine *script_create(void)
@@ -116,7 +116,7 @@ struct script_machine *script_create(void)
 void script_destroy(struct script_machine *machine)
 {
     if (machine == NULL) return;
-    box_destroy(machine->box);
+    sandbox_destroy(machine->sandbox);
     resp_parser_close(&machine->header);
     buf_close(&machine->text);
     buf_close(&machine->place);
@@ -128,7 +128,7 @@ void script_destroy(struct script_machine *machine)
 
 uint64_t script_size(const struct script_machine *machine)
 {
-    return sizeof *machine + (machine->box != NULL ? box_size(machine->box) : 0) +
+    return sizeof *machine + (machine->sandbox != NULL ? sandbox_size(machine->sandbox) : 0) +
            machine->text.capacity + machine->place.capacity + machine->reply.capacity +
            machine->args.capacity + machine->levels.capacity;
 }
@@ -148,18 +148,18 @@ static void enter(struct errand *errand, lua_CFunction function)
 {
     struct script_machine *machine = errand->machine;
     const struct script_host *host = machine->host;
-    const struct box_run run = {.work = host->work,
-                                .context = host->context,
-                                .memory_max = host->memory_max,
-                                .seed = host->seed};
-    const enum box_end end = box_call(machine->box, &run, function, errand);
-    if (end == BOX_DONE || machine->end == SCRIPT_TOO_LONG) return;
-    if (end != BOX_FAILED) {
-        machine->end = end == BOX_STOPPED ? SCRIPT_STOPPED : SCRIPT_NO_MEMORY;
+    const struct sandbox_run run = {.work = host->work,
+                                    .context = host->context,
+                                    .memory_max = host->memory_max,
+                                    .seed = host->seed};
+    const enum sandbox_end end = sandbox_call(machine->sandbox, &run, function, errand);
+    if (end == SANDBOX_DONE || machine->end == SCRIPT_TOO_LONG) return;
+    if (end != SANDBOX_FAILED) {
+        machine->end = end == SANDBOX_STOPPED ? SCRIPT_STOPPED : SCRIPT_NO_MEMORY;
         return;
     }
     /* A metamethod of an error has failed, too. */
-    lua_State *lua = box_state(machine->box);
+    lua_State *lua = sandbox_state(machine->sandbox);
     const bool is_text = lua_type(lua, -1) == LUA_TSTRING;
     script_reply_refusal(machine, "",
                          is_text ? script_before_zero(script_string(lua, -1))
@@ -204,8 +204,8 @@ static int compile(lua_State *lua)
     struct script_entry *entry = errand->entry;
     const struct slice text = slice_of(machine->text.data, machine->text.size);
     const bool is_library = entry->is_library;
-    if (box_load(lua, text, is_library ? "@user_function" : "@user_script") != 0) {
-        if (box_is_ending(box_of(lua))) return lua_error(lua);
+    if (sandbox_load(lua, text, is_library ? "@user_function" : "@user_script") != 0) {
+        if (sandbox_is_ending(sandbox_of(lua))) return lua_error(lua);
         script_reply_refusal(machine,
                              is_library ? "Error compiling function: "
                                         : "Error compiling script (new function): ",
@@ -224,9 +224,9 @@ static void compile_text(struct script_machine *machine, struct script_entry *en
                          struct slice text)
 {
     buf_append(&machine->text, text.data, text.size);
-    need_box(machine);
+    need_sandbox(machine);
     enter(&(struct errand){.machine = machine, .entry = entry}, compile);
-    if (machine->end != SCRIPT_DONE) drop_box_if_large(machine);
+    if (machine->end != SCRIPT_DONE) drop_sandbox_if_large(machine);
 }
 
 enum script_end script_compile(struct script_machine *machine, const struct script_host *host,
@@ -261,7 +261,7 @@ static void push_array(lua_State *lua, const struct slice *items, uint32_t count
         lua_pushlstring(lua, items[i].size > 0 ? (const char *)items[i].data : "", items[i].size);
         lua_rawseti(lua, -2, (int)i + 1);
         if (items[i].size >= SCRIPT_BYTES_PER_UNIT || (i + 1) % ARGS_PER_CHARGE == 0) {
-            box_work(lua, ARGS_PER_CHARGE / 2 + items[i].size / SCRIPT_BYTES_PER_UNIT);
+            sandbox_work(lua, ARGS_PER_CHARGE / 2 + items[i].size / SCRIPT_BYTES_PER_UNIT);
         }
     }
 }
@@ -276,7 +276,7 @@ static void perform(struct script_machine *machine, lua_State *lua, int handler,
         script_reply_value(machine, lua);
         return;
     }
-    if (box_is_ending(box_of(lua))) (void)lua_error(lua);
+    if (sandbox_is_ending(sandbox_of(lua))) (void)lua_error(lua);
     fail(machine, lua, name);
 }
 
@@ -287,9 +287,9 @@ static int run_script(lua_State *lua)
     codecs_reset(lua);
     machine->has_arguments = true;
     push_array(lua, errand->call->keys, errand->call->key_count);
-    box_set_global(lua, "KEYS");
+    sandbox_set_global(lua, "KEYS");
     push_array(lua, errand->call->args, errand->call->arg_count);
-    box_set_global(lua, "ARGV");
+    sandbox_set_global(lua, "ARGV");
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->handler);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, errand->entry->reference);
     perform(machine, lua, 2, slice_of(machine->sha, SHA1_TEXT_SIZE));
@@ -303,9 +303,9 @@ static int run_function(lua_State *lua)
     codecs_reset(lua);
     if (machine->has_arguments) {
         lua_pushnil(lua);
-        box_set_global(lua, "KEYS");
+        sandbox_set_global(lua, "KEYS");
         lua_pushnil(lua);
-        box_set_global(lua, "ARGV");
+        sandbox_set_global(lua, "ARGV");
         machine->has_arguments = false;
     }
     lua_rawgeti(lua, LUA_REGISTRYINDEX, errand->entry->reference);
@@ -332,6 +332,6 @@ enum script_end script_run(struct script_machine *machine, const struct script_h
     begin(machine, host, call->sha);
     machine->client_protocol = call->protocol;
     enter(&errand, is_function ? run_function : run_script);
-    drop_box_if_large(machine);
+    drop_sandbox_if_large(machine);
     return finish(machine, out, out);
 }

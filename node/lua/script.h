@@ -1,4 +1,4 @@
-/* script.h - scripts and functions of Redis, in a box (box.h): bytes in, a reply out. It knows no keys.
+/* script.h - scripts and functions of Redis, in a box (sandbox.h): bytes in, a reply out. It knows no keys.
  *
  * A machine keeps what it compiled, by SHA-1, and forgets that when it has too much. Which scripts and libraries exist
  * is the caller's to know. Replies and errors are those of Redis 7.2. */
@@ -38,7 +38,7 @@ const char *script_flag_name(enum script_flag flag); /* NULL: it has none */
  * uses the machine meanwhile but script_destroy(), which then frees all that the run held. */
 struct script_host {
     void *context;
-    bool (*work)(void *context, uint64_t units); /* as in box.h */
+    bool (*work)(void *context, uint64_t units); /* as in sandbox.h */
     /* redis.call(): @reply, in @protocol, is borrowed until the next call. False stops the script. */
     bool (*call)(void *context, const struct slice *args, uint32_t count, int protocol,
                  struct slice *reply);

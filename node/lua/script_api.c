@@ -28,7 +28,7 @@ int script_raise(lua_State *lua, const char *text)
 /* Without its fraction; -1 unless that is from 0 to @max. What is no number is 0. */
 static int small_number(lua_State *lua, int index, int max)
 {
-    if (lua_type(lua, index) == LUA_TSTRING) box_work(lua, lua_objlen(lua, index) / 64);
+    if (lua_type(lua, index) == LUA_TSTRING) sandbox_work(lua, lua_objlen(lua, index) / 64);
     const lua_Number number = lua_tonumber(lua, index);
     return number > -1 && number < max + 1 ? (int)number : -1;
 }
@@ -61,7 +61,7 @@ static const struct slice *take_args(struct script_machine *machine, lua_State *
         }
         size += args[i].size;
     }
-    box_work(lua, 1 + (uint64_t)count / 4 + size / SCRIPT_BYTES_PER_UNIT);
+    sandbox_work(lua, 1 + (uint64_t)count / 4 + size / SCRIPT_BYTES_PER_UNIT);
     return args;
 }
 
@@ -74,7 +74,8 @@ static bool run_command(lua_State *lua)
     if (args == NULL) return false;
     const struct script_host *host = machine->host;
     struct slice reply = {0};
-    if (!host->call(host->context, args, (uint32_t)count, machine->protocol, &reply)) box_stop(lua);
+    if (!host->call(host->context, args, (uint32_t)count, machine->protocol, &reply))
+        sandbox_stop(lua);
     const bool is_error = reply.data[0] == RESP_ERROR;
     lua_settop(lua, 0);
     script_value_push(lua, reply, machine->protocol);
@@ -131,7 +132,7 @@ static int api_error_reply(lua_State *lua)
     if (!has_one_string(lua)) return 1;
     const struct slice text = script_string(lua, 1);
     const bool has_sign = text.data[0] == RESP_ERROR;
-    box_work(lua, 1 + text.size / (SCRIPT_BYTES_PER_UNIT / 2));
+    sandbox_work(lua, 1 + text.size / (SCRIPT_BYTES_PER_UNIT / 2));
     script_value_push_error(lua, slice_of(text.data + has_sign, text.size - has_sign));
     return 1;
 }
@@ -156,11 +157,11 @@ static int api_sha1hex(lua_State *lua)
     for (; rest.size > HASH_PIECE_SIZE;
          rest.data += HASH_PIECE_SIZE, rest.size -= HASH_PIECE_SIZE) {
         sha1_add(&sha1, slice_of(rest.data, HASH_PIECE_SIZE));
-        box_work(lua, 2 * HASH_PIECE_SIZE / SHA1_BLOCK_SIZE);
+        sandbox_work(lua, 2 * HASH_PIECE_SIZE / SHA1_BLOCK_SIZE);
     }
     char text[SHA1_TEXT_SIZE + 1];
     sha1_end(&sha1, rest, text);
-    box_work(lua, 2 + 2 * rest.size / SHA1_BLOCK_SIZE);
+    sandbox_work(lua, 2 + 2 * rest.size / SHA1_BLOCK_SIZE);
     lua_pushlstring(lua, text, SHA1_TEXT_SIZE);
     return 1;
 }
@@ -184,7 +185,7 @@ static int api_log(lua_State *lua)
         const uint64_t room = SCRIPT_LOG_SIZE_MAX - text->size;
         buf_append(text, word.data, word.size < room ? word.size : room);
     }
-    box_work(lua, 8 + (uint64_t)count);
+    sandbox_work(lua, 8 + (uint64_t)count);
     machine->host->log(machine->host->context, level, buf_slice(text));
     return 0;
 }
@@ -281,11 +282,11 @@ static void push_table(struct script_machine *machine, lua_State *lua, int when)
 void script_api_open(struct script_machine *machine, lua_State *lua)
 {
     push_table(machine, lua, AT_RUN);
-    box_seal(lua);
+    sandbox_seal(lua);
     lua_pushvalue(lua, -1);
-    box_set_global(lua, "redis");
-    box_set_global(lua, "server");
+    sandbox_set_global(lua, "redis");
+    sandbox_set_global(lua, "server");
     push_table(machine, lua, AT_LOAD);
-    box_seal_environment(lua);
+    sandbox_seal_environment(lua);
     machine->loading_api = luaL_ref(lua, LUA_REGISTRYINDEX);
 }

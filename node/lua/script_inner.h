@@ -6,7 +6,7 @@
 #define KV_LUA_SCRIPT_INNER_H
 
 #include "client/resp/resp.h"
-#include "node/lua/box.h"
+#include "node/lua/sandbox.h"
 #include "node/lua/script.h"
 
 #define SCRIPT_BUCKET_COUNT 1024u
@@ -32,7 +32,7 @@ struct script_cache {
 };
 
 struct script_machine {
-    struct box *box; /* NULL: nothing is compiled */
+    struct sandbox *sandbox; /* NULL: nothing is compiled */
     struct script_cache cache;
     int handler;        /* in the registry: what sees an error before the stack unwinds */
     int loading_api;    /* in the registry: the table `redis` of a library that loads */

@@ -21,7 +21,7 @@ static bool read_flags(lua_State *lua, uint32_t *flags)
 {
     *flags = 0;
     for (lua_Integer at = 1;; at++) {
-        box_work(lua, 1);
+        sandbox_work(lua, 1);
         lua_pushinteger(lua, at);
         lua_gettable(lua, -2);
         const bool is_end = lua_isnil(lua, -1);
@@ -72,7 +72,7 @@ static const char *read_table(lua_State *lua, uint32_t *flags)
     lua_pushnil(lua);
     lua_replace(lua, AT_NAME);
     for (lua_pushnil(lua); lua_next(lua, AT_NAMED);) {
-        box_work(lua, 1);
+        sandbox_work(lua, 1);
         if (!lua_isstring(lua, -2)) {
             return "named argument key given to redis.register_function is not a string";
         }
@@ -112,7 +112,7 @@ int script_library_register(lua_State *lua)
     const struct slice description = script_string(lua, AT_DESCRIPTION);
     fault = script_name_fault(name);
     if (fault != NULL) return script_raise(lua, fault);
-    box_work(lua, 4 + name.size / 64);
+    sandbox_work(lua, 4 + name.size / 64);
     script_reply_reserve(machine, lua, name.size + description.size);
 
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->library);
@@ -159,7 +159,7 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
     lua_pushvalue(lua, -1);
     lua_setfield(lua, environment, "redis");
     lua_setfield(lua, environment, "server");
-    box_seal_environment(lua);
+    sandbox_seal_environment(lua);
     lua_pushvalue(lua, environment);
     (void)lua_setfenv(lua, code);
     lua_newtable(lua);
@@ -169,7 +169,7 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
     machine->is_loading = true;
     const bool is_done = lua_pcall(lua, 0, 0, 0) == 0;
     machine->is_loading = false;
-    if (!is_done && box_is_ending(box_of(lua))) (void)lua_error(lua);
+    if (!is_done && sandbox_is_ending(sandbox_of(lua))) (void)lua_error(lua);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->library);
     lua_replace(lua, code);
     if (!is_done) {
@@ -177,7 +177,7 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
     } else if (machine->reply.size == outline_size) {
         script_reply_refusal(machine, "No functions registered", (struct slice){0});
     } else {
-        box_open_environment(lua, environment);
+        sandbox_open_environment(lua, environment);
     }
     lua_settop(lua, code);
     return machine->end == SCRIPT_DONE;

@@ -26,9 +26,9 @@ void script_reply_reserve(struct script_machine *machine, lua_State *lua, uint64
 {
     if (machine->reply.size + size > machine->host->reply_size_max) {
         machine->end = SCRIPT_TOO_LONG;
-        box_stop(lua);
+        sandbox_stop(lua);
     }
-    if (size >= SCRIPT_BYTES_PER_UNIT) box_work(lua, size / SCRIPT_BYTES_PER_UNIT);
+    if (size >= SCRIPT_BYTES_PER_UNIT) sandbox_work(lua, size / SCRIPT_BYTES_PER_UNIT);
 }
 
 static struct slice cut(struct slice text)
@@ -51,7 +51,7 @@ static void put_rest_of_line(struct script_machine *machine, lua_State *lua, str
     script_reply_reserve(machine, lua, text.size);
     for (; text.size > PIECE_SIZE; text.data += PIECE_SIZE, text.size -= PIECE_SIZE) {
         put_within_line(&machine->reply, slice_of(text.data, PIECE_SIZE));
-        box_work(lua, PIECE_SIZE / SCRIPT_BYTES_PER_UNIT);
+        sandbox_work(lua, PIECE_SIZE / SCRIPT_BYTES_PER_UNIT);
     }
     put_within_line(&machine->reply, text);
     buf_append(&machine->reply, "\r\n", 2);
@@ -175,7 +175,7 @@ static uint64_t count_pairs(lua_State *lua)
 {
     uint64_t count = 0;
     for (lua_pushnil(lua); lua_next(lua, -2); lua_pop(lua, 1)) {
-        if (++count % STEPS_PER_CHARGE == 0) box_work(lua, STEPS_PER_CHARGE / 4);
+        if (++count % STEPS_PER_CHARGE == 0) sandbox_work(lua, STEPS_PER_CHARGE / 4);
     }
     return count;
 }
@@ -188,7 +188,7 @@ static uint64_t count_elements(lua_State *lua)
         const bool is_end = lua_isnil(lua, -1);
         lua_pop(lua, 1);
         if (is_end) return count;
-        if ((count + 1) % STEPS_PER_CHARGE == 0) box_work(lua, STEPS_PER_CHARGE / 4);
+        if ((count + 1) % STEPS_PER_CHARGE == 0) sandbox_work(lua, STEPS_PER_CHARGE / 4);
     }
 }
 
@@ -208,7 +208,7 @@ static void open_collection(struct script_machine *machine, lua_State *lua)
         resp_put_array(&machine->reply, level.count);
     }
     buf_append(&machine->levels, &level, sizeof level);
-    box_work(lua, 2);
+    sandbox_work(lua, 2);
 }
 
 /* Leaves the next element of @level on the top. */
@@ -299,6 +299,6 @@ void script_reply_value(struct script_machine *machine, lua_State *lua)
         if (machine->reply.size > machine->host->reply_size_max) {
             script_reply_reserve(machine, lua, 0);
         }
-        if (++count % STEPS_PER_CHARGE == 0) box_work(lua, STEPS_PER_CHARGE / 2);
+        if (++count % STEPS_PER_CHARGE == 0) sandbox_work(lua, STEPS_PER_CHARGE / 2);
     } while (push_next(machine, lua));
 }

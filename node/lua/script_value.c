@@ -147,7 +147,7 @@ void script_value_push(lua_State *lua, struct slice reply, int protocol)
     uint32_t depth = 0;
     struct reader reader = reader_of(reply);
     for (uint64_t count = 1;; count++) {
-        if (count % ELEMENTS_PER_CHARGE == 0) box_work(lua, ELEMENTS_PER_CHARGE / 2);
+        if (count % ELEMENTS_PER_CHARGE == 0) sandbox_work(lua, ELEMENTS_PER_CHARGE / 2);
         CHECK(reader.at < reader.end);
         const uint8_t kind = *reader.at++;
         const struct slice line = take_line(&reader);

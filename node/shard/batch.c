@@ -124,7 +124,7 @@ void batches_close(struct batches *batches)
     *batches = (struct batches){0};
 }
 
-static APART struct effect node_effect(const struct batch_node *node)
+static NOINLINE struct effect node_effect(const struct batch_node *node)
 {
     struct effect effect = {0};
     uint64_t size = 0;
@@ -183,7 +183,7 @@ struct batch_hit batches_find(const struct batches *batches, uint16_t space, str
     return hit;
 }
 
-static RARE void buckets_grow(struct batches *batches)
+static COLD void buckets_grow(struct batches *batches)
 {
     const uint32_t count = batches->bucket_count * 2;
     struct batch_node **buckets = mem_zero(count * sizeof *buckets);
@@ -211,8 +211,8 @@ static uint64_t *touched_at(const struct batches *batches, uint64_t hash)
 }
 
 /* Says of @node, which changes an expiry and is not in its bucket yet, who has the value of its key. */
-static APART void find_value(const struct batches *batches, struct batch_node *node,
-                             const struct effect *effect)
+static NOINLINE void find_value(const struct batches *batches, struct batch_node *node,
+                                const struct effect *effect)
 {
     struct effect older;
     const struct batch_node *before = newest(batches, effect->space, effect->key, node->hash,
@@ -221,7 +221,7 @@ static APART void find_value(const struct batches *batches, struct batch_node *n
     node->value_number = before != NULL ? before->value_number : 0;
 }
 
-static RARE void note_recent(struct batches *batches, const struct effect *effect)
+static COLD void note_recent(struct batches *batches, const struct effect *effect)
 {
     if (space_has_elements(effect->space) || effect_is_internal(effect)) return;
     recent_keys_add(batches->recent, space_database(effect->space), effect->key,
@@ -270,7 +270,7 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     if (batches->recent != NULL) note_recent(batches, effect);
 }
 
-static RARE void flush_add(struct batches *batches, uint32_t database, uint64_t offset)
+static COLD void flush_add(struct batches *batches, uint32_t database, uint64_t offset)
 {
     struct batch_flush *flush = &batches->flushes[database];
     const struct flush_undo undo = {.offset = offset, .database = database, .before = *flush};
@@ -290,7 +290,7 @@ static void flushes_undo(struct batches *batches, uint64_t offset)
     }
 }
 
-FLAT APART void batches_add(struct batches *batches, const struct effect *effect)
+FLATTEN NOINLINE void batches_add(struct batches *batches, const struct effect *effect)
 {
     struct batch *batch = batches->open;
     CHECK(batch->effect_count < BATCH_EFFECTS_MAX);
@@ -305,8 +305,8 @@ FLAT APART void batches_add(struct batches *batches, const struct effect *effect
     view_add(batches, effect, offset);
 }
 
-APART void batches_add_built(struct batches *batches, const struct effect *effect,
-                             struct buf *built)
+NOINLINE void batches_add_built(struct batches *batches, const struct effect *effect,
+                                struct buf *built)
 {
     struct batch *batch = batches->open;
     const uint64_t offset = RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE;

@@ -357,7 +357,7 @@ enum blocking_step blocking_resume(struct blocked *blocked)
         break;
     case BLOCKING_GOES_ON: session->closing = true; break; /* It has hung up. */
     }
-    blocked->core->meter.seen |= METER_RAN;
+    blocked->core->commandstats.seen |= COMMANDSTATS_RAN;
     session_add_wait(session, (struct session_wait){0});
     return BLOCKING_DONE;
 }

@@ -6,7 +6,7 @@ static uint64_t size_of(const struct session *session)
 {
     const struct resp_parser *parser = &session->parser;
     return session->in.capacity + session->out.capacity + session->forwarded.capacity +
-           session->outline.words.capacity + parser->inline_copy.capacity +
+           session->preparse.words.capacity + parser->inline_copy.capacity +
            parser->arg_capacity * (sizeof *parser->arg_list + sizeof *parser->args) +
            session->wait_capacity * sizeof *session->waits +
            session->forward_capacity * sizeof *session->forwards;
@@ -20,8 +20,8 @@ bool buffers_give_back(struct session *session, uint64_t kept_size)
     if (session->parser.too_big) return false; /* It is in the middle of what it drops. */
     resp_parser_close(&session->parser);
     buf_close(&session->in);
-    outline_forget(&session->outline);
-    buf_close(&session->outline.words);
+    preparse_forget(&session->preparse);
+    buf_close(&session->preparse.words);
     buf_close(&session->out);
     buf_trim(&session->forwarded, 0);
     mem_free(session->waits);

@@ -1,7 +1,7 @@
 #include "node/shard/databases.h"
 
 #include "node/core_inner.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 
 uint8_t databases_stored(const struct shard *shard, uint32_t name)
 {
@@ -46,7 +46,7 @@ void databases_select(struct eval *eval, uint32_t name)
 
 bool databases_have_level(struct eval *eval)
 {
-    return level_has(eval->shard, WIRE_LEVEL_TYPES) ||
+    return cluster_version_has(eval->shard, WIRE_LEVEL_TYPES) ||
            eval_error_broken(eval, DATABASES_TOO_OLD_TEXT);
 }
 

@@ -62,8 +62,8 @@ void errors_note(struct core *core, const char *text, bool is_own)
 {
     struct errors *errors = &core->errors;
     /* What a former attempt replied was thrown away. */
-    if ((core->meter.seen & METER_ERRED) == 0) errors->noted.size = 0;
-    core->meter.seen |= METER_ERRED | (is_own ? METER_FAILED : 0u);
+    if ((core->commandstats.seen & COMMANDSTATS_ERRED) == 0) errors->noted.size = 0;
+    core->commandstats.seen |= COMMANDSTATS_ERRED | (is_own ? COMMANDSTATS_FAILED : 0u);
     buf_u8(&errors->noted, place_of(errors, slice_text(text)));
 }
 

@@ -6,8 +6,8 @@
 #include "node/core_inner.h"
 #include "node/shard/blocking.h"
 #include "node/shard/eval_reserved.h"
-#include "node/shard/level.h"
-#include "node/shard/scratch.h"
+#include "node/shard/cluster_version.h"
+#include "node/shard/write_set.h"
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
@@ -18,7 +18,7 @@
 #include "storage/store_disk.h"
 #include "storage/store_value.h"
 
-#define CHORES_MAX 3u /* for one key: the trash, and two timers */
+#define GC_TASKS_MAX 3u /* for one key: the trash, and two timers */
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u         /* A flush counts as a look at so many keys. */
@@ -70,7 +70,7 @@ static bool has_room_to_expire(const struct batches *batches)
 }
 
 /* A job pauses expiry, so the stamp of the next entry does not say that the key is gone. True: the command waits. */
-static RARE bool waits_to_expire(struct eval *eval, struct slice key, uint64_t expiry_ms)
+static COLD bool waits_to_expire(struct eval *eval, struct slice key, uint64_t expiry_ms)
 {
     struct shard *shard = eval->shard;
     struct jobs *jobs = &shard->jobs;
@@ -91,13 +91,13 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
     if (eval->is_local) return;
     if (eval->shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms)) return;
     if (has_room_to_expire(batches)) {
-        sweep_replace(eval->shard,
-                      &(struct effect){.kind = EFFECT_DELETE,
-                                       .flags = (uint8_t)(EFFECT_FLAG_EXPIRED | joined(eval)),
-                                       .space = eval_space(eval, key),
-                                       .expiry_ms = expiry_ms,
-                                       .previous_revision = revision,
-                                       .key = key});
+        gc_replace(eval->shard,
+                   &(struct effect){.kind = EFFECT_DELETE,
+                                    .flags = (uint8_t)(EFFECT_FLAG_EXPIRED | joined(eval)),
+                                    .space = eval_space(eval, key),
+                                    .expiry_ms = expiry_ms,
+                                    .previous_revision = revision,
+                                    .key = key});
         eval->shard->expired_count++;
     }
     saw(eval, batches->open->number);
@@ -110,8 +110,8 @@ void eval_note_expired(struct eval *eval, const struct keydir_info *info)
                                               info->key);
     if (hit.is_flying || hit.is_hidden) {
         saw(eval, hit.number); /* Whatever is in flight carries a stamp that is late enough. */
-    } else if (eval->scratch != NULL) {
-        scratch_note_expired(eval, info);
+    } else if (eval->write_set != NULL) {
+        write_set_note_expired(eval, info);
     } else {
         expire_now(eval, info->key, info->revision, info->expiry_ms);
     }
@@ -128,9 +128,9 @@ bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms)
 }
 
 /* The clock is past the expiry of @key. False: it is still there for this command. */
-static APART bool expire_found(struct eval *eval, struct slice key,
-                               const struct keydir_entry *entry, uint64_t previous,
-                               uint64_t expiry_ms)
+static NOINLINE bool expire_found(struct eval *eval, struct slice key,
+                                  const struct keydir_entry *entry, uint64_t previous,
+                                  uint64_t expiry_ms)
 {
     if (!eval_is_gone(eval, key, expiry_ms)) return false;
     if (eval->is_applied) {
@@ -142,10 +142,10 @@ static APART bool expire_found(struct eval *eval, struct slice key,
     return true;
 }
 
-static APART void look_for_script(const struct eval *eval, struct slice key)
+static NOINLINE void look_for_script(const struct eval *eval, struct slice key)
 {
-    if (eval->scratch != NULL) {
-        scratch_look(eval, key);
+    if (eval->write_set != NULL) {
+        write_set_look(eval, key);
     } else {
         jobs_note_read(eval->shard, eval->database, key);
     }
@@ -169,12 +169,12 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
     return item;
 }
 
-FLAT struct item eval_peek(struct eval *eval, struct slice key)
+FLATTEN struct item eval_peek(struct eval *eval, struct slice key)
 {
     return find(eval, key, false);
 }
 
-FLAT struct item eval_find(struct eval *eval, struct slice key)
+FLATTEN struct item eval_find(struct eval *eval, struct slice key)
 {
     return find(eval, key, (eval->command->flags & (CMD_WRITE | CMD_ALONE)) == 0);
 }
@@ -184,7 +184,7 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_room_to_expire(&shard->batches)) return false;
     if (jobs_hold(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
-    sweep_fields(shard, eval->database, key, eval->gone, joined(eval));
+    gc_fields(shard, eval->database, key, eval->gone, joined(eval));
     return true;
 }
 
@@ -212,7 +212,7 @@ static void count_read(struct eval *eval, uint64_t size)
 }
 
 /* False in any case: what a command does that did not get a value. */
-static APART bool no_value(struct eval *eval, enum err err)
+static NOINLINE bool no_value(struct eval *eval, enum err err)
 {
     if (err == ERR_AGAIN) {
         eval->waits = true;
@@ -231,8 +231,8 @@ static APART bool no_value(struct eval *eval, enum err err)
 }
 
 /* From the disk, or in slices, while the session waits. */
-static APART enum err fetch(struct eval *eval, const struct keydir_entry *entry,
-                            struct slice *value)
+static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *entry,
+                               struct slice *value)
 {
     struct shard *shard = eval->shard;
     return fetch_value(&shard->fetches, &eval->session->head.fetch, shard->store, entry,
@@ -240,8 +240,8 @@ static APART enum err fetch(struct eval *eval, const struct keydir_entry *entry,
 }
 
 /* Replaces the packed @value of @entry. */
-static APART enum err unpack(struct eval *eval, const struct keydir_entry *entry,
-                             struct slice *value)
+static NOINLINE enum err unpack(struct eval *eval, const struct keydir_entry *entry,
+                                struct slice *value)
 {
     struct shard *shard = eval->shard;
     if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
@@ -294,8 +294,8 @@ static bool is_far(const struct item *item)
 static bool has_room(struct eval *eval, const struct item *item)
 {
     const uint64_t size = item->has_value ? item->value.size : keydir_info(item->entry).value_size;
-    if (size < UNREAD_LARGE_SIZE || (eval->command->flags & CMD_READ) == 0) return true;
-    return unread_admits(eval->core, eval->session, size);
+    if (size < OUTPUT_LIMIT_LARGE_SIZE || (eval->command->flags & CMD_READ) == 0) return true;
+    return output_limit_admits(eval->core, eval->session, size);
 }
 
 bool eval_value(struct eval *eval, struct item *item, struct slice *value)
@@ -341,7 +341,7 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
     return false;
 }
 
-static APART void reply_fetched(struct eval *eval, struct slice value)
+static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
 {
     struct buf bytes = {0};
     uint64_t offset = 0;
@@ -384,7 +384,7 @@ uint64_t eval_expiry_at(struct eval *eval, uint64_t wall_ms)
 {
     const int64_t offset_ms = eval->shard->expiry.offset_ms;
     int64_t log_ms = 0;
-    if (level_has(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
+    if (cluster_version_has(eval->shard, WIRE_LEVEL_CLOCK)) return EXPIRY_WALL | wall_ms;
     if (__builtin_sub_overflow((int64_t)wall_ms, offset_ms, &log_ms)) return INT64_MAX;
     return log_ms > 0 ? (uint64_t)log_ms : 1;
 }
@@ -412,17 +412,17 @@ bool eval_value_size(struct eval *eval, struct item *item, uint64_t *size)
 }
 
 /* Effects that it takes to leave the collections among its keys to the sweeper. */
-static uint64_t chores_of_keys(const struct eval *eval)
+static uint64_t gc_tasks_of_keys(const struct eval *eval)
 {
-    struct anchor anchor;
+    struct metadata metadata;
     uint64_t count = 0;
     const uint32_t step = eval->command->key_step > 1 ? (uint32_t)eval->command->key_step : 1;
     for (uint32_t at = 1; at < eval->count; at += step) {
-        const enum key_type type = view_spread(eval->shard, space_of_keys(eval->database),
-                                               eval->args[at], &anchor);
+        const enum key_type type = view_subkeys(eval->shard, space_of_keys(eval->database),
+                                                eval->args[at], &metadata);
         count += type != KEY_STRING;
         if (type == KEY_HASH)
-            count += (anchor.dues[0] != 0 ? 1u : 0u) + (anchor.dues[1] != 0 ? 1u : 0u);
+            count += (metadata.dues[0] != 0 ? 1u : 0u) + (metadata.dues[1] != 0 ? 1u : 0u);
     }
     return count;
 }
@@ -431,8 +431,8 @@ bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
 {
     /* A single value is bounded by max-value; many changes at once would hold up everybody else. */
     if (effects <= 1) return true;
-    if (effects > COMMAND_EFFECTS_MAX / (1 + CHORES_MAX) && effects <= COMMAND_EFFECTS_MAX)
-        effects += chores_of_keys(eval);
+    if (effects > COMMAND_EFFECTS_MAX / (1 + GC_TASKS_MAX) && effects <= COMMAND_EFFECTS_MAX)
+        effects += gc_tasks_of_keys(eval);
     if (effects <= COMMAND_EFFECTS_MAX && bytes <= COMMAND_SIZE_MAX) return true;
     return eval_errorf(
         eval,
@@ -462,11 +462,11 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
                               COMMAND_SIZE_MAX;
     }
     if (eval->overflows) return; /* It will be undone. */
-    if (jobs->count > 0 && !space_has_elements(effect.space) && eval->scratch == NULL) {
+    if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
         jobs->is_hit |= jobs_hold(jobs, eval->job, space_database(effect.space), effect.key);
     }
     if (replaces) {
-        sweep_replace(eval->shard, &effect);
+        gc_replace(eval->shard, &effect);
     } else if (built != NULL && batches_open_empty(batches) && !jobs->is_hit) {
         batches_add_built(batches, &effect, built);
     } else {
@@ -510,8 +510,8 @@ void eval_pack(struct eval *eval, struct effect *effect)
     if (is_packed) effect->flags |= EFFECT_FLAG_LZ4;
 }
 
-FLAT void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
-                   const struct item *before)
+FLATTEN void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
+                      const struct item *before)
 {
     struct shard *shard = eval->shard;
     bool is_packed = false;
@@ -605,7 +605,7 @@ bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pi
     return true;
 }
 
-APART void eval_delete(struct eval *eval, struct slice key, const struct item *before)
+NOINLINE void eval_delete(struct eval *eval, struct slice key, const struct item *before)
 {
     add(eval,
         (struct effect){.kind = EFFECT_DELETE,
@@ -743,7 +743,7 @@ bool eval_may_digest(struct eval *eval, uint64_t size)
                       "this outside");
 }
 
-APART void eval_rollback(struct eval *eval, const struct eval_mark *mark)
+NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
 {
     struct shard *shard = eval->shard;
     batches_rollback(&shard->batches, &mark->batches);
@@ -751,7 +751,7 @@ APART void eval_rollback(struct eval *eval, const struct eval_mark *mark)
     eval->batch = mark->batch;
     eval->wrote = mark->wrote;
     if (eval->root == mark) eval->root = NULL;
-    if (eval->scratch != NULL) return; /* Others may have run since the mark. */
+    if (eval->write_set != NULL) return; /* Others may have run since the mark. */
     shard->outbox.bytes.size = mark->outbox_size;
     shard->expired_count = mark->expired_count;
     shard->value_raw_size = mark->value_raw_size;

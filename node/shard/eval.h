@@ -57,7 +57,7 @@ struct eval {
     uint8_t failure;              /* The worst enum eval_failure of it and its parts. */
     bool has_failed_write;        /* One of the parts that failed so is a write. */
     bool is_scripted;             /* A script has called it, */
-    struct scratch *scratch;      /* a long one (scratch.h); NULL: not. */
+    struct write_set *write_set;  /* a long one (write_set.h); NULL: not. */
 };
 
 /* A command that is about to be evaluated: its reply goes to @session, and it sees what the leader does. */

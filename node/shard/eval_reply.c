@@ -29,13 +29,13 @@ static bool is_rejection(const char *text)
     return false;
 }
 
-RARE bool eval_error_broken(struct eval *eval, const char *text)
+COLD bool eval_error_broken(struct eval *eval, const char *text)
 {
     note_failure(eval, EVAL_BROKEN, text);
     return eval_error(eval, text);
 }
 
-RARE bool eval_error(struct eval *eval, const char *text)
+COLD bool eval_error(struct eval *eval, const char *text)
 {
     if (eval->core != NULL) errors_note(eval->core, text, eval->whole == NULL);
     if (is_rejection(text)) note_failure(eval, EVAL_REJECTED, text);

@@ -32,7 +32,7 @@ static bool has_expiring(const struct shard *shard)
 }
 
 /* As keydir_expiry_first(), of all databases. */
-static APART uint64_t first_expiry(const struct shard *shard, bool by_wall)
+static NOINLINE uint64_t first_expiry(const struct shard *shard, bool by_wall)
 {
     const uint32_t spaces = swept_spaces(shard);
     uint64_t first = 0;
@@ -78,12 +78,12 @@ static struct gone gone_first(const struct shard *shard, struct moment now)
 static void delete_expired(struct shard *shard, uint16_t space, struct slice key,
                            uint64_t expiry_ms, uint64_t revision)
 {
-    sweep_replace(shard, &(struct effect){.kind = EFFECT_DELETE,
-                                          .flags = EFFECT_FLAG_EXPIRED,
-                                          .space = space,
-                                          .expiry_ms = expiry_ms,
-                                          .previous_revision = revision,
-                                          .key = key});
+    gc_replace(shard, &(struct effect){.kind = EFFECT_DELETE,
+                                       .flags = EFFECT_FLAG_EXPIRED,
+                                       .space = space,
+                                       .expiry_ms = expiry_ms,
+                                       .previous_revision = revision,
+                                       .key = key});
     shard->expired_count++;
 }
 
@@ -118,7 +118,7 @@ static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
     return now_ms < expiry->asked_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
-APART void expiry_sweep(struct shard *shard, uint64_t now_ms)
+NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
     uint32_t count = 0;
@@ -162,7 +162,7 @@ uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 /* ---- what the log says of time ----------------------------------------------------------------------- */
 
 /* Deletes what the wall clock has declared gone so far, changes in flight included. False: there is more. */
-static RARE bool settle_wall(struct shard *shard)
+static COLD bool settle_wall(struct shard *shard)
 {
     struct buf flying = {0};
     const struct moment now = {.wall_ms = shard->now.wall_ms}; /* nothing by the log's time */
@@ -188,7 +188,7 @@ static RARE bool settle_wall(struct shard *shard)
 }
 
 /* From here on the wall clock is @offset_ms from the log's time. */
-static RARE void log_offset(struct shard *shard, int64_t offset_ms)
+static COLD void log_offset(struct shard *shard, int64_t offset_ms)
 {
     struct buf value = {0};
     offsets_encode(offset_ms, shard->expiry.offset_ms, &value);
@@ -199,7 +199,7 @@ static RARE void log_offset(struct shard *shard, int64_t offset_ms)
     shard->now = moment_of(shard->now.log_ms, offset_ms);
 }
 
-RARE void expiry_lead(struct shard *shard, uint64_t now_ms)
+COLD void expiry_lead(struct shard *shard, uint64_t now_ms)
 {
     const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
     shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;

@@ -30,7 +30,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     struct job *job = mem_alloc(sizeof *job);
     *job = (struct job){
         .eval = *eval,
-        .task = {.function = job_function, .stages = eval->session->head.task.is_large},
+        .task = {.function = job_function, .uses_delta = eval->session->head.task.is_large},
         .fiber = fiber_create(job_main, job),
         .function = function,
         .begun_ms = eval->core->now_ms,
@@ -41,7 +41,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     job->eval.task = &job->task;
     job->eval.job = job;
     job->eval.out = arena_buf(&job->task.arena);
-    job->drafts = arena_buf(&job->task.arena);
+    job->shadows = arena_buf(&job->task.arena);
     struct slice *args = task_alloc(&job->eval, eval->count * sizeof *args);
     for (uint32_t i = 0; i < eval->count; i++) args[i] = task_copy(&job->eval, eval->args[i]);
     job->eval.args = args;
@@ -65,7 +65,7 @@ void job_drop(struct job *job)
     }
     shard->core->more = true;
     /* The sweeper would not see what is in flight of a draft that is given up. */
-    if (job->drafts->size > 0) shard->sweep.batch = view_newest_batch(shard);
+    if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
     job_isolation_close(job);
     arena_close(&job->task.arena, &jobs->litter);
@@ -179,17 +179,17 @@ void job_own(struct job *job, void (*close)(void *context), void *context)
     job->context = context;
 }
 
-void job_add_draft(struct job *job, const struct element_id *id)
+void job_add_shadow(struct job *job, const struct element_id *id)
 {
-    buf_append(job->drafts, id, sizeof *id);
+    buf_append(job->shadows, id, sizeof *id);
 }
 
-bool jobs_draft(const struct jobs *jobs, const struct element_id *id)
+bool jobs_shadow(const struct jobs *jobs, const struct element_id *id)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
-        const struct buf *drafts = jobs->list[i]->drafts;
-        for (uint64_t at = 0; at < drafts->size; at += sizeof *id) {
-            if (memcmp(drafts->data + at, id, sizeof *id) == 0) return true;
+        const struct buf *shadows = jobs->list[i]->shadows;
+        for (uint64_t at = 0; at < shadows->size; at += sizeof *id) {
+            if (memcmp(shadows->data + at, id, sizeof *id) == 0) return true;
         }
     }
     return false;

@@ -38,8 +38,8 @@ struct jobs {
     uint64_t open_turn; /* None begins before it: those who waited for the last one come first. */
     bool is_hit; /* The command in hand has changed a key that is held: it is to be undone. */
     struct arena_block *litter; /* Of tasks. */
-    uint32_t scratch_count;     /* Of them, scripts (scratch.h), */
-    uint64_t scratch_id;        /* the next number that those give a collection, */
+    uint32_t write_set_count;   /* Of them, scripts (write_set.h), */
+    uint64_t write_set_id;      /* the next number that those give a collection, */
     uint64_t kill_count;        /* and how often they were told to end. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
@@ -66,10 +66,10 @@ void job_pause(struct job *job, bool is_idle);
 void job_await_applied(struct job *job);
 /* @close is called with @context when the job is dropped, while the memory of its task is still there. */
 void job_own(struct job *job, void (*close)(void *context), void *context);
-void job_add_draft(struct job *job, const struct element_id *id);
+void job_add_shadow(struct job *job, const struct element_id *id);
 
 /* Does one write the draft @id? */
-bool jobs_draft(const struct jobs *jobs, const struct element_id *id);
+bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);
 /* Before sessions run. */
 void jobs_turn(struct shard *shard);
 void jobs_close(struct jobs *jobs);

@@ -16,7 +16,7 @@ struct job {
     uint64_t begun_ms, ran_ms;
     void (*close)(void *context); /* NULL: none */
     void *context;
-    struct buf *drafts; /* struct element_id */
+    struct buf *shadows; /* struct element_id */
 
     /* TASK_HELD or TASK_CONFLICT once it is aborted; else TASK_DONE. */
     enum task_end abort;

@@ -247,12 +247,13 @@ bool job_hold_all(struct job *job, uint32_t database)
 
 void job_observe(struct job *job, const struct item *item)
 {
-    struct anchor anchor;
+    struct metadata metadata;
     depend_on(job, item->expiry_ms);
     /* A hash with fields that expire is spread, and such an anchor is always in memory. */
-    if (item->type != KEY_HASH || !item->has_value || !anchor_decode(item->value, &anchor)) return;
-    depend_on(job, anchor.dues[0]);
-    depend_on(job, anchor.dues[1]);
+    if (item->type != KEY_HASH || !item->has_value || !metadata_decode(item->value, &metadata))
+        return;
+    depend_on(job, metadata.dues[0]);
+    depend_on(job, metadata.dues[1]);
 }
 
 void job_observe_all(struct job *job, uint32_t database)
@@ -266,10 +267,9 @@ void job_observe_all(struct job *job, uint32_t database)
         conflict_of_expiry(job);
     depend_on(job, keydir_expiry_after(keys, now.log_ms));
     depend_on(job, keydir_expiry_after(keys, EXPIRY_WALL | now.wall_ms));
-    struct sweep_timer timers[] = {{.due = now.log_ms + 1},
-                                   {.due = EXPIRY_WALL | (now.wall_ms + 1)}};
+    struct gc_timer timers[] = {{.due = now.log_ms + 1}, {.due = EXPIRY_WALL | (now.wall_ms + 1)}};
     for (uint32_t i = 0; i < 2; i++) {
-        if (sweep_timer_next(shard, database, &timers[i])) depend_on(job, timers[i].due);
+        if (gc_timer_next(shard, database, &timers[i])) depend_on(job, timers[i].due);
     }
 }
 

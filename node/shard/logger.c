@@ -23,7 +23,7 @@ void logger_write(struct core *core, int level, const char *event, const char *f
     va_end(args);
 }
 
-void logger_figures(struct core *core, int level, const char *event, const struct net_field *fields,
+void logger_metrics(struct core *core, int level, const char *event, const struct net_field *fields,
                     const char *format, ...)
 {
     va_list args;

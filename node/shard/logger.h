@@ -10,7 +10,7 @@ struct net_field;
 void logger_write(struct core *core, int level, const char *event, const char *format, ...)
     __attribute__((cold, format(printf, 4, 5)));
 /* The same with figures for the log in JSON: @fields, up to one without a name. */
-void logger_figures(struct core *core, int level, const char *event, const struct net_field *fields,
+void logger_metrics(struct core *core, int level, const char *event, const struct net_field *fields,
                     const char *format, ...) __attribute__((cold, format(printf, 5, 6)));
 
 #endif

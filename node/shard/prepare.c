@@ -77,8 +77,8 @@ static uint64_t advance(struct prepared *value, struct slice raw, uint64_t budge
     return size / COPY_SPEEDUP;
 }
 
-APART bool prepare_values(struct prepare **of, const struct prepare_rules *rules,
-                          const struct slice *args, uint32_t count, uint64_t *budget)
+NOINLINE bool prepare_values(struct prepare **of, const struct prepare_rules *rules,
+                             const struct slice *args, uint32_t count, uint64_t *budget)
 {
     if (*of == NULL) {
         uint32_t large = 0;
@@ -112,8 +112,8 @@ static bool is_built(const struct prepared *value)
     return value->is_laid_out && value->pack.out.size - value->pack.base > PREPARE_BUILD_SIZE;
 }
 
-APART bool prepare_find(const struct prepare *prepare, const struct slice *args, struct slice value,
-                        struct prepare_value *found)
+NOINLINE bool prepare_find(const struct prepare *prepare, const struct slice *args,
+                           struct slice value, struct prepare_value *found)
 {
     for (uint32_t i = 0; prepare != NULL && i < prepare->count; i++) {
         struct prepared *prepared = &prepare->values[i];
@@ -133,7 +133,7 @@ bool prepare_is_built(const struct prepare *prepare)
     return prepare != NULL && prepare->count == 1 && is_built(&prepare->values[0]);
 }
 
-APART void prepare_end(struct prepare *prepare)
+NOINLINE void prepare_end(struct prepare *prepare)
 {
     if (prepare == NULL) return;
     for (uint32_t i = 0; i < prepare->count; i++) compress_close(&prepare->values[i].pack);

@@ -11,7 +11,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define UNREAD_COPY_SIZE_MAX (16u * KIB)
+#define OUTPUT_LIMIT_COPY_SIZE_MAX (16u * KIB)
 #define UNCERTAIN_TEXT "UNCERTAIN leadership was lost, the write may or may not have happened"
 #define LOST_TEXT                                                                                  \
     "CLUSTERDOWN leadership was lost before the command was carried out, nothing happened"
@@ -32,12 +32,12 @@ struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
     list_init(&session->dirty);
     list_init(&session->waiting);
     list_init(&session->hog);
-    unread_init(&session->unread);
+    output_limit_init(&session->unread);
     resp_parser_init(&session->parser);
     return session;
 }
 
-static APART void release_head(struct head *head)
+static NOINLINE void release_head(struct head *head)
 {
     if (head->task.job != NULL) job_drop(head->task.job);
     fetch_end(head->fetch);
@@ -67,7 +67,7 @@ void session_destroy(struct session *session)
     resp_parser_close(&session->parser);
     end_head(session);
     buf_close(&session->in);
-    buf_close(&session->outline.words);
+    buf_close(&session->preparse.words);
     buf_close(&session->out);
     buf_close(&session->forwarded);
     CHECK(session->txn == NULL);
@@ -103,8 +103,8 @@ bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offs
     return true;
 }
 
-APART void session_note_exec(struct session *session, struct slice reply,
-                             const struct session_wait *wait)
+NOINLINE void session_note_exec(struct session *session, struct slice reply,
+                                const struct session_wait *wait)
 {
     const bool is_array = reply.size > 1 && reply.data[0] == '*' && reply.data[1] != '-';
     session->exec = (struct session_exec){.is_done = is_array};
@@ -242,7 +242,7 @@ struct session_forward *session_last_forward(struct session *session)
 }
 
 /* Drops the first @size bytes. Under a flood a buffer never becomes empty, and would stay as large as it ever was. */
-static APART void shift_requests(struct buf *requests, uint64_t size)
+static NOINLINE void shift_requests(struct buf *requests, uint64_t size)
 {
     buf_shift(requests, size);
     if (requests->capacity <= 64 * KIB || requests->size > requests->capacity / 8) return;
@@ -298,10 +298,10 @@ static void prepend_in_place(struct session *session, struct slice requests)
         memcpy(session->in.data + session->in_start, requests.data, requests.size);
 }
 
-APART void session_unread(struct session *session, struct buf *requests)
+NOINLINE void session_unread(struct session *session, struct buf *requests)
 {
     const struct slice left = session_input_bytes(session);
-    if (left.size <= UNREAD_COPY_SIZE_MAX) {
+    if (left.size <= OUTPUT_LIMIT_COPY_SIZE_MAX) {
         buf_append(requests, left.data, left.size);
         buf_close(&session->in);
         session->in = *requests;
@@ -311,7 +311,7 @@ APART void session_unread(struct session *session, struct buf *requests)
         prepend_in_place(session, buf_slice(requests));
         buf_close(requests);
     }
-    outline_forget(&session->outline);
+    preparse_forget(&session->preparse);
     session->indexed_size = 0;
     resp_parser_next(&session->parser);
 }

@@ -16,9 +16,9 @@
 
 #include "client/resp/resp.h"
 #include "node/shard/head.h"
-#include "node/shard/outline.h"
+#include "node/shard/preparse.h"
 #include "node/shard/session_forward.h"
-#include "node/shard/unread.h"
+#include "node/shard/output_limit.h"
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 #include "storage/base/list.h"
@@ -70,7 +70,7 @@ struct session {
     bool is_unrestricted;    /* as its user is */
     bool is_tls;
     bool is_followed; /* One of its requests is timed (node/insight/stages.h). */
-    bool is_internal; /* It stands where members reach each other (node/clients/standpoint.h). */
+    bool is_internal; /* It stands where members reach each other (node/clients/advertise.h). */
     uint8_t protocol; /* 2 or 3 */
     uint8_t database; /* SELECT: as the client names it (databases.h) */
     uint8_t face;     /* enum core_face */
@@ -85,10 +85,10 @@ struct session {
     uint64_t opened_ms, active_ms; /* Since when; last byte in or out. */
     const struct command *guess;   /* What came last, for command_find_again(). */
     uint64_t command_count;
-    uint64_t gather_mark;    /* gather.h */
-    uint64_t returned_count; /* Of those, forwarded ones that were put back into the input. */
+    uint64_t commit_delay_mark; /* commit_delay.h */
+    uint64_t returned_count;    /* Of those, forwarded ones that were put back into the input. */
     uint64_t
-        work_ns; /* What the head command took in former turns (node/commands/meter.h); 0: none. */
+        work_ns; /* What the head command took in former turns (node/commands/commandstats.h); 0: none. */
     const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
 
     struct push *push; /* What it is told unasked (node/clients/push.h); NULL: nothing */
@@ -100,7 +100,7 @@ struct session {
     uint64_t request_counted, backlog_size; /* Its part of core.request_size; of backlog_size. */
     uint64_t begun_ms;                      /* Since when an incomplete request waits; 0: none. */
     struct resp_parser parser;
-    struct outline outline;
+    struct preparse preparse;
 
     /* Out: out.data[0] is position out_base; up to `released` may leave. */
     struct buf out;

@@ -6,7 +6,7 @@
 #include "node/lua/script.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -89,11 +89,11 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 }
 
 /* What the leader keeps for collections and scripts. */
-static RARE void forget_leading(struct shard *shard)
+static COLD void forget_leading(struct shard *shard)
 {
     jobs_close(&shard->jobs);
     outbox_close(&shard->outbox);
-    sweep_close(&shard->sweep);
+    gc_close(&shard->gc);
     order_close(&shard->order);
     buf_close(&shard->element_key);
 }
@@ -121,7 +121,7 @@ struct replica_stats shard_stats(const struct shard *shard)
     return replica_stats_sum(&shard->past, &stats);
 }
 
-RARE void shard_stop(struct shard *shard)
+COLD void shard_stop(struct shard *shard)
 {
     /* Their files are about to go. */
     backups_close(&shard->core->backups, shard->store);
@@ -172,7 +172,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         tell_time(shard, now_ms, wall_ms);
     }
     shard->term = term;
-    shard_say_leader(shard);
+    shard_log_leader(shard);
     if (replica_leader(replica) != 0) {
         shard->leaderless_ms = 0;
     } else if (shard->leaderless_ms == 0) {
@@ -192,7 +192,7 @@ static void rest(struct shard *shard, uint64_t now_ms)
     if (now_ms >= shard->rest_ms) shard->rest_ms = 0;
 }
 
-static APART void turn_fetches(struct shard *shard)
+static NOINLINE void turn_fetches(struct shard *shard)
 {
     fetches_turn(&shard->fetches);
 }
@@ -256,7 +256,7 @@ bool shard_may_delete_elements(const struct shard *shard)
 }
 
 /* On a full disk. */
-static RARE const char *space_refusal(const struct shard *shard, uint32_t flags)
+static COLD const char *space_refusal(const struct shard *shard, uint32_t flags)
 {
     if (!shard_may_delete(shard))
         return "NOSPACE the disk is full, and so is the room that was kept for deletes: make space "
@@ -277,7 +277,7 @@ static uint64_t newest_revision(struct shard *shard, struct slice key)
     return !hit.is_hidden && entry != NULL ? keydir_info(entry).revision : 0;
 }
 
-APART void shard_put_own(struct shard *shard, struct slice key, struct slice value)
+NOINLINE void shard_put_own(struct shard *shard, struct slice key, struct slice value)
 {
     shard->own_number = shard->batches.open->number;
     batches_add(&shard->batches, &(struct effect){.kind = EFFECT_PUT,
@@ -344,7 +344,8 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
         batches->open->effect_count < SHARD_BATCH_EFFECTS_SOFT) {
         return;
     }
-    if (!at_once && !shard_is_full(shard) && gather_holds(&shard->gather, now_ms)) return;
+    if (!at_once && !shard_is_full(shard) && commit_delay_holds(&shard->commit_delay, now_ms))
+        return;
     /* Large values were made part of the batch in this turn; to seal it and give it to the log is as much again. */
     if (!at_once && batches_open_size(batches) >= LARGE_BATCH_SIZE &&
         shard->large_number != batches->open->number) {
@@ -361,13 +362,13 @@ static void propose(struct shard *shard, bool at_once, uint64_t now_ms)
     if (err != OK)
         return; /* Too much uncommitted, or not the leader any more: shard_begin sees to that. */
     batches_launch(batches, index);
-    gather_proposed(&shard->gather, now_ms);
+    commit_delay_proposed(&shard->commit_delay, now_ms);
     shard->batch_count++;
     shard->effect_count += effects;
 }
 
 /* It is undone, and waits, if it changed a key that a job holds, or else got in the way of one (job.h). */
-static APART void run_beside_jobs(struct eval *eval)
+static NOINLINE void run_beside_jobs(struct eval *eval)
 {
     struct jobs *jobs = &eval->shard->jobs;
     struct head_task *head = &eval->session->head.task;
@@ -386,7 +387,7 @@ static APART void run_beside_jobs(struct eval *eval)
 /* Carries it out if it @is_admitted; else an error was replied. False: not now, and the output ends at @begin again. */
 static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 {
-    struct meter *meter = &eval->core->meter;
+    struct commandstats *commandstats = &eval->core->commandstats;
     if (is_admitted && eval->shard->jobs.count > 0) {
         run_beside_jobs(eval);
     } else if (is_admitted) {
@@ -397,14 +398,14 @@ static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
         eval->session->out.size = begin;
         return false;
     }
-    if (is_admitted) meter->seen |= METER_RAN;
-    meter->hits += eval->hits;
-    meter->misses += eval->misses;
+    if (is_admitted) commandstats->seen |= COMMANDSTATS_RAN;
+    commandstats->hits += eval->hits;
+    commandstats->misses += eval->misses;
     return true;
 }
 
 /* Empties the open batch for a command of @count arguments. False: not now. */
-static APART bool make_alone(struct shard *shard, uint32_t count)
+static NOINLINE bool make_alone(struct shard *shard, uint32_t count)
 {
     if (count > 3) expiry_mark(shard, true); /* SET k v says nothing of an expiry. */
     if (!batches_open_empty(&shard->batches)) propose(shard, true, shard->core->now_ms);
@@ -457,16 +458,16 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
         shard->own_number = eval.batch;
         if (command->kind == COMMAND_ACL_CHANGE) shard->acl_number = eval.batch;
     }
-    if (eval.wrote) gather_wrote(&shard->gather, &session->gather_mark);
+    if (eval.wrote) commit_delay_wrote(&shard->commit_delay, &session->commit_delay_mark);
     if (eval.wrote) shard->write_count++;
     if (!eval.wrote) shard->read_count++;
     session_add_wait(session, wait);
     return true;
 }
 
-APART bool shard_evaluate_local(struct shard *shard, struct session *session,
-                                const struct command *command, const struct slice *args,
-                                uint32_t count, bool is_indexed)
+NOINLINE bool shard_evaluate_local(struct shard *shard, struct session *session,
+                                   const struct command *command, const struct slice *args,
+                                   uint32_t count, bool is_indexed)
 {
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
@@ -487,7 +488,7 @@ void shard_want_transfer(struct shard *shard, uint64_t target, uint64_t now_ms)
 }
 
 /* Only this node's disk is full: one that has room leads on, and writes are taken there. */
-static RARE void hand_over_when_full(struct shard *shard, uint64_t now_ms)
+static COLD void hand_over_when_full(struct shard *shard, uint64_t now_ms)
 {
     if (now_ms < shard->full_ms) return;
     const uint64_t target = replica_roomier(shard->replica);
@@ -498,7 +499,7 @@ static RARE void hand_over_when_full(struct shard *shard, uint64_t now_ms)
     shard_want_transfer(shard, target, now_ms);
 }
 
-static RARE void transfer(struct shard *shard, uint64_t now_ms)
+static COLD void transfer(struct shard *shard, uint64_t now_ms)
 {
     if (now_ms >= shard->transfer_until_ms) {
         shard->transfer_wanted = false;
@@ -517,7 +518,7 @@ static RARE void transfer(struct shard *shard, uint64_t now_ms)
                  "leadership cannot be handed over: %s", err_name(err));
 }
 
-static APART void propose_gathered(struct shard *shard, uint64_t now_ms)
+static NOINLINE void propose_gathered(struct shard *shard, uint64_t now_ms)
 {
     propose(shard, false, now_ms);
 }
@@ -526,15 +527,15 @@ void shard_end(struct shard *shard, uint64_t now_ms)
 {
     if (!shard->was_ready || shard->lost) return;
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
-    if (now_ms >= sweep_deadline(shard) && shard_ready(shard)) sweep_turn(shard, now_ms);
+    if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    if (gather_is_short(&shard->gather, now_ms)) thrift_turn(shard);
-    if (shard->level_wanted != 0) level_turn(shard);
+    if (commit_delay_is_short(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
+    if (shard->level_wanted != 0) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);
 }
 
-static APART void retire(struct shard *shard)
+static NOINLINE void retire(struct shard *shard)
 {
     const uint32_t flying_count = shard->batches.node_count;
     if (batches_retire(&shard->batches, store_applied_index(shard->store))) order_retire(shard);
@@ -561,12 +562,12 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     /* As in shard_end(): while leadership is being handed over nothing is swept. */
     const uint64_t expiry = shard_ready(shard) ? expiry_deadline(shard, now_ms) : UINT64_MAX;
     if (expiry < deadline) deadline = expiry;
-    const uint64_t sweep = shard_ready(shard) ? sweep_deadline(shard) : UINT64_MAX;
-    if (sweep < deadline) deadline = sweep > now_ms ? sweep : now_ms;
-    const uint64_t gather = gather_deadline(&shard->gather, now_ms);
-    if (gather < deadline) deadline = gather;
-    const uint64_t thrift = thrift_deadline(&shard->thrift, now_ms);
-    if (thrift < deadline) deadline = thrift;
+    const uint64_t gc = shard_ready(shard) ? gc_deadline(shard) : UINT64_MAX;
+    if (gc < deadline) deadline = gc > now_ms ? gc : now_ms;
+    const uint64_t commit_delay = commit_delay_deadline(&shard->commit_delay, now_ms);
+    if (commit_delay < deadline) deadline = commit_delay;
+    const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);
+    if (lazy_replicate < deadline) deadline = lazy_replicate;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
     return shard->jobs.litter != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
 }

@@ -12,13 +12,13 @@
 #include "node/shard/batch.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
-#include "node/shard/gather.h"
+#include "node/shard/commit_delay.h"
 #include "node/shard/job.h"
 #include "node/shard/order.h"
 #include "node/shard/outbox.h"
 #include "node/shard/prepare.h"
-#include "node/shard/sweep.h"
-#include "node/shard/thrift.h"
+#include "node/shard/gc.h"
+#include "node/shard/lazy_replicate.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"
@@ -42,15 +42,15 @@ struct shard {
     struct store *store;         /* NULL while being opened again */
     struct replica *replica;
     struct batches batches;
-    struct gather gather;
-    struct thrift thrift;
+    struct commit_delay commit_delay;
+    struct lazy_replicate lazy_replicate;
     /* An applied key that the next command probably names (warm.h); NULL: none. Only while clients are served. */
     const struct keydir_entry *guess;
     uint16_t guess_space;
     struct fetches fetches;
     struct order order;
     struct jobs jobs;
-    struct sweep sweep;
+    struct gc gc;
     struct outbox outbox;
     uint64_t heavy_ms; /* The turn of this time had a long script that was not sliced; 0: not. */
     uint64_t rest_ms;  /* No other one runs before; 0: it may. */
@@ -131,7 +131,7 @@ uint64_t shard_value_size_max(const struct shard *shard);
 /* A job, the sweeper or a script is at work, for which commands may have to wait. */
 static inline bool shard_works_long(const struct shard *shard)
 {
-    return shard->jobs.count > 0 || shard->sweep.has_chores || shard->rest_ms != 0;
+    return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0;
 }
 /* There is room for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);
@@ -165,8 +165,8 @@ void shard_check(const struct shard *shard);
 
 /* To the log of the host: who leads, when that has changed; when disk, room or a limit gets in the way, and when that
  * is over. */
-void shard_say_leader(struct shard *shard);
-void shard_say(struct shard *shard, uint64_t now_ms);
+void shard_log_leader(struct shard *shard);
+void shard_log(struct shard *shard, uint64_t now_ms);
 /* Why the replica cannot go on; @message has 512 bytes. */
 void shard_explain(const struct shard *shard, enum err err, char *message);
 

@@ -1,7 +1,7 @@
 #include "node/shard/task.h"
 
 #include "node/core_inner.h"
-#include "node/shard/scratch.h"
+#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 
@@ -114,17 +114,17 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
     eval->task = NULL;
     arena_close(&task.arena, &shard->jobs.litter);
     if (eval->whole != NULL) shard->work_left = task.units;
-    if (eval->scratch != NULL) return end;
+    if (eval->write_set != NULL) return end;
     /* What it asked for last may be work that it never did. */
     eval->core->turn_served += (uint64_t)((end == TASK_LONG ? units : units - task.units) /
                                           UNITS_PER_COMMAND);
     return end;
 }
 
-APART void task_run(struct eval *eval, void (*function)(struct eval *eval))
+NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct head_task *head = &eval->session->head.task;
-    if (eval->shard->sweep.stalls_writes &&
+    if (eval->shard->gc.stalls_writes &&
         (eval->command->flags & (CMD_WRITE | CMD_FREES)) == CMD_WRITE) {
         eval->waits = true;
         return;
@@ -156,8 +156,8 @@ void task_work(struct eval *eval, uint64_t units)
     if (task->units >= 0) return;
     check_reply(eval);
     check_memory(eval, arena_size(&task->arena), 0);
-    if (eval->scratch != NULL) {
-        scratch_pause(eval);
+    if (eval->write_set != NULL) {
+        write_set_pause(eval);
         return;
     }
     if (eval->whole != NULL) {
@@ -166,7 +166,7 @@ void task_work(struct eval *eval, uint64_t units)
     }
     if (eval->wrote) {
         /* Nobody may see half of it. */
-        if (task->units < -UNPAUSED_UNITS_MAX && !task->stages) task_exit(eval, TASK_LARGE);
+        if (task->units < -UNPAUSED_UNITS_MAX && !task->uses_delta) task_exit(eval, TASK_LARGE);
         return;
     }
     if (eval->job == NULL) task_exit(eval, TASK_LONG);
@@ -182,7 +182,7 @@ void task_await(struct eval *eval)
                             ? TASK_LONG
                             : TASK_WAITS);
     }
-    if (eval->wrote) task_exit(eval, eval->task->stages ? TASK_WAITS : TASK_LARGE);
+    if (eval->wrote) task_exit(eval, eval->task->uses_delta ? TASK_WAITS : TASK_LARGE);
     eval->waits = false;
     job_pause(eval->job, true);
 }
@@ -194,15 +194,15 @@ void task_release_values(struct eval *eval)
     eval->session->head.fetch = NULL;
 }
 
-void task_add(struct eval *eval, struct effect effect, bool is_draft)
+void task_add(struct eval *eval, struct effect effect, bool is_shadow)
 {
     struct task *task = eval->task;
     const struct batch *open = eval->shard->batches.open;
     const uint64_t size = effect.key.size + effect.value.size;
     task->units -= EFFECT_UNITS + (int64_t)(size / 256);
-    eval->shard->sweep.made_count += effect.previous_revision == 0;
+    eval->shard->gc.made_count += effect.previous_revision == 0;
     if (size > KEY_SIZE_MAX && !eval_fits_disk(eval, size)) task_abort(eval);
-    if (is_draft && !eval->wrote) {
+    if (is_shadow && !eval->wrote) {
         view_add(eval->shard, &effect);
         eval->batch = open->number;
         return;
@@ -210,7 +210,7 @@ void task_add(struct eval *eval, struct effect effect, bool is_draft)
     if (eval->whole == NULL &&
         (open->effect_count - task->mark.batches.effect_count >= TASK_EFFECTS_MAX ||
          open->record.size - task->mark.batches.size + size > COMMAND_SIZE_MAX)) {
-        CHECK(!task->stages); /* Long work comes before what is seen. */
+        CHECK(!task->uses_delta); /* Long work comes before what is seen. */
         task_exit(eval, TASK_LARGE);
     }
     eval_add(eval, effect, false);

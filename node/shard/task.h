@@ -7,7 +7,7 @@
  *
  * A task that has more work than fits in a turn is run anew as a job (job.h), which pauses within these functions.
  * What eval_find() and eval_value() gave is void after any of them; arguments stay. A part of a transaction cannot
- * pause: it has a bound, and is refused beyond it. That of a long script can (scratch.h). */
+ * pause: it has a bound, and is refused beyond it. That of a long script can (write_set.h). */
 #ifndef KV_SHARD_TASK_H
 #define KV_SHARD_TASK_H
 

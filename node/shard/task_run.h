@@ -27,7 +27,7 @@ struct task {
     struct eval_mark mark; /* Since its last pause, */
     int64_t units;         /* and what it may still do until the next. */
     uint64_t reply_begin;
-    bool stages;
+    bool uses_delta;
     bool is_script; /* An error as its reply undoes nothing. */
     enum task_end end;
     jmp_buf *exit;
@@ -53,6 +53,6 @@ void task_await(struct eval *eval);
 /* The values that it asked for are copied. */
 void task_release_values(struct eval *eval);
 /* Adds an effect on an element, and does not pause. One of a draft is seen by nobody. */
-void task_add(struct eval *eval, struct effect effect, bool is_draft);
+void task_add(struct eval *eval, struct effect effect, bool is_shadow);
 
 #endif

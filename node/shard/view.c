@@ -7,11 +7,11 @@ void view_change(struct shard *shard, struct effect effect)
     if (before.exists || effect.kind == EFFECT_PUT) view_add(shard, &effect);
 }
 
-enum key_type view_spread(const struct shard *shard, uint16_t space, struct slice key,
-                          struct anchor *anchor)
+enum key_type view_subkeys(const struct shard *shard, uint16_t space, struct slice key,
+                           struct metadata *metadata)
 {
     const struct item item = view_find(shard, space, key, false);
-    if (item.type == KEY_STRING || !item.has_value || !anchor_decode(item.value, anchor))
+    if (item.type == KEY_STRING || !item.has_value || !metadata_decode(item.value, metadata))
         return KEY_STRING;
-    return (anchor->flags & ANCHOR_SPREAD) != 0 ? item.type : KEY_STRING;
+    return (metadata->flags & METADATA_SUBKEYS) != 0 ? item.type : KEY_STRING;
 }

@@ -4,7 +4,7 @@
 
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/base/check.h"
 
 /* An applied one; @entry may be NULL. */
@@ -85,8 +85,8 @@ static inline uint64_t view_newest_batch(const struct shard *shard)
     return shard->batches.open->number - (batches_open_empty(&shard->batches) ? 1 : 0);
 }
 
-/* The type of @key if it is a spread collection, with its @anchor; else KEY_STRING. */
-enum key_type view_spread(const struct shard *shard, uint16_t space, struct slice key,
-                          struct anchor *anchor);
+/* The type of @key if it is a spread collection, with its @metadata; else KEY_STRING. */
+enum key_type view_subkeys(const struct shard *shard, uint16_t space, struct slice key,
+                           struct metadata *metadata);
 
 #endif

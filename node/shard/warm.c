@@ -1,6 +1,6 @@
 #include "node/shard/warm.h"
 
-#include "node/shard/outline.h"
+#include "node/shard/preparse.h"
 #include "storage/base/limits.h"
 
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */
@@ -34,7 +34,7 @@ static inline const uint8_t *take_word(const uint8_t *at, const uint8_t *end, st
     return at + word->size + 2;
 }
 
-FLAT APART bool warm_look(struct warm *warm, struct slice input)
+FLATTEN NOINLINE bool warm_look(struct warm *warm, struct slice input)
 {
     const uint8_t *at = input.data;
     const uint8_t *end = input.size > 0 ? at + input.size : at;
@@ -54,18 +54,19 @@ FLAT APART bool warm_look(struct warm *warm, struct slice input)
     return false;
 }
 
-FLAT APART bool warm_look_outline(struct warm *warm, struct slice input, struct slice outline)
+FLATTEN NOINLINE bool warm_look_preparse(struct warm *warm, struct slice input,
+                                         struct slice preparse)
 {
     const uint8_t *bytes = input.data;
-    const uint8_t *command = outline.data;
+    const uint8_t *command = preparse.data;
     for (uint32_t count = warm->count; count < WARM_MAX; warm->count = ++count) {
-        if (command == outline.data + outline.size) return true;
-        const uint32_t words = outline_arg_count(command);
+        if (command == preparse.data + preparse.size) return true;
+        const uint32_t words = preparse_arg_count(command);
         if (words < 2 || words > WORDS_MAX) return true;
-        warm->keys[count] = outline_arg(command, bytes, 1);
+        warm->keys[count] = preparse_arg(command, bytes, 1);
         warm->reads[count] = words == 2;
-        bytes += outline_command_size(command);
-        command = outline_behind(command);
+        bytes += preparse_command_size(command);
+        command = preparse_behind(command);
     }
     return false;
 }

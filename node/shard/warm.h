@@ -37,8 +37,8 @@ struct warm_guesses {
 /* Adds the first keys of the whole requests that @input (borrows until warm_fetch) begins with, up to one of an unusual
  * form. False when there is no room for more. */
 bool warm_look(struct warm *warm, struct slice input);
-/* The same from the @outline of those requests, as outline_find() gives it. */
-bool warm_look_outline(struct warm *warm, struct slice input, struct slice outline);
+/* The same from the @preparse of those requests, as preparse_find() gives it. */
+bool warm_look_preparse(struct warm *warm, struct slice input, struct slice preparse);
 /* Begins to load what was found. Changes nothing in @store. */
 void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses);
 

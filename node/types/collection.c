@@ -24,75 +24,78 @@ static struct slice encode(const struct collection *collection)
 {
     struct buf *value = &collection->eval->shard->packed;
     value->size = 0;
-    anchor_encode(&collection->anchor, value);
-    for (uint64_t i = 0; !collection_is_spread(collection) && i < collection->anchor.count; i++) {
-        anchor_element_encode(collection->type, &collection->elements[i], value);
+    metadata_encode(&collection->metadata, value);
+    for (uint64_t i = 0; !collection_has_subkeys(collection) && i < collection->metadata.count;
+         i++) {
+        metadata_element_encode(collection->type, &collection->elements[i], value);
     }
     return buf_slice(value);
 }
 
 /* Its draft or stage is taken out of the trash, in the entry that has its anchor. */
-static void keep_drafts(const struct collection *collection)
+static void keep_shadows(const struct collection *collection)
 {
     struct shard *shard = collection->eval->shard;
-    const struct anchor *anchor = &collection->anchor;
+    const struct metadata *metadata = &collection->metadata;
     const uint32_t database = collection->database;
     if (collection->is_fresh) {
-        sweep_chore(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &anchor->id, (struct slice){0});
-    } else if (!element_id_is_none(&anchor->stage)) {
-        sweep_chore(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &anchor->stage,
-                    (struct slice){0});
-        sweep_chore(shard, database, EFFECT_PUT, ELEMENT_MERGE, &anchor->stage,
-                    slice_of(anchor->id.bytes, ELEMENT_ID_SIZE));
+        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &metadata->id,
+                       (struct slice){0});
+    } else if (!element_id_is_none(&metadata->delta)) {
+        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &metadata->delta,
+                       (struct slice){0});
+        gc_change_task(shard, database, EFFECT_PUT, ELEMENT_MERGE, &metadata->delta,
+                       slice_of(metadata->id.bytes, ELEMENT_ID_SIZE));
     }
 }
 
 /* Lets the dues of a hash be exact: a timer that finds nothing would change the key for those who watch it. */
 static void find_dues(struct collection *collection)
 {
-    struct anchor *anchor = &collection->anchor;
+    struct metadata *metadata = &collection->metadata;
     struct eval *eval = collection->eval;
     if (collection->key.size > ELEMENT_NAME_SIZE_MAX) {
         task_fail(eval, "TOOBIG the key of a hash with fields that expire has at most 65500 bytes");
     }
-    if (!element_id_is_none(&anchor->stage)) return;
-    const struct order_range range = collection_spread_range(collection, ELEMENT_DUE);
-    const struct slice wall = element_key(&eval->shard->element_key, &anchor->id, ELEMENT_DUE,
+    if (!element_id_is_none(&metadata->delta)) return;
+    const struct order_range range = collection_subkeys_range(collection, ELEMENT_DUE);
+    const struct slice wall = element_key(&eval->shard->element_key, &metadata->id, ELEMENT_DUE,
                                           EXPIRY_WALL, (struct slice){0});
     const uint64_t ranks[] = {0, order_rank(&range, wall), order_count(&range)};
     for (uint32_t i = 0; i < 2; i++) {
         const struct keydir_entry *entry = NULL;
         if (ranks[i] < ranks[i + 1]) order_list(&range, ranks[i], 1, &entry);
-        anchor->dues[i] = entry != NULL
-                              ? element_number(keydir_info(entry).key.data + ELEMENT_PREFIX_SIZE)
-                              : 0;
+        metadata->dues[i] = entry != NULL
+                                ? element_number(keydir_info(entry).key.data + ELEMENT_PREFIX_SIZE)
+                                : 0;
     }
 }
 
 /* Deliveries, claims and acknowledgements have no event, and leave the key as it is. */
-static bool is_anchor_kept(const struct collection *collection)
+static bool is_metadata_kept(const struct collection *collection)
 {
-    const struct anchor *anchor = &collection->anchor;
-    return collection->type == KEY_STREAM && anchor->events[0] == EVENT_NONE &&
-           element_id_is_none(&anchor->stage);
+    const struct metadata *metadata = &collection->metadata;
+    return collection->type == KEY_STREAM && metadata->events[0] == EVENT_NONE &&
+           element_id_is_none(&metadata->delta);
 }
 
-static void write_anchor(struct collection *collection)
+static void write_metadata(struct collection *collection)
 {
     struct eval *eval = collection->eval;
-    const struct anchor *anchor = &collection->anchor;
+    const struct metadata *metadata = &collection->metadata;
     const bool is_hash = collection->type == KEY_HASH;
     const bool is_gone = !collection_exists(collection);
     const uint16_t space = space_of_keys(collection->database);
     const struct item before = view_find(eval->shard, space, collection->key, false);
     if (is_gone && !before.exists) return;
-    if (is_gone && !element_id_is_none(&anchor->stage)) collection_clear(collection);
-    if (is_hash && !is_gone && (anchor->dues[0] | anchor->dues[1]) != 0) find_dues(collection);
+    if (is_gone && !element_id_is_none(&metadata->delta)) collection_clear(collection);
+    if (is_hash && !is_gone && (metadata->dues[0] | metadata->dues[1]) != 0) find_dues(collection);
 
     struct effect effect = {.kind = is_gone ? EFFECT_DELETE : EFFECT_PUT,
                             .flags = EFFECT_FLAGS_OF(collection->type),
                             .space = space,
-                            .expiry_ms = is_gone ? get_u16(anchor->events) : collection->expiry_ms,
+                            .expiry_ms = is_gone ? get_u16(metadata->events)
+                                                 : collection->expiry_ms,
                             .previous_revision = before.previous,
                             .key = collection->key};
     if (!is_gone) effect.value = encode(collection);
@@ -101,12 +104,12 @@ static void write_anchor(struct collection *collection)
     eval_add(eval, effect, collection->replaces && before.type != KEY_STRING);
     if (eval->overflows) task_abort(eval);
     if (is_hash) {
-        sweep_retime(eval->shard, collection->database, collection->key,
-                     collection->replaces ? NULL : collection->dues, is_gone ? NULL : anchor->dues);
+        gc_retime(eval->shard, collection->database, collection->key,
+                  collection->replaces ? NULL : collection->dues, is_gone ? NULL : metadata->dues);
     }
-    if (!is_gone && eval->job != NULL) keep_drafts(collection);
+    if (!is_gone && eval->job != NULL) keep_shadows(collection);
     if (collection->type == KEY_STREAM
-            ? anchor->events[0] != EVENT_XGROUP_CREATECONSUMER
+            ? metadata->events[0] != EVENT_XGROUP_CREATECONSUMER
             : !is_gone && (collection->type == KEY_LIST || collection->type == KEY_ZSET))
         blocking_signal(eval->shard, collection->database, collection->key);
 }
@@ -116,9 +119,9 @@ static void finish(struct eval *eval)
     struct jobs *jobs = &eval->shard->jobs;
     LIST_EACH(struct collection, collection, &eval->task->collections->listed, listed) {
         if (!collection->is_changed) continue;
-        if (!is_anchor_kept(collection)) {
-            write_anchor(collection);
-        } else if (eval->scratch == NULL) { /* Else its own job holds the key. */
+        if (!is_metadata_kept(collection)) {
+            write_metadata(collection);
+        } else if (eval->write_set == NULL) { /* Else its own job holds the key. */
             jobs->is_hit |= jobs_hold(jobs, eval->job, collection->database, collection->key);
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
@@ -186,7 +189,7 @@ static struct collection *make(struct eval *eval, struct slice key, enum key_typ
 }
 
 /* The sweeper has to come first. Only the leader can hurry it, or knows that it will. */
-_Noreturn static void wait_for_sweeper(struct eval *eval)
+_Noreturn static void wait_for_gc(struct eval *eval)
 {
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
         task_fail(
@@ -200,7 +203,7 @@ _Noreturn static void wait_for_sweeper(struct eval *eval)
 }
 
 /* False: there is no such key. */
-static bool read_anchor(struct collection *collection)
+static bool read_metadata(struct collection *collection)
 {
     struct eval *eval = collection->eval;
     struct slice value;
@@ -212,20 +215,20 @@ static bool read_anchor(struct collection *collection)
         collection->flight = item.flight;
         if (eval_any_value(eval, &item, &value)) break;
     }
-    if (!anchor_decode(value, &collection->anchor) ||
-        ((collection->anchor.flags & ANCHOR_STREAM) != 0) != (collection->type == KEY_STREAM))
+    if (!metadata_decode(value, &collection->metadata) ||
+        ((collection->metadata.flags & METADATA_STREAM) != 0) != (collection->type == KEY_STREAM))
         task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
-    if (!collection_is_spread(collection)) collection_embedded_read(collection);
+    if (!collection_has_subkeys(collection)) collection_embedded_read(collection);
     task_release_values(eval);
-    if (sweep_is_merging(eval->shard, eval->database, &collection->anchor,
-                         eval->is_local || eval->is_applied))
-        wait_for_sweeper(eval);
+    if (gc_is_merging(eval->shard, eval->database, &collection->metadata,
+                      eval->is_local || eval->is_applied))
+        wait_for_gc(eval);
     return true;
 }
 
 static bool has_expired_fields(const struct collection *collection)
 {
-    const uint64_t *dues = collection->anchor.dues;
+    const uint64_t *dues = collection->metadata.dues;
     const struct moment gone = collection->eval->gone;
     return collection->type == KEY_HASH &&
            (moment_passed(gone, dues[0]) || moment_passed(gone, dues[1]));
@@ -235,9 +238,9 @@ static bool has_expired_fields(const struct collection *collection)
 static bool expire_fields(struct collection *collection)
 {
     struct eval *eval = collection->eval;
-    if (!eval_expire_fields(eval, collection->key)) wait_for_sweeper(eval);
-    if (!read_anchor(collection)) return false;
-    if (has_expired_fields(collection)) wait_for_sweeper(eval);
+    if (!eval_expire_fields(eval, collection->key)) wait_for_gc(eval);
+    if (!read_metadata(collection)) return false;
+    if (has_expired_fields(collection)) wait_for_gc(eval);
     return true;
 }
 
@@ -249,15 +252,16 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
         if (at->type == type && slice_equal(at->key, key)) return at;
     }
     struct collection *collection = make(eval, key, type);
-    struct anchor *anchor = &collection->anchor;
-    if (read_anchor(collection) && (!has_expired_fields(collection) || expire_fields(collection))) {
+    struct metadata *metadata = &collection->metadata;
+    if (read_metadata(collection) &&
+        (!has_expired_fields(collection) || expire_fields(collection))) {
         collection->replaces = false;
-        memcpy(collection->dues, anchor->dues, sizeof collection->dues);
-        anchor->flags &= (uint8_t) ~(ANCHOR_FRESH | ANCHOR_UNTOLD);
-        anchor->events[0] = anchor->events[1] = EVENT_NONE;
-        anchor->stage = (struct element_id){0};
+        memcpy(collection->dues, metadata->dues, sizeof collection->dues);
+        metadata->flags &= (uint8_t) ~(METADATA_FRESH | METADATA_UNTOLD);
+        metadata->events[0] = metadata->events[1] = EVENT_NONE;
+        metadata->delta = (struct element_id){0};
     } else {
-        *anchor = (struct anchor){0};
+        *metadata = (struct metadata){0};
         collection->expiry_ms = 0;
     }
     if ((eval->command->flags & CMD_WRITE) == 0)
@@ -287,17 +291,17 @@ enum key_type collection_type(struct eval *eval, struct slice key)
 
 bool collection_exists(const struct collection *collection)
 {
-    return collection->anchor.count > 0 || (collection->anchor.flags & ANCHOR_STREAM) != 0;
+    return collection->metadata.count > 0 || (collection->metadata.flags & METADATA_STREAM) != 0;
 }
 
 uint64_t collection_count(const struct collection *collection)
 {
-    return collection->anchor.count;
+    return collection->metadata.count;
 }
 
 bool collection_is_embedded(const struct collection *collection)
 {
-    return !collection_is_spread(collection);
+    return !collection_has_subkeys(collection);
 }
 
 /* ---- changes --------------------------------------------------------------------------------------------- */
@@ -308,9 +312,9 @@ static void list_last(struct collection *collection)
     list_append(&collections_of(collection->eval)->listed, &collection->listed);
 }
 
-void collection_event(struct collection *collection, enum anchor_event event)
+void collection_event(struct collection *collection, enum metadata_event event)
 {
-    uint8_t *events = collection->anchor.events;
+    uint8_t *events = collection->metadata.events;
     if (events[0] == event) return;
     if (events[0] == EVENT_NONE) list_last(collection);
     events[events[0] != EVENT_NONE] = (uint8_t)event;
@@ -328,10 +332,10 @@ void collection_change(struct collection *collection)
 
 void collection_clear(struct collection *collection)
 {
-    const uint8_t *events = collection->anchor.events;
+    const uint8_t *events = collection->metadata.events;
     CHECK(!collection->is_fresh);
     collection_change(collection);
-    collection->anchor = (struct anchor){.events = {events[0], events[1]}};
+    collection->metadata = (struct metadata){.events = {events[0], events[1]}};
     collection->size = 0;
     collection->replaces = true;
 }
@@ -342,13 +346,13 @@ struct collection *collection_rename(struct collection *collection, struct slice
     collection_change(collection);
     struct collection *renamed = collection_create(collection->eval, key, collection->type,
                                                    collection->expiry_ms);
-    renamed->anchor = collection->anchor;
-    renamed->anchor.events[0] = renamed->anchor.events[1] = EVENT_NONE;
+    renamed->metadata = collection->metadata;
+    renamed->metadata.events[0] = renamed->metadata.events[1] = EVENT_NONE;
     renamed->elements = collection->elements;
     renamed->flight = collection->flight;
-    if (collection_is_spread(renamed)) renamed->anchor.flags |= ANCHOR_UNTOLD;
-    collection->anchor.count = 0;
-    collection->anchor.flags &= (uint8_t)~ANCHOR_STREAM;
+    if (collection_has_subkeys(renamed)) renamed->metadata.flags |= METADATA_UNTOLD;
+    collection->metadata.count = 0;
+    collection->metadata.flags &= (uint8_t)~METADATA_STREAM;
     return renamed;
 }
 
@@ -360,9 +364,9 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
     struct collection *copy = collection_create(eval, key, collection->type, collection->expiry_ms);
     eval->database = collection->database;
     if (collection->type == KEY_STREAM) {
-        collection_raw_copy(copy, collection, collection->anchor.count);
+        collection_raw_copy(copy, collection, collection->metadata.count);
     } else {
-        collection_rank_copy(copy, collection, 0, collection->anchor.count);
+        collection_rank_copy(copy, collection, 0, collection->metadata.count);
     }
     return copy;
 }
@@ -372,7 +376,7 @@ void collection_delete(struct collection *collection)
     if (collection->type == KEY_STREAM) {
         collection_clear(collection);
     } else {
-        collection_remove_range(collection, 0, collection->anchor.count);
+        collection_remove_range(collection, 0, collection->metadata.count);
     }
 }
 

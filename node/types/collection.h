@@ -9,12 +9,12 @@
  * is deleted. One rule lets a job keep a large change aside until then: once a collection that existed was changed, it
  * is read and changed by name only, and a list is only pushed to. So find out everything first.
  *
- * A stream is opened, renamed, copied and deleted here; what is in it is reached through entries.h. */
+ * A stream is opened, renamed, copied and deleted here; what is in it is reached through stream_entries.h. */
 #ifndef KV_TYPES_COLLECTION_H
 #define KV_TYPES_COLLECTION_H
 
 #include "node/shard/task.h"
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 
 struct collection;
 struct collection_walk;
@@ -31,7 +31,7 @@ bool collection_exists(const struct collection *collection);
 uint64_t collection_count(const struct collection *collection);
 bool collection_is_embedded(const struct collection *collection);
 /* What those who listen are told if it is changed; at most two. */
-void collection_event(struct collection *collection, enum anchor_event event);
+void collection_event(struct collection *collection, enum metadata_event event);
 /* It is about to be changed. The functions below say so themselves. */
 void collection_change(struct collection *collection);
 /* The task may wait from now on, and what it has changed stays, unless it is a part of another command.

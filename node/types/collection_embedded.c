@@ -14,12 +14,12 @@ static void reserve(struct collection *collection, uint64_t capacity, uint64_t c
 void collection_embedded_read(struct collection *collection)
 {
     struct eval *eval = collection->eval;
-    const uint64_t count = collection->anchor.count;
-    struct slice rest = task_copy(eval, collection->anchor.embedded);
+    const uint64_t count = collection->metadata.count;
+    struct slice rest = task_copy(eval, collection->metadata.embedded);
     collection->size = rest.size;
     reserve(collection, count + 1, 0);
     for (uint64_t i = 0; i < count; i++) {
-        if (!anchor_element_read(collection->type, &rest, &collection->elements[i]))
+        if (!metadata_element_read(collection->type, &rest, &collection->elements[i]))
             task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
     }
     eval->task->units -= (int64_t)(count / ELEMENTS_PER_UNIT);
@@ -28,7 +28,7 @@ void collection_embedded_read(struct collection *collection)
 uint64_t collection_embedded_find(const struct collection *collection, struct slice name)
 {
     uint64_t rank = 0;
-    for (; rank < collection->anchor.count; rank++) {
+    for (; rank < collection->metadata.count; rank++) {
         const struct slice own = collection->elements[rank].name;
         if (own.size == name.size && slice_equal(own, name)) break;
     }
@@ -41,9 +41,9 @@ static uint64_t place_in_set(const struct collection *set, struct slice name)
     int64_t number = 0;
     int64_t other = 0;
     uint64_t rank = 0;
-    if (!slice_int64(name, &number)) return set->anchor.count;
-    for (uint64_t i = 0; i < set->anchor.count; i++) {
-        if (!slice_int64(set->elements[i].name, &other)) return set->anchor.count;
+    if (!slice_int64(name, &number)) return set->metadata.count;
+    for (uint64_t i = 0; i < set->metadata.count; i++) {
+        if (!slice_int64(set->elements[i].name, &other)) return set->metadata.count;
         rank += other < number;
     }
     return rank;
@@ -54,8 +54,8 @@ uint64_t collection_embedded_place(const struct collection *collection,
 {
     uint64_t rank = 0;
     if (collection->type == KEY_SET) return place_in_set(collection, element->name);
-    if (collection->type != KEY_ZSET) return collection->anchor.count;
-    for (; rank < collection->anchor.count; rank++) {
+    if (collection->type != KEY_ZSET) return collection->metadata.count;
+    for (; rank < collection->metadata.count; rank++) {
         const struct element *other = &collection->elements[rank];
         if (other->score > element->score) break;
         if (other->score == element->score && slice_compare(other->name, element->name) >= 0) break;
@@ -63,10 +63,10 @@ uint64_t collection_embedded_place(const struct collection *collection,
     return rank;
 }
 
-static void spread(struct collection *collection)
+static void subkeys(struct collection *collection)
 {
-    const uint64_t count = collection->anchor.count;
-    collection_spread_begin(collection);
+    const uint64_t count = collection->metadata.count;
+    collection_subkeys_begin(collection);
     for (uint64_t i = 0; i < count; i++) {
         if (collection->type == KEY_LIST) {
             collection_rank_push(collection, false, collection->elements[i].value);
@@ -79,16 +79,16 @@ static void spread(struct collection *collection)
 void collection_embedded_insert(struct collection *collection, uint64_t rank,
                                 const struct element *element)
 {
-    const uint64_t count = collection->anchor.count;
+    const uint64_t count = collection->metadata.count;
     if (count == collection->capacity) reserve(collection, 2 * count + 2, count);
     struct element *at = &collection->elements[rank];
     memmove(at + 1, at, (count - rank) * sizeof *at);
     *at = *element;
-    collection->anchor.count++;
-    collection->size += anchor_element_size(collection->type, element);
-    if (count == ANCHOR_EMBEDDED_COUNT_MAX || collection->size > ANCHOR_EMBEDDED_SIZE_MAX ||
+    collection->metadata.count++;
+    collection->size += metadata_element_size(collection->type, element);
+    if (count == METADATA_EMBEDDED_COUNT_MAX || collection->size > METADATA_EMBEDDED_SIZE_MAX ||
         element->expiry_ms != 0) {
-        spread(collection);
+        subkeys(collection);
         return;
     }
     at->name = task_copy(collection->eval, element->name);
@@ -99,7 +99,7 @@ void collection_embedded_remove(struct collection *collection, uint64_t rank, ui
 {
     struct element *at = &collection->elements[rank];
     for (uint64_t i = 0; i < count; i++)
-        collection->size -= anchor_element_size(collection->type, &at[i]);
-    collection->anchor.count -= count;
-    memmove(at, at + count, (collection->anchor.count - rank) * sizeof *at);
+        collection->size -= metadata_element_size(collection->type, &at[i]);
+    collection->metadata.count -= count;
+    memmove(at, at + count, (collection->metadata.count - rank) * sizeof *at);
 }

@@ -2,7 +2,7 @@
  *
  *   collection.c            opening, and writing anchors when the task ends
  *   collection_embedded.c   a small one: an array in the memory of the task
- *   collection_spread.c     a large one: keys in the space of elements, in place, in a draft or in a stage
+ *   collection_subkeys.c     a large one: keys in the space of elements, in place, in a draft or in a stage
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
  *   collection_rank.c       changing by rank
@@ -36,9 +36,10 @@ struct collection {
     bool replaces;   /* What the key holds has other elements than these. */
     bool is_fresh;   /* This task gave it its id. */
     uint64_t expiry_ms;
-    struct anchor anchor; /* As it is to be written; it has a stage only if this task made one. */
-    uint64_t dues[2];     /* Of a hash, as its timers say. */
-    uint64_t flight;      /* Once this batch is applied, all its elements are. */
+    struct metadata
+        metadata;     /* As it is to be written; it has a stage only if this task made one. */
+    uint64_t dues[2]; /* Of a hash, as its timers say. */
+    uint64_t flight;  /* Once this batch is applied, all its elements are. */
     /* Embedded. */
     struct element *elements;
     uint32_t capacity;
@@ -49,9 +50,9 @@ struct collection {
     struct list listed; /* Among those that are written in the end. */
 };
 
-static inline bool collection_is_spread(const struct collection *collection)
+static inline bool collection_has_subkeys(const struct collection *collection)
 {
-    return (collection->anchor.flags & ANCHOR_SPREAD) != 0;
+    return (collection->metadata.flags & METADATA_SUBKEYS) != 0;
 }
 static inline uint16_t collection_space(const struct collection *collection)
 {
@@ -85,16 +86,16 @@ void collection_embedded_insert(struct collection *collection, uint64_t rank,
                                 const struct element *element);
 void collection_embedded_remove(struct collection *collection, uint64_t rank, uint64_t count);
 
-/* collection_spread.c */
+/* collection_subkeys.c */
 /* It gets an id, and has no elements. */
-void collection_spread_begin(struct collection *collection);
-struct order_range collection_spread_range(const struct collection *collection, uint8_t section);
+void collection_subkeys_begin(struct collection *collection);
+struct order_range collection_subkeys_range(const struct collection *collection, uint8_t section);
 /* These are of the key in shard.element_key, and do not pause. @has_kind: the value is one of a stage. */
-struct item collection_spread_find(const struct collection *collection, bool *has_kind);
+struct item collection_subkeys_find(const struct collection *collection, bool *has_kind);
 /* @previous: as in struct item; NULL: it is looked up. */
-void collection_spread_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
-                           const uint64_t *previous);
-void collection_spread_delete(struct collection *collection, const uint64_t *previous);
+void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
+                            const uint64_t *previous);
+void collection_subkeys_delete(struct collection *collection, const uint64_t *previous);
 
 /* collection_name.c, collection_rank.c: of one that is spread */
 bool collection_name_put(struct collection *collection, const struct element *element);

@@ -17,8 +17,8 @@ static struct item find(const struct collection *collection, struct slice name,
     struct shard *shard = collection->eval->shard;
     *element = (struct element){.name = name};
     if (name.size > ELEMENT_NAME_SIZE_MAX) return (struct item){0};
-    (void)element_key_name(&shard->element_key, &collection->anchor.id, shard->storage_id, name);
-    const struct item item = collection_spread_find(collection, has_kind);
+    (void)element_key_name(&shard->element_key, &collection->metadata.id, shard->storage_id, name);
+    const struct item item = collection_subkeys_find(collection, has_kind);
     element->expiry_ms = item.expiry_ms;
     if (collection->type == KEY_ZSET && item.exists) {
         if (item.value.size != sizeof element->score + *has_kind)
@@ -34,9 +34,10 @@ bool collection_has(struct collection *collection, struct slice name, struct ele
     bool has_kind = false;
     if (element == NULL) element = &unwanted;
     count_work(collection, name);
-    if (collection_is_spread(collection)) return find(collection, name, element, &has_kind).exists;
+    if (collection_has_subkeys(collection))
+        return find(collection, name, element, &has_kind).exists;
     const uint64_t rank = collection_embedded_find(collection, name);
-    const bool is_there = rank < collection->anchor.count;
+    const bool is_there = rank < collection->metadata.count;
     *element = is_there ? collection->elements[rank] : (struct element){.name = name};
     return is_there;
 }
@@ -46,7 +47,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
     struct eval *eval = collection->eval;
     struct slice value;
     bool has_kind = false;
-    if (collection->type != KEY_HASH || !collection_is_spread(collection))
+    if (collection->type != KEY_HASH || !collection_has_subkeys(collection))
         return collection_has(collection, name, element);
     count_work(collection, name);
     for (;; task_await(eval)) {
@@ -66,7 +67,7 @@ static bool second_key(const struct collection *collection, const struct element
 {
     const bool by_score = collection->type == KEY_ZSET;
     if (!by_score && element->expiry_ms == 0) return false;
-    (void)element_key(&collection->eval->shard->element_key, &collection->anchor.id,
+    (void)element_key(&collection->eval->shard->element_key, &collection->metadata.id,
                       by_score ? ELEMENT_SCORE : ELEMENT_DUE,
                       by_score ? element_score_order(element->score) : element->expiry_ms,
                       element->name);
@@ -83,24 +84,24 @@ bool collection_name_put(struct collection *collection, const struct element *el
     if (stays && collection->type != KEY_HASH) return false;
 
     collection_change(collection);
-    collection_spread_put(
+    collection_subkeys_put(
         collection, collection->type == KEY_ZSET ? slice_of(&score, sizeof score) : element->value,
         element->expiry_ms, &item.previous);
     if (stays) return false;
-    if (item.exists && second_key(collection, &old)) collection_spread_delete(collection, NULL);
+    if (item.exists && second_key(collection, &old)) collection_subkeys_delete(collection, NULL);
     if (second_key(collection, element))
-        collection_spread_put(collection, (struct slice){0}, 0, &absent);
-    uint64_t *due = &collection->anchor.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
+        collection_subkeys_put(collection, (struct slice){0}, 0, &absent);
+    uint64_t *due = &collection->metadata.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
     if (element->expiry_ms != 0 && (*due == 0 || element->expiry_ms < *due))
         *due = element->expiry_ms;
-    collection->anchor.count += !item.exists;
+    collection->metadata.count += !item.exists;
     return !item.exists;
 }
 
 static bool put_embedded(struct collection *collection, const struct element *element)
 {
     uint64_t rank = collection_embedded_find(collection, element->name);
-    const bool is_new = rank == collection->anchor.count;
+    const bool is_new = rank == collection->metadata.count;
     if (!is_new && collection->type != KEY_HASH &&
         collection->elements[rank].score == element->score)
         return false;
@@ -128,8 +129,8 @@ bool collection_put(struct collection *collection, const struct element *element
         task_abort(collection->eval);
     }
     count_work(collection, own.name);
-    return collection_is_spread(collection) ? collection_name_put(collection, &own)
-                                            : put_embedded(collection, &own);
+    return collection_has_subkeys(collection) ? collection_name_put(collection, &own)
+                                              : put_embedded(collection, &own);
 }
 
 bool collection_remove(struct collection *collection, struct slice name)
@@ -137,9 +138,9 @@ bool collection_remove(struct collection *collection, struct slice name)
     struct element old;
     bool has_kind = false;
     count_work(collection, name);
-    if (!collection_is_spread(collection)) {
+    if (!collection_has_subkeys(collection)) {
         const uint64_t rank = collection_embedded_find(collection, name);
-        if (rank == collection->anchor.count) return false;
+        if (rank == collection->metadata.count) return false;
         collection_change(collection);
         collection_embedded_remove(collection, rank, 1);
         return true;
@@ -147,8 +148,8 @@ bool collection_remove(struct collection *collection, struct slice name)
     const struct item item = find(collection, name, &old, &has_kind);
     if (!item.exists) return false;
     collection_change(collection);
-    collection_spread_delete(collection, &item.previous);
-    if (second_key(collection, &old)) collection_spread_delete(collection, NULL);
-    collection->anchor.count--;
+    collection_subkeys_delete(collection, &item.previous);
+    if (second_key(collection, &old)) collection_subkeys_delete(collection, NULL);
+    collection->metadata.count--;
     return true;
 }

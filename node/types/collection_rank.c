@@ -15,7 +15,7 @@ static const uint64_t absent = 0; /* as a previous revision */
 static void take_position(const struct collection *list, struct slice position)
 {
     struct buf *key = &list->eval->shard->element_key;
-    (void)element_prefix(key, &list->anchor.id, ELEMENT_POSITION);
+    (void)element_prefix(key, &list->metadata.id, ELEMENT_POSITION);
     buf_append(key, position.data, position.size);
 }
 
@@ -24,23 +24,23 @@ static void take_position(const struct collection *list, struct slice position)
 /* Ends that are removed take the bounds along, so that a queue has no gaps, or loses them. */
 static void remove_positions(struct collection *list, struct collection_walk *walk)
 {
-    struct anchor *anchor = &list->anchor;
+    struct metadata *metadata = &list->metadata;
     struct element element;
-    const uint64_t shared = (anchor->flags & ANCHOR_FRACTIONS) !=
+    const uint64_t shared = (metadata->flags & METADATA_FRACTIONS) !=
                             0; /* Others may have its number. */
     const bool is_front = walk->rank + 1 == walk->left;
-    const bool is_back = walk->rank + 1 == anchor->count;
+    const bool is_back = walk->rank + 1 == metadata->count;
     uint64_t highest = 0;
     uint64_t lowest = 0;
     while (collection_next(walk, &element)) {
         lowest = element_number(element.name.data);
         if (highest == 0) highest = lowest;
         take_position(list, element.name);
-        collection_spread_delete(list, NULL);
-        anchor->count--;
+        collection_subkeys_delete(list, NULL);
+        metadata->count--;
     }
-    if (is_front) anchor->first = highest + 1 - shared;
-    if (is_back) anchor->end = is_front ? anchor->first : lowest + shared;
+    if (is_front) metadata->first = highest + 1 - shared;
+    if (is_back) metadata->end = is_front ? metadata->first : lowest + shared;
 }
 
 void collection_remove_range(struct collection *collection, uint64_t rank, uint64_t count)
@@ -48,13 +48,13 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
     struct element run[COLLECTION_RUN_MAX];
     struct element element;
     if (count == 0) return;
-    CHECK(rank + count <= collection->anchor.count);
+    CHECK(rank + count <= collection->metadata.count);
     collection_change(collection);
-    if (!collection_is_spread(collection)) {
+    if (!collection_has_subkeys(collection)) {
         collection_embedded_remove(collection, rank, count);
         return;
     }
-    if (count == collection->anchor.count && count >= CLEAR_COUNT_MIN && !collection->is_fresh) {
+    if (count == collection->metadata.count && count >= CLEAR_COUNT_MIN && !collection->is_fresh) {
         collection_clear(collection);
         return;
     }
@@ -80,10 +80,10 @@ static void append(struct collection *collection, const struct element *element)
 {
     if (collection->type != KEY_LIST) {
         (void)collection_put(collection, element);
-    } else if (collection_is_spread(collection)) {
+    } else if (collection_has_subkeys(collection)) {
         collection_rank_push(collection, false, element->value);
     } else {
-        collection_embedded_insert(collection, collection->anchor.count,
+        collection_embedded_insert(collection, collection->metadata.count,
                                    &(struct element){.value = element->value});
     }
 }
@@ -106,7 +106,7 @@ static void rebuild(struct collection *collection, uint64_t rank, uint64_t count
 
 void collection_keep_range(struct collection *collection, uint64_t rank, uint64_t count)
 {
-    const uint64_t total = collection->anchor.count;
+    const uint64_t total = collection->metadata.count;
     if (count == 0) rank = 0;
     if (total - count > TASK_EFFECTS_MAX / 2 && count < total / 2 && !collection->is_changed) {
         rebuild(collection, rank, count);
@@ -120,11 +120,11 @@ void collection_keep_range(struct collection *collection, uint64_t rank, uint64_
 
 void collection_rank_push(struct collection *list, bool is_front, struct slice value)
 {
-    struct anchor *anchor = &list->anchor;
-    (void)element_key(&list->eval->shard->element_key, &anchor->id, ELEMENT_POSITION,
-                      is_front ? --anchor->first : anchor->end++, (struct slice){0});
-    collection_spread_put(list, value, 0, &absent);
-    anchor->count++;
+    struct metadata *metadata = &list->metadata;
+    (void)element_key(&list->eval->shard->element_key, &metadata->id, ELEMENT_POSITION,
+                      is_front ? --metadata->first : metadata->end++, (struct slice){0});
+    collection_subkeys_put(list, value, 0, &absent);
+    metadata->count++;
 }
 
 static struct slice position_at(struct collection *list, uint64_t rank)
@@ -171,38 +171,38 @@ static uint64_t position_between(struct slice low, struct slice high,
 static bool try_insert(struct collection *list, uint64_t rank, struct slice value)
 {
     uint8_t between[POSITION_SIZE_MAX];
-    if (!collection_is_spread(list)) {
+    if (!collection_has_subkeys(list)) {
         collection_embedded_insert(list, rank, &(struct element){.value = value});
-    } else if (rank == 0 || rank == list->anchor.count) {
+    } else if (rank == 0 || rank == list->metadata.count) {
         collection_rank_push(list, rank == 0, value);
     } else {
         const struct slice low = position_at(list, rank - 1);
         const uint64_t size = position_between(low, position_at(list, rank), between);
         if (size == 0) return false;
-        if (size > 8) list->anchor.flags |= ANCHOR_FRACTIONS;
+        if (size > 8) list->metadata.flags |= METADATA_FRACTIONS;
         take_position(list, slice_of(between, size));
-        collection_spread_put(list, value, 0, &absent);
-        list->anchor.count++;
+        collection_subkeys_put(list, value, 0, &absent);
+        list->metadata.count++;
     }
     return true;
 }
 
 void collection_insert(struct collection *collection, uint64_t rank, struct slice value)
 {
-    CHECK(rank <= collection->anchor.count);
+    CHECK(rank <= collection->metadata.count);
     collection_check_value(collection, value);
     task_work(collection->eval, 1);
     collection_change(collection);
-    while (!try_insert(collection, rank, value)) rebuild(collection, 0, collection->anchor.count);
+    while (!try_insert(collection, rank, value)) rebuild(collection, 0, collection->metadata.count);
 }
 
 void collection_set(struct collection *collection, uint64_t rank, struct slice value)
 {
     collection_check_value(collection, value);
     collection_change(collection);
-    if (collection_is_spread(collection)) {
+    if (collection_has_subkeys(collection)) {
         take_position(collection, position_at(collection, rank));
-        collection_spread_put(collection, value, 0, NULL);
+        collection_subkeys_put(collection, value, 0, NULL);
     } else {
         collection_embedded_remove(collection, rank, 1);
         collection_embedded_insert(collection, rank, &(struct element){.value = value});

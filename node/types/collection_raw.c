@@ -16,15 +16,15 @@ struct collection_raw_walk {
     struct collection_room room, bound;
 };
 
-struct anchor *collection_raw_anchor(struct collection *collection)
+struct metadata *collection_raw_metadata(struct collection *collection)
 {
-    return &collection->anchor;
+    return &collection->metadata;
 }
 
 void collection_raw_begin(struct collection *collection)
 {
     collection_change(collection);
-    collection_spread_begin(collection);
+    collection_subkeys_begin(collection);
 }
 
 _Noreturn void collection_raw_fail(const struct collection *collection)
@@ -37,7 +37,7 @@ static struct slice take_key(const struct collection *collection, struct slice k
     struct buf *hand = &collection->eval->shard->element_key;
     hand->size = 0;
     uint8_t *at = buf_extend(hand, ELEMENT_ID_SIZE + key.size);
-    memcpy(at, collection->anchor.id.bytes, ELEMENT_ID_SIZE);
+    memcpy(at, collection->metadata.id.bytes, ELEMENT_ID_SIZE);
     memcpy(at + ELEMENT_ID_SIZE, key.data, key.size);
     return buf_slice(hand);
 }
@@ -56,11 +56,11 @@ static bool find(struct collection *collection, struct slice key, struct slice *
     struct eval *eval = collection->eval;
     bool has_kind = false;
     task_work(eval, 2 + key.size / 512);
-    if (!collection_is_spread(collection) || ELEMENT_ID_SIZE + key.size > KEY_SIZE_MAX)
+    if (!collection_has_subkeys(collection) || ELEMENT_ID_SIZE + key.size > KEY_SIZE_MAX)
         return false;
     for (;; task_await(eval)) {
         (void)take_key(collection, key);
-        struct item item = collection_spread_find(collection, &has_kind);
+        struct item item = collection_subkeys_find(collection, &has_kind);
         depend_on(eval, item.flight);
         if (!item.exists || value == NULL) return item.exists;
         if (eval_any_value(eval, &item, value)) break;
@@ -97,7 +97,7 @@ void collection_raw_put(struct collection *collection, struct slice key, struct 
     task_work(collection->eval, 1);
     collection_change(collection);
     (void)take_key(collection, key);
-    collection_spread_put(collection, value, 0, is_new ? &absent : NULL);
+    collection_subkeys_put(collection, value, 0, is_new ? &absent : NULL);
 }
 
 void collection_raw_delete(struct collection *collection, struct slice key)
@@ -105,14 +105,14 @@ void collection_raw_delete(struct collection *collection, struct slice key)
     task_work(collection->eval, 1);
     collection_change(collection);
     (void)take_key(collection, key);
-    collection_spread_delete(collection, NULL);
+    collection_subkeys_delete(collection, NULL);
 }
 
 /* ---- spans ----------------------------------------------------------------------------------------------- */
 
 static bool is_empty(const struct collection *collection, struct collection_span span)
 {
-    return !collection_is_spread(collection) || slice_compare(span.low, span.end) >= 0;
+    return !collection_has_subkeys(collection) || slice_compare(span.low, span.end) >= 0;
 }
 
 /* Returns how many there are; the first has the rank *@first in *@range. */
@@ -123,7 +123,7 @@ static uint64_t locate(const struct collection *collection, struct collection_sp
     const uint8_t section = span.low.data[0];
     if (section != ELEMENT_ENTRY && !collection_is_applied_in(collection, section))
         depend_on(eval, view_newest_batch(eval->shard));
-    *range = collection_spread_range(collection, section);
+    *range = collection_subkeys_range(collection, section);
     *first = span.low.size == 1 ? 0 : order_rank(range, take_key(collection, span.low));
     const uint64_t end = span.end.data[0] != section
                              ? order_count(range)
@@ -293,11 +293,11 @@ static struct collection_span span_of(const uint8_t bounds[2])
 void collection_raw_copy(struct collection *to, struct collection *from, uint64_t entry_count)
 {
     struct collection_pair pair;
-    collection_spread_begin(to);
-    to->anchor.flags |= from->anchor.flags & ANCHOR_HOLES;
-    to->anchor.count = entry_count;
-    to->anchor.last = from->anchor.last;
-    to->anchor.added_count = from->anchor.added_count;
+    collection_subkeys_begin(to);
+    to->metadata.flags |= from->metadata.flags & METADATA_HOLES;
+    to->metadata.count = entry_count;
+    to->metadata.last = from->metadata.last;
+    to->metadata.added_count = from->metadata.added_count;
     for (uint8_t section = ELEMENT_ENTRY; section <= (uint8_t)ELEMENT_OWNED; section++) {
         const uint8_t bounds[] = {section, (uint8_t)(section + 1)};
         uint8_t first[1 + STREAM_ID_SIZE];
@@ -305,7 +305,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
         if (section == ELEMENT_ENTRY && entry_count == 0) continue;
         if (section == ELEMENT_ENTRY) {
             const struct keydir_entry *entry = NULL;
-            const struct order_range range = collection_spread_range(from, section);
+            const struct order_range range = collection_subkeys_range(from, section);
             if (order_count(&range) < entry_count) collection_raw_fail(from);
             order_list(&range, order_count(&range) - entry_count, 1, &entry);
             if (key_of(entry).size != sizeof first) collection_raw_fail(from);
@@ -319,7 +319,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
 /* Whether it takes fewer effects to copy what stays, and to leave the whole of the old one to the sweeper. */
 static bool is_rebuilt(struct collection *collection, uint64_t count)
 {
-    uint64_t rest = collection->anchor.count - count;
+    uint64_t rest = collection->metadata.count - count;
     if (count <= TASK_EFFECTS_MAX / 2 || collection->is_changed) return false;
     for (uint8_t section = ELEMENT_NOTES; section <= (uint8_t)ELEMENT_OWNED; section++) {
         const uint8_t bounds[] = {section, (uint8_t)(section + 1)};
@@ -332,15 +332,15 @@ void collection_raw_trim(struct collection *collection, uint64_t count)
 {
     static const uint8_t bounds[] = {ELEMENT_ENTRY, ELEMENT_ENTRY + 1};
     struct collection_pair pair;
-    CHECK(count <= collection->anchor.count);
+    CHECK(count <= collection->metadata.count);
     if (is_rebuilt(collection, count)) {
         struct collection old = *collection;
         collection_clear(collection);
-        collection_raw_copy(collection, &old, old.anchor.count - count);
+        collection_raw_copy(collection, &old, old.metadata.count - count);
         return;
     }
     struct collection_raw_walk *walk = collection_raw_walk(collection, span_of(bounds), count,
                                                            WALK_NAMES, NULL);
     while (collection_raw_next(walk, &pair)) collection_raw_delete(collection, pair.key);
-    collection->anchor.count -= count;
+    collection->metadata.count -= count;
 }

@@ -1,4 +1,5 @@
-/* collection_raw.h - a stream as the keys that it is made of (storage/stream.h), for entries.h and groups.h.
+/* collection_raw.h - a stream as the keys that it is made of (storage/stream.h), for stream_entries.h and
+ * stream_groups.h.
  *
  * A key is given without the id of its collection: it begins with its section. As in collection.h, what a task has
  * changed is found by its key, but a walk or a count need not see it. */
@@ -19,7 +20,7 @@ struct collection_span {
 struct collection_raw_walk;
 
 /* Whoever changes it names an event, too: else it is not written. */
-struct anchor *collection_raw_anchor(struct collection *collection);
+struct metadata *collection_raw_metadata(struct collection *collection);
 /* It does not exist: from now on it does, and is empty. */
 void collection_raw_begin(struct collection *collection);
 /* Ends the task: keys are not as they have to be. */

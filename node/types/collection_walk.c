@@ -8,17 +8,18 @@
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run)
 {
-    const struct anchor *anchor = &collection->anchor;
+    const struct metadata *metadata = &collection->metadata;
     uint64_t left = 0;
-    if (rank < anchor->count) left = (flags & WALK_REVERSE) != 0 ? rank + 1 : anchor->count - rank;
+    if (rank < metadata->count)
+        left = (flags & WALK_REVERSE) != 0 ? rank + 1 : metadata->count - rank;
     return (struct collection_walk){.collection = collection,
                                     .rank = rank,
                                     .left = count < left ? count : left,
                                     .flags = flags,
                                     .section = element_section_of(collection->type),
                                     .is_dense = collection->type == KEY_LIST &&
-                                                (anchor->flags & ANCHOR_FRACTIONS) == 0 &&
-                                                anchor->end - anchor->first == anchor->count,
+                                                (metadata->flags & METADATA_FRACTIONS) == 0 &&
+                                                metadata->end - metadata->first == metadata->count,
                                     .run = run};
 }
 
@@ -27,7 +28,7 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
 {
     struct collection_walk *walk = task_alloc(collection->eval, sizeof *walk);
     *walk = collection_walk_with(collection, rank, count, flags, NULL);
-    if (collection_is_spread(collection)) {
+    if (collection_has_subkeys(collection)) {
         walk->run = task_alloc(collection->eval,
                                (walk->left < COLLECTION_RUN_MAX ? walk->left : COLLECTION_RUN_MAX) *
                                    sizeof *walk->run);
@@ -69,7 +70,7 @@ static bool read_run(struct collection_walk *walk)
 {
     const struct keydir_entry *entries[COLLECTION_RUN_MAX];
     const struct collection *collection = walk->collection;
-    const struct anchor *anchor = &collection->anchor;
+    const struct metadata *metadata = &collection->metadata;
     struct eval *eval = collection->eval;
     const bool is_reverse = (walk->flags & WALK_REVERSE) != 0;
     const bool is_applied = collection_is_applied(collection);
@@ -79,7 +80,7 @@ static bool read_run(struct collection_walk *walk)
     /* Neighbours in the tree are cheaper than look-ups, once the first is found. */
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
     if (is_listed) {
-        const struct order_range range = collection_spread_range(collection, walk->section);
+        const struct order_range range = collection_subkeys_range(collection, walk->section);
         if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
         order_list(&range, low, count, entries);
     }
@@ -89,10 +90,11 @@ static bool read_run(struct collection_walk *walk)
     while (walk->run_count < count && size < RUN_SIZE) {
         const uint32_t at = is_reverse ? count - 1 - walk->run_count : walk->run_count;
         struct element *element = &walk->run[walk->run_count++];
-        const struct slice key = is_listed ? keydir_info(entries[at]).key
-                                           : element_key(&eval->shard->element_key, &anchor->id,
-                                                         ELEMENT_POSITION, anchor->first + low + at,
-                                                         (struct slice){0});
+        const struct slice key = is_listed
+                                     ? keydir_info(entries[at]).key
+                                     : element_key(&eval->shard->element_key, &metadata->id,
+                                                   ELEMENT_POSITION, metadata->first + low + at,
+                                                   (struct slice){0});
         if (copy_element(walk, key, is_listed && is_applied ? entries[at] : NULL, element)) {
             size += element->name.size + element->value.size;
             continue;
@@ -118,7 +120,7 @@ bool collection_next(struct collection_walk *walk, struct element *element)
     if (walk->run_at == walk->run_count) {
         if (walk->left == 0) return false;
         task_work(eval, 1);
-        if (!collection_is_spread(walk->collection)) {
+        if (!collection_has_subkeys(walk->collection)) {
             *element = walk->collection->elements[walk->rank];
             advance(walk, 1);
             return true;
@@ -146,13 +148,13 @@ struct element collection_at(struct collection *collection, uint64_t rank)
 uint64_t collection_rank(struct collection *collection, double score, struct slice name)
 {
     task_work(collection->eval, 2);
-    if (!collection_is_spread(collection))
+    if (!collection_has_subkeys(collection))
         return collection_embedded_place(collection,
                                          &(struct element){.name = name, .score = score});
     if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
-    const struct order_range range = collection_spread_range(collection, ELEMENT_SCORE);
+    const struct order_range range = collection_subkeys_range(collection, ELEMENT_SCORE);
     return order_rank(&range,
-                      element_key(&collection->eval->shard->element_key, &collection->anchor.id,
+                      element_key(&collection->eval->shard->element_key, &collection->metadata.id,
                                   ELEMENT_SCORE, element_score_order(score), name));
 }
 
@@ -162,7 +164,7 @@ static uint64_t rank_of_cursor(const struct collection *collection, const struct
 {
     struct buf *key = &collection->eval->shard->element_key;
     if (cursor > UINT32_MAX) return order_count(range);
-    (void)element_prefix(key, &collection->anchor.id, ELEMENT_NAME);
+    (void)element_prefix(key, &collection->metadata.id, ELEMENT_NAME);
     buf_u32(key, __builtin_bswap32((uint32_t)cursor));
     return order_rank(range, buf_slice(key));
 }
@@ -171,8 +173,9 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
                                         uint64_t count, uint32_t flags, uint64_t *next)
 {
     *next = 0;
-    if (!collection_is_spread(collection)) return collection_walk(collection, 0, UINT64_MAX, flags);
-    const struct order_range range = collection_spread_range(collection, ELEMENT_NAME);
+    if (!collection_has_subkeys(collection))
+        return collection_walk(collection, 0, UINT64_MAX, flags);
+    const struct order_range range = collection_subkeys_range(collection, ELEMENT_NAME);
     const uint64_t first = rank_of_cursor(collection, &range, cursor);
     uint64_t end = order_count(&range);
     if (count > 0 && count < end - first) {

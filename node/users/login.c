@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/core_inner.h"
-#include "node/users/trail.h"
+#include "node/users/audit_log.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
@@ -106,7 +106,7 @@ static void choose_certified(struct core *core, struct session *session)
     const struct user *user = login_find_enabled(core, session->certified);
     if (user == NULL || session->login->is_delayed) return;
     choose(session->login, user, LOGIN_PROVEN);
-    trail_login(core, session, slice_text(user->name), "certificate", "ok");
+    audit_log_login(core, session, slice_text(user->name), "certificate", "ok");
 }
 
 void login_claim(struct session *session, const struct password *password)

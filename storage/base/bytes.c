@@ -52,13 +52,13 @@ bool slice_int64(struct slice text, int64_t *value)
     return true;
 }
 
-APART void buf_close(struct buf *buf)
+NOINLINE void buf_close(struct buf *buf)
 {
     mem_free(buf->data);
     *buf = (struct buf){0};
 }
 
-static APART void grow(struct buf *buf, uint64_t need)
+static NOINLINE void grow(struct buf *buf, uint64_t need)
 {
     uint64_t capacity = buf->capacity < 64 ? 64 : buf->capacity;
     CHECK(need >= buf->size);

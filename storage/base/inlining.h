@@ -6,11 +6,11 @@
 #define KV_BASE_INLINING_H
 
 /* It never becomes part of its caller, which then needs neither its registers nor its stack. */
-#define APART __attribute__((noinline))
+#define NOINLINE __attribute__((noinline))
 /* Likewise, and it hardly ever runs: it lies elsewhere, and so does what leads to it. */
-#define RARE __attribute__((cold, noinline))
-/* All that it calls becomes part of it, as far as that is neither APART nor RARE; also what is in other sources of
+#define COLD __attribute__((cold, noinline))
+/* All that it calls becomes part of it, as far as that is neither NOINLINE nor COLD; also what is in other sources of
  * deploy/cmake/lto.cmake. */
-#define FLAT __attribute__((flatten))
+#define FLATTEN __attribute__((flatten))
 
 #endif

@@ -127,7 +127,7 @@ static void run_round(const struct load *load, uint64_t *next)
     const bool is_set = strcmp(load->command, "SET") == 0;
     const uint64_t reply_size = is_set ? strlen("+OK\r\n") : strlen("$256\r\n\r\n") + VALUE_SIZE;
     struct buf bytes = {0};
-    struct buf outline = {0};
+    struct buf preparse = {0};
     struct resp_parser parser;
     resp_parser_init(&parser);
     now_us += load->round_us;
@@ -137,15 +137,15 @@ static void run_round(const struct load *load, uint64_t *next)
         bytes.size = 0;
         for (uint32_t i = 0; i < load->pipeline; i++)
             put_request(&bytes, is_set, next != NULL ? (*next)++ : prng_below(&keys, KEYS));
-        if (load->has_workers) outline_make(&parser, buf_slice(&bytes), &outline);
-        core_client_commands(enter(0), sessions[client], buf_slice(&bytes), buf_slice(&outline));
+        if (load->has_workers) preparse_make(&parser, buf_slice(&bytes), &preparse);
+        core_client_commands(enter(0), sessions[client], buf_slice(&bytes), buf_slice(&preparse));
         (void)count(false);
     }
     turn(0, true);
     for (uint32_t steps = 0; step(); steps++) CHECK(steps < STEPS_MAX);
     CHECK(replied_size == reply_size * load->clients * load->pipeline);
     resp_parser_close(&parser);
-    buf_close(&outline);
+    buf_close(&preparse);
     buf_close(&bytes);
 }
 

@@ -97,7 +97,7 @@ TEST(ctl_top, a_member_of_an_older_release_is_not_said_to_be_up)
     EXPECT_TRUE(strstr(picture(160, 30), " connected  term") != NULL);
 }
 
-TEST(ctl_top, figures_charts_and_rates_of_commands_are_those_that_were_told)
+TEST(ctl_top, metrics_charts_and_rates_of_commands_are_those_that_were_told)
 {
     fill();
     const char *text = picture(80, 0);

@@ -1,19 +1,19 @@
 /* fuzz_anchor.c - any bytes as the anchor of a collection, and as the key of an element: what is read of an anchor is
  * written the same, and a name lies within its key. */
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/base/check.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static void try_anchor(enum key_type type, struct slice bytes)
+static void try_metadata(enum key_type type, struct slice bytes)
 {
-    struct anchor anchor;
+    struct metadata metadata;
     struct element element;
     struct buf again = {0};
-    if (!anchor_decode(bytes, &anchor)) return;
-    anchor_encode(&anchor, &again);
-    while (anchor_element_read(type, &anchor.embedded, &element))
-        anchor_element_encode(type, &element, &again);
+    if (!metadata_decode(bytes, &metadata)) return;
+    metadata_encode(&metadata, &again);
+    while (metadata_element_read(type, &metadata.embedded, &element))
+        metadata_element_encode(type, &element, &again);
     CHECK(again.size <= bytes.size);
     CHECK(memcmp(again.data, bytes.data, again.size) == 0);
     buf_close(&again);
@@ -23,7 +23,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     for (enum key_type type = KEY_LIST; type < KEY_TYPES; type++) {
         struct element element;
-        try_anchor(type, slice_of(data, size));
+        try_metadata(type, slice_of(data, size));
         if (!element_decode(type, slice_of(data, size), slice_of(data, size / 2), &element))
             continue;
         CHECK(element.name.size < size);

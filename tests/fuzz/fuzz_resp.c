@@ -4,7 +4,7 @@
 
 #include <stdlib.h>
 
-#include "node/shard/outline.h"
+#include "node/shard/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
@@ -28,14 +28,14 @@ static void note_request(const struct resp_parser *parser, struct buf *out)
 }
 
 /* Takes every whole request from @input; gives the bytes that were not consumed. False: framing is lost. */
-static bool drain(struct resp_parser *parser, struct outline *outline, struct buf *input,
+static bool drain(struct resp_parser *parser, struct preparse *preparse, struct buf *input,
                   struct buf *out)
 {
     while (true) {
         /* A copy of exact size, so that the sanitizer guards its end. */
         uint8_t *copy = mem_copy(input->data, input->size);
         const struct slice bytes = slice_of(copy, input->size);
-        const enum resp_status status = outline_take(outline, parser, &fuzz_limits, bytes)
+        const enum resp_status status = preparse_take(preparse, parser, &fuzz_limits, bytes)
                                             ? RESP_OK
                                             : resp_parse(parser, &fuzz_limits, bytes);
         if (status == RESP_OK) note_request(parser, out);
@@ -56,24 +56,24 @@ static bool drain(struct resp_parser *parser, struct outline *outline, struct bu
 }
 
 /* As a worker does for a @piece that comes behind @pending_size bytes. */
-static void add_outline(struct outline *outline, uint64_t pending_size, struct slice piece)
+static void add_preparse(struct preparse *preparse, uint64_t pending_size, struct slice piece)
 {
     struct resp_parser parser;
     struct buf words = {0};
     uint8_t *copy = mem_copy(piece.data, piece.size);
     resp_parser_init(&parser);
-    outline_make(&parser, slice_of(copy, piece.size), &words);
-    CHECK(words.size <= OUTLINE_SIZE_MAX);
-    outline_add(outline, pending_size, piece.size, buf_slice(&words));
+    preparse_make(&parser, slice_of(copy, piece.size), &words);
+    CHECK(words.size <= PREPARSE_SIZE_MAX);
+    preparse_add(preparse, pending_size, piece.size, buf_slice(&words));
     resp_parser_close(&parser);
     buf_close(&words);
     mem_free(copy);
 }
 
-static void run_requests(struct slice input, struct prng *cuts, bool is_outlined, struct buf *out)
+static void run_requests(struct slice input, struct prng *cuts, bool is_preparsed, struct buf *out)
 {
-    const uint64_t piece_max = is_outlined ? 100 : 9;
-    struct outline outline = {0};
+    const uint64_t piece_max = is_preparsed ? 100 : 9;
+    struct preparse preparse = {0};
     struct resp_parser parser;
     struct buf pending = {0};
     uint64_t at = 0;
@@ -82,16 +82,16 @@ static void run_requests(struct slice input, struct prng *cuts, bool is_outlined
     while (good && at < input.size) {
         uint64_t piece = input.size - at;
         if (cuts != NULL) piece = 1 + prng_below(cuts, piece < piece_max ? piece : piece_max);
-        if (is_outlined) add_outline(&outline, pending.size, slice_of(input.data + at, piece));
+        if (is_preparsed) add_preparse(&preparse, pending.size, slice_of(input.data + at, piece));
         buf_append(&pending, input.data + at, piece);
         at += piece;
         /* Pieces may gather before the session has its turn. */
-        if (is_outlined && at < input.size && prng_below(cuts, 4) == 0) continue;
-        good = drain(&parser, &outline, &pending, out);
+        if (is_preparsed && at < input.size && prng_below(cuts, 4) == 0) continue;
+        good = drain(&parser, &preparse, &pending, out);
     }
     resp_parser_close(&parser);
     buf_close(&pending);
-    buf_close(&outline.words);
+    buf_close(&preparse.words);
 }
 
 static void fuzz_requests(struct slice input, uint64_t seed)
@@ -100,9 +100,9 @@ static void fuzz_requests(struct slice input, uint64_t seed)
     struct buf pieces = {0};
     struct prng cuts = prng_seed(seed);
     run_requests(input, NULL, false, &whole);
-    for (int is_outlined = 0; is_outlined < 2; is_outlined++) {
+    for (int is_preparsed = 0; is_preparsed < 2; is_preparsed++) {
         pieces.size = 0;
-        run_requests(input, &cuts, is_outlined, &pieces);
+        run_requests(input, &cuts, is_preparsed, &pieces);
         CHECK(slice_equal(buf_slice(&whole), buf_slice(&pieces)));
     }
     buf_close(&whole);

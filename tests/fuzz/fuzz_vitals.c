@@ -30,13 +30,13 @@ static void check_overview(struct core *core)
 {
     struct buf out = {0};
     uint64_t size = 0;
-    overview_put(core, NULL, TREE_RESP3, &out);
+    overview_put(core, NULL, JSON_AS_RESP3, &out);
     CHECK(resp_skip(buf_slice(&out), &size) == RESP_OK);
     CHECK(size == out.size);
     out.size = 0;
-    overview_put_history(core, TREE_JSON, &out);
+    overview_put_history(core, JSON_AS_TEXT, &out);
     out.size--;
-    overview_put(core, NULL, TREE_JSON, &out);
+    overview_put(core, NULL, JSON_AS_TEXT, &out);
     for (uint64_t i = 0; i + 1 < out.size; i++) CHECK(out.data[i] >= ' ');
     buf_close(&out);
 }

@@ -288,7 +288,7 @@ TEST(cmd_elements, replies_are_those_of_redis)
     fixture_close(&fixture);
 }
 
-TEST(cmd_elements, so_they_are_of_spread_collections)
+TEST(cmd_elements, so_they_are_of_subkeys_collections)
 {
     static const char *const detour[] = {"HSET h", "HDEL h", "SADD s",
                                          "SREM s", "SADD t", "SREM t"};
@@ -338,7 +338,7 @@ TEST(cmd_elements, so_they_are_in_pipelines_and_transactions_through_a_follower)
 }
 
 /* Counts each number among the strings of @reply; returns how many were met for the first time. */
-static uint32_t tally(const char *reply, uint32_t *counts)
+static uint32_t histogram(const char *reply, uint32_t *counts)
 {
     uint32_t new_count = 0;
     for (const char *at = strchr(reply, '$'); at != NULL; at = strchr(at + 1, '$')) {
@@ -355,7 +355,7 @@ TEST(cmd_elements, chance_prefers_no_member)
         uint32_t counts[6] = {0};
         for (int round = 0; round < 400; round++) {
             BEGINS(ask_numbers("SADD s", 0, 6), ":");
-            (void)tally(ask(lines[i]), counts);
+            (void)histogram(ask(lines[i]), counts);
         }
         for (size_t k = 0; k < COUNT_OF(counts); k++) EXPECT_LT(abs((int)counts[k] - 200), 60);
     }
@@ -374,10 +374,10 @@ TEST(cmd_elements, large_sets_are_combined_and_popped)
     BEGINS(ask("SDIFF s small t"), "*3900 ");
     const char *reply = ask("SUNION s t small");
     BEGINS(reply, "*9000 ");
-    EXPECT_EQ(tally(reply, united), 9000);
+    EXPECT_EQ(histogram(reply, united), 9000);
     SAYS("SUNIONSTORE t s t", ":9000");
-    EXPECT_EQ(tally(ask("SPOP t 5000"), popped), 5000);
-    EXPECT_EQ(tally(ask("SPOP t 5000"), popped), 4000);
+    EXPECT_EQ(histogram(ask("SPOP t 5000"), popped), 5000);
+    EXPECT_EQ(histogram(ask("SPOP t 5000"), popped), 4000);
     SAYS("EXISTS t", ":0");
     fixture_close(&fixture);
 }
@@ -397,7 +397,7 @@ TEST(cmd_elements, a_large_hash_is_scanned_to_its_end)
         (void)snprintf(line, sizeof line, "HSCAN h %lu COUNT 500", cursor);
         const char *reply = ask(line) + strlen("*2 $");
         cursor = strtoul(reply + strcspn(reply, " "), &rest, 10);
-        count += tally(rest, counts);
+        count += histogram(rest, counts);
         EXPECT_LT(++steps, 20);
     } while (cursor != 0);
     EXPECT_LT(5, steps);

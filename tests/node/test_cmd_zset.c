@@ -50,15 +50,15 @@ static void expect_of_both(const char *fill, const struct row *rows)
 {
     struct trio trio;
     trio_open(&trio);
-    for (int is_spread = 0; is_spread <= 1; is_spread++) {
+    for (int has_subkeys = 0; has_subkeys <= 1; has_subkeys++) {
         char add[2100];
-        (void)snprintf(add, sizeof add, "ZADD z -5 %0*d", is_spread ? 2000 : 1, 0);
+        (void)snprintf(add, sizeof add, "ZADD z -5 %0*d", has_subkeys ? 2000 : 1, 0);
         const struct row start[] = {
             {"FLUSHALL", "+OK"},
             {fill, NULL},
             {add, ":1"},
             {"ZREMRANGEBYSCORE z -5 -5", ":1"},
-            {"OBJECT ENCODING z", is_spread ? "skiplist" : "listpack"},
+            {"OBJECT ENCODING z", has_subkeys ? "skiplist" : "listpack"},
             {0},
         };
         expect_rows(&trio, start);

@@ -253,7 +253,7 @@ TEST(eval, it_lists_keys_as_its_own_writes_and_those_in_flight_leave_them)
 
 /* ---- long ones ------------------------------------------------------------------------------------------- */
 
-TEST(scratch, only_writers_of_its_keys_wait_and_nobody_sees_a_part_of_it)
+TEST(write_set, only_writers_of_its_keys_wait_and_nobody_sees_a_part_of_it)
 {
     begin();
     EXPECT_TEXT(ask("mset read 1 written 1"), "+OK ");
@@ -271,7 +271,7 @@ TEST(scratch, only_writers_of_its_keys_wait_and_nobody_sees_a_part_of_it)
     end();
 }
 
-TEST(scratch, one_that_has_listed_the_keys_holds_its_database)
+TEST(write_set, one_that_has_listed_the_keys_holds_its_database)
 {
     begin();
     begin_long(1, "redis.call('dbsize')" FOR_EVER);
@@ -283,7 +283,7 @@ TEST(scratch, one_that_has_listed_the_keys_holds_its_database)
     end();
 }
 
-TEST(scratch, one_that_lists_the_keys_comes_to_it_though_other_long_ones_overlap)
+TEST(write_set, one_that_lists_the_keys_comes_to_it_though_other_long_ones_overlap)
 {
     begin();
     for (int i = 0; i < 20; i++) {
@@ -299,7 +299,7 @@ TEST(scratch, one_that_lists_the_keys_comes_to_it_though_other_long_ones_overlap
     end();
 }
 
-TEST(scratch, it_deletes_all_keys_of_a_cache_in_which_some_always_expire)
+TEST(write_set, it_deletes_all_keys_of_a_cache_in_which_some_always_expire)
 {
     begin();
     EXPECT_TEXT(run("for i = 1, 3000 do redis.call('set', i, 1, 'px', 100 + i) end"), "$-1 ");
@@ -312,7 +312,7 @@ TEST(scratch, it_deletes_all_keys_of_a_cache_in_which_some_always_expire)
     end();
 }
 
-TEST(scratch, it_reads_a_hash_of_which_very_many_fields_have_just_expired)
+TEST(write_set, it_reads_a_hash_of_which_very_many_fields_have_just_expired)
 {
     begin();
     EXPECT_TEXT(run("redis.call('hset', 'h', 'stays', 1) for i = 1, 2000 do "
@@ -321,7 +321,7 @@ TEST(scratch, it_reads_a_hash_of_which_very_many_fields_have_just_expired)
     pass(20);
     fixture.now_ms += 500;
     fixture.wall_ms += 500;
-    shard()->sweep.next_ms = shard()->sweep.timer_ms = fixture.now_ms + 100;
+    shard()->gc.next_ms = shard()->gc.timer_ms = fixture.now_ms + 100;
     EXPECT_TEXT(run(SPIN "return redis.call('hlen', 'h')"), ":1 ");
     end();
 }
@@ -351,18 +351,18 @@ TEST(eval, a_read_of_applied_keys_does_not_miss_a_key_that_a_write_in_flight_kee
     expect_kept("kv.range a z");
 }
 
-TEST(scratch, kill_also_ends_those_that_wait_for_their_turn)
+TEST(write_set, kill_also_ends_those_that_wait_for_their_turn)
 {
     begin();
     for (int at = 1; at <= 6; at++) post_script(at, FOR_EVER);
     pass(50);
-    EXPECT_EQ(shard()->jobs.scratch_count, 4);
+    EXPECT_EQ(shard()->jobs.write_set_count, 4);
     EXPECT_TEXT(ask("function kill"), "+OK ");
     for (int at = 1; at <= 6; at++) EXPECT_BEGINS(answer(at), "-ERR Script killed by user");
     end();
 }
 
-TEST(scratch, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_key)
+TEST(write_set, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_key)
 {
     begin();
     post_script(1, SPIN SPIN SPIN "return redis.call('incrby', 'n', 1000)");
@@ -380,7 +380,7 @@ TEST(scratch, it_sees_a_change_that_is_in_flight_when_it_first_comes_to_the_key)
     end();
 }
 
-TEST(scratch, it_begins_anew_when_a_key_goes_that_it_saw_but_its_own_do_not_expire)
+TEST(write_set, it_begins_anew_when_a_key_goes_that_it_saw_but_its_own_do_not_expire)
 {
     static const char *const ways[] = {"flushdb", "swapdb 0 1", "ping"};
     for (int i = 0; i < 3; i++) {
@@ -396,7 +396,7 @@ TEST(scratch, it_begins_anew_when_a_key_goes_that_it_saw_but_its_own_do_not_expi
     }
 }
 
-TEST(scratch, code_that_was_replaced_meanwhile_changes_nothing)
+TEST(write_set, code_that_was_replaced_meanwhile_changes_nothing)
 {
     begin();
     EXPECT_TEXT(ask("function load " LIBRARY(
@@ -411,7 +411,7 @@ TEST(scratch, code_that_was_replaced_meanwhile_changes_nothing)
     end();
 }
 
-TEST(scratch, those_who_wait_for_an_element_or_watch_a_key_learn_of_it_at_its_end)
+TEST(write_set, those_who_wait_for_an_element_or_watch_a_key_learn_of_it_at_its_end)
 {
     begin();
     post(1, "blpop l 0");
@@ -431,7 +431,7 @@ TEST(scratch, those_who_wait_for_an_element_or_watch_a_key_learn_of_it_at_its_en
     end();
 }
 
-TEST(scratch, one_command_of_it_pauses_and_can_be_dropped_there)
+TEST(write_set, one_command_of_it_pauses_and_can_be_dropped_there)
 {
     begin();
     EXPECT_TEXT(run("for i = 1, 6000 do redis.call('zadd', 'z', i, i, -i, -i) end"), "$-1 ");
@@ -444,7 +444,7 @@ TEST(scratch, one_command_of_it_pauses_and_can_be_dropped_there)
     end();
 }
 
-TEST(scratch, values_on_the_disk_are_waited_for)
+TEST(write_set, values_on_the_disk_are_waited_for)
 {
     begin();
     for (int i = 0; i < 40; i++) EXPECT_TEXT(ask("setrange k%d 5000 x", i), ":5001 ");
@@ -499,7 +499,7 @@ static void post_contents(int at)
 
 /* Database 0 gets commands from a long script, database 1 gets them one by one in the same turns: so the script's
  * effects join a batch that is not empty, and its collections are made beside others with the same names. */
-TEST(scratch, random_commands_do_what_they_do_by_themselves)
+TEST(write_set, random_commands_do_what_they_do_by_themselves)
 {
     struct prng prng = prng_seed(3);
     struct buf script = {0};
@@ -535,7 +535,7 @@ TEST(scratch, random_commands_do_what_they_do_by_themselves)
     end();
 }
 
-TEST(scratch, its_changes_of_one_key_name_each_other_in_a_batch_that_others_share)
+TEST(write_set, its_changes_of_one_key_name_each_other_in_a_batch_that_others_share)
 {
     begin();
     post_script(0, SPIN "for i = 1, 3 do redis.call('set', 'k', 'v' .. i) end");

@@ -86,7 +86,7 @@ static struct host_poll polling;
 static uv_prepare_t prepare;
 static uv_timer_t timer;
 static uv_poll_t reader;
-static int bell;
+static int wakeup;
 static uint32_t timer_count;
 static uint32_t ring_count;
 
@@ -107,7 +107,7 @@ static void on_ring(uv_poll_t *handle, int status, int events)
     (void)handle;
     (void)events;
     EXPECT_EQ(status, 0);
-    EXPECT_EQ(eventfd_read(bell, &count), 0);
+    EXPECT_EQ(eventfd_read(wakeup, &count), 0);
     ring_count++;
 }
 
@@ -115,10 +115,10 @@ static void on_ring(uv_poll_t *handle, int status, int events)
 static void start(uint64_t window_us)
 {
     timer_count = ring_count = 0;
-    bell = eventfd(0, EFD_NONBLOCK);
+    wakeup = eventfd(0, EFD_NONBLOCK);
     EXPECT_EQ(uv_loop_init(&loop), 0);
     EXPECT_EQ(uv_timer_init(&loop, &timer), 0);
-    EXPECT_EQ(uv_poll_init(&loop, &reader, bell), 0);
+    EXPECT_EQ(uv_poll_init(&loop, &reader, wakeup), 0);
     EXPECT_EQ(uv_poll_start(&reader, UV_READABLE, on_ring), 0);
     EXPECT_EQ(uv_prepare_init(&loop, &prepare), 0);
     EXPECT_EQ(uv_prepare_start(&prepare, on_prepare), 0);
@@ -147,7 +147,7 @@ static void stop(void)
     uv_close((uv_handle_t *)&reader, NULL);
     EXPECT_EQ(uv_run(&loop, UV_RUN_DEFAULT), 0);
     EXPECT_EQ(uv_loop_close(&loop), 0);
-    EXPECT_EQ(close(bell), 0);
+    EXPECT_EQ(close(wakeup), 0);
 }
 
 TEST(host_poll, loop_that_has_become_idle_polls_a_few_windows_and_then_sleeps)
@@ -164,7 +164,7 @@ TEST(host_poll, event_that_is_there_ends_the_polling_and_is_left_to_the_loop)
 {
     start(WINDOW_US);
     for (uint32_t i = 1; i <= 100; i++) {
-        EXPECT_EQ(eventfd_write(bell, 1), 0);
+        EXPECT_EQ(eventfd_write(wakeup, 1), 0);
         run_round();
         EXPECT_EQ(ring_count, i);
     }

@@ -44,7 +44,7 @@ static uint64_t element_count(void)
 static void expect_elements(uint64_t count)
 {
     turn();
-    UNTIL(shard()->sweep.seen_index == store_last_index(shard()->store) &&
+    UNTIL(shard()->gc.seen_index == store_last_index(shard()->store) &&
           batches_open_empty(&shard()->batches))
     assert_int_equal(element_count(), count);
 }
@@ -123,16 +123,17 @@ TEST(order, ranks_are_those_of_a_model_whatever_is_in_flight_applied_or_undone)
 TEST(collection, insertions_that_halve_one_gap_again_and_again_keep_their_order)
 {
     struct buf expected = {0};
-    struct anchor before;
-    struct anchor after;
+    struct metadata before;
+    struct metadata after;
     fixture_open_sized(&fixture, MIB);
     assert_string_equal(ask("rpush l 0 1"), ":2 ");
     for (int i = 2; i < 1200; i++) {
         assert_int_equal(ask("linsert l %s %d %d", i % 2 == 0 ? "before" : "after", i - 1, i)[0],
                          ':');
-        if (i == 200) assert_int_equal(view_spread(shard(), 0, slice_text("l"), &before), KEY_LIST);
+        if (i == 200)
+            assert_int_equal(view_subkeys(shard(), 0, slice_text("l"), &before), KEY_LIST);
     }
-    assert_int_equal(view_spread(shard(), 0, slice_text("l"), &after), KEY_LIST);
+    assert_int_equal(view_subkeys(shard(), 0, slice_text("l"), &after), KEY_LIST);
     assert_false(element_id_equal(&before.id, &after.id)); /* It was numbered anew. */
     buf_text(&expected, "*1200 ");
     for (int i = 0; i < 1200; i++) {
@@ -273,7 +274,7 @@ TEST(task, limits_refuse_the_whole_command)
 
 /* ---- the sweeper ----------------------------------------------------------------------------------------- */
 
-TEST(sweep, however_a_key_goes_its_elements_and_timers_follow)
+TEST(gc, however_a_key_goes_its_elements_and_timers_follow)
 {
     static const char *const ways[] = {"del h",
                                        "set h x",
@@ -310,7 +311,7 @@ static bool is_merging(void)
     return entry != NULL && keydir_info(entry).key.data[0] == first;
 }
 
-TEST(sweep, trash_is_emptied_while_a_stage_is_merged_but_not_that_of_the_stage)
+TEST(gc, trash_is_emptied_while_a_stage_is_merged_but_not_that_of_the_stage)
 {
     begin();
     post_many("rpush", "gone", 300, 1, 1);
@@ -323,7 +324,7 @@ TEST(sweep, trash_is_emptied_while_a_stage_is_merged_but_not_that_of_the_stage)
     close_with(0);
 }
 
-TEST(sweep, writers_that_make_garbage_faster_than_it_is_reclaimed_stall)
+TEST(gc, writers_that_make_garbage_faster_than_it_is_reclaimed_stall)
 {
     const int rounds = 250;
     uint64_t most = 0;
@@ -335,21 +336,21 @@ TEST(sweep, writers_that_make_garbage_faster_than_it_is_reclaimed_stall)
     }
     for (int i = 0; i < 20000 && !is_answered(1); i++) {
         /* The sweeper gets a slice in few turns only, as when a round trip takes long. */
-        shard()->sweep.next_ms = i % 8 == 0 ? 0 : UINT64_MAX;
+        shard()->gc.next_ms = i % 8 == 0 ? 0 : UINT64_MAX;
         turn();
         if (element_count() > most) most = element_count();
-        if (!shard()->sweep.stalls_writes || has_stalled) continue;
+        if (!shard()->gc.stalls_writes || has_stalled) continue;
         has_stalled = true;
         post(0, "set a 1");
         UNTIL(fixture_client(&fixture, 0)->out.size > 0)
     }
     assert_true(is_answered(1));
     assert_in_range(most, 500, 55000); /* of 125,000 that were made */
-    shard()->sweep.next_ms = 0;
+    shard()->gc.next_ms = 0;
     close_with(0);
 }
 
-TEST(sweep, on_a_full_disk_it_leaves_room_for_a_flush)
+TEST(gc, on_a_full_disk_it_leaves_room_for_a_flush)
 {
     open_with_zset();
     post_many("zadd", "y", 4 * MANY, 2, 1);
@@ -367,7 +368,7 @@ TEST(sweep, on_a_full_disk_it_leaves_room_for_a_flush)
     fixture_close(&fixture);
 }
 
-TEST(sweep, f31_a_field_that_was_gone_stays_gone_when_the_wall_clock_goes_back)
+TEST(gc, f31_a_field_that_was_gone_stays_gone_when_the_wall_clock_goes_back)
 {
     fixture_open_sized(&fixture, MIB);
     assert_string_equal(ask("hset h a 1 b 2\r\nhexpireat h 1700003600 fields 1 a"), ":2 *1 :1 ");
@@ -379,7 +380,7 @@ TEST(sweep, f31_a_field_that_was_gone_stays_gone_when_the_wall_clock_goes_back)
     close_with(1);
 }
 
-TEST(sweep, its_chores_count_toward_what_one_command_may_change)
+TEST(gc, its_gc_tasks_count_toward_what_one_command_may_change)
 {
     open_with_zset();
     post_many("del", "z", COMMAND_EFFECTS_MAX - 1, 1, 1);
@@ -474,7 +475,7 @@ TEST(stream, a_long_script_sees_a_delivery_that_is_in_flight)
     open_with_stream(1);
     post(1, "eval \"for i = 1, 3e6 do end return redis.call('xreadgroup', 'group', 'g', 'c', "
             "'count', 1, 'streams', 's', '>')[1][2][1][1]\" 0");
-    UNTIL(shard()->jobs.scratch_count == 1)
+    UNTIL(shard()->jobs.write_set_count == 1)
     fixture.disk.latency_min = fixture.disk.latency_max =
         10; /* So some are in flight all the time. */
     int count = 1;

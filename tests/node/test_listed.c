@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "node/cluster/pace.h"
+#include "node/cluster/log_backoff.h"
 #include "node/setup/listed.h"
 
 static char message[512];
@@ -78,11 +78,12 @@ TEST(listed, listener_is_elsewhere_when_port_or_number_differ)
     EXPECT_FALSE(listed_elsewhere(&config, "db1:7379"));
 }
 
-TEST(pace, gaps_grow_up_to_the_last)
+TEST(log_backoff, gaps_grow_up_to_the_last)
 {
-    struct pace pace = {0};
+    struct log_backoff log_backoff = {0};
     uint32_t count = 0;
-    for (uint64_t now = 1000; now < 101000; now += 100) count += pace_due(&pace, now, 1000, 10000);
+    for (uint64_t now = 1000; now < 101000; now += 100)
+        count += log_backoff_due(&log_backoff, now, 1000, 10000);
     /* After 0, 1, 3, 7 and 15 s, then every 10 s. */
     EXPECT_EQ(count, 5 + 8);
 }

@@ -1,7 +1,7 @@
 /* Tests of KV.MEMBER and KV.JOIN on three nodes: what is agreed comes true, and what is refused changes nothing. */
-#include "node/cluster/enrolment.h"
+#include "node/cluster/member_intent.h"
 #include "node/setup/removal.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "tests/node/comers.h"
 
 static struct trio trio;
@@ -68,12 +68,12 @@ TEST(member, who_was_expected_joins_and_votes_by_itself)
 
 TEST(member, who_is_expected_is_corrected_by_adding_it_again)
 {
-    struct enrolment rows[ENROLMENT_MAX];
+    struct member_intent rows[MEMBER_INTENT_MAX];
     open_one();
     expect_answer(0, "KV.MEMBER ADD B 127.0.0.1:7102", "B is expected");
     expect_answer(0, "KV.MEMBER PROMOTE b", "B has not joined yet: `kvctl member add` once more");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "b is expected");
-    EXPECT_EQ(enrolment_list(core_at(&trio, 0), rows), 1);
+    EXPECT_EQ(member_intent_list(core_at(&trio, 0), rows), 1);
     EXPECT_TEXT(rows[0].name, "b");
     trio_close(&trio);
 }
@@ -160,7 +160,7 @@ TEST(member, a_wish_is_logged_with_what_all_understand_whatever_comes_beside_it)
     const char *answer = ask(0, "KV.MEMBER ADD b 127.0.0.1:7102\r\n"
                                 "SET k v PXAT 99999999999999\r\n");
     EXPECT_TRUE(strstr(answer, "+OK") != NULL);
-    EXPECT_EQ(level_logged(&core_at(&trio, 0)->shard), WIRE_LEVEL_MEMBERS);
+    EXPECT_EQ(cluster_version_logged(&core_at(&trio, 0)->shard), WIRE_LEVEL_MEMBERS);
     trio_close(&trio);
 }
 
@@ -353,17 +353,17 @@ TEST(member, who_slept_while_all_others_were_replaced_finds_the_new_ones)
 
 TEST(member, names_of_those_who_went_first_are_free_again)
 {
-    struct enrolment row = {.state = ENROLMENT_GONE};
+    struct member_intent row = {.state = MEMBER_INTENT_GONE};
     char line[64];
     trio_open(&trio);
     expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "ok");
     expect_answer(0, "KV.MEMBER REMOVE d", "ok");
-    for (uint32_t i = 0; i < ENROLMENT_GONE_MAX + 3; i++) {
+    for (uint32_t i = 0; i < MEMBER_INTENT_GONE_MAX + 3; i++) {
         row.id = 100 + i;
         row.removed_ms = 1 + i;
         (void)snprintf(row.name, sizeof row.name, "old%u", i);
         (void)snprintf(row.address, sizeof row.address, "127.0.0.1:%u", 9000 + i);
-        enrolment_put(core_at(&trio, 0), &row);
+        member_intent_put(core_at(&trio, 0), &row);
     }
     trio_run(&trio, 1500);
     expect_answer(0, "KV.MEMBER ADD old2 127.0.0.1:7104", "ok");

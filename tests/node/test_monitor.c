@@ -197,7 +197,7 @@ static void open_slow(struct trio *trio)
     trio_open(trio);
     for (int at = 0; at < NODES; at++) {
         trio->members[at].net.clock_ns = tell_clock;
-        meter_retime(&trio->members[at].core->meter);
+        commandstats_retime(&trio->members[at].core->commandstats);
     }
     (void)trio_ask(trio, 1, "SET k 0\r\nCONFIG SET slowlog-log-slower-than 0\r\n", 50);
 }

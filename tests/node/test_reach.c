@@ -1,8 +1,8 @@
-/* Tests of reach.c: what a leader is told of who reaches whom, and what gate.c makes of it. */
-#include "node/cluster/gate.h"
-#include "node/cluster/gate_look.h"
+/* Tests of reach.c: what a leader is told of who reaches whom, and what member_check.c makes of it. */
+#include "node/cluster/member_check.h"
+#include "node/cluster/member_check_collect.h"
 #include "node/core_inner.h"
-#include "node/shard/level.h"
+#include "node/shard/cluster_version.h"
 #include "tests/node/trio.h"
 
 static void set_levels(struct trio *trio, uint8_t level)
@@ -73,18 +73,19 @@ TEST(reach, who_is_to_vote_is_reached_by_every_voter)
 {
     struct trio trio;
     struct guard_configuration from;
-    struct gate_view view;
+    struct member_check_view view;
     struct buf text = {0};
     trio_open(&trio);
     set_levels(&trio, WIRE_LEVEL_MEMBERS);
-    EXPECT_TRUE(level_has(&trio.members[0].core->shard, WIRE_LEVEL_MEMBERS));
-    trio_run(&trio, GATE_NEAR_MS);
+    EXPECT_TRUE(cluster_version_has(&trio.members[0].core->shard, WIRE_LEVEL_MEMBERS));
+    trio_run(&trio, MEMBER_CHECK_NEAR_MS);
     for (int is_cut = 0; is_cut < 2; is_cut++) {
         if (is_cut) hold(&trio, 1, 2, true);
-        gate_look(trio.members[0].core, &from, &view);
+        member_check_collect(trio.members[0].core, &from, &view);
         const struct guard_configuration to = from;
         from.members[2].role = GUARD_STANDBY; /* As if c were a learner. */
-        EXPECT_EQ(gate_ask(&view, &from, &to, &text), is_cut ? GATE_UNREACHABLE : GATE_OPEN);
+        EXPECT_EQ(member_check_ask(&view, &from, &to, &text),
+                  is_cut ? MEMBER_CHECK_UNREACHABLE : MEMBER_CHECK_OPEN);
     }
     buf_u8(&text, 0);
     EXPECT_TEXT((const char *)text.data,

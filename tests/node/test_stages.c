@@ -1,6 +1,6 @@
 /* Tests of stages.c and of the metrics with labels: a delay that is caused shows where it is. */
 #include "node/commands/command.h"
-#include "node/commands/figures.h"
+#include "node/commands/metrics.h"
 #include "node/core_inner.h"
 #include "node/insight/stages.h"
 #include "tests/node/trio.h"
@@ -21,7 +21,7 @@ static double metric(struct core *core, const char *name)
 {
     char text[160];
     struct buf body = {0};
-    figures_metrics(core, &body);
+    metrics_prometheus(core, &body);
     buf_u8(&body, 0);
     const int size = snprintf(text, sizeof text, "\nflashkv_%s ", name);
     const char *at = strstr((const char *)body.data, text);
@@ -189,7 +189,7 @@ TEST(stages, every_group_of_commands_is_a_family)
     struct fixture fixture;
     struct buf body = {0};
     fixture_open(&fixture);
-    figures_metrics(fixture.core, &body);
+    metrics_prometheus(fixture.core, &body);
     buf_u8(&body, 0);
     for (uint32_t i = 0; i < command_count(); i++) {
         char text[96];

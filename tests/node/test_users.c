@@ -394,7 +394,7 @@ TEST(users, flush_without_a_quorum_is_not_recorded_as_done)
 {
     struct trio trio;
     trio_open(&trio);
-    trio.members[0].net.trail = keep_audit_line;
+    trio.members[0].net.audit_log = keep_audit_line;
     trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = true;
     EXPECT_TEXT(trio_ask(&trio, 0, "FLUSHALL\r\n", 100), "");
     EXPECT_EQ(audit_lines.size, 0);

@@ -166,9 +166,9 @@ TEST(vitals, percentiles_of_the_cluster_weigh_members_by_their_commands)
     core_of(&trio, 2)->stats.commands_total += 100;
     trio_run(&trio, 1200);
     const struct vitals_total total = vitals_total(core_of(&trio, 0));
-    EXPECT_LT(100, tally_percentile_us(&total.requests, 50));
-    EXPECT_LE(tally_percentile_us(&total.requests, 99), 250);
-    EXPECT_EQ(tally_percentile_us(&total.requests, 100), 100000);
+    EXPECT_LT(100, histogram_percentile_us(&total.requests, 50));
+    EXPECT_LE(histogram_percentile_us(&total.requests, 99), 250);
+    EXPECT_EQ(histogram_percentile_us(&total.requests, 100), 100000);
     EXPECT_HAS(page(core_of(&trio, 0), "/overview"), "\"p50_us\":75000,\"p99_us\":99500");
     /* Counters that begin again give no huge rate. */
     EXPECT_TEXT(trio_ask(&trio, 1, "CONFIG RESETSTAT\r\n", 1200), "+OK\r\n");

@@ -88,9 +88,9 @@ static inline const char *run(const char *script)
 /* It is a job, and has done what stands before its first long work. */
 static inline void begin_long(int at, const char *script)
 {
-    const uint32_t count = shard()->jobs.scratch_count;
+    const uint32_t count = shard()->jobs.write_set_count;
     post_script(at, script);
-    UNTIL(shard()->jobs.scratch_count > count)
+    UNTIL(shard()->jobs.write_set_count > count)
     pass(20);
 }
 
@@ -102,7 +102,7 @@ static inline void begin(void)
 static inline void end(void)
 {
     core_check(fixture.core);
-    EXPECT_EQ(shard()->jobs.scratch_count, 0);
+    EXPECT_EQ(shard()->jobs.write_set_count, 0);
     fixture_close(&fixture);
 }
 

@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "storage/anchor.h"
+#include "storage/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 
@@ -12,32 +12,32 @@
 struct census {
     const struct keydir *elements;
     enum key_type type;
-    struct anchor anchor;
+    struct metadata metadata;
     uint64_t counts[ELEMENT_OWNED + 1]; /* By section. */
     uint64_t twin_count;                /* Of names that need a second key. */
     struct buf key;
 };
 
-static uint64_t chore_count(const struct keydir *elements, enum element_chore chore)
+static uint64_t gc_task_count(const struct keydir *elements, enum element_gc_task gc_task)
 {
-    const uint8_t bounds[] = {(uint8_t)chore, (uint8_t)(chore + 1)};
+    const uint8_t bounds[] = {(uint8_t)gc_task, (uint8_t)(gc_task + 1)};
     return keydir_rank(elements, slice_of(&bounds[1], 1)) -
            keydir_rank(elements, slice_of(bounds, 1));
 }
 
-uint64_t check_elements_chores(struct sim *sim, uint32_t node, enum element_chore chore)
+uint64_t check_elements_gc_tasks(struct sim *sim, uint32_t node, enum element_gc_task gc_task)
 {
     struct store *store = core_store(sim->nodes[node].core);
     uint64_t count = 0;
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        count += chore_count(store_keydir(store, space_of_elements(database)), chore);
+        count += gc_task_count(store_keydir(store, space_of_elements(database)), gc_task);
     }
     return count;
 }
 
 static bool has_twin(struct census *census, uint8_t section, uint64_t number, struct slice name)
 {
-    const struct slice key = element_key(&census->key, &census->anchor.id, section, number, name);
+    const struct slice key = element_key(&census->key, &census->metadata.id, section, number, name);
     census->twin_count++;
     return keydir_find(census->elements, key) != NULL;
 }
@@ -50,7 +50,7 @@ static bool is_of_stream_sound(struct census *census, const struct keydir_info *
     if (section < ELEMENT_ENTRY || section > ELEMENT_OWNED) return false;
     census->counts[section]++;
     if (section == ELEMENT_ENTRY)
-        return stream_id_compare(stream_id_at(rest), census->anchor.last) <= 0;
+        return stream_id_compare(stream_id_at(rest), census->metadata.last) <= 0;
     if (section != ELEMENT_CONSUMER && section != ELEMENT_PENDING) return true;
     const uint64_t consumer = get_u64(info->inline_value.data);
     return has_twin(census, ELEMENT_ALIAS, consumer, (struct slice){0}) &&
@@ -67,7 +67,7 @@ static bool is_element_sound(struct census *census, const struct keydir_info *in
     census->counts[section]++;
     if (section == ELEMENT_POSITION) {
         const uint64_t position = element_number(element.name.data);
-        return position >= census->anchor.first && position < census->anchor.end;
+        return position >= census->metadata.first && position < census->metadata.end;
     }
     if (section != ELEMENT_NAME) return true;
     if (census->type == KEY_ZSET) {
@@ -77,10 +77,10 @@ static bool is_element_sound(struct census *census, const struct keydir_info *in
 }
 
 /* Adds the keys of its elements to *@owned. */
-static bool is_spread_sound(struct census *census, uint64_t *owned)
+static bool is_subkeys_sound(struct census *census, uint64_t *owned)
 {
     struct keydir_cursor cursor;
-    const struct slice id = slice_of(census->anchor.id.bytes, ELEMENT_ID_SIZE);
+    const struct slice id = slice_of(census->metadata.id.bytes, ELEMENT_ID_SIZE);
     uint64_t count = 0;
     const struct keydir_entry *entry = keydir_seek(census->elements, id, &cursor);
     for (; entry != NULL; entry = keydir_next(&cursor), count++) {
@@ -91,38 +91,39 @@ static bool is_spread_sound(struct census *census, uint64_t *owned)
     *owned += count;
     const uint64_t *counts = census->counts;
     if (census->type == KEY_STREAM) {
-        return counts[ELEMENT_ENTRY] == census->anchor.count &&
+        return counts[ELEMENT_ENTRY] == census->metadata.count &&
                counts[ELEMENT_CONSUMER] == counts[ELEMENT_ALIAS] &&
                counts[ELEMENT_PENDING] == counts[ELEMENT_OWNED] &&
                (counts[ELEMENT_GROUP] > 0 || counts[ELEMENT_CONSUMER] == 0);
     }
-    return census->counts[element_section_of(census->type)] == census->anchor.count &&
-           count == census->anchor.count + census->twin_count;
+    return census->counts[element_section_of(census->type)] == census->metadata.count &&
+           count == census->metadata.count + census->twin_count;
 }
 
-static bool is_embedded_sound(enum key_type type, struct anchor anchor)
+static bool is_embedded_sound(enum key_type type, struct metadata metadata)
 {
     uint64_t count = 0;
-    for (struct element element; anchor_element_read(type, &anchor.embedded, &element);) count++;
-    return count == anchor.count && anchor.embedded.size == 0;
+    for (struct element element; metadata_element_read(type, &metadata.embedded, &element);)
+        count++;
+    return count == metadata.count && metadata.embedded.size == 0;
 }
 
 static bool is_sound(struct sim *sim, struct census *census, struct slice value, uint64_t *owned)
 {
-    if (!anchor_decode(value, &census->anchor)) return false;
-    if ((census->anchor.flags & ANCHOR_SPREAD) == 0) {
+    if (!metadata_decode(value, &census->metadata)) return false;
+    if ((census->metadata.flags & METADATA_SUBKEYS) == 0) {
         sim->counts.embedded++;
-        return is_embedded_sound(census->type, census->anchor);
+        return is_embedded_sound(census->type, census->metadata);
     }
-    sim->counts.spread++;
-    return is_spread_sound(census, owned);
+    sim->counts.subkeys++;
+    return is_subkeys_sound(census, owned);
 }
 
 static void check_database(struct sim *sim, struct store *store, uint32_t database)
 {
     const struct keydir *keys = store_keydir(store, space_of_keys(database));
     const struct keydir *elements = store_keydir(store, space_of_elements(database));
-    uint64_t owned = chore_count(elements, ELEMENT_TIMER);
+    uint64_t owned = gc_task_count(elements, ELEMENT_TIMER);
     struct keydir_cursor cursor;
     const struct keydir_entry *entry = keydir_seek(keys, (struct slice){0}, &cursor);
     for (; entry != NULL; entry = keydir_next(&cursor)) {
@@ -145,8 +146,8 @@ static void check_database(struct sim *sim, struct store *store, uint32_t databa
 static bool is_swept(struct sim *sim)
 {
     const uint32_t leader = sim_leader(sim);
-    return leader != UINT32_MAX && check_elements_chores(sim, leader, ELEMENT_MERGE) == 0 &&
-           check_elements_chores(sim, leader, ELEMENT_TRASH) == 0;
+    return leader != UINT32_MAX && check_elements_gc_tasks(sim, leader, ELEMENT_MERGE) == 0 &&
+           check_elements_gc_tasks(sim, leader, ELEMENT_TRASH) == 0;
 }
 
 void check_elements(struct sim *sim)

@@ -10,7 +10,7 @@
 struct sim;
 
 /* How many of this kind @node has applied and not yet seen done. */
-uint64_t check_elements_chores(struct sim *sim, uint32_t node, enum element_chore chore);
+uint64_t check_elements_gc_tasks(struct sim *sim, uint32_t node, enum element_gc_task gc_task);
 /* Waits for the sweeper of a healthy cluster, then looks at the leader. Fails the run. */
 void check_elements(struct sim *sim);
 

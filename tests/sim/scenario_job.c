@@ -21,7 +21,7 @@ TEST(job, the_next_leader_merges_the_rest_of_a_stage)
     struct sim *sim = begin_with_zset(1);
     const uint32_t old = sim_leader(sim);
     EXPECT_TEXT(sim_ask(sim, old, 10000, "ZREMRANGEBYRANK z 10 3009"), ":3000\r\n");
-    EXPECT_EQ(check_elements_chores(sim, old, ELEMENT_MERGE), 1);
+    EXPECT_EQ(check_elements_gc_tasks(sim, old, ELEMENT_MERGE), 1);
     sim_crash(sim, old, true);
     EXPECT_TEXT(scenario_ask(sim, old, "ZRANK z 3010"), ":10\r\n");
     EXPECT_TRUE(sim_start(sim, old));
@@ -36,11 +36,11 @@ TEST(job, the_next_leader_deletes_what_one_left_unfinished)
         struct sim *sim = begin_with_zset(2 + i);
         const uint32_t old = sim_leader(sim);
         /* Its client gives up ever later, until some of the draft is committed. */
-        for (uint64_t ms = 1; ms < 200 && check_elements_chores(sim, old, ELEMENT_TRASH) == 0;
+        for (uint64_t ms = 1; ms < 200 && check_elements_gc_tasks(sim, old, ELEMENT_TRASH) == 0;
              ms++) {
             EXPECT_TEXT(sim_ask(sim, old, ms, lines[i]), "");
         }
-        EXPECT_NE(check_elements_chores(sim, old, ELEMENT_TRASH), 0);
+        EXPECT_NE(check_elements_gc_tasks(sim, old, ELEMENT_TRASH), 0);
         scenario_isolate(sim, old, true, true);
         EXPECT_TEXT(scenario_ask(sim, old, "ZRANK z 3010"), ":3010\r\n");
         sim_net_heal(sim);

@@ -105,14 +105,14 @@ struct sim_node {
 
 struct sim_options {
     uint64_t seed;
-    uint64_t time_ms; /* of the part with faults */
-    uint32_t nodes;   /* 0: by seed */
-    bool members;     /* They change. */
-    bool types;       /* Collections are used; else by seed. */
-    bool jobs;        /* Sliced work is checked (sim_jobs.h); else by seed. */
-    bool is_outlined; /* What clients send comes as through workers, with outlines. */
-    bool is_crowded;  /* All nodes are short of processors. */
-    uint32_t clients; /* 0: by seed */
+    uint64_t time_ms;  /* of the part with faults */
+    uint32_t nodes;    /* 0: by seed */
+    bool members;      /* They change. */
+    bool types;        /* Collections are used; else by seed. */
+    bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
+    bool is_preparsed; /* What clients send comes as through workers, with outlines. */
+    bool is_crowded;   /* All nodes are short of processors. */
+    uint32_t clients;  /* 0: by seed */
     uint32_t verbose;
 };
 
@@ -123,7 +123,7 @@ struct sim_counts {
     uint64_t transfers, transfers_not, bank_reads;
     uint64_t feed_messages, feed_changes, feed_resumes, feeds_gone, feed_previous;
     uint64_t once_sequences, once_repeats, once_unknown, locks, revocations;
-    uint64_t types_ok, types_unknown, embedded, spread;
+    uint64_t types_ok, types_unknown, embedded, subkeys;
     uint64_t lives, lives_by_wall, quiets, long_scripts;
     uint64_t ranges, past_keys, histories, ranges_gone, flushes;
     uint64_t ops_ok, ops_failed, ops_unknown, keys_checked, entries, resets, dials, frames_changed;

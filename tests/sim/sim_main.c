@@ -96,7 +96,7 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     struct sim_options options = arguments->options;
     options.seed = seed;
     options.is_crowded = seed % 4 == 1;
-    options.is_outlined = seed % 3 == 1;
+    options.is_preparsed = seed % 3 == 1;
     struct sim *sim = sim_create(&options);
     (void)sim_run(sim);
     outcome->now = sim->now;
@@ -202,7 +202,7 @@ static void print_counts(const struct sim_counts *c)
     printf("%" PRIu64 " users were refused after their rights had gone\n", c->revocations);
     printf("%" PRIu64 " ok, %" PRIu64 " unknown operations on collections; in the end %" PRIu64
            " were embedded, %" PRIu64 " spread\n",
-           c->types_ok, c->types_unknown, c->embedded, c->spread);
+           c->types_ok, c->types_unknown, c->embedded, c->subkeys);
     printf("%" PRIu64 " long scripts were checked\n", c->long_scripts);
     if (c->joins == 0) return;
     printf("%" PRIu64 " nodes joined, %" PRIu64 " set their data aside; agreed: %" PRIu64
@@ -226,7 +226,7 @@ static bool all_happened(const struct sim_counts *c)
         c->histories,   c->ranges_gone,   c->feed_messages,  c->feed_changes,  c->feed_resumes,
         c->feeds_gone,  c->feed_previous, c->once_sequences, c->once_repeats,  c->once_unknown,
         c->locks,       c->flushes,       c->lives,          c->lives_by_wall, c->quiets,
-        c->revocations, c->types_ok,      c->types_unknown,  c->embedded,      c->spread,
+        c->revocations, c->types_ok,      c->types_unknown,  c->embedded,      c->subkeys,
         c->ahead_turns, c->ahead_cuts,    c->long_scripts};
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) {
         if (floors[i] == 0) return false;

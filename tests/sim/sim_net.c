@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/shard/outline.h"
+#include "node/shard/preparse.h"
 #include "raft/wire.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
@@ -344,7 +344,7 @@ static void give_commands(struct core *core, struct session *session, struct sli
     struct resp_parser parser;
     struct buf words = {0};
     resp_parser_init(&parser);
-    outline_make(&parser, bytes, &words);
+    preparse_make(&parser, bytes, &words);
     core_client_commands(core, session, bytes, buf_slice(&words));
     resp_parser_close(&parser);
     buf_close(&words);
@@ -357,7 +357,7 @@ static void give_bytes(struct sim *sim, struct sim_conn *conn, uint32_t end, str
         return;
     }
     struct sim_node *node = end_node(sim, conn, end);
-    if (conn->kind == SIM_CONN_CLIENT && sim->options.is_outlined) {
+    if (conn->kind == SIM_CONN_CLIENT && sim->options.is_preparsed) {
         give_commands(node->core, conn->handle, bytes);
     } else if (conn->kind == SIM_CONN_CLIENT) {
         core_client_bytes(node->core, conn->handle, bytes.data, bytes.size);

@@ -96,7 +96,7 @@ TEST(hashdir, crowded_bucket_keeps_all_its_entries)
 
 /* Closing in every state of growth gives everything back. */
 /* A turn applies thousands of insertions, and moving a bucket reads each of its entries. */
-TEST(hashdir, growth_is_spread_over_most_insertions_and_ends_in_time)
+TEST(hashdir, growth_is_subkeys_over_most_insertions_and_ends_in_time)
 {
     struct hashdir dir;
     struct slab slab;

@@ -187,7 +187,7 @@ TEST(keydir, foreign_scan_cursor_is_harmless)
     keydir_destroy(keydir);
 }
 
-TEST(keydir, random_entries_are_spread)
+TEST(keydir, random_entries_are_subkeys)
 {
     struct keydir *keydir = keydir_create(5);
     const uint64_t count = 300;

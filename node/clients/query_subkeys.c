@@ -1,0 +1,169 @@
+/* query_subkeys.c - KV.GET of a spread collection: its elements at one revision, under the changes that its stage still
+ * held for it then (storage/element.h). A stage that was merged is empty. */
+#include "node/clients/query_inner.h"
+#include "node/core_inner.h"
+
+/* The walk through the collection, or through its stage. */
+struct side {
+    struct store_past *past; /* NULL: there is no stage */
+    struct past_walk walk;
+    enum past_step step;
+    const struct keydir_entry *entry; /* the next one, unless step is an edge or the end */
+};
+
+void query_subkeys_note(struct query *query, const struct keydir_info *info,
+                        const struct metadata *metadata)
+{
+    struct query_subkeys *subkeys = &query->subkeys;
+    const uint64_t index = revision_index(query->revision);
+    query->has_subkeys = true;
+    subkeys->metadata = *metadata;
+    subkeys->key_revision = info->revision;
+    subkeys->now = query->past->keys.now;
+    subkeys->revision = query->revision;
+    if (query->revision == revision_of(index, BATCH_EFFECTS_MAX)) return;
+    /* Within an entry, elements may have changed whose anchor is yet to come. */
+    subkeys->revision = revision_index(info->revision) == index
+                            ? info->revision
+                            : revision_of(index - 1, BATCH_EFFECTS_MAX);
+}
+
+static bool has_values(const struct query *query)
+{
+    return query->subkeys.to.type != KEY_SET && query->subkeys.to.type != KEY_ZSET;
+}
+
+static struct store_past *open_side(struct query *query, bool is_stage)
+{
+    struct query_subkeys *subkeys = &query->subkeys;
+    const struct element_id *id = is_stage ? &subkeys->metadata.delta : &subkeys->metadata.id;
+    const uint8_t section = element_section_of(subkeys->to.type);
+    return store_past_open(query->core->shard.store, space_of_elements(query->database),
+                           subkeys->revision, element_prefix(&subkeys->from[is_stage], id, section),
+                           element_prefix(&subkeys->end[is_stage], id, (uint8_t)(section + 1)),
+                           false, is_stage || has_values(query));
+}
+
+bool query_subkeys_open(struct query *query)
+{
+    const struct metadata *metadata = &query->subkeys.metadata;
+    const bool has_stage = !element_id_is_none(&metadata->delta);
+    query->past = open_side(query, false);
+    if (has_stage) query->staged = open_side(query, true);
+    if (query->past == NULL || (has_stage && query->staged == NULL)) {
+        query_close_pasts(query);
+        return false;
+    }
+    /* The count of the anchor includes fields that have expired and are not deleted yet. */
+    query->stage = QUERY_COUNT;
+    if (query->subkeys.to.type == KEY_HASH && (metadata->dues[0] != 0 || metadata->dues[1] != 0))
+        return true;
+    query->count = metadata->count;
+    query_begin_sending(query);
+    return true;
+}
+
+void query_subkeys_close(struct query_subkeys *subkeys)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        buf_close(&subkeys->from[i]);
+        buf_close(&subkeys->end[i]);
+    }
+}
+
+enum err query_subkeys_put(struct query *query, struct eval *eval, const struct keydir_entry *entry,
+                           int64_t *budget)
+{
+    const struct keydir_info info = keydir_info(entry);
+    struct slice value = {0};
+    struct element element;
+    const enum err err = has_values(query) ? eval_entry_try(eval, entry, &value) : OK;
+    if (err != OK) return err;
+    const bool is_staged = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
+                                  ELEMENT_ID_SIZE) != 0;
+    if (is_staged && value.size > 0) value = slice_of(value.data + 1, value.size - 1);
+    if (!element_decode(query->subkeys.to.type, info.key, value, &element)) return ERR_CORRUPT;
+    element.expiry_ms = info.expiry_ms;
+    query_put_header(query, eval);
+    contents_put_element(&query->subkeys.to, &element, false);
+    *budget -= (int64_t)((info.key.size + value.size) / KIB) +
+               (info.is_inline ? 0 : QUERY_FAR_UNITS);
+    query->done++;
+    return OK;
+}
+
+/* ---- the two walks as one ---------------------------------------------------------------------------------- */
+
+static void side_begin(struct side *side, struct store_past *past)
+{
+    *side = (struct side){.past = past, .step = PAST_END};
+    if (past == NULL) return;
+    past_begin(&past->keys, store_keydir(past->store, past->space), &side->walk);
+    side->step = past_next(&past->keys, &side->walk, &side->entry);
+}
+
+static void side_pass(struct side *side)
+{
+    past_pass(&side->past->keys, keydir_info(side->entry).key);
+    side->step = past_next(&side->past->keys, &side->walk, &side->entry);
+}
+
+static struct slice key_behind_id(const struct side *side)
+{
+    const struct slice key = keydir_info(side->entry).key;
+    return slice_of(key.data + ELEMENT_ID_SIZE, key.size - ELEMENT_ID_SIZE);
+}
+
+static int compare(const struct side *own, const struct side *stage)
+{
+    if (stage->step == PAST_END) return -1;
+    return own->step == PAST_END ? 1 : slice_compare(key_behind_id(own), key_behind_id(stage));
+}
+
+static bool is_element(const struct query *query, const struct side *side)
+{
+    const struct keydir_info info = keydir_info(side->entry);
+    const uint8_t removal = EFFECT_DELETE;
+    if (info.revision == 0 || moment_passed(query->subkeys.now, info.expiry_ms)) return false;
+    return side->past != query->staged || !info.is_inline ||
+           !slice_equal(info.inline_value, slice_of(&removal, 1));
+}
+
+/* Counts or sends what comes next. */
+static enum err take(struct query *query, struct eval *eval, struct side *own, struct side *stage,
+                     int64_t *budget)
+{
+    const int order = compare(own, stage);
+    const bool is_staged = order > 0 || (order == 0 && keydir_info(stage->entry).revision != 0);
+    struct side *side = is_staged ? stage : own;
+    if (query->stage == QUERY_COUNT) {
+        query->count += is_element(query, side);
+    } else if (is_element(query, side)) {
+        const enum err err = query_send(query, eval, side->past, &side->walk, side->entry, budget);
+        if (err != OK) return err;
+    }
+    if (order <= 0) side_pass(own);
+    if (order >= 0) side_pass(stage);
+    return OK;
+}
+
+enum query_result query_subkeys_window(struct query *query, struct eval *eval, int64_t *budget,
+                                       enum err *err)
+{
+    const bool is_sending = query->stage == QUERY_ELEMENTS;
+    struct side own;
+    struct side stage;
+    side_begin(&own, query->past);
+    side_begin(&stage, query->staged);
+    while (*err == OK && --*budget >= 0) {
+        if (is_sending && query->done == query->count) return QUERY_DONE;
+        if (is_sending && query_is_client_full(eval->session)) break;
+        if (own.step == PAST_END && stage.step == PAST_END) return QUERY_DONE;
+        if (own.step == PAST_EDGE || stage.step == PAST_EDGE) {
+            past_pass_window(own.step == PAST_EDGE ? &own.past->keys : &stage.past->keys);
+            return QUERY_AGAIN;
+        }
+        *err = take(query, eval, &own, &stage, budget);
+    }
+    return QUERY_MORE;
+}

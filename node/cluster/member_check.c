@@ -1,0 +1,554 @@
+#include "node/cluster/member_check.h"
+
+#include <inttypes.h>
+
+#include "raft/wire.h"
+
+/* What differs between the two configurations. */
+enum step { STEP_NONE, STEP_ADD, STEP_REMOVE, STEP_PROMOTE, STEP_MOVE, STEP_OTHER };
+
+struct wish {
+    const struct member_check_view *view;
+    const struct guard_configuration *from;
+    const struct guard_configuration *to;
+    enum step step;
+    const struct guard_member *member; /* whom it concerns; NULL: nothing differs */
+    struct buf *text;
+};
+
+enum trouble { TROUBLE_NONE, TROUBLE_AWAY, TROUBLE_FULL, TROUBLE_BEHIND };
+
+const char *member_check_code(enum member_check_answer answer)
+{
+    static const char *const codes[] = {
+        [MEMBER_CHECK_OPEN] = "ok",
+        [MEMBER_CHECK_HAND_OVER] = "hand_over",
+        [MEMBER_CHECK_NO_LEADER] = "no_leader",
+        [MEMBER_CHECK_BUSY] = "busy",
+        [MEMBER_CHECK_TOO_OLD] = "too_old",
+        [MEMBER_CHECK_FULL] = "full",
+        [MEMBER_CHECK_ADDRESS_USED] = "address_used",
+        [MEMBER_CHECK_NAME_USED] = "name_used",
+        [MEMBER_CHECK_INVALID] = "invalid",
+        [MEMBER_CHECK_QUARANTINED] = "quarantined",
+        [MEMBER_CHECK_WOULD_STOP] = "would_stop",
+        [MEMBER_CHECK_UNREACHABLE] = "unreachable",
+        [MEMBER_CHECK_LAGS] = "lags",
+    };
+    return codes[answer];
+}
+
+/* ---- what is known --------------------------------------------------------------------------------------- */
+
+/* Nothing is known of who was not looked up, which no check lets pass. */
+static const struct member_check_node *node_of(const struct member_check_view *view, uint64_t id)
+{
+    static const struct member_check_node nobody = {
+        .name = "a node that nobody knows", .why = "", .silent_ms = UINT64_MAX};
+    for (uint32_t i = 0; i < view->count; i++) {
+        if (view->nodes[i].id == id) return &view->nodes[i];
+    }
+    return &nobody;
+}
+
+static const char *name_of(const struct member_check_view *view, uint64_t id)
+{
+    return node_of(view, id)->name;
+}
+
+static bool reaches(const struct member_check_view *view, const struct member_check_node *from,
+                    uint64_t id)
+{
+    for (uint32_t i = 0; i < view->count; i++) {
+        if (view->nodes[i].id == id) return (from->reach >> i & 1u) != 0;
+    }
+    return false;
+}
+
+static const struct guard_member *member_of(const struct guard_configuration *configuration,
+                                            uint64_t id)
+{
+    for (uint32_t i = 0; i < configuration->count; i++) {
+        if (configuration->members[i].id == id) return &configuration->members[i];
+    }
+    return NULL;
+}
+
+static bool is_voter(const struct guard_member *member)
+{
+    return member->role == GUARD_VOTER;
+}
+
+static uint32_t voters_of(const struct guard_configuration *configuration)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < configuration->count; i++) {
+        count += is_voter(&configuration->members[i]);
+    }
+    return count;
+}
+
+/* Could @node acknowledge an entry right now? */
+static enum trouble trouble_of(const struct member_check_view *view,
+                               const struct member_check_node *node)
+{
+    if (!node->is_connected || node->silent_ms > view->election_ms) return TROUBLE_AWAY;
+    if (node->nospace) return TROUBLE_FULL;
+    return node->match < view->last_before ? TROUBLE_BEHIND : TROUBLE_NONE;
+}
+
+/* ---- words ----------------------------------------------------------------------------------------------- */
+
+/* 48,211 */
+static void put_number(struct buf *text, uint64_t number)
+{
+    uint64_t unit = 1;
+    while (number / unit >= 1000) unit *= 1000;
+    buf_printf(text, "%" PRIu64, number / unit);
+    for (unit /= 1000; unit > 0; unit /= 1000)
+        buf_printf(text, ",%03" PRIu64, number / unit % 1000);
+}
+
+static void put_behind(struct buf *text, uint64_t count)
+{
+    put_number(text, count);
+    buf_text(text, count == 1 ? " entry behind" : " entries behind");
+}
+
+/* Before item @at of @count. */
+static void put_comma(struct buf *text, uint32_t at, uint32_t count)
+{
+    if (at > 0) buf_text(text, at + 1 == count ? " and " : ", ");
+}
+
+/* "node1, node2 and node4": the voters. */
+static void put_voters(struct buf *text, const struct member_check_view *view,
+                       const struct guard_configuration *configuration)
+{
+    const uint32_t count = voters_of(configuration);
+    uint32_t at = 0;
+    for (uint32_t i = 0; i < configuration->count; i++) {
+        const struct guard_member *member = &configuration->members[i];
+        if (!is_voter(member)) continue;
+        put_comma(text, at++, count);
+        buf_text(text, name_of(view, member->id));
+    }
+}
+
+/* "node4 has not answered for 12 s". */
+static void put_trouble(struct buf *text, const struct member_check_view *view,
+                        const struct member_check_node *node)
+{
+    switch (trouble_of(view, node)) {
+    case TROUBLE_NONE: buf_printf(text, "%s is well", node->name); return;
+    case TROUBLE_FULL: buf_printf(text, "the disk of %s is full", node->name); return;
+    case TROUBLE_BEHIND:
+        buf_printf(text, "%s is ", node->name);
+        put_behind(text, view->last - node->match);
+        return;
+    case TROUBLE_AWAY: break;
+    }
+    if (node->silent_ms == UINT64_MAX) {
+        buf_printf(text, "%s has not answered yet", node->name);
+    } else if (node->silent_ms >= 1000) {
+        buf_printf(text, "%s has not answered for %" PRIu64 " s", node->name,
+                   node->silent_ms / 1000);
+    } else {
+        buf_printf(text, "%s is not connected", node->name);
+    }
+    if (node->why[0] != 0) buf_printf(text, " (%s)", node->why);
+}
+
+/* ---- the leader ------------------------------------------------------------------------------------------ */
+
+static void put_majority_lost(const struct wish *wish, const struct member_check_node *const *away,
+                              uint32_t away_count, const char *left)
+{
+    struct buf *text = wish->text;
+    const uint32_t count = voters_of(wish->from);
+    if (count == 2) {
+        buf_text(text, "of two voters both are needed, and ");
+    } else {
+        buf_printf(text, "of %" PRIu32 " voters %" PRIu32 " are needed, and ", count,
+                   count / 2 + 1);
+    }
+    for (uint32_t i = 0; i < away_count; i++) {
+        put_comma(text, i, away_count);
+        buf_text(text, away[i]->name);
+    }
+    buf_text(text, away_count == 1 ? " is away. Start it" : " are away. Start them");
+    if (away_count == count) return;
+    buf_printf(text, "; if %s lost: `kvnode recover --force` on %s",
+               away_count == 1 ? "its disk is" : "their disks are",
+               away_count + 1 == count ? left : "the voter whose log is the newest");
+}
+
+static enum member_check_answer refuse_without_leader(const struct wish *wish)
+{
+    const struct member_check_view *view = wish->view;
+    const struct member_check_node *away[GUARD_MEMBERS_MAX];
+    const char *left = "";
+    uint32_t away_count = 0;
+    const uint32_t count = voters_of(wish->from);
+    if (view->leader != 0) {
+        buf_printf(wish->text, "%s leads: only it can change the members",
+                   name_of(view, view->leader));
+        return MEMBER_CHECK_NO_LEADER;
+    }
+    for (uint32_t i = 0; i < wish->from->count; i++) {
+        const struct guard_member *member = &wish->from->members[i];
+        const struct member_check_node *node = node_of(view, member->id);
+        if (!is_voter(member)) continue;
+        if (node->is_connected) {
+            left = node->name;
+        } else {
+            away[away_count++] = node;
+        }
+    }
+    if (count == 0) {
+        buf_text(wish->text, "this node does not know the members yet: ask another one");
+    } else if (count - away_count > count / 2) {
+        buf_text(wish->text, "no leader is known yet: try again in a moment");
+    } else {
+        put_majority_lost(wish, away, away_count, left);
+    }
+    return MEMBER_CHECK_NO_LEADER;
+}
+
+/* Checks 1 and 2: this node, which leads, is sure of its log, and nothing else is under way. */
+static enum member_check_answer check_leader(const struct wish *wish)
+{
+    const struct member_check_view *view = wish->view;
+    const char *self = name_of(view, view->self);
+    struct buf *text = wish->text;
+    if (view->stalled_ms > 0) {
+        buf_printf(text, "the disk of %s, which leads, has hung for %" PRIu64 " s: ", self,
+                   view->stalled_ms / 1000);
+        buf_text(text, "try again when it works, or another node leads");
+    } else if (view->is_transferring) {
+        buf_printf(text, "%s hands leadership over: try again in a moment", self);
+    } else if (view->has_regressed) {
+        buf_printf(text, "%s counts on what another voter has lost: try again when another node ",
+                   self);
+        buf_text(text, "leads, in a moment");
+    } else if (!view->is_ready || view->last_before == 0) {
+        /* Rule A; and what the others acknowledged is measured anew. */
+        buf_printf(text, "%s has only just begun to lead: try again in a moment", self);
+    } else if (view->intent != NULL || view->is_changing) {
+        buf_printf(text, "%s: one change at a time, `kvctl member list` shows it",
+                   view->intent != NULL ? view->intent
+                                        : "a change of the members is not committed yet");
+    } else {
+        return MEMBER_CHECK_OPEN;
+    }
+    return MEMBER_CHECK_BUSY;
+}
+
+/* Check 3: everybody understands what comes with changes of members. */
+static enum member_check_answer check_level(const struct wish *wish)
+{
+    for (uint32_t i = 0; i < wish->to->count && i < GUARD_MEMBERS_MAX; i++) {
+        const struct member_check_node *node = node_of(wish->view, wish->to->members[i].id);
+        if (node->level >= WIRE_LEVEL_MEMBERS) continue;
+        buf_printf(wish->text,
+                   node->silent_ms == UINT64_MAX
+                       ? "%s has not said yet whether it knows changes of members: start it"
+                       : "%s runs a version that knows no changes of members: upgrade it",
+                   node->name);
+        return MEMBER_CHECK_TOO_OLD;
+    }
+    if (wish->view->level >= WIRE_LEVEL_MEMBERS) return MEMBER_CHECK_OPEN;
+    buf_text(wish->text, "the last member has only just been upgraded: try again in a moment");
+    return MEMBER_CHECK_BUSY;
+}
+
+/* ---- the wish -------------------------------------------------------------------------------------------- */
+
+/* The first difference. That there is no other one is guard_one_change()'s question. */
+static void find_step(struct wish *wish)
+{
+    for (uint32_t i = 0; i < wish->to->count; i++) {
+        const struct guard_member *after = &wish->to->members[i];
+        const struct guard_member *before = member_of(wish->from, after->id);
+        wish->member = after;
+        if (before == NULL) {
+            wish->step = STEP_ADD;
+        } else if (before->role != after->role) {
+            const bool is_promoted = before->role == GUARD_STANDBY && is_voter(after);
+            wish->step = is_promoted ? STEP_PROMOTE : STEP_OTHER;
+        } else if (strcmp(before->address, after->address) != 0) {
+            wish->step = STEP_MOVE;
+        }
+        if (wish->step != STEP_NONE) return;
+    }
+    for (uint32_t i = 0; i < wish->from->count; i++) {
+        wish->member = &wish->from->members[i];
+        wish->step = STEP_REMOVE;
+        if (member_of(wish->to, wish->member->id) == NULL) return;
+    }
+    wish->member = NULL;
+    wish->step = STEP_NONE;
+}
+
+static enum member_check_answer check_address(const struct wish *wish)
+{
+    for (uint32_t i = 0; i < wish->to->count; i++) {
+        const struct guard_member *other = &wish->to->members[i];
+        if (other->id == wish->member->id) continue;
+        if (strcmp(other->address, wish->member->address) != 0) continue;
+        buf_printf(wish->text, "%s is the address of %s: change that first", other->address,
+                   name_of(wish->view, other->id));
+        return MEMBER_CHECK_ADDRESS_USED;
+    }
+    return MEMBER_CHECK_OPEN;
+}
+
+static enum member_check_answer check_name(const struct wish *wish)
+{
+    const struct member_check_node *node = node_of(wish->view, wish->member->id);
+    for (uint32_t i = 0; i < wish->from->count; i++) {
+        const struct member_check_node *other = node_of(wish->view, wish->from->members[i].id);
+        if (other->id == node->replaces || strcmp(other->name, node->name) != 0) continue;
+        buf_printf(wish->text, "%s is a member: take another name, or `kvctl member replace %s`",
+                   node->name, node->name);
+        return MEMBER_CHECK_NAME_USED;
+    }
+    if (node->removed == NULL || node->replaces != 0) return MEMBER_CHECK_OPEN;
+    buf_printf(wish->text, "%s was removed on %s: take another name, or `kvctl member replace %s`",
+               node->name, node->removed, node->name);
+    return MEMBER_CHECK_NAME_USED;
+}
+
+/* A step that the library and the other members survive. A voter is never made a learner: with the longest log it could
+ * keep all others from being elected, and does not stand for election itself. A spare is no role of ours. */
+static bool is_sound(const struct wish *wish)
+{
+    struct buf payload = {0};
+    const bool is_encoded = guard_encode_wish(wish->to, &payload) == OK;
+    buf_close(&payload);
+    if (!is_encoded || !guard_one_change(wish->from, wish->to)) return false;
+    if (wish->step != STEP_ADD) return wish->step != STEP_OTHER;
+    return wish->member->role == GUARD_STANDBY &&
+           wish->member == &wish->to->members[wish->to->count - 1];
+}
+
+/* Check 4, but for our own vote. */
+static enum member_check_answer check_step(const struct wish *wish)
+{
+    enum member_check_answer answer = MEMBER_CHECK_OPEN;
+    if (wish->to->count > GUARD_MEMBERS_MAX) {
+        buf_printf(wish->text, "a cluster has at most %u members: remove one first",
+                   GUARD_MEMBERS_MAX);
+        return MEMBER_CHECK_FULL;
+    }
+    if (wish->member == NULL) {
+        buf_text(wish->text, "nothing would change: the members are like that");
+        return MEMBER_CHECK_INVALID;
+    }
+    if (wish->step == STEP_REMOVE && voters_of(wish->to) == 0) {
+        buf_printf(wish->text, "%s is the only voter: promote another member first",
+                   name_of(wish->view, wish->member->id));
+        return MEMBER_CHECK_WOULD_STOP;
+    }
+    if (wish->step == STEP_ADD || wish->step == STEP_MOVE) answer = check_address(wish);
+    if (answer == MEMBER_CHECK_OPEN && wish->step == STEP_ADD) answer = check_name(wish);
+    if (answer != MEMBER_CHECK_OPEN || is_sound(wish)) return answer;
+    buf_text(wish->text, "this is not one step: add a learner, promote, move or remove one member");
+    return MEMBER_CHECK_INVALID;
+}
+
+/* ---- the voters ------------------------------------------------------------------------------------------ */
+
+/* Check 5. What a voter acknowledged before it lost something may be void, but is still counted. Its recovery needs a
+ * majority without it. */
+static enum member_check_answer check_quarantine(const struct wish *wish)
+{
+    const struct member_check_view *view = wish->view;
+    const struct member_check_node *quarantined = NULL;
+    const struct member_check_node *away = NULL;
+    uint32_t fit = 0;
+    for (uint32_t i = 0; i < wish->from->count; i++) {
+        const struct guard_member *member = &wish->from->members[i];
+        const struct member_check_node *node = node_of(view, member->id);
+        if (!is_voter(member)) continue;
+        if (node->quarantined) {
+            if (member_of(wish->to, member->id) != NULL) quarantined = node;
+        } else if (trouble_of(view, node) == TROUBLE_AWAY) {
+            away = node;
+        } else {
+            fit++;
+        }
+    }
+    if (quarantined == NULL) return MEMBER_CHECK_OPEN;
+    if (away == NULL || fit > voters_of(wish->from) / 2) {
+        buf_printf(wish->text, "%s is in quarantine: try again when `kvctl status` says ok",
+                   quarantined->name);
+    } else {
+        buf_printf(wish->text, "%s is in quarantine, for which %s is needed, ", quarantined->name,
+                   away->name);
+        buf_printf(wish->text,
+                   "which is away. Start it; if its disk is lost: `kvnode recover --force` on %s, "
+                   "which has everything",
+                   name_of(view, view->self));
+    }
+    return MEMBER_CHECK_QUARANTINED;
+}
+
+static void put_stop(const struct wish *wish)
+{
+    const struct member_check_view *view = wish->view;
+    struct buf *text = wish->text;
+    const struct member_check_node *worst = NULL;
+    const uint32_t count = voters_of(wish->to);
+    const char *name = name_of(view, wish->member->id);
+    if (wish->step == STEP_REMOVE) {
+        buf_printf(text, "removing %s leaves ", name);
+    } else if (wish->step == STEP_PROMOTE) {
+        buf_printf(text, "with %s the voters are ", name);
+    } else {
+        buf_text(text, "the voters are ");
+    }
+    put_voters(text, view, wish->to);
+    if (count > 2) buf_printf(text, ", of whom %" PRIu32 " are needed", count / 2 + 1);
+    for (uint32_t i = 0; i < wish->to->count; i++) {
+        const struct guard_member *member = &wish->to->members[i];
+        const struct member_check_node *node = node_of(view, member->id);
+        const enum trouble trouble = trouble_of(view, node);
+        if (!is_voter(member) || trouble == TROUBLE_NONE) continue;
+        buf_text(text, worst == NULL ? ", and " : " and ");
+        put_trouble(text, view, node);
+        if (worst == NULL || trouble < trouble_of(view, worst)) worst = node;
+    }
+    CHECK(worst != NULL);
+    buf_text(text, ": nothing could be written any more. ");
+    switch (trouble_of(view, worst)) {
+    case TROUBLE_AWAY: buf_printf(text, "Bring %s back, or replace it first", worst->name); break;
+    case TROUBLE_FULL: buf_printf(text, "Make room on %s first", worst->name); break;
+    default: buf_printf(text, "Try again when %s has caught up", worst->name);
+    }
+}
+
+/* Check 6: from the submit on the next voters decide, so a majority of them must be able to answer. */
+static enum member_check_answer check_majority(const struct wish *wish)
+{
+    uint32_t fit = 0;
+    for (uint32_t i = 0; i < wish->to->count; i++) {
+        const struct guard_member *member = &wish->to->members[i];
+        const struct member_check_node *node = node_of(wish->view, member->id);
+        fit += is_voter(member) && trouble_of(wish->view, node) == TROUBLE_NONE;
+    }
+    if (fit > voters_of(wish->to) / 2) return MEMBER_CHECK_OPEN;
+    put_stop(wish);
+    return MEMBER_CHECK_WOULD_STOP;
+}
+
+/* ---- who is to vote -------------------------------------------------------------------------------------- */
+
+/* Who becomes a voter by itself needs nobody to try again. */
+static void put_later(const struct wish *wish, const struct member_check_node *node,
+                      const char *when)
+{
+    buf_printf(wish->text, ". %s %s", node->shall_vote ? "It votes by itself" : "Promote it", when);
+}
+
+static enum member_check_answer check_reach(const struct wish *wish,
+                                            const struct member_check_node *node)
+{
+    const struct member_check_view *view = wish->view;
+    for (uint32_t i = 0; i < wish->from->count; i++) {
+        const struct guard_member *member = &wish->from->members[i];
+        const struct member_check_node *voter = node_of(view, member->id);
+        const bool is_self = member->id == view->self;
+        if (!is_voter(member)) continue;
+        if (is_self ? trouble_of(view, node) != TROUBLE_AWAY : reaches(view, voter, node->id))
+            continue;
+        buf_printf(wish->text, "%s follows as a learner; ", node->name);
+        if (!is_self && trouble_of(view, voter) == TROUBLE_AWAY) {
+            put_trouble(wish->text, view, voter);
+        } else if (!is_self && !voter->has_told_reach) {
+            buf_printf(wish->text, "%s has not said yet whether it reaches it", voter->name);
+        } else {
+            buf_printf(wish->text, "%s cannot reach it at %s", voter->name, wish->member->address);
+            if (is_self && node->why[0] != 0) buf_printf(wish->text, " (%s)", node->why);
+        }
+        put_later(wish, node, "once all voters reach it");
+        return MEMBER_CHECK_UNREACHABLE;
+    }
+    return MEMBER_CHECK_OPEN;
+}
+
+/* Check 7: whoever votes from now on slows or stops the others if it is not up to it. */
+static enum member_check_answer check_promotion(const struct wish *wish)
+{
+    const struct member_check_view *view = wish->view;
+    const struct member_check_node *node = node_of(view, wish->member->id);
+    struct buf *text = wish->text;
+    const enum member_check_answer answer = check_reach(wish, node);
+    const uint64_t behind = node->match < view->last ? view->last - node->match : 0;
+    const bool is_far = behind >= MEMBER_CHECK_NEAR_COUNT && node->near_ms == 0;
+    const char *when = "then";
+    if (answer != MEMBER_CHECK_OPEN) return answer;
+    if (node->quarantined) {
+        buf_printf(text, "%s is in quarantine", node->name);
+        put_later(wish, node, "when `kvctl status` says ok");
+        return MEMBER_CHECK_QUARANTINED;
+    }
+    if (node->nospace) {
+        buf_printf(text, "the disk of %s is full: make room there", node->name);
+    } else if (is_far || node->match < view->last_before) {
+        buf_printf(text, "%s is ", node->name);
+        put_behind(text, behind);
+        if (node->left_ms > 0) buf_printf(text, ", about %" PRIu64 " s", node->left_ms / 1000 + 1);
+    } else if (node->near_ms < MEMBER_CHECK_NEAR_MS) {
+        buf_printf(text, "%s has only just caught up", node->name);
+        when = "in a few seconds";
+    } else {
+        return MEMBER_CHECK_OPEN;
+    }
+    put_later(wish, node, when);
+    return MEMBER_CHECK_LAGS;
+}
+
+/* ---- the answer ------------------------------------------------------------------------------------------ */
+
+/* Voters, and learners that become some by themselves. */
+static uint32_t voters_in_the_end(const struct member_check_view *view,
+                                  const struct guard_configuration *configuration)
+{
+    uint32_t count = voters_of(configuration);
+    for (uint32_t i = 0; i < configuration->count; i++) {
+        const struct guard_member *member = &configuration->members[i];
+        count += !is_voter(member) && node_of(view, member->id)->shall_vote;
+    }
+    return count;
+}
+
+enum member_check_answer member_check_ask(const struct member_check_view *view,
+                                          const struct guard_configuration *from,
+                                          const struct guard_configuration *to, struct buf *text)
+{
+    CHECK(from->count <= GUARD_MEMBERS_MAX);
+    CHECK(to->count <= GUARD_MEMBERS_MAX + 1);
+    struct wish wish = {.view = view, .from = from, .to = to, .text = text};
+    find_step(&wish);
+    if (view->leader != view->self) return refuse_without_leader(&wish);
+    /* What can never be comes first: a wish that is only too early is kept until it may be fulfilled. */
+    enum member_check_answer answer = check_step(&wish);
+    if (answer == MEMBER_CHECK_OPEN) answer = check_leader(&wish);
+    if (answer == MEMBER_CHECK_OPEN) answer = check_level(&wish);
+    if (answer == MEMBER_CHECK_OPEN) answer = check_quarantine(&wish);
+    /* Ahead of the majority that it would belong to: it says more about why. */
+    if (answer == MEMBER_CHECK_OPEN && wish.step == STEP_PROMOTE) answer = check_promotion(&wish);
+    if (answer == MEMBER_CHECK_OPEN) answer = check_majority(&wish);
+    if (answer != MEMBER_CHECK_OPEN) return answer;
+    if (guard_role(to, view->self) != GUARD_VOTER) { /* W14 */
+        answer = MEMBER_CHECK_HAND_OVER;
+        buf_printf(text, "%s leads: it hands leadership over first", name_of(view, view->self));
+    }
+    if (voters_in_the_end(view, to) == 2 && voters_in_the_end(view, from) != 2) {
+        if (answer != MEMBER_CHECK_OPEN) buf_text(text, ". ");
+        buf_text(text, "two voters: if either stops, nothing is served until it is back. A third "
+                       "node ends that");
+    }
+    return answer;
+}

@@ -1,0 +1,129 @@
+#include "node/cluster/member_intent.h"
+
+#include "node/core_inner.h"
+#include "storage/reserved.h"
+
+#define FAMILY RESERVED_PREFIX "member:"
+#define FAMILY_SIZE (sizeof FAMILY - 1)
+#define ID_SIZE 8u
+#define FORM 1u
+#define VALUE_SIZE 36u
+
+static bool take_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_size)
+{
+    if (size >= to_size) return false;
+    memcpy(to, from, size);
+    to[size] = 0;
+    return true;
+}
+
+static bool decode_key(struct slice key, struct member_intent *row)
+{
+    if (key.size <= FAMILY_SIZE + ID_SIZE) return false;
+    const uint8_t *name = key.data + FAMILY_SIZE + ID_SIZE;
+    const uint8_t *end = key.data + key.size;
+    const uint8_t *address = memchr(name, 0, (size_t)(end - name));
+    if (address == NULL) return false;
+    row->id = get_u64(key.data + FAMILY_SIZE);
+    return take_text(name, (uint64_t)(address - name), row->name, sizeof row->name) &&
+           take_text(address + 1, (uint64_t)(end - address - 1), row->address, sizeof row->address);
+}
+
+/* False: it is void. */
+static bool decode(const struct core *core, const struct keydir_entry *entry,
+                   struct member_intent *row)
+{
+    const struct keydir_info info = keydir_info(entry);
+    *row = (struct member_intent){0};
+    if (!info.is_inline || info.inline_value.size != VALUE_SIZE) return false;
+    struct reader reader = reader_of(info.inline_value);
+    if (reader_u8(&reader) != FORM) return false;
+    const uint8_t state = reader_u8(&reader);
+    if (state == MEMBER_INTENT_NONE || state > MEMBER_INTENT_GONE) return false;
+    row->state = (enum member_intent_state)state;
+    row->shall_vote = reader_u8(&reader) != 0;
+    row->level = reader_u8(&reader);
+    const uint64_t cluster_id = reader_u64(&reader);
+    row->directory_id = reader_u64(&reader);
+    row->replaces = reader_u64(&reader);
+    row->removed_ms = reader_u64(&reader);
+    row->revision = info.revision;
+    return cluster_id == core->identity.cluster_id && decode_key(info.key, row);
+}
+
+static bool is_family(struct slice key)
+{
+    return key.size >= FAMILY_SIZE && memcmp(key.data, FAMILY, FAMILY_SIZE) == 0;
+}
+
+uint32_t member_intent_list(const struct core *core, struct member_intent rows[MEMBER_INTENT_MAX])
+{
+    struct keydir_cursor cursor;
+    uint32_t count = 0;
+    if (core->shard.store == NULL) return 0;
+    const struct keydir_entry *entry = keydir_seek(store_keys(core->shard.store),
+                                                   slice_of(FAMILY, FAMILY_SIZE), &cursor);
+    for (; entry != NULL && count < MEMBER_INTENT_MAX; entry = keydir_next(&cursor)) {
+        if (!is_family(keydir_info(entry).key)) break;
+        count += decode(core, entry, &rows[count]);
+    }
+    return count;
+}
+
+bool member_intent_find(const struct core *core, uint64_t id, struct member_intent *row)
+{
+    struct keydir_cursor cursor;
+    uint8_t first[FAMILY_SIZE + ID_SIZE];
+    if (core->shard.store == NULL) return false;
+    memcpy(first, FAMILY, FAMILY_SIZE);
+    put_u64(first + FAMILY_SIZE, id);
+    const struct keydir_entry *entry = keydir_seek(store_keys(core->shard.store),
+                                                   slice_of(first, sizeof first), &cursor);
+    for (; entry != NULL; entry = keydir_next(&cursor)) {
+        const struct slice key = keydir_info(entry).key;
+        if (key.size < sizeof first || memcmp(key.data, first, sizeof first) != 0) return false;
+        if (decode(core, entry, row)) return true;
+    }
+    return false;
+}
+
+static void encode_key(const struct member_intent *row, struct buf *key)
+{
+    buf_append(key, FAMILY, FAMILY_SIZE);
+    buf_u64(key, row->id);
+    buf_append(key, row->name, strlen(row->name) + 1);
+    buf_text(key, row->address);
+}
+
+void member_intent_encode(const struct core *core, const struct member_intent *row, struct buf *key,
+                          struct buf *value)
+{
+    encode_key(row, key);
+    buf_u8(value, FORM);
+    buf_u8(value, (uint8_t)row->state);
+    buf_u8(value, row->shall_vote ? 1 : 0);
+    buf_u8(value, row->level);
+    buf_u64(value, core->identity.cluster_id);
+    buf_u64(value, row->directory_id);
+    buf_u64(value, row->replaces);
+    buf_u64(value, row->removed_ms);
+    CHECK(value->size == VALUE_SIZE);
+}
+
+void member_intent_put(struct core *core, const struct member_intent *row)
+{
+    struct buf key = {0};
+    struct buf value = {0};
+    member_intent_encode(core, row, &key, &value);
+    shard_put_own(&core->shard, buf_slice(&key), buf_slice(&value));
+    buf_close(&key);
+    buf_close(&value);
+}
+
+void member_intent_drop(struct core *core, const struct member_intent *row)
+{
+    struct buf key = {0};
+    encode_key(row, &key);
+    shard_drop_own(&core->shard, buf_slice(&key));
+    buf_close(&key);
+}

@@ -1,0 +1,258 @@
+#include "node/cluster/member_reconcile.h"
+
+#include <stdio.h>
+
+#include "node/cluster/member_check_collect.h"
+#include "node/cluster/member_reconcile_view.h"
+#include "node/core_inner.h"
+#include "node/shard/cluster_version.h"
+#include "raft/guard.h"
+
+#define LOOK_MS 100u
+#define MOVE_MS 10000u  /* for a new address */
+#define LEAVE_MS 10000u /* for the clients of a member that is to leave */
+
+/* ---- what is known --------------------------------------------------------------------------------------- */
+
+static void add_row(struct member_reconcile_view *view, const struct member_intent *row)
+{
+    struct member_check_view *member_check = &view->member_check;
+    for (uint32_t i = 0; i < member_check->count; i++) {
+        struct member_check_node *node = &member_check->nodes[i];
+        if (node->id != row->id) continue;
+        node->shall_vote = row->shall_vote;
+        /* Nobody has met it yet. */
+        if (strcmp(node->name, row->address) == 0 || node->name[0] == 0) node->name = row->name;
+    }
+}
+
+void member_reconcile_look(const struct core *core, struct member_reconcile_view *view)
+{
+    member_check_collect(core, &view->members, &view->member_check);
+    view->count = member_intent_list(core, view->rows);
+    for (uint32_t i = 0; i < view->count; i++) add_row(view, &view->rows[i]);
+}
+
+const char *member_reconcile_why(const struct core *core, uint64_t id)
+{
+    return core->member_reconcile.held == id ? core->member_reconcile.why : "";
+}
+
+/* ---- steps ----------------------------------------------------------------------------------------------- */
+
+struct guard_member *member_reconcile_member(struct guard_configuration *members, uint64_t id)
+{
+    for (uint32_t i = 0; i < members->count; i++) {
+        if (members->members[i].id == id) return &members->members[i];
+    }
+    return NULL;
+}
+
+void member_reconcile_remove(struct guard_configuration *members, const struct guard_member *member)
+{
+    const uint32_t at = (uint32_t)(member - members->members);
+    members->count--;
+    memmove(&members->members[at], &members->members[at + 1],
+            (members->count - at) * sizeof members->members[0]);
+}
+
+/* The members after the next step for @row. False: there is none. */
+static bool next_step(const struct member_reconcile_view *view, const struct member_intent *row,
+                      struct guard_configuration *next)
+{
+    *next = view->members;
+    struct guard_member *member = member_reconcile_member(next, row->id);
+    if (row->state == MEMBER_INTENT_LEAVING && member != NULL) {
+        member_reconcile_remove(next, member);
+        return true;
+    }
+    if (row->state != MEMBER_INTENT_MEMBER) return false;
+    if (member == NULL) {
+        next->members[next->count++] = (struct guard_member){
+            .id = row->id, .address = row->address, .role = GUARD_STANDBY};
+        return true;
+    }
+    if (member->role == GUARD_VOTER || !row->shall_vote) return false;
+    member->role = GUARD_VOTER;
+    return true;
+}
+
+void member_reconcile_introduce(struct member_reconcile_view *view, const struct member_intent *row)
+{
+    struct member_check_view *member_check = &view->member_check;
+    if (member_reconcile_member(&view->members, row->id) != NULL ||
+        member_check->count > GUARD_MEMBERS_MAX)
+        return;
+    member_check->nodes[member_check->count++] = (struct member_check_node){
+        .id = row->id,
+        .name = row->name,
+        .why = "",
+        .silent_ms = UINT64_MAX,
+        .level = row->level,
+        .replaces = row->replaces,
+        .shall_vote = row->shall_vote};
+}
+
+static void note_held(struct core *core, uint64_t id, const struct buf *why)
+{
+    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    char text[MEMBER_RECONCILE_WHY_SIZE];
+    (void)snprintf(text, sizeof text, "%.*s", (int)why->size, (const char *)why->data);
+    member_reconcile->held = id;
+    memcpy(member_reconcile->why, text, sizeof text);
+}
+
+/* True: the change is on its way. */
+static bool take_step(struct core *core, struct member_reconcile_view *view, uint64_t id,
+                      const char *name, const struct guard_configuration *next)
+{
+    struct buf text = {0};
+    const enum member_check_answer answer = member_check_ask(&view->member_check, &view->members,
+                                                             next, &text);
+    bool is_taken = false;
+    if (answer == MEMBER_CHECK_OPEN) {
+        is_taken = replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
+    }
+    if (is_taken) {
+        core->member_reconcile.held = 0;
+        logger_write(core, CONFIG_INFO, "members_change", "the members change: %s%s%.*s", name,
+                     text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
+    } else if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_BUSY) {
+        note_held(core, id, &text);
+    }
+    buf_close(&text);
+    return is_taken;
+}
+
+/* Who is to leave and leads has another one lead, also when it was elected again since it let its clients go. */
+static void hand_over(struct core *core)
+{
+    struct shard *shard = &core->shard;
+    if (shard->transfer_wanted || replica_transferring(shard->replica)) return;
+    shard_want_transfer(shard, 0, core->now_ms);
+}
+
+/* Its clients have found another node, or there are none that it could serve. */
+static bool may_go(struct core *core, const struct member_reconcile_view *view,
+                   const struct member_intent *row)
+{
+    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    if (row->id == core->identity.node_id) {
+        if (core->is_leaving) hand_over(core);
+        return false;
+    }
+    if (member_reconcile->leaver != row->id) {
+        member_reconcile->leaver = row->id;
+        member_reconcile->leaver_ms = core->now_ms;
+    }
+    for (uint32_t i = 0; i < view->member_check.count; i++) {
+        const struct member_check_node *node = &view->member_check.nodes[i];
+        if (node->id != row->id) continue;
+        if (!node->is_connected || node->silent_ms > view->member_check.election_ms) return true;
+    }
+    return reach_has_left(core, row->id) || core->now_ms - member_reconcile->leaver_ms >= LEAVE_MS;
+}
+
+/* It is no member any more, for good: its name stays taken. */
+static void note_gone(struct core *core, const struct member_intent *row)
+{
+    struct member_intent gone = *row;
+    gone.state = MEMBER_INTENT_GONE;
+    gone.removed_ms = core->shard.now.wall_ms;
+    member_intent_put(core, &gone);
+    logger_write(core, CONFIG_INFO, "member_removed", "%s was removed", row->name);
+}
+
+/* True: something was done; the next look shows what is left. */
+static bool advance(struct core *core, struct member_reconcile_view *view,
+                    const struct member_intent *row)
+{
+    struct guard_configuration next;
+    if (next_step(view, row, &next)) {
+        core->member_reconcile.is_busy = true;
+        if (row->state == MEMBER_INTENT_LEAVING && !may_go(core, view, row)) return false;
+        member_reconcile_introduce(view, row);
+        return take_step(core, view, row->id, row->name, &next);
+    }
+    const bool is_out = row->state == MEMBER_INTENT_LEAVING && !view->member_check.is_changing;
+    core->member_reconcile.is_busy |= is_out;
+    if (is_out) note_gone(core, row);
+    return is_out;
+}
+
+static bool advance_move(struct core *core, struct member_reconcile_view *view)
+{
+    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    struct guard_configuration next = view->members;
+    struct guard_member *member = member_reconcile_member(&next, member_reconcile->mover);
+    if (member_reconcile->mover == 0) return false;
+    const bool is_there = member == NULL || strcmp(member->address, member_reconcile->address) == 0;
+    if (is_there || core->now_ms >= member_reconcile->mover_ms) {
+        member_reconcile->mover = 0;
+        return false;
+    }
+    member->address = member_reconcile->address;
+    return take_step(core, view, member_reconcile->mover, "another address", &next);
+}
+
+void member_reconcile_move(struct core *core, uint64_t id, const char *address)
+{
+    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    member_reconcile->mover = id;
+    member_reconcile->mover_ms = core->now_ms + MOVE_MS;
+    (void)snprintf(member_reconcile->address, sizeof member_reconcile->address, "%s", address);
+}
+
+/* ---- the turn -------------------------------------------------------------------------------------------- */
+
+/* One at a time is enough, since one goes at a time. */
+static void forget_oldest(struct core *core, const struct member_reconcile_view *view)
+{
+    const struct member_intent *oldest = NULL;
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < view->count; i++) {
+        const struct member_intent *row = &view->rows[i];
+        if (row->state != MEMBER_INTENT_GONE) continue;
+        count++;
+        if (oldest == NULL || row->revision < oldest->revision) oldest = row;
+    }
+    if (count > MEMBER_INTENT_GONE_MAX) member_intent_drop(core, oldest);
+}
+
+static void lead(struct core *core)
+{
+    struct member_reconcile_view view;
+    member_reconcile_look(core, &view);
+    forget_oldest(core, &view);
+    core->member_reconcile.is_busy = view.member_check.is_changing ||
+                                     core->member_reconcile.mover != 0;
+    if (view.member_check.is_changing) return;
+    if (advance_move(core, &view)) return;
+    for (uint32_t i = 0; i < view.count; i++) {
+        const struct member_intent row = view.rows[i];
+        if (advance(core, &view, &row)) return;
+    }
+}
+
+void member_reconcile_turn(struct core *core)
+{
+    struct member_reconcile *member_reconcile = &core->member_reconcile;
+    struct shard *shard = &core->shard;
+    struct member_intent own;
+    if (core->now_ms < member_reconcile->look_ms) return;
+    member_reconcile->look_ms = core->now_ms + LOOK_MS;
+    const bool has_members = cluster_version_logged(shard) >= WIRE_LEVEL_MEMBERS;
+    if (!has_members || loss_quarantined(shard)) return;
+    if (member_intent_find(core, core->identity.node_id, &own)) {
+        member_reconcile->is_leaving = own.state == MEMBER_INTENT_LEAVING ||
+                                       own.state == MEMBER_INTENT_GONE;
+    }
+    if (shard_ready(shard)) lead(core);
+}
+
+uint64_t member_reconcile_deadline(const struct core *core)
+{
+    const struct member_reconcile *member_reconcile = &core->member_reconcile;
+    return member_reconcile->is_busy && shard_ready(&core->shard) ? member_reconcile->look_ms
+                                                                  : UINT64_MAX;
+}

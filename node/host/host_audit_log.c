@@ -1,0 +1,61 @@
+#include "node/host/host_audit_log.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "node/host/host_log.h"
+#include "storage/base/bytes.h"
+
+static int file = STDERR_FILENO;
+static bool is_failing; /* and that was said */
+static bool is_torn;    /* The file ends in the middle of a line. */
+
+enum err host_audit_log_open(const char *path, char *message)
+{
+    if (slice_equal_fold(slice_text(path), "log")) return OK;
+    const int opened = open(path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK, 0600);
+    if (opened < 0)
+        return err_say(ERR_INVALID, message, "audit: cannot open %s: %s", path, strerror(errno));
+    if (file != STDERR_FILENO) (void)close(file);
+    file = opened;
+    return OK;
+}
+
+/* How many bytes were taken. */
+static uint64_t put(int to, struct slice bytes)
+{
+    uint64_t done = 0;
+    while (done < bytes.size) {
+        const ssize_t written = write(to, bytes.data + done, bytes.size - done);
+        if (written < 0 && errno == EINTR) continue;
+        if (written <= 0) break;
+        done += (uint64_t)written;
+    }
+    return done;
+}
+
+void host_audit_log_write(const char *fields)
+{
+    char stamp[32] = "";
+    struct timespec now = {0};
+    struct tm parts;
+    struct buf line = {0};
+    (void)clock_gettime(CLOCK_REALTIME, &now);
+    if (gmtime_r(&now.tv_sec, &parts) != NULL)
+        (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &parts);
+    buf_printf(&line, "{\"time\":\"%s.%03ldZ\",%s}\n", stamp, now.tv_nsec / 1000000, fields);
+    if (is_torn) is_torn = put(file, slice_text("\n")) == 0;
+    const uint64_t done = is_torn ? 0 : put(file, buf_slice(&line));
+    if (done < line.size && file != STDERR_FILENO) {
+        if (!is_failing)
+            host_log_printf(3, "audit_failed",
+                            "audit: the file cannot be written: %s; its lines follow here",
+                            strerror(errno));
+        is_torn = is_torn || done > 0;
+        (void)put(STDERR_FILENO, buf_slice(&line));
+    }
+    is_failing = done < line.size;
+    buf_close(&line);
+}

@@ -1,0 +1,227 @@
+#include "node/host/host_auth.h"
+
+#include <arpa/inet.h>
+#include <netinet/in.h>
+#include <sodium.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "node/commands/catalog.h"
+#include "node/host/host_hash.h"
+#include "node/host/host_log.h"
+#include "node/host/host_options.h"
+#include "node/host/host_audit_log.h"
+#include "node/setup/exposure.h"
+#include "node/setup/identity.h"
+#include "node/users/audit_log.h"
+#include "node/users/users.h"
+#include "storage/base/mem.h"
+
+static struct {
+    struct config *config;
+    struct core *core;
+    bool may_be_excepted;
+    bool is_open; /* That much is certain before the log is read. */
+} guard;
+
+/* ---- secrets ---------------------------------------------------------------------------------------------- */
+
+char **host_auth_hide(int argc, char **argv)
+{
+    char **copy = mem_zero(((size_t)argc + 1) * sizeof *copy);
+    for (int i = 0; i < argc; i++) copy[i] = mem_copy(argv[i], strlen(argv[i]) + 1);
+    for (int i = 1; i < argc; i++) {
+        const size_t size = strcspn(argv[i], "=");
+        if (strncmp(argv[i], "--", 2) != 0 || !config_is_secret(slice_of(argv[i] + 2, size - 2)))
+            continue;
+        char *value = argv[i][size] == '=' ? argv[i] + size + 1 : argv[i + 1];
+        if (value != NULL) memset(value, '*', strlen(value));
+    }
+    return copy;
+}
+
+/* No core dump, and no debugger but root's. */
+static void keep_secret(void *context)
+{
+    (void)context;
+    (void)prctl(PR_SET_DUMPABLE, 0);
+}
+
+static void keep_options_secret(const struct config *config)
+{
+    const char *const secrets[] = {config->requirepass,   config->acl_file,
+                                   config->join_password, config->http_password,
+                                   config->tls_key_file,  config->peer_key_file};
+    for (uint32_t i = 0; i < sizeof secrets / sizeof secrets[0]; i++) {
+        if (secrets[i][0] != 0) keep_secret(NULL);
+    }
+}
+
+/* ---- the users of the options ----------------------------------------------------------------------------- */
+
+/* Into the core, or for a trial into @users. */
+static enum err read_users(struct users *users, char *message)
+{
+    char reason[HOST_OPTIONS_MESSAGE_SIZE];
+    const struct config *config = guard.config;
+    struct buf file = {0};
+    enum err err = config->acl_file[0] == 0
+                       ? OK
+                       : host_options_read("aclfile", config->acl_file, &file, reason);
+    if (err != OK) {
+        (void)err_say(err, message, "%s", reason);
+    } else {
+        err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
+                            : core_configure_users(guard.core, buf_slice(&file), reason);
+        if (err != OK)
+            (void)err_say(err, message, "%s%.200s: %s",
+                          config->acl_file[0] != 0 ? "aclfile: " : "requirepass", config->acl_file,
+                          reason);
+    }
+    password_wipe(buf_slice(&file));
+    buf_close(&file);
+    return err;
+}
+
+static enum err try_users(bool *is_open, char *message)
+{
+    struct users users;
+    struct catalog *catalog = mem_zero(sizeof *catalog);
+    catalog_init(catalog);
+    users_init(&users, &catalog->words);
+    const enum err err = read_users(&users, message);
+    *is_open = users_are_open(&users);
+    users_close(&users);
+    mem_free(catalog);
+    return err;
+}
+
+static bool load_users(void *context, char *message)
+{
+    (void)context;
+    return read_users(NULL, message) == OK;
+}
+
+void host_auth_reload(const struct config *fresh)
+{
+    char message[ERR_MESSAGE_SIZE];
+    struct config *config = guard.config;
+    const struct slice cause = slice_text("SIGHUP");
+    if (fresh != NULL) {
+        memcpy(config->requirepass, fresh->requirepass, sizeof config->requirepass);
+        memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
+        keep_options_secret(config);
+    }
+    if (config->audit[0] != 0 && host_audit_log_open(config->audit, message) != OK)
+        host_log_line(3, "audit_failed", message);
+    const enum err err = read_users(NULL, message);
+    if (err != OK) host_log_printf(3, "users_refused", "%s; the users stay as they were", message);
+    audit_log_command(guard.core, NULL, "config", &cause, 1,
+                      slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
+}
+
+/* ---- what the core calls ---------------------------------------------------------------------------------- */
+
+static void hash(void *context, struct password_work *job)
+{
+    keep_secret(context);
+    host_hash_submit(job);
+}
+
+static void draw(void *context, uint8_t *bytes, uint64_t size)
+{
+    (void)context;
+    randombytes_buf(bytes, size);
+}
+
+static void audit_log(void *context, const char *fields)
+{
+    (void)context;
+    host_audit_log_write(fields);
+}
+
+void host_auth_bind(struct net *net)
+{
+    net->hash = hash;
+    net->random = draw;
+    net->keep_secret = keep_secret;
+    net->load_users = load_users;
+    net->audit_log = guard.config->audit[0] != 0 ? audit_log : NULL;
+}
+
+/* ---- the start -------------------------------------------------------------------------------------------- */
+
+/* What a name stands for is known when it is listened on. */
+static bool is_public_number(const struct config_address *address)
+{
+    struct in_addr v4;
+    struct in6_addr v6;
+    if (inet_pton(AF_INET, address->host, &v4) == 1)
+        return ntohl(v4.s_addr) >> 24 != IN_LOOPBACKNET;
+    return inet_pton(AF_INET6, address->host, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6);
+}
+
+static bool has_file(const char *name)
+{
+    char path[CONFIG_PATH_MAX + 16];
+    (void)snprintf(path, sizeof path, "%s/%s", guard.config->data, name);
+    return access(path, F_OK) == 0;
+}
+
+static enum err judge(bool is_open, char *message)
+{
+    char text[EXPOSURE_TEXT_SIZE];
+    struct config *config = guard.config;
+    if (config->insecure || !exposure_find(config, is_open, text)) return OK;
+    config->insecure = config->is_excepted = guard.may_be_excepted;
+    if (config->is_excepted) return OK;
+    return err_say(ERR_INVALID, message,
+                   "%s: give tls-cert-file, peer-cert-file and requirepass or aclfile "
+                   "(docs/security.md), listen on 127.0.0.1, or say --insecure",
+                   text);
+}
+
+enum err host_auth_check(struct config *config, char *message)
+{
+    bool is_open = true;
+    guard.config = config;
+    guard.may_be_excepted = has_file(IDENTITY_FILE) && !has_file(EXPOSURE_FILE);
+    keep_options_secret(config);
+    for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
+        if (is_public_number(config_listener_address(config, at)))
+            config->public_listeners |= 1u << at;
+    }
+    enum err err = try_users(&is_open, message);
+    /* The log of a node that has run, or of the cluster that it joins, may have users: that is seen later. */
+    guard.is_open = is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0;
+    if (err == OK) err = judge(guard.is_open, message);
+    if (err == OK && config->audit[0] != 0) err = host_audit_log_open(config->audit, message);
+    return err;
+}
+
+enum err host_auth_listen(uint32_t public_listeners, char *message)
+{
+    guard.config->public_listeners = public_listeners;
+    return judge(guard.is_open, message);
+}
+
+enum err host_auth_start(struct core *core, struct disk *disk, char *message)
+{
+    guard.core = core;
+    enum err err = read_users(NULL, message);
+    if (err == OK) err = judge(core_is_open(core), message);
+    const bool is_guarded = err == OK ? !guard.config->is_excepted : !guard.may_be_excepted;
+    /* On a full disk the next start does it. */
+    if (is_guarded && !has_file(EXPOSURE_FILE) && exposure_guard(disk) == ERR_IO) {
+        return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
+    }
+    if (err == OK && guard.config->acl_file[0] != 0 && core_is_open(core)) {
+        host_log_line(2, "exposed",
+                      "aclfile: everybody is let in as the user default; the line `user default "
+                      "off` ends that");
+    }
+    if (err == OK && exposure_warning(guard.config, core_is_open(core), message))
+        host_log_line(2, "exposed", message);
+    return err;
+}

@@ -1,0 +1,374 @@
+#include "node/host/host_io_thread.h"
+
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#include "node/host/host_net.h"
+#include "node/shard/preparse.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+/* Letters after which they are posted in the middle of a round: the other thread need not wait for a thousand reads. */
+#define POST_COUNT 64u
+
+struct host_client {
+    struct host_socket socket; /* first */
+    struct host_io_thread *worker;
+    void *owner;
+    struct host_tls *tls; /* until it is adopted, */
+    int file;             /* and so is this */
+    bool is_paused;
+    bool is_reading;
+    bool is_eof;       /* The socket gives nothing more. */
+    bool is_tls_over;  /* That was said. */
+    bool is_finishing; /* HOST_ORDER_FINISH */
+    struct list all;
+    struct list stalled;
+    uint64_t read_end;   /* worker.read_size after its last bytes */
+    uint64_t ahead_size; /* Its bytes since it last had none under way. */
+    struct buf backlog;  /* What the socket has not accepted, */
+    uint64_t backlog_offset;
+    uint64_t accepted_size; /* all that it has, */
+    uint64_t written_size;  /* how much of that the system has, */
+    uint64_t told_size;     /* and what was said of that. */
+};
+
+static void post(struct host_io_thread *worker)
+{
+    worker->unposted_count = 0;
+    (void)host_io_queue_post(&worker->said);
+}
+
+static void say(struct host_client *client, enum host_said kind, struct slice bytes)
+{
+    struct host_io_thread *worker = client->worker;
+    client->told_size = client->written_size;
+    preparse_make(&worker->parser, bytes, &worker->preparse);
+    host_io_queue_write(&worker->said,
+                        (struct host_io_message){.kind = kind,
+                                                 .about = client->owner,
+                                                 .number = client->written_size,
+                                                 .bytes = bytes,
+                                                 .note = buf_slice(&worker->preparse)});
+    if (++worker->unposted_count >= POST_COUNT) post(worker);
+}
+
+/* ---- closing -------------------------------------------------------------------------------------------- */
+
+static bool is_closed(const struct host_client *client)
+{
+    return uv_is_closing((const uv_handle_t *)&client->socket.tcp);
+}
+
+static void on_closed(uv_handle_t *handle)
+{
+    struct host_client *client = handle->data;
+    host_socket_close(&client->socket);
+    buf_close(&client->backlog);
+    say(client, HOST_SAID_GONE, (struct slice){0});
+}
+
+static void drop(struct host_client *client)
+{
+    if (is_closed(client)) return;
+    list_remove(&client->stalled);
+    uv_close((uv_handle_t *)&client->socket.tcp, on_closed);
+}
+
+static void forget(struct host_client *client)
+{
+    CHECK(is_closed(client));
+    list_remove(&client->all);
+    mem_free(client);
+}
+
+/* ---- bytes out ------------------------------------------------------------------------------------------ */
+
+static void follow_reading(struct host_client *client);
+
+static uint64_t offer(struct host_client *client, const uint8_t *data, uint64_t size)
+{
+    const uint64_t taken = host_socket_send(&client->socket, data, size, HOST_COPY_CLIENT_SIZE);
+    client->accepted_size += taken;
+    return taken;
+}
+
+/* After anything that may have let bytes leave, or brought the end nearer. */
+static void follow_output(struct host_client *client)
+{
+    struct host_socket *socket = &client->socket;
+    if (socket->is_broken) {
+        drop(client);
+        return;
+    }
+    const bool is_flushed = !host_socket_is_writing(socket);
+    if (is_flushed) client->written_size = client->accepted_size;
+    const uint64_t untold = client->written_size - client->told_size;
+    if (untold >= (client->is_finishing ? 1 : HOST_IO_THREAD_TELL_SIZE)) {
+        say(client, HOST_SAID_WRITTEN, (struct slice){0});
+    }
+    if (!is_flushed || !client->is_finishing) return;
+    if (!socket->is_finishing) host_socket_finish(socket);
+    follow_reading(client);
+    if (client->is_eof && !host_socket_is_writing(socket)) drop(client);
+}
+
+/* There is a backlog only while the socket is writing, so its completion comes for the rest. */
+static void on_written(struct host_socket *socket)
+{
+    struct host_client *client = (struct host_client *)(void *)socket;
+    struct buf *backlog = &client->backlog;
+    client->written_size = client->accepted_size;
+    if (backlog->size > 0) {
+        client->backlog_offset += offer(client, backlog->data + client->backlog_offset,
+                                        backlog->size - client->backlog_offset);
+    }
+    if (client->backlog_offset > backlog->size / 2) {
+        buf_shift(backlog, client->backlog_offset);
+        client->backlog_offset = 0;
+        buf_trim(backlog, 0);
+    }
+    follow_output(client);
+}
+
+static void send_bytes(struct host_client *client, struct slice bytes)
+{
+    const uint64_t taken = client->backlog.size == 0 ? offer(client, bytes.data, bytes.size) : 0;
+    buf_append(&client->backlog, bytes.data + taken, bytes.size - taken);
+    follow_output(client);
+}
+
+/* ---- bytes in ------------------------------------------------------------------------------------------- */
+
+static unsigned read_size_of(struct host_client *client)
+{
+    const struct host_io_thread *worker = client->worker;
+    if (client->is_finishing) return HOST_READ_CLIENT_SIZE;
+    if (client->read_end <= worker->taken_size) client->ahead_size = 0;
+    if (client->ahead_size >= HOST_IO_THREAD_AHEAD_SIZE) return 0;
+    if (worker->read_size - worker->taken_size < worker->budget_size) return HOST_READ_CLIENT_SIZE;
+    return client->ahead_size == 0 ? HOST_READ_LATE_SIZE : 0;
+}
+
+static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
+{
+    struct host_client *client = handle->data;
+    (void)suggested;
+    host_io_queue_wake(&client->worker->orders);
+    *buffer = uv_buf_init((char *)client->worker->read_buffer, read_size_of(client));
+}
+
+static void stall(struct host_client *client)
+{
+    struct host_io_thread *worker = client->worker;
+    list_append(&worker->stalled, &client->stalled);
+    follow_reading(client);
+    if (worker->asked_size >= client->read_end) return;
+    worker->asked_size = worker->read_size;
+    host_io_queue_write(&worker->said, (struct host_io_message){.kind = HOST_SAID_WAITS});
+}
+
+static void receive(struct host_client *client, struct slice bytes)
+{
+    const enum host_tls_state state = host_socket_receive(&client->socket, &bytes);
+    if (bytes.size > 0) {
+        client->worker->read_size += bytes.size;
+        client->read_end = client->worker->read_size;
+        client->ahead_size += bytes.size;
+        say(client, HOST_SAID_BYTES, bytes);
+    }
+    if (state != HOST_TLS_OPEN) {
+        client->is_tls_over = true;
+        say(client, state == HOST_TLS_ENDED ? HOST_SAID_EOF : HOST_SAID_FAILED, (struct slice){0});
+    }
+    if (client->socket.is_broken) drop(client);
+}
+
+static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
+{
+    struct host_client *client = stream->data;
+    if (size == UV_ENOBUFS) {
+        stall(client);
+    } else if (size == UV_EOF) {
+        client->is_eof = true;
+        follow_reading(client);
+        if (!client->is_finishing) say(client, HOST_SAID_EOF, (struct slice){0});
+        follow_output(client);
+    } else if (size < 0) {
+        drop(client);
+    } else if (size > 0 && !client->is_finishing && !client->is_tls_over) {
+        receive(client, slice_of(buffer->base, (uint64_t)size));
+    }
+}
+
+static void follow_reading(struct host_client *client)
+{
+    uv_stream_t *stream = (uv_stream_t *)&client->socket.tcp;
+    const bool is_wanted = !client->is_paused && list_empty(&client->stalled);
+    /* Once our end is sent, what comes is thrown away, but its end has to be seen. */
+    const bool reads = !client->is_eof && (is_wanted || client->socket.is_finishing);
+    if (reads == client->is_reading) return;
+    client->is_reading = reads;
+    (void)(reads ? uv_read_start(stream, on_alloc, on_read) : uv_read_stop(stream));
+}
+
+static void note_taken(struct host_io_thread *worker, uint64_t size)
+{
+    worker->taken_size = size;
+    LIST_EACH(struct host_client, client, &worker->stalled, stalled) {
+        if (client->read_end > size) continue; /* The answer for this one is still to come. */
+        list_remove(&client->stalled);
+        follow_reading(client);
+    }
+}
+
+/* ---- orders --------------------------------------------------------------------------------------------- */
+
+static void adopt(struct host_client *client)
+{
+    struct host_io_thread *worker = client->worker;
+    list_append(&worker->clients, &client->all);
+    list_init(&client->stalled);
+    CHECK(host_socket_init(&client->socket, &worker->loop, on_written) ==
+          0); /* It opens nothing. */
+    client->socket.tcp.data = client;
+    client->socket.tls = client->tls;
+    if (uv_tcp_open(&client->socket.tcp, client->file) == 0) {
+        follow_reading(client);
+        return;
+    }
+    (void)close(client->file);
+    drop(client);
+}
+
+static void end(struct host_io_thread *worker)
+{
+    LIST_EACH(struct host_client, client, &worker->clients, all) drop(client);
+    (void)uv_poll_stop(&worker->wakeup.poll);
+    uv_close((uv_handle_t *)&worker->prepare, NULL);
+    uv_close((uv_handle_t *)&worker->check, NULL);
+    uv_close((uv_handle_t *)&worker->idle, NULL);
+}
+
+/* Orders that crossed the news of its end find it closed. */
+static void obey_for(struct host_client *client, const struct host_io_message *order)
+{
+    if (is_closed(client)) return;
+    if (order->kind == HOST_ORDER_SEND) {
+        send_bytes(client, order->bytes);
+    } else if (order->kind == HOST_ORDER_PAUSE) {
+        client->is_paused = order->number != 0;
+        follow_reading(client);
+    } else if (order->kind == HOST_ORDER_CORK) {
+        host_socket_cork(&client->socket);
+    } else if (order->kind == HOST_ORDER_FINISH) {
+        client->is_finishing = true;
+        follow_output(client);
+    } else {
+        CHECK(order->kind == HOST_ORDER_DROP);
+        drop(client);
+    }
+}
+
+static void on_check(uv_check_t *check)
+{
+    struct host_io_thread *worker = check->data;
+    post(worker); /* What was read does not wait for the writes. */
+    host_io_queue_take(&worker->orders);
+    for (struct host_io_message order; host_io_queue_read(&worker->orders, &order);) {
+        switch (order.kind) {
+        case HOST_ORDER_ADOPT: adopt(order.about); break;
+        case HOST_ORDER_FORGET: forget(order.about); break;
+        case HOST_ORDER_TAKEN: note_taken(worker, order.number); break;
+        case HOST_ORDER_END: end(worker); break;
+        default: obey_for(order.about, &order);
+        }
+    }
+}
+
+/* ---- life ----------------------------------------------------------------------------------------------- */
+
+/* It only keeps the loop from sleeping: on_check() follows. */
+static void on_idle(uv_idle_t *idle)
+{
+    (void)idle;
+}
+
+static void on_prepare(uv_prepare_t *prepare)
+{
+    struct host_io_thread *worker = prepare->data;
+    post(worker);
+    (void)(host_io_queue_sleep(&worker->orders) ? uv_idle_stop(&worker->idle)
+                                                : uv_idle_start(&worker->idle, on_idle));
+}
+
+static void work(void *argument)
+{
+    struct host_io_thread *worker = argument;
+    (void)prctl(PR_SET_NAME, "kvnode-io"); /* For top -H and debuggers. */
+    (void)uv_run(&worker->loop, UV_RUN_DEFAULT);
+    host_socket_leave_thread();
+}
+
+static void release(struct host_io_thread *worker)
+{
+    host_wakeup_close(&worker->wakeup);
+    (void)uv_run(&worker->loop, UV_RUN_DEFAULT);
+    LIST_EACH(struct host_client, client, &worker->clients, all) forget(client);
+    CHECK(uv_loop_close(&worker->loop) == 0);
+    host_io_queue_close(&worker->orders);
+    host_io_queue_close(&worker->said);
+    mem_free(worker->read_buffer);
+    resp_parser_close(&worker->parser);
+    buf_close(&worker->preparse);
+}
+
+int host_io_thread_start(struct host_io_thread *worker, struct host_wakeup *wakeup,
+                         uint64_t budget_size)
+{
+    *worker = (struct host_io_thread){.budget_size = budget_size};
+    int code = uv_loop_init(&worker->loop);
+    if (code != 0) return code;
+    code = host_wakeup_open(&worker->wakeup, &worker->loop);
+    if (code != 0) {
+        CHECK(uv_loop_close(&worker->loop) == 0);
+        return code;
+    }
+    CHECK(uv_prepare_init(&worker->loop, &worker->prepare) == 0);
+    CHECK(uv_check_init(&worker->loop, &worker->check) == 0);
+    CHECK(uv_idle_init(&worker->loop, &worker->idle) == 0);
+    worker->prepare.data = worker->check.data = worker;
+    CHECK(uv_prepare_start(&worker->prepare, on_prepare) == 0);
+    CHECK(uv_check_start(&worker->check, on_check) == 0);
+    host_io_queue_init(&worker->orders, &worker->wakeup);
+    host_io_queue_init(&worker->said, wakeup);
+    list_init(&worker->clients);
+    list_init(&worker->stalled);
+    worker->read_buffer = mem_alloc(HOST_READ_CLIENT_SIZE);
+    resp_parser_init(&worker->parser);
+    code = uv_thread_create(&worker->thread, work, worker);
+    if (code == 0) return 0;
+    end(worker);
+    release(worker);
+    return code;
+}
+
+struct host_client *host_io_thread_adopt(struct host_io_thread *worker, void *owner, int file,
+                                         struct host_tls *tls, bool is_paused)
+{
+    struct host_client *client = mem_alloc(sizeof *client);
+    *client = (struct host_client){
+        .worker = worker, .owner = owner, .file = file, .tls = tls, .is_paused = is_paused};
+    host_io_queue_write(&worker->orders,
+                        (struct host_io_message){.kind = HOST_ORDER_ADOPT, .about = client});
+    return client;
+}
+
+/* Its bell is closed here and not by itself: it may take the last order before that is rung. */
+void host_io_thread_stop(struct host_io_thread *worker)
+{
+    host_io_queue_write(&worker->orders, (struct host_io_message){.kind = HOST_ORDER_END});
+    (void)host_io_queue_post(&worker->orders);
+    CHECK(uv_thread_join(&worker->thread) == 0);
+    release(worker);
+}

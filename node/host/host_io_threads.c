@@ -1,0 +1,325 @@
+#include "node/host/host_io_threads.h"
+
+#include <fcntl.h>
+
+#include "node/host/host_connection.h"
+#include "node/host/host_log.h"
+#include "node/host/host_parallel.h"
+#include "node/host/host_tsan.h"
+#include "storage/base/check.h"
+#include "storage/base/mem.h"
+
+#define LOAN_SHARE 16u /* of what is free: those who never read do not use it all up */
+#define OWN_SIZE HOST_COPY_CLIENT_SIZE
+#define END_SIZE                                                                                   \
+    (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE) /* of an offer, which is not accepted on loan */
+
+STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE,
+             "a client that is clogged is always heard of again");
+
+static void order(const struct host_remote *remote, struct host_io_message message)
+{
+    message.about = remote->client;
+    host_io_queue_write(&remote->handle->worker.orders, message);
+}
+
+/* ---- what the core asks --------------------------------------------------------------------------------- */
+
+static uint64_t loan_of(const struct host_remote *remote)
+{
+    const uint64_t unwritten = remote->given_size - remote->written_size;
+    return unwritten > OWN_SIZE ? unwritten - OWN_SIZE : 0;
+}
+
+static void count(struct host_io_threads *io_threads, struct host_remote *remote,
+                  uint64_t given_size, uint64_t written_size)
+{
+    CHECK(written_size <= given_size);
+    io_threads->lent_size -= loan_of(remote);
+    remote->given_size = given_size;
+    remote->written_size = written_size;
+    io_threads->lent_size += loan_of(remote);
+}
+
+static uint64_t least(uint64_t a, uint64_t b)
+{
+    return a < b ? a : b;
+}
+
+uint64_t host_io_threads_share(uint64_t size, uint64_t unwritten_size, uint64_t lent_size)
+{
+    const uint64_t own = OWN_SIZE - least(unwritten_size, OWN_SIZE);
+    if (size <= own) return size;
+    const uint64_t room = least(HOST_IO_THREADS_WINDOW_SIZE - unwritten_size,
+                                own + (HOST_IO_THREADS_LENT_SIZE - lent_size) / LOAN_SHARE);
+    const uint64_t share = least(room, size - least(size, END_SIZE));
+    return share > own ? share : own;
+}
+
+static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *data, uint64_t size)
+{
+    struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
+    struct host_remote *remote = &((struct host_connection *)pointer)->remote;
+    if (remote->handle == NULL) return io_threads->local.client_send(context, pointer, data, size);
+    const uint64_t taken = host_io_threads_share(size, remote->given_size - remote->written_size,
+                                                 io_threads->lent_size);
+    remote->is_clogged = taken < size;
+    if (taken == 0) return 0;
+    count(io_threads, remote, remote->given_size + taken, remote->written_size);
+    order(remote,
+          (struct host_io_message){.kind = HOST_ORDER_SEND, .bytes = slice_of(data, taken)});
+    return taken;
+}
+
+static void io_threads_pause(void *context, void *pointer, bool paused)
+{
+    const struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
+    const struct host_remote *remote = &((struct host_connection *)pointer)->remote;
+    if (remote->handle == NULL) {
+        io_threads->local.client_pause(context, pointer, paused);
+    } else {
+        order(remote, (struct host_io_message){.kind = HOST_ORDER_PAUSE, .number = paused});
+    }
+}
+
+static int io_threads_file(void *context, void *pointer)
+{
+    const struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
+    const struct host_remote *remote = &((struct host_connection *)pointer)->remote;
+    return remote->handle == NULL ? io_threads->local.client_file(context, pointer) : remote->file;
+}
+
+/* ---- clients come and go -------------------------------------------------------------------------------- */
+
+void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    connection->remote.is_kept = io_threads->keep_count > 0;
+    if (connection->remote.is_kept) {
+        io_threads->keep_count--;
+    } else {
+        list_append(&io_threads->coming, &connection->remote.all);
+    }
+}
+
+/* libuv cannot move a handle to another loop, nor close one without its file: the worker gets a duplicate. When there
+ * is no file handle for that, the client stays with the loop. */
+static void hand_over(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    struct host_remote *remote = &connection->remote;
+    struct host_tls *tls = connection->socket.tls;
+    const int file = io_threads->local.client_file(io_threads->net, connection);
+    remote->file = host_tsan_fresh(fcntl(file, F_DUPFD_CLOEXEC, 0));
+    if (remote->file < 0) return;
+    remote->handle = io_threads->handles;
+    for (struct host_io_handle *handle = io_threads->handles;
+         handle < io_threads->handles + io_threads->count; handle++) {
+        if (handle->client_count < remote->handle->client_count) remote->handle = handle;
+    }
+    remote->handle->client_count++;
+    remote->is_tls = tls != NULL;
+    remote->chain = host_tls_chain(tls);
+    list_append(&io_threads->handed, &remote->all);
+    host_connection_give_up(connection);
+    remote->client = host_io_thread_adopt(&remote->handle->worker, connection, remote->file, tls,
+                                          connection->is_paused);
+}
+
+static void hand_over_all(struct host_io_threads *io_threads)
+{
+    LIST_EACH(struct host_connection, connection, &io_threads->coming, remote.all) {
+        if (host_socket_is_writing(&connection->socket)) continue; /* when that is done */
+        list_remove(&connection->remote.all);
+        if (connection->session == NULL || connection->socket.is_broken) continue;
+        hand_over(io_threads, connection);
+    }
+}
+
+void host_io_threads_cork(struct host_connection *connection)
+{
+    order(&connection->remote, (struct host_io_message){.kind = HOST_ORDER_CORK});
+}
+
+void host_io_threads_finish(struct host_connection *connection)
+{
+    order(&connection->remote, (struct host_io_message){.kind = HOST_ORDER_FINISH});
+}
+
+void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    struct host_remote *remote = &connection->remote;
+    if (remote->handle == NULL) {
+        list_remove(&remote->all);
+        io_threads->keep_count += remote->is_kept;
+        return;
+    }
+    io_threads->dropped_count++;
+    order(remote, (struct host_io_message){.kind = HOST_ORDER_DROP});
+}
+
+/* Its worker has closed it, and it was dropped here. */
+static void forget(struct host_io_threads *io_threads, struct host_connection *connection)
+{
+    struct host_remote *remote = &connection->remote;
+    count(io_threads, remote, remote->given_size, remote->given_size);
+    io_threads->dropped_count--;
+    remote->handle->client_count--;
+    list_remove(&remote->all);
+    sk_X509_pop_free(remote->chain, X509_free);
+    host_connection_release(connection);
+}
+
+/* ---- letters -------------------------------------------------------------------------------------------- */
+
+static void hear(struct host_io_threads *io_threads, const struct host_io_message *message)
+{
+    struct core *core = io_threads->net->core;
+    struct host_connection *connection = message->about;
+    struct host_remote *remote = &connection->remote;
+    if (message->kind == HOST_SAID_GONE) {
+        host_connection_lose(connection);
+        order(remote, (struct host_io_message){.kind = HOST_ORDER_FORGET});
+        forget(io_threads, connection);
+        return;
+    }
+    const bool has_written = message->number > remote->written_size;
+    count(io_threads, remote, remote->given_size, message->number);
+    if (has_written && remote->is_clogged && connection->session != NULL) {
+        remote->is_clogged = false;
+        core_client_writable(core, connection->session);
+    }
+    if (connection->session == NULL) return;
+    if (message->kind == HOST_SAID_BYTES) {
+        core_client_commands(core, connection->session, message->bytes, message->note);
+    } else if (message->kind == HOST_SAID_EOF) {
+        connection->is_eof = true;
+        core_client_eof(core, connection->session);
+    } else if (message->kind == HOST_SAID_FAILED) {
+        host_connection_fail(connection);
+    }
+}
+
+void host_io_threads_take(struct host_io_threads *io_threads)
+{
+    for (struct host_io_handle *handle = io_threads->handles;
+         handle < io_threads->handles + io_threads->count; handle++) {
+        host_io_queue_take(&handle->worker.said);
+        for (struct host_io_message message; host_io_queue_read(&handle->worker.said, &message);) {
+            handle->taken_size += message.bytes.size;
+            if (message.kind == HOST_SAID_WAITS) {
+                handle->is_waiting = true;
+            } else {
+                hear(io_threads, &message);
+            }
+        }
+    }
+}
+
+/* What was taken is told last, so that a client is paused before it could be read again. And nobody is woken for that
+ * alone who does not wait for it. */
+static void post(struct host_io_handle *handle)
+{
+    struct host_io_queue *orders = &handle->worker.orders;
+    if (orders->written.size == 0 && !handle->is_waiting) return;
+    if (handle->told_size != handle->taken_size) {
+        host_io_queue_write(orders, (struct host_io_message){.kind = HOST_ORDER_TAKEN,
+                                                             .number = handle->taken_size});
+    }
+    handle->told_size = handle->taken_size;
+    handle->is_waiting = false;
+    (void)host_io_queue_post(orders);
+}
+
+/* It only keeps the loop from sleeping: a turn follows. */
+static void on_idle(uv_idle_t *idle)
+{
+    (void)idle;
+}
+
+bool host_io_threads_is_behind(const struct host_io_threads *io_threads)
+{
+    return io_threads != NULL && io_threads->dropped_count > io_threads->net->closing_max / 4;
+}
+
+void host_io_threads_post(struct host_io_threads *io_threads)
+{
+    struct host_net *net = io_threads->net;
+    hand_over_all(io_threads);
+    for (enum host_face face = 0; host_io_threads_is_behind(io_threads) && face < HOST_FACE_COUNT;
+         face++) {
+        if (face != HOST_FACE_LINK) net->listeners[face].budget = 0;
+    }
+    for (uint32_t i = 0; i < io_threads->count; i++) post(&io_threads->handles[i]);
+    bool sleeps = !uv_is_active((const uv_handle_t *)io_threads->busy);
+    for (uint32_t i = 0; sleeps && i < io_threads->count; i++) {
+        sleeps = host_io_queue_sleep(&io_threads->handles[i].worker.said);
+    }
+    (void)(sleeps ? uv_idle_stop(&io_threads->idle) : uv_idle_start(&io_threads->idle, on_idle));
+}
+
+/* ---- life ----------------------------------------------------------------------------------------------- */
+
+/* The other half is for the disk's threads and the kernel. */
+uint32_t host_io_threads_auto(uint32_t processor_count)
+{
+    return processor_count <= 3
+               ? 1
+               : (uint32_t)least(processor_count / 2 + 1, HOST_IO_THREADS_AUTO_MAX);
+}
+
+static void start_threads(struct host_io_threads *io_threads, uint32_t wanted, uint64_t most)
+{
+    int code = host_wakeup_open(&io_threads->wakeup, io_threads->net->loop);
+    if (code == 0) io_threads->handles = mem_zero(wanted * sizeof *io_threads->handles);
+    while (code == 0 && io_threads->count < wanted) {
+        struct host_io_thread *worker = &io_threads->handles[io_threads->count].worker;
+        code = io_threads->count < most
+                   ? host_io_thread_start(worker, &io_threads->wakeup, HOST_TURN_SIZE / wanted)
+                   : UV_EMFILE;
+        if (code == 0) io_threads->count++;
+    }
+    if (code == 0) return;
+    host_log_printf(2, "threads_capped",
+                    "io-threads is %u instead of %u: %s (raise the limits of processes and of open "
+                    "files, or lower io-threads)",
+                    io_threads->count + 1, wanted + 1, uv_strerror(code));
+}
+
+void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *net,
+                           const uv_idle_t *busy, uint64_t file_limit)
+{
+    uint32_t threads = (uint32_t)net->config->io_threads;
+    *io_threads = (struct host_io_threads){.net = net, .local = net->net, .busy = busy};
+    const uint64_t most = file_limit / HOST_IO_THREADS_FILES_EACH;
+    list_init(&io_threads->coming);
+    list_init(&io_threads->handed);
+    if (threads == 0) {
+        threads = host_io_threads_auto(host_parallel_processors());
+        threads = (uint32_t)least(threads, most + 1);
+        io_threads->keep_count = HOST_IO_THREADS_KEPT_MAX;
+    }
+    if (threads > 1) start_threads(io_threads, threads - 1, most);
+    net->config->io_threads = io_threads->count + 1;
+    if (io_threads->count == 0) return;
+    net->io_threads = io_threads;
+    net->net.client_send = io_threads_send;
+    net->net.client_pause = io_threads_pause;
+    net->net.client_file = io_threads_file;
+    CHECK(uv_idle_init(net->loop, &io_threads->idle) == 0);
+}
+
+void host_io_threads_stop(struct host_io_threads *io_threads)
+{
+    if (io_threads->handles == NULL) return;
+    LIST_EACH(struct host_connection, connection, &io_threads->handed, remote.all) {
+        host_connection_drop(connection);
+        forget(io_threads, connection);
+    }
+    for (uint32_t i = 0; i < io_threads->count; i++)
+        host_io_thread_stop(&io_threads->handles[i].worker);
+    mem_free(io_threads->handles);
+    io_threads->handles = NULL;
+    host_wakeup_close(&io_threads->wakeup);
+    if (io_threads->count == 0) return;
+    uv_close((uv_handle_t *)&io_threads->idle, NULL);
+    io_threads->count = 0;
+}

@@ -1,0 +1,160 @@
+#include "node/host/host_tls_accept.h"
+
+#include "node/host/host_log.h"
+#include "raft/handshake.h"
+#include "storage/base/check.h"
+
+#define TICK_MS 100u
+#define SAY_MS 60000u
+#define SAY_MAX 20u /* lines in that time; the others are at the level debug */
+
+static void refuse(struct host_caller *caller, const char *why)
+{
+    struct host_tls_accept *tls_accept = caller->tls_accept;
+    const uint64_t now = uv_now(tls_accept->timer.loop);
+    char address[HOST_SOCKET_NAME_SIZE];
+    if (now - tls_accept->said_ms >= SAY_MS) {
+        tls_accept->said_ms = now;
+        tls_accept->said_count = 0;
+    }
+    tls_accept->said_count++;
+    tls_accept->setup.told->refused_total++;
+    host_socket_name(caller->socket, address);
+    host_log_printf(
+        tls_accept->said_count <= SAY_MAX ? 2 : 0, "connection_refused",
+        "%s: connection from %s refused: %s%s", config_listener_name(caller->listener), address,
+        why, tls_accept->said_count == SAY_MAX ? " (no more of these for up to a minute)" : "");
+    host_tls_accept_leave(caller);
+}
+
+static void expel(struct host_caller *caller, const char *why)
+{
+    const struct host_tls_accept_setup *setup = &caller->tls_accept->setup;
+    const bool is_plain = caller->socket->tls == NULL &&
+                          config_takes_plain(setup->config, caller->listener);
+    if (!is_plain) refuse(caller, why);
+    host_tls_accept_leave(caller);
+    setup->expel(caller->socket, is_plain);
+}
+
+static void on_tick(uv_timer_t *timer)
+{
+    struct host_tls_accept *tls_accept = timer->data;
+    if (tls_accept->count == 0) (void)uv_timer_stop(timer);
+    LIST_EACH(struct host_caller, caller, &tls_accept->callers, all) {
+        if (uv_now(timer->loop) - caller->since_ms < HOST_TLS_HANDSHAKE_MS) break;
+        expel(caller, "no TLS handshake within 5 s");
+    }
+}
+
+static void make_room(struct host_tls_accept *tls_accept)
+{
+    struct host_caller *chosen = LIST_ITEM(tls_accept->callers.next, struct host_caller, all);
+    LIST_EACH(struct host_caller, caller, &tls_accept->callers, all) {
+        if (tls_accept->origins[caller->origin] > tls_accept->origins[chosen->origin])
+            chosen = caller;
+    }
+    expel(chosen, "too many TLS handshakes at once, and most from its address");
+}
+
+void host_tls_accept_init(struct host_tls_accept *tls_accept, uv_loop_t *loop)
+{
+    *tls_accept = (struct host_tls_accept){.count = 0};
+    list_init(&tls_accept->callers);
+    CHECK(uv_timer_init(loop, &tls_accept->timer) == 0);
+    tls_accept->timer.data = tls_accept;
+}
+
+void host_tls_accept_turn(struct host_tls_accept *tls_accept)
+{
+    const uint64_t now = uv_now(tls_accept->timer.loop);
+    const bool is_busy = tls_accept->spent_ns >= HOST_TLS_ACCEPT_TURN_NS;
+    /* Two listeners may each accept a quarter in a turn. */
+    const bool is_crowded = tls_accept->setup.is_patient &&
+                            tls_accept->count > tls_accept->setup.count_max / 2;
+    if (tls_accept->is_stalled) tls_accept->held_ms += now - tls_accept->turn_ms;
+    if (now - tls_accept->period_ms >= HOST_TLS_ACCEPT_PERIOD_MS) {
+        tls_accept->period_ms = now;
+        tls_accept->held_ms = 0;
+    }
+    tls_accept->is_holding = is_crowded &&
+                             (is_busy || tls_accept->held_ms < HOST_TLS_ACCEPT_HOLD_MS);
+    tls_accept->is_stalled = tls_accept->is_holding && !is_busy;
+    tls_accept->turn_ms = now;
+    tls_accept->spent_ns = 0;
+}
+
+void host_tls_accept_listen(const struct host_tls_accept *tls_accept,
+                            struct host_listener *listener)
+{
+    uint32_t room = HOST_ACCEPT_MAX;
+    if (tls_accept != NULL) room = tls_accept->is_holding ? 0 : tls_accept->setup.count_max / 4;
+    if (room > 0) host_listener_turn(listener);
+    if (listener->budget > room) listener->budget = room;
+}
+
+void host_tls_accept_come(struct host_tls_accept *tls_accept, struct host_caller *caller)
+{
+    if (tls_accept->count >= tls_accept->setup.count_max) make_room(tls_accept);
+    if (tls_accept->count++ == 0)
+        (void)uv_timer_start(&tls_accept->timer, on_tick, TICK_MS, TICK_MS);
+    caller->tls_accept = tls_accept;
+    caller->since_ms = uv_now(tls_accept->timer.loop);
+    caller->origin = (uint32_t)(host_socket_origin(caller->socket) % HOST_TLS_ACCEPT_ORIGINS);
+    tls_accept->origins[caller->origin]++;
+    list_append(&tls_accept->callers, &caller->all);
+}
+
+unsigned host_tls_accept_read_size(const struct host_caller *caller)
+{
+    return caller->tls_accept->spent_ns < HOST_TLS_ACCEPT_TURN_NS ? HOST_TLS_ACCEPT_READ_SIZE : 0;
+}
+
+static enum host_tls_accept_verdict judge_plain(struct host_caller *caller)
+{
+    if (config_takes_plain(caller->tls_accept->setup.config, caller->listener)) {
+        host_tls_accept_leave(caller);
+        return HOST_TLS_ACCEPT_ENTER;
+    }
+    refuse(caller, caller->listener == CONFIG_PEER
+                       ? "it speaks no TLS: give that node peer-cert-file, or set "
+                         "allow-plain-peers here while the cluster moves to TLS"
+                       : "it speaks no TLS");
+    return HOST_TLS_ACCEPT_PLAIN;
+}
+
+enum host_tls_accept_verdict host_tls_accept_read(struct host_caller *caller, struct slice *bytes)
+{
+    struct host_tls_accept *tls_accept = caller->tls_accept;
+    struct host_socket *socket = caller->socket;
+    const uint64_t begin_ns = uv_hrtime();
+    if (socket->tls == NULL) {
+        if (bytes->data[0] != HANDSHAKE_TLS_BYTE) return judge_plain(caller);
+        socket->tls = host_tls_create(tls_accept->setup.trust, tls_accept->setup.certify, false);
+    }
+    const enum host_tls_state state = host_socket_receive(socket, bytes);
+    tls_accept->spent_ns += uv_hrtime() - begin_ns;
+    if (state == HOST_TLS_HANDSHAKE) return HOST_TLS_ACCEPT_WAIT;
+    if (state == HOST_TLS_FAILED) {
+        refuse(caller, socket->tls->why);
+        return HOST_TLS_ACCEPT_REFUSED;
+    }
+    tls_accept->setup.told->handshakes_total++;
+    host_tls_accept_leave(caller);
+    return HOST_TLS_ACCEPT_ENTER;
+}
+
+void host_tls_accept_leave(struct host_caller *caller)
+{
+    struct host_tls_accept *tls_accept = caller->tls_accept;
+    if (tls_accept == NULL) return;
+    caller->tls_accept = NULL;
+    tls_accept->count--;
+    tls_accept->origins[caller->origin]--;
+    list_remove(&caller->all);
+}
+
+void host_tls_accept_close(struct host_tls_accept *tls_accept)
+{
+    uv_close((uv_handle_t *)&tls_accept->timer, NULL);
+}

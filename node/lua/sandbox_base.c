@@ -1,0 +1,230 @@
+/* The basic functions that catch errors, load code, take long or would show an address. */
+#include <stdio.h>
+
+#include "node/lua/sandbox_inner.h"
+
+#define SOURCE_SIZE_MAX (512u * 1024u * 1024u) /* The lexer counts in an int (CVE-2025-46819). */
+/* The time for a byte grows with the chain of `or` or `elseif` that it is in: work is told often. */
+#define SOURCE_PIECE_SIZE 64u
+#define SOURCE_BYTE_TICKS 6u
+
+/* ---- loading ------------------------------------------------------------------------------------------- */
+
+struct source {
+    struct sandbox *sandbox;
+    struct slice rest;
+    bool is_begun;
+};
+
+static const char *read_source(lua_State *lua, void *context, size_t *size)
+{
+    struct source *source = context;
+    if (!source->is_begun) {
+        /* Lua knows a precompiled chunk by its first byte. After a blank it is text that does not compile. */
+        source->is_begun = true;
+        *size = 1;
+        return " ";
+    }
+    const char *piece = (const char *)source->rest.data;
+    *size = source->rest.size < SOURCE_PIECE_SIZE ? source->rest.size : SOURCE_PIECE_SIZE;
+    if (*size == 0) return NULL;
+    source->rest = (struct slice){source->rest.data + *size, source->rest.size - *size};
+    source->sandbox->ticks += *size * SOURCE_BYTE_TICKS;
+    sandbox_attend(source->sandbox, lua);
+    return piece;
+}
+
+int sandbox_load(lua_State *lua, struct slice text, const char *name)
+{
+    struct source source = {.sandbox = sandbox_of(lua), .rest = text};
+    if (text.size > SOURCE_SIZE_MAX) {
+        lua_pushliteral(lua, "the source of a script is longer than 512 MiB");
+        return LUA_ERRSYNTAX;
+    }
+    /* The parser makes a string of the name and does not keep it from the collector (CVE-2025-49844). Strings exist
+     * once, so this is the same one. */
+    lua_pushstring(lua, name);
+    const int status = lua_load(lua, read_source, &source, name);
+    if (sandbox_is_ending(source.sandbox)) sandbox_stop(lua);
+    lua_remove(lua, -2);
+    return status;
+}
+
+static int nil_and_error(lua_State *lua)
+{
+    lua_pushnil(lua);
+    lua_insert(lua, -2);
+    return 2;
+}
+
+static int load_string_at(lua_State *lua, int index, const char *name)
+{
+    size_t size;
+    const char *text = lua_tolstring(lua, index, &size);
+    const int status = sandbox_load(lua, (struct slice){(const uint8_t *)text, size}, name);
+    return status == 0 ? 1 : nil_and_error(lua);
+}
+
+static int base_loadstring(lua_State *lua)
+{
+    const char *text = luaL_checkstring(lua, 1);
+    return load_string_at(lua, 1, luaL_optstring(lua, 2, text));
+}
+
+static int join_pieces(lua_State *lua)
+{
+    struct sandbox_text text;
+    sandbox_text_init(&text, lua);
+    for (;;) {
+        lua_pushvalue(lua, 1);
+        lua_call(lua, 0, 1);
+        if (lua_isnil(lua, -1)) break;
+        if (!lua_isstring(lua, -1)) {
+            luaL_where(lua, 2);
+            lua_pushliteral(lua, "reader function must return a string");
+            lua_concat(lua, 2);
+            return lua_error(lua);
+        }
+        if (lua_objlen(lua, -1) == 0) break;
+        sandbox_text_add_top(&text);
+        sandbox_spend(text.sandbox, lua, 16);
+    }
+    sandbox_text_push(&text);
+    return 1;
+}
+
+/* lua_pcall() that does not catch the end of the run. */
+static bool try_call(lua_State *lua, int argument_count, int result_count, int handler)
+{
+    struct sandbox *sandbox = sandbox_of(lua);
+    const int status = lua_pcall(lua, argument_count, result_count, handler);
+    if (sandbox_is_ending(sandbox)) sandbox_stop(lua);
+    sandbox_spend(sandbox, lua, status == 0 ? 16 : 128);
+    return status == 0;
+}
+
+/* All pieces are read first: no script runs while the parser does. */
+static int base_load(lua_State *lua)
+{
+    const char *name = luaL_optstring(lua, 2, "=(load)");
+    luaL_checktype(lua, 1, LUA_TFUNCTION);
+    lua_pushcfunction(lua, join_pieces);
+    lua_pushvalue(lua, 1);
+    return try_call(lua, 1, 1, 0) ? load_string_at(lua, -1, name) : nil_and_error(lua);
+}
+
+/* ---- catching errors ----------------------------------------------------------------------------------- */
+
+/* As in Redis, an error that is a table with the field err arrives as that text. */
+static int base_pcall(lua_State *lua)
+{
+    luaL_checkany(lua, 1);
+    lua_pushboolean(lua, true);
+    lua_insert(lua, 1);
+    if (try_call(lua, lua_gettop(lua) - 2, LUA_MULTRET, 0)) return lua_gettop(lua);
+    lua_pushboolean(lua, false);
+    lua_replace(lua, 1);
+    if (lua_istable(lua, 2)) {
+        lua_getfield(lua, 2, "err");
+        if (lua_isstring(lua, 3)) lua_replace(lua, 2);
+    }
+    return lua_gettop(lua);
+}
+
+/* A handler runs on top of the function that failed, and again on top of itself if it fails. Lua allows 225 calls
+ * from C within each other, and some of its functions take 9 KiB of the stack. Through this, a handler takes two. */
+static int handle(lua_State *lua)
+{
+    lua_pushvalue(lua, lua_upvalueindex(1));
+    lua_insert(lua, 1);
+    lua_call(lua, lua_gettop(lua) - 1, 1);
+    return 1;
+}
+
+static int base_xpcall(lua_State *lua)
+{
+    luaL_checkany(lua, 2);
+    lua_settop(lua, 2);
+    if (lua_isfunction(lua, 2)) lua_pushcclosure(lua, handle, 1);
+    lua_insert(lua, 1);
+    lua_pushboolean(lua, try_call(lua, 0, LUA_MULTRET, 1));
+    lua_replace(lua, 1);
+    return lua_gettop(lua);
+}
+
+/* ---- values -------------------------------------------------------------------------------------------- */
+
+static int base_unpack(lua_State *lua)
+{
+    luaL_checktype(lua, 1, LUA_TTABLE);
+    const int64_t first = luaL_optint(lua, 2, 1);
+    const int64_t last = luaL_opt(lua, luaL_checkint, 3, (int)lua_objlen(lua, 1));
+    const int64_t count = last - first + 1; /* Lua's own overflows here (CVE-2025-46817). */
+    if (count <= 0) return 0;
+    if (count > LUAI_MAXCSTACK || !lua_checkstack(lua, (int)count)) {
+        return luaL_error(lua, "too many results to unpack");
+    }
+    for (int64_t i = first; i <= last; i++) lua_rawgeti(lua, 1, (int)i);
+    sandbox_spend(sandbox_of(lua), lua, 2 * (uint64_t)count);
+    return (int)count;
+}
+
+static int base_tonumber(lua_State *lua)
+{
+    struct sandbox *sandbox = sandbox_of(lua);
+    if (lua_type(lua, 1) == LUA_TSTRING) sandbox_spend(sandbox, lua, 32 + lua_objlen(lua, 1));
+    return sandbox->tonumber(lua);
+}
+
+/* Objects are numbered in the order in which the run asks for them. */
+static void push_name_of_object(lua_State *lua)
+{
+    sandbox_push_note(lua, SANDBOX_NOTE_NUMBERS);
+    lua_pushvalue(lua, 1);
+    lua_rawget(lua, -2);
+    uint32_t number = (uint32_t)lua_tointeger(lua, -1);
+    if (number == 0) {
+        number = ++sandbox_of(lua)->number_count;
+        lua_pushvalue(lua, 1);
+        lua_pushinteger(lua, number);
+        lua_rawset(lua, -4);
+    }
+    char name[32];
+    snprintf(name, sizeof(name), "%s: 0x%012x", luaL_typename(lua, 1), number);
+    lua_pushstring(lua, name);
+}
+
+static int base_tostring(lua_State *lua)
+{
+    luaL_checkany(lua, 1);
+    if (luaL_callmeta(lua, 1, "__tostring")) return 1;
+    lua_settop(lua, 1);
+    if (lua_isstring(lua, 1)) {
+        (void)lua_tostring(lua, 1); /* A number becomes a string where it is. */
+    } else if (lua_isnil(lua, 1)) {
+        lua_pushliteral(lua, "nil");
+    } else if (lua_isboolean(lua, 1)) {
+        lua_pushstring(lua, lua_toboolean(lua, 1) ? "true" : "false");
+    } else if (lua_topointer(lua, 1) == NULL) {
+        lua_pushliteral(lua, "userdata: (nil)"); /* cjson.null */
+    } else {
+        push_name_of_object(lua);
+    }
+    sandbox_spend(sandbox_of(lua), lua, SANDBOX_UNIT_TICKS);
+    return 1;
+}
+
+void sandbox_open_base(struct sandbox *sandbox, lua_State *lua)
+{
+    static const luaL_Reg functions[] = {{"collectgarbage", sandbox_collectgarbage},
+                                         {"load", base_load},
+                                         {"loadstring", base_loadstring},
+                                         {"pcall", base_pcall},
+                                         {"tonumber", base_tonumber},
+                                         {"tostring", base_tostring},
+                                         {"unpack", base_unpack},
+                                         {"xpcall", base_xpcall},
+                                         {NULL, NULL}};
+    sandbox->tonumber = sandbox_original(lua, "tonumber");
+    luaL_register(lua, NULL, functions);
+}

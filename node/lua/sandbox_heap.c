@@ -1,0 +1,190 @@
+#include "node/lua/sandbox_heap.h"
+
+#include <string.h>
+
+#include "storage/base/mem.h"
+
+#if defined(__has_feature)
+#if __has_feature(address_sanitizer)
+#define SMALL_SIZE_MAX 0u
+#endif
+#endif
+#if !defined(SMALL_SIZE_MAX) && defined(__SANITIZE_ADDRESS__)
+#define SMALL_SIZE_MAX 0u
+#endif
+#ifndef SMALL_SIZE_MAX
+#define SMALL_SIZE_MAX 2048u
+#endif
+
+#define PAGE_BYTES 16384u
+#define CHUNK_PAGE_COUNT 16u
+/* One page more, so that pages can lie at multiples of their size. */
+#define CHUNK_BYTES (sizeof(struct chunk) + (CHUNK_PAGE_COUNT + 1) * PAGE_BYTES)
+
+struct chunk {
+    struct list link;
+    uint32_t used_count; /* of pages */
+};
+
+struct page {
+    _Alignas(16) struct list link; /* in no list while it is full */
+    struct chunk *chunk;
+    void *freed;           /* Each such block begins with the address of the next. */
+    uint32_t fresh_offset; /* From here on nothing was given out yet. */
+    uint32_t block_size;
+    uint32_t used_count, count;
+};
+
+/* Steps of 16 bytes up to 128, then four for each doubling. */
+static uint32_t class_of(size_t size)
+{
+    const uint32_t last = (uint32_t)size - 1;
+    if (last < 128) return last / 16;
+    const uint32_t bit = 31 - (uint32_t)__builtin_clz(last);
+    return 4 * (bit - 6) + (last >> (bit - 2));
+}
+
+static uint32_t size_of_class(uint32_t class)
+{
+    return class < 8 ? 16 * (class + 1) : (5 + class % 4) << (class / 4 + 3);
+}
+
+static struct page *page_at(const void *address)
+{
+    return (struct page *)((uintptr_t)address & ~(uintptr_t)(PAGE_BYTES - 1));
+}
+
+static struct page *page_of_chunk(struct chunk *chunk, uint32_t number)
+{
+    return page_at((char *)(chunk + 1) + (number + 1) * PAGE_BYTES);
+}
+
+static void add_page(struct sandbox_heap *heap, uint32_t class)
+{
+    if (list_empty(&heap->spare_pages)) {
+        struct chunk *chunk = mem_alloc(CHUNK_BYTES);
+        heap->held_size += CHUNK_BYTES;
+        chunk->used_count = 0;
+        list_append(&heap->chunks, &chunk->link);
+        for (uint32_t i = 0; i < CHUNK_PAGE_COUNT; i++) {
+            page_of_chunk(chunk, i)->chunk = chunk;
+            list_append(&heap->spare_pages, &page_of_chunk(chunk, i)->link);
+        }
+    }
+    struct page *page = LIST_ITEM(heap->spare_pages.next, struct page, link);
+    list_remove(&page->link);
+    page->chunk->used_count++;
+    page->freed = NULL;
+    page->fresh_offset = sizeof(*page);
+    page->block_size = size_of_class(class);
+    page->used_count = 0;
+    page->count = (PAGE_BYTES - page->fresh_offset) / page->block_size;
+    list_append(&heap->pages[class], &page->link);
+}
+
+static void drop_page(struct sandbox_heap *heap, struct page *page)
+{
+    struct chunk *chunk = page->chunk;
+    list_remove(&page->link);
+    list_append(&heap->spare_pages, &page->link);
+    if (--chunk->used_count > 0) return;
+    for (uint32_t i = 0; i < CHUNK_PAGE_COUNT; i++) list_remove(&page_of_chunk(chunk, i)->link);
+    list_remove(&chunk->link);
+    heap->held_size -= CHUNK_BYTES;
+    mem_free(chunk);
+}
+
+static void *take_small(struct sandbox_heap *heap, size_t size)
+{
+    const uint32_t class = class_of(size);
+    if (list_empty(&heap->pages[class])) add_page(heap, class);
+    struct page *page = LIST_ITEM(heap->pages[class].next, struct page, link);
+    void *block = page->freed;
+    if (block != NULL) {
+        page->freed = *(void **)block;
+    } else {
+        block = (char *)page + page->fresh_offset;
+        page->fresh_offset += page->block_size;
+    }
+    if (++page->used_count == page->count) list_remove(&page->link);
+    return block;
+}
+
+static void give_small(struct sandbox_heap *heap, void *block)
+{
+    struct page *page = page_at(block);
+    *(void **)block = page->freed;
+    page->freed = block;
+    if (page->used_count-- == page->count) {
+        list_append(&heap->pages[class_of(page->block_size)], &page->link);
+    } else if (page->used_count == 0 && page->link.next != page->link.prev) {
+        /* The last page of a size stays: one block that comes and goes must not cost a chunk each time. */
+        drop_page(heap, page);
+    }
+}
+
+static void *link_large(struct sandbox_heap *heap, struct list *link, size_t size)
+{
+    const int bit = 31 - __builtin_clz((uint32_t)size);
+    heap->large_counts[bit]++;
+    heap->large_bits |= UINT64_C(1) << bit;
+    heap->held_size += sizeof(*link) + size;
+    list_append(&heap->large, link);
+    return link + 1;
+}
+
+static struct list *unlink_large(struct sandbox_heap *heap, void *block, size_t size)
+{
+    struct list *link = (struct list *)block - 1;
+    const int bit = 31 - __builtin_clz((uint32_t)size);
+    if (--heap->large_counts[bit] == 0) heap->large_bits &= ~(UINT64_C(1) << bit);
+    heap->held_size -= sizeof(*link) + size;
+    list_remove(link);
+    return link;
+}
+
+void sandbox_heap_init(struct sandbox_heap *heap)
+{
+    *heap = (struct sandbox_heap){0};
+    for (uint32_t i = 0; i < SANDBOX_HEAP_CLASS_COUNT; i++) list_init(&heap->pages[i]);
+    list_init(&heap->spare_pages);
+    list_init(&heap->chunks);
+    list_init(&heap->large);
+}
+
+static void free_all(struct list *list)
+{
+    for (struct list *link = list->next, *next; link != list; link = next) {
+        next = link->next;
+        mem_free(link);
+    }
+}
+
+void sandbox_heap_close(struct sandbox_heap *heap)
+{
+    free_all(&heap->chunks);
+    free_all(&heap->large);
+}
+
+void *sandbox_heap_resize(struct sandbox_heap *heap, void *block, size_t old_size, size_t size)
+{
+    heap->used_size += size - old_size;
+    if (old_size > SMALL_SIZE_MAX && size > SMALL_SIZE_MAX) {
+        struct list *link = unlink_large(heap, block, old_size);
+        return link_large(heap, mem_resize(link, sizeof(*link) + size), size);
+    }
+    void *moved = NULL;
+    if (size > SMALL_SIZE_MAX) {
+        moved = link_large(heap, mem_alloc(sizeof(struct list) + size), size);
+    } else if (size > 0) {
+        moved = take_small(heap, size);
+    }
+    if (old_size == 0) return moved;
+    if (moved != NULL) memcpy(moved, block, size < old_size ? size : old_size);
+    if (old_size > SMALL_SIZE_MAX) {
+        mem_free(unlink_large(heap, block, old_size));
+    } else {
+        give_small(heap, block);
+    }
+    return moved;
+}

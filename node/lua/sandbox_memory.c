@@ -1,0 +1,156 @@
+/* The bound on the memory of a run, and the collection of garbage.
+ *
+ * Lua 5.1 cannot collect from within its allocator. So a run that passes memory_max goes on to its next instruction or
+ * sandbox_work(), and is judged there, after a whole collection. The allocator itself refuses only at twice the
+ * bound. */
+#include "node/lua/sandbox_inner.h"
+
+#define BLOCK_SIZE_MAX (1u << 30)  /* Lua keeps some lengths in an int. */
+#define SLACK_SIZE (1024u * 1024u) /* pages that are begun */
+#define TOUCH_STEP_SIZE (1024u * 1024u)
+#define TOUCH_PAGE_SIZE 4096u
+#define CALL_TICKS 12u
+#define STEP_TICKS (8u * SANDBOX_UNIT_TICKS)
+
+void sandbox_bound_memory(struct sandbox *sandbox)
+{
+    const uint64_t most = UINT64_C(1) << 48;
+    if (sandbox->run.memory_max > most) sandbox->run.memory_max = most;
+    sandbox->live_max = sandbox->heap.used_size + sandbox->run.memory_max;
+    sandbox->collect_size = sandbox->live_max;
+    sandbox->used_max = sandbox->live_max + sandbox->run.memory_max;
+    sandbox->held_max = sandbox->heap.held_size + 3 * sandbox->run.memory_max + SLACK_SIZE;
+    sandbox->is_collection_due = false;
+    sandbox->may_be_resizing = false;
+}
+
+static void count_call(struct sandbox *sandbox, size_t size)
+{
+    sandbox->ticks += CALL_TICKS +
+                      size / 4; /* A byte is written, and later marked by the collector. */
+    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_tell(sandbox);
+}
+
+static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
+{
+    const uint64_t more = size - old_size;
+    const bool was_resizing = sandbox->may_be_resizing;
+    if (size > BLOCK_SIZE_MAX || sandbox->heap.used_size + more > sandbox->used_max ||
+        sandbox->heap.held_size + more > sandbox->held_max) {
+        sandbox_end_with(sandbox, SANDBOX_NO_MEMORY);
+    } else if (sandbox->heap.used_size + more > sandbox->collect_size &&
+               !sandbox->is_collection_due) {
+        sandbox->is_collection_due = true;
+        sandbox_set_hook(sandbox);
+    }
+    count_call(sandbox, size);
+    if (sandbox->ending == SANDBOX_DONE) {
+        sandbox->may_be_resizing = (size & (size - 1)) == 0;
+        return true;
+    }
+    /* A table grows its array first, to a power of two, and then gets new nodes. If those are refused, the keys that
+     * were to move into the array are lost, and the table may be one that outlives the run. */
+    sandbox->may_be_resizing = false;
+    return size <= BLOCK_SIZE_MAX &&
+           (sandbox->is_unprotected || (was_resizing && size <= sandbox->live_max));
+}
+
+/* Lua fills a new block in one step that nothing interrupts, and most of that time would be page faults. They are taken
+ * here, where the run can pause. may_grow() has counted the work. */
+static void touch_pages(struct sandbox *sandbox, uint8_t *bytes, size_t size)
+{
+    for (size_t at = 0; at < size && sandbox->ending == SANDBOX_DONE; at += TOUCH_PAGE_SIZE) {
+        bytes[at] = 0;
+        if ((at + TOUCH_PAGE_SIZE) % TOUCH_STEP_SIZE == 0) sandbox_tell(sandbox);
+    }
+}
+
+void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size)
+{
+    struct sandbox *sandbox = context;
+    if (old_size == size) return block;
+    if (sandbox->run.work != NULL) {
+        if (size < old_size) count_call(sandbox, size);
+        if (size > old_size && !may_grow(sandbox, old_size, size)) return NULL;
+    }
+    if ((uintptr_t)sandbox->canary - (uintptr_t)block < old_size) sandbox->canary = NULL;
+    void *moved = sandbox_heap_resize(&sandbox->heap, block, old_size, size);
+    if (sandbox->heap.large_bits != sandbox->paced_bits) sandbox_set_hook(sandbox);
+    if (size > old_size + TOUCH_STEP_SIZE && sandbox->run.work != NULL)
+        touch_pages(sandbox, (uint8_t *)moved + old_size, size - old_size);
+    return moved;
+}
+
+/* One step of the collector; true if it ended a cycle. LUA_GCSTEP would pay all of the collector's debt at once, which
+ * may be a whole cycle. Userdata are swept last, so the cycle is over when one that is garbage has been freed. */
+static bool step(struct sandbox *sandbox, lua_State *lua)
+{
+    if (sandbox->canary == NULL) {
+        sandbox->canary = lua_newuserdata(lua, 1);
+        lua_pop(lua, 1);
+    }
+    (void)lua_gc(lua, LUA_GCRESTART, 0); /* A step is due now, */
+    lua_pushliteral(lua, "");            /* and this takes it. */
+    lua_pop(lua, 1);
+    /* A table is marked in one step, however large it is. */
+    sandbox->ticks += STEP_TICKS + (sandbox->canary == NULL ? sandbox->heap.used_size / 8 : 0);
+    sandbox_tell(sandbox);
+    if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
+    return sandbox->canary == NULL;
+}
+
+void sandbox_collect(struct sandbox *sandbox, lua_State *lua)
+{
+    if (sandbox->ending != SANDBOX_DONE || !lua_checkstack(lua, 1)) return;
+    /* The first cycle may have begun while the garbage was still in use. Stacks, and the buffer in which Lua joins
+     * strings, shrink only by half in each. */
+    for (int cycles = 0;
+         cycles < 2 || (cycles < 6 && sandbox->heap.used_size > sandbox->live_max);) {
+        if (step(sandbox, lua)) cycles++;
+    }
+    const uint64_t used = sandbox->heap.used_size, next = used + sandbox->run.memory_max / 4;
+    sandbox->settled_size = used < sandbox->settled_size ? used : sandbox->settled_size;
+    sandbox->collect_size = next > sandbox->live_max ? next : sandbox->live_max;
+    sandbox->is_collection_due = false;
+    if (used > sandbox->live_max) sandbox_end_with(sandbox, SANDBOX_NO_MEMORY);
+    sandbox_set_hook(sandbox);
+}
+
+/* Garbage that a run finds is room that it has beyond its bound. Unchecked, that would add up from run to run. */
+void sandbox_settle(struct sandbox *sandbox, lua_State *lua)
+{
+    if (sandbox->heap.used_size <=
+        2 * sandbox->settled_size + sandbox->run.memory_max / 4 + SLACK_SIZE)
+        return;
+    sandbox_collect(sandbox, lua);
+    if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
+    sandbox->settled_size = sandbox->heap.used_size;
+    sandbox_bound_memory(sandbox);
+}
+
+/* The collector serves all scripts of the box, so none can stop or tune it. */
+int sandbox_collectgarbage(lua_State *lua)
+{
+    enum { STOP, RESTART, COLLECT, COUNT, STEP, SET_PAUSE, SET_STEP_FACTOR };
+    static const char *const names[] = {"stop", "restart",  "collect",    "count",
+                                        "step", "setpause", "setstepmul", NULL};
+    struct sandbox *sandbox = sandbox_of(lua);
+    const int option = luaL_checkoption(lua, 1, "collect", names);
+    const int argument = luaL_optint(lua, 2, 0);
+    lua_Number result = 0;
+    if (option == STEP) {
+        bool is_over = step(sandbox, lua);
+        for (int i = 0; i < argument && !is_over; i++) is_over = step(sandbox, lua);
+        lua_pushboolean(lua, is_over);
+        return 1;
+    }
+    if (option == COLLECT) sandbox_collect(sandbox, lua);
+    if (option == COUNT) result = (lua_Number)sandbox->heap.used_size / 1024;
+    if (option == SET_PAUSE || option == SET_STEP_FACTOR) {
+        int *setting = option == SET_PAUSE ? &sandbox->pause : &sandbox->step_factor;
+        result = *setting;
+        *setting = argument;
+    }
+    lua_pushnumber(lua, result);
+    return 1;
+}

@@ -1,0 +1,434 @@
+#include "node/shard/gc.h"
+
+#include "node/core_inner.h"
+#include "node/shard/blocking.h"
+#include "node/shard/view.h"
+#include "storage/base/limits.h"
+#include "storage/store_value.h"
+
+#define SLICE_EFFECTS 1024u /* and as many as clients made meanwhile, */
+#define SLICE_EFFECTS_MAX 3072u
+#define SHARE_EFFECTS_MIN 128u /* of it for one stage */
+#define DEBT_MAX 32768u        /* elements made beyond those reclaimed, at which writes stall */
+#define REPEAT_MS 5u           /* unless somebody waits for a stage */
+#define TIMER_MS_MAX 1000      /* The wall clock may have been put right by then. */
+#define TIMER_HEADER_SIZE 9u
+
+/* ---- chores ---------------------------------------------------------------------------------------------- */
+
+static void change_joined(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
+                          struct slice value)
+{
+    view_change(shard, (struct effect){.kind = kind,
+                                       .flags = EFFECT_FLAG_JOINED,
+                                       .space = space_of_elements(database),
+                                       .key = key,
+                                       .value = value});
+}
+
+void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
+                    enum element_gc_task gc_task, const struct element_id *id, struct slice value)
+{
+    change_joined(shard, database, kind, element_key_gc_task(&shard->gc.key, gc_task, id), value);
+}
+
+static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
+                      uint64_t due)
+{
+    if (due == 0) return;
+    change_joined(shard, database, kind, element_key_timer(&shard->gc.key, due, key),
+                  (struct slice){0});
+}
+
+void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
+               const uint64_t *after)
+{
+    for (uint32_t i = 0; i < 2; i++) {
+        if (before != NULL && after != NULL && before[i] == after[i]) continue;
+        if (before != NULL) set_timer(shard, database, EFFECT_DELETE, key, before[i]);
+        if (after != NULL) set_timer(shard, database, EFFECT_PUT, key, after[i]);
+    }
+}
+
+NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
+{
+    struct metadata metadata;
+    const uint32_t database = space_database(effect->space);
+    const enum key_type type = view_subkeys(shard, effect->space, effect->key, &metadata);
+    view_add(shard, effect);
+    if (type == KEY_STRING) return;
+    gc_change_task(shard, database, EFFECT_PUT, ELEMENT_TRASH, &metadata.id, (struct slice){0});
+    if (type == KEY_HASH) gc_retime(shard, database, effect->key, metadata.dues, NULL);
+    if (type == KEY_STREAM)
+        blocking_signal(shard, database, effect->key); /* Its groups are gone. */
+}
+
+bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
+                   bool is_applied)
+{
+    if (element_id_is_none(&metadata->delta)) return false;
+    const struct slice key = element_key_gc_task(&shard->gc.key, ELEMENT_MERGE, &metadata->delta);
+    const struct item gc_task = view_find(shard, space_of_elements(database), key, is_applied);
+    return gc_task.exists || gc_task.flight != 0;
+}
+
+/* ---- fields that expire ---------------------------------------------------------------------------------- */
+
+/* Appends keys of the section DUE that have passed by one of the clocks, and lets @metadata be without them. */
+static void list_due(struct shard *shard, uint16_t space, struct metadata *metadata,
+                     uint32_t by_wall, struct moment now, struct buf *keys)
+{
+    const struct keydir_entry *entries[GC_FIELDS_MAX + 1];
+    const struct order_range range = order_range(shard, space, &metadata->id, ELEMENT_DUE, false);
+    const uint64_t middle = order_rank(
+        &range,
+        element_key(&shard->gc.key, &metadata->id, ELEMENT_DUE, EXPIRY_WALL, (struct slice){0}));
+    uint64_t count = by_wall ? order_count(&range) - middle : middle;
+    if (count > GC_FIELDS_MAX) count = GC_FIELDS_MAX + 1;
+    order_list(&range, by_wall ? middle : 0, (uint32_t)count, entries);
+    for (uint32_t i = 0; i < count; i++) {
+        const struct slice key = keydir_info(entries[i]).key;
+        metadata->dues[by_wall] = element_number(key.data + ELEMENT_PREFIX_SIZE);
+        if (i == GC_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return;
+        if (!moment_passed(now, metadata->dues[by_wall])) return;
+        buf_sized(keys, key);
+        metadata->count--;
+    }
+    metadata->dues[by_wall] = 0;
+}
+
+static void delete_fields(struct shard *shard, uint32_t database, struct slice keys, uint8_t joined)
+{
+    for (struct reader reader = reader_of(keys); reader.at != reader.end;
+         joined = EFFECT_FLAG_JOINED) {
+        struct element field;
+        const struct slice due = reader_sized(&reader);
+        const struct element_id id = element_id_at(due.data);
+        CHECK(element_decode(KEY_HASH, due, (struct slice){0}, &field));
+        view_change(shard, (struct effect){.kind = EFFECT_DELETE,
+                                           .flags = joined,
+                                           .space = space_of_elements(database),
+                                           .key = due});
+        change_joined(shard, database, EFFECT_DELETE,
+                      element_key_name(&shard->gc.key, &id, shard->storage_id, field.name),
+                      (struct slice){0});
+    }
+}
+
+NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
+                        uint8_t joined)
+{
+    struct metadata before;
+    struct buf bytes = {0};
+    struct effect effect = {.kind = EFFECT_DELETE,
+                            .space = space_of_keys(database),
+                            .key = key,
+                            .expiry_ms = EVENT_HEXPIRED};
+    if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
+    if (gc_is_merging(shard, database, &before, false)) return;
+
+    struct metadata after = {.flags = METADATA_SUBKEYS, .id = before.id, .count = before.count};
+    list_due(shard, space_of_elements(database), &after, 0, now, &bytes);
+    list_due(shard, space_of_elements(database), &after, 1, now, &bytes);
+    delete_fields(shard, database, buf_slice(&bytes), joined);
+    effect.flags = EFFECT_FLAGS_OF(KEY_HASH) | (bytes.size > 0 ? EFFECT_FLAG_JOINED : joined);
+    if (bytes.size > 0) after.events[0] = EVENT_HEXPIRED;
+    if (after.count > 0) {
+        bytes.size = 0;
+        metadata_encode(&after, &bytes);
+        effect.kind = EFFECT_PUT;
+        effect.value = buf_slice(&bytes);
+        effect.expiry_ms = view_find(shard, effect.space, key, false).expiry_ms;
+    }
+    view_change(shard, effect);
+    gc_retime(shard, database, key, before.dues, after.dues);
+    buf_close(&bytes);
+}
+
+bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer)
+{
+    const uint16_t space = space_of_elements(database);
+    if ((store_spaces(shard->store)->made & 1u << space) == 0) return false;
+    if (timer->entry == NULL) {
+        const struct slice first = element_key_timer(&shard->gc.key, timer->due, (struct slice){0});
+        timer->entry = keydir_seek(store_keydir(shard->store, space), first, &timer->cursor);
+    } else {
+        timer->entry = keydir_next(&timer->cursor);
+    }
+    if (timer->entry == NULL) return false;
+    const struct slice key = keydir_info(timer->entry).key;
+    if (key.data[0] != ELEMENT_TIMER || key.size <= TIMER_HEADER_SIZE) return false;
+    timer->due = element_number(key.data + 1);
+    timer->key = slice_of(key.data + TIMER_HEADER_SIZE, key.size - TIMER_HEADER_SIZE);
+    return true;
+}
+
+/* ---- a slice --------------------------------------------------------------------------------------------- */
+
+struct gc_slice {
+    struct shard *shard;
+    uint64_t now_ms;
+    uint16_t space;
+    const struct keydir *keys;
+    uint32_t end; /* Count of effects in the open batch at which it is over. */
+    bool has_gc_tasks;
+    bool has_merged;
+    bool has_trash_left; /* that only the size of the slice kept it from deleting */
+    uint64_t reclaimed_count;
+};
+
+/* The applied keys that begin alike. */
+struct alike {
+    struct slice prefix;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry;
+    struct keydir_info info;
+};
+
+static bool alike_next(const struct gc_slice *work, struct alike *alike)
+{
+    alike->entry = alike->entry == NULL ? keydir_seek(work->keys, alike->prefix, &alike->cursor)
+                                        : keydir_next(&alike->cursor);
+    if (alike->entry == NULL) return false;
+    alike->info = keydir_info(alike->entry);
+    return alike->info.key.size >= alike->prefix.size &&
+           memcmp(alike->info.key.data, alike->prefix.data, alike->prefix.size) == 0;
+}
+
+static bool has_room(const struct gc_slice *work)
+{
+    const struct batches *batches = &work->shard->batches;
+    return batches->open->effect_count < work->end &&
+           batches_open_size(batches) < 2 * BATCH_SIZE_SOFT;
+}
+
+/* A chore that nothing in flight takes back. */
+static bool stands(const struct gc_slice *work, struct slice key)
+{
+    return view_find(work->shard, work->space, key, false).flight == 0;
+}
+
+/* Nobody asks for ranks among these. */
+static void delete_applied(const struct gc_slice *work, const struct keydir_info *info)
+{
+    batches_add(&work->shard->batches, &(struct effect){.kind = EFFECT_DELETE,
+                                                        .space = work->space,
+                                                        .previous_revision = info->revision,
+                                                        .key = info->key});
+}
+
+/* False: its value is being read, or repaired. */
+static bool merge_one(struct gc_slice *work, const struct alike *staged, struct slice target)
+{
+    struct shard *shard = work->shard;
+    struct gc *gc = &shard->gc;
+    struct slice value;
+    enum err err = store_value_now(shard->store, staged->entry, &value);
+    if (err == ERR_AGAIN)
+        err = fetch_value(&shard->fetches, &gc->fetch, shard->store, staged->entry,
+                          FETCH_AHEAD_SIZE, &value);
+    if (err != OK || value.size == 0) return false;
+    const bool is_put = value.data[0] == EFFECT_PUT;
+    gc->key.size = 0;
+    buf_append(&gc->key, staged->info.key.data, staged->info.key.size);
+    memcpy(gc->key.data, target.data, ELEMENT_ID_SIZE);
+    view_change(shard,
+                (struct effect){.kind = is_put ? EFFECT_PUT : EFFECT_DELETE,
+                                .space = work->space,
+                                .expiry_ms = staged->info.expiry_ms,
+                                .key = buf_slice(&gc->key),
+                                .value = slice_of(value.data + 1, is_put ? value.size - 1 : 0)});
+    delete_applied(work, &staged->info);
+    work->has_merged = true;
+    return true;
+}
+
+static void merge_some(struct gc_slice *work, const struct keydir_info *gc_task, uint64_t effects)
+{
+    struct alike staged = {.prefix = slice_of(gc_task->key.data + 1, ELEMENT_ID_SIZE)};
+    bool is_whole = true;
+    for (uint64_t done = 0; alike_next(work, &staged); done += 2) {
+        if (done >= effects || !has_room(work)) return;
+        is_whole &= merge_one(work, &staged, gc_task->inline_value);
+    }
+    if (is_whole) delete_applied(work, gc_task);
+}
+
+static uint64_t gc_task_count(const struct gc_slice *work, enum element_gc_task gc_task)
+{
+    const uint8_t bounds[] = {(uint8_t)gc_task, (uint8_t)(gc_task + 1)};
+    return keydir_rank(work->keys, slice_of(bounds + 1, 1)) -
+           keydir_rank(work->keys, slice_of(bounds, 1));
+}
+
+static bool next_merge(const struct gc_slice *work, struct alike *gc_tasks)
+{
+    static const uint8_t first = ELEMENT_MERGE;
+    gc_tasks->prefix = slice_of(&first, 1);
+    while (alike_next(work, gc_tasks)) {
+        if (gc_tasks->info.key.size == 1 + ELEMENT_ID_SIZE &&
+            gc_tasks->info.inline_value.size == ELEMENT_ID_SIZE)
+            return true;
+    }
+    return false;
+}
+
+/* Each of the @count gets a share: a small one does not wait for a huge one. */
+static void merge_stages(struct gc_slice *work, uint64_t count)
+{
+    struct alike gc_tasks = {0};
+    while (has_room(work) && next_merge(work, &gc_tasks))
+        merge_some(work, &gc_tasks.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / count);
+    work->has_gc_tasks = true;
+}
+
+/* The ids of the collections into which a stage is being merged; NULL: there are none. */
+static struct keydir *merge_targets(const struct gc_slice *work)
+{
+    struct keydir *targets = NULL;
+    for (struct alike gc_tasks = {0}; next_merge(work, &gc_tasks);) {
+        if (targets == NULL) targets = keydir_create(0);
+        keydir_put(targets, gc_tasks.info.inline_value, (struct slice){0}, 0, 0, 0,
+                   (struct place){0}, NULL);
+    }
+    return targets;
+}
+
+static void empty_trash(struct gc_slice *work)
+{
+    static const uint8_t first = ELEMENT_TRASH;
+    struct alike gc_tasks = {.prefix = slice_of(&first, 1)};
+    struct keydir *targets = merge_targets(work);
+    const uint32_t before = work->shard->batches.open->effect_count;
+    while (alike_next(work, &gc_tasks)) {
+        const struct slice key = gc_tasks.info.key;
+        if (key.size != 1 + ELEMENT_ID_SIZE) continue;
+        const struct element_id id = element_id_at(key.data + 1);
+        struct alike elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
+        work->has_gc_tasks = true;
+        if (!stands(work, key) || jobs_shadow(&work->shard->jobs, &id)) continue;
+        /* The rest of its stage would be left behind. */
+        if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
+        while (has_room(work) && alike_next(work, &elements)) delete_applied(work, &elements.info);
+        work->has_trash_left |= !has_room(work);
+        if (!has_room(work)) break;
+        delete_applied(work, &gc_tasks.info);
+        work->shard->core->stats.swept_total++;
+    }
+    work->reclaimed_count += work->shard->batches.open->effect_count - before;
+    keydir_destroy(targets);
+}
+
+/* Those of one clock, which begin at @from. */
+static void fire_timers(struct gc_slice *work, uint64_t from)
+{
+    struct shard *shard = work->shard;
+    struct gc *gc = &shard->gc;
+    const uint32_t database = space_database(work->space);
+    for (struct gc_timer timer = {.due = from}; gc_timer_next(shard, database, &timer);) {
+        const int64_t left_ms = moment_left(shard->now, timer.due);
+        if (left_ms > 0) {
+            const uint64_t due_ms = work->now_ms +
+                                    (uint64_t)(left_ms < TIMER_MS_MAX ? left_ms : TIMER_MS_MAX);
+            if (gc->timer_ms == 0 || due_ms < gc->timer_ms) gc->timer_ms = due_ms;
+            return;
+        }
+        work->has_gc_tasks = true;
+        if (!has_room(work)) return;
+        if (stands(work, keydir_info(timer.entry).key) &&
+            !jobs_hold(&shard->jobs, NULL, database, timer.key))
+            gc_fields(shard, database, timer.key, shard->now, 0);
+    }
+}
+
+/* The next step gets one of so many @shares of the room that is left until @end. */
+static void give_share(struct gc_slice *work, uint32_t end, uint32_t shares)
+{
+    const uint32_t count = work->shard->batches.open->effect_count;
+    work->end = count < end ? count + (end - count) / shares : end;
+}
+
+/* Timers, trash and stages share the slice, so that none of them starves. */
+static void gc_space(struct gc_slice *work, uint16_t space)
+{
+    const uint32_t end = work->end;
+    work->space = space;
+    work->keys = store_keydir(work->shard->store, space);
+    if (batches_flushed(&work->shard->batches, space) != 0) return;
+    if (has_room(work)) work->shard->gc.space = space;
+    const uint64_t merge_count = gc_task_count(work, ELEMENT_MERGE);
+    const bool has_trash = gc_task_count(work, ELEMENT_TRASH) > 0;
+    give_share(work, end, 1u + has_trash + (merge_count > 0));
+    fire_timers(work, 0);
+    fire_timers(work, EXPIRY_WALL);
+    give_share(work, end, 1u + (merge_count > 0));
+    if (has_trash) empty_trash(work);
+    work->end = end;
+    if (merge_count > 0) merge_stages(work, merge_count);
+}
+
+/* While there is trash, clients may make only a bounded number of elements more than are reclaimed. */
+static void count_debt(struct gc *gc, const struct gc_slice *work)
+{
+    const uint64_t owed = gc->debt + gc->made_count;
+    gc->debt = work->has_trash_left && owed > work->reclaimed_count ? owed - work->reclaimed_count
+                                                                    : 0;
+    gc->made_count = 0;
+    gc->stalls_writes = gc->debt > DEBT_MAX;
+}
+
+static uint32_t swept_spaces(const struct shard *shard)
+{
+    return store_spaces(shard->store)->made & ~SPACES_OF_KEYS;
+}
+
+uint64_t gc_deadline(const struct shard *shard)
+{
+    const struct gc *gc = &shard->gc;
+    if (swept_spaces(shard) == 0 || gc->batch > shard->batches.retired_number) return UINT64_MAX;
+    if (gc->seen_index != store_applied_index(shard->store)) return gc->next_ms;
+    return gc->timer_ms != 0 ? gc->timer_ms : UINT64_MAX;
+}
+
+NOINLINE void gc_turn(struct shard *shard, uint64_t now_ms)
+{
+    struct gc *gc = &shard->gc;
+    if (now_ms < gc_deadline(shard)) return;
+    const uint32_t before = shard->batches.open->effect_count;
+    const uint64_t effects = SLICE_EFFECTS + gc->made_count + gc->debt;
+    struct gc_slice work = {
+        .shard = shard,
+        .now_ms = now_ms,
+        .end = before + (uint32_t)(effects < SLICE_EFFECTS_MAX ? effects : SLICE_EFFECTS_MAX)};
+    gc->next_ms = now_ms + REPEAT_MS;
+    gc->seen_index = 0;
+    if (!shard_may_delete_elements(shard)) {
+        count_debt(gc, &work); /* Writes are rejected then, and do not stall. */
+        return;
+    }
+    if (fetch_waits(gc->fetch) || before > COMMAND_EFFECTS_MAX) return;
+
+    gc->timer_ms = 0;
+    const uint32_t spaces = swept_spaces(shard);
+    for (uint32_t i = 1, last = gc->space; i <= SPACE_COUNT; i++) {
+        const uint16_t space = (last + i) % SPACE_COUNT;
+        if ((spaces & 1u << space) != 0) gc_space(&work, space);
+    }
+    if (!fetch_waits(gc->fetch)) {
+        fetch_end(gc->fetch);
+        gc->fetch = NULL;
+    }
+    if (shard->batches.open->effect_count > before) gc->batch = shard->batches.open->number;
+    gc->has_gc_tasks = work.has_gc_tasks;
+    if (gc->stalls_writes) shard->core->more = true; /* The stall may end here. */
+    count_debt(gc, &work);
+    if (work.has_merged || gc->debt > 0) gc->next_ms = now_ms;
+    if (!work.has_gc_tasks) gc->seen_index = store_applied_index(shard->store);
+}
+
+void gc_close(struct gc *gc)
+{
+    fetch_end(gc->fetch);
+    buf_close(&gc->key);
+    *gc = (struct gc){0};
+}

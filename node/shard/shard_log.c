@@ -1,0 +1,114 @@
+/* shard_log.c - what the log of the host says of a shard: who leads, its disk, room and limits. */
+#include <stdio.h>
+
+#include "node/core_inner.h"
+
+#define NO_ROOM_REPEAT_MS 60000u
+#define HANGS_MS                                                                                   \
+    3000u /* Of less the line of its stall tells, when it is over (node/insight/stalls.h). */
+
+void shard_log_leader(struct shard *shard)
+{
+    const uint64_t leader = replica_leader(shard->replica);
+    const bool is_own = leader == shard->core->identity.node_id;
+    if (leader == 0 || (is_own && !shard->was_ready)) return;
+    if (leader == shard->said_leader && shard->term == shard->said_term) return;
+    shard->said_leader = leader;
+    shard->said_term = shard->term;
+    const struct net_field fields[] = {
+        {.name = "leader", .text = peers_name(&shard->core->peers, leader)},
+        {.name = "term", .number = shard->term},
+        {0}};
+    logger_metrics(shard->core, CONFIG_INFO, "leader", fields, "%s%s leads (term %llu)",
+                   is_own ? "this node" : "", is_own ? "" : peers_name(&shard->core->peers, leader),
+                   (unsigned long long)shard->term);
+}
+
+/* Says once that the disk hangs, and once that it works again. */
+static void watch_disk(struct shard *shard)
+{
+    const uint64_t stalled_ms = replica_stalled_ms(shard->replica);
+    if (stalled_ms > REPLICA_STALL_SILENT_MS) {
+        if (shard->stalled_ms == 0) shard->stall_count++;
+        if (stalled_ms > HANGS_MS && shard->stalled_ms <= HANGS_MS) {
+            logger_write(
+                shard->core, CONFIG_WARN, "disk_hangs",
+                "the disk has not completed a write of the log for %u ms: this node neither "
+                "leads nor votes until it does, and ends after %u seconds; look at the disk",
+                HANGS_MS, REPLICA_STALL_FATAL_MS / 1000);
+        }
+        shard->stalled_ms = stalled_ms;
+    } else if (shard->stalled_ms > 0) {
+        if (shard->stalled_ms > HANGS_MS)
+            logger_write(shard->core, CONFIG_WARN, "disk_works",
+                         "the disk works again after %llu ms",
+                         (unsigned long long)shard->stalled_ms);
+        shard->stalled_ms = 0;
+    }
+}
+
+/* Says at most once a minute that what the leader offers does not fit. */
+static void watch_room(struct shard *shard, uint64_t now_ms)
+{
+    const uint64_t count = replica_stats(shard->replica).snapshots_refused;
+    if (count == shard->no_room_count) return;
+    shard->no_room_count = count;
+    if (shard->no_room_ms != 0 && now_ms < shard->no_room_ms + NO_ROOM_REPEAT_MS) return;
+    shard->no_room_ms = now_ms;
+    if (replica_stats(shard->replica).install_refusal == ERR_EXISTS) {
+        logger_write(
+            shard->core, CONFIG_ERROR, "snapshot_blocked",
+            "shard-0000/incoming is a file, and ought to be a folder: this node lags so far "
+            "behind that it needs the leader's whole state, and that has no place until the "
+            "file is moved away; it goes on by itself");
+        return;
+    }
+    logger_write(
+        shard->core, CONFIG_WARN, "snapshot_no_room",
+        "this node lags so far behind that it needs the leader's whole state, and its disk has no "
+        "room for that beside its own: free space or give it a larger disk; it goes on by itself");
+}
+
+/* Says once that writes are refused for want of space or memory, and once that they are taken again. */
+static void watch_limits(struct shard *shard)
+{
+    const bool is_full = store_nospace(shard->store);
+    const bool is_index_full = shard_keys_full(shard);
+    if (is_full != shard->said_full) {
+        logger_write(
+            shard->core, is_full ? CONFIG_WARN : CONFIG_INFO, "disk_space", "%s",
+            is_full ? "the disk is full: free or add space, but remove no file of the data "
+                      "directory; while this node leads, writes other than deletes are refused "
+                      "with NOSPACE"
+                    : "the disk has space again");
+    }
+    if (is_index_full != shard->said_keydir) {
+        logger_write(shard->core, is_index_full ? CONFIG_WARN : CONFIG_INFO, "index_memory", "%s",
+                     is_index_full
+                         ? "the index has reached max-index-memory: writes that may add keys are "
+                           "refused with OOM until keys are deleted or the option is raised"
+                         : "the index is below max-index-memory again: writes are taken");
+    }
+    shard->said_full = is_full;
+    shard->said_keydir = is_index_full;
+}
+
+void shard_log(struct shard *shard, uint64_t now_ms)
+{
+    watch_disk(shard);
+    watch_room(shard, now_ms);
+    watch_limits(shard);
+}
+
+void shard_explain(const struct shard *shard, enum err err, char *message)
+{
+    if (replica_stalled_ms(shard->replica) <= REPLICA_STALL_FATAL_MS) {
+        (void)snprintf(message, 512, "the log cannot be read back from the disk: %s",
+                       err_name(err));
+        return;
+    }
+    (void)snprintf(message, 512,
+                   "the disk has not completed a write of the log for %u seconds: it counts as "
+                   "lost; look at the disk, then start this node again",
+                   REPLICA_STALL_FATAL_MS / 1000);
+}

@@ -1,0 +1,260 @@
+#include "node/shard/write_set.h"
+
+#include "node/core_inner.h"
+#include "node/shard/task_run.h"
+#include "node/shard/view.h"
+
+#define TIMERS_MAX 256u /* fired in one attempt */
+
+STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
+             "a command begins in a batch that is not full, and is bounded");
+
+static void change_places(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    const struct batches batches = shard->batches;
+    const struct order order = shard->order;
+    shard->batches = write_set->batches;
+    shard->order = write_set->order;
+    write_set->batches = batches;
+    write_set->order = order;
+}
+
+/* A list knows the address of its head: so the batches are made and closed where they are used. */
+void write_set_open(struct write_set *write_set, struct eval *job)
+{
+    struct shard *shard = job->shard;
+    *write_set = (struct write_set){.job = job};
+    /* Numbers that were given to scratches which came to nothing can be given again. */
+    if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
+        shard->jobs.write_set_id = 0;
+    change_places(write_set);
+    batches_init(&shard->batches);
+    change_places(write_set);
+}
+
+void write_set_close(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.litter);
+    change_places(write_set);
+    order_close(&shard->order);
+    batches_close(&shard->batches);
+    change_places(write_set);
+    shard->jobs.write_set_count--;
+}
+
+/* ---- a part ---------------------------------------------------------------------------------------------- */
+
+static bool counts(const struct write_set *write_set)
+{
+    return !write_set->is_stale && !job_is_aborted(write_set->job->job);
+}
+
+void write_set_set_time(const struct write_set *write_set, struct eval *eval)
+{
+    eval->now = write_set->job->now;
+    eval->gone = write_set->job->gone;
+}
+
+/* False: it is undone. */
+static bool attempt(struct eval *part, void (*function)(struct eval *part))
+{
+    struct write_set *write_set = part->write_set;
+    struct shard *shard = part->shard;
+    struct task *whole = write_set->job->task;
+    const uint64_t begin = part->out->size;
+    write_set->is_stale = false;
+    write_set_set_time(write_set, part);
+    shard->work_left = whole->units;
+    shard->value_left = shard_value_size_max(shard);
+    change_places(write_set);
+    const struct eval_mark mark = eval_here(part);
+    function(part);
+    const bool is_done = counts(write_set) && !part->waits;
+    if (!is_done) eval_rollback(part, &mark);
+    change_places(write_set);
+    whole->units = shard->work_left;
+    part->session->head.applied_batch = 0; /* It was a number among its own batches. */
+    if (!is_done) part->out->size = begin;
+    return is_done;
+}
+
+void write_set_run(struct eval *part, void (*function)(struct eval *part))
+{
+    const struct eval fresh = *part;
+    struct write_set *write_set = part->write_set;
+    struct eval *job = write_set->job;
+    while (!attempt(part, function)) {
+        job_exit_if_aborted(job->job);
+        do {
+            job_pause(job->job, true);
+        } while (job->shard->batches.retired_number < write_set->due_batch);
+        *part = fresh;
+    }
+    task_release_values(job);
+}
+
+void write_set_pause(struct eval *part)
+{
+    struct write_set *write_set = part->write_set;
+    const uint64_t value_left = part->shard->value_left;
+    if (!counts(write_set)) task_exit(part, TASK_WAITS); /* What it has seen may change. */
+    write_set->part = part->task;
+    change_places(write_set);
+    job_pause(write_set->job->job, false);
+    change_places(write_set);
+    write_set->part = NULL;
+    write_set_set_time(write_set, part);
+    part->task->units = write_set->job->task->units;
+    part->shard->value_left = value_left;
+}
+
+/* The job itself, as it looks at what all share. Nothing ends its task there: the part has to be undone first. */
+static struct eval looker(const struct eval *part)
+{
+    struct eval look = *part->write_set->job;
+    look.database = part->database;
+    look.batch = 0;
+    look.job = NULL;
+    return look;
+}
+
+static void wait_for(struct write_set *write_set, uint64_t batch)
+{
+    if (batch <= write_set->job->shard->batches.retired_number) return;
+    write_set->is_stale = true;
+    if (batch > write_set->due_batch) write_set->due_batch = batch;
+}
+
+/* The sweeper leaves a hash alone that is held. What has expired at the script's time goes before it sees the rest. */
+static void expire_fields(const struct eval *part, struct eval *look, struct slice key)
+{
+    struct metadata metadata;
+    if (view_subkeys(part->shard, eval_space(part, key), key, &metadata) != KEY_HASH) return;
+    if (!moment_passed(part->gone, metadata.dues[0]) &&
+        !moment_passed(part->gone, metadata.dues[1]))
+        return;
+    if (!shard_may_delete_elements(part->shard)) return; /* Its command says so. */
+    part->write_set->is_stale = true;
+    if (eval_expire_fields(look, key)) wait_for(part->write_set, view_newest_batch(part->shard));
+}
+
+static void look_at(const struct eval *part, uint32_t database, struct slice key)
+{
+    struct write_set *write_set = part->write_set;
+    struct job *job = write_set->job->job;
+    const bool is_new = !jobs_hold(&part->shard->jobs, NULL, database, key);
+    if (!job_hold(job, database, key)) return;
+    struct eval look = looker(part);
+    const struct item item = eval_peek(&look, key);
+    job_observe(job, &item);
+    /* The groups of a stream may be in flight without its key. */
+    if (item.type == KEY_STREAM && is_new) look.batch = view_newest_batch(part->shard);
+    wait_for(write_set, look.batch);
+    if (counts(write_set)) expire_fields(part, &look, key);
+}
+
+void write_set_look(const struct eval *part, struct slice key)
+{
+    const uint16_t space = eval_space(part, key);
+    if (batches_find(&part->shard->batches, space, key).is_flying) return;
+    change_places(part->write_set);
+    look_at(part, space_database(space), key);
+    change_places(part->write_set);
+}
+
+/* Hashes whose last field has expired must be gone before keys are listed or counted. @from: as gc_timer.due. */
+static void expire_all_fields(const struct eval *part, uint64_t from)
+{
+    struct eval look = looker(part);
+    struct gc_timer timer = {.due = from};
+    for (uint32_t i = 0; i < TIMERS_MAX && gc_timer_next(part->shard, part->database, &timer);
+         i++) {
+        if (!moment_passed(part->gone, timer.due)) return;
+        /* The script's own change of a key names the revision that it saw. */
+        if (!batches_find(&part->write_set->batches, eval_space(part, timer.key), timer.key)
+                 .is_flying)
+            expire_fields(part, &look, timer.key);
+    }
+}
+
+static void look_at_all(const struct eval *part)
+{
+    struct write_set *write_set = part->write_set;
+    const uint32_t database = part->database;
+    struct job *job = write_set->job->job;
+    const uint32_t bit = 1u << database;
+    if (!job_hold_all(job, database)) {
+        write_set->is_stale = true;
+        return;
+    }
+    if ((write_set->walked & bit) == 0)
+        wait_for(write_set, view_newest_batch(write_set->job->shard));
+    write_set->walked |= bit;
+    if (write_set->is_stale) return;
+    job_observe_all(job, database);
+    expire_all_fields(part, 0);
+    expire_all_fields(part, EXPIRY_WALL);
+    if (!write_set->is_stale) write_set->observed |= bit;
+}
+
+void write_set_look_all(const struct eval *part)
+{
+    if ((part->write_set->observed & 1u << part->database) != 0) return;
+    change_places(part->write_set);
+    look_at_all(part);
+    change_places(part->write_set);
+}
+
+void write_set_note_expired(const struct eval *part, const struct keydir_info *info)
+{
+    struct write_set *write_set = part->write_set;
+    struct eval look = looker(part);
+    change_places(write_set);
+    eval_note_expired(&look, info);
+    change_places(write_set);
+    if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
+}
+
+/* Its entry has this index or a higher one, and whoever leads later begins behind it. */
+uint64_t write_set_id(struct eval *part)
+{
+    struct jobs *jobs = &part->shard->jobs;
+    const uint64_t index = store_last_index(part->shard->store) + 1;
+    if (revision_index(jobs->write_set_id) != index)
+        jobs->write_set_id = revision_of(index, WRITE_SET_ORDINAL_FIRST);
+    if (jobs->write_set_id == revision_of(index, BATCH_EFFECTS_MAX)) {
+        part->overflows = true;
+        task_abort(part);
+    }
+    return jobs->write_set_id++;
+}
+
+/* ---- the end --------------------------------------------------------------------------------------------- */
+
+void write_set_commit(struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    struct shard *shard = job->shard;
+    const struct batch *own = write_set->batches.open;
+    if (own->effect_count == 0) return;
+    if (!eval_fits_disk(job, own->record.size)) task_abort(job);
+
+    const uint32_t base = shard->batches.open->effect_count;
+    for (uint64_t at = RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE, size = 0;
+         at < own->record.size; at += size) {
+        struct effect effect;
+        CHECK(effect_decode_trusted(slice_of(own->record.data + at, own->record.size - at), &effect,
+                                    &size) == OK);
+        CHECK(effect.kind != EFFECT_FLUSH);
+        /* It names a place in the same entry. */
+        if (effect.previous_revision != 0 && revision_index(effect.previous_revision) == 0)
+            effect.previous_revision += base;
+        view_add(shard, &effect);
+        if (!space_has_elements(effect.space))
+            blocking_signal(shard, space_database(effect.space), effect.key);
+    }
+    job->core->turn_served += own->effect_count / 2;
+    job->batch = shard->batches.open->number;
+}

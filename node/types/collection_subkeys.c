@@ -1,0 +1,123 @@
+/* collection_subkeys.c - single keys of a large collection. A change goes to one of three places:
+ *
+ *   in place   with the anchor, in one entry
+ *   a draft    of a collection that a job makes: in place, too, but no anchor has its id yet
+ *   a stage    of a job that changes much of one that exists: the sweeper merges it once the anchor names it */
+#include "client/resp/slot.h"
+#include "node/shard/write_set.h"
+#include "node/types/collection_inner.h"
+
+#define POSITION_FIRST (UINT64_C(1) << 63)
+
+/* The revision that the next effect would have if the open batch became the next entry. That effect follows at once,
+ * and the entry has this index or a higher one: so no other id in the log is the same. */
+static struct element_id new_id(const struct collection *collection)
+{
+    struct eval *eval = collection->eval;
+    struct shard *shard = eval->shard;
+    const uint64_t number = eval->write_set != NULL
+                                ? write_set_id(eval)
+                                : revision_of(store_last_index(shard->store) + 1,
+                                              shard->batches.open->effect_count);
+    const struct element_id id = element_id_make((uint16_t)slot_of_key(collection->key), number);
+    if (eval->job == NULL) return id;
+    job_add_shadow(eval->job, &id);
+    task_add(eval,
+             (struct effect){.kind = EFFECT_PUT,
+                             .space = collection_space(collection),
+                             .key = element_key_gc_task(&shard->gc.key, ELEMENT_TRASH, &id)},
+             true);
+    return id;
+}
+
+void collection_subkeys_begin(struct collection *collection)
+{
+    struct metadata *metadata = &collection->metadata;
+    metadata->id = new_id(collection);
+    metadata->flags = METADATA_SUBKEYS |
+                      (collection->eval->job != NULL ? METADATA_UNTOLD : METADATA_FRESH);
+    if (collection->type == KEY_STREAM) metadata->flags |= METADATA_STREAM;
+    metadata->count = 0;
+    if (collection->type == KEY_LIST) metadata->first = metadata->end = POSITION_FIRST;
+    collection->is_fresh = true;
+}
+
+struct order_range collection_subkeys_range(const struct collection *collection, uint8_t section)
+{
+    const bool is_applied = collection_is_applied_in(collection, section);
+    collection->eval->task->units -= is_applied ? 4 : 12;
+    return order_range(collection->eval->shard, collection_space(collection),
+                       &collection->metadata.id, section, is_applied);
+}
+
+/* The key in hand, under @id. */
+static struct slice key_under(const struct collection *collection, const struct element_id *id)
+{
+    const struct buf *key = &collection->eval->shard->element_key;
+    memcpy(key->data, id->bytes, ELEMENT_ID_SIZE);
+    return buf_slice(key);
+}
+
+struct item collection_subkeys_find(const struct collection *collection, bool *has_kind)
+{
+    const struct shard *shard = collection->eval->shard;
+    const struct metadata *metadata = &collection->metadata;
+    const uint16_t space = collection_space(collection);
+    *has_kind = false;
+    if (!element_id_is_none(&metadata->delta)) {
+        const struct item staged = view_find(shard, space, key_under(collection, &metadata->delta),
+                                             false);
+        *has_kind = staged.exists;
+        if (staged.has_value && staged.value.data[0] == EFFECT_DELETE) return (struct item){0};
+        if (staged.exists) return staged;
+    }
+    return view_find(
+        shard, space, key_under(collection, &metadata->id),
+        collection_is_applied_in(collection, shard->element_key.data[ELEMENT_ID_SIZE]));
+}
+
+static void stage(struct collection *collection, struct effect effect)
+{
+    struct shard *shard = collection->eval->shard;
+    struct metadata *metadata = &collection->metadata;
+    if (element_id_is_none(&metadata->delta)) metadata->delta = new_id(collection);
+    metadata->flags |= METADATA_UNTOLD;
+    shard->packed.size = 0;
+    buf_u8(&shard->packed, effect.kind);
+    buf_append(&shard->packed, effect.value.data, effect.value.size);
+    effect.kind = EFFECT_PUT;
+    effect.key = key_under(collection, &metadata->delta);
+    effect.value = buf_slice(&shard->packed);
+    effect.previous_revision = view_find(shard, effect.space, effect.key, false).previous;
+    task_add(collection->eval, effect, true);
+}
+
+static void change(struct collection *collection, struct effect effect, const uint64_t *previous)
+{
+    struct eval *eval = collection->eval;
+    effect.space = collection_space(collection);
+    if (eval->task->uses_delta && !collection->is_fresh) {
+        stage(collection, effect);
+        return;
+    }
+    effect.key = key_under(collection, &collection->metadata.id);
+    effect.previous_revision =
+        previous != NULL ? *previous
+                         : view_find(eval->shard, effect.space, effect.key, false).previous;
+    if (effect.value.size > VALUE_INLINE_MAX) eval_pack(eval, &effect);
+    if (effect.key.data[ELEMENT_ID_SIZE] <= ELEMENT_ENTRY)
+        collection->flight = eval->shard->batches.open->number;
+    task_add(eval, effect, collection->is_fresh && eval->job != NULL);
+}
+
+void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
+                            const uint64_t *previous)
+{
+    change(collection, (struct effect){.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms},
+           previous);
+}
+
+void collection_subkeys_delete(struct collection *collection, const uint64_t *previous)
+{
+    change(collection, (struct effect){.kind = EFFECT_DELETE}, previous);
+}
