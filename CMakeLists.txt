@@ -39,10 +39,10 @@ endif()
 
 # ---- libraries, each on the one above it ------------------------------------------------------------
 
-file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/*.c)
+file(GLOB storage_sources CONFIGURE_DEPENDS storage/base/*.c storage/index/*.c storage/*.c)
 file(GLOB raft_sources CONFIGURE_DEPENDS raft/*.c)
-file(GLOB core_sources CONFIGURE_DEPENDS node/*.c node/setup/*.c node/shard/*.c node/cluster/*.c
-  node/lua/*.c node/types/*.c node/users/*.c node/clients/*.c node/insight/*.c node/commands/*.c)
+file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS node/*.c)
+list(FILTER core_sources EXCLUDE REGEX "/node/host/[^/]+$")
 file(GLOB host_sources CONFIGURE_DEPENDS node/host/*.c)
 file(GLOB ctl_sources CONFIGURE_DEPENDS client/kvctl/*.c)
 # What the server shares with the client library: the protocol and the key slots.
@@ -50,8 +50,8 @@ file(GLOB protocol_sources CONFIGURE_DEPENDS client/resp/*.c)
 list(REMOVE_ITEM host_sources ${PROJECT_SOURCE_DIR}/node/host/main.c)
 
 # The page at / is part of the program.
-file(GLOB page_files CONFIGURE_DEPENDS node/insight/page/*.html node/insight/page/*.css node/insight/page/*.js
-  node/insight/page/*.svg)
+file(GLOB page_files CONFIGURE_DEPENDS node/monitoring/page/*.html node/monitoring/page/*.css node/monitoring/page/*.js
+  node/monitoring/page/*.svg)
 add_custom_command(OUTPUT page_files.c DEPENDS ${page_files} deploy/cmake/page.cmake VERBATIM
   COMMAND ${CMAKE_COMMAND} "-DFILES=${page_files}" -DOUT=page_files.c -P ${PROJECT_SOURCE_DIR}/deploy/cmake/page.cmake)
 list(APPEND core_sources ${PROJECT_BINARY_DIR}/page_files.c)

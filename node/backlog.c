@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "node/commands/cmd_face.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 
 /* For how long its command has been blocked. False: it is not. WAIT does not count: it takes nothing for its client,

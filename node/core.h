@@ -85,7 +85,7 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
 void core_client_secure(struct core *core, struct session *session, const char *user);
 void core_client_bytes(struct core *core, struct session *session, const uint8_t *data,
                        uint64_t size);
-/* The same with the @preparse of the commands in them (node/shard/preparse.h), which may be empty. */
+/* The same with the @preparse of the commands in them (node/session/preparse.h), which may be empty. */
 void core_client_commands(struct core *core, struct session *session, struct slice bytes,
                           struct slice preparse);
 void core_client_writable(struct core *core, struct session *session);

@@ -1,7 +1,7 @@
 /* core_access.c - users in the turn: sessions follow their changes, and strangers are kept within bounds. */
 #include "node/cluster/forward.h"
 #include "node/commands/access.h"
-#include "node/commands/cmd_face.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/setup/exposure.h"
 

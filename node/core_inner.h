@@ -21,23 +21,23 @@
 #include "node/cluster/skew.h"
 #include "node/cluster/member_reconcile.h"
 #include "node/commands/catalog.h"
-#include "node/commands/cmd_pause.h"
-#include "node/commands/commandstats.h"
-#include "node/commands/scripts.h"
-#include "node/commands/latency_monitor.h"
+#include "node/commands/server/cmd_pause.h"
+#include "node/monitoring/metrics/commandstats.h"
+#include "node/scripting/scripts.h"
+#include "node/monitoring/metrics/latency_monitor.h"
 #include "node/core.h"
 #include "node/core_face.h"
-#include "node/insight/counters.h"
-#include "node/insight/stages.h"
+#include "node/monitoring/counters.h"
+#include "node/monitoring/stages.h"
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
 #include "node/shard/backups.h"
 #include "node/shard/blocking.h"
-#include "node/shard/errors.h"
+#include "node/util/errors.h"
 #include "node/shard/locks.h"
-#include "node/shard/logger.h"
-#include "node/shard/session.h"
-#include "node/shard/sessions.h"
+#include "node/util/logger.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
 #include "node/shard/shard.h"
 #include "node/shard/warm.h"
 #include "node/users/denials.h"
@@ -163,7 +163,7 @@ struct core {
     struct commandstats commandstats;
     struct latency_monitor latency_monitor;
     struct stages stages;
-    struct vitals *vitals; /* This and the next six: node/insight/, owned. */
+    struct vitals *vitals; /* This and the next six: node/monitoring/, owned. */
     struct history *history;
     struct events *events;
     struct doctor *doctor;

@@ -5,10 +5,10 @@
 #include "node/clients/advertise.h"
 #include "node/cluster/forward.h"
 #include "node/commands/barrier.h"
-#include "node/commands/cmd_face.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "node/drain.h"
-#include "node/shard/buffers.h"
+#include "node/session/buffers.h"
 #include "storage/base/mem.h"
 
 #define TURN_SENT_SIZE (2u * MIB) /* bytes of replies given to sockets in one turn, and one reply */

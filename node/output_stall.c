@@ -4,7 +4,7 @@
 
 #include "node/clients/push.h"
 #include "node/cluster/forward.h"
-#include "node/commands/cmd_face.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 #include "storage/base/check.h"
 

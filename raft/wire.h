@@ -78,7 +78,7 @@ enum wire_type {
     /* Round trips, see node/cluster/ping.h. */
     WIRE_PING = 91,
     WIRE_PONG = 92,
-    /* What a node says of itself, and the last hour, see node/insight/vitals.h. */
+    /* What a node says of itself, and the last hour, see node/monitoring/vitals.h. */
     WIRE_VITALS = 93,
     WIRE_HISTORY = 94,
     /* MONITOR, and a forwarded command that was slow: see docs/peer-protocol.md. */

@@ -5,8 +5,8 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/hint_build.h"
-#include "storage/keydir.h"
-#include "storage/spaces.h"
+#include "storage/index/keydir.h"
+#include "storage/index/spaces.h"
 
 #define HEADER_MAGIC UINT64_C(0x50554b434142564b)  /* "KVBACKUP" */
 #define TRAILER_MAGIC UINT64_C(0x444e45504b42564b) /* "KVBKPEND" */

@@ -31,7 +31,7 @@
 #include "storage/base/hash.h"
 #include "storage/disk.h"
 #include "storage/effect.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 #define HINT_HEADER_SIZE 80u
 #define HINT_NAME_SIZE 192u

@@ -20,7 +20,7 @@
 #include "storage/base/prng.h"
 #include "storage/disk.h"
 #include "storage/expected.h"
-#include "storage/keydir.h" /* struct place */
+#include "storage/index/keydir.h" /* struct place */
 #include "storage/latency.h"
 #include "storage/record.h"
 #include "storage/reserve.h"

@@ -20,7 +20,7 @@
 #include "storage/base/list.h"
 #include "storage/effect.h"
 #include "storage/hint.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 struct past {
     struct list link;  /* In the store's list. */

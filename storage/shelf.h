@@ -12,7 +12,7 @@
 #include <stdint.h>
 
 #include "storage/disk.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/log.h"
 
 enum shelf_state {

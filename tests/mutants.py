@@ -149,7 +149,7 @@ MUTANTS = [
     ),
     (
         "jobs: corruption splits a script",
-        "node/commands/eval_script_host.c",
+        "node/scripting/eval_script_host.c",
         "if (part->failure == EVAL_NO_FAILURE ||",
         "if (part->failure != EVAL_REJECTED ||",
         ["test_atomic"],
@@ -352,14 +352,14 @@ MUTANTS = [
     ),
     (
         "lock: it is taken from its owner",
-        "node/commands/cmd_lock.c",
+        "node/commands/data/cmd_lock.c",
         "    if (!is_own && (item.exists || !is_turn)) {\n",
         "    if (!is_own && !is_turn) {\n",
         ["sim", "test_lock"],
     ),
     (
         "lock: a token is given twice",
-        "node/commands/cmd_lock.c",
+        "node/commands/data/cmd_lock.c",
         "        *token += 1;\n",
         "        *token += *token % 8 == 7 ? 0 : 1;\n",
         ["sim"],
@@ -394,7 +394,7 @@ MUTANTS = [
     ),
     (
         "lock: anybody can give it back",
-        "node/commands/cmd_lock.c",
+        "node/commands/data/cmd_lock.c",
         "    if (is_own) eval_delete(eval, eval->args[1], &item);\n    resp_put_int(eval->out, is_own ? 1 : 0);\n",
         "    if (item.exists) eval_delete(eval, eval->args[1], &item);\n"
         "    resp_put_int(eval->out, item.exists ? 1 : 0);\n",
@@ -402,7 +402,7 @@ MUTANTS = [
     ),
     (
         "lock: its owner is told an older token",
-        "node/commands/cmd_lock.c",
+        "node/commands/data/cmd_lock.c",
         "    resp_put_int(eval->out, token);\n",
         "    resp_put_int(eval->out, is_own ? token - 1 : token);\n",
         ["sim", "test_lock"],

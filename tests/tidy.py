@@ -25,9 +25,10 @@ CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
 
 # The rooms of the server, from the ground up: each may include itself and what stands before it.
-ROOMS = ("storage", "raft", "node/setup", "node/lua", "node/shard", "node/types", "node/users", "node/cluster",
-         "node/clients", "node/insight", "node/commands",
-         "node", "node/host")
+ROOMS = ("storage", "raft", "node/setup", "node/lua", "node/util", "node/shard", "node/types", "node/users",
+         "node/cluster", "node/clients", "node/monitoring", "node/commands", "node", "node/host")
+# Folders that are in one layer with another, since they call each other.
+SAME_LAYER = {"node/session": "node/shard", "node/scripting": "node/commands", "node/monitoring/metrics": "node/commands"}
 # Who else may include whom; a folder always sees itself.
 MAY_INCLUDE = {
     **{room: ROOMS[:at + 1] for at, room in enumerate(ROOMS)},
@@ -185,7 +186,7 @@ class Tidy:
         """The room of a file: its folder, or the nearest one above it that is one."""
         name = os.path.dirname(path)
         while name and name not in MAY_INCLUDE:
-            name = os.path.dirname(name)
+            name = SAME_LAYER.get(name, os.path.dirname(name))
         return name
 
     def check_code(self, path, text):

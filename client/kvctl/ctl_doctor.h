@@ -4,7 +4,7 @@
 #define KV_KVCTL_CTL_DOCTOR_H
 
 #include "client/kvctl/ctl.h"
-#include "node/insight/finding.h"
+#include "node/monitoring/finding.h"
 
 #define CTL_DOCTOR_MEMBERS_MAX (PEERS_MAX + 1u)
 #define CTL_DOCTOR_GIVEN_MAX 64u

@@ -3,7 +3,7 @@
 
 #include <stdio.h>
 
-#include "node/commands/scripts.h"
+#include "node/scripting/scripts.h"
 #include "storage/base/hash.h"
 
 #define ATTEMPTS_MAX 5u /* of a command whose outcome is unknown */

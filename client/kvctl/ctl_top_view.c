@@ -3,7 +3,7 @@
 
 #include <stdlib.h>
 
-#include "node/insight/json.h"
+#include "node/monitoring/json.h"
 
 #define COPY(to, map, name) ctl_top_copy(to, sizeof(to), ctl_field_text(map, name))
 

@@ -9,20 +9,22 @@ endif()
 set(hot_sources client/resp/resp.c storage/base/bytes.c
   node/core.c node/core_access.c node/core_client.c node/core_dispatch.c node/core_peer.c node/core_session.c node/where.c
   node/clients/feed.c node/clients/pubsub_notify.c node/clients/query.c
-  node/commands/command.c node/commands/cmd_set.c node/commands/cmd_string.c node/commands/latency_monitor.c)
+  node/commands/command.c node/commands/data/cmd_set.c node/commands/data/cmd_string.c node/monitoring/metrics/latency_monitor.c)
 foreach(name audit follow integrity leader loss readindex)
   list(APPEND hot_sources node/cluster/${name}.c)
 endforeach()
-foreach(name batch eval eval_reply expiry fetch gather outline prepare session sessions shard shard_say sweep task thrift
-    view warm)
+foreach(name batch commit_delay eval eval_reply expiry fetch gc lazy_replicate prepare shard shard_log task view warm)
   list(APPEND hot_sources node/shard/${name}.c)
+endforeach()
+foreach(name preparse session sessions)
+  list(APPEND hot_sources node/session/${name}.c)
 endforeach()
 foreach(name clock fragment guard link message peer readgate replica replica_receive replica_retain replica_send
     replica_step ship wire)
   list(APPEND hot_sources raft/${name}.c)
 endforeach()
-foreach(name effect hashdir hint keydir log log_index log_read offsets record reserve shelf spaces store store_apply
-    store_disk store_repair store_tidy store_value tail)
+foreach(name effect hint index/hashdir index/keydir index/spaces log log_index log_read offsets record reserve shelf store
+    store_apply store_disk store_repair store_tidy store_value tail)
   list(APPEND hot_sources storage/${name}.c)
 endforeach()
 set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-lto-objects)

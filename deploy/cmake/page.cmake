@@ -1,4 +1,4 @@
-# Writes the files of the page as C (node/insight/page.h): cmake -D FILES=a;b -D OUT=page_files.c -P page.cmake
+# Writes the files of the page as C (node/monitoring/page.h): cmake -D FILES=a;b -D OUT=page_files.c -P page.cmake
 set(type.html "text/html; charset=utf-8")
 set(type.css "text/css; charset=utf-8")
 set(type.js "text/javascript; charset=utf-8")
@@ -19,4 +19,4 @@ foreach(file ${FILES})
   string(APPEND arrays "static const uint8_t ${array}[] = {\n${bytes}};\n")
   string(APPEND rows "    {\"/${name}\", \"${type${ending}}\", ${array}, sizeof ${array}},\n")
 endforeach()
-file(WRITE ${OUT} "#include \"node/insight/page.h\"\n${arrays}const struct page_file page_files[] = {\n${rows}    {0},\n};\n")
+file(WRITE ${OUT} "#include \"node/monitoring/page.h\"\n${arrays}const struct page_file page_files[] = {\n${rows}    {0},\n};\n")

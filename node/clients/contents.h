@@ -10,7 +10,7 @@
 #define KV_CLIENTS_CONTENTS_H
 
 #include "storage/metadata.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 /* Where the elements of one collection are told, and how. */
 struct contents {

@@ -7,7 +7,7 @@
 #include "node/clients/pubsub_inner.h"
 #include "node/core_inner.h"
 
-#include "node/shard/glob.h"
+#include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -53,7 +53,7 @@ struct push {
 struct push *push_of(struct session *session);
 /* The client is told something. */
 bool push_is_used(const struct session *session);
-/* It has said MONITOR (node/insight/monitors.h). NULL is allowed. */
+/* It has said MONITOR (node/monitoring/monitors.h). NULL is allowed. */
 static inline bool push_is_monitor(const struct push *push)
 {
     return push != NULL && !list_empty(&push->monitor);

@@ -5,7 +5,7 @@
 #include "client/resp/slot.h"
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
-#include "node/shard/glob.h"
+#include "node/util/glob.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"

@@ -50,7 +50,7 @@ struct tracker {
     uint64_t due_number;  /* The least of those. */
     uint64_t all_number;  /* Once it is answered, everything is to be dropped; 0: no. */
     uint64_t all_last;    /* And again after this one. */
-    /* For node/commands/cmd_tracking.c. */
+    /* For node/commands/server/cmd_tracking.c. */
     uint64_t noted;          /* Twice the newest that was looked at, and 1 if it was forwarded. */
     uint64_t caching_number; /* CLIENT CACHING is meant for it, */
     bool is_caching_queued;  /* if it belongs to the transaction that is open. */

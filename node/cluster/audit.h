@@ -1,7 +1,7 @@
 /* audit.h - are the keys in memory the same on every node, and what they should be?
  *
- * Every key adds to a state hash that each change keeps up to date (storage/keydir.h). Two things are looked at, at
- * intervals and when asked (KV.CHECK):
+ * Every key adds to a state hash that each change keeps up to date (storage/index/keydir.h). Two things are looked at,
+ * at intervals and when asked (KV.CHECK):
  *
  *   - The leader asks every node for its hash at one index. When some differ, it proposes a CHECK with the hash of the
  *     majority: who applies it and had another one takes itself out (loss_enter()). Who does not answer is asked

@@ -12,7 +12,7 @@
 #ifndef KV_CLUSTER_FORWARD_H
 #define KV_CLUSTER_FORWARD_H
 
-#include "node/shard/session.h"
+#include "node/session/session.h"
 #include "raft/peer.h"
 
 struct command;

@@ -2,8 +2,8 @@
 
 #include "node/cluster/forward.h"
 #include "node/core_inner.h"
-#include "node/shard/buffers.h"
-#include "node/shard/traceparent.h"
+#include "node/session/buffers.h"
+#include "node/session/traceparent.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
@@ -83,7 +83,7 @@ static struct session *meet(struct core *core, const struct wire_frame *frame, u
     return proxy;
 }
 
-/* What the slow log wants to know of the client (node/commands/slowlog.h). False: nonsense. */
+/* What the slow log wants to know of the client (node/monitoring/metrics/slowlog.h). False: nonsense. */
 static bool take_client(struct session *proxy, struct reader *reader)
 {
     if (reader->at == reader->end) return true;

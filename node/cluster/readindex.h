@@ -22,7 +22,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/shard/head.h"
+#include "node/session/head.h"
 #include "raft/wire.h"
 #include "storage/base/limits.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "node/commands/barrier.h"
-#include "node/commands/cmd_face.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"

@@ -1,6 +1,6 @@
 #include "node/commands/audited.h"
 
-#include "node/commands/cmd_acl.h"
+#include "node/commands/server/cmd_acl.h"
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/core_inner.h"

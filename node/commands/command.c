@@ -4,7 +4,7 @@
 #include <stddef.h>
 #include <stdlib.h>
 
-#include "node/commands/cmd_acl.h"
+#include "node/commands/server/cmd_acl.h"
 #include "node/commands/manual.h"
 #include "node/commands/txn.h"
 

@@ -4,8 +4,8 @@
 
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
-#include "node/commands/cmd_monitor.h"
-#include "node/commands/cmd_push.h"
+#include "node/commands/server/cmd_monitor.h"
+#include "node/commands/server/cmd_push.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"

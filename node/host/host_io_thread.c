@@ -4,7 +4,7 @@
 #include <unistd.h>
 
 #include "node/host/host_net.h"
-#include "node/shard/preparse.h"
+#include "node/session/preparse.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

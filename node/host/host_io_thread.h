@@ -38,7 +38,7 @@ enum host_order {
 /* Letters of a worker. They are about the owner of a client, but for the last one. Their number is how many of the
  * bytes for that client the system has by now. */
 enum host_said {
-    HOST_SAID_BYTES, /* note: the commands in them (node/shard/preparse.h) */
+    HOST_SAID_BYTES, /* note: the commands in them (node/session/preparse.h) */
     HOST_SAID_WRITTEN,
     HOST_SAID_EOF,    /* The client sends nothing more. */
     HOST_SAID_FAILED, /* Its TLS has. */

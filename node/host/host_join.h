@@ -1,7 +1,7 @@
 /* host_join.h - before a node starts: does its data directory belong to a member?
  *
  * With the option join an empty one is taken to a running cluster, which is asked once a second until somebody has let
- * the node in (node/commands/cmd_member.c). The directory of a node that was removed is left alone. */
+ * the node in (node/commands/server/cmd_member.c). The directory of a node that was removed is left alone. */
 #ifndef KV_HOST_HOST_JOIN_H
 #define KV_HOST_HOST_JOIN_H
 

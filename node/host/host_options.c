@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/commands/metrics.h"
+#include "node/monitoring/metrics/metrics.h"
 #include "node/commands/manual.h"
 #include "node/version.h"
 

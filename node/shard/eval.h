@@ -10,9 +10,9 @@
 
 #include "client/resp/resp.h"
 #include "node/shard/batch.h"
-#include "node/shard/session.h"
+#include "node/session/session.h"
 #include "node/shard/traits.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 struct core;
 struct shard;

@@ -8,7 +8,7 @@
 
 #include "storage/metadata.h"
 #include "storage/effect.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 #define GC_FIELDS_MAX 256u /* of one hash at once */
 

@@ -1,7 +1,7 @@
 #include "node/shard/job.h"
 
 #include "node/core_inner.h"
-#include "node/shard/fiber.h"
+#include "node/util/fiber.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/view.h"
 #include "storage/base/mem.h"

@@ -17,7 +17,7 @@
 #ifndef KV_SHARD_JOB_H
 #define KV_SHARD_JOB_H
 
-#include "node/shard/arena.h"
+#include "node/util/arena.h"
 #include "storage/element.h"
 #include "storage/moment.h"
 

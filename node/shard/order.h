@@ -8,7 +8,7 @@
 
 #include "storage/effect.h"
 #include "storage/element.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 #define ORDER_OVERLAYS 64u
 

@@ -5,7 +5,7 @@
 #ifndef KV_SHARD_RECENT_KEYS_H
 #define KV_SHARD_RECENT_KEYS_H
 
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/space.h"
 
 #define RECENT_KEYS_MAX 262144u /* about 12 MiB */

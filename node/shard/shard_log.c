@@ -5,7 +5,7 @@
 
 #define NO_ROOM_REPEAT_MS 60000u
 #define HANGS_MS                                                                                   \
-    3000u /* Of less the line of its stall tells, when it is over (node/insight/stalls.h). */
+    3000u /* Of less the line of its stall tells, when it is over (node/monitoring/stalls.h). */
 
 void shard_log_leader(struct shard *shard)
 {

@@ -4,7 +4,7 @@
 
 #include <setjmp.h>
 
-#include "node/shard/arena.h"
+#include "node/util/arena.h"
 #include "node/shard/task.h"
 
 #define TASK_SLICE_UNITS 4096   /* of work in one turn, */

@@ -62,7 +62,7 @@ enum command_kind {
     COMMAND_SCRIPT, /* Its third argument is the count of its keys, which follow. */
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
-    COMMAND_ACL_CHANGE, /* What ACL SETUSER and DELUSER become (node/commands/cmd_acl.h). */
+    COMMAND_ACL_CHANGE, /* What ACL SETUSER and DELUSER become (node/commands/server/cmd_acl.h). */
 };
 
 struct command {

@@ -1,6 +1,6 @@
 #include "node/shard/warm.h"
 
-#include "node/shard/preparse.h"
+#include "node/session/preparse.h"
 #include "storage/base/limits.h"
 
 #define WORDS_MAX 8u /* Longer commands are rare and do not come in hundreds. */

@@ -14,7 +14,7 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/store.h"
 
 #define WARM_MAX KEYDIR_WARM_MAX

@@ -10,7 +10,7 @@
 
 #include "node/shard/batch.h"
 #include "node/shard/order.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 struct eval;
 struct shard;

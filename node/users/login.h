@@ -44,7 +44,7 @@ struct logins {
     struct list strangers; /* The oldest first. */
     uint32_t stranger_count;
     uint32_t strangers_of[LOGIN_SLOTS];  /* by login.host */
-    uint64_t failed_ms[2][LOGIN_SLOTS];  /* node/commands/cmd_auth.c */
+    uint64_t failed_ms[2][LOGIN_SLOTS];  /* node/commands/server/cmd_auth.c */
     uint64_t open_member, open_until_ms; /* login_warning() */
     uint64_t closed_count;               /* of strangers */
 };

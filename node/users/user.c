@@ -1,6 +1,6 @@
 #include "node/users/user.h"
 
-#include "node/shard/glob.h"
+#include "node/util/glob.h"
 #include "storage/base/mem.h"
 
 #define STEPS_PER_PATTERN 4u

@@ -57,7 +57,7 @@ static inline bool user_has_command(const struct user_selector *selector, uint32
 {
     return (selector->commands[place / 64] >> (place % 64) & 1) != 0;
 }
-/* Adds to @steps what it took (node/shard/glob.h). */
+/* Adds to @steps what it took (node/util/glob.h). */
 bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need,
                   uint64_t *steps);
 /* All keys that begin so; likewise from @from to before @to, where an empty one is the end. Only a pattern that is a

@@ -15,7 +15,7 @@
 #define KV_USERS_USERS_H
 
 #include "node/setup/identity.h"
-#include "node/shard/head.h"
+#include "node/session/head.h"
 #include "node/users/rules.h"
 #include "storage/disk.h"
 

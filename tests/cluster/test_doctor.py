@@ -322,14 +322,14 @@ class Table(unittest.TestCase):
         def read(path):
             return pathlib.Path(harness.TOP, path).read_text()
 
-        codes = set(re.findall(r'^KIND\(\w+, "(\w+)"', read("node/insight/doctor.def"), re.M))
+        codes = set(re.findall(r'^KIND\(\w+, "(\w+)"', read("node/monitoring/doctor.def"), re.M))
         codes |= set(re.findall(r'(?:sight\)\{|sight = \{|\.code = )\s*"(\w+)"', read("client/kvctl/ctl_doctor_judge.c")))
         self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/doctor.md"), re.M)))
         caused = set(re.findall(r'self\.finds\(cluster, "(\w+)"', read("tests/cluster/test_doctor.py")))
         for expected in re.findall(r'EXPECT_(?:ALL_)?FOUND\(.*, "(.+)"\)', read("tests/node/test_doctor.c")):
             caused |= set(re.findall(r"(\w+):", expected))
         self.assertEqual(codes, caused)
-        self.assertLessEqual(set(re.findall(r'"([a-z]+_\w+)"', read("node/insight/finding.c"))), codes)
+        self.assertLessEqual(set(re.findall(r'"([a-z]+_\w+)"', read("node/monitoring/finding.c"))), codes)
 
 
 if __name__ == "__main__":

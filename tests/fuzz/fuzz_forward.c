@@ -5,7 +5,7 @@
 #include "node/cluster/forward.h"
 #include "node/cluster/proxy.h"
 #include "node/core_inner.h"
-#include "node/insight/monitors.h"
+#include "node/monitoring/monitors.h"
 #include "storage/compress.h"
 #include "storage/value_repair.h"
 #include "tests/node/core_fixture.h"

@@ -3,9 +3,9 @@
  * behind its first byte as the field of that tag. A follower's report of a script call is such a body, too. */
 #include "client/kvctl/ctl_top.h"
 #include "node/core_inner.h"
-#include "node/insight/doctor.h"
-#include "node/insight/overview.h"
-#include "node/insight/vitals.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/overview.h"
+#include "node/monitoring/vitals.h"
 #include "tests/node/core_fixture.h"
 
 #define REPORT_SIZE 46u

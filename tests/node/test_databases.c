@@ -3,7 +3,7 @@
 #include "node/shard/databases.h"
 
 #include "node/commands/txn.h"
-#include "storage/keydir_entry.h"
+#include "storage/index/keydir_entry.h"
 #include "tests/node/trio.h"
 
 /* Commands end with ';'. Replies have a blank for each end of a line, and those that say +QUEUED are left out. */

@@ -1,8 +1,8 @@
 /* Tests of the doctor: each finding is caused, and ends when its cause does. Those that need files, TLS or other
  * programs are in tests/cluster/test_doctor.py, which also sees to it that none is without a test. */
-#include "node/insight/doctor.h"
+#include "node/monitoring/doctor.h"
 
-#include "node/insight/stalls.h"
+#include "node/monitoring/stalls.h"
 #include "tests/node/trio.h"
 
 #define HOUR_MS 3600000

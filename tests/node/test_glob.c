@@ -1,4 +1,4 @@
-#include "node/shard/glob.h"
+#include "node/util/glob.h"
 
 #include "tests/test.h"
 

@@ -7,7 +7,7 @@
 
 #include "node/host/host_process.h"
 #include "storage/base/bytes.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "tests/test.h"
 
 #define KEYS 20000u

@@ -3,7 +3,7 @@
 #include "tests/test.h"
 
 #include "storage/base/limits.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/store.h"
 
 #define OOM "-OOM command not allowed when used memory > 'max-index-memory'.\r\n"

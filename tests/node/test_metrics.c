@@ -1,5 +1,5 @@
 /* Tests of the table of figures: what INFO and /metrics tell by which names. */
-#include "node/commands/metrics.h"
+#include "node/monitoring/metrics/metrics.h"
 #include "node/core_inner.h"
 #include "tests/node/trio.h"
 

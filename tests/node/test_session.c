@@ -1,4 +1,4 @@
-#include "node/shard/session.h"
+#include "node/session/session.h"
 
 #include "tests/test.h"
 

@@ -1,8 +1,8 @@
 /* Tests of the overview: vitals, history and events among three nodes, and how they are told. */
-#include "node/insight/events.h"
-#include "node/insight/history.h"
-#include "node/insight/overview.h"
-#include "node/insight/vitals.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/history.h"
+#include "node/monitoring/overview.h"
+#include "node/monitoring/vitals.h"
 #include "tests/node/trio.h"
 
 static struct core *core_of(struct trio *trio, int at)

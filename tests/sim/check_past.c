@@ -9,7 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/compress.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/reserved.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"

@@ -2,7 +2,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "tests/sim/sim.h"
 
 /* The search knows a state by where it begins in `states`. */

@@ -6,8 +6,8 @@
 
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/btree.h"
-#include "storage/keydir_entry.h"
+#include "storage/index/btree.h"
+#include "storage/index/keydir_entry.h"
 
 enum { ENTRIES_MAX = 6000 };
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "storage/base/prng.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/reserved.h"
 
 /* The server's own are counted by nobody, whether a few or many keys fell due. */

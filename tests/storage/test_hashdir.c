@@ -6,8 +6,8 @@
 
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/hashdir.h"
-#include "storage/keydir_entry.h"
+#include "storage/index/hashdir.h"
+#include "storage/index/keydir_entry.h"
 
 enum { CROWD = 60 }; /* Less than what lets the smallest table grow. */
 

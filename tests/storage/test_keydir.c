@@ -8,7 +8,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 #include "storage/reserved.h"
 
 /* ---- the reference --------------------------------------------------------------------------- */

@@ -3,7 +3,7 @@
 
 #include "storage/base/limits.h"
 #include "storage/base/prng.h"
-#include "storage/spaces.h"
+#include "storage/index/spaces.h"
 
 enum {
     KEY_SIZE = 32,

@@ -6,7 +6,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/keydir.h"
+#include "storage/index/keydir.h"
 
 static struct slice numbered(char *text, uint64_t number)
 {

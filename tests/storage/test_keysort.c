@@ -6,8 +6,8 @@
 
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/keydir_entry.h"
-#include "storage/keysort.h"
+#include "storage/index/keydir_entry.h"
+#include "storage/index/keysort.h"
 
 enum { ENTRIES_MAX = 20000 };
 

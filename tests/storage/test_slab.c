@@ -2,7 +2,7 @@
 
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
-#include "storage/slab.h"
+#include "storage/index/slab.h"
 
 enum { PIECES = 4000 };
 

@@ -1,0 +1,194 @@
+/* cmd_bitfield.c - BITFIELD and BITFIELD_RO. See cmd_bits.h. */
+#include "node/commands/data/cmd_bits.h"
+#include "node/commands/data/cmd_string.h"
+#include "node/shard/task.h"
+#include "node/types/bitmap.h"
+#include "storage/base/limits.h"
+
+#define MARGIN_SIZE 8u /* A number that has a bit in some byte reaches no further from it. */
+
+enum verb { VERB_GET, VERB_SET, VERB_INCRBY };
+enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
+
+struct step {
+    enum verb verb;
+    enum overflow overflow;
+    bool is_signed;
+    uint32_t width;
+    uint64_t place;
+    int64_t operand;
+    /* Its reply. */
+    bool has_failed;
+    int64_t result;
+};
+
+struct plan {
+    struct step *steps;
+    uint32_t count;
+    uint64_t write_offset,
+        write_end; /* Bytes that steps write to lie in between; an end of 0: none. */
+};
+
+/* A copy of those bytes with their margins: each number that may change lies wholly within it. */
+struct window {
+    uint8_t *bytes;
+    uint64_t offset, size;
+    bool is_changed;
+};
+
+/* ---- arguments: whatever is wrong with them ends the task ----------------------------------------------- */
+
+static enum overflow read_overflow(struct eval *eval, struct slice word)
+{
+    if (slice_equal_fold(word, "wrap")) return OVERFLOW_WRAP;
+    if (slice_equal_fold(word, "sat")) return OVERFLOW_SAT;
+    if (slice_equal_fold(word, "fail")) return OVERFLOW_FAIL;
+    task_fail(eval, "ERR Invalid OVERFLOW type specified");
+}
+
+static enum verb read_verb(struct eval *eval, uint32_t at)
+{
+    const struct slice word = eval->args[at];
+    if (slice_equal_fold(word, "get") && at + 2 < eval->count) return VERB_GET;
+    if (slice_equal_fold(word, "set") && at + 3 < eval->count) return VERB_SET;
+    if (slice_equal_fold(word, "incrby") && at + 3 < eval->count) return VERB_INCRBY;
+    task_fail(eval, "ERR syntax error");
+}
+
+static bool parse_type(struct slice text, struct step *step)
+{
+    int64_t width = 0;
+    if (text.size == 0 || (text.data[0] != 'i' && text.data[0] != 'u')) return false;
+    if (!slice_int64(slice_of(text.data + 1, text.size - 1), &width)) return false;
+    step->is_signed = text.data[0] == 'i';
+    step->width = (uint32_t)width;
+    return width >= 1 && width <= (step->is_signed ? 64 : 63);
+}
+
+static struct step read_step(struct eval *eval, uint32_t at, enum overflow overflow)
+{
+    struct step step = {.verb = read_verb(eval, at), .overflow = overflow};
+    if (!parse_type(eval->args[at + 1], &step)) {
+        task_fail(eval, "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is "
+                        "not supported but i64 is.");
+    }
+    if (!cmd_bits_place(eval, at + 2, step.width, &step.place)) task_abort(eval);
+    if (step.verb != VERB_GET && !eval_int(eval, at + 3, &step.operand)) task_abort(eval);
+    return step;
+}
+
+static struct plan read_plan(struct eval *eval)
+{
+    enum overflow overflow = OVERFLOW_WRAP;
+    struct plan plan = {.steps = task_alloc(eval, eval->count / 3 * sizeof *plan.steps),
+                        .write_offset = UINT64_MAX};
+    for (uint32_t at = 2; at < eval->count;) {
+        task_work(eval, 1);
+        if (slice_equal_fold(eval->args[at], "overflow") && at + 1 < eval->count) {
+            overflow = read_overflow(eval, eval->args[at + 1]);
+            at += 2;
+            continue;
+        }
+        const struct step step = read_step(eval, at, overflow);
+        plan.steps[plan.count++] = step;
+        at += step.verb == VERB_GET ? 3 : 4;
+        if (step.verb == VERB_GET) continue;
+        const uint64_t end = (step.place + step.width + 7) / 8;
+        if (step.place / 8 < plan.write_offset) plan.write_offset = step.place / 8;
+        if (end > plan.write_end) plan.write_end = end;
+    }
+    return plan;
+}
+
+/* ---- arithmetic ----------------------------------------------------------------------------------------- */
+
+/* The lowest of @bits as a number of the step's type. */
+static int64_t wrapped(const struct step *step, uint64_t bits)
+{
+    const uint32_t spare = 64 - step->width;
+    return step->is_signed ? (int64_t)(bits << spare) >> spare : (int64_t)(bits << spare >> spare);
+}
+
+/* What the step makes of @old. False: it fails. */
+static bool compute(const struct step *step, int64_t old, int64_t *number)
+{
+    const int64_t base = step->verb == VERB_INCRBY ? old : 0;
+    const int64_t max = (int64_t)((UINT64_C(1) << (step->width - step->is_signed)) - 1);
+    const int64_t min = step->is_signed ? -max - 1 : 0;
+    if (!__builtin_add_overflow(base, step->operand, number) && *number >= min && *number <= max) {
+        return true;
+    }
+    /* As in Redis, what an unsigned number is set to is read as unsigned. */
+    const bool is_above = step->operand > 0 || (step->verb == VERB_SET && !step->is_signed);
+    if (step->overflow == OVERFLOW_SAT) *number = is_above ? max : min;
+    *number = wrapped(step, (uint64_t)*number);
+    return step->overflow != OVERFLOW_FAIL;
+}
+
+static void run_step(struct step *step, struct slice value, struct window *window)
+{
+    const uint64_t first = 8 * window->offset;
+    if (step->place < first || step->place + step->width > first + 8 * window->size) {
+        step->result = wrapped(step, bitmap_get(value, step->place, step->width));
+        return;
+    }
+    const struct slice bytes = slice_of(window->bytes, window->size);
+    const int64_t old = wrapped(step, bitmap_get(bytes, step->place - first, step->width));
+    int64_t number = old;
+    step->has_failed = step->verb != VERB_GET && !compute(step, old, &number);
+    step->result = step->verb == VERB_INCRBY ? number : old;
+    if (step->has_failed || number == old) return;
+    bitmap_set(window->bytes, step->place - first, step->width, (uint64_t)number);
+    window->is_changed = true;
+}
+
+/* ---- the command ---------------------------------------------------------------------------------------- */
+
+/* It holds zeros. */
+static struct window open_window(struct eval *eval, const struct plan *plan)
+{
+    struct window window = {0};
+    if (plan->write_end == 0) return window;
+    if ((eval->command->flags & CMD_WRITE) == 0) {
+        task_fail(eval, "ERR BITFIELD_RO only supports the GET subcommand");
+    }
+    if (!eval_value_fits(eval, plan->write_end)) task_abort(eval);
+    window.offset = plan->write_offset > MARGIN_SIZE ? plan->write_offset - MARGIN_SIZE : 0;
+    window.size = plan->write_end + MARGIN_SIZE - window.offset;
+    window.bytes = memset(task_alloc(eval, window.size), 0, window.size);
+    task_work(eval, window.size / KIB);
+    return window;
+}
+
+static void reply_results(struct eval *eval, const struct plan *plan)
+{
+    resp_put_array(eval->out, plan->count);
+    for (uint32_t i = 0; i < plan->count; i++) {
+        if (plan->steps[i].has_failed) {
+            resp_put_null(eval->out, eval->protocol);
+        } else {
+            resp_put_int(eval->out, plan->steps[i].result);
+        }
+    }
+}
+
+void cmd_bitfield(struct eval *eval)
+{
+    struct item item;
+    struct slice old;
+    const struct plan plan = read_plan(eval);
+    struct window window = open_window(eval, &plan);
+    /* Nothing pauses from here on, so the value is read where it lies. */
+    if (!cmd_find_string(eval, eval->args[1], &item, &old)) task_abort(eval);
+    if (window.size > 0 && old.size > window.offset) {
+        const uint64_t size = old.size - window.offset;
+        memcpy(window.bytes, old.data + window.offset, size < window.size ? size : window.size);
+    }
+    for (uint32_t i = 0; i < plan.count; i++) run_step(&plan.steps[i], old, &window);
+    /* As in Redis the value grows for a step that fails, too. */
+    if (window.is_changed || plan.write_end > old.size) {
+        const struct slice bytes = slice_of(window.bytes, plan.write_end - window.offset);
+        if (!cmd_overwrite(eval, &item, old, window.offset, bytes)) task_abort(eval);
+    }
+    reply_results(eval, &plan);
+}

@@ -1,0 +1,225 @@
+/* cmd_dump.c - DUMP and RESTORE: values in the format of Redis (node/types/rdb.h). */
+#include "node/commands/data/cmd_dump.h"
+
+#include <inttypes.h>
+
+#include "node/types/collection.h"
+
+#define DUMP_SIZE_MAX (VALUE_SIZE_MAX + MIB)
+#define UNIT_SIZE 128u /* bytes that are summed or unpacked in a unit of work */
+#define FREQUENCY_MAX 255
+
+static void work(void *eval, uint64_t size)
+{
+    task_work(eval, 1 + size / UNIT_SIZE);
+}
+
+/* ---- DUMP ----------------------------------------------------------------------------------------------- */
+
+void cmd_dump_check_size(struct eval *eval, uint64_t size)
+{
+    if (size > DUMP_SIZE_MAX)
+        task_fail(eval, "TOOBIG a DUMP has at most 65 MiB: read this key in parts");
+}
+
+static uint64_t unix_of(struct moment now, uint64_t expiry)
+{
+    return expiry != 0 ? now.wall_ms + (uint64_t)moment_left(now, expiry) : 0;
+}
+
+static uint64_t first_due(struct collection *hash, struct moment now)
+{
+    struct collection_walk *walk = collection_walk(hash, 0, collection_count(hash), WALK_NAMES);
+    struct element field;
+    uint64_t due_ms = 0;
+    while (collection_next(walk, &field)) {
+        const uint64_t at_ms = unix_of(now, field.expiry_ms);
+        if (at_ms != 0 && (due_ms == 0 || at_ms < due_ms)) due_ms = at_ms;
+    }
+    return due_ms;
+}
+
+/* Both give false when the key is gone. */
+static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
+{
+    struct collection *collection = collection_open(eval, eval->args[1], writer->type);
+    const uint64_t count = collection_count(collection);
+    const struct moment now = eval->now;
+    struct element element;
+    if (count == 0) return false;
+    if (writer->type == KEY_HASH) writer->due_ms = first_due(collection, now);
+    rdb_write_begin(writer, count);
+    struct collection_walk *walk = collection_walk(collection, 0, count, 0);
+    while (collection_next(walk, &element)) {
+        cmd_dump_check_size(eval, writer->out->size + element.value.size);
+        element.expiry_ms = unix_of(now, element.expiry_ms);
+        rdb_write(writer, &element);
+    }
+    return true;
+}
+
+static bool dump_string(struct eval *eval, const struct rdb_writer *writer)
+{
+    struct element string = {0};
+    if (!task_string(eval, eval->args[1], &string.value)) return false;
+    rdb_write_begin(writer, 1);
+    rdb_write(writer, &string);
+    return true;
+}
+
+void cmd_dump(struct eval *eval)
+{
+    const struct rdb_room room = {.work = work, .context = eval};
+    const struct item item = eval_peek(eval, eval->args[1]);
+    struct rdb_writer writer = {.out = task_buf(eval), .room = &room, .type = item.type};
+    if (item.type == KEY_STREAM) {
+        cmd_dump_stream(eval, &writer);
+    } else if (item.type == KEY_STRING ? dump_string(eval, &writer)
+                                       : dump_collection(eval, &writer)) {
+        rdb_write_end(&writer);
+    } else {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    buf_printf(eval->out, "$%" PRIu64 "\r\n", writer.out->size);
+    task_append(eval, eval->out, buf_slice(writer.out));
+    buf_text(eval->out, "\r\n");
+}
+
+/* ---- RESTORE -------------------------------------------------------------------------------------------- */
+
+struct options {
+    bool replaces, is_absolute, has_idle_time, has_frequency;
+};
+
+static int64_t number_at(struct eval *eval, uint32_t at, int64_t most, const char *refusal)
+{
+    int64_t number = 0;
+    if (!eval_int(eval, at, &number)) task_abort(eval);
+    if (number < 0 || number > most) task_fail(eval, refusal);
+    return number;
+}
+
+/* Nothing is evicted here, so what Redis evicts by is only verified. */
+static struct options options_of(struct eval *eval)
+{
+    struct options options = {0};
+    for (uint32_t at = 4; at < eval->count; at++) {
+        const struct slice word = eval->args[at];
+        const bool has_more = at + 1 < eval->count;
+        if (slice_equal_fold(word, "replace")) {
+            options.replaces = true;
+        } else if (slice_equal_fold(word, "absttl")) {
+            options.is_absolute = true;
+        } else if (slice_equal_fold(word, "idletime") && has_more && !options.has_frequency) {
+            (void)number_at(eval, ++at, INT64_MAX, "ERR Invalid IDLETIME value, must be >= 0");
+            options.has_idle_time = true;
+        } else if (slice_equal_fold(word, "freq") && has_more && !options.has_idle_time) {
+            (void)number_at(eval, ++at, FREQUENCY_MAX,
+                            "ERR Invalid FREQ value, must be >= 0 and <= 255");
+            options.has_frequency = true;
+        } else {
+            task_fail(eval, "ERR syntax error");
+        }
+    }
+    return options;
+}
+
+static uint64_t expiry_of(struct eval *eval, bool is_absolute)
+{
+    int64_t when = number_at(eval, 2, INT64_MAX, "ERR Invalid TTL value, must be >= 0");
+    if (when == 0) return 0;
+    if (is_absolute) return eval_expiry_at(eval, (uint64_t)when);
+    if (__builtin_add_overflow(when, eval_now(eval).log_ms, &when)) {
+        task_fail(eval, "ERR invalid expire time in 'restore' command");
+    }
+    return (uint64_t)when;
+}
+
+void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
+{
+    if (reader->status == RDB_TOO_LONG) {
+        task_fail(eval, "TOOBIG a string in the payload unpacks to more than 64 MiB");
+    }
+    if (reader->status == RDB_FOREIGN) {
+        eval_errorf(eval, DUMP_BAD_FORMAT ": it is %s, which FlashKV does not store",
+                    rdb_foreign_name(reader));
+        task_abort(eval);
+    }
+    if (reader->status != RDB_OK || reader->count == 0) task_fail(eval, DUMP_BAD_FORMAT);
+}
+
+/* As rdb_read(), but what is wrong ends the task. */
+static bool next(struct eval *eval, struct rdb_reader *reader, struct element *element)
+{
+    task_work(eval, 1);
+    if (rdb_read(reader, element)) return true;
+    cmd_dump_check_end(eval, reader);
+    return false;
+}
+
+static void restore_expired(struct eval *eval, struct rdb_reader *reader)
+{
+    struct element element;
+    if (reader->type == KEY_STREAM) cmd_dump_restore_stream(eval, reader, 0, true);
+    while (reader->type != KEY_STREAM && next(eval, reader, &element)) continue;
+    const struct item before = eval_find(eval, eval->args[1]);
+    if (before.exists) eval_delete(eval, eval->args[1], &before);
+}
+
+static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
+{
+    const struct slice key = eval->args[1];
+    struct element string;
+    (void)next(eval, reader, &string); /* There is one, or the task ends. */
+    if (!eval_key_fits(eval, key) || !eval_value_fits(eval, string.value.size)) task_abort(eval);
+    const struct item before = eval_find(eval, key);
+    if (!eval_put_pieces(eval, key, &string.value, 1, expiry_ms, &before)) task_abort(eval);
+}
+
+static void restore_collection(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms)
+{
+    struct collection *collection = collection_create(eval, eval->args[1], reader->type, expiry_ms);
+    struct element element;
+    collection_event(collection, EVENT_RESTORE);
+    while (next(eval, reader, &element)) {
+        if (element.expiry_ms != 0) element.expiry_ms = eval_expiry_at(eval, element.expiry_ms);
+        if (eval_is_past(eval, element.expiry_ms)) continue;
+        if (reader->type == KEY_LIST) {
+            collection_insert(collection, collection_count(collection), element.value);
+        } else if (!collection_put(collection, &element)) {
+            task_fail(eval, DUMP_BAD_FORMAT);
+        }
+    }
+}
+
+void cmd_restore(struct eval *eval)
+{
+    const struct options options = options_of(eval);
+    const struct rdb_room room = {.name = task_buf(eval),
+                                  .value = task_buf(eval),
+                                  .size_max = VALUE_SIZE_MAX,
+                                  .work = work,
+                                  .context = eval};
+    struct rdb_value value;
+    struct rdb_reader reader;
+    if (!options.replaces && eval_find(eval, eval->args[1]).exists) {
+        task_fail(eval, "BUSYKEY Target key name already exists.");
+    }
+    const uint64_t expiry_ms = expiry_of(eval, options.is_absolute);
+    if (!rdb_payload_open(eval->args[3], &room, &value) || !rdb_version_is_known(value.version)) {
+        task_fail(eval, "ERR DUMP payload version or checksum are wrong");
+    }
+    rdb_read_begin(&reader, &value, &room);
+    if (reader.status != RDB_OK) cmd_dump_check_end(eval, &reader);
+    if (eval_is_past(eval, expiry_ms)) {
+        restore_expired(eval, &reader);
+    } else if (reader.type == KEY_STRING) {
+        restore_string(eval, &reader, expiry_ms);
+    } else if (reader.type == KEY_STREAM) {
+        cmd_dump_restore_stream(eval, &reader, expiry_ms, false);
+    } else {
+        restore_collection(eval, &reader, expiry_ms);
+    }
+    eval_ok(eval);
+}

@@ -1,0 +1,331 @@
+/* cmd_fields.c - commands of Redis 8 that name FIELDS of a hash, most of them for their expiry. Texts are as in 8.8. */
+#include "node/commands/data/cmd_elements.h"
+#include "node/commands/data/cmd_expiry.h"
+#include "node/shard/shard.h"
+
+#define FIELD_EXPIRY_MS_MAX ((INT64_C(1) << 46) - 1) /* Redis holds no later one. */
+#define WORD_SHOWN_MAX 128u
+
+/* What is replied for each field. */
+enum outcome {
+    FIELD_ABSENT = -2,
+    FIELD_PERSISTENT,
+    FIELD_UNCHANGED,
+    FIELD_CHANGED,
+    FIELD_DELETED,
+};
+
+/* Which options a command has, before or behind its fields. */
+enum form { FORM_HEXPIRE, FORM_HGETEX, FORM_HSETEX };
+
+struct request {
+    enum form form;
+    const struct slice *fields; /* Of HSETEX: each with its value behind it. */
+    uint32_t count;
+    bool has_time_option; /* With no expiry it was PERSIST, or KEEPTTL. */
+    uint64_t expiry_ms;
+    uint32_t conditions; /* cmd_expiry_condition() */
+    bool if_none, if_all;
+};
+
+/* ---- arguments: whatever is wrong with them ends the task ----------------------------------------------- */
+
+/* Of a command without options. */
+static struct request read_plain(struct eval *eval)
+{
+    int64_t count = 0;
+    if (!slice_equal_fold(eval->args[2], "fields")) {
+        task_fail(eval, "ERR Mandatory argument FIELDS is missing or not at the right position");
+    }
+    if (!slice_int64(eval->args[3], &count) || count < 1) {
+        task_fail(eval, "ERR Number of fields must be a positive integer");
+    }
+    if (count != eval->count - 4) {
+        task_fail(eval, "ERR The `numfields` parameter must match the number of arguments");
+    }
+    return (struct request){.fields = eval->args + 4, .count = (uint32_t)count};
+}
+
+static uint64_t read_expiry(struct eval *eval, uint32_t at, enum expiry_kind kind)
+{
+    int64_t when = 0;
+    uint64_t expiry_ms = 0;
+    if (at == eval->count) task_fail(eval, "ERR missing expire time");
+    if (slice_int64(eval->args[at], &when) && when < 0) {
+        task_fail(eval, "ERR invalid expire time, must be >= 0");
+    }
+    if (!cmd_expiry_read(eval, at, kind, 0, FIELD_EXPIRY_MS_MAX, &expiry_ms)) task_abort(eval);
+    return expiry_ms;
+}
+
+/* These return how many arguments they took from @at on; 0: that is not their option. */
+
+static uint32_t read_fields(struct eval *eval, uint32_t at, struct request *request)
+{
+    int64_t count = 0;
+    const bool is_hexpire = request->form == FORM_HEXPIRE;
+    if (!slice_equal_fold(eval->args[at], "fields")) return 0;
+    if (request->fields != NULL) task_fail(eval, "ERR FIELDS keyword specified multiple times");
+    if (is_hexpire && at + 2 >= eval->count) {
+        task_fail(eval, "ERR FIELDS requires at least numfields and one field argument");
+    }
+    if (at + 1 == eval->count) {
+        eval_errorf(eval, "ERR wrong number of arguments for '%s' command", eval->command->name);
+        task_abort(eval);
+    }
+    if (!slice_int64(eval->args[at + 1], &count) || count < 1 || count > INT32_MAX) {
+        task_fail(eval, is_hexpire ? "ERR Parameter `numFields` should be greater than 0"
+                                   : "ERR invalid number of fields");
+    }
+    const int64_t taken = 2 + (request->form == FORM_HSETEX ? 2 * count : count);
+    if (taken > eval->count - at) task_fail(eval, "ERR wrong number of arguments");
+    request->fields = eval->args + at + 2;
+    request->count = (uint32_t)count;
+    return (uint32_t)taken;
+}
+
+static uint32_t read_time(struct eval *eval, uint32_t at, struct request *request)
+{
+    const char *timeless = request->form == FORM_HSETEX ? "KEEPTTL" : "PERSIST";
+    const enum expiry_kind kind = cmd_expiry_named(eval->args[at]);
+    if (request->form == FORM_HEXPIRE) return 0;
+    if (kind == EXPIRY_NONE && !slice_equal_fold(eval->args[at], timeless)) return 0;
+    if (request->has_time_option) {
+        eval_errorf(eval, "ERR Only one of EX, PX, EXAT, PXAT or %s arguments can be specified",
+                    timeless);
+        task_abort(eval);
+    }
+    request->has_time_option = true;
+    if (kind == EXPIRY_NONE) return 1;
+    request->expiry_ms = read_expiry(eval, at + 1, kind);
+    return 2;
+}
+
+static uint32_t read_condition(struct eval *eval, uint32_t at, struct request *request)
+{
+    const struct slice word = eval->args[at];
+    if (request->form == FORM_HEXPIRE) {
+        const uint32_t condition = cmd_expiry_condition(word);
+        request->conditions |= condition;
+        return condition != 0;
+    }
+    const bool if_none = slice_equal_fold(word, "fnx");
+    if (request->form != FORM_HSETEX || (!if_none && !slice_equal_fold(word, "fxx"))) return 0;
+    if (request->if_none || request->if_all) {
+        task_fail(eval, "ERR Only one of FXX or FNX arguments can be specified");
+    }
+    request->if_none = if_none;
+    request->if_all = !if_none;
+    return 1;
+}
+
+static struct request read_request(struct eval *eval, enum form form)
+{
+    struct request request = {.form = form};
+    uint32_t taken = 0;
+    for (uint32_t at = form == FORM_HEXPIRE ? 3 : 2; at < eval->count; at += taken) {
+        const struct slice word = eval->args[at];
+        taken = read_fields(eval, at, &request);
+        if (taken == 0) taken = read_time(eval, at, &request);
+        if (taken == 0) taken = read_condition(eval, at, &request);
+        if (taken > 0) continue;
+        eval_errorf(eval, "ERR unknown argument: %.*s",
+                    (int)(word.size < WORD_SHOWN_MAX ? word.size : WORD_SHOWN_MAX),
+                    (const char *)word.data);
+        task_abort(eval);
+    }
+    if (request.fields == NULL) task_fail(eval, "ERR missing FIELDS argument");
+    if (__builtin_popcount(request.conditions) > 1) {
+        task_fail(eval, "ERR Multiple condition flags specified");
+    }
+    return request;
+}
+
+/* ---- telling when they expire --------------------------------------------------------------------------- */
+
+/* Seconds are rounded up, unlike those of keys. */
+static int64_t time_of(const struct eval *eval, uint64_t expiry_ms, enum expiry_kind kind)
+{
+    if (expiry_ms == 0) return FIELD_PERSISTENT;
+    const int64_t ms = kind == EXPIRY_EX || kind == EXPIRY_PX
+                           ? eval_ttl(eval, expiry_ms)
+                           : moment_unix(eval->shard->expiry.offset_ms, expiry_ms);
+    return kind == EXPIRY_EX || kind == EXPIRY_EXAT ? ms / 1000 + (ms % 1000 > 0) : ms;
+}
+
+static void reply_times(struct eval *eval, enum expiry_kind kind)
+{
+    struct element field;
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    const struct request request = read_plain(eval);
+    resp_put_array(eval->out, request.count);
+    for (uint32_t i = 0; i < request.count; i++) {
+        const bool exists = collection_has(hash, request.fields[i], &field);
+        resp_put_int(eval->out, exists ? time_of(eval, field.expiry_ms, kind) : FIELD_ABSENT);
+    }
+}
+
+void cmd_httl(struct eval *eval)
+{
+    reply_times(eval, EXPIRY_EX);
+}
+
+void cmd_hpttl(struct eval *eval)
+{
+    reply_times(eval, EXPIRY_PX);
+}
+
+void cmd_hexpiretime(struct eval *eval)
+{
+    reply_times(eval, EXPIRY_EXAT);
+}
+
+void cmd_hpexpiretime(struct eval *eval)
+{
+    reply_times(eval, EXPIRY_PXAT);
+}
+
+/* ---- changing it ---------------------------------------------------------------------------------------- */
+
+/* What an expiry does to fields. It is decided once, for time may pass within a job. */
+struct change {
+    struct collection *hash;
+    uint64_t expiry_ms;
+    bool deletes;
+};
+
+static struct change begin_change(struct eval *eval, struct collection *hash, uint64_t expiry_ms)
+{
+    const bool deletes = eval_is_past(eval, expiry_ms);
+    collection_event(hash, deletes ? EVENT_HDEL : expiry_ms != 0 ? EVENT_HEXPIRE : EVENT_HPERSIST);
+    return (struct change){.hash = hash, .expiry_ms = expiry_ms, .deletes = deletes};
+}
+
+static enum outcome change_field(const struct change *change, struct element field)
+{
+    if (change->deletes) {
+        (void)collection_remove(change->hash, field.name);
+        return FIELD_DELETED;
+    }
+    if (change->expiry_ms == 0 && field.expiry_ms == 0) return FIELD_PERSISTENT;
+    field.expiry_ms = change->expiry_ms;
+    (void)collection_put(change->hash, &field);
+    return FIELD_CHANGED;
+}
+
+static void change_fields(struct eval *eval, struct collection *hash, struct request request,
+                          uint64_t expiry_ms)
+{
+    struct element field;
+    const struct change change = begin_change(eval, hash, expiry_ms);
+    resp_put_array(eval->out, request.count);
+    for (uint32_t i = 0; i < request.count; i++) {
+        enum outcome outcome = FIELD_UNCHANGED;
+        if (!collection_get(hash, request.fields[i], &field)) {
+            outcome = FIELD_ABSENT;
+        } else if (request.conditions == 0 ||
+                   cmd_expiry_holds(eval, request.conditions, field.expiry_ms, expiry_ms)) {
+            outcome = change_field(&change, field);
+        }
+        resp_put_int(eval->out, outcome);
+    }
+}
+
+static void expire_fields(struct eval *eval, enum expiry_kind kind)
+{
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    const uint64_t expiry_ms = read_expiry(eval, 2, kind);
+    change_fields(eval, hash, read_request(eval, FORM_HEXPIRE), expiry_ms);
+}
+
+void cmd_hexpire(struct eval *eval)
+{
+    expire_fields(eval, EXPIRY_EX);
+}
+
+void cmd_hpexpire(struct eval *eval)
+{
+    expire_fields(eval, EXPIRY_PX);
+}
+
+void cmd_hexpireat(struct eval *eval)
+{
+    expire_fields(eval, EXPIRY_EXAT);
+}
+
+void cmd_hpexpireat(struct eval *eval)
+{
+    expire_fields(eval, EXPIRY_PXAT);
+}
+
+void cmd_hpersist(struct eval *eval)
+{
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    change_fields(eval, hash, read_plain(eval), 0);
+}
+
+/* ---- together with their values ------------------------------------------------------------------------- */
+
+void cmd_hgetdel(struct eval *eval)
+{
+    struct element field;
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    const struct request request = read_plain(eval);
+    collection_event(hash, EVENT_HDEL);
+    resp_put_array(eval->out, request.count);
+    for (uint32_t i = 0; i < request.count; i++) {
+        const struct slice name = request.fields[i];
+        if (cmd_elements_value(eval, hash, name, &field)) (void)collection_remove(hash, name);
+    }
+}
+
+void cmd_hgetex(struct eval *eval)
+{
+    struct element field;
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    const struct request request = read_request(eval, FORM_HGETEX);
+    const struct change change = begin_change(eval, hash, request.expiry_ms);
+    resp_put_array(eval->out, request.count);
+    for (uint32_t i = 0; i < request.count; i++) {
+        const bool exists = cmd_elements_value(eval, hash, request.fields[i], &field);
+        if (exists && request.has_time_option) (void)change_field(&change, field);
+    }
+}
+
+static bool may_set(struct collection *hash, const struct request *request)
+{
+    if (!request->if_none && !request->if_all) return true;
+    for (uint32_t i = 0; i < request->count; i++) {
+        if (collection_has(hash, request->fields[2 * i], NULL) != request->if_all) return false;
+    }
+    return true;
+}
+
+static void set_fields(struct eval *eval, struct collection *hash, const struct request *request)
+{
+    struct element old;
+    struct change change = {0};
+    collection_event(hash, EVENT_HSET);
+    if (request->expiry_ms != 0) change = begin_change(eval, hash, request->expiry_ms);
+    for (uint32_t i = 0; i < request->count; i++) {
+        struct element field = {.name = request->fields[2 * i],
+                                .value = request->fields[2 * i + 1]};
+        if (request->expiry_ms != 0) {
+            (void)change_field(&change, field);
+            continue;
+        }
+        if (request->has_time_option && collection_has(hash, field.name, &old)) {
+            field.expiry_ms = old.expiry_ms;
+        }
+        (void)collection_put(hash, &field);
+    }
+}
+
+void cmd_hsetex(struct eval *eval)
+{
+    const struct request request = read_request(eval, FORM_HSETEX);
+    struct collection *hash = collection_open(eval, eval->args[1], KEY_HASH);
+    const bool holds = may_set(hash, &request);
+    if (holds) set_fields(eval, hash, &request);
+    resp_put_int(eval->out, holds);
+}

@@ -1,0 +1,187 @@
+/* cmd_key.c - commands on keys as such: whether they exist, and their names. */
+
+#include "node/commands/data/cmd_string.h"
+#include "node/shard/databases.h"
+#include "node/shard/eval.h"
+#include "node/types/collection.h"
+
+void cmd_del(struct eval *eval)
+{
+    int64_t count = 0;
+    uint64_t bytes = 0;
+    for (uint32_t i = 1; i < eval->count; i++) bytes += EFFECT_HEADER_SIZE + 8 + eval->args[i].size;
+    if (!eval_room(eval, eval->count - 1, bytes)) return;
+    for (uint32_t i = 1; i < eval->count; i++) {
+        const struct item item = eval_find(eval, eval->args[i]);
+        if (!item.exists) continue;
+        eval_delete(eval, eval->args[i], &item);
+        count++;
+    }
+    resp_put_int(eval->out, count);
+}
+
+static void delete_if(struct eval *eval, const struct cmd_condition *condition)
+{
+    bool holds = false;
+    struct item item = eval_find(eval, eval->args[1]);
+    if (!cmd_condition_check(eval, &item, condition, &holds)) return;
+    holds = holds && item.exists;
+    if (holds) eval_delete(eval, eval->args[1], &item);
+    resp_put_int(eval->out, holds ? 1 : 0);
+}
+
+void cmd_delex(struct eval *eval)
+{
+    struct cmd_condition condition = {0};
+    if (eval->count != 2 && eval->count != 4) {
+        eval_error(eval, "ERR wrong number of arguments for 'delex' command");
+        return;
+    }
+    if (eval->count == 4) {
+        condition.wanted = eval->args[3];
+        if (!cmd_condition_named(&condition, eval->args[2])) {
+            eval_error(eval, "ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+            return;
+        }
+        if (eval_peek(eval, eval->args[1]).type != KEY_STRING) {
+            eval_error(eval, "ERR Key should be of string type if conditions are specified");
+            return;
+        }
+        if (!cmd_condition_valid(eval, &condition)) return;
+    }
+    delete_if(eval, &condition);
+}
+
+void cmd_delifeq(struct eval *eval)
+{
+    delete_if(eval, &(struct cmd_condition){.kind = CMD_IF_EQ, .wanted = eval->args[2]});
+}
+
+void cmd_exists(struct eval *eval)
+{
+    int64_t count = 0;
+    for (uint32_t i = 1; i < eval->count; i++) count += eval_find(eval, eval->args[i]).exists;
+    resp_put_int(eval->out, count);
+}
+
+void cmd_type(struct eval *eval)
+{
+    const struct item item = eval_find(eval, eval->args[1]);
+    resp_put_simple(eval->out, item.exists ? space_type_name(item.type) : "none");
+}
+
+/* ---- under another name --------------------------------------------------------------------------------- */
+
+#define SAME_TEXT "ERR source and destination objects are the same"
+
+/* Where args[1] is to go. */
+struct target {
+    uint8_t database;
+    struct slice key;
+    bool replaces;                            /* a key that is there */
+    enum metadata_event from_event, to_event; /* Without the first the source stays. */
+};
+
+enum transfer { TRANSFER_DONE, TRANSFER_NO_SOURCE, TRANSFER_TAKEN };
+
+static void transfer_string(struct eval *eval, struct item *from, const struct item *to,
+                            const struct target *target)
+{
+    struct slice value;
+    const uint8_t own = eval->database;
+    if (!eval_value(eval, from, &value)) task_abort(eval);
+    eval->database = target->database;
+    const bool is_put = eval_put_pieces(eval, target->key, &value, 1, from->expiry_ms, to);
+    eval->database = own;
+    if (!is_put) task_abort(eval);
+    if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
+}
+
+/* Elements belong to their database: only within it the anchor can go alone. */
+static void transfer_collection(struct eval *eval, struct collection *from,
+                                const struct target *target)
+{
+    const bool leaves = target->from_event != EVENT_NONE;
+    collection_event(from, target->from_event);
+    if (leaves && target->database == eval->database) {
+        collection_event(collection_rename(from, target->key), target->to_event);
+        return;
+    }
+    collection_event(collection_copy(from, target->database, target->key), target->to_event);
+    if (leaves) collection_delete(from);
+}
+
+static enum transfer transfer(struct eval *eval, const struct target *target)
+{
+    const uint8_t own = eval->database;
+    /* The source last: looking up a key may add the delete of an expired one, and what a value borrows from moves. */
+    eval->database = target->database;
+    const struct item to = eval_find(eval, target->key);
+    eval->database = own;
+    struct item from = eval_find(eval, eval->args[1]);
+    if (!from.exists) return TRANSFER_NO_SOURCE;
+    if (to.exists && !target->replaces) return TRANSFER_TAKEN;
+    if (target->database == own && slice_equal(target->key, eval->args[1])) return TRANSFER_DONE;
+    if (from.type == KEY_STRING) {
+        transfer_string(eval, &from, &to, target);
+        return TRANSFER_DONE;
+    }
+    struct collection *collection = collection_open(eval, eval->args[1], from.type);
+    if (!collection_exists(collection)) return TRANSFER_NO_SOURCE; /* Its fields have expired. */
+    transfer_collection(eval, collection, target);
+    return TRANSFER_DONE;
+}
+
+static bool rename_key(struct eval *eval, bool replaces)
+{
+    const struct target target = {.database = eval->database,
+                                  .key = eval->args[2],
+                                  .replaces = replaces,
+                                  .from_event = EVENT_RENAME_FROM,
+                                  .to_event = EVENT_RENAME_TO};
+    const enum transfer result = transfer(eval, &target);
+    if (result == TRANSFER_NO_SOURCE) task_fail(eval, "ERR no such key");
+    return result == TRANSFER_DONE;
+}
+
+void cmd_rename(struct eval *eval)
+{
+    (void)rename_key(eval, true);
+    eval_ok(eval);
+}
+
+void cmd_renamenx(struct eval *eval)
+{
+    resp_put_int(eval->out, rename_key(eval, false));
+}
+
+void cmd_copy(struct eval *eval)
+{
+    struct target target = {
+        .database = eval->database, .key = eval->args[2], .to_event = EVENT_COPY_TO};
+    for (uint32_t at = 3; at < eval->count; at++) {
+        if (slice_equal_fold(eval->args[at], "replace")) {
+            target.replaces = true;
+        } else if (slice_equal_fold(eval->args[at], "db") && at + 1 < eval->count) {
+            if (!databases_read_target(eval, ++at, "Copying to another database", &target.database))
+                return;
+        } else {
+            eval_syntax_error(eval);
+            return;
+        }
+    }
+    if (target.database == eval->database && slice_equal(eval->args[1], target.key))
+        task_fail(eval, SAME_TEXT);
+    const enum transfer result = transfer(eval, &target);
+    eval_note_read(eval, result != TRANSFER_NO_SOURCE);
+    resp_put_int(eval->out, result == TRANSFER_DONE);
+}
+
+void cmd_move(struct eval *eval)
+{
+    struct target target = {
+        .key = eval->args[1], .from_event = EVENT_MOVE_FROM, .to_event = EVENT_MOVE_TO};
+    if (!databases_read_target(eval, 2, "MOVE", &target.database)) return;
+    if (target.database == eval->database) task_fail(eval, SAME_TEXT);
+    resp_put_int(eval->out, transfer(eval, &target) == TRANSFER_DONE);
+}

@@ -1,0 +1,356 @@
+/* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
+ * that a script calls (node/shard/keys_in_flight.h). */
+#include "node/commands/flushes.h"
+#include "node/core_inner.h"
+#include "node/shard/blocking.h"
+#include "node/shard/keys_in_flight.h"
+#include "node/shard/databases.h"
+#include "node/shard/eval.h"
+#include "node/util/glob.h"
+#include "node/shard/shard.h"
+#include "node/shard/task.h"
+#include "storage/base/limits.h"
+#include "storage/reserved.h"
+
+#define SCAN_VISITS_MAX 1000u      /* keys that one SCAN looks at, whatever its COUNT */
+#define SCAN_SIZE_MAX (256u * KIB) /* bytes of keys after which it ends */
+#define SCAN_STEP 16u
+#define SCAN_STEPS_MAX (512u * KIB) /* of comparing keys with its pattern, likewise */
+#define KEYS_STEP 100000u
+#define KEYS_STEPS_MAX (4u * MIB) /* in a transaction, which has one turn for all of it */
+#define STEPS_PER_COMMAND 256u    /* that cost as much as a small command, */
+#define VISITS_PER_COMMAND 8u     /* and keys that are looked at */
+#define STEPS_PER_KEY 512u
+#define STEPS_PER_UNIT 256u /* of a task's work */
+#define CURSOR_BITS 48u
+#define RANDOM_TRIES 100u
+#define KEYS_TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
+
+void cmd_dbsize(struct eval *eval)
+{
+    struct keydir *keys = eval_keys(eval);
+    if (!eval->is_scripted) eval_note_count(eval);
+    const uint64_t count = eval->is_scripted ? keys_in_flight_count(eval)
+                                             : keydir_visible(keys) - keydir_due(keys, eval->gone);
+    resp_put_int(eval->out, (int64_t)count);
+}
+
+/* Most of the keys that chance met are gone: once the log says so, it meets others. False: not that either. */
+static bool wait_for_sweep(struct eval *eval)
+{
+    if (eval->is_local || eval->whole != NULL) return false;
+    const struct batches *batches = &eval->shard->batches;
+    eval->session->head.applied_batch = batches->open->number -
+                                        (batches_open_empty(batches) ? 1 : 0);
+    eval->waits = true;
+    return true;
+}
+
+/* Chance met the server's own keys only: the first other one, in a place that chance gives. */
+static const struct keydir_entry *other_key(const struct keydir *keys, uint64_t random)
+{
+    struct keydir_cursor cursor;
+    const struct slice end = slice_of("\0kv\1", RESERVED_PREFIX_SIZE);
+    const uint8_t first = (uint8_t)random;
+    const struct keydir_entry *entry = keydir_seek(keys, slice_of(&first, 1), &cursor);
+    if (entry == NULL || reserved_key(keydir_info(entry).key)) {
+        entry = keydir_seek(keys, end, &cursor);
+    }
+    if (entry == NULL) entry = keydir_seek(keys, (struct slice){0}, &cursor);
+    return entry == NULL || reserved_key(keydir_info(entry).key) ? NULL : entry;
+}
+
+static void randomkey_of_script(struct eval *eval);
+
+void cmd_randomkey(struct eval *eval)
+{
+    if (eval->is_scripted) {
+        task_run(eval, randomkey_of_script);
+        return;
+    }
+    const struct keydir *keys = eval_keys(eval);
+    const struct keydir_entry *entry = NULL;
+    uint64_t steps = 0;
+    for (uint32_t i = 0; i < RANDOM_TRIES && steps < SCAN_STEPS_MAX; i++) {
+        entry = keydir_random(keys, shard_random(eval->shard));
+        if (entry != NULL && reserved_key(keydir_info(entry).key)) {
+            entry = other_key(keys, shard_random(eval->shard));
+        }
+        if (entry == NULL) break;
+        const struct keydir_info info = keydir_info(entry);
+        if (!user_sees_key(eval->session->user, info.key, &steps)) {
+            entry = NULL;
+            continue;
+        }
+        if (!eval_is_gone(eval, info.key, info.expiry_ms)) {
+            resp_put_bulk(eval->out, info.key);
+            return;
+        }
+        eval_note_expired(eval, &info);
+    }
+    if (entry != NULL && wait_for_sweep(eval)) return;
+    resp_put_null(eval->out, eval->protocol);
+}
+
+static void flush(struct eval *eval, uint32_t databases)
+{
+    if (eval->count > 2 || (eval->count == 2 && !slice_equal_fold(eval->args[1], "async") &&
+                            !slice_equal_fold(eval->args[1], "sync"))) {
+        eval_syntax_error(eval);
+        return;
+    }
+    const uint32_t ordinal = eval->shard->batches.open->effect_count;
+    if (!eval_flush(eval, databases)) return;
+    flushes_note(eval, ordinal);
+    eval_ok(eval);
+}
+
+void cmd_flushdb(struct eval *eval)
+{
+    flush(eval, 1u << eval->database);
+}
+
+void cmd_flushall(struct eval *eval)
+{
+    flush(eval, 1u << eval->database | databases_in_use(eval->shard));
+}
+
+static bool read_swapped(struct eval *eval, int64_t names[2])
+{
+    const uint64_t count = eval->shard->config->databases;
+    if (eval->session->face == CORE_FACE_CLUSTER) {
+        return eval_error(eval, "ERR SWAPDB is not allowed in cluster mode");
+    }
+    for (uint32_t i = 0; i < 2; i++) {
+        if (!slice_int64(eval->args[1 + i], &names[i]) || names[i] < INT32_MIN ||
+            names[i] > INT32_MAX) {
+            return eval_errorf(eval, "ERR invalid %s DB index", i == 0 ? "first" : "second");
+        }
+    }
+    if ((uint64_t)names[0] < count && (uint64_t)names[1] < count) return true;
+    return eval_error(eval, DATABASES_RANGE_TEXT);
+}
+
+void cmd_swapdb(struct eval *eval)
+{
+    int64_t names[2] = {0};
+    if (!read_swapped(eval, names)) return;
+    if (names[0] != names[1]) {
+        if (!databases_have_level(eval)) return;
+        const uint32_t ordinal = eval->shard->batches.open->effect_count;
+        databases_swap(eval, (uint32_t)names[0], (uint32_t)names[1]);
+        flushes_note(eval, ordinal);
+        blocking_signal_all(eval->shard);
+    }
+    eval_ok(eval);
+}
+
+/* Keys that a walk found, as bulk strings. */
+struct found {
+    struct eval *eval;
+    struct slice pattern;     /* empty: every key */
+    bool no_pattern;          /* it is empty: no key */
+    const struct slice *type; /* NULL: any */
+    struct buf *keys;
+    uint64_t count;
+    uint64_t visited; /* keys, */
+    uint64_t size;    /* and bytes of them */
+    uint64_t steps;   /* of comparing them with the pattern, */
+    uint64_t steps_max;
+    uint64_t reserved_count; /* Of those visited: the server's own, which take nothing of COUNT. */
+};
+
+/* @key exists. */
+static void take(void *context, struct slice key, enum key_type type)
+{
+    struct found *found = context;
+    if (found->no_pattern) return;
+    if (found->type != NULL && !slice_equal_fold(*found->type, space_type_name(type))) return;
+    if (found->steps > found->steps_max) return; /* Whoever walks ends or refuses it. */
+    if (!user_sees_key(found->eval->session->user, key, &found->steps)) return;
+    if (found->pattern.size > 0 && !glob_match_counting(found->pattern, key, &found->steps)) return;
+    resp_put_bulk(found->keys, key);
+    found->count++;
+}
+
+static void visit(void *context, const struct keydir_entry *entry)
+{
+    struct found *found = context;
+    const struct keydir_info info = keydir_info(entry);
+    enum key_type type = info.type;
+    found->visited++;
+    found->size += info.key.size;
+    found->reserved_count += found->eval->whole == NULL && reserved_key(info.key);
+    if (found->no_pattern || reserved_key(info.key)) return;
+    if (found->eval->is_scripted) {
+        if (!keys_in_flight_has(found->eval, &info, &type)) return;
+    } else if (eval_is_gone(found->eval, info.key, info.expiry_ms)) {
+        eval_note_expired(found->eval, &info);
+        return;
+    }
+    take(found, info.key, type);
+}
+
+/* A walk that finds nothing has a short reply, and has taken its share of the turn all the same. */
+static void count_work(const struct found *found)
+{
+    found->eval->core->turn_served += found->visited / VISITS_PER_COMMAND +
+                                      found->steps / STEPS_PER_COMMAND;
+    if (found->eval->is_scripted) {
+        found->eval->shard->work_left -= (int64_t)(found->steps / STEPS_PER_UNIT);
+        return;
+    }
+    /* In a transaction, keys that take long to compare count as several. */
+    uint64_t *left = &found->eval->shard->walk_left;
+    const uint64_t keys = found->steps / STEPS_PER_KEY;
+    if (found->eval->whole != NULL && keys > found->visited) *left -= keys < *left ? keys : *left;
+}
+
+static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
+{
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        const struct slice arg = eval->args[i];
+        if (i + 1 >= eval->count) {
+            return eval_syntax_error(eval);
+        }
+        if (slice_equal_fold(arg, "count")) {
+            if (!eval_int(eval, i + 1, count)) return false;
+            if (*count < 1) {
+                return eval_syntax_error(eval);
+            }
+        } else if (slice_equal_fold(arg, "match")) {
+            if (!eval_pattern_fits(eval, eval->args[i + 1])) return false;
+            found->pattern = glob_is_every(eval->args[i + 1]) ? (struct slice){0}
+                                                              : eval->args[i + 1];
+            found->no_pattern = eval->args[i + 1].size == 0;
+        } else if (slice_equal_fold(arg, "type")) {
+            found->type = &eval->args[i + 1];
+        } else {
+            return eval_syntax_error(eval);
+        }
+    }
+    return true;
+}
+
+void cmd_scan(struct eval *eval)
+{
+    struct buf keys = {0};
+    struct found found = {.eval = eval, .keys = &keys, .steps_max = UINT64_MAX};
+    int64_t cursor = 0;
+    int64_t count = 10;
+    if (!slice_int64(eval->args[1], &cursor) || cursor < 0) {
+        eval_error(eval, "ERR invalid cursor");
+        return;
+    }
+    if (!scan_options(eval, &found, &count)) return;
+    const uint64_t wanted = (uint64_t)count < SCAN_VISITS_MAX ? (uint64_t)count : SCAN_VISITS_MAX;
+    uint64_t next = (uint64_t)cursor;
+    uint64_t before = 0;
+    if (eval->is_scripted) {
+        keys_in_flight_begin(eval);
+        /* Those that are applied by a later call are not lost; they may come twice, as in Redis. */
+        if (cursor == 0) keys_in_flight_new_keys(eval, take, &found);
+    }
+    if (!eval_may_walk(eval, wanted)) return;
+    do {
+        const uint64_t left = wanted + found.reserved_count - found.visited;
+        const uint64_t step = left < SCAN_STEP ? left : SCAN_STEP;
+        before = found.visited;
+        next = keydir_scan(eval_keys(eval), next, step, visit, &found);
+        /* A part of the table that is empty ends it too: many keys were removed. */
+    } while (next != 0 && found.visited > before && found.visited < wanted + found.reserved_count &&
+             found.visited < SCAN_VISITS_MAX && found.size < SCAN_SIZE_MAX &&
+             found.steps < SCAN_STEPS_MAX);
+    count_work(&found);
+    resp_put_array(eval->out, 2);
+    resp_put_decimal(eval->out, next);
+    resp_put_array(eval->out, found.count);
+    buf_append(eval->out, keys.data, keys.size);
+    buf_close(&keys);
+}
+
+/* The next few, after which the task may pause. */
+static uint64_t scan_some(struct found *found, uint64_t cursor)
+{
+    cursor = keydir_scan(eval_keys(found->eval), cursor, SCAN_STEP, visit, found);
+    task_work(found->eval, 1 + found->visited + found->steps / STEPS_PER_UNIT);
+    found->visited = found->steps = 0;
+    return cursor;
+}
+
+static void keys_of_script(struct eval *eval)
+{
+    struct found found = {.eval = eval,
+                          .pattern = glob_is_every(eval->args[1]) ? (struct slice){0}
+                                                                  : eval->args[1],
+                          .no_pattern = eval->args[1].size == 0,
+                          .keys = task_buf(eval),
+                          .steps_max = UINT64_MAX};
+    uint64_t cursor = 0;
+    keys_in_flight_begin(eval);
+    keys_in_flight_new_keys(eval, take, &found);
+    do {
+        cursor = scan_some(&found, cursor);
+        if (found.keys->size > eval->shard->config->output_limit_size)
+            task_fail(eval, KEYS_TOO_LONG_TEXT);
+    } while (cursor != 0);
+    resp_put_array(eval->out, found.count);
+    task_append(eval, eval->out, buf_slice(found.keys));
+}
+
+/* One of the first that are found from a place that chance gives. */
+static void randomkey_of_script(struct eval *eval)
+{
+    struct found found = {.eval = eval, .keys = task_buf(eval), .steps_max = UINT64_MAX};
+    const uint64_t starts[] = {shard_random(eval->shard) >> (64 - CURSOR_BITS), 0};
+    keys_in_flight_begin(eval);
+    for (uint32_t i = 0; i < 2 && found.count == 0; i++) {
+        uint64_t cursor = starts[i];
+        do {
+            cursor = scan_some(&found, cursor);
+        } while (cursor != 0 && found.count == 0);
+    }
+    if (found.count < SCAN_STEP) keys_in_flight_new_keys(eval, take, &found);
+    if (found.count == 0) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    struct slice rest = buf_slice(found.keys);
+    uint64_t size = 0;
+    for (uint64_t left = 1 + shard_random(eval->shard) % found.count; left > 0; left--) {
+        rest = slice_of(rest.data + size, rest.size - size);
+        CHECK(resp_skip(rest, &size) == RESP_OK);
+    }
+    buf_append(eval->out, rest.data, size);
+}
+
+void cmd_keys(struct eval *eval)
+{
+    struct buf keys = {0};
+    struct found found = {
+        .eval = eval, .pattern = eval->args[1], .keys = &keys, .steps_max = KEYS_STEPS_MAX};
+    const uint64_t limit = eval->shard->config->output_limit_size;
+    uint64_t cursor = 0;
+    if (!eval_pattern_fits(eval, eval->args[1])) return;
+    if (eval->is_scripted) {
+        task_run(eval, keys_of_script);
+        return;
+    }
+    if (!eval_may_walk(eval, keydir_count(eval_keys(eval)))) return;
+    if (glob_is_every(found.pattern)) found.pattern = (struct slice){0};
+    found.no_pattern = eval->args[1].size == 0;
+    do {
+        cursor = keydir_scan(eval_keys(eval), cursor, KEYS_STEP, visit, &found);
+    } while (cursor != 0 && keys.size <= limit && found.steps <= found.steps_max);
+    count_work(&found);
+    if (found.steps > found.steps_max) {
+        eval_error(eval, "TOOBIG to compare all keys with this pattern takes too long for a "
+                         "transaction: do this outside");
+    } else if (keys.size > limit) {
+        eval_error(eval, KEYS_TOO_LONG_TEXT);
+    } else {
+        resp_put_array(eval->out, found.count);
+        buf_append(eval->out, keys.data, keys.size);
+    }
+    buf_close(&keys);
+}

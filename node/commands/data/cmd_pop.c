@@ -1,0 +1,325 @@
+/* cmd_pop.c - commands that take elements off an end of a list or a sorted set, at once or when there are some. */
+#include "node/commands/data/cmd_pop.h"
+
+#include "node/commands/data/cmd_elements.h"
+#include "node/shard/blocking.h"
+#include "node/types/score.h"
+
+#define SYNTAX_TEXT "ERR syntax error"
+#define POSITIVE_TEXT "ERR value is out of range, must be positive"
+
+/* What is to be taken from the first of some keys that is there. */
+struct pop {
+    enum key_type type;
+    enum pop_end end;
+    const struct slice *keys;
+    uint32_t key_count;
+    uint64_t count;
+    bool is_paired; /* Each member and its score are an array of their own. */
+};
+
+/* ---- arguments -------------------------------------------------------------------------------------------- */
+
+static enum pop_end read_end(struct eval *eval, uint32_t at, enum key_type type)
+{
+    if (slice_equal_fold(eval->args[at], type == KEY_LIST ? "left" : "min")) return POP_FRONT;
+    if (slice_equal_fold(eval->args[at], type == KEY_LIST ? "right" : "max")) return POP_BACK;
+    task_fail(eval, SYNTAX_TEXT);
+}
+
+/* Seconds as milliseconds, rounded up: only 0 is for ever. */
+static uint64_t read_timeout(struct eval *eval, uint32_t at)
+{
+    double seconds = 0;
+    if (!score_parse(eval->args[at], &seconds)) {
+        task_fail(eval, "ERR timeout is not a float or out of range");
+    }
+    const double ms = seconds * 1000;
+    if (ms <= -1) task_fail(eval, "ERR timeout is negative");
+    if (ms + (double)eval->now.wall_ms >= 0x1p63) task_fail(eval, "ERR timeout is out of range");
+    const uint64_t whole = (uint64_t)ms;
+    return (double)whole < ms ? whole + 1 : whole;
+}
+
+/* numkeys key [key ...] end [COUNT count] */
+static struct pop read_many(struct eval *eval, enum key_type type)
+{
+    uint32_t at = eval->command->key_count_arg;
+    const uint64_t keys = cmd_elements_count(eval, at++, 1, "ERR numkeys should be greater than 0");
+    if (keys >= eval->count - at) task_fail(eval, SYNTAX_TEXT);
+    struct pop pop = {.type = type,
+                      .keys = eval->args + at,
+                      .key_count = (uint32_t)keys,
+                      .count = 1,
+                      .is_paired = true};
+    at += pop.key_count;
+    pop.end = read_end(eval, at++, type);
+    if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "count")) {
+        pop.count = cmd_elements_count(eval, at + 1, 1, "ERR count should be greater than 0");
+        at += 2;
+    }
+    if (at < eval->count) task_fail(eval, SYNTAX_TEXT);
+    return pop;
+}
+
+/* One element of the first key. */
+static struct pop pop_of(const struct eval *eval, enum key_type type, enum pop_end end)
+{
+    return (struct pop){
+        .type = type, .end = end, .keys = eval->args + 1, .key_count = 1, .count = 1};
+}
+
+/* ---- the ends --------------------------------------------------------------------------------------------- */
+
+struct collection_walk *cmd_pop_walk(struct collection *collection, enum pop_end end,
+                                     uint64_t count)
+{
+    const uint64_t all = collection_count(collection);
+    if (count > all) count = all;
+    if (end == POP_FRONT || all == 0) return collection_walk(collection, 0, count, 0);
+    return collection_walk(collection, all - 1, count, WALK_REVERSE);
+}
+
+static enum metadata_event push_event(enum pop_end end)
+{
+    return end == POP_FRONT ? EVENT_LPUSH : EVENT_RPUSH;
+}
+
+static enum metadata_event pop_event(const struct pop *pop)
+{
+    if (pop->type == KEY_LIST) return pop->end == POP_FRONT ? EVENT_LPOP : EVENT_RPOP;
+    return pop->end == POP_FRONT ? EVENT_ZPOPMIN : EVENT_ZPOPMAX;
+}
+
+static void push(struct collection *list, enum pop_end end, struct slice value)
+{
+    collection_insert(list, end == POP_FRONT ? 0 : collection_count(list), value);
+}
+
+void cmd_pop_push(struct collection *list, enum pop_end end, const struct slice *values,
+                  uint32_t count)
+{
+    collection_event(list, push_event(end));
+    for (uint32_t i = 0; i < count; i++) push(list, end, values[i]);
+}
+
+/* The first of the keys that is there: @pop is narrowed to it, and to what it has. NULL: none is. */
+static struct collection *open_first(struct eval *eval, struct pop *pop)
+{
+    for (uint32_t i = 0; i < pop->key_count; i++) {
+        struct collection *collection = collection_open(eval, pop->keys[i], pop->type);
+        const uint64_t count = collection_count(collection);
+        if (count == 0) continue;
+        pop->keys += i;
+        pop->key_count = 1;
+        if (pop->count > count) pop->count = count;
+        return collection;
+    }
+    return NULL;
+}
+
+/* The same, but the task ends to wait for one while the timeout in argument @at lasts. */
+static struct collection *await_first(struct eval *eval, struct pop *pop, uint32_t at)
+{
+    const uint64_t timeout_ms = read_timeout(eval, at);
+    if (pop->key_count > BLOCKING_KEYS_MAX) {
+        eval_errorf(eval, "TOOBIG a command waits for at most %u keys", BLOCKING_KEYS_MAX);
+        task_abort(eval);
+    }
+    struct collection *collection = open_first(eval, pop);
+    if (collection != NULL) return collection;
+    blocking_wait(eval, &(struct blocking_wish){.type = pop->type,
+                                                .keys = pop->keys,
+                                                .key_count = pop->key_count,
+                                                .timeout_ms = timeout_ms});
+    return NULL;
+}
+
+static uint64_t first_rank(const struct collection *collection, const struct pop *pop)
+{
+    return pop->end == POP_FRONT ? 0 : collection_count(collection) - pop->count;
+}
+
+static void remove_end(struct collection *collection, const struct pop *pop)
+{
+    collection_event(collection, pop_event(pop));
+    collection_remove_range(collection, first_rank(collection, pop), pop->count);
+}
+
+/* Replies the elements one behind the other, and removes them. */
+static void take(struct eval *eval, struct collection *collection, const struct pop *pop)
+{
+    struct element element;
+    if (pop->count == 0) return;
+    struct collection_walk *walk = cmd_pop_walk(collection, pop->end, pop->count);
+    while (collection_next(walk, &element)) {
+        if (pop->type == KEY_LIST) {
+            resp_put_bulk(eval->out, element.value);
+            continue;
+        }
+        if (pop->is_paired) resp_put_array(eval->out, 2);
+        resp_put_bulk(eval->out, element.name);
+        score_reply(eval->out, element.score, eval->protocol);
+    }
+    remove_end(collection, pop);
+}
+
+/* ---- of one key ------------------------------------------------------------------------------------------- */
+
+static void pop_list(struct eval *eval, enum pop_end end)
+{
+    struct pop pop = pop_of(eval, KEY_LIST, end);
+    const bool has_count = eval->count == 3;
+    if (eval->count > 3) {
+        eval_errorf(eval, "ERR wrong number of arguments for '%s' command", eval->command->name);
+        return;
+    }
+    if (has_count) pop.count = cmd_elements_count(eval, 2, 0, POSITIVE_TEXT);
+    struct collection *list = open_first(eval, &pop);
+    if (list != NULL) {
+        if (has_count) resp_put_array(eval->out, pop.count);
+        take(eval, list, &pop);
+    } else if (has_count) {
+        resp_put_null_array(eval->out, eval->protocol);
+    } else {
+        resp_put_null(eval->out, eval->protocol);
+    }
+}
+
+static void pop_zset(struct eval *eval, enum pop_end end)
+{
+    struct pop pop = pop_of(eval, KEY_ZSET, end);
+    if (eval->count > 3) task_fail(eval, SYNTAX_TEXT);
+    if (eval->count == 3) {
+        pop.count = cmd_elements_count(eval, 2, 0, POSITIVE_TEXT);
+        pop.is_paired = eval->protocol == 3;
+    }
+    struct collection *zset = open_first(eval, &pop);
+    if (zset == NULL) {
+        resp_put_array(eval->out, 0);
+        return;
+    }
+    resp_put_array(eval->out, pop.is_paired ? pop.count : 2 * pop.count);
+    take(eval, zset, &pop);
+}
+
+void cmd_lpop(struct eval *eval)
+{
+    pop_list(eval, POP_FRONT);
+}
+
+void cmd_rpop(struct eval *eval)
+{
+    pop_list(eval, POP_BACK);
+}
+
+void cmd_zpopmin(struct eval *eval)
+{
+    pop_zset(eval, POP_FRONT);
+}
+
+void cmd_zpopmax(struct eval *eval)
+{
+    pop_zset(eval, POP_BACK);
+}
+
+/* ---- of the first of several keys ------------------------------------------------------------------------- */
+
+static void await_one(struct eval *eval, enum key_type type, enum pop_end end)
+{
+    struct pop pop = pop_of(eval, type, end);
+    pop.key_count = eval->count - 2;
+    struct collection *collection = await_first(eval, &pop, eval->count - 1);
+    if (collection == NULL) {
+        resp_put_null_array(eval->out, eval->protocol);
+        return;
+    }
+    resp_put_array(eval->out, type == KEY_LIST ? 2 : 3);
+    resp_put_bulk(eval->out, pop.keys[0]);
+    take(eval, collection, &pop);
+}
+
+void cmd_blpop(struct eval *eval)
+{
+    await_one(eval, KEY_LIST, POP_FRONT);
+}
+
+void cmd_brpop(struct eval *eval)
+{
+    await_one(eval, KEY_LIST, POP_BACK);
+}
+
+void cmd_bzpopmin(struct eval *eval)
+{
+    await_one(eval, KEY_ZSET, POP_FRONT);
+}
+
+void cmd_bzpopmax(struct eval *eval)
+{
+    await_one(eval, KEY_ZSET, POP_BACK);
+}
+
+static void pop_many(struct eval *eval, enum key_type type)
+{
+    struct pop pop = read_many(eval, type);
+    struct collection *collection = blocking_is_pop(eval->command) ? await_first(eval, &pop, 1)
+                                                                   : open_first(eval, &pop);
+    if (collection == NULL) {
+        resp_put_null_array(eval->out, eval->protocol);
+        return;
+    }
+    resp_put_array(eval->out, 2);
+    resp_put_bulk(eval->out, pop.keys[0]);
+    resp_put_array(eval->out, pop.count);
+    take(eval, collection, &pop);
+}
+
+/* And BLMPOP. */
+void cmd_lmpop(struct eval *eval)
+{
+    pop_many(eval, KEY_LIST);
+}
+
+/* And BZMPOP. */
+void cmd_zmpop(struct eval *eval)
+{
+    pop_many(eval, KEY_ZSET);
+}
+
+/* ---- from one list to another ----------------------------------------------------------------------------- */
+
+static void move(struct eval *eval, enum pop_end from, enum pop_end to)
+{
+    struct pop pop = pop_of(eval, KEY_LIST, from);
+    const bool blocks = blocking_is_pop(eval->command);
+    struct collection *source = blocks ? await_first(eval, &pop, eval->count - 1)
+                                       : open_first(eval, &pop);
+    if (source == NULL) {
+        /* Redis answers each timeout with the null of an array, whatever the command would have given. */
+        if (blocks && blocking_is_allowed(eval)) {
+            resp_put_null_array(eval->out, eval->protocol);
+        } else {
+            resp_put_null(eval->out, eval->protocol);
+        }
+        return;
+    }
+    struct collection *target = collection_open(eval, eval->args[2], KEY_LIST);
+    const struct slice value = task_copy(eval,
+                                         collection_at(source, first_rank(source, &pop)).value);
+    collection_event(target, push_event(to)); /* Redis tells of the push first. */
+    remove_end(source, &pop);
+    push(target, to, value);
+    resp_put_bulk(eval->out, value);
+}
+
+/* And BLMOVE. */
+void cmd_lmove(struct eval *eval)
+{
+    move(eval, read_end(eval, 3, KEY_LIST), read_end(eval, 4, KEY_LIST));
+}
+
+/* And BRPOPLPUSH. */
+void cmd_rpoplpush(struct eval *eval)
+{
+    move(eval, POP_BACK, POP_FRONT);
+}

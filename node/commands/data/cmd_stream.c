@@ -1,0 +1,386 @@
+/* cmd_stream.c - the entries of streams: adding, ranges, deleting, trimming. */
+#include "node/commands/data/cmd_stream.h"
+
+#include "node/shard/shard.h"
+#include "node/types/number.h"
+#include "storage/base/limits.h"
+
+#define ID_TEXT "ERR Invalid stream ID specified as stream command argument"
+#define SYNTAX_TEXT "ERR syntax error"
+#define LIMIT_BLOCKS 100u /* that ~ takes at most, unless a LIMIT says otherwise */
+
+/* ---- what is shared --------------------------------------------------------------------------------------- */
+
+uint64_t cmd_stream_block_count(const struct eval *eval)
+{
+    return eval->shard->config->stream_block_count;
+}
+
+int64_t cmd_stream_int(struct eval *eval, uint32_t at, const char *refusal)
+{
+    int64_t number = 0;
+    if (slice_int64(eval->args[at], &number)) return number;
+    task_fail(eval, refusal != NULL ? refusal : "ERR value is not an integer or out of range");
+}
+
+static struct stream_id id_of(struct eval *eval, struct slice text, uint64_t sequence)
+{
+    struct stream_id id;
+    if (!stream_id_parse(text, sequence, &id)) task_fail(eval, ID_TEXT);
+    return id;
+}
+
+struct stream_id cmd_stream_id(struct eval *eval, uint32_t at)
+{
+    return id_of(eval, eval->args[at], 0);
+}
+
+struct stream_id *cmd_stream_ids(struct eval *eval, uint32_t at)
+{
+    struct stream_id *ids = task_alloc(eval, (eval->count - at) * sizeof *ids);
+    task_work(eval, (eval->count - at) / 8);
+    for (uint32_t i = at; i < eval->count; i++) ids[i - at] = cmd_stream_id(eval, i);
+    return ids;
+}
+
+struct stream_id cmd_stream_any_id(struct eval *eval, uint32_t at, uint64_t sequence)
+{
+    if (cmd_stream_is(eval->args[at], '-')) return (struct stream_id){0};
+    if (cmd_stream_is(eval->args[at], '+')) return STREAM_ID_MAX;
+    return id_of(eval, eval->args[at], sequence);
+}
+
+struct stream_id cmd_stream_bound(struct eval *eval, uint32_t at, bool is_high)
+{
+    const struct slice text = eval->args[at];
+    const uint64_t sequence = is_high ? UINT64_MAX : 0;
+    if (text.size < 2 || text.data[0] != '(') return cmd_stream_any_id(eval, at, sequence);
+    struct stream_id id = id_of(eval, slice_of(text.data + 1, text.size - 1), sequence);
+    if (is_high && !stream_id_previous(&id)) task_fail(eval, "ERR invalid end ID for the interval");
+    if (!is_high && !stream_id_next(&id)) task_fail(eval, "ERR invalid start ID for the interval");
+    return id;
+}
+
+void cmd_stream_put_id(struct eval *eval, struct stream_id id)
+{
+    char text[STREAM_ID_TEXT_SIZE];
+    resp_put_bulk(eval->out, stream_id_text(id, text));
+}
+
+void cmd_stream_put_entry(const struct entries *stream, const struct stream_entries_entry *entry)
+{
+    struct eval *eval = stream->eval;
+    struct slice rest = entry->value;
+    struct slice string;
+    uint64_t count = 0;
+    if (!stream_take_count(&rest, &count)) collection_raw_fail(stream->collection);
+    resp_put_array(eval->out, 2);
+    cmd_stream_put_id(eval, entry->id);
+    resp_put_array(eval->out, count);
+    for (uint64_t i = 0; i < count; i++) {
+        if (!stream_take_string(&rest, &string)) collection_raw_fail(stream->collection);
+        if (i % 8 == 0) task_work(eval, 1);
+        resp_put_bulk(eval->out, string);
+    }
+}
+
+void cmd_stream_put_range(const struct entries *stream, struct stream_id low, struct stream_id high,
+                          uint64_t limit, uint32_t flags)
+{
+    struct stream_entries_entry entry;
+    uint64_t count = 0;
+    struct collection_raw_walk *walk = stream_entries_walk(stream, low, high, limit, flags, &count);
+    resp_put_array(stream->eval->out, count);
+    while (stream_entries_next(walk, &entry)) cmd_stream_put_entry(stream, &entry);
+}
+
+void cmd_stream_recount(struct eval *eval, uint64_t begin, uint64_t count)
+{
+    char text[NUMBER_INT_SIZE];
+    struct buf *out = eval->out;
+    const struct slice digits = number_int_text((int64_t)count, text);
+    uint8_t *first = out->data + begin + 1;
+    const uint8_t *end = first;
+    while (*end != '\r') end++;
+    const uint64_t spare = (uint64_t)(end - first) - digits.size;
+    memcpy(first, digits.data, digits.size);
+    if (spare > 0) memmove(first + digits.size, end, (uint64_t)(out->data + out->size - end));
+    out->size -= spare;
+}
+
+/* ---- trimming --------------------------------------------------------------------------------------------- */
+
+struct trim {
+    enum { TRIM_NONE, TRIM_MAXLEN, TRIM_MINID } kind;
+    bool is_rough, has_limit;
+    uint64_t length;
+    struct stream_id id;
+    uint64_t limit; /* 0: none */
+};
+
+static uint64_t natural_at(struct eval *eval, uint32_t at, const char *refusal)
+{
+    const int64_t number = cmd_stream_int(eval, at, NULL);
+    if (number < 0) task_fail(eval, refusal);
+    return (uint64_t)number;
+}
+
+/* Reads the option at *@at, and goes to its last argument. False: it is none of trimming. */
+static bool read_trim(struct eval *eval, uint32_t *at, struct trim *trim)
+{
+    const struct slice word = eval->args[*at];
+    const uint32_t left = eval->count - *at - 1;
+    if (left == 0) return false;
+    if (slice_equal_fold(word, "limit")) {
+        trim->limit = natural_at(eval, ++*at, "ERR The LIMIT argument must be >= 0.");
+        trim->has_limit = true;
+        return true;
+    }
+    const bool by_length = slice_equal_fold(word, "maxlen");
+    if (!by_length && !slice_equal_fold(word, "minid")) return false;
+    if (trim->kind != TRIM_NONE) {
+        task_fail(eval,
+                  SYNTAX_TEXT ", MAXLEN and MINID options at the same time are not compatible");
+    }
+    trim->kind = by_length ? TRIM_MAXLEN : TRIM_MINID;
+    trim->is_rough = left >= 2 && cmd_stream_is(eval->args[*at + 1], '~');
+    *at += trim->is_rough || (left >= 2 && cmd_stream_is(eval->args[*at + 1], '=')) ? 2 : 1;
+    if (by_length) trim->length = natural_at(eval, *at, "ERR The MAXLEN argument must be >= 0.");
+    if (!by_length) trim->id = cmd_stream_id(eval, *at);
+    return true;
+}
+
+static void check_trim(struct eval *eval, struct trim *trim, bool is_needed)
+{
+    if (trim->kind == TRIM_NONE && trim->limit > 0) {
+        task_fail(eval,
+                  SYNTAX_TEXT ", LIMIT cannot be used without specifying a trimming strategy");
+    }
+    if (trim->kind == TRIM_NONE && is_needed)
+        task_fail(eval, SYNTAX_TEXT ", XTRIM must be called with a trimming strategy");
+    if (trim->has_limit && !trim->is_rough)
+        task_fail(eval, SYNTAX_TEXT ", LIMIT cannot be used without the special ~ option");
+    if (trim->is_rough && !trim->has_limit)
+        trim->limit = LIMIT_BLOCKS * cmd_stream_block_count(eval);
+}
+
+/* How many entries go. @coming: the id of one that is counted as added, but is not there yet; or NULL. */
+static uint64_t excess_of(const struct entries *stream, const struct trim *trim,
+                          const struct stream_id *coming)
+{
+    const uint64_t all = stream->metadata->count + (coming != NULL);
+    uint64_t excess = 0;
+    if (trim->kind == TRIM_MAXLEN && all > trim->length) excess = all - trim->length;
+    if (trim->kind == TRIM_MINID) {
+        excess = stream_entries_count_before(stream, trim->id) +
+                 (coming != NULL && stream_id_compare(*coming, trim->id) < 0);
+    }
+    if (trim->limit > 0 && excess > trim->limit) excess = trim->limit;
+    if (!trim->is_rough || excess == all) return excess;
+    /* Blocks are counted from the first entry that was ever added. */
+    const uint64_t beyond = (stream->metadata->added_count - all + excess) %
+                            cmd_stream_block_count(stream->eval);
+    return excess > beyond ? excess - beyond : 0;
+}
+
+void cmd_xtrim(struct eval *eval)
+{
+    struct trim trim = {0};
+    for (uint32_t at = 2; at < eval->count; at++) {
+        if (!read_trim(eval, &at, &trim)) task_fail(eval, SYNTAX_TEXT);
+    }
+    check_trim(eval, &trim, true);
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    const uint64_t excess = excess_of(&stream, &trim, NULL);
+    if (excess > 0) {
+        collection_event(stream.collection, EVENT_XTRIM);
+        collection_raw_trim(stream.collection, excess);
+    }
+    resp_put_int(eval->out, (int64_t)excess);
+}
+
+/* ---- adding ----------------------------------------------------------------------------------------------- */
+
+/* What a client leaves to the server of an id. */
+struct wish {
+    enum { WISH_ANY, WISH_MS, WISH_EXACT } kind;
+    struct stream_id id;
+};
+
+static struct wish read_wish(struct eval *eval, struct slice text)
+{
+    if (cmd_stream_is(text, '*')) return (struct wish){.kind = WISH_ANY};
+    const uint8_t *dash = text.size > 0 ? memchr(text.data, '-', text.size) : NULL;
+    const bool is_open = dash != NULL && dash + 2 == text.data + text.size && dash[1] == '*';
+    if (is_open) text.size -= 2;
+    return (struct wish){.kind = is_open ? WISH_MS : WISH_EXACT, .id = id_of(eval, text, 0)};
+}
+
+/* The last id is in the anchor, so no clock and no leader can take it back. */
+static struct stream_id new_id(struct eval *eval, struct wish wish, struct stream_id last)
+{
+    struct stream_id next = last;
+    if (!stream_id_next(&next)) {
+        task_fail(eval,
+                  "ERR The stream has exhausted the last possible ID, unable to add more items");
+    }
+    if (wish.kind == WISH_ANY)
+        return eval_now(eval).wall_ms > last.ms ? (struct stream_id){.ms = eval_now(eval).wall_ms}
+                                                : next;
+    if (wish.kind == WISH_MS && wish.id.ms == last.ms) wish.id.sequence = next.sequence;
+    if (stream_id_compare(wish.id, last) <= 0) {
+        task_fail(eval, "ERR The ID specified in XADD is equal or smaller than the target stream "
+                        "top item");
+    }
+    return wish.id;
+}
+
+/* The arguments from @at on. */
+static struct slice value_of(struct eval *eval, uint32_t at)
+{
+    uint64_t size = 0;
+    for (uint32_t i = at; i < eval->count; i++) size += eval->args[i].size;
+    if (!eval_value_fits(eval, size)) task_abort(eval);
+    task_work(eval, (eval->count - at) / 16 + size / KIB);
+    /* It has room for all, and so never grows. */
+    size += (eval->count - at + 1ull) * STREAM_NUMBER_SIZE_MAX;
+    struct buf value = {.data = task_alloc(eval, size), .capacity = size};
+    stream_put_count(&value, eval->count - at);
+    for (uint32_t i = at; i < eval->count; i++) stream_put_string(&value, eval->args[i]);
+    return buf_slice(&value);
+}
+
+static void add(const struct entries *stream, const struct stream_entries_entry *entry,
+                const struct trim *trim)
+{
+    struct metadata *metadata = stream->metadata;
+    const uint64_t count = metadata->count;
+    metadata->last = entry->id;
+    metadata->added_count++;
+    const uint64_t excess = excess_of(stream, trim, &entry->id);
+    collection_event(stream->collection, EVENT_XADD);
+    if (excess > 0 && count > 0)
+        collection_raw_trim(stream->collection, excess < count ? excess : count);
+    stream_entries_change(stream, excess > 0 ? EVENT_XTRIM : EVENT_XADD);
+    if (excess <= count) stream_entries_append(stream, entry);
+}
+
+void cmd_xadd(struct eval *eval)
+{
+    struct trim trim = {0};
+    struct wish wish = {0};
+    bool makes = true;
+    uint32_t at = 2;
+    for (; at < eval->count && !cmd_stream_is(eval->args[at], '*'); at++) {
+        if (slice_equal_fold(eval->args[at], "nomkstream")) {
+            makes = false;
+        } else if (!read_trim(eval, &at, &trim)) {
+            break;
+        }
+    }
+    if (at < eval->count) wish = read_wish(eval, eval->args[at]);
+    check_trim(eval, &trim, false);
+    if (at + 3 > eval->count || (eval->count - at) % 2 == 0)
+        task_fail(eval, "ERR wrong number of arguments for 'xadd' command");
+    if (wish.kind == WISH_EXACT && stream_id_is_zero(wish.id))
+        task_fail(eval, "ERR The ID specified in XADD must be greater than 0-0");
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (!makes && !stream_entries_exist(&stream)) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    struct stream_entries_entry entry = {.id = new_id(eval, wish, stream.metadata->last)};
+    entry.value = value_of(eval, at + 1);
+    add(&stream, &entry, &trim);
+    cmd_stream_put_id(eval, entry.id);
+}
+
+/* ---- the others ------------------------------------------------------------------------------------------- */
+
+void cmd_xlen(struct eval *eval)
+{
+    resp_put_int(eval->out, (int64_t)stream_entries_open(eval, eval->args[1]).metadata->count);
+}
+
+static void range(struct eval *eval, uint32_t flags)
+{
+    const bool is_reverse = flags == WALK_REVERSE;
+    const struct stream_id low = cmd_stream_bound(eval, is_reverse ? 3 : 2, false);
+    const struct stream_id high = cmd_stream_bound(eval, is_reverse ? 2 : 3, true);
+    int64_t limit = INT64_MAX;
+    for (uint32_t at = 4; at < eval->count; at += 2) {
+        if (at + 1 == eval->count || !slice_equal_fold(eval->args[at], "count"))
+            task_fail(eval, SYNTAX_TEXT);
+        limit = cmd_stream_int(eval, at + 1, NULL);
+    }
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (limit <= 0 && stream_entries_exist(&stream)) {
+        resp_put_null_array(eval->out, eval->protocol);
+    } else {
+        cmd_stream_put_range(&stream, low, high, (uint64_t)limit, flags);
+    }
+}
+
+void cmd_xrange(struct eval *eval)
+{
+    range(eval, 0);
+}
+
+void cmd_xrevrange(struct eval *eval)
+{
+    range(eval, WALK_REVERSE);
+}
+
+void cmd_xdel(struct eval *eval)
+{
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    const uint64_t before = stream.metadata->count;
+    if (stream_entries_exist(&stream)) {
+        const struct stream_id *ids = cmd_stream_ids(eval, 2);
+        const struct stream_id deleted = stream_entries_deleted(&stream);
+        struct stream_id highest = deleted;
+        for (uint32_t i = 0; i < eval->count - 2; i++) {
+            if (!stream_entries_get(&stream, ids[i], NULL)) continue;
+            stream_entries_change(&stream, EVENT_XDEL);
+            stream_entries_remove(&stream, ids[i]);
+            if (stream_id_compare(ids[i], highest) > 0) highest = ids[i];
+        }
+        if (stream_id_compare(highest, deleted) > 0) stream_entries_note_deleted(&stream, highest);
+    }
+    resp_put_int(eval->out, (int64_t)(before - stream.metadata->count));
+}
+
+#define BELOW_TEXT "ERR The ID specified in XSETID is smaller than "
+
+void cmd_xsetid(struct eval *eval)
+{
+    const struct stream_id last = cmd_stream_id(eval, 2);
+    struct stream_id deleted = {0};
+    uint64_t added_count = UINT64_MAX;
+    for (uint32_t at = 3; at < eval->count; at += 2) {
+        if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "entriesadded")) {
+            added_count = natural_at(eval, at + 1, "ERR entries_added must be positive");
+        } else if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "maxdeletedid")) {
+            deleted = cmd_stream_id(eval, at + 1);
+            if (stream_id_compare(last, deleted) < 0)
+                task_fail(eval, BELOW_TEXT "the provided max_deleted_entry_id");
+        } else {
+            task_fail(eval, SYNTAX_TEXT);
+        }
+    }
+    const struct entries stream = stream_entries_open(eval, eval->args[1]);
+    if (!stream_entries_exist(&stream)) task_fail(eval, "ERR no such key");
+    if (stream_id_compare(last, stream_entries_deleted(&stream)) < 0)
+        task_fail(eval, BELOW_TEXT "current max_deleted_entry_id");
+    if (stream_id_compare(last, stream_entries_edge(&stream, WALK_REVERSE)) < 0)
+        task_fail(eval, BELOW_TEXT "the target stream top item");
+    if (added_count < stream.metadata->count) {
+        task_fail(eval, "ERR The entries_added specified in XSETID is smaller than the target "
+                        "stream length");
+    }
+    stream_entries_change(&stream, EVENT_XSETID);
+    stream.metadata->last = last;
+    if (added_count != UINT64_MAX) stream.metadata->added_count = added_count;
+    if (!stream_id_is_zero(deleted)) stream_entries_note_deleted(&stream, deleted);
+    eval_ok(eval);
+}

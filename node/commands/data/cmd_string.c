@@ -1,0 +1,240 @@
+#include "node/commands/data/cmd_string.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "storage/base/hash.h"
+
+#define DIGEST_SIZE 16u
+
+FLATTEN bool cmd_reply_value(struct eval *eval, struct item *item)
+{
+    struct slice value;
+    if ((eval->command->flags & CMD_WRITE) != 0) eval_note_read(eval, item->exists);
+    if (!item->exists) {
+        resp_put_null(eval->out, eval->protocol);
+        return true;
+    }
+    if (!eval_value(eval, item, &value)) return false;
+    eval_reply(eval, value);
+    return true;
+}
+
+/* The same for one of many, among which a collection is null, too. */
+static bool add_value(struct eval *eval, struct item *item)
+{
+    struct slice value;
+    if (!item->exists || item->type != KEY_STRING) {
+        resp_put_null(eval->out, eval->protocol);
+        return true;
+    }
+    if (!eval_value(eval, item, &value)) return false;
+    if (!eval->waits) resp_put_bulk(eval->out, value);
+    return true;
+}
+
+FLATTEN void cmd_get(struct eval *eval)
+{
+    struct item item = eval_find(eval, eval->args[1]);
+    (void)cmd_reply_value(eval, &item);
+}
+
+void cmd_getdel(struct eval *eval)
+{
+    struct item item = eval_find(eval, eval->args[1]);
+    if (!cmd_reply_value(eval, &item)) return;
+    if (item.exists) eval_delete(eval, eval->args[1], &item);
+}
+
+void cmd_mget(struct eval *eval)
+{
+    const uint64_t begin = eval->out->size;
+    resp_put_array(eval->out, eval->count - 1);
+    for (uint32_t i = 1; i < eval->count; i++) {
+        const uint64_t before = eval->out->size;
+        struct item item = eval_find(eval, eval->args[i]);
+        const bool ok = add_value(eval, &item) || eval->waits;
+        if (!eval_wants_more(eval)) return;
+        if (ok && eval->out->size - begin <= eval->shard->config->output_limit_size) continue;
+        if (ok) {
+            eval->out->size = begin;
+            eval_error(
+                eval,
+                "TOOBIG the reply would be longer than output-limit: ask for fewer keys at once");
+        } else { /* Only the error stays. */
+            memmove(eval->out->data + begin, eval->out->data + before, eval->out->size - before);
+            eval->out->size -= before - begin;
+        }
+        return;
+    }
+}
+
+void cmd_strlen(struct eval *eval)
+{
+    uint64_t size = 0;
+    struct item item = eval_find(eval, eval->args[1]);
+    if (item.exists && !eval_value_size(eval, &item, &size)) return;
+    resp_put_int(eval->out, (int64_t)size);
+}
+
+/* ---- pieces of a value --------------------------------------------------------------------------------- */
+
+bool cmd_find_string(struct eval *eval, struct slice key, struct item *item, struct slice *value)
+{
+    *item = eval_find(eval, key);
+    *value = (struct slice){0};
+    return !item->exists || eval_value(eval, item, value);
+}
+
+bool cmd_clamp_range(int64_t count, int64_t *start, int64_t *end)
+{
+    if (*start < 0) *start = *start < -count ? 0 : *start + count;
+    if (*end < 0) *end = *end < -count ? 0 : *end + count;
+    if (*end >= count) *end = count - 1;
+    return *start <= *end;
+}
+
+static struct slice part_of(struct slice value, int64_t start, int64_t end)
+{
+    if (start < 0 && end < 0 && start > end) return (struct slice){0};
+    if (!cmd_clamp_range((int64_t)value.size, &start, &end)) return (struct slice){0};
+    return slice_of(value.data + start, (uint64_t)(end - start) + 1);
+}
+
+void cmd_getrange(struct eval *eval)
+{
+    int64_t start = 0;
+    int64_t end = 0;
+    struct item item;
+    struct slice value;
+    if (!eval_int(eval, 2, &start) || !eval_int(eval, 3, &end)) return;
+    if (!cmd_find_string(eval, eval->args[1], &item, &value)) return;
+    resp_put_bulk(eval->out, part_of(value, start, end));
+}
+
+bool cmd_overwrite(struct eval *eval, const struct item *item, struct slice old, uint64_t offset,
+                   struct slice bytes)
+{
+    /* Neither is above 2^63, so the sum does not wrap. */
+    const uint64_t end = offset + bytes.size;
+    if (!eval_value_fits(eval, end)) return false;
+    const uint64_t kept = offset < old.size ? offset : old.size;
+    const struct slice pieces[] = {
+        slice_of(old.data, kept),
+        slice_of(NULL, offset - kept),
+        bytes,
+        old.size > end ? slice_of(old.data + end, old.size - end) : (struct slice){0},
+    };
+    return eval_put_pieces(eval, eval->args[1], pieces, 4, item->expiry_ms, item);
+}
+
+void cmd_setrange(struct eval *eval)
+{
+    int64_t start = 0;
+    struct item item;
+    struct slice old;
+    const struct slice more = eval->args[3];
+    if (!eval_int(eval, 2, &start)) return;
+    if (start < 0) {
+        eval_error(eval, "ERR offset is out of range");
+        return;
+    }
+    if (more.size == 0) {
+        cmd_strlen(eval);
+        return;
+    }
+    if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
+    if (!cmd_overwrite(eval, &item, old, (uint64_t)start, more)) return;
+    const uint64_t end = (uint64_t)start + more.size;
+    resp_put_int(eval->out, (int64_t)(end > old.size ? end : old.size));
+}
+
+void cmd_append(struct eval *eval)
+{
+    struct item item;
+    struct slice old;
+    if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
+    const uint64_t size = old.size + eval->args[2].size;
+    if (!eval_value_fits(eval, size)) return;
+    const struct slice pieces[] = {old, eval->args[2]};
+    if (!eval_put_pieces(eval, eval->args[1], pieces, 2, item.expiry_ms, &item)) return;
+    resp_put_int(eval->out, (int64_t)size);
+}
+
+/* ---- conditions --------------------------------------------------------------------------------------- */
+
+static void digest_of(struct slice value, char text[DIGEST_SIZE + 1])
+{
+    (void)snprintf(text, DIGEST_SIZE + 1, "%016" PRIx64, hash64(value.data, value.size));
+}
+
+void cmd_digest(struct eval *eval)
+{
+    char text[DIGEST_SIZE + 1];
+    struct slice value;
+    struct item item = eval_find(eval, eval->args[1]);
+    if (!item.exists) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    if (!eval_value(eval, &item, &value) || !eval_may_digest(eval, value.size)) return;
+    digest_of(value, text);
+    resp_put_text(eval->out, text);
+}
+
+bool cmd_condition_named(struct cmd_condition *condition, struct slice word)
+{
+    static const char *const names[] = {[CMD_IF_EQ] = "ifeq",
+                                        [CMD_IF_NE] = "ifne",
+                                        [CMD_IF_DIGEST_EQ] = "ifdeq",
+                                        [CMD_IF_DIGEST_NE] = "ifdne"};
+    for (uint32_t kind = CMD_IF_EQ; kind <= CMD_IF_DIGEST_NE; kind++) {
+        if (!slice_equal_fold(word, names[kind])) continue;
+        condition->kind = kind;
+        return true;
+    }
+    return false;
+}
+
+bool cmd_condition_valid(struct eval *eval, const struct cmd_condition *condition)
+{
+    const bool is_digest = condition->kind == CMD_IF_DIGEST_EQ ||
+                           condition->kind == CMD_IF_DIGEST_NE;
+    bool is_hex = condition->wanted.size == DIGEST_SIZE;
+    if (!is_digest) return true;
+    for (uint64_t i = 0; i < DIGEST_SIZE && is_hex; i++) {
+        const uint8_t byte = condition->wanted.data[i];
+        is_hex = (byte >= '0' && byte <= '9') || (byte >= 'a' && byte <= 'f') ||
+                 (byte >= 'A' && byte <= 'F');
+    }
+    if (!is_hex) eval_error(eval, "ERR a digest has exactly 16 hexadecimal characters");
+    return is_hex;
+}
+
+NOINLINE bool cmd_condition_check(struct eval *eval, struct item *item,
+                                  const struct cmd_condition *condition, bool *holds)
+{
+    char text[DIGEST_SIZE + 1];
+    struct slice value;
+    const bool is_equal_wanted = condition->kind == CMD_IF_EQ ||
+                                 condition->kind == CMD_IF_DIGEST_EQ;
+    if (condition->kind == CMD_IF_NONE) {
+        *holds = true;
+        return true;
+    }
+    *holds = !is_equal_wanted;
+    if (!item->exists) return true;
+    if (!eval_value(eval, item, &value)) return false;
+    bool is_equal = false;
+    if (condition->kind == CMD_IF_EQ || condition->kind == CMD_IF_NE) {
+        is_equal = slice_equal(value, condition->wanted);
+    } else {
+        if (!eval_may_digest(eval, value.size)) return false;
+        digest_of(value, text);
+        is_equal = slice_equal_fold(condition->wanted, text);
+    }
+    *holds = is_equal == is_equal_wanted;
+    return true;
+}

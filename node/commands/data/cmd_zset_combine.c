@@ -1,0 +1,308 @@
+/* cmd_zset_combine.c - unions, intersections and differences of sorted sets. A set counts as one whose scores are 1.
+ *
+ * There are two ways. To probe is to look each member of the first source up in the others, which needs no memory. To
+ * merge is to sort the members of all sources by name. */
+#include <math.h>
+
+#include "node/commands/data/cmd_elements.h"
+#include "node/commands/data/cmd_zset.h"
+
+#define PROBES_PER_MERGED 8u /* So many look-ups cost as much as one member more to sort. */
+
+enum operation { UNION, INTERSECTION, DIFFERENCE };
+enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
+enum output { TO_REPLY, TO_KEY, TO_COUNT };
+
+struct source {
+    struct collection *collection;
+    bool is_set;
+    double weight;
+};
+
+struct combination {
+    struct eval *eval;
+    enum operation operation;
+    enum output output;
+    struct source *sources;
+    uint32_t source_count;
+    uint64_t member_count; /* Of all sources. */
+    enum aggregate aggregate;
+    bool with_scores;
+    uint64_t limit; /* 0: none */
+    /* The result. */
+    uint64_t count;
+    struct buf *members;            /* TO_REPLY: struct zset_member */
+    struct collection *destination; /* TO_KEY */
+};
+
+/* ---- arguments ------------------------------------------------------------------------------------------ */
+
+static struct source open_source(struct eval *eval, struct slice key)
+{
+    const bool is_set = collection_type(eval, key) == KEY_SET;
+    return (struct source){.collection = collection_open(eval, key, is_set ? KEY_SET : KEY_ZSET),
+                           .is_set = is_set,
+                           .weight = 1};
+}
+
+/* This and read_option() return how many arguments they take. */
+static uint32_t read_sources(struct combination *all, uint32_t at)
+{
+    struct eval *eval = all->eval;
+    int64_t count = 0;
+    if (!eval_int(eval, at, &count)) task_abort(eval);
+    if (count < 1) {
+        eval_errorf(eval, "ERR at least 1 input key is needed for '%s' command",
+                    eval->command->name);
+        task_abort(eval);
+    }
+    if (count >= eval->count - at) task_fail(eval, "ERR syntax error");
+    all->source_count = (uint32_t)count;
+    all->sources = task_alloc(eval, all->source_count * sizeof *all->sources);
+    for (uint32_t i = 0; i < all->source_count; i++) {
+        all->sources[i] = open_source(eval, eval->args[at + 1 + i]);
+        all->member_count += collection_count(all->sources[i].collection);
+    }
+    return 1 + all->source_count;
+}
+
+static enum aggregate aggregate_of(struct eval *eval, struct slice word)
+{
+    if (slice_equal_fold(word, "sum")) return AGGREGATE_SUM;
+    if (slice_equal_fold(word, "min")) return AGGREGATE_MIN;
+    if (slice_equal_fold(word, "max")) return AGGREGATE_MAX;
+    task_fail(eval, "ERR syntax error");
+}
+
+static uint32_t read_option(struct combination *all, uint32_t at)
+{
+    struct eval *eval = all->eval;
+    const struct slice word = eval->args[at];
+    const uint32_t left = eval->count - at - 1;
+    const bool computes = all->operation != DIFFERENCE && all->output != TO_COUNT;
+    if (computes && left >= all->source_count && slice_equal_fold(word, "weights")) {
+        for (uint32_t i = 0; i < all->source_count; i++) {
+            all->sources[i].weight = cmd_zset_number(eval, at + 1 + i,
+                                                     "ERR weight value is not a float");
+        }
+        return 1 + all->source_count;
+    }
+    if (computes && left >= 1 && slice_equal_fold(word, "aggregate")) {
+        all->aggregate = aggregate_of(eval, eval->args[at + 1]);
+        return 2;
+    }
+    if (all->output == TO_COUNT && left >= 1 && slice_equal_fold(word, "limit")) {
+        all->limit = cmd_elements_count(eval, at + 1, 0, "ERR LIMIT can't be negative");
+        return 2;
+    }
+    if (all->output == TO_REPLY && slice_equal_fold(word, "withscores")) {
+        all->with_scores = true;
+        return 1;
+    }
+    task_fail(eval, "ERR syntax error");
+}
+
+static struct combination read_combination(struct eval *eval, enum operation operation,
+                                           enum output output)
+{
+    struct combination all = {.eval = eval, .operation = operation, .output = output};
+    uint32_t at = output == TO_KEY ? 2 : 1;
+    at += read_sources(&all, at);
+    for (; at < eval->count; at += read_option(&all, at)) task_work(eval, 1);
+    return all;
+}
+
+/* ---- scores --------------------------------------------------------------------------------------------- */
+
+/* Of infinity times zero, and of the sum of both infinities. */
+static double zero_if_nan(double score)
+{
+    return isnan(score) ? 0 : score;
+}
+
+static double weighted(const struct source *source, const struct element *member)
+{
+    return source->weight * (source->is_set ? 1 : member->score);
+}
+
+static double aggregated(enum aggregate aggregate, double score, double other)
+{
+    if (aggregate == AGGREGATE_SUM) return zero_if_nan(score + other);
+    return (aggregate == AGGREGATE_MIN ? other < score : other > score) ? other : score;
+}
+
+/* ---- combining ------------------------------------------------------------------------------------------ */
+
+static void emit(struct combination *all, struct slice name, double score)
+{
+    all->count++;
+    if (all->output == TO_KEY) cmd_zset_put(all->destination, name, score);
+    if (all->output == TO_REPLY) {
+        const struct zset_member member = {.name = task_copy(all->eval, name), .score = score};
+        task_append(all->eval, all->members, slice_of(&member, sizeof member));
+    }
+}
+
+static struct collection_walk *walk_of(const struct source *source)
+{
+    return collection_walk(source->collection, 0, collection_count(source->collection), 0);
+}
+
+static void probe_member(struct combination *all, const struct element *member)
+{
+    double score = zero_if_nan(weighted(&all->sources[0], member));
+    for (uint32_t i = 1; i < all->source_count; i++) {
+        struct element other;
+        const bool is_there = collection_has(all->sources[i].collection, member->name, &other);
+        if (is_there != (all->operation == INTERSECTION)) return;
+        if (is_there) score = aggregated(all->aggregate, score, weighted(&all->sources[i], &other));
+    }
+    emit(all, member->name, score);
+}
+
+static void probe(struct combination *all)
+{
+    struct collection_walk *walk = walk_of(&all->sources[0]);
+    for (struct element member; collection_next(walk, &member);) {
+        probe_member(all, &member);
+        if (all->limit != 0 && all->count == all->limit) return;
+    }
+}
+
+/* The members of all sources. Those that a difference takes away have NaN as their score. */
+static struct zset_member *gather(const struct combination *all)
+{
+    struct zset_member *members = task_alloc(all->eval, all->member_count * sizeof *members);
+    struct zset_member *next = members;
+    for (uint32_t i = 0; i < all->source_count; i++) {
+        const bool subtracts = all->operation == DIFFERENCE && i > 0;
+        struct collection_walk *walk = walk_of(&all->sources[i]);
+        for (struct element member; collection_next(walk, &member); next++) {
+            next->name = task_copy(all->eval, member.name);
+            next->score = subtracts ? nan("") : zero_if_nan(weighted(&all->sources[i], &member));
+        }
+    }
+    return members;
+}
+
+static int by_name(const void *a, const void *b, void *eval)
+{
+    const struct zset_member *left = a;
+    const struct zset_member *right = b;
+    if (left->name.size >= 4096) task_work(eval, left->name.size / 4096);
+    return slice_compare(left->name, right->name);
+}
+
+static int by_score(const void *a, const void *b, void *eval)
+{
+    const struct zset_member *left = a;
+    const struct zset_member *right = b;
+    if (left->score == right->score) return by_name(a, b, eval);
+    return left->score < right->score ? -1 : 1;
+}
+
+static int by_count(const void *a, const void *b, void *context)
+{
+    (void)context;
+    const uint64_t left = collection_count(((const struct source *)a)->collection);
+    const uint64_t right = collection_count(((const struct source *)b)->collection);
+    return (left > right) - (left < right);
+}
+
+static void merge(struct combination *all)
+{
+    struct zset_member *members = gather(all);
+    task_sort(all->eval, members, all->member_count, sizeof *members, by_name, all->eval);
+    /* Each hands its score on to the next of its name. The sort is stable, so one that subtracts is the last. */
+    for (uint64_t i = 0; i < all->member_count; i++) {
+        task_work(all->eval, 1);
+        struct zset_member *next = &members[i + 1];
+        if (i + 1 == all->member_count || by_name(&members[i], next, all->eval) != 0) {
+            if (!isnan(members[i].score)) emit(all, members[i].name, members[i].score);
+        } else if (all->operation == UNION) {
+            next->score = aggregated(all->aggregate, members[i].score, next->score);
+        }
+    }
+}
+
+static bool should_merge(const struct combination *all)
+{
+    if (all->operation != DIFFERENCE) return all->operation == UNION && all->source_count > 1;
+    /* To probe many small sources for each member of a large one would be quadratic. */
+    const uint64_t probes = collection_count(all->sources[0].collection) * (all->source_count - 1);
+    return probes > PROBES_PER_MERGED * all->member_count;
+}
+
+static void combine(struct combination *all)
+{
+    /* An intersection begins with the smallest. Sums are rounded in this order in Redis, too. */
+    if (all->operation != DIFFERENCE) {
+        task_sort(all->eval, all->sources, all->source_count, sizeof *all->sources, by_count, NULL);
+    }
+    if (should_merge(all)) {
+        merge(all);
+    } else {
+        probe(all);
+    }
+}
+
+/* ---- commands ------------------------------------------------------------------------------------------- */
+
+static void reply_combined(struct eval *eval, enum operation operation)
+{
+    struct combination all = read_combination(eval, operation, TO_REPLY);
+    all.members = task_buf(eval);
+    combine(&all);
+    struct zset_member *members = (void *)all.members->data;
+    task_sort(eval, members, all.count, sizeof *members, by_score, eval);
+    cmd_zset_reply_begin(eval, all.count, all.with_scores);
+    for (uint64_t i = 0; i < all.count; i++) {
+        task_work(eval, 1 + members[i].name.size / 256);
+        cmd_zset_reply_member(eval, members[i].name, members[i].score, all.with_scores);
+    }
+}
+
+static void store_combined(struct eval *eval, enum operation operation, enum metadata_event event)
+{
+    struct combination all = read_combination(eval, operation, TO_KEY);
+    all.destination = cmd_zset_destination(eval, eval->args[1], event);
+    combine(&all);
+    resp_put_int(eval->out, (int64_t)all.count);
+}
+
+void cmd_zunion(struct eval *eval)
+{
+    reply_combined(eval, UNION);
+}
+
+void cmd_zunionstore(struct eval *eval)
+{
+    store_combined(eval, UNION, EVENT_ZUNIONSTORE);
+}
+
+void cmd_zinter(struct eval *eval)
+{
+    reply_combined(eval, INTERSECTION);
+}
+
+void cmd_zinterstore(struct eval *eval)
+{
+    store_combined(eval, INTERSECTION, EVENT_ZINTERSTORE);
+}
+
+void cmd_zdiff(struct eval *eval)
+{
+    reply_combined(eval, DIFFERENCE);
+}
+
+void cmd_zdiffstore(struct eval *eval)
+{
+    store_combined(eval, DIFFERENCE, EVENT_ZDIFFSTORE);
+}
+
+void cmd_zintercard(struct eval *eval)
+{
+    struct combination all = read_combination(eval, INTERSECTION, TO_COUNT);
+    combine(&all);
+    resp_put_int(eval->out, (int64_t)all.count);
+}

@@ -1,0 +1,282 @@
+/* cmd_acl_change.c - ACL SETUSER, DELUSER, LOAD and SAVE. See cmd_acl.h. */
+#include "node/commands/access.h"
+#include "node/commands/barrier.h"
+#include "node/commands/server/cmd_acl.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "node/shard/eval.h"
+#include "node/shard/cluster_version.h"
+#include "storage/base/mem.h"
+
+#define NAMES_MAX 1024u                    /* of one DELUSER */
+#define PLAIN_MAX (2 * USER_PASSWORDS_MAX) /* passwords given and taken by one SETUSER */
+
+/* ---- where the client is ---------------------------------------------------------------------------------- */
+
+static bool may_change(struct eval *eval, struct slice name)
+{
+    const struct user *user = users_find(&eval->core->users, name);
+    if (user == NULL || !user->is_configured) return true;
+    return eval_errorf(eval,
+                       "ERR the user '%.64s' comes from the option requirepass or aclfile: change "
+                       "it there, on each node, and send SIGHUP",
+                       user->name);
+}
+
+static bool is_plain(struct slice rule)
+{
+    return rule.size > 0 && (rule.data[0] == '>' || rule.data[0] == '<');
+}
+
+/* False: an error was replied, or it comes back. */
+static bool hash(struct eval *eval, struct slice plain, struct password *password)
+{
+    const enum passwords_state state = passwords_hash(&eval->core->passwords, plain,
+                                                      eval->core->now_ms, password);
+    eval->is_later = state == PASSWORDS_WAITS;
+    return state == PASSWORDS_FULL ? eval_error(eval, PASSWORDS_FULL_TEXT)
+                                   : state == PASSWORDS_DONE;
+}
+
+/* A SETUSER whose passwords are being hashed. */
+struct change {
+    struct eval *eval;
+    struct slice name;
+    const struct user *user; /* NULL: a new one */
+    struct buf rules;        /* each sized */
+    uint32_t count;
+    bool has_given;
+    struct password given; /* the last one */
+};
+
+static void put_hash(struct change *change, bool is_given, const struct password *password)
+{
+    struct buf text = {0};
+    buf_u8(&text, is_given ? '#' : '!');
+    password_print(password, &text);
+    buf_sized(&change->rules, buf_slice(&text));
+    buf_close(&text);
+    change->count++;
+    change->has_given |= is_given;
+    if (is_given) change->given = *password;
+}
+
+/* A rule for each way in which the user has this password: two nodes may have salted it at once. One that it has not
+ * gets the salt of its others. False as above. */
+static bool hash_rule(struct change *change, struct slice rule)
+{
+    const struct slice plain = slice_of(rule.data + 1, rule.size - 1);
+    const uint32_t count = change->count;
+    struct password argon = {0};
+    struct password sha;
+    password_sha256(plain, &sha);
+    passwords_salt(&change->eval->core->passwords, change->name, argon.salt);
+    for (uint32_t i = 0; change->user != NULL && i < change->user->password_count; i++) {
+        const struct password *has = &change->user->passwords[i];
+        if (has->is_argon) argon = *has;
+        if (has->is_argon && !hash(change->eval, plain, &argon)) return false;
+        if (password_equal(has, has->is_argon ? &argon : &sha))
+            put_hash(change, rule.data[0] == '>', has);
+    }
+    if (change->count > count) return true;
+    if (!hash(change->eval, plain, &argon)) return false;
+    put_hash(change, rule.data[0] == '>', &argon);
+    return true;
+}
+
+static bool hash_rules(struct change *change, const struct slice *rules, uint32_t count)
+{
+    uint32_t plain_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (i == RULES_COUNT_MAX || change->rules.size + rules[i].size > 2 * RULES_SIZE_MAX) {
+            return eval_error(change->eval,
+                              "ERR A user has at most 1024 rules, of 16384 bytes together");
+        }
+        if (!is_plain(rules[i]) || rules[i].size > RULES_PASSWORD_SIZE_MAX + 1) {
+            buf_sized(&change->rules,
+                      rules[i]); /* One that is too long is refused before it leaves. */
+            change->count++;
+        } else if (++plain_count > PLAIN_MAX) {
+            return eval_error(change->eval, "ERR A user has at most 8 passwords");
+        } else if (!hash_rule(change, rules[i])) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* What is no rule may be a mistyped password: it is refused here, and travels nowhere. */
+static void send_on(const struct change *change)
+{
+    struct eval *eval = change->eval;
+    const struct slice name = change->name;
+    const uint32_t count = change->count;
+    char message[RULES_MESSAGE_SIZE];
+    struct slice *args = mem_alloc((count + 3) * sizeof *args);
+    struct reader reader = reader_of(buf_slice(&change->rules));
+    args[0] = slice_text(ACL_CHANGE);
+    args[1] = slice_text("SETUSER");
+    args[2] = name;
+    for (uint32_t i = 0; i < count; i++) args[3 + i] = reader_sized(&reader);
+    struct user *after = rules_apply(eval->core->users.words, name, change->user, args + 3, count,
+                                     message);
+    if (after == NULL) {
+        eval_errorf(eval, "ERR %s", message);
+    } else {
+        /* Who closes the door is not shut out by that, as in Redis. */
+        if (change->has_given && change->user == eval->session->user)
+            login_claim(eval->session, &change->given);
+        resp_put_command(&eval->core->successor, args, count + 3);
+        barrier_add(eval->session, &eval->core->successor);
+    }
+    user_destroy(after);
+    mem_free(args);
+}
+
+static bool is_ready(struct eval *eval)
+{
+    if (txn_is_open(eval->session) || session_is_proxy(eval->session)) {
+        return eval_error(eval, "ERR users cannot change inside a transaction");
+    }
+    return cmd_acl_is_ready(eval);
+}
+
+static void set_user(struct eval *eval, struct slice name, const struct slice *rules,
+                     uint32_t count)
+{
+
+    if (rules_name_refusal(name) != NULL) {
+        eval_errorf(eval, "ERR %s", rules_name_refusal(name));
+        return;
+    }
+    if (!is_ready(eval) || !may_change(eval, name)) return;
+    struct change change = {
+        .eval = eval, .name = name, .user = users_find(&eval->core->users, name)};
+    (void)buf_reserve(&change.rules, 1); /* Also no rules lie somewhere. */
+    if (hash_rules(&change, rules, count)) send_on(&change);
+    buf_close(&change.rules);
+}
+
+void cmd_acl_setuser(struct eval *eval)
+{
+    set_user(eval, eval->args[2], eval->args + 3, eval->count - 3);
+}
+
+void cmd_acl_require(struct eval *eval, struct slice plain)
+{
+    struct buf rule = {0};
+    buf_text(&rule, plain.size > 0 ? ">" : "nopass");
+    buf_append(&rule, plain.data, plain.size);
+    const struct slice rules[] = {slice_text("resetpass"), buf_slice(&rule)};
+    set_user(eval, slice_text(USER_DEFAULT), rules, 2);
+    password_wipe(rules[1]);
+    buf_close(&rule);
+}
+
+void cmd_acl_deluser(struct eval *eval)
+{
+    struct buf *successor = &eval->core->successor;
+    if (!is_ready(eval)) return;
+    for (uint32_t at = 2; at < eval->count; at++) {
+        if (!slice_equal(eval->args[at], slice_text(USER_DEFAULT)) &&
+            !may_change(eval, eval->args[at]))
+            return;
+    }
+    resp_put_array(successor, eval->count);
+    resp_put_text(successor, ACL_CHANGE);
+    for (uint32_t at = 1; at < eval->count; at++) resp_put_bulk(successor, eval->args[at]);
+    barrier_add(eval->session, successor);
+}
+
+void cmd_acl_load(struct eval *eval)
+{
+    char message[ERR_MESSAGE_SIZE];
+    const struct net *net = eval->core->net;
+    if (eval->core->config->acl_file[0] == 0 || net->load_users == NULL) {
+        eval_error(eval, "ERR this node has no option aclfile: its users are in the log");
+    } else if (net->load_users(net->context, message)) {
+        eval_ok(eval);
+    } else {
+        eval_errorf(eval, "ERR %s", message);
+    }
+}
+
+/* Every change was durable when it was acknowledged. */
+void cmd_acl_save(struct eval *eval)
+{
+    eval_ok(eval);
+}
+
+/* ---- at the leader ---------------------------------------------------------------------------------------- */
+
+/* A program that knows no users would serve everybody. */
+static bool is_understood(struct eval *eval)
+{
+    return cluster_version_has(eval->shard, WIRE_LEVEL_USERS) || eval_error(eval, ACL_TOO_OLD_TEXT);
+}
+
+static void count_change(struct eval *eval)
+{
+    users_count_change(&eval->core->users, eval->shard);
+    eval->wrote = true;
+    eval->batch = eval->shard->batches.open->number;
+}
+
+static void lead_setuser(struct eval *eval)
+{
+    char message[RULES_MESSAGE_SIZE];
+    const struct users *users = &eval->core->users;
+    const struct user *before = users_find_logged(users, eval->args[2]);
+    struct user *after = rules_apply(users->words, eval->args[2], before, eval->args + 3,
+                                     eval->count - 3, message);
+    if (after == NULL) {
+        eval_errorf(eval, "ERR %s", message);
+    } else if (before != NULL && slice_equal(buf_slice(&before->rules), buf_slice(&after->rules))) {
+        eval_ok(eval);
+    } else if (!users_have_room(users, before, after)) {
+        eval_error(eval, "TOOBIG a cluster has at most 4096 users, with 3 MiB of rules together");
+    } else if (is_understood(eval)) {
+        users_propose(users, eval->shard, before, after);
+        count_change(eval);
+        eval_ok(eval);
+    }
+    user_destroy(after);
+}
+
+static void lead_deluser(struct eval *eval)
+{
+    const struct users *users = &eval->core->users;
+    const struct user *found[NAMES_MAX];
+    uint32_t count = 0;
+    if (eval->count - 2 > NAMES_MAX) {
+        eval_error(eval, "TOOBIG one command removes at most 1024 users");
+        return;
+    }
+    for (uint32_t at = 2; at < eval->count; at++) {
+        if (slice_equal(eval->args[at], slice_text(USER_DEFAULT))) {
+            eval_error(eval, "ERR The 'default' user cannot be removed");
+            return;
+        }
+        const struct user *user = users_find_logged(users, eval->args[at]);
+        for (uint32_t i = 0; i < count && user != NULL; i++) {
+            if (found[i] == user) user = NULL;
+        }
+        if (user != NULL) found[count++] = user;
+    }
+    for (uint32_t i = 0; i < count; i++) users_propose(users, eval->shard, found[i], NULL);
+    if (count > 0) count_change(eval);
+    resp_put_int(eval->out, count);
+}
+
+void cmd_acl_change(struct eval *eval)
+{
+    if (eval->core->users.is_ahead) {
+        eval_error(eval, ACCESS_BEHIND_TEXT);
+    } else if (slice_equal_fold(eval->args[1], "setuser")) {
+        lead_setuser(eval);
+    } else if (slice_equal_fold(eval->args[1], "deluser")) {
+        lead_deluser(eval);
+    } else {
+        eval_syntax_error(eval);
+    }
+}

@@ -1,0 +1,168 @@
+/* cmd_auth.c - logging in.
+ *
+ * A password that this node recognises needs no hash. Any other costs a hash, whether the user exists or not, and
+ * counts as a failure until it proves right. Failures are paced twice. Those of an address for one name hold up all its
+ * attempts for that name: else the quick answer to a right password would let it guess without waiting. Those of an
+ * address for any names hold up its hashes. */
+#include "node/commands/access.h"
+#include "node/commands/barrier.h"
+#include "node/commands/server/cmd_acl.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "node/shard/eval.h"
+#include "node/users/throttle.h"
+#include "node/users/audit_log.h"
+#include "storage/base/hash.h"
+
+#define PATIENCE_MS 3000u
+
+struct attempt {
+    struct eval *eval;
+    struct slice name, plain;
+    struct user *user; /* NULL: there is none, or it is off. */
+    uint64_t *paces
+        [2]; /* Until when failures are paid for: of the address and this name, of the address. */
+};
+
+static bool later(struct eval *eval)
+{
+    eval->is_later = true;
+    return false;
+}
+
+/* At the next of its paces. False: not yet, or an error was replied. */
+static bool has_turn(const struct attempt *attempt)
+{
+    struct eval *eval = attempt->eval;
+    struct head_access *head = &eval->session->head.access;
+    const uint64_t now_ms = eval->core->now_ms;
+    if (throttle_allows(*attempt->paces[head->paid], now_ms)) return true;
+    if (head->since_ms == 0) head->since_ms = now_ms;
+    if (now_ms - head->since_ms < PATIENCE_MS) return later(eval);
+    return eval_error(eval,
+                      "TRYAGAIN too many log-ins from this address have failed: try again later");
+}
+
+static void pay(const struct attempt *attempt)
+{
+    const uint64_t now_ms = attempt->eval->core->now_ms;
+    throttle_charge(attempt->paces[attempt->eval->session->head.access.paid++], now_ms);
+}
+
+static bool admit(const struct attempt *attempt, enum login_way way)
+{
+    struct core *core = attempt->eval->core;
+    struct session *session = attempt->eval->session;
+    for (uint32_t i = 0; i < 2 && i < session->head.access.paid; i++) {
+        *attempt->paces[i] -= THROTTLE_FAILURE_MS;
+        core->more = true; /* Others may wait for their turn. */
+    }
+    login_set(core, session, attempt->user, way);
+    audit_log_login(core, session, attempt->name, way == LOGIN_NOPASS ? "nopass" : "password",
+                    "ok");
+    if (!access_may_listen(session)) access_dismiss(core, session);
+    return true;
+}
+
+static bool reject(const struct attempt *attempt)
+{
+    struct eval *eval = attempt->eval;
+    struct core *core = eval->core;
+    const struct access_verdict verdict = {.reason = DENIAL_AUTH, .object = slice_text("AUTH")};
+    if (attempt->user == NULL && users_are_behind(&core->users))
+        return eval_error(eval, ACCESS_BEHIND_TEXT);
+    access_note(core, eval->session, verdict, "toplevel", attempt->name);
+    audit_log_login(core, eval->session, attempt->name, "password", "WRONGPASS");
+    return eval_error(eval, "WRONGPASS invalid username-password pair or user is disabled.");
+}
+
+static bool is_recognised(const struct attempt *attempt)
+{
+    const struct user *user = attempt->user;
+    bool is_right = false;
+    for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
+        is_right |= passwords_recognise(&attempt->eval->core->passwords, &user->passwords[i],
+                                        attempt->plain);
+    }
+    return is_right;
+}
+
+/* DONE: a password of the user that is right has got its proof. They share one salt, and so one hash, unless they came
+ * from several places. */
+static enum passwords_state prove(const struct attempt *attempt)
+{
+    struct core *core = attempt->eval->core;
+    struct user *user = attempt->user;
+    struct password given = {0};
+    for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
+        if (!user->passwords[i].is_argon) continue;
+        given = user->passwords[i];
+        const enum passwords_state state = passwords_hash(&core->passwords, attempt->plain,
+                                                          core->now_ms, &given);
+        if (state != PASSWORDS_DONE) return state;
+        if (password_equal(&given, &user->passwords[i])) user->passwords[i] = given;
+    }
+    if (given.is_argon) return PASSWORDS_DONE;
+    passwords_salt(&core->passwords, attempt->name, given.salt);
+    return passwords_hash(&core->passwords, attempt->plain, core->now_ms, &given);
+}
+
+/* The user may have changed a moment ago. False: the command is evaluated again. */
+static bool is_current(struct eval *eval)
+{
+    return txn_is_open(eval->session) || barrier_login(eval->core, eval->session) || later(eval);
+}
+
+bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
+{
+    struct core *core = eval->core;
+    struct session *session = eval->session;
+    /* What is longer is wrong all the same, and no burden. */
+    if (name.size > USER_NAME_MAX) name.size = USER_NAME_MAX + 1;
+    if (plain.size > RULES_SIZE_MAX) plain.size = RULES_SIZE_MAX + 1;
+    const uint64_t host = session->login->host;
+    struct user *user = users_find(&core->users, name);
+    const struct attempt attempt = {
+        .eval = eval,
+        .name = name,
+        .plain = plain,
+        .user = user != NULL && user->is_on ? user : NULL,
+        .paces = {
+            &core->logins.failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
+            &core->logins.failed_ms[1][host % LOGIN_SLOTS]}};
+    const bool is_open = attempt.user != NULL && login_is_open(core, session, user);
+    if (is_open && !is_current(eval)) return false;
+    if (is_open && user == session->user) return true;
+    if (txn_is_open(session) || session_is_proxy(session))
+        return eval_error(eval, "ERR the user cannot change inside a transaction");
+    if (is_open) return admit(&attempt, LOGIN_NOPASS);
+    const uint8_t *paid = &session->head.access.paid;
+    if (*paid == 0 && !has_turn(&attempt)) return false;
+    if (is_recognised(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_PROVEN);
+    if (*paid == 0) pay(&attempt);
+    if (*paid == 1 && !has_turn(&attempt)) return false;
+    if (*paid == 1) pay(&attempt);
+    if (!is_current(eval)) return false;
+    const enum passwords_state state = prove(&attempt);
+    if (state == PASSWORDS_WAITS) return later(eval);
+    if (state == PASSWORDS_FULL) return eval_error(eval, PASSWORDS_FULL_TEXT);
+    if (is_recognised(&attempt)) return admit(&attempt, LOGIN_PROVEN);
+    /* The user or the password may be newer than what this node has applied, so a rejection waits longer. */
+    return access_catch_up(core, session) ? reject(&attempt) : later(eval);
+}
+
+void cmd_auth(struct eval *eval)
+{
+    const struct slice name = eval->count == 2 ? slice_text(USER_DEFAULT) : eval->args[1];
+    const struct user *user = users_find(&eval->core->users, name);
+    const bool is_needless = user != NULL && user->is_nopass;
+    if (eval->count > 3) {
+        eval_syntax_error(eval);
+    } else if (is_needless && eval->count == 2) {
+        if (!is_current(eval)) return;
+        eval_error(eval, "ERR AUTH <password> called without any password configured for the "
+                         "default user. Are you sure your configuration is correct?");
+    } else if (cmd_auth_login(eval, name, eval->args[eval->count - 1])) {
+        eval_ok(eval);
+    }
+}

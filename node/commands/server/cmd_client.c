@@ -1,0 +1,414 @@
+/* cmd_client.c - CLIENT: the connections of this node, and what one wants to be different for it. */
+#include <inttypes.h>
+
+#include "node/clients/push.h"
+#include "node/cluster/forward.h"
+#include "node/commands/server/cmd_face.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "node/shard/eval.h"
+#include "node/session/traceparent.h"
+#include "storage/base/mem.h"
+
+#define FLAGS_SIZE 12u
+
+/* ---- names ---------------------------------------------------------------------------------------------- */
+
+static bool is_printable(struct slice text)
+{
+    for (uint64_t i = 0; i < text.size; i++) {
+        if (text.data[i] < '!' || text.data[i] > '~') return false;
+    }
+    return true;
+}
+
+bool cmd_client_text_fits(struct eval *eval, struct slice value, const char *what)
+{
+    if (!is_printable(value)) {
+        return eval_errorf(eval, "ERR %s cannot contain spaces, newlines or special characters.",
+                           what);
+    }
+    if (value.size <= CLIENT_TEXT_SIZE_MAX) return true;
+    return eval_errorf(eval, "ERR %s cannot be longer than %u bytes", what, CLIENT_TEXT_SIZE_MAX);
+}
+
+void cmd_client_set_text(char **text, struct slice value)
+{
+    mem_free(*text);
+    *text = NULL;
+    if (value.size == 0) return;
+    *text = mem_alloc(value.size + 1);
+    memcpy(*text, value.data, value.size);
+    (*text)[value.size] = 0;
+}
+
+void cmd_client_setname(struct eval *eval)
+{
+    if (!cmd_client_text_fits(eval, eval->args[2], "Client names")) return;
+    cmd_client_set_text(&eval->session->name, eval->args[2]);
+    eval->session->login->is_told = false; /* The leader learns the name with that. */
+    eval_ok(eval);
+}
+
+void cmd_client_getname(struct eval *eval)
+{
+    if (eval->session->name != NULL) {
+        resp_put_text(eval->out, eval->session->name);
+    } else {
+        resp_put_null(eval->out, eval->protocol);
+    }
+}
+
+static void set_trace(struct eval *eval)
+{
+    eval->session->login->is_told = false; /* Also by a wrong one the one before ends. */
+    if (!traceparent_set(eval->session, eval->args[3], txn_is_open(eval->session))) {
+        eval_error(eval, "ERR traceparent must be as W3C Trace Context has it, such as "
+                         "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01, or empty");
+        return;
+    }
+    eval_ok(eval);
+}
+
+void cmd_client_setinfo(struct eval *eval)
+{
+    struct session *session = eval->session;
+    if (slice_equal_fold(eval->args[2], "traceparent")) {
+        set_trace(eval);
+        return;
+    }
+    const bool is_name = slice_equal_fold(eval->args[2], "lib-name");
+    if (!is_name && !slice_equal_fold(eval->args[2], "lib-ver")) {
+        eval_errorf(eval, "ERR Unrecognized option '%.*s'",
+                    eval->args[2].size < 32 ? (int)eval->args[2].size : 32,
+                    (const char *)eval->args[2].data);
+        return;
+    }
+    if (!cmd_client_text_fits(eval, eval->args[3], is_name ? "lib-name" : "lib-ver")) return;
+    cmd_client_set_text(is_name ? &session->library : &session->library_version, eval->args[3]);
+    eval_ok(eval);
+}
+
+/* ---- the end of a connection --------------------------------------------------------------------------------- */
+
+void cmd_client_gone(struct core *core, struct session *session)
+{
+    struct session **at = &core->session_table[session->id % CORE_TABLE_SIZE];
+    while (*at != session) at = &(*at)->table_next;
+    *at = session->table_next;
+    core->session_count--;
+    core->request_size -= session->request_counted;
+    core->backlog_size -= session->backlog_size;
+    forward_forget(core, session);
+    txn_drop(core, session);
+    push_drop(core, session);
+    query_drop(session);
+    output_limit_drop(core, session);
+    login_close(core, session);
+    session_destroy(session);
+}
+
+void cmd_client_close(struct core *core, struct session *session)
+{
+    core->net->client_close(core->net->context, session->connection);
+    cmd_client_gone(core, session);
+}
+
+/* ---- LIST, INFO, KILL -------------------------------------------------------------------------------------- */
+
+/* Which connections are meant. */
+struct chosen {
+    const struct slice *ids; /* NULL: any */
+    uint32_t id_count;
+    struct slice address, listener, user; /* data NULL: any */
+    const char *type;                     /* NULL: any */
+    bool skips_self;
+};
+
+static const char *listener_of(const struct core *core, const struct session *session)
+{
+    const bool is_cluster = session->face == CORE_FACE_CLUSTER;
+    return peer_client_address(&core->peers.self, is_cluster, session->is_tls);
+}
+
+static bool is_chosen(const struct core *core, const struct session *session,
+                      const struct chosen *chosen)
+{
+    bool found = chosen->ids == NULL;
+    for (uint32_t i = 0; i < chosen->id_count && !found; i++) {
+        int64_t id = 0;
+        found = slice_int64(chosen->ids[i], &id) && (uint64_t)id == session->id;
+    }
+    if (chosen->type != NULL &&
+        strcmp(chosen->type, push_is_used(session) ? "pubsub" : "normal") != 0) {
+        return false;
+    }
+    if (chosen->address.data != NULL &&
+        !slice_equal(chosen->address, slice_text(session->address))) {
+        return false;
+    }
+    if (chosen->listener.data != NULL &&
+        !slice_equal(chosen->listener, slice_text(listener_of(core, session)))) {
+        return false;
+    }
+    return found && (chosen->user.data == NULL ||
+                     slice_equal(chosen->user, slice_text(login_name(session))));
+}
+
+static const char *text_of(const char *text)
+{
+    return text != NULL ? text : "";
+}
+
+/* Redis' letters. */
+static void flags_of(const struct session *session, char flags[FLAGS_SIZE])
+{
+    const struct tracker *tracker = tracking_of(session);
+    char *at = flags;
+    if (push_is_monitor(session->push)) *at++ = 'O';
+    if (push_is_used(session)) *at++ = 'P';
+    if (txn_is_open(session)) *at++ = 'x';
+    if (blocking_holds(session) || session->head.is_paused) *at++ = 'b';
+    if (tracker != NULL) *at++ = 't';
+    if (tracker != NULL && tracker->is_broken) *at++ = 'R';
+    if (tracker != NULL && (tracker->flags & TRACKING_BCAST) != 0) *at++ = 'B';
+    if (session->closing) *at++ = 'c';
+    if (session->is_readonly) *at++ = 'r';
+    if (session->no_evict) *at++ = 'e';
+    if (session->no_touch) *at++ = 'T';
+    if (at == flags) *at++ = 'N';
+    *at = 0;
+}
+
+/* From qbuf to events. */
+static void put_buffers(const struct session *session, struct buf *out)
+{
+    const struct push *push = session->push;
+    const struct resp_parser *parser = &session->parser;
+    const uint64_t unread = session_end(session) - session->sent + push_held_size(push);
+    const uint64_t all = sizeof *session + session->in.capacity + session->out.capacity +
+                         session->forwarded.capacity + parser->arg_capacity * sizeof *parser->args +
+                         session->preparse.words.capacity + txn_size(session) +
+                         push_held_size(push);
+    buf_printf(out,
+               " qbuf=%" PRIu64 " qbuf-free=%" PRIu64 " argv-mem=%" PRIu64 " multi-mem=%" PRIu64
+               " rbs=%" PRIu64 " rbp=%" PRIu64 " obl=%" PRIu64 " oll=%u omem=%" PRIu64
+               " tot-mem=%" PRIu64 " events=%s%s",
+               session_input(session), session->in.capacity - session->in.size, parser->bulk_total,
+               txn_size(session), session->out.capacity, session->out.size,
+               session->released - session->sent, push == NULL ? 0 : push->held_count, unread, all,
+               session->paused ? "" : "r", session->clogged ? "w" : "");
+}
+
+void cmd_client_describe(const struct core *core, const struct session *session, struct buf *out)
+{
+    const struct push *push = session->push;
+    const struct net *net = core->net;
+    const struct tracker *tracker = tracking_of(session);
+    const bool has_file = net->client_file != NULL && !session_is_proxy(session);
+    char flags[FLAGS_SIZE];
+    flags_of(session, flags);
+    buf_printf(out,
+               "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
+               " flags=%s db=%u sub=%u psub=%u ssub=0 multi=%d",
+               session->id, session->address, listener_of(core, session),
+               has_file ? net->client_file(net->context, session->connection) : -1,
+               text_of(session->name), (core->now_ms - session->opened_ms) / 1000,
+               (core->now_ms - session->active_ms) / 1000, flags, session_database(session),
+               push == NULL ? 0 : push->channel_count, push == NULL ? 0 : push->pattern_count,
+               txn_is_open(session) ? (int)txn_count(session) : -1);
+    put_buffers(session, out);
+    buf_printf(out, " cmd=%s%s%s user=%s redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s\n",
+               session->last_command != NULL ? session->last_command : "NULL",
+               session->last_part != NULL ? "|" : "", text_of(session->last_part),
+               login_name(session), tracker != NULL ? (int64_t)tracker->redirect : -1,
+               session->protocol, text_of(session->library), text_of(session->library_version));
+}
+
+static void put_list(struct eval *eval, const struct chosen *chosen)
+{
+    struct buf text = {0};
+    LIST_EACH(const struct session, session, &eval->core->sessions, all) {
+        if (is_chosen(eval->core, session, chosen)) cmd_client_describe(eval->core, session, &text);
+    }
+    eval_page(eval, &text);
+}
+
+void cmd_client_info(struct eval *eval)
+{
+    struct buf text = {0};
+    cmd_client_describe(eval->core, eval->session, &text);
+    eval_page(eval, &text);
+}
+
+static bool parse_type(struct eval *eval, struct slice name, struct chosen *chosen)
+{
+    /* Other nodes are no clients, so there are no masters and replicas among them. */
+    static const char *const types[] = {"normal", "pubsub", "master", "replica", "slave"};
+    bool found = false;
+    for (uint32_t i = 0; i < sizeof types / sizeof types[0] && !found; i++) {
+        found = slice_equal_fold(name, types[i]);
+        chosen->type = types[i];
+    }
+    if (found) return true;
+    return eval_errorf(eval, "ERR Unknown client type '%.*s'", name.size < 32 ? (int)name.size : 32,
+                       (const char *)name.data);
+}
+
+static bool parse_ids(struct eval *eval, uint32_t first, uint32_t count, int64_t least,
+                      struct chosen *chosen, const char *error)
+{
+    for (uint32_t i = first; i < first + count; i++) {
+        int64_t id = 0;
+        if (slice_int64(eval->args[i], &id) && id >= least) continue;
+        return eval_error(eval, error);
+    }
+    chosen->ids = &eval->args[first];
+    chosen->id_count = count;
+    return true;
+}
+
+void cmd_client_list(struct eval *eval)
+{
+    struct chosen chosen = {0};
+    if (eval->count == 4 && slice_equal_fold(eval->args[2], "type")) {
+        if (!parse_type(eval, eval->args[3], &chosen)) return;
+    } else if (eval->count >= 4 && slice_equal_fold(eval->args[2], "id")) {
+        if (!parse_ids(eval, 3, eval->count - 3, INT64_MIN, &chosen, "ERR Invalid client ID"))
+            return;
+    } else if (eval->count != 2) {
+        eval_syntax_error(eval);
+        return;
+    }
+    put_list(eval, &chosen);
+}
+
+/* The filters of KILL: name, value, ... */
+static bool parse_filters(struct eval *eval, struct chosen *chosen)
+{
+    chosen->skips_self = true;
+    if (eval->count % 2 != 0) {
+        return eval_syntax_error(eval);
+    }
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        const struct slice name = eval->args[i];
+        const struct slice value = eval->args[i + 1];
+        if (slice_equal_fold(name, "id")) {
+            if (!parse_ids(eval, i + 1, 1, 1, chosen, "ERR client-id should be greater than 0"))
+                return false;
+        } else if (slice_equal_fold(name, "type")) {
+            if (!parse_type(eval, value, chosen)) return false;
+        } else if (slice_equal_fold(name, "addr")) {
+            chosen->address = value;
+        } else if (slice_equal_fold(name, "laddr")) {
+            chosen->listener = value;
+        } else if (slice_equal_fold(name, "user")) {
+            chosen->user = value;
+            if (users_find(&eval->core->users, value) != NULL) continue;
+            return eval_errorf(eval, "ERR No such user '%.*s'",
+                               value.size < 32 ? (int)value.size : 32, (const char *)value.data);
+        } else if (slice_equal_fold(name, "skipme") && slice_equal_fold(value, "yes")) {
+            chosen->skips_self = true;
+        } else if (slice_equal_fold(name, "skipme") && slice_equal_fold(value, "no")) {
+            chosen->skips_self = false;
+        } else {
+            return eval_syntax_error(eval);
+        }
+    }
+    return true;
+}
+
+void cmd_client_kill(struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct chosen chosen = {0};
+    const bool is_old = eval->count == 3; /* CLIENT KILL address */
+    int64_t killed = 0;
+    if (is_old) {
+        chosen.address = eval->args[2];
+    } else if (!parse_filters(eval, &chosen)) {
+        return;
+    }
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        if (!is_chosen(core, session, &chosen)) continue;
+        if (session == eval->session && chosen.skips_self) continue;
+        killed++;
+        if (session == eval->session) {
+            session->closing = true; /* once it has the answer */
+        } else {
+            cmd_client_close(core, session);
+        }
+    }
+    if (!is_old) {
+        resp_put_int(eval->out, killed);
+    } else if (killed > 0) {
+        eval_ok(eval);
+    } else {
+        eval_error(eval, "ERR No such client");
+    }
+}
+
+void cmd_client_unblock(struct eval *eval)
+{
+    int64_t id = 0;
+    const struct slice how = eval->count > 3 ? eval->args[3] : slice_text("timeout");
+    const bool is_error = slice_equal_fold(how, "error");
+    if (eval->count > 4) {
+        eval_errorf(
+            eval,
+            "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try CLIENT HELP.",
+            (int)eval->args[1].size, (const char *)eval->args[1].data);
+    } else if (!is_error && !slice_equal_fold(how, "timeout")) {
+        eval_error(eval, "ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+    } else if (eval_int(eval, 2, &id)) {
+        struct session *session = sessions_find(eval->core, (uint64_t)id);
+        const enum blocking_cancel cancel = is_error ? BLOCKING_AS_ERROR : BLOCKING_AS_TIMEOUT;
+        resp_put_int(eval->out, session != NULL && blocking_cancel(session, cancel));
+    }
+}
+
+/* ---- what a connection wants ---------------------------------------------------------------------------------- */
+
+void cmd_client_reply(struct eval *eval)
+{
+    struct session *session = eval->session;
+    const struct slice how = eval->args[2];
+    if (slice_equal_fold(how, "on")) {
+        session->mute = SESSION_REPLIES;
+        eval_ok(eval);
+    } else if (slice_equal_fold(how, "off")) {
+        session->mute = SESSION_MUTE;
+    } else if (slice_equal_fold(how, "skip")) {
+        if (session->mute != SESSION_MUTE) session->mute = SESSION_SKIPS_NEXT;
+    } else {
+        eval_syntax_error(eval);
+    }
+}
+
+/* Nothing is ever evicted here, and reads leave no trace: only CLIENT LIST tells of it. */
+void cmd_client_switch(struct eval *eval)
+{
+    struct session *session = eval->session;
+    const bool is_on = slice_equal_fold(eval->args[2], "on");
+    if (is_on || slice_equal_fold(eval->args[2], "off")) {
+        *(slice_equal_fold(eval->args[1], "no-evict") ? &session->no_evict
+                                                      : &session->no_touch) = is_on;
+        eval_ok(eval);
+    } else {
+        eval_syntax_error(eval);
+    }
+}
+
+/* Capabilities that we do not know are taken too, as Valkey does. */
+void cmd_client_capa(struct eval *eval)
+{
+    for (uint32_t i = 2; i < eval->count; i++) {
+        if (slice_equal_fold(eval->args[i], "redirect")) eval->session->redirects = true;
+    }
+    eval_ok(eval);
+}
+
+void cmd_client_id(struct eval *eval)
+{
+    resp_put_int(eval->out, (int64_t)eval->session->id);
+}

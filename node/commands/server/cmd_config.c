@@ -1,0 +1,377 @@
+/* cmd_config.c - CONFIG: the options of this node and what else bounds its clients. */
+#include <inttypes.h>
+#include <stdio.h>
+#include <strings.h>
+
+#include "node/commands/server/cmd_acl.h"
+#include "node/commands/server/cmd_config.h"
+#include "node/commands/server/cmd_latency.h"
+#include "node/commands/manual.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "node/monitoring/stalls.h"
+#include "node/shard/eval.h"
+#include "node/util/glob.h"
+#include "storage/base/check.h"
+#include "storage/base/input.h"
+#include "storage/base/limits.h"
+#include "storage/base/mem.h"
+#include "storage/store_space.h"
+
+#define VALUE_SIZE 32u
+
+/* ---- Redis' own names --------------------------------------------------------------------------------------- */
+
+/* Options of Redis that clients and tools ask for, with what is true here. Each may be set to what it is. */
+static const struct {
+    const char *name;
+    const char *value;
+} redis_options[] = {{"appendfsync", "always"},
+                     {"appendonly", "yes"},
+                     {"daemonize", "no"},
+                     {"latency-tracking", "yes"},
+                     {"latency-tracking-info-percentiles", "50 99 99.9"},
+                     {"maxmemory", "0"},
+                     {"maxmemory-policy", "noeviction"},
+                     {"replica-read-only", "yes"},
+                     {"save", ""},
+                     {"slave-read-only", "yes"}};
+#define REDIS_OPTIONS ((uint32_t)(sizeof redis_options / sizeof redis_options[0]))
+
+/* Options that have another name, or another unit, in Redis. */
+enum alias { ALIAS_MAXCLIENTS, ALIAS_TIMEOUT, ALIAS_COUNT };
+static const struct {
+    const char *name;
+    const char *option;
+    uint64_t unit;
+} aliases[ALIAS_COUNT] = {
+    [ALIAS_MAXCLIENTS] = {"maxclients", "max-connections", 1},
+    [ALIAS_TIMEOUT] = {"timeout", "idle-timeout", 1000},
+};
+
+/* What is no option but bounds clients: shown beside the options, so that errors are no surprise. */
+static const struct {
+    const char *name;
+    uint64_t value;
+} limits[] = {
+    {"limit-arguments", COMMAND_ARGS_MAX},     {"limit-channel-bytes", PUBSUB_CHANNEL_SIZE_MAX},
+    {"limit-changes", COMMAND_EFFECTS_MAX},    {"limit-changes-bytes", COMMAND_SIZE_MAX},
+    {"limit-command-bytes", REQUEST_SIZE_MAX}, {"limit-key-bytes", KEY_SIZE_MAX},
+    {"limit-message-bytes", PUBLISH_SIZE_MAX}, {"limit-pattern-bytes", PATTERN_SIZE_MAX},
+    {"limit-pipeline", SESSION_PIPELINE_MAX},  {"limit-subscriptions", PUBSUB_SESSION_MAX},
+    {"limit-transaction-bytes", TXN_SIZE_MAX}, {"limit-transaction-commands", TXN_COMMANDS_MAX},
+    {"limit-transaction-words", TXN_ARGS_MAX}, {"limit-value-bytes", VALUE_SIZE_MAX},
+    {"limit-watched-keys", TXN_WATCHES_MAX}};
+#define LIMITS ((uint32_t)(sizeof limits / sizeof limits[0]))
+
+/* ---- GET ---------------------------------------------------------------------------------------------------- */
+
+static bool is_wanted(const struct eval *eval, const char *name)
+{
+    for (uint32_t i = 2; i < eval->count; i++) {
+        if (glob_match_fold(eval->args[i], name)) return true;
+    }
+    return false;
+}
+
+static uint32_t get_text(const struct eval *eval, struct buf *pairs, const char *name,
+                         struct slice value)
+{
+    if (!is_wanted(eval, name)) return 0;
+    resp_put_text(pairs, name);
+    resp_put_bulk(pairs, value);
+    return 1;
+}
+
+static uint32_t get_number(const struct eval *eval, struct buf *pairs, const char *name,
+                           uint64_t value)
+{
+    char text[VALUE_SIZE];
+    (void)snprintf(text, sizeof text, "%" PRIu64, value);
+    return get_text(eval, pairs, name, slice_text(text));
+}
+
+void cmd_config_get(struct eval *eval)
+{
+    const struct core *core = eval->core;
+    struct buf pairs = {0};
+    uint64_t count = 0;
+    for (uint32_t i = 2; i < eval->count; i++) {
+        if (!eval_pattern_fits(eval, eval->args[i])) return;
+    }
+    if (!eval_names_fit(eval, 2)) return;
+    for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
+        count += get_text(eval, &pairs, redis_options[i].name, slice_text(redis_options[i].value));
+    }
+    count += get_number(eval, &pairs, "maxclients", sessions_max(core));
+    count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
+    for (uint32_t i = 0; i < LIMITS; i++) {
+        count += get_number(eval, &pairs, limits[i].name, limits[i].value);
+    }
+    for (uint32_t i = 0; config_option(i) != NULL; i++) {
+        struct buf value = {0};
+        config_get(core->config, config_option(i)->name, &value);
+        count += get_text(eval, &pairs, config_option(i)->name, buf_slice(&value));
+        buf_close(&value);
+    }
+    resp_put_map(eval->out, count, eval->protocol);
+    buf_append(eval->out, pairs.data, pairs.size);
+    buf_close(&pairs);
+}
+
+/* ---- SET ---------------------------------------------------------------------------------------------------- */
+
+/* What CONFIG SET was asked for, until all of it is known to be right. */
+struct settings {
+    struct config config;
+    bool is_set[CONFIG_OPTIONS_MAX];
+};
+
+static void refuse(struct eval *eval, struct slice name, const char *why)
+{
+    eval_errorf(eval, "ERR CONFIG SET failed (possibly related to argument '%.*s') - %s",
+                name.size < 64 ? (int)name.size : 64, (const char *)name.data, why);
+}
+
+/* 300s or 5m, which is the same under both names; a plain number is not. */
+static bool is_time(struct slice value)
+{
+    int64_t number = 0;
+    uint64_t ms = 0;
+    return !slice_int64(value, &number) && input_ms(value, &ms) == NULL;
+}
+
+/* An option under Redis' name for it: @name and @value become ours. False: an error was replied. */
+static bool translate(struct eval *eval, struct slice *name, struct slice *value,
+                      char room[VALUE_SIZE])
+{
+    int64_t number = 0;
+    const struct slice given = *name;
+    uint32_t at = 0;
+    while (at < ALIAS_COUNT && !slice_equal_fold(given, aliases[at].name)) at++;
+    if (at == ALIAS_COUNT) return true;
+    if (aliases[at].unit == 1000 && is_time(*value)) {
+        *name = slice_text(aliases[at].option);
+        return true;
+    }
+    if (!slice_int64(*value, &number) || number < 0 || number > INT32_MAX) {
+        refuse(eval, given, "argument must be a number that is not negative");
+        return false;
+    }
+    (void)snprintf(room, VALUE_SIZE, "%" PRIu64, (uint64_t)number * aliases[at].unit);
+    *name = slice_text(aliases[at].option);
+    *value = slice_text(room);
+    return true;
+}
+
+/* What is no option of ours, or none that changes. */
+static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
+{
+    refuse(eval, name,
+           is_limit ? "can't set immutable config: it is the same on every node"
+                    : "can't set immutable config: set it in the options of the node, which are "
+                      "read when it starts");
+}
+
+/* One of redis_options. For those of memory the error names the option to use instead. */
+static void refuse_redis_option(struct eval *eval, struct slice name)
+{
+    refuse(eval, name,
+           manual_lists("maxmemory maxmemory-policy", name)
+               ? "can't set immutable config: values are on disk and nothing is evicted; to limit "
+                 "the memory of keys, set max-index-memory"
+               : "can't set immutable config: it cannot be otherwise here");
+}
+
+/* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
+static bool is_constant(struct eval *eval, struct slice name, struct slice value, bool *ok)
+{
+    for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
+        if (!slice_equal_fold(name, redis_options[i].name)) continue;
+        *ok = slice_equal_fold(value, redis_options[i].value);
+        if (!*ok) refuse_redis_option(eval, name);
+        return true;
+    }
+    for (uint32_t i = 0; i < LIMITS; i++) {
+        if (!slice_equal_fold(name, limits[i].name)) continue;
+        int64_t number = 0;
+        *ok = slice_int64(value, &number) && (uint64_t)number == limits[i].value;
+        if (!*ok) refuse_fixed(eval, name, true);
+        return true;
+    }
+    return false;
+}
+
+/* As CONFIG GET tells it. What stands for a secret is not its value. */
+static bool is_as_it_is(const struct eval *eval, uint32_t at, struct slice value)
+{
+    struct buf now = {0};
+    config_get(eval->core->config, config_option(at)->name, &now);
+    const bool is_same = slice_equal(value, buf_slice(&now));
+    buf_close(&now);
+    return is_same && !slice_equal(value, slice_text(CONFIG_HIDDEN));
+}
+
+static bool set_option(struct eval *eval, struct slice name, struct slice value,
+                       struct settings *settings)
+{
+    char text[CONFIG_MESSAGE_SIZE];
+    const uint32_t at = config_find(name);
+    CHECK(at < CONFIG_OPTIONS_MAX);
+    if (!config_option(at)->is_live) {
+        if (is_as_it_is(eval, at, value)) return true; /* Tools send all that they have read. */
+        refuse_fixed(eval, name, false);
+        return false;
+    }
+    if (settings->is_set[at]) {
+        refuse(eval, name, "duplicate parameter");
+        return false;
+    }
+    settings->is_set[at] = true;
+    if (config_change(&settings->config, at, value, text) != OK) {
+        const bool is_events = slice_equal(slice_text(config_option(at)->name),
+                                           slice_text("notify-keyspace-events"));
+        refuse(eval, name,
+               is_events ? "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." : text);
+        return false;
+    }
+    return true;
+}
+
+/* One pair; false: an error was replied. */
+static bool set_one(struct eval *eval, struct slice name, struct slice value,
+                    struct settings *settings)
+{
+    char room[VALUE_SIZE];
+    bool ok = true;
+    if (is_constant(eval, name, value, &ok)) return ok;
+    if (!translate(eval, &name, &value, room)) return false;
+    if (config_option(config_find(name)) != NULL) return set_option(eval, name, value, settings);
+    const char *here = config_foreign(name, false);
+    if (here == NULL) here = config_foreign(name, true);
+    return eval_errorf(eval,
+                       "ERR Unknown option or number of arguments for CONFIG SET - '%.*s'%s%s%s",
+                       name.size < 64 ? (int)name.size : 64, (const char *)name.data,
+                       here != NULL ? " (" : "", here != NULL ? here : "", here != NULL ? ")" : "");
+}
+
+/* Whether the machine lets us have so many connections; false: an error was replied. */
+static bool has_room(struct eval *eval, const struct config *config)
+{
+    char text[160];
+    const struct core *core = eval->core;
+    if (config->max_connections <= core->connection_room) return true;
+    if (config->max_connections <= core->config->max_connections) return true;
+    (void)snprintf(text, sizeof text,
+                   "the limit of open files lets this node take %" PRIu64 " connections",
+                   core->connection_room);
+    refuse(eval, slice_text("max-connections"), text);
+    return false;
+}
+
+void cmd_config_take(struct core *core, const struct config *fresh)
+{
+    const struct config *config = core->config;
+    struct shard *shard = &core->shard;
+    if ((fresh->allow_plain_clients && !config->allow_plain_clients) ||
+        (fresh->allow_plain_peers && !config->allow_plain_peers)) {
+        logger_write(core, CONFIG_WARN, "plain_allowed",
+                     "connections without TLS are taken again: allow-plain-clients or "
+                     "allow-plain-peers was turned on");
+    }
+    config_take_live(core->config, fresh);
+    const struct store_rates rates = {.retention_size = config->retention_size,
+                                      .compaction_rate = config->compaction_rate,
+                                      .scrub_rate = config->scrub_rate};
+    core->pubsub.events = config->notify_events;
+    commandstats_retime(&core->commandstats);
+    /* With their logins the leader learns what is slow for this node. */
+    LIST_EACH(struct session, session, &core->sessions, all) session->login->is_told = false;
+    slowlog_cut(&core->commandstats.slowlog, config->slowlog_max);
+    /* A store or replica that is opened later takes what is in force then. */
+    if (shard->store != NULL) store_set_rates(shard->store, &rates);
+    if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
+    const uint64_t next_ms = core->now_ms + config->check_interval_ms;
+    if (shard->integrity->audit.next_ms > next_ms) shard->integrity->audit.next_ms = next_ms;
+    if (core->net->log_level != NULL) {
+        core->net->log_level(core->net->context, (int)config->log_level);
+    }
+}
+
+void cmd_config_resetstat(struct eval *eval)
+{
+    struct core *core = eval->core;
+    core->stats = (struct core_stats){.turns_total = core->stats.turns_total};
+    core->rates = (struct core_rates){.at_ms = 0};
+    core->tls.handshakes_total = core->tls.refused_total = core->tls.reloads_total = 0;
+    core->rounds = (struct latency){.count = 0};
+    core->shard.expired_count = 0;
+    core->tracking.evicted_total = core->tracking.doubts_total = 0;
+    errors_reset(&core->errors);
+    stages_reset(&core->stages);
+    commandstats_reset(&core->commandstats);
+    memset(core->stalls->counts, 0, sizeof core->stalls->counts);
+    eval_ok(eval);
+}
+
+static void log_names(const struct eval *eval)
+{
+    struct buf names = {0};
+    for (uint32_t i = 2; i < eval->count; i += 2) {
+        buf_printf(&names, "%s%.*s", i > 2 ? ", " : "", (int)eval->args[i].size,
+                   (const char *)eval->args[i].data);
+    }
+    logger_write(eval->core, CONFIG_INFO, "options_changed", "options changed by a client: %.*s",
+                 (int)names.size, (const char *)names.data);
+    buf_close(&names);
+}
+
+/* False: an option is named twice (an error was replied). */
+static bool are_different(struct eval *eval)
+{
+    /* Beyond so many one is unknown, or there twice: set_one() says so. */
+    for (uint32_t i = 4; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
+        const struct slice name = eval->args[i];
+        for (uint32_t j = 2; j < i && name.size < 64; j += 2) {
+            if (eval->args[j].size != name.size ||
+                strncasecmp((const char *)eval->args[j].data, (const char *)name.data, name.size) !=
+                    0)
+                continue;
+            refuse(eval, name, "duplicate parameter");
+            return false;
+        }
+    }
+    return true;
+}
+
+/* All of the pairs or none. The change is this node's own and ends with it. */
+void cmd_config_set(struct eval *eval)
+{
+    struct core *core = eval->core;
+    if (eval->count % 2 != 0) {
+        eval_error(eval, "ERR wrong number of arguments for 'config|set' command");
+        return;
+    }
+    if (eval->count == 4 && slice_equal_fold(eval->args[2], "requirepass")) {
+        cmd_acl_require(eval, eval->args[3]);
+        return;
+    }
+    struct settings *settings = mem_zero(sizeof *settings);
+    char text[CONFIG_MESSAGE_SIZE];
+    bool ok = are_different(eval);
+    settings->config = *core->config;
+    for (uint32_t i = 2; ok && i < eval->count; i += 2) {
+        ok = set_one(eval, eval->args[i], eval->args[i + 1], settings);
+    }
+    ok = ok && has_room(eval, &settings->config);
+    if (ok && config_related(&settings->config, text) != OK) {
+        refuse(eval, eval->args[2], text);
+        ok = false;
+    }
+    if (ok) {
+        cmd_config_take(core, &settings->config);
+        log_names(eval);
+        eval_ok(eval);
+    }
+    mem_free(settings);
+}

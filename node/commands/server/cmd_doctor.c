@@ -1,0 +1,34 @@
+/* cmd_doctor.c - KV.DOCTOR: what this node finds, and what the members that it hears do. */
+#include "node/core_inner.h"
+#include "node/monitoring/doctor.h"
+#include "node/shard/eval.h"
+
+static void put_finding(struct eval *eval, const struct finding *finding)
+{
+    resp_put_map(eval->out, 6, eval->protocol);
+    eval_field(eval, "code", finding->code);
+    eval_field(eval, "severity", finding_severity_name(finding->severity));
+    eval_field(eval, "member", finding->member);
+    eval_field_int(eval, "since_ms", finding->since_ms);
+    eval_field(eval, "what", finding->what);
+    eval_field(eval, "advice", finding->advice);
+}
+
+void cmd_kv_doctor(struct eval *eval)
+{
+    const struct findings *findings = doctor_findings(eval->core);
+    const struct findings *unsettled = doctor_unsettled(eval->core);
+    resp_put_map(eval->out, 4, eval->protocol);
+    eval_field(eval, "node", eval->core->identity.name);
+    eval_field_int(eval, "time_ms", eval->core->wall_ms);
+    resp_put_text(eval->out, "findings");
+    resp_put_array(eval->out, findings->count);
+    for (uint32_t i = 0; i < findings->count; i++) put_finding(eval, &findings->list[i]);
+    resp_put_text(eval->out, "consequences");
+    resp_put_array(eval->out, unsettled->count - findings->count);
+    for (uint32_t i = 0; i < unsettled->count; i++) {
+        const struct finding *finding = &unsettled->list[i];
+        if (findings_find(findings, finding->code, finding->member) == NULL)
+            put_finding(eval, finding);
+    }
+}

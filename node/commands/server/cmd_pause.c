@@ -1,0 +1,118 @@
+#include "node/commands/server/cmd_pause.h"
+
+#include "node/scripting/cmd_script.h"
+#include "node/commands/cmd_txn.h"
+#include "node/commands/manual.h"
+#include "node/commands/txn.h"
+#include "node/commands/within.h"
+#include "node/core_inner.h"
+
+/* So that an operator can log in and end a pause of everything. */
+#define OF_LOGIN "auth hello quit reset"
+/* What Redis' clients expect to wait as writes do. */
+#define LIKE_WRITES "pfcount publish " TXN_PUBLISH
+
+void cmd_client_pause(struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct cmd_pause *pause = &core->pause;
+    const bool is_all = eval->count == 3 || slice_equal_fold(eval->args[3], "all");
+    int64_t ms = 0;
+    if (eval->count > 4) {
+        eval_syntax_error(eval);
+    } else if (!is_all && !slice_equal_fold(eval->args[3], "write")) {
+        eval_error(eval, "ERR CLIENT PAUSE mode must be WRITE or ALL");
+    } else if (!slice_int64(eval->args[2], &ms)) {
+        eval_error(eval, "ERR timeout is not an integer or out of range");
+    } else if (ms < 0) {
+        eval_error(eval, "ERR timeout is negative");
+    } else {
+        /* A part of this millisecond is over. */
+        const uint64_t until_ms = core->now_ms + (uint64_t)ms + 1;
+        if (until_ms > pause->until_ms) pause->until_ms = until_ms;
+        pause->is_all = pause->is_all || is_all;
+        pause->session = eval->session->id;
+        pause->command_count = eval->session->command_count;
+        eval_ok(eval);
+    }
+}
+
+static void end_pause(struct core *core)
+{
+    core->pause = (struct cmd_pause){0};
+    core->more = true;
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        if (!session->head.is_paused) continue;
+        session->head.is_paused = false;
+        session->active_ms = core->now_ms; /* It was not idle. */
+        sessions_mark_ready(core, session);
+    }
+}
+
+void cmd_client_unpause(struct eval *eval)
+{
+    end_pause(eval->core);
+    eval_ok(eval);
+}
+
+void cmd_pause_turn(struct core *core)
+{
+    if (core->pause.until_ms == 0) return;
+    if (core->now_ms >= core->pause.until_ms || core->stage != CORE_RUNNING) end_pause(core);
+}
+
+/* Others may be waiting for it, or for what it holds. */
+static bool has_begun(const struct head *head)
+{
+    return head->blocked != NULL || head->lock != NULL || head->query != NULL ||
+           head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
+           head->acks.is_begun || head->read.ticket != 0 || head->publish.number != 0 ||
+           head->publish.is_told || head->publish.next > 0 || head->access.since_ms != 0;
+}
+
+static bool writes(struct core *core, struct session *session, const struct command *command,
+                   const struct getkeys_part *part)
+{
+    if (manual_lists(LIKE_WRITES, slice_text(command->name))) return true;
+    if (strcmp(command->name, "script") == 0) return false; /* It changes no key. */
+    if (!cmd_kv_txn_may_write(command, part->args, part->count)) return false;
+    if (command->kind != COMMAND_SCRIPT) return true;
+    struct eval eval = eval_begin(&core->shard, session, command, part->args, part->count);
+    eval.is_local = true;
+    return !cmd_script_has_no_writes(&eval);
+}
+
+static bool any_writes(struct core *core, struct session *session, const struct command *command,
+                       const struct slice *args, uint32_t count)
+{
+    struct within within;
+    struct getkeys_part part;
+    bool found = false;
+    within_init(&within, command, args, count);
+    while (!found && (command = within_next(&within, &part)) != NULL) {
+        found = writes(core, session, command, &part);
+    }
+    within_close(&within);
+    return found;
+}
+
+bool cmd_pause_holds(struct core *core, struct session *session, const struct command *command,
+                     const struct slice *args, uint32_t count)
+{
+    const struct cmd_pause *pause = &core->pause;
+    if (session_is_proxy(session) || has_begun(&session->head)) return false;
+    if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
+    /* What EXEC becomes, and then what it publishes. */
+    if (command->name[0] == '\r' && session->id == pause->session &&
+        session->command_count <= pause->command_count + 1)
+        return false;
+    if (pause->is_all) {
+        const bool ends_it = strcmp(command->name, "client") == 0 &&
+                             slice_equal_fold(args[1], "unpause");
+        session->head.is_paused = !ends_it && !manual_lists(OF_LOGIN, args[0]);
+    } else {
+        session->head.is_paused = !txn_is_open(session) &&
+                                  any_writes(core, session, command, args, count);
+    }
+    return session->head.is_paused;
+}

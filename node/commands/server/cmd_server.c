@@ -1,0 +1,81 @@
+/* cmd_server.c - INFO, TIME and ROLE: what describes this node to clients of Redis. */
+#include "node/clients/advertise.h"
+#include "node/monitoring/metrics/metrics.h"
+#include "node/core_inner.h"
+#include "node/shard/eval.h"
+
+/* ---- INFO ------------------------------------------------------------------------------------------------- */
+
+static bool info_wanted(const struct eval *eval, const struct metrics_section *section)
+{
+    if (eval->count == 1) return !section->is_extra;
+    for (uint32_t i = 1; i < eval->count; i++) {
+        if (slice_equal_fold(eval->args[i], section->title)) return true;
+        if (slice_equal_fold(eval->args[i], "all")) return true;
+        if (slice_equal_fold(eval->args[i], "everything")) return true;
+        if (slice_equal_fold(eval->args[i], "default") && !section->is_extra) return true;
+    }
+    return false;
+}
+
+void cmd_info(struct eval *eval)
+{
+    struct buf out = {0};
+    struct metrics metrics = {.core = eval->core, .session = eval->session};
+    const struct metrics_section *section = NULL;
+    for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
+        if (!info_wanted(eval, section)) continue;
+        if (out.size > 0) buf_text(&out, "\r\n");
+        metrics_info(&metrics, section, &out);
+    }
+    eval_page(eval, &out);
+}
+
+/* ---- TIME, ROLE ------------------------------------------------------------------------------------------------ */
+
+void cmd_time(struct eval *eval)
+{
+    resp_put_array(eval->out, 2);
+    resp_put_decimal(eval->out, eval_now(eval).wall_ms / 1000);
+    resp_put_decimal(eval->out, eval_now(eval).wall_ms % 1000 * 1000);
+}
+
+static void put_member(struct eval *eval, const struct peer *peer, uint64_t offset)
+{
+    struct config_address client = {0};
+    (void)advertise_find(eval->core, advertise_of(eval->session, false), &peer->identity, &client);
+    resp_put_array(eval->out, 3);
+    resp_put_text(eval->out, client.host);
+    resp_put_decimal(eval->out, client.port);
+    resp_put_decimal(eval->out, offset);
+}
+
+void cmd_role(struct eval *eval)
+{
+    struct core *core = eval->core;
+    const struct replica *replica = core->shard.replica;
+    const struct peer *leader = peers_find(&core->peers, replica_leader(replica));
+    const uint64_t applied = store_applied_index(core->shard.store);
+    if (replica_role(replica) != REPLICA_LEADER && leader != NULL) {
+        struct config_address client = {0};
+        (void)advertise_find(core, advertise_of(eval->session, false), &leader->identity, &client);
+        resp_put_array(eval->out, 5);
+        resp_put_text(eval->out, "slave");
+        resp_put_text(eval->out, client.host);
+        resp_put_int(eval->out, client.port);
+        resp_put_text(eval->out, leader->is_connected ? "connected" : "connect");
+        resp_put_int(eval->out, (int64_t)applied);
+        return;
+    }
+    const bool leads = replica_role(replica) == REPLICA_LEADER;
+    uint32_t known = 0;
+    for (uint32_t i = 0; leads && i < core->peers.count; i++) known += core->peers.list[i].is_known;
+    resp_put_array(eval->out, 3);
+    resp_put_text(eval->out, "master");
+    resp_put_int(eval->out, (int64_t)applied);
+    resp_put_array(eval->out, known);
+    for (uint32_t i = 0; known > 0 && i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        if (peer->is_known) put_member(eval, peer, replica_match(replica, peer->identity.node_id));
+    }
+}

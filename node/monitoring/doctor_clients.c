@@ -1,0 +1,207 @@
+/* doctor_clients.c - a node looks at its clients: how many there are, and whether one takes all of it. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "node/monitoring/doctor_inner.h"
+
+#define FEW_CLIENTS 500u /* room for fewer is too little, whoever comes */
+#define MANY_PERCENT 90u
+#define MANY_HELD_PERCENT 80u
+#define FLOOD_RATE 5000u /* commands in a second */
+#define FLOOD_PERCENT 80u
+#define OTHERS_RATE 10u /* fewer commands are those of monitors */
+#define BUSY_PERCENT 80u
+#define WAIT_US 50000u
+#define CLIENT_TEXT_SIZE 240u
+
+/* The sessions of one program: they have host, name and user in common. */
+struct client {
+    const struct session *session; /* one of them; NULL: none */
+    uint64_t weight, session_count;
+};
+
+static int host_size(const struct session *session)
+{
+    const char *port = strrchr(session->address, ':');
+    return (int)(port != NULL ? (size_t)(port - session->address) : strlen(session->address));
+}
+
+static const char *name_of(const struct session *session)
+{
+    return session->name != NULL ? session->name : "";
+}
+
+static bool is_same(const struct session *a, const struct session *b)
+{
+    return a->user == b->user && strcmp(name_of(a), name_of(b)) == 0 &&
+           host_size(a) == host_size(b) &&
+           memcmp(a->address, b->address, (size_t)host_size(a)) == 0;
+}
+
+/* The commands of @session since the last look, or 1 without @counts. Sessions come in the order of their ids. */
+static uint64_t weight_of(const struct session *session, const struct buf *counts, uint64_t *at)
+{
+    if (counts == NULL) return 1;
+    const struct doctor_count *list = (const struct doctor_count *)(const void *)counts->data;
+    const uint64_t count = counts->size / sizeof *list;
+    while (*at < count && list[*at].id < session->id) (*at)++;
+    const uint64_t before = *at < count && list[*at].id == session->id ? list[*at].command_count
+                                                                       : 0;
+    return session->command_count > before ? session->command_count - before : 0;
+}
+
+/* The client with more than half of all weight, if there is one; else any. This is Boyer and Moore's vote. */
+static struct client heaviest(struct core *core, const struct buf *counts)
+{
+    struct client client = {0};
+    uint64_t lead = 0;
+    uint64_t at = 0;
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        const uint64_t weight = weight_of(session, counts, &at);
+        if (weight == 0) continue;
+        if (client.session != NULL && is_same(client.session, session)) {
+            lead += weight;
+        } else if (weight > lead) {
+            client.session = session;
+            lead = weight - lead;
+        } else {
+            lead -= weight;
+        }
+    }
+    at = 0;
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        if (client.session == NULL || !is_same(client.session, session)) continue;
+        client.weight += weight_of(session, counts, &at);
+        client.session_count++;
+    }
+    return client;
+}
+
+static const char *client_text(const struct client *client, char text[CLIENT_TEXT_SIZE])
+{
+    const struct session *session = client->session;
+    const bool is_one = client->session_count == 1;
+    (void)snprintf(text, CLIENT_TEXT_SIZE, "%.*s (%s%.64s, %s%.64s)",
+                   is_one ? (int)strlen(session->address) : host_size(session), session->address,
+                   session->name != NULL ? "name " : "no name", name_of(session),
+                   session->user != NULL ? "user " : "not logged in",
+                   session->user != NULL ? session->user->name : "");
+    return text;
+}
+
+static void look_at_connections(struct core *core)
+{
+    const uint64_t max = sessions_max(core);
+    const bool lacks_files = max < core->config->max_connections;
+    struct doctor_sight sight = {
+        lacks_files ? DOCTOR_FEW_FILES : DOCTOR_CONNECTIONS, FINDING_WARNING,
+        .advice = lacks_files
+                      ? "Raise the limit of open files (`ulimit -n`, LimitNOFILE of systemd, "
+                        "ulimits of a container), and start this node again."
+                      : "See in `CLIENT LIST` who keeps connections open, or allow more: "
+                        "`CONFIG SET max-connections N`."};
+    char text[CLIENT_TEXT_SIZE];
+    char who[CLIENT_TEXT_SIZE + 48] = "";
+    const uint64_t percent = doctor_held_ms(core, sight.kind, NULL) > 0 ? MANY_HELD_PERCENT
+                                                                        : MANY_PERCENT;
+    if (core->session_count * 100 >= max * percent) {
+        const struct client client = heaviest(core, NULL);
+        const bool is_full = core->session_count >= max;
+        if (client.session_count * 2 > core->session_count) {
+            (void)snprintf(who, sizeof who, " Of them %" PRIu64 " are from %s.",
+                           client.session_count, client_text(&client, text));
+        }
+        if (is_full) sight.severity = FINDING_CRITICAL;
+        if (is_full && !lacks_files) sight.advice = finding_advice_crowded;
+        doctor_see(core, sight, "It has %" PRIu64 " of the %" PRIu64 " clients that %s allows%s.%s",
+                   core->session_count, max,
+                   lacks_files ? "its limit of open files" : "max-connections",
+                   is_full ? ", and refuses more" : "", who);
+    } else if (lacks_files) {
+        if (max >= FEW_CLIENTS) sight.severity = FINDING_NOTE;
+        doctor_see(core, sight,
+                   "It may open so few files that it takes only %" PRIu64
+                   " clients, not the %" PRIu64 " of max-connections.",
+                   max, core->config->max_connections);
+    }
+}
+
+/* Since the last look the node had no time to spare, or requests waited long. */
+static bool note_strain(struct core *core)
+{
+    struct doctor *doctor = core->doctor;
+    const struct latency *requests = core->stages.requests;
+    const uint64_t count = requests[STAGES_READ].count + requests[STAGES_WRITE].count;
+    const uint64_t us = requests[STAGES_READ].sum_us + requests[STAGES_WRITE].sum_us;
+    const bool is_busy = (core->rounds.sum_us - doctor->busy_us) / 10 >=
+                         doctor->passed_ms * BUSY_PERCENT;
+    const bool is_slow = count > doctor->request_count &&
+                         (us - doctor->request_us) / (count - doctor->request_count) >= WAIT_US;
+    doctor->busy_us = core->rounds.sum_us;
+    doctor->request_count = count;
+    doctor->request_us = us;
+    return is_busy || is_slow;
+}
+
+/* @commands came from its own clients. Those of other nodes, who have sent @forwarded, wait as well. */
+static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, bool is_strained)
+{
+    const struct doctor *doctor = core->doctor;
+    const struct client client = heaviest(core, &doctor->counts);
+    char text[CLIENT_TEXT_SIZE];
+    char advice[FINDING_TEXT_SIZE];
+    if (client.session == NULL || client.weight * 100 < commands * FLOOD_PERCENT) return;
+    if (client.weight > commands) commands = client.weight;
+    const uint64_t others_s = (commands - client.weight + forwarded) * 1000 / doctor->passed_ms;
+    const bool does_harm = is_strained && others_s >= OTHERS_RATE;
+    (void)snprintf(advice, sizeof advice,
+                   "If that is not meant, stop that program. On this node, `CLIENT LIST` shows its "
+                   "connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
+                   client.session->id, client.session_count == 1 ? "it" : "one");
+    doctor_see(core,
+               (struct doctor_sight){DOCTOR_FLOOD, does_harm ? FINDING_WARNING : FINDING_NOTE,
+                                     .advice = advice},
+               "The client at %s sends it %" PRIu64 " commands a second over %" PRIu64
+               " connection%s, %" PRIu64 " %% of what its clients send.%s",
+               client_text(&client, text), client.weight * 1000 / doctor->passed_ms,
+               client.session_count, client.session_count == 1 ? "" : "s",
+               client.weight * 100 / commands,
+               does_harm ? " The node has no time to spare, and other clients wait." : "");
+}
+
+/* CONFIG RESETSTAT begins at zero. */
+static uint64_t growth(uint64_t now, uint64_t *before)
+{
+    const uint64_t more = now >= *before ? now - *before : now;
+    *before = now;
+    return more;
+}
+
+/* Sessions are walked only while much is going on. */
+static void look_at_flood(struct core *core)
+{
+    struct doctor *doctor = core->doctor;
+    const uint64_t all = growth(core->stats.commands_total, &doctor->commands_total);
+    const uint64_t forwarded = growth(core->stats.forwarded_in_total, &doctor->forwarded_total);
+    const uint64_t commands = all > forwarded ? all - forwarded : 0;
+    const bool is_strained = note_strain(core);
+    const uint64_t rate = doctor_held_ms(core, DOCTOR_FLOOD, NULL) > 0 ? FLOOD_RATE / 2
+                                                                       : FLOOD_RATE;
+    if (commands * 1000 / doctor->passed_ms < rate) {
+        buf_close(&doctor->counts);
+        return;
+    }
+    if (doctor->counts.size > 0) see_flood(core, commands, forwarded, is_strained);
+    doctor->counts.size = 0;
+    LIST_EACH(struct session, session, &core->sessions, all) {
+        const struct doctor_count count = {session->id, session->command_count};
+        buf_append(&doctor->counts, &count, sizeof count);
+    }
+}
+
+void doctor_look_clients(struct core *core)
+{
+    look_at_connections(core);
+    look_at_flood(core);
+}

@@ -1,0 +1,450 @@
+/* doctor_cluster.c - a node looks at the others, and at what they are together. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/cluster/member_intent.h"
+#include "node/core_inner.h"
+#include "node/monitoring/doctor_inner.h"
+
+#define SILENT_MS 3000u
+#define SILENT_BEATS 10u
+#define RETURNS 4u
+#define ELECTIONS 3u
+#define APART_MS 2000u
+#define APART_HELD_MS 1000u
+#define EVEN_MS 600000u      /* members are replaced in less */
+#define UPGRADE_MS 86400000u /* and upgraded */
+
+static bool is_voter(const struct peer *peer)
+{
+    return (peer->votes & PEER_VOTES_NEWEST) != 0;
+}
+
+static bool is_linked(const struct core *core, const struct peer *peer)
+{
+    return peer->is_connected && peering_linked(core, peer->identity.node_id);
+}
+
+static uint64_t last_word_ms(const struct core *core, uint32_t place)
+{
+    const uint64_t told_ms = core->doctor->peers[place].told_ms;
+    const uint64_t heard_ms = core->peers.list[place].heard_ms; /* Vitals do not count there. */
+    return told_ms > heard_ms ? told_ms : heard_ms;
+}
+
+/* A process that hangs keeps its connections. One that sends no vitals speaks to the leader only. */
+static bool is_silent(const struct core *core, uint32_t place)
+{
+    const uint64_t beats_ms = SILENT_BEATS * (uint64_t)core->config->heartbeat_ms;
+    uint64_t since_ms = last_word_ms(core, place);
+    if (core->peers.list[place].level < WIRE_LEVEL_TYPES ||
+        core->peers.self_level < WIRE_LEVEL_TYPES) {
+        if (core->shard.replica == NULL) return false;
+        if (core->doctor->followed_ms > since_ms) since_ms = core->doctor->followed_ms;
+    }
+    return core->now_ms >= since_ms + (beats_ms > SILENT_MS ? beats_ms : SILENT_MS);
+}
+
+void doctor_look_members(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        struct doctor_peer *seen = &core->doctor->peers[i];
+        const bool is_heard = peer_exists(peer) && is_linked(core, peer) && !is_silent(core, i);
+        const bool is_back = is_heard && (!seen->is_heard || seen->link_count != peer->link_count);
+        if (is_back && seen->was_heard && !seen->has_parted)
+            doctor_note_time(&seen->returns, core->now_ms);
+        if (is_back) seen->has_parted = false;
+        seen->is_heard = is_heard;
+        if (!is_heard) continue;
+        seen->was_heard = true;
+        seen->link_count = peer->link_count;
+        seen->heard_ms = core->now_ms;
+    }
+}
+
+/* A leader that hands over is heard until the next one is there: only an election after a silence counts. */
+void doctor_watch_leader(struct core *core)
+{
+    struct doctor *doctor = core->doctor;
+    const uint64_t leader = replica_leader(core->shard.replica);
+    const uint64_t term = replica_term(core->shard.replica);
+    const struct peer *peer = peers_find(&core->peers, leader);
+    if (leader != core->identity.node_id) doctor->followed_ms = core->now_ms;
+    if (leader == 0) return;
+    if (doctor->term != 0 && term != doctor->term && peers_other_voters(&core->peers) > 0 &&
+        core->now_ms >= doctor->led_ms + core->config->election_timeout_ms * 3 / 4) {
+        doctor_note_time(&doctor->elections, core->now_ms);
+    }
+    doctor->term = term;
+    doctor->led_ms = peer != NULL ? peer->heard_ms : core->now_ms;
+}
+
+/* ---- who is missing ------------------------------------------------------------------------------------- */
+
+static const char *why_missing(const struct core *core, uint32_t place)
+{
+    const struct peer *peer = &core->peers.list[place];
+    const char *why = core->outage.members[place].why;
+    if (is_linked(core, peer)) return "it is connected and silent, as a process that hangs is";
+    if (peer->is_connected) return "it takes connections, and makes none";
+    return why[0] != 0 ? why : "no answer so far";
+}
+
+static const struct doctor_heard *heard_by(const struct core *core, uint32_t place, uint64_t id)
+{
+    const struct doctor_peer *teller = &core->doctor->peers[place];
+    if (!teller->is_heard || !doctor_is_told(core, place)) return NULL;
+    for (uint32_t i = 0; i < teller->heard_count; i++) {
+        if (teller->heard[i].id == id) return &teller->heard[i];
+    }
+    return NULL;
+}
+
+/* The name of a member that has the one at @place in reach; NULL: none has, or can tell. */
+static const char *witness_of(const struct core *core, uint32_t place)
+{
+    const struct peer *peer = &core->peers.list[place];
+    if (peer->level < WIRE_LEVEL_TYPES && is_linked(core, peer)) return NULL;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        if (heard_by(core, i, peer->identity.node_id) != NULL)
+            return core->peers.list[i].identity.name;
+    }
+    return NULL;
+}
+
+static void see_missing(struct core *core, uint32_t place, uint32_t spare)
+{
+    const struct peer *peer = &core->peers.list[place];
+    const struct doctor_peer *seen = &core->doctor->peers[place];
+    const char *self = core->identity.name;
+    const char *name = peer->identity.name;
+    const char *witness = witness_of(core, place);
+    const uint64_t last_ms = is_linked(core, peer) ? last_word_ms(core, place) : seen->heard_ms;
+    const uint64_t age_ms = seen->was_heard && last_ms < core->now_ms ? core->now_ms - last_ms : 0;
+    char advice[FINDING_TEXT_SIZE];
+    if (witness != NULL) {
+        (void)snprintf(advice, sizeof advice,
+                       "Look at the network and the firewalls between the two: each must reach the "
+                       "other's peer address (%.200s, %.200s).",
+                       core->peers.self.peer_address, peer->identity.peer_address);
+        /* Both ends see it, and name the same one. */
+        doctor_see(core,
+                   (struct doctor_sight){DOCTOR_LINK_DOWN, FINDING_WARNING,
+                                         strcmp(self, name) > 0 ? self : name, age_ms, advice},
+                   "%s and %s do not reach each other, though %s reaches both (%s).", self, name,
+                   witness, why_missing(core, place));
+        return;
+    }
+    (void)snprintf(advice, sizeof advice,
+                   "If it does not run, read the end of its log and start it. If it runs, look at "
+                   "its machine and at the network to %.200s.",
+                   peer->identity.peer_address);
+    if (leader_in_reach(core)) { /* Members change only with a leader. */
+        const size_t size = strlen(advice);
+        (void)snprintf(advice + size, sizeof advice - size,
+                       " If its disk is lost: `kvctl member replace %s`.", name);
+    }
+    const bool is_awaited = !is_voter(peer) && !seen->was_heard; /* Added, and not started yet. */
+    doctor_see(core,
+               (struct doctor_sight){DOCTOR_UNREACHABLE,
+                                     is_awaited ? FINDING_NOTE : FINDING_WARNING, name, age_ms,
+                                     advice},
+               "%s does not reach it: %s.%s", self, why_missing(core, place),
+               is_voter(peer) && spare == 0 ? " If one more voter fails, nothing is served." : "");
+}
+
+/* A member that a working cluster rejects cannot report that itself: nobody talks to it, and without the cluster's
+ * users it rejects kvctl, too. The same goes for a node of another cluster at a member's address. */
+static void see_rejected(struct core *core, uint32_t place)
+{
+    const char *name = core->peers.list[place].identity.name;
+    const char *why = core->outage.members[place].why;
+    const char *reason = strstr(why, "): ");
+    char ours[2 * NAME_SIZE_MAX + 16];
+    char advice[FINDING_TEXT_SIZE];
+    if (reason == NULL || core->peers.list[place].is_connected || !leader_in_reach(core)) return;
+    (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity.name, name);
+    const struct doctor_sight sight = {DOCTOR_REFUSED, FINDING_CRITICAL, name, 0,
+                                       finding_refusal_advice(name, reason, advice)};
+    if (strstr(why, ours) != NULL) {
+        doctor_see(core, sight, "It is refused by %s: %s.", core->identity.name, reason + 3);
+    } else if (strstr(reason, "cluster-token") != NULL) {
+        doctor_see(core, sight,
+                   "The node at its address belongs to another cluster, or has another "
+                   "cluster-token, than %s and the leader.",
+                   core->identity.name);
+    }
+}
+
+static void see_no_majority(struct core *core, uint32_t count, uint32_t needed)
+{
+    struct buf missing = {0};
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        if (!peer_exists(peer) || !is_voter(peer) || core->doctor->peers[i].is_heard) continue;
+        buf_printf(&missing, "%s%s (%s)", missing.size > 0 ? ", " : "", peer->identity.name,
+                   why_missing(core, i));
+    }
+    buf_u8(&missing, 0);
+    doctor_see(core,
+               (struct doctor_sight){
+                   DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
+                   .advice = "Start the missing members, or mend the network to them. `kvctl "
+                             "doctor` asks each one. If they are lost for good: docs/backups.md."},
+               "%s serves nothing: it reaches %u of %u voters, and %u are needed. Missing: %s.",
+               core->identity.name, count, peers_voters(&core->peers), needed,
+               (const char *)missing.data);
+    buf_close(&missing);
+}
+
+static void look_at_reach(struct core *core)
+{
+    const uint32_t needed = peers_voters(&core->peers) / 2 + 1;
+    uint32_t count = (core->peers.self_votes & PEER_VOTES_NEWEST) != 0;
+    bool is_refused = false;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        count += core->doctor->peers[i].is_heard && is_voter(&core->peers.list[i]);
+    }
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        const bool refuses = peering_is_refused_by(core, peer);
+        is_refused |= refuses;
+        if (!peer_exists(peer) || core->doctor->peers[i].is_heard || refuses) continue;
+        see_rejected(core, i);
+        see_missing(core, i, count > needed ? count - needed : 0);
+    }
+    if (is_refused || leader_in_reach(core)) return; /* Who is refused has said so. */
+    if (count < needed) {
+        see_no_majority(core, count, needed);
+        return;
+    }
+    doctor_see(core,
+               (struct doctor_sight){
+                   DOCTOR_NO_LEADER, FINDING_CRITICAL, "",
+                   .advice = "See to the other findings first: a member does not vote while its "
+                             "disk hangs or it has lost data. Else read the logs of the members."},
+               "%s serves nothing: it has no leader, though it reaches %u of %u voters.",
+               core->identity.name, count, peers_voters(&core->peers));
+}
+
+/* ---- who comes and goes, or stays behind ---------------------------------------------------------------- */
+
+static void look_at_returns(struct core *core)
+{
+    struct doctor_sight sight = {
+        DOCTOR_FLAPS, FINDING_WARNING,
+        .advice = "See in its log whether it starts again and again, and why it ends. If it runs "
+                  "all the time, look at its network and at the load of its machine."};
+    const bool is_own_held = doctor_held_ms(core, DOCTOR_FLAPS, NULL) > 0;
+    uint64_t ages_ms[PEERS_MAX] = {0};
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const char *name = core->peers.list[i].identity.name;
+        const bool is_held = is_own_held || doctor_held_ms(core, DOCTOR_FLAPS, name) > 0;
+        ages_ms[i] = doctor_repeats_ms(&core->doctor->peers[i].returns, RETURNS, is_held,
+                                       core->now_ms);
+        count += ages_ms[i] > 0;
+    }
+    /* When all others come and go, it is this node that does. */
+    const bool is_own = count > 1 && count == peers_others(&core->peers);
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        if (ages_ms[i] == 0) continue;
+        sight.member = is_own ? NULL : core->peers.list[i].identity.name;
+        sight.age_ms = ages_ms[i];
+        doctor_see(core, sight,
+                   "It comes and goes: it was lost and back at least %u times within %u minutes.",
+                   RETURNS, DOCTOR_WINDOW_MS / 60000);
+    }
+}
+
+static void look_at_elections(struct core *core)
+{
+    const bool is_held = doctor_held_ms(core, DOCTOR_ELECTIONS, "") > 0;
+    const uint64_t age_ms = doctor_repeats_ms(&core->doctor->elections, ELECTIONS, is_held,
+                                              core->now_ms);
+    if (age_ms == 0) return;
+    doctor_see(core,
+               (struct doctor_sight){
+                   DOCTOR_ELECTIONS, FINDING_WARNING, "", age_ms,
+                   "See in the logs of those that led what held them up: disk, processor or "
+                   "network. If that cannot be helped, raise election-timeout on all members."},
+               "A leader fell silent and was replaced at least %u times within %u minutes. Each "
+               "time clients wait, and some writes end UNCERTAIN.",
+               ELECTIONS, DOCTOR_WINDOW_MS / 60000);
+}
+
+static void see_lag(struct core *core, uint32_t place, uint64_t match)
+{
+    const struct peer *peer = &core->peers.list[place];
+    const struct doctor *doctor = core->doctor;
+    const bool is_held = doctor_held_ms(core, DOCTOR_LAGS, peer->identity.name) > 0;
+    const uint32_t looks = is_held ? 2 : DOCTOR_LAG_LOOKS;
+    if (!doctor->peers[place].is_heard || match >= doctor->committed[looks - 1]) return;
+    doctor_see(
+        core,
+        (struct doctor_sight){
+            DOCTOR_LAGS, is_voter(peer) ? FINDING_WARNING : FINDING_NOTE, peer->identity.name,
+            (uint64_t)looks * 1000,
+            "After a start it catches up by itself: watch LAG in `kvctl status`, and stop no "
+            "other member meanwhile. Else look at its disk, its processor and its network."},
+        "It is %" PRIu64 " entries and more than %u s behind the leader, and %s.",
+        replica_committed(core->shard.replica) - match, looks,
+        match > doctor->peers[place].match ? "goes on" : "has taken none in the last second");
+}
+
+static void look_at_lag(struct core *core)
+{
+    struct doctor *doctor = core->doctor;
+    for (uint32_t i = 0; shard_ready(&core->shard) && i < core->peers.count; i++) {
+        if (!peer_exists(&core->peers.list[i])) continue;
+        const uint64_t match = replica_match(core->shard.replica, doctor->peers[i].id);
+        see_lag(core, i, match);
+        doctor->peers[i].match = match;
+    }
+    memmove(&doctor->committed[1], &doctor->committed[0],
+            sizeof doctor->committed - sizeof doctor->committed[0]);
+    doctor->committed[0] = replica_committed(core->shard.replica);
+}
+
+/* ---- what they are together ----------------------------------------------------------------------------- */
+
+static void look_at_addresses(struct core *core)
+{
+    char advice[FINDING_TEXT_SIZE];
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        const char *name = peer->identity.name;
+        const char *address = peer->identity.peer_address;
+        if (!peer->is_connected || strcmp(address, peer->listed_address) == 0) continue;
+        (void)snprintf(
+            advice, sizeof advice,
+            "If it is to stay there: `kvctl member address %s %.200s`. Correct --cluster "
+            "wherever it has the other address.",
+            name, address);
+        doctor_see(core, (struct doctor_sight){DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice},
+                   "It is at %.200s, and %s has it listed at %.200s. A member that starts may not "
+                   "find it.",
+                   address, core->identity.name, peer->listed_address);
+    }
+}
+
+/* True: a voter is to come. Only the leader tells of it: the rows of another one may be out of date. */
+static bool look_at_expected(struct core *core)
+{
+    struct member_intent rows[MEMBER_INTENT_MAX];
+    const uint32_t count = member_intent_list(core, rows);
+    char advice[FINDING_TEXT_SIZE];
+    bool is_voter_expected = false;
+    for (uint32_t i = 0; i < count; i++) {
+        const struct member_intent *row = &rows[i];
+        if (row->state != MEMBER_INTENT_EXPECTED) continue;
+        is_voter_expected |= row->shall_vote;
+        if (!shard_ready(&core->shard)) continue;
+        const bool is_missed = row->replaces != 0 ||
+                               doctor_held_ms(core, DOCTOR_EXPECTED, row->name) > EVEN_MS;
+        (void)snprintf(advice, sizeof advice,
+                       "Start it with --join and an empty data directory (docs/members.md). If it "
+                       "is not to come: `kvctl member remove %.64s`.",
+                       row->name);
+        doctor_see(
+            core,
+            (struct doctor_sight){DOCTOR_EXPECTED, is_missed ? FINDING_WARNING : FINDING_NOTE,
+                                  row->name, 0, advice},
+            "It is expected at %s, and has not come.%s", row->address,
+            row->replaces != 0 ? " Until then the cluster has one member less than it had." : "");
+    }
+    return is_voter_expected;
+}
+
+static void look_at_voters(struct core *core)
+{
+    const uint32_t count = peers_voters(&core->peers);
+    char text[FINDING_TEXT_SIZE];
+    if (count == 0 || count % 2 != 0) return;
+    const bool has_lasted = doctor_held_ms(core, DOCTOR_EVEN_VOTERS, "") > EVEN_MS;
+    doctor_see(core,
+               (struct doctor_sight){DOCTOR_EVEN_VOTERS,
+                                     has_lasted ? FINDING_WARNING : FINDING_NOTE, "",
+                                     .advice = "Add a member (`kvctl member add`), or remove one "
+                                               "(`kvctl member remove NAME`)."},
+               "%s", finding_even_text(count, text));
+}
+
+static void look_at_versions(struct core *core)
+{
+    struct buf others = {0};
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        const char *version = core->doctor->peers[i].version;
+        if (!peer_exists(peer) || !peer->is_known) continue;
+        if (peer->level < core->peers.self_level) {
+            version = "an older one";
+        } else if (!doctor_is_told(core, i) || strcmp(version, KV_VERSION) == 0) {
+            continue;
+        }
+        buf_printf(&others, ", %s %s", peer->identity.name, version);
+    }
+    if (others.size == 0) return;
+    const bool has_lasted = doctor_held_ms(core, DOCTOR_VERSIONS, "") > UPGRADE_MS;
+    doctor_see(core,
+               (struct doctor_sight){DOCTOR_VERSIONS, has_lasted ? FINDING_WARNING : FINDING_NOTE,
+                                     "",
+                                     .advice = "Finish the upgrade, one member at a time. Use what "
+                                               "is new only then."},
+               "Its members run different versions: %s %s%.*s.", core->identity.name, KV_VERSION,
+               (int)others.size, (const char *)others.data);
+    buf_close(&others);
+}
+
+/* The clock that differs from most others is the wrong one. Of two, one member speaks for both. */
+static void look_at_clock(struct core *core)
+{
+    const struct doctor_sight sight = {
+        DOCTOR_CLOCK, FINDING_WARNING,
+        .advice = "See which clock is wrong (`timedatectl`, `chronyc tracking`), and let NTP keep "
+                  "it right."};
+    const uint64_t bound_ms = doctor_held_ms(core, DOCTOR_CLOCK, NULL) > 0 ? APART_HELD_MS
+                                                                           : APART_MS;
+    uint32_t count = 0;
+    uint32_t apart_count = 0;
+    uint64_t apart_ms = 0;
+    bool is_behind = false;
+    const char *other = "";
+    char time[FINDING_SIZE_TEXT];
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct doctor_heard *own = heard_by(core, i, core->identity.node_id);
+        const uint64_t behind_ms = core->doctor->peers[i].ahead_ms;
+        if (own == NULL) continue;
+        count++;
+        if (own->ahead_ms < bound_ms && behind_ms < bound_ms) continue;
+        apart_count++;
+        is_behind = behind_ms > own->ahead_ms;
+        apart_ms = is_behind ? behind_ms : own->ahead_ms;
+        other = core->peers.list[i].identity.name;
+    }
+    if (count == 0 && core->skew.since_ms != 0) { /* Older members tell no clock; their log does. */
+        is_behind = core->skew.is_behind;
+        apart_ms = core->skew.apart_ms;
+        other = "the leader";
+    } else if (apart_count * 2 <= count || (count == 1 && strcmp(core->identity.name, other) < 0)) {
+        return;
+    }
+    doctor_see(core, sight,
+               "Its clock is %s %s that of %s. While a wrong clock leads, keys that were given a "
+               "time of day (EXAT, EXPIREAT) end too early or too late.",
+               finding_time_text(apart_ms + 500, time), is_behind ? "behind" : "ahead of",
+               apart_count > 1 ? "the others" : other);
+}
+
+void doctor_look_cluster(struct core *core)
+{
+    look_at_reach(core);
+    look_at_returns(core);
+    look_at_elections(core);
+    look_at_lag(core);
+    look_at_addresses(core);
+    if (!look_at_expected(core)) look_at_voters(core);
+    look_at_versions(core);
+    look_at_clock(core);
+}

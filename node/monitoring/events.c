@@ -1,0 +1,98 @@
+#include "node/monitoring/events.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "storage/base/check.h"
+#include "storage/base/hash.h"
+
+const char *events_kind_name(enum event_kind kind)
+{
+    static const char *const names[EVENT_KINDS] = {"leader",   "member", "link",  "repair",
+                                                   "snapshot", "start",  "stall", "disk"};
+    CHECK(kind < EVENT_KINDS);
+    return names[kind];
+}
+
+static void drop(struct events *events, uint32_t at)
+{
+    events->count--;
+    memmove(&events->list[at], &events->list[at + 1], (events->count - at) * sizeof(struct event));
+}
+
+static void make_room(struct events *events)
+{
+    uint32_t counts[EVENT_KINDS] = {0};
+    uint32_t most = 0;
+    uint32_t at = 0;
+    for (uint32_t i = 0; i < events->count; i++) {
+        if (++counts[events->list[i].kind] > most) most = counts[events->list[i].kind];
+    }
+    while (counts[events->list[at].kind] < most) at++;
+    drop(events, at);
+}
+
+/* Behind all that are not later. */
+static uint32_t place_of(const struct events *events, const struct event *event)
+{
+    uint32_t at = events->count;
+    while (at > 0 && events->list[at - 1].at_ms > event->at_ms) at--;
+    return at;
+}
+
+/* Only its neighbours in time count: a link that is lost, back and lost again within seconds was lost twice. */
+static bool is_seen_by_another(const struct events *events, const struct event *event)
+{
+    const struct event *before = NULL;
+    const struct event *after = NULL;
+    if (event->topic == 0) return false;
+    for (uint32_t i = 0; i < events->count && after == NULL; i++) {
+        const struct event *other = &events->list[i];
+        if (other->topic != event->topic) continue;
+        *(other->at_ms <= event->at_ms ? &before : &after) = other;
+    }
+    return (before != NULL && before->state == event->state &&
+            event->at_ms - before->at_ms <= EVENTS_SAME_MS) ||
+           (after != NULL && after->state == event->state &&
+            after->at_ms - event->at_ms <= EVENTS_SAME_MS);
+}
+
+void events_take(struct events *events, const struct event *event)
+{
+    for (uint32_t i = 0; i < events->count; i++) {
+        if (events->list[i].id != event->id) continue;
+        /* Who starts learns only then of the leader that the others have had for long. */
+        if (events->list[i].at_ms - event->at_ms < 1000) return;
+        drop(events, i);
+        break;
+    }
+    if (is_seen_by_another(events, event)) return;
+    if (events->count == EVENTS_MAX) make_room(events);
+    const uint32_t at = place_of(events, event);
+    memmove(&events->list[at + 1], &events->list[at], (events->count - at) * sizeof *event);
+    events->list[at] = *event;
+    events->count++;
+}
+
+void events_see(struct core *core, struct event *event)
+{
+    event->number = ++core->events->own_count;
+    event->at_ms = (int64_t)core->now_ms;
+    event->wall_ms = core->wall_ms;
+    const uint64_t origin[] = {core->identity.node_id, core->identity.start_id, core->seed,
+                               event->number};
+    if (event->id == 0) event->id = hash64(origin, sizeof origin);
+    events_take(core->events, event);
+}
+
+void events_add(struct core *core, enum event_kind kind, const char *format, ...)
+{
+    struct event event = {.kind = kind};
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(event.text, sizeof event.text, format, arguments);
+    va_end(arguments);
+    (void)snprintf(event.member, sizeof event.member, "%s", core->config->name);
+    events_see(core, &event);
+}

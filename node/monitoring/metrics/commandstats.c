@@ -1,0 +1,259 @@
+#include "node/monitoring/metrics/commandstats.h"
+
+#include <stdio.h>
+
+#include "node/commands/command.h"
+#include "node/commands/subcommand.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "storage/base/mem.h"
+
+#define UNIT_SHIFT 6u      /* the first buckets are 64 ns wide; then 4 to each doubling */
+#define DOUBT_NS 500000u   /* Longer ones may have waited for a processor: that is taken off. */
+#define SAMPLES_FIRST 128u /* Of each kind the first calls are all timed. */
+#define RATES_MS 1000u
+#define PART_FAILED 0x8000u /* in meter.parts, which has 16 bits for each */
+
+/* ---- rows ------------------------------------------------------------------------------------------------- */
+
+/* Whether a command may take long although its arguments are few and small. */
+static bool is_slow(const struct command *command)
+{
+    if ((command->flags & CMD_FAST) != 0) return (command->flags & CMD_SUBCOMMANDS) != 0;
+    const bool is_plain = command->key_first > 0 &&
+                          (command->flags & (CMD_SUBCOMMANDS | CMD_APPLIED | CMD_TASK)) == 0;
+    return !is_plain || slice_equal(slice_text(command->name), slice_text("setrange"));
+}
+
+void commandstats_open(struct commandstats *commandstats)
+{
+    uint32_t subcommands = 0;
+    while (subcommand_row(subcommands) != NULL) subcommands++;
+    *commandstats = (struct commandstats){.first = command_at(0),
+                                          .row_count = command_all() + subcommands};
+    commandstats->rows = mem_zero((commandstats->row_count + 1ull) * sizeof *commandstats->rows);
+    for (uint32_t i = 0; i < command_all(); i++)
+        commandstats->rows[i].is_slow = is_slow(commandstats->first + i);
+    slowlog_init(&commandstats->slowlog);
+    flushes_init(&commandstats->flushes);
+    commandstats_retime(commandstats);
+}
+
+void commandstats_retime(struct commandstats *commandstats)
+{
+    for (uint32_t i = 0; i <= commandstats->row_count; i++) commandstats->rows[i].left = 1;
+}
+
+void commandstats_reset(struct commandstats *commandstats)
+{
+    for (uint32_t i = 0; i <= commandstats->row_count; i++) {
+        struct commandstats_row *row = &commandstats->rows[i];
+        mem_free(row->counts);
+        *row = (struct commandstats_row){.is_slow = row->is_slow, .left = 1};
+    }
+    commandstats->hits = 0;
+    commandstats->misses = 0;
+}
+
+void commandstats_close(struct commandstats *commandstats)
+{
+    commandstats_reset(commandstats);
+    slowlog_cut(&commandstats->slowlog, 0);
+    flushes_close(&commandstats->flushes);
+    mem_free(commandstats->rows);
+    buf_close(&commandstats->parts);
+}
+
+/* That of the subcommand, if it has any, or row_count: there is no such one. What stands for EXEC and PUBLISH between
+ * nodes counts as these. */
+static uint32_t place_of(const struct commandstats *commandstats, const struct command *command,
+                         const struct slice *args, uint32_t count)
+{
+    if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
+    if (command->name[0] == '\r') {
+        const bool is_publish = slice_equal(slice_text(command->name), slice_text(TXN_PUBLISH));
+        command = command_find(slice_text(is_publish ? "publish" : "exec"));
+    }
+    if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2)
+        return (uint32_t)(command - commandstats->first);
+    const struct subcommand *part = subcommand_find(command, args[1]);
+    if (part == NULL) return commandstats->row_count;
+    return command_all() + (uint32_t)(part - subcommand_row(0));
+}
+
+const char *commandstats_name(const struct commandstats *commandstats, uint32_t at, char name[48])
+{
+    if (at >= commandstats->row_count) return NULL;
+    if (at < command_all()) return commandstats->first[at].name;
+    const struct subcommand *part = subcommand_row(at - command_all());
+    (void)snprintf(name, 48, "%s|%s", part->container, part->name);
+    return name;
+}
+
+/* ---- durations ------------------------------------------------------------------------------------------------ */
+
+static uint32_t bucket_of(uint64_t ns)
+{
+    const uint64_t units = ns >> UNIT_SHIFT;
+    if (units < 4) return (uint32_t)units;
+    const uint32_t top = 63u - (uint32_t)__builtin_clzll(units);
+    const uint32_t at = (top - 1) * 4 + (uint32_t)(units >> (top - 2) & 3);
+    return at < COMMANDSTATS_BUCKETS ? at : COMMANDSTATS_BUCKETS - 1;
+}
+
+uint64_t commandstats_bound_ns(uint32_t at)
+{
+    if (at < 4) return (at + 1ull) << UNIT_SHIFT;
+    return (5ull + at % 4) << (at / 4 - 1) << UNIT_SHIFT;
+}
+
+uint64_t commandstats_count_at(const struct commandstats_row *row, uint32_t at)
+{
+    if (row->counts == NULL) return 0;
+    return row->counts[at] + (bucket_of(row->last_ns) == at ? row->calls - row->told : 0);
+}
+
+uint64_t commandstats_sum_ns(const struct commandstats_row *row)
+{
+    return row->sum_ns + (row->calls - row->told) * row->last_ns;
+}
+
+uint64_t commandstats_now(const struct core *core)
+{
+    return core->net->clock_ns == NULL ? 0 : core->net->clock_ns(core->net->context);
+}
+
+static uint64_t spent_since(struct core *core, uint64_t begun_ns)
+{
+    struct commandstats *commandstats = &core->commandstats;
+    if (begun_ns == 0) return 0;
+    const uint64_t ns = commandstats_now(core) - begun_ns;
+    if (ns < DOUBT_NS || core->net->busy_ns == NULL) return ns;
+    const uint64_t busy_ns = core->net->busy_ns(core->net->context);
+    const uint64_t worked_ns = busy_ns - commandstats->busy_ns;
+    commandstats->busy_ns = busy_ns;
+    return worked_ns < ns ? worked_ns : ns;
+}
+
+void commandstats_part(struct commandstats *commandstats, const struct command *command,
+                       const struct slice *args, uint32_t count, bool has_failed)
+{
+    if ((commandstats->seen & COMMANDSTATS_PARTS) == 0) commandstats->parts.size = 0;
+    commandstats->seen |= COMMANDSTATS_PARTS;
+    buf_u16(&commandstats->parts, (uint16_t)(place_of(commandstats, command, args, count) |
+                                             (has_failed ? PART_FAILED : 0)));
+}
+
+uint32_t commandstats_part_at(const struct commandstats *commandstats, uint32_t at)
+{
+    return get_u16(commandstats->parts.data + 2ull * at) & ~PART_FAILED;
+}
+
+/* ---- rates ------------------------------------------------------------------------------------------------ */
+
+void commandstats_tick(struct core *core)
+{
+    struct core_rates *rates = &core->rates;
+    const struct core_stats *stats = &core->stats;
+    const uint64_t passed = core->now_ms - rates->at_ms;
+    if (passed < RATES_MS) return;
+    const bool is_first = rates->at_ms == 0;
+    if (!is_first) {
+        rates->commands_s = (stats->commands_total - rates->commands) * 1000 / passed;
+        rates->bytes_in_s = (stats->bytes_in_total - rates->bytes_in) * 1000 / passed;
+        rates->bytes_out_s = (stats->bytes_out_total - rates->bytes_out) * 1000 / passed;
+    }
+    rates->at_ms = core->now_ms;
+    rates->commands = stats->commands_total;
+    rates->bytes_in = stats->bytes_in_total;
+    rates->bytes_out = stats->bytes_out_total;
+}
+
+/* ---- a command is over -------------------------------------------------------------------------------------- */
+
+/* True: the command was answered with an error. */
+static bool count_errors(struct core *core, const struct session *session, uint64_t end)
+{
+    struct commandstats *commandstats = &core->commandstats;
+    if ((commandstats->seen & COMMANDSTATS_ERRED) != 0) {
+        errors_count_noted(core);
+        return (commandstats->seen & COMMANDSTATS_FAILED) != 0;
+    }
+    if (session_end(session) == end) return false;
+    const uint64_t at = end - session->out_base;
+    const struct slice reply = slice_of(session->out.data + at, session->out.size - at);
+    if (reply.data[0] != '-') return false;
+    errors_count(core, slice_of(reply.data + 1, reply.size - 1));
+    return true;
+}
+
+static void count_parts(struct commandstats *commandstats)
+{
+    for (uint64_t i = 0; i < commandstats->parts.size; i += 2) {
+        const uint16_t part = get_u16(commandstats->parts.data + i);
+        struct commandstats_row *row = &commandstats->rows[part & ~PART_FAILED];
+        row->calls++;
+        row->told++; /* Its time is that of the whole. */
+        row->failed += (part & PART_FAILED) != 0;
+    }
+}
+
+static void note_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
+{
+    const uint64_t weight = is_exact ? 1 : row->calls - row->told;
+    if (row->counts == NULL) row->counts = mem_zero(COMMANDSTATS_BUCKETS * sizeof *row->counts);
+    if (!is_exact || row->last_ns == 0) row->last_ns = ns;
+    row->told += weight;
+    row->sum_ns += ns * weight;
+    row->counts[bucket_of(ns)] += weight;
+}
+
+static void rearm(const struct core *core, struct commandstats_row *row)
+{
+    if (row->left != 0) return;
+    row->left = 1;
+    if (core->net->clock_ns == NULL) {
+        row->left = UINT32_MAX;
+    } else if (!row->is_slow && row->calls >= SAMPLES_FIRST &&
+               core->config->slowlog_us >= COMMANDSTATS_ALL_US) {
+        row->left = COMMANDSTATS_INTERVAL;
+    }
+}
+
+void commandstats_end(struct core *core, struct session *session,
+                      const struct commandstats_call *call)
+{
+    struct commandstats *commandstats = &core->commandstats;
+    const struct command *command = call->command;
+    const uint64_t ns = spent_since(core, call->begun_ns);
+    rearm(core, commandstats_row(commandstats, command));
+    if ((commandstats->seen & COMMANDSTATS_FLUSHED) != 0)
+        flushes_confirm(core, session, call->is_done);
+    if (!call->is_done) {
+        const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
+                               session->head.query != NULL;
+        if (is_sliced || call->begun_ns != 0) session->work_ns += ns + 1; /* not 0 any more */
+        return;
+    }
+    const uint64_t work_ns = session->work_ns + ns;
+    const bool is_exact = session->work_ns != 0 || call->count > COMMANDSTATS_QUICK_ARGS ||
+                          call->size > COMMANDSTATS_QUICK_SIZE;
+    /* Not 0: the next one is timed, as the node of its client wants. */
+    session->work_ns = session_is_proxy(session) && session->origin_slow_us < COMMANDSTATS_ALL_US;
+    const bool has_failed = count_errors(core, session, call->end);
+    if (command == NULL) return;
+    struct commandstats_row *row =
+        &commandstats->rows[place_of(commandstats, command, call->args, call->count)];
+    if ((commandstats->seen & COMMANDSTATS_RAN) == 0) {
+        row->rejected += has_failed;
+        return;
+    }
+    row->calls++;
+    row->failed += has_failed;
+    if ((commandstats->seen & COMMANDSTATS_PARTS) != 0) count_parts(commandstats);
+    if (call->begun_ns == 0) return;
+    note_time(row, work_ns, is_exact || row->is_slow);
+    const bool is_fast = (command->flags & CMD_FAST) != 0;
+    latency_monitor_add(core, is_fast ? SPIKE_FAST_COMMAND : SPIKE_COMMAND, work_ns / 1000000);
+    slowlog_note(core, session, call, work_ns / 1000);
+}

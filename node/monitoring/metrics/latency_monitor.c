@@ -1,0 +1,83 @@
+#include "node/monitoring/metrics/latency_monitor.h"
+
+#include "node/core_inner.h"
+#include "node/monitoring/stalls.h"
+#include "storage/base/check.h"
+#include "storage/store_disk.h"
+
+static const struct {
+    const char *name;
+    const char *advice;
+} kinds[SPIKE_KINDS] = {
+    [SPIKE_BLOCKED] = {"blocked", "The node got no processor, or a call of the system did not "
+                                  "return: look at what else runs on the machine, at swapping and "
+                                  "at the disk."},
+    [SPIKE_COMMAND] = {"command",
+                       "SLOWLOG GET tells which commands it were: ask for less at once."},
+    [SPIKE_DISK_SYNC] = {"disk-sync", "The disk took long to write the log: look at what else uses "
+                                      "it; kvctl leader transfer moves writes to another node. If "
+                                      "blocked took as long, it was the process that stood still."},
+    [SPIKE_FAST_COMMAND] = {"fast-command", "SLOWLOG GET tells which commands it were: their "
+                                            "values are large, or they name many keys."},
+    [SPIKE_NO_LEADER] = {"no-leader", "Clients waited for an election: look for nodes that "
+                                      "stopped and at the network between them."},
+    [SPIKE_TURN] = {"turn", "All clients of this node waited meanwhile: look for slow commands and "
+                            "large values."},
+};
+
+const char *latency_monitor_name(enum spike_kind kind)
+{
+    return kinds[kind].name;
+}
+
+const char *latency_monitor_advice(enum spike_kind kind)
+{
+    return kinds[kind].advice;
+}
+
+const struct spike *latency_monitor_at(const struct spike_series *series, uint32_t at)
+{
+    CHECK(at < series->count);
+    return &series->samples[(series->next + LATENCY_MONITOR_SAMPLES - series->count + at) %
+                            LATENCY_MONITOR_SAMPLES];
+}
+
+NOINLINE void latency_monitor_add(struct core *core, enum spike_kind kind, uint64_t ms)
+{
+    struct spike_series *series = &core->latency_monitor.series[kind];
+    const uint64_t threshold_ms = core->config->latency_threshold_ms;
+    const uint64_t wall_s = core->wall_ms / 1000;
+    if (threshold_ms == 0 || ms < threshold_ms) return;
+    if (ms > series->max_ms) series->max_ms = ms;
+    struct spike *last =
+        &series->samples[(series->next + LATENCY_MONITOR_SAMPLES - 1) % LATENCY_MONITOR_SAMPLES];
+    if (series->count > 0 && last->wall_s == wall_s) {
+        if (ms > last->ms) last->ms = ms;
+        return;
+    }
+    series->samples[series->next] = (struct spike){.wall_s = wall_s, .ms = ms};
+    series->next = (series->next + 1) % LATENCY_MONITOR_SAMPLES;
+    if (series->count < LATENCY_MONITOR_SAMPLES) series->count++;
+}
+
+void latency_monitor_turn(struct core *core)
+{
+    struct latency_monitor *latency_monitor = &core->latency_monitor;
+    const struct latency *writes = store_write_latency(core->shard.store);
+    if (writes->count != latency_monitor->write_count) { /* One write is under way at a time. */
+        latency_monitor->write_count = writes->count;
+        latency_monitor_add(core, SPIKE_DISK_SYNC, writes->last_us / 1000);
+        if (writes->last_us >= 1000) stalls_note(core, STALL_DISK, writes->last_us / 1000);
+    }
+    if (!leader_in_reach(core)) {
+        /* At a start there was none before, either. */
+        if (latency_monitor->was_led && latency_monitor->leaderless_ms == 0)
+            latency_monitor->leaderless_ms = core->now_ms;
+        return;
+    }
+    if (latency_monitor->leaderless_ms != 0) {
+        latency_monitor_add(core, SPIKE_NO_LEADER, core->now_ms - latency_monitor->leaderless_ms);
+    }
+    latency_monitor->leaderless_ms = 0;
+    latency_monitor->was_led = true;
+}

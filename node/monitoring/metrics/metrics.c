@@ -1,0 +1,193 @@
+/* metrics.c - tells figures as INFO and as Prometheus want them. */
+#include "node/monitoring/metrics/metrics.h"
+
+#include <inttypes.h>
+
+#include "node/core_inner.h"
+
+/* @value as decimal text, the last @fraction digits behind a point. */
+static void put_number(struct buf *out, uint64_t value, uint32_t fraction)
+{
+    char text[32];
+    uint32_t at = sizeof text;
+    for (uint32_t digits = 0; value > 0 || digits <= fraction; value /= 10) {
+        text[--at] = (char)('0' + value % 10);
+        if (++digits == fraction) text[--at] = '.';
+    }
+    buf_append(out, text + at, sizeof text - at);
+}
+
+/* @in_seconds: a time as metrics have it. */
+static void put_in_unit(const struct metric *row, uint64_t value, bool in_seconds, struct buf *out)
+{
+    if (row->unit == UNIT_HUNDREDTHS) {
+        put_number(out, value, 2);
+    } else if (row->unit == UNIT_SECONDS || (in_seconds && row->unit == UNIT_US)) {
+        put_number(out, value, 6);
+    } else if (in_seconds && row->unit == UNIT_MS) {
+        put_number(out, value * 1000, 6);
+    } else {
+        put_number(out, value, 0);
+    }
+}
+
+/* False: it is not known. */
+static bool put_value(struct metrics *metrics, const struct metric *row, bool in_seconds,
+                      struct buf *out)
+{
+    const void *at = row->text == NULL ? metrics_collect(metrics, row) : &row->text;
+    if (row->text != NULL || row->value == VALUE_TEXT) {
+        const char *text = *(const char *const *)at;
+        if (text != NULL) buf_text(out, text);
+        return text != NULL;
+    }
+    const uint64_t value = row->value == VALUE_BOOL  ? *(const bool *)at
+                           : row->value == VALUE_U32 ? *(const uint32_t *)at
+                                                     : *(const uint64_t *)at;
+    if (value == METRIC_UNKNOWN) return false;
+    put_in_unit(row, value, in_seconds, out);
+    return true;
+}
+
+void metrics_info(struct metrics *metrics, const struct metrics_section *section, struct buf *out)
+{
+    buf_printf(out, "# %s\r\n", section->title);
+    for (const struct metric *row = section->rows; row < section->rows + section->count; row++) {
+        const uint64_t start = out->size;
+        if (row->list != NULL) row->list(metrics->core, out);
+        if (row->list != NULL || row->info == NULL) continue;
+        buf_text(out, row->info);
+        buf_u8(out, ':');
+        const bool is_known = put_value(metrics, row, false, out);
+        buf_text(out, "\r\n");
+        if (!is_known) out->size = start;
+    }
+}
+
+/* ---- metrics ------------------------------------------------------------------------------------------------- */
+
+void metrics_histogram(const struct latency *latency, struct metric_series *series)
+{
+    series->value = latency->count;
+    series->sum_ns = latency->sum_us * 1000;
+    series->bucket_count = LATENCY_BUCKETS;
+    for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
+        series->buckets[i].bound_ns = latency_bound_us(i) * 1000;
+        series->buckets[i].count = latency->counts[i];
+    }
+}
+
+static const char *prefix_of(const struct metric *row)
+{
+    return row->is_standard ? "" : "flashkv_";
+}
+
+static void put_head(struct buf *out, const char *prefix, const char *name, const char *help,
+                     const char *type)
+{
+    buf_printf(out, "# HELP %s%s %s\n# TYPE %s%s %s\n", prefix, name, help, prefix, name, type);
+}
+
+/* Bounds are text to Prometheus: those that were released keep their six digits. */
+static void put_seconds(struct buf *out, uint64_t ns)
+{
+    const bool is_fine = ns % 1000 != 0;
+    put_number(out, is_fine ? ns : ns / 1000, is_fine ? 9 : 6);
+}
+
+/* The name of a line and its labels, but for the closing brace. True: there is an open one. */
+static bool put_name(const struct metric *row, const char *suffix, const char *value,
+                     struct buf *out)
+{
+    buf_printf(out, "%s%s%s", prefix_of(row), row->metric, suffix);
+    if (row->label == NULL) return false;
+    buf_printf(out, "{%s=\"", row->label);
+    for (const char *at = value; *at != 0; at++) { /* Another node may have told it. */
+        const bool is_plain = *at >= ' ' && *at <= '~' && *at != '"' && *at != '\\';
+        buf_u8(out, is_plain ? (uint8_t)*at : '?');
+    }
+    buf_u8(out, '"');
+    return true;
+}
+
+static void put_histogram(const struct metric *row, const struct metric_series *series,
+                          struct buf *out)
+{
+    uint64_t below = 0;
+    for (uint32_t i = 0; i <= series->bucket_count; i++) {
+        buf_text(out, put_name(row, "_bucket", series->name, out) ? ",le=\"" : "{le=\"");
+        if (i < series->bucket_count) {
+            below += series->buckets[i].count;
+            put_seconds(out, series->buckets[i].bound_ns);
+        } else {
+            below = series->value;
+            buf_text(out, "+Inf");
+        }
+        buf_printf(out, "\"} %" PRIu64 "\n", below);
+    }
+    buf_text(out, put_name(row, "_sum", series->name, out) ? "} " : " ");
+    put_seconds(out, series->sum_ns);
+    buf_u8(out, '\n');
+    buf_text(out, put_name(row, "_count", series->name, out) ? "} " : " ");
+    buf_printf(out, "%" PRIu64 "\n", series->value);
+}
+
+/* False: there is none. */
+static bool put_all_series(struct core *core, const struct metric *row, struct buf *out)
+{
+    const uint64_t start = out->size;
+    for (uint32_t at = 0;; at++) {
+        struct metric_series series = {.name = NULL};
+        if (!row->series(core, at, &series)) return out->size > start;
+        if (series.name == NULL) continue;
+        if (row->type == METRIC_HISTOGRAM) {
+            put_histogram(row, &series, out);
+            continue;
+        }
+        (void)put_name(row, "", series.name, out);
+        buf_text(out, "} ");
+        put_in_unit(row, series.value, true, out);
+        buf_u8(out, '\n');
+    }
+}
+
+static void put_metric(struct metrics *metrics, const struct metric *row, struct buf *out)
+{
+    static const char *const types[] = {"gauge", "counter", "histogram"};
+    const uint64_t start = out->size;
+    put_head(out, prefix_of(row), row->metric, row->help, types[row->type]);
+    if (row->series != NULL) {
+        if (!put_all_series(metrics->core, row, out)) out->size = start;
+        return;
+    }
+    if (row->type == METRIC_HISTOGRAM) {
+        struct metric_series series = {.name = ""};
+        metrics_histogram(metrics_collect(metrics, row), &series);
+        put_histogram(row, &series, out);
+        return;
+    }
+    buf_printf(out, "%s%s ", prefix_of(row), row->metric);
+    const bool is_known = put_value(metrics, row, true, out);
+    buf_text(out, "\n");
+    if (!is_known) out->size = start;
+    if (row->old_metric == NULL || !metrics->core->config->metrics_old_names) return;
+    put_head(out, "flashkv_", row->old_metric,
+             "An older name of the metric before, in another unit.", "gauge");
+    buf_printf(out, "flashkv_%s ", row->old_metric);
+    (void)put_value(metrics, row, false, out);
+    buf_text(out, "\n");
+}
+
+void metrics_prometheus(struct core *core, struct buf *out)
+{
+    struct metrics metrics = {.core = core};
+    const struct metrics_section *section = NULL;
+    const bool has_store = !repair_records_active(&core->shard);
+    for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
+        for (uint32_t i = 0; i < section->count; i++) {
+            const struct metric *row = &section->rows[i];
+            if (row->metric == NULL || !(has_store || row->needs_no_store)) continue;
+            put_metric(&metrics, row, out);
+        }
+    }
+}

@@ -1,0 +1,219 @@
+/* metrics_collect.c - the values of figures that are not simply fields of the core. */
+#include <stdio.h>
+
+#include "node/clients/push.h"
+#include "node/monitoring/metrics/metrics.h"
+#include "node/scripting/scripts.h"
+#include "node/commands/txn.h"
+#include "node/core_inner.h"
+#include "node/setup/exposure.h"
+#include "node/shard/cluster_version.h"
+#include "storage/base/mem.h"
+#include "storage/store_disk.h"
+#include "storage/store_ship.h"
+
+/* A standalone client may write to any node: each one is a master to it. */
+static void look_at_roles(struct core *core, bool is_tls, struct metrics_node *node)
+{
+    const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
+    struct config_address master = {0};
+    node->redis_role = "master";
+    node->master_port = METRIC_UNKNOWN;
+    node->replica_offset = METRIC_UNKNOWN;
+    for (uint32_t i = 0; node->leads && i < core->peers.count; i++) {
+        node->followers += core->peers.list[i].is_known && core->peers.list[i].is_connected;
+    }
+    if (node->leads || !node->is_cluster) return;
+    if (leader != NULL) {
+        (void)config_parse_address(peer_client_address(&leader->identity, false, is_tls), &master);
+    }
+    (void)snprintf(node->host, sizeof node->host, "%s", master.host);
+    node->redis_role = "slave";
+    node->followers = METRIC_UNKNOWN;
+    node->master_host = node->host;
+    node->master_port = master.port;
+    node->master_link = leader != NULL && leader->is_connected ? "up" : "down";
+    node->read_only = "1";
+    node->replica_offset = node->applied;
+}
+
+static void look_at_replica(const struct shard *shard, struct metrics_node *node)
+{
+    static const char *const roles[] = {"follower", "candidate", "leader"};
+    const struct replica *replica = shard->replica;
+    const struct store *store = shard->store;
+    node->role = roles[replica_role(replica)];
+    node->leads = replica_role(replica) == REPLICA_LEADER;
+    node->term = replica_term(replica);
+    node->committed = replica_committed(replica);
+    node->is_ready = replica_ready(replica);
+    node->is_installing = replica_installing(replica);
+    node->raft = shard_stats(shard);
+    node->first = store_first_index(store);
+    node->last = store_last_index(store);
+    node->persisted = store_persisted_index(store);
+    node->applied = store_applied_index(store);
+    node->base = store_base(store).index;
+    node->is_full = replica_nospace(replica);
+    node->is_full_here = store_nospace(store);
+    node->disk_status = node->is_full_here ? "err" : "ok";
+    node->room = store_room(store);
+    node->write_pending_ms = replica_stalled_ms(replica);
+    node->log_writes = *store_write_latency(store);
+    store_install_progress(store, &node->install_size, &node->install_total);
+}
+
+static void look_at_keys(const struct shard *shard, struct metrics_node *node)
+{
+    struct spaces *spaces = store_spaces(shard->store);
+    node->keys = spaces_key_count(spaces, shard->now);
+    node->index_entries = spaces_sum(spaces, keydir_count);
+    node->index_memory_max = shard->config->max_index_memory;
+    node->index_memory = spaces_sum(spaces, keydir_memory);
+    node->is_index_full = shard_keys_full(shard);
+    node->jobs = shard->jobs.count;
+    node->scripts = scripts_count(shard);
+    SPACES_EACH(space, store_spaces(shard->store)->made & ~SPACES_OF_KEYS) {
+        static const uint8_t trash[] = {ELEMENT_TRASH, ELEMENT_TRASH + 1};
+        const struct keydir *elements = store_keydir(shard->store, space);
+        node->elements += keydir_count(elements);
+        node->trash += keydir_rank(elements, slice_of(&trash[1], 1)) -
+                       keydir_rank(elements, slice_of(&trash[0], 1));
+    }
+    node->expiry_lag_ms = expiry_lag(shard);
+    node->value_ratio = shard->value_stored_size > 0
+                            ? shard->value_raw_size * 100 / shard->value_stored_size
+                            : 100;
+}
+
+static void look_at_tls(const struct core_tls *tls, struct metrics_node *node)
+{
+    uint64_t *ends[CORE_SIDE_COUNT] = {&node->tls_end_ms, &node->peer_tls_end_ms};
+    for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
+        *ends[i] = tls->sides[i].end_s != 0 ? tls->sides[i].end_s * 1000 : METRIC_UNKNOWN;
+        node->is_tls_ending |= tls->sides[i].ending[0] != 0;
+        node->is_tls_stale |= tls->sides[i].stale[0] != 0;
+    }
+}
+
+static void look_at_node(struct metrics *metrics)
+{
+    struct core *core = metrics->core;
+    const struct config *config = core->config;
+    const struct shard *shard = &core->shard;
+    struct metrics_node *node = &metrics->node;
+    uint32_t needed = 0;
+    node->is_serving = leader_serves(core, NULL);
+    node->is_repairing = repair_records_active(shard);
+    if (shard->store == NULL || shard->replica == NULL) return;
+    commandstats_tick(core);
+    node->is_cluster = metrics->session != NULL && metrics->session->face == CORE_FACE_CLUSTER;
+    node->disk_io = core->disk->io;
+    node->socket_io = core->net->is_batching ? "uring" : "calls";
+    node->polls = core->net->may_poll && config->busy_poll_us > 0;
+    node->polled_us = core->net->polled_us;
+    node->mode = node->is_cluster ? "cluster" : "standalone";
+    const bool is_tls = metrics->session != NULL && metrics->session->is_tls;
+    node->port = config_listener_address(config,
+                                         config_listener_for(config, node->is_cluster, is_tls))
+                     ->port;
+    node->run_id = core->run_id;
+    node->time_us = shard->now.wall_ms * 1000;
+    node->uptime_s = (core->now_ms - core->started_ms) / 1000;
+    node->uptime_days = node->uptime_s / 86400;
+    node->is_short = commit_delay_is_short(&shard->commit_delay, core->now_ms);
+    node->has_workers = core->config->io_threads > 1;
+    node->io_threads = node->has_workers ? core->config->io_threads : 1;
+    node->clients_max = sessions_max(core);
+    node->commands_s = core->rates.commands_s;
+    node->input_kib_s = core->rates.bytes_in_s * 100 / KIB;
+    node->output_kib_s = core->rates.bytes_out_s * 100 / KIB;
+    node->memory = mem_used();
+    node->output_limit_size = core->output_limits.size + core->output_limits.messages;
+    node->turns_over_5ms = latency_above(&core->rounds, 5000);
+    node->turns_over_10ms = latency_above(&core->rounds, 10000);
+    node->hangs = shard->stalled_ms > 0;
+    node->is_quarantined = loss_quarantined(shard);
+    node->refused_by = peering_refusal(core, node->refusal_text, sizeof node->refusal_text);
+    node->refusal = node->refusal_text;
+    node->members = peers_others(&core->peers) + 1;
+    node->members_in_reach = outage_in_reach(core, &needed);
+    node->voters = peers_voters(&core->peers);
+    node->watch_lag = feeds_lag(core);
+    node->level = cluster_version_logged(shard);
+    node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
+    look_at_replica(shard, node);
+    look_at_keys(shard, node);
+    look_at_roles(core, is_tls, node);
+    look_at_tls(&core->tls, node);
+    char warning[ERR_MESSAGE_SIZE];
+    node->is_open = users_are_open(&core->users);
+    node->is_insecure = exposure_warning(config, false, warning);
+}
+
+static void look_at_store(struct metrics *metrics)
+{
+    struct store *store = metrics->core->shard.store;
+    metrics->store.stats = store_stats(store);
+    metrics->store.space = store_compaction(store);
+    metrics->store.damage = *store_damage(store);
+    metrics->store.amplification = store_amplification(&metrics->store.space);
+}
+
+static void look_at_process(struct metrics *metrics)
+{
+    const struct net *net = metrics->core->net;
+    struct net_process process = {0};
+    if (net->process != NULL) net->process(net->context, &process);
+    const bool is_known = process.id != 0;
+    metrics->process.id = is_known ? process.id : METRIC_UNKNOWN;
+    metrics->process.user_us = is_known ? process.user_us : METRIC_UNKNOWN;
+    metrics->process.system_us = is_known ? process.system_us : METRIC_UNKNOWN;
+    metrics->process.cpu_us = is_known ? process.user_us + process.system_us : METRIC_UNKNOWN;
+    metrics->process.started_ms = metrics->core->started_wall_ms;
+    metrics->process.resident_size = process.resident_size != 0 ? process.resident_size
+                                                                : METRIC_UNKNOWN;
+}
+
+static void look_at_clients(struct metrics *metrics)
+{
+    LIST_EACH(struct session, session, &metrics->core->sessions, all) {
+        if (session_is_proxy(session)) continue;
+        metrics->clients.blocked += blocking_holds(session) || session->head.is_paused;
+        metrics->clients.listening += push_is_used(session);
+        metrics->clients.watching += txn_watches(session) > 0;
+        metrics->clients.watched += txn_watches(session);
+    }
+}
+
+static void look_at_disk(struct metrics *metrics)
+{
+    const struct disk *disk = metrics->core->disk;
+    uint64_t *size = &metrics->disk.free_size;
+    if (disk->space(disk->context, size) != OK) *size = METRIC_UNKNOWN;
+    size = &metrics->disk.total_size;
+    if (disk->capacity == NULL || disk->capacity(disk->context, size) != OK) *size = METRIC_UNKNOWN;
+}
+
+static void look_at_handles(struct metrics *metrics)
+{
+    const struct net *net = metrics->core->net;
+    if (net->files != NULL &&
+        net->files(net->context, &metrics->handles.count, &metrics->handles.max))
+        return;
+    metrics->handles.count = metrics->handles.max = METRIC_UNKNOWN;
+}
+
+const void *metrics_collect(struct metrics *metrics, const struct metric *row)
+{
+    static void (*const looks[])(struct metrics * metrics) = {
+        [METRIC_OF_NODE] = look_at_node,       [METRIC_OF_STORE] = look_at_store,
+        [METRIC_OF_PROCESS] = look_at_process, [METRIC_OF_CLIENTS] = look_at_clients,
+        [METRIC_OF_DISK] = look_at_disk,       [METRIC_OF_HANDLES] = look_at_handles,
+    };
+    const uint32_t bit = 1u << row->part;
+    if (row->part == METRIC_OF_CORE) return (const uint8_t *)metrics->core + row->offset;
+    if ((metrics->looked & bit) == 0) looks[row->part](metrics);
+    metrics->looked |= bit;
+    return (const uint8_t *)metrics + row->offset;
+}

@@ -1,0 +1,170 @@
+#include "node/monitoring/metrics/slowlog.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/commands/audited.h"
+#include "node/core_inner.h"
+#include "node/monitoring/stalls.h"
+#include "node/session/traceparent.h"
+#include "storage/base/mem.h"
+
+#define BODY_SIZE_MAX (8u * KIB)
+#define BEHIND_SIZE (2u * MIB) /* waits for a node: it is sent no entries */
+
+void slowlog_init(struct slowlog *slowlog)
+{
+    *slowlog = (struct slowlog){.count = 0};
+    list_init(&slowlog->entries);
+}
+
+void slowlog_cut(struct slowlog *slowlog, uint64_t count)
+{
+    while (slowlog->count > count) {
+        struct slowlog_entry *oldest = LIST_ITEM(slowlog->entries.next, struct slowlog_entry, all);
+        list_remove(&oldest->all);
+        buf_close(&oldest->body);
+        mem_free(oldest);
+        slowlog->count--;
+    }
+}
+
+/* How much of @text fits: text stays text, so no character of UTF-8 is cut in two. */
+static uint64_t shown_size(struct slice text)
+{
+    uint64_t size = SLOWLOG_ARG_SIZE_MAX;
+    if (text.size <= size) return text.size;
+    for (uint32_t i = 0; i < 3 && (text.data[size] & 0xc0) == 0x80; i++) size--;
+    return (text.data[size] & 0xc0) == 0xc0 ? size : SLOWLOG_ARG_SIZE_MAX;
+}
+
+static void put_arg(struct buf *out, struct slice arg)
+{
+    struct buf text = {0};
+    const uint64_t size = shown_size(arg);
+    buf_append(&text, arg.data, size);
+    if (size < arg.size) buf_printf(&text, "... (%" PRIu64 " more bytes)", arg.size - size);
+    buf_sized(out, buf_slice(&text));
+    buf_close(&text);
+}
+
+const char *slowlog_address(struct core *core, const struct session *session)
+{
+    if (!session_is_proxy(session) || session->address[0] != 0) return session->address;
+    const struct peer *peer = peers_find(&core->peers, session->origin_node);
+    return peer != NULL ? peer->identity.client_address : "";
+}
+
+static void put_rest(struct core *core, struct buf *body, const struct session *session,
+                     const char *trace, const struct slice *args, uint32_t count)
+{
+    const bool is_long = count > SLOWLOG_ARGS_MAX;
+    const uint32_t shown = is_long ? SLOWLOG_ARGS_MAX - 1 : count;
+    const char *name = session->name != NULL ? session->name : "";
+    char more[48];
+    if (session_is_proxy(session) && session->address[0] == 0)
+        name = peers_name(&core->peers, session->origin_node);
+    buf_u32(body, shown + (is_long ? 1 : 0));
+    buf_sized(body, slice_text(slowlog_address(core, session)));
+    buf_sized(body, slice_text(name));
+    buf_sized(body, slice_text(trace));
+    const uint32_t tail = audited_secret_tail(args, shown);
+    for (uint32_t i = 0; i < shown; i++) {
+        const bool is_secret = i >= tail || audited_is_secret(args, i);
+        put_arg(body, is_secret ? slice_text(SLOWLOG_REDACTED) : args[i]);
+    }
+    if (!is_long) return;
+    (void)snprintf(more, sizeof more, "... (%u more arguments)", count - shown);
+    buf_sized(body, slice_text(more));
+}
+
+/* What stands for EXEC between nodes is told as EXEC and the names of its commands. */
+static void put_call(struct core *core, struct buf *body, const struct session *session,
+                     const struct commandstats_call *call, uint64_t us)
+{
+    const struct commandstats *commandstats = &core->commandstats;
+    struct slice names[SLOWLOG_ARGS_MAX] = {slice_text("EXEC")};
+    char texts[SLOWLOG_ARGS_MAX][48];
+    const char *trace = traceparent_of(session, call->command);
+    buf_u64(body, us);
+    if (call->command->kind == COMMAND_ACL_CHANGE) {
+        names[0] = slice_text("ACL");
+        memcpy(names + 1, call->args + 1, 2 * sizeof *names);
+        put_rest(core, body, session, trace, names, 3);
+    } else if (call->command->name[0] == '\r') {
+        const uint32_t parts = (commandstats->seen & COMMANDSTATS_PARTS) != 0
+                                   ? (uint32_t)commandstats->parts.size / 2
+                                   : 0;
+        for (uint32_t i = 0; i < parts && i + 1 < SLOWLOG_ARGS_MAX; i++) {
+            const char *name = commandstats_name(commandstats,
+                                                 commandstats_part_at(commandstats, i), texts[i]);
+            names[i + 1] = slice_text(name != NULL ? name : "");
+        }
+        put_rest(core, body, session, trace, names, parts + 1);
+    } else {
+        put_rest(core, body, session, trace, call->args, call->count);
+    }
+}
+
+static void add(struct core *core, struct slice body, uint64_t node)
+{
+    struct slowlog *slowlog = &core->commandstats.slowlog;
+    struct slowlog_entry *entry = mem_zero(sizeof *entry);
+    entry->id = slowlog->next_id++;
+    entry->wall_s = core->wall_ms / 1000;
+    (void)snprintf(entry->node, sizeof entry->node, "%s", peers_name(&core->peers, node));
+    buf_append(&entry->body, body.data, body.size);
+    list_append(&slowlog->entries, &entry->all);
+    slowlog->count++;
+    slowlog_cut(slowlog, core->config->slowlog_max);
+}
+
+static void note_stall(struct core *core, const struct session *session,
+                       const struct command *command, uint64_t ms)
+{
+    const char *inner = command->kind == COMMAND_ACL_CHANGE ? "acl" : "exec";
+    const struct stalls_command told = {.name = command->name[0] == '\r' ? inner : command->name,
+                                        .client = slowlog_address(core, session),
+                                        .client_name = session->name != NULL ? session->name : "",
+                                        .trace = traceparent_of(session, command)};
+    stalls_command(core, ms, &told);
+}
+
+void slowlog_note(struct core *core, const struct session *session,
+                  const struct commandstats_call *call, uint64_t us)
+{
+    struct buf body = {0};
+    const bool is_slow_here = us >= core->config->slowlog_us;
+    const bool is_slow_there = session_is_proxy(session) && us >= session->origin_slow_us;
+    if (us >= 1000) note_stall(core, session, call->command, us / 1000);
+    if (!is_slow_here && !is_slow_there) return;
+    put_call(core, &body, session, call, us);
+    if (is_slow_here) add(core, buf_slice(&body), core->identity.node_id);
+    struct peer *peer = is_slow_there ? peers_find(&core->peers, session->origin_node) : NULL;
+    if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BEHIND_SIZE) {
+        (void)peer_send(&core->peers, peer, WIRE_SLOW,
+                        buf_slice(&body)); /* Else that log lacks it. */
+    }
+    buf_close(&body);
+}
+
+bool slowlog_read(struct slice body, struct slowlog_facts *facts)
+{
+    struct reader reader = reader_of(body);
+    facts->us = reader_u64(&reader);
+    facts->count = reader_u32(&reader);
+    facts->address = reader_sized(&reader);
+    facts->name = reader_sized(&reader);
+    facts->trace = reader_sized(&reader);
+    if (facts->count == 0 || facts->count > SLOWLOG_ARGS_MAX || facts->us > INT64_MAX) return false;
+    for (uint32_t i = 0; i < facts->count; i++) facts->args[i] = reader_sized(&reader);
+    return !reader.bad && reader.at == reader.end;
+}
+
+enum err slowlog_receive(struct core *core, const struct wire_frame *frame)
+{
+    struct slowlog_facts facts;
+    if (frame->body.size > BODY_SIZE_MAX || !slowlog_read(frame->body, &facts)) return ERR_CORRUPT;
+    if (facts.us >= core->config->slowlog_us) add(core, frame->body, frame->from);
+    return OK;
+}

@@ -1,0 +1,175 @@
+#include "node/monitoring/overview.h"
+
+#include "node/clients/advertise.h"
+#include "node/core_inner.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/history.h"
+#include "node/monitoring/vitals.h"
+
+static const char *or_null(const char *text)
+{
+    return text[0] != 0 ? text : NULL;
+}
+
+/* What a member said may be a second old: who leads is better known here. */
+static const char *role_of(const struct vitals_member *member, const struct vitals_member *leader)
+{
+    const uint64_t told = member->told.numbers.role;
+    if (member == leader) return "leader";
+    if (member->state == VITALS_UNREACHABLE) return "unknown";
+    if (!member->is_voter) return "learner";
+    if (leader != NULL) return "follower";
+    return told == VITALS_CANDIDATE  ? "candidate"
+           : told == VITALS_FOLLOWER ? "follower"
+                                     : "unknown";
+}
+
+static void put_percentiles(struct json *json, const struct histogram *requests)
+{
+    json_number(json, "p50_us", histogram_percentile_us(requests, 50));
+    json_number(json, "p99_us", histogram_percentile_us(requests, 99));
+}
+
+static void put_member(const struct core *core, const struct session *session, struct json *json,
+                       const struct vitals_member *member, const struct vitals_member *leader)
+{
+    static const char *const states[] = {
+        [VITALS_UNREACHABLE] = "unreachable", [VITALS_UP] = "up", [VITALS_OLD] = "old"};
+    const struct vitals_numbers *numbers = &member->told.numbers;
+    char address[ADDRESS_SIZE_MAX + 1];
+    const char *client = peer_client_address(member->identity, false, false);
+    struct histogram requests = {.counts = {0}};
+    if (client[0] == 0) client = peer_client_address(member->identity, false, true);
+    if (session != NULL)
+        client = advertise_client_address(core, session, member->identity, address);
+    histogram_add_window(&requests, &member->requests);
+    json_map(json, NULL);
+    json_text(json, "name", member->identity->name);
+    json_text(json, "role", role_of(member, leader));
+    json_bool(json, "voter", member->is_voter);
+    json_text(json, "state", states[member->state]);
+    json_number(json, "state_ms", core->now_ms - member->state_ms);
+    json_number(json, "heard_ms",
+                member->heard_ms != 0 ? core->now_ms - member->heard_ms : VITALS_UNKNOWN);
+    json_text(json, "version", or_null(member->told.version));
+    json_text(json, "health", or_null(member->told.health));
+    json_text(json, "client", or_null(client));
+    json_text(json, "http",
+              or_null(member->heard_ms != 0 ? member->told.http : member->identity->http_address));
+    json_bool(json, "https", numbers->is_https == 1);
+    json_number(json, "uptime_s", numbers->uptime_s);
+    json_number(json, "applied", numbers->applied);
+    json_number(json, "lag_entries", member->lag_entries);
+    json_number(json, "lag_ms", member->lag_ms);
+    json_number(json, "round_trip_us", member->round_trip_us);
+    json_number(json, "clients", numbers->clients);
+    json_number(json, "keys", numbers->keys);
+    json_number(json, "commands_s", numbers->commands_s);
+    json_number(json, "reads_s", numbers->reads_s);
+    json_number(json, "writes_s", numbers->writes_s);
+    json_number(json, "errors_s", numbers->errors_s);
+    put_percentiles(json, &requests);
+    json_number(json, "sync_p99_us", numbers->sync_p99_us);
+    json_number(json, "cpu_percent", numbers->cpu_percent);
+    json_number(json, "disk_bytes", numbers->disk_size);
+    json_number(json, "disk_free_bytes", numbers->disk_free_size);
+    json_number(json, "disk_total_bytes", numbers->disk_total_size);
+    json_number(json, "memory_bytes", numbers->memory_size);
+    json_number(json, "index_bytes", numbers->index_size);
+    json_number(json, "index_max_bytes", numbers->index_size_max);
+    json_end(json);
+}
+
+static void put_total(const struct core *core, struct json *json)
+{
+    const struct vitals_total total = vitals_total(core);
+    json_map(json, "total");
+    json_number(json, "commands_s", total.commands_s);
+    json_number(json, "reads_s", total.reads_s);
+    json_number(json, "writes_s", total.writes_s);
+    json_number(json, "errors_s", total.errors_s);
+    put_percentiles(json, &total.requests);
+    json_number(json, "clients", total.clients);
+    json_number(json, "keys", total.keys);
+    json_end(json);
+}
+
+static void put_findings(const struct core *core, struct json *json)
+{
+    const struct findings *findings = doctor_findings(core);
+    json_list(json, "findings");
+    for (uint32_t i = 0; i < findings->count; i++) {
+        const struct finding *finding = &findings->list[i];
+        json_map(json, NULL);
+        json_text(json, "code", finding->code);
+        json_text(json, "severity", finding_severity_name(finding->severity));
+        json_text(json, "member", finding->member);
+        json_number(json, "since_ms", finding->since_ms != 0 ? finding->since_ms : VITALS_UNKNOWN);
+        json_text(json, "what", finding->what);
+        json_text(json, "advice", finding->advice);
+        json_end(json);
+    }
+    json_end(json);
+}
+
+static void put_events(const struct events *events, struct json *json)
+{
+    json_list(json, "events");
+    for (uint32_t i = events->count; i > 0; i--) {
+        const struct event *event = &events->list[i - 1];
+        json_map(json, NULL);
+        json_number(json, "time_ms", event->wall_ms);
+        json_text(json, "member", event->member);
+        json_text(json, "kind", events_kind_name(event->kind));
+        json_text(json, "text", event->text);
+        json_end(json);
+    }
+    json_end(json);
+}
+
+void overview_put(struct core *core, const struct session *session, enum json_form form,
+                  struct buf *out)
+{
+    struct json json = {.out = out, .form = form};
+    const struct vitals_member *members[VITALS_MEMBERS_MAX];
+    const uint32_t count = vitals_members(core, members);
+    const struct vitals_member *leader = vitals_leader(core);
+    uint64_t term = leader != NULL ? leader->told.numbers.term : VITALS_UNKNOWN;
+    if (core->shard.replica != NULL) term = replica_term(core->shard.replica);
+    json_map(&json, NULL);
+    json_text(&json, "node", core->peers.self.name);
+    json_text(&json, "cluster", core->config->cluster_token);
+    json_text(&json, "leader", leader != NULL ? leader->identity->name : NULL);
+    json_number(&json, "term", term);
+    json_number(&json, "time_ms", core->wall_ms);
+    json_list(&json, "members");
+    for (uint32_t i = 0; i < count; i++) put_member(core, session, &json, members[i], leader);
+    json_end(&json);
+    put_total(core, &json);
+    put_findings(core, &json);
+    put_events(core->events, &json);
+    json_end(&json);
+}
+
+void overview_put_history(struct core *core, enum json_form form, struct buf *out)
+{
+    static const char *const names[HISTORY_LINES] = {"commands_s", "errors_s",   "p50_us",
+                                                     "p99_us",     "disk_bytes", "memory_bytes"};
+    struct json json = {.out = out, .form = form};
+    const struct history *history = core->history;
+    /* A step that has only just begun has nothing yet, and is no gap. */
+    const uint32_t skipped = history->count > 0 && history->looks == 0;
+    const uint64_t end_ms = (history->step + 1 - skipped) * HISTORY_STEP_MS;
+    json_map(&json, NULL);
+    json_number(&json, "step_ms", HISTORY_STEP_MS);
+    json_number(&json, "end_ms", core->wall_ms + (history->count > 0 ? end_ms - core->now_ms : 0));
+    for (uint32_t line = 0; line < HISTORY_LINES; line++) {
+        json_list(&json, names[line]);
+        for (uint32_t back = history->count; back > skipped; back--) {
+            json_number(&json, NULL, history_at(history, back - 1)->values[line]);
+        }
+        json_end(&json);
+    }
+    json_end(&json);
+}

@@ -1,0 +1,320 @@
+#include "node/monitoring/stages.h"
+
+#include "node/core_inner.h"
+#include "storage/base/hash.h"
+#include "storage/store_disk.h"
+
+#define SECOND_MS 1000u
+#define INTERVAL_MAX (1u << 20)
+
+void stages_init(struct stages *stages, uint64_t seed)
+{
+    const struct stages_picker all = {.left = 1, .interval = 1};
+    *stages = (struct stages){.reads = all, .entries = all, .random = seed};
+}
+
+void stages_reset(struct stages *stages)
+{
+    memset(stages->of, 0, sizeof stages->of);
+    memset(stages->requests, 0, sizeof stages->requests);
+}
+
+uint64_t stages_now(const struct core *core)
+{
+    const struct net *net = core->net;
+    return net->clock_ns != NULL ? net->clock_ns(net->context) : core->now_ms * 1000000;
+}
+
+static void add(struct latency *latency, uint64_t from_ns, uint64_t to_ns, uint32_t weight)
+{
+    latency_add_many(latency, (to_ns - from_ns + 500) / 1000, weight);
+}
+
+/* ---- picking ----------------------------------------------------------------------------------------------- */
+
+static void draw(struct stages *stages, struct stages_picker *picker)
+{
+    stages->random = hash64_seeded("pick", 4, stages->random);
+    picker->left = 1 + (uint32_t)(stages->random % (2 * picker->interval - 1));
+}
+
+/* Its count has run out. Returns how many this one stands for. */
+static uint32_t pick(struct stages *stages, struct stages_picker *picker)
+{
+    const uint32_t weight = picker->interval;
+    picker->seen += weight;
+    /* A burst does not wait for the end of the second. */
+    if (++picker->picked >= 2 * STAGES_RATE && picker->interval < INTERVAL_MAX) {
+        picker->interval *= 4;
+        picker->picked = STAGES_RATE;
+    }
+    draw(stages, picker);
+    return weight;
+}
+
+static void adapt(struct stages *stages, struct stages_picker *picker)
+{
+    const uint64_t interval = picker->seen / STAGES_RATE;
+    *picker = (struct stages_picker){.interval = interval < INTERVAL_MAX ? (uint32_t)interval
+                                                                         : INTERVAL_MAX};
+    if (picker->interval == 0) picker->interval = 1;
+    draw(stages, picker);
+}
+
+static void forget(struct stages *stages, struct stages_request *request)
+{
+    *request = stages->followed[--stages->followed_count];
+}
+
+/* They cannot be looked up by their ids. */
+static void forget_lost_proxies(struct core *core)
+{
+    struct stages *stages = &core->stages;
+    for (uint32_t i = stages->followed_count; i > 0; i--) {
+        struct stages_request *request = &stages->followed[i - 1];
+        bool is_there = false;
+        if (!request->is_proxy) continue;
+        LIST_EACH(struct session, proxy, &core->proxies, all)
+            is_there |= proxy->id == request->session_id;
+        if (!is_there) forget(stages, request);
+    }
+}
+
+void stages_tick(struct core *core)
+{
+    struct stages *stages = &core->stages;
+    /* Not while only reads come: each of their turns would look. */
+    const uint64_t last = store_last_index(core->shard.store);
+    stages->times_apply = last != stages->last_index;
+    stages->last_index = last;
+    if (core->now_ms < stages->second_ms) return;
+    stages->second_ms = core->now_ms + SECOND_MS;
+    adapt(stages, &stages->reads);
+    adapt(stages, &stages->entries);
+    forget_lost_proxies(core);
+}
+
+/* ---- requests ---------------------------------------------------------------------------------------------- */
+
+void stages_arrived(struct core *core, struct session *session, uint64_t size)
+{
+    struct stages *stages = &core->stages;
+    for (uint32_t i = 0; session->is_followed && i < stages->followed_count; i++) {
+        struct stages_request *request = &stages->followed[i];
+        if (request->session_id == session->id && request->phase == STAGES_QUEUED)
+            request->mark += size;
+    }
+    if (stages->reads.left != 0) return;
+    const uint32_t weight = pick(stages, &stages->reads);
+    if (stages->followed_count == STAGES_FOLLOWED_MAX || blocking_holds(session)) return;
+    stages->followed[stages->followed_count++] = (struct stages_request){
+        .session_id = session->id, .weight = weight, .arrived_ns = stages_now(core)};
+    session->is_followed = true;
+}
+
+static uint64_t taken_count(const struct session *session)
+{
+    return session->command_count - session->returned_count;
+}
+
+/* It is the last command that @session has run. */
+static void leave_queue(struct stages *stages, struct stages_request *request,
+                        struct session *session, uint64_t begun_ns, uint64_t now_ns)
+{
+    if (request->phase_ns != 0) begun_ns = request->phase_ns;
+    add(&stages->of[STAGE_QUEUE], request->arrived_ns, begun_ns, request->weight);
+    if (session->forward_count > 0) {
+        request->phase = STAGES_FORWARDED;
+        request->mark = taken_count(session);
+        request->kind = session_last_forward(session)->is_write ? STAGES_WRITE : STAGES_READ;
+        return;
+    }
+    add(&stages->of[STAGE_EVALUATE], begun_ns, now_ns, request->weight);
+    const bool wrote = session->wait_count > 0 && session_last_wait(session)->wrote;
+    request->phase = STAGES_HELD;
+    request->mark = session_end(session);
+    request->kind = wrote ? STAGES_WRITE : STAGES_READ;
+}
+
+static bool waits_on_purpose(struct session *session)
+{
+    return blocking_holds(session) ||
+           (session->forward_count > 0 && session_last_forward(session)->is_patient);
+}
+
+/* Its first command is being carried out over several turns. */
+static bool is_in_slices(const struct session *session)
+{
+    const struct head *head = &session->head;
+    return head->task.is_long || head->task.job != NULL || head->query != NULL ||
+           head->fetch != NULL || head->prepare != NULL;
+}
+
+static void proxy_served(struct stages *stages, struct session *proxy, uint64_t begun_ns,
+                         uint64_t now_ns, bool has_run)
+{
+    if (proxy->is_followed) {
+        if (!has_run && is_in_slices(proxy)) return;
+        proxy->is_followed = false;
+        for (uint32_t i = 0; i < stages->followed_count; i++) {
+            struct stages_request *request = &stages->followed[i];
+            if (request->session_id != proxy->id) continue;
+            if (has_run)
+                add(&stages->of[STAGE_EVALUATE], request->phase_ns, now_ns, request->weight);
+            forget(stages, request);
+            return;
+        }
+        return;
+    }
+    const uint32_t weight = pick(stages, &stages->reads);
+    if (is_in_slices(proxy) && stages->followed_count < STAGES_FOLLOWED_MAX) {
+        stages->followed[stages->followed_count++] = (struct stages_request){
+            .session_id = proxy->id, .weight = weight, .phase_ns = begun_ns, .is_proxy = true};
+        proxy->is_followed = true;
+    } else if (has_run) {
+        add(&stages->of[STAGE_EVALUATE], begun_ns, now_ns, weight);
+    }
+}
+
+void stages_served(struct core *core, struct session *session, uint64_t begun_ns, bool has_run)
+{
+    struct stages *stages = &core->stages;
+    const uint64_t now_ns = stages_now(core);
+    if (session_is_proxy(session)) {
+        proxy_served(stages, session, begun_ns, now_ns, has_run);
+        return;
+    }
+    const bool is_in_part = session->begun_ms != 0 && list_empty(&session->ready);
+    session->is_followed = false;
+    for (uint32_t i = stages->followed_count; i > 0; i--) {
+        struct stages_request *request = &stages->followed[i - 1];
+        if (request->session_id != session->id || request->phase != STAGES_QUEUED) continue;
+        const bool is_through = session_input(session) <= request->mark || is_in_part;
+        if (waits_on_purpose(session) || (is_through && !has_run)) {
+            forget(stages, request);
+        } else if (is_through) {
+            leave_queue(stages, request, session, begun_ns, now_ns);
+        } else {
+            if (request->phase_ns == 0 && is_in_slices(session)) request->phase_ns = begun_ns;
+            session->is_followed = true;
+        }
+    }
+}
+
+/* True: its reply has left. */
+static bool look_at(struct core *core, struct stages_request *request,
+                    const struct session *session)
+{
+    struct stages *stages = &core->stages;
+    if (request->phase == STAGES_FORWARDED &&
+        taken_count(session) - session->forward_count >= request->mark) {
+        request->phase = STAGES_HELD;
+        request->mark = session_end(session);
+    }
+    if (request->phase < STAGES_HELD) return false;
+    /* Errors that take the place of replies may be shorter. */
+    if (request->mark > session_end(session)) request->mark = session_end(session);
+    if (request->phase == STAGES_HELD && session->released >= request->mark) {
+        request->phase = STAGES_RELEASED;
+        request->phase_ns = stages_now(core);
+    }
+    if (session->sent < request->mark) return false;
+    const uint64_t now_ns = stages_now(core);
+    add(&stages->of[STAGE_REPLY], request->phase_ns, now_ns, request->weight);
+    add(&stages->requests[request->kind], request->arrived_ns, now_ns, request->weight);
+    return true;
+}
+
+void stages_look(struct core *core)
+{
+    struct stages *stages = &core->stages;
+    for (uint32_t i = stages->followed_count; i > 0; i--) {
+        struct stages_request *request = &stages->followed[i - 1];
+        if (request->is_proxy) continue;
+        const struct session *session = sessions_find(core, request->session_id);
+        if (session == NULL || look_at(core, request, session)) forget(stages, request);
+    }
+}
+
+/* ---- entries ----------------------------------------------------------------------------------------------- */
+
+void stages_proposed(struct core *core)
+{
+    struct stages *stages = &core->stages;
+    stages->batch_count = core->shard.batch_count;
+    if (--stages->entries.left != 0) return;
+    const uint32_t weight = pick(stages, &stages->entries);
+    if (stages->term != core->shard.term) stages->entry_count = 0;
+    if (stages->entry_count == STAGES_FOLLOWED_MAX) return;
+    stages->term = core->shard.term;
+    stages->followed_entries[stages->entry_count++] = (struct stages_entry){
+        .index = store_last_index(core->shard.store),
+        .proposed_ns = stages_now(core),
+        .weight = weight,
+        .is_replicated = peers_other_voters(&core->peers) == 0};
+}
+
+/* With this node they are a majority. */
+static bool is_replicated(const struct core *core, uint64_t index)
+{
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        if (!peer_exists(peer) || (peer->votes & PEER_VOTES_NEWEST) == 0) continue;
+        count += replica_match(core->shard.replica, peer->identity.node_id) >= index;
+    }
+    return count >= peers_voters(&core->peers) / 2;
+}
+
+struct stages_before stages_before_log(struct core *core)
+{
+    struct stages *stages = &core->stages;
+    const uint64_t applied = store_applied_index(core->shard.store);
+    if (applied < store_last_index(core->shard.store)) {
+        return (struct stages_before){.ns = stages_now(core), .applied = applied};
+    }
+    stages->entry_count = 0; /* They were cut off. */
+    return (struct stages_before){.ns = 0};
+}
+
+void stages_after_log(struct core *core, const struct stages_before *before)
+{
+    struct stages *stages = &core->stages;
+    const struct shard *shard = &core->shard;
+    if (before->ns == 0 || shard->store == NULL || shard->replica == NULL) return;
+    const uint64_t applied = store_applied_index(shard->store);
+    if (applied > before->applied) {
+        add(&stages->of[STAGE_APPLY], before->ns, stages_now(core), 1);
+        stages->times_apply = false;
+    }
+    if (replica_term(shard->replica) != stages->term ||
+        replica_role(shard->replica) != REPLICA_LEADER) {
+        stages->entry_count = 0;
+    }
+    for (uint32_t i = stages->entry_count; i > 0; i--) {
+        struct stages_entry *entry = &stages->followed_entries[i - 1];
+        if (!entry->is_replicated && is_replicated(core, entry->index)) {
+            entry->is_replicated = true;
+            add(&stages->of[STAGE_REPLICATE], entry->proposed_ns, before->ns, entry->weight);
+        }
+        if (replica_committed(shard->replica) < entry->index) continue;
+        if (store_placeable_index(shard->store) < entry->index) continue;
+        add(&stages->of[STAGE_COMMIT], entry->proposed_ns, before->ns, entry->weight);
+        *entry = stages->followed_entries[--stages->entry_count];
+    }
+}
+
+/* ---- insight ----------------------------------------------------------------------------------------------- */
+
+const char *stages_name(enum stages_stage stage)
+{
+    static const char *const names[STAGE_COUNT] = {"queue",     "evaluate", "log_write", "sync",
+                                                   "replicate", "commit",   "apply",     "reply"};
+    return names[stage];
+}
+
+const struct latency *stages_of(const struct core *core, enum stages_stage stage)
+{
+    if (stage != STAGE_LOG_WRITE && stage != STAGE_SYNC) return &core->stages.of[stage];
+    return store_write_part(core->shard.store, stage == STAGE_SYNC);
+}

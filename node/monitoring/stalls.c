@@ -1,0 +1,257 @@
+#include "node/monitoring/stalls.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "node/monitoring/events.h"
+#include "storage/base/mem.h"
+
+#define UNDER_WAY_MS 200u /* What has lasted so long may become a sign: the line waits for it. */
+#define TIME_SIZE 32u
+
+struct stalls *stalls_create(void)
+{
+    return mem_zero(sizeof(struct stalls));
+}
+
+void stalls_destroy(struct stalls *stalls)
+{
+    mem_free(stalls);
+}
+
+const char *stalls_name(enum stall_cause cause)
+{
+    static const char *const names[STALL_CAUSES] = {"processor", "command",  "work",
+                                                    "disk",      "majority", "no_leader"};
+    return names[cause];
+}
+
+/* ---- signs ----------------------------------------------------------------------------------------------------- */
+
+/* True: it is the longest of its kind in this stall. */
+static bool add_sign(struct core *core, enum stall_cause cause, uint64_t ms)
+{
+    struct stalls *stalls = core->stalls;
+    const uint64_t threshold_ms = core->config->stall_threshold_ms;
+    if (threshold_ms == 0 || ms < threshold_ms) return false;
+    stalls->is_open = true;
+    stalls->sign_counts[cause]++;
+    stalls->last_ms = 0; /* The next look knows the time: the turn's own may be long ago. */
+    if (ms <= stalls->signs_ms[cause]) return false;
+    stalls->signs_ms[cause] = ms;
+    return true;
+}
+
+void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms)
+{
+    (void)add_sign(core, cause, ms); /* There is no more to say of these. */
+}
+
+void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command)
+{
+    struct stalls *stalls = core->stalls;
+    if (!add_sign(core, STALL_COMMAND, ms)) return;
+    (void)snprintf(stalls->command, sizeof stalls->command, "%s", command->name);
+    (void)snprintf(stalls->client, sizeof stalls->client, "%s", command->client);
+    (void)snprintf(stalls->client_name, sizeof stalls->client_name, "%s", command->client_name);
+    (void)snprintf(stalls->trace, sizeof stalls->trace, "%s", command->trace);
+}
+
+static uint32_t late_places(const struct core *core)
+{
+    const struct stalls *stalls = core->stalls;
+    uint32_t places = 0;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        const bool is_late = stalls->wait_index != 0
+                                 ? replica_match(core->shard.replica, peer->identity.node_id) <
+                                       stalls->wait_index
+                                 : peer->heard_ms <= stalls->wait_ms;
+        if (peer_exists(peer) && peer->votes != 0 && is_late) places |= 1u << i;
+    }
+    return places;
+}
+
+static void end_wait(struct core *core)
+{
+    struct stalls *stalls = core->stalls;
+    struct buf names = {0};
+    const uint64_t ms = core->now_ms - stalls->wait_ms;
+    stalls->wait_ms = 0;
+    if (stalls->wait_places == 0 || !add_sign(core, STALL_MAJORITY, ms)) return;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        if ((stalls->wait_places >> i & 1) == 0) continue;
+        buf_printf(&names, "%s%s", names.size > 0 ? ", " : "", core->peers.list[i].identity.name);
+    }
+    buf_u8(&names, 0);
+    (void)snprintf(stalls->late, sizeof stalls->late, "%s", (const char *)names.data);
+    buf_close(&names);
+}
+
+/* One entry or read round at a time is followed until a majority has answered it. */
+static void watch_majority(struct core *core)
+{
+    struct stalls *stalls = core->stalls;
+    const struct replica *replica = core->shard.replica;
+    const bool leads = replica_role(replica) == REPLICA_LEADER;
+    if (stalls->wait_ms != 0) {
+        const bool is_over = !leads || replica_term(replica) != stalls->wait_term ||
+                             (replica_committed(replica) >= stalls->wait_index &&
+                              replica_read_confirmed(replica) >= stalls->wait_read);
+        if (is_over) end_wait(core);
+    }
+    if (stalls->wait_ms == 0 && leads) {
+        const uint64_t last = store_last_index(core->shard.store);
+        const struct session_wait *wait = list_empty(&core->waiting)
+                                              ? NULL
+                                              : session_last_wait(LIST_ITEM(
+                                                    core->waiting.next, struct session, waiting));
+        stalls->wait_term = replica_term(replica);
+        stalls->wait_index = last > replica_committed(replica) ? last : 0;
+        stalls->wait_read = wait != NULL && wait->read > replica_read_confirmed(replica)
+                                ? wait->read
+                                : 0;
+        if (stalls->wait_index + stalls->wait_read != 0) stalls->wait_ms = core->now_ms;
+    }
+    if (stalls->wait_ms != 0) stalls->wait_places = late_places(core);
+}
+
+/* A leader that hangs is the leader until an election: what counts is when it was heard. */
+static void watch_leader(struct core *core)
+{
+    struct stalls *stalls = core->stalls;
+    const struct peer *leader = leader_peer(core);
+    const bool was_leading = stalls->is_leading;
+    stalls->is_leading = shard_ready(&core->shard);
+    const uint64_t led_ms = stalls->is_leading ? core->now_ms
+                            : leader != NULL   ? leader->heard_ms
+                                               : 0;
+    if (led_ms <= stalls->led_ms) return;
+    const uint64_t gap_ms = led_ms - stalls->led_ms;
+    const bool is_gap = stalls->led_ms != 0 && !(was_leading && stalls->is_leading);
+    if (is_gap && gap_ms >= core->config->stall_threshold_ms + core->config->heartbeat_ms)
+        stalls_note(core, STALL_NO_LEADER, gap_ms);
+    stalls->led_ms = led_ms;
+}
+
+/* ---- the line -------------------------------------------------------------------------------------------------- */
+
+static const char *time_text(uint64_t ms, char text[TIME_SIZE])
+{
+    if (ms < 1000) {
+        (void)snprintf(text, TIME_SIZE, "%" PRIu64 " ms", ms);
+    } else if (ms % 1000 < 100) {
+        (void)snprintf(text, TIME_SIZE, "%" PRIu64 " s", ms / 1000);
+    } else {
+        (void)snprintf(text, TIME_SIZE, "%" PRIu64 ".%u s", ms / 1000, (unsigned)(ms % 1000 / 100));
+    }
+    return text;
+}
+
+static void put_cause(const struct stalls *stalls, enum stall_cause cause, struct buf *text)
+{
+    char room[TIME_SIZE];
+    const char *took = time_text(stalls->signs_ms[cause], room);
+    switch (cause) {
+    case STALL_PROCESSOR:
+        buf_printf(text, "the process got no processor or was stopped for %s", took);
+        break;
+    case STALL_COMMAND:
+        buf_printf(text, "the command %s of client %s", stalls->command, stalls->client);
+        if (stalls->client_name[0] != 0) buf_printf(text, " (%s)", stalls->client_name);
+        if (stalls->trace[0] != 0) buf_printf(text, " in trace %.32s", stalls->trace + 3);
+        buf_printf(text, " worked for %s", took);
+        break;
+    case STALL_WORK: buf_printf(text, "one turn of the loop worked for %s", took); break;
+    case STALL_DISK: buf_printf(text, "the disk took %s for a sync", took); break;
+    case STALL_MAJORITY:
+        buf_printf(text, "no majority answered for %s (late: %s)", took, stalls->late);
+        break;
+    default: buf_printf(text, "no leader was heard for %s", took);
+    }
+}
+
+static enum stall_cause cause_of(const struct stalls *stalls)
+{
+    uint64_t longest_ms = 0;
+    uint32_t cause = 0;
+    for (uint32_t i = 0; i < STALL_CAUSES; i++) {
+        if (stalls->signs_ms[i] > longest_ms) longest_ms = stalls->signs_ms[i];
+    }
+    while (2 * stalls->signs_ms[cause] < longest_ms) cause++;
+    return (enum stall_cause)cause;
+}
+
+static void say(struct core *core)
+{
+    struct stalls *stalls = core->stalls;
+    const enum stall_cause cause = cause_of(stalls);
+    /* Without a leader commands wait so long and then fail; all else may cost the leader its office. */
+    const bool is_parked = cause == STALL_NO_LEADER;
+    const uint64_t limit_ms = is_parked ? core->config->park_ms : core->config->election_timeout_ms;
+    struct net_field fields[9] = {
+        {.name = "cause", .text = stalls_name(cause)},
+        {.name = "duration_ms", .number = stalls->signs_ms[cause]},
+        {.name = "limit", .text = is_parked ? "park" : "election-timeout"},
+        {.name = "limit_ms", .number = limit_ms}};
+    char room[TIME_SIZE];
+    struct buf text = {0};
+    if (cause == STALL_MAJORITY)
+        fields[4] = (struct net_field){.name = "late", .text = stalls->late};
+    if (cause == STALL_COMMAND) {
+        fields[4] = (struct net_field){.name = "command", .text = stalls->command};
+        fields[5] = (struct net_field){.name = "client", .text = stalls->client};
+        fields[6] = (struct net_field){.name = "client_name", .text = stalls->client_name};
+        fields[7] = (struct net_field){.name = "traceparent", .text = stalls->trace};
+    }
+    put_cause(stalls, cause, &text);
+    if (!is_parked) {
+        stalls->past.count += stalls->sign_counts[cause];
+        stalls->past.cause = cause;
+        (void)snprintf(stalls->past.text, sizeof stalls->past.text, "%.*s", (int)text.size,
+                       (const char *)text.data);
+    }
+    buf_printf(&text,
+               is_parked ? ", commands wait %s for one (park)" : ", the election timeout is %s",
+               time_text(limit_ms, room));
+    buf_u8(&text, 0);
+    logger_metrics(core, CONFIG_WARN, "stall", fields, "stall: %s", (const char *)text.data);
+    /* Events reach whoever may look at the cluster, which is not who may see its clients. */
+    if (cause == STALL_COMMAND) {
+        events_add(core, EVENT_STALL, "stalled: the command %s worked for %s", stalls->command,
+                   time_text(stalls->signs_ms[cause], room));
+    } else {
+        events_add(core, EVENT_STALL, "stalled: %s", (const char *)text.data);
+    }
+    buf_close(&text);
+    stalls->counts[cause]++;
+    stalls->is_open = false;
+    stalls->first_ms = 0;
+    memset(stalls->signs_ms, 0, sizeof stalls->signs_ms);
+    memset(stalls->sign_counts, 0, sizeof stalls->sign_counts);
+}
+
+static bool is_under_way(const struct core *core)
+{
+    const struct stalls *stalls = core->stalls;
+    const uint64_t now_ms = core->now_ms;
+    return replica_stalled_ms(core->shard.replica) >= UNDER_WAY_MS ||
+           (stalls->wait_ms != 0 && now_ms >= stalls->wait_ms + UNDER_WAY_MS) ||
+           (stalls->led_ms != 0 &&
+            now_ms >= stalls->led_ms + core->config->heartbeat_ms + UNDER_WAY_MS);
+}
+
+void stalls_tick(struct core *core)
+{
+    struct stalls *stalls = core->stalls;
+    if (core->shard.replica == NULL) return;
+    watch_majority(core);
+    watch_leader(core);
+    if (!stalls->is_open) return;
+    if (stalls->first_ms == 0) stalls->first_ms = core->now_ms;
+    if (stalls->last_ms == 0 || is_under_way(core)) stalls->last_ms = core->now_ms;
+    if (core->now_ms >= stalls->last_ms + STALLS_CALM_MS ||
+        core->now_ms >= stalls->first_ms + STALLS_AGE_MS)
+        say(core);
+}

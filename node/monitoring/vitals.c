@@ -1,0 +1,203 @@
+#include "node/monitoring/vitals.h"
+
+#include "node/core_inner.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/history.h"
+#include "node/monitoring/vitals_inner.h"
+#include "storage/base/mem.h"
+
+#define ASK_AGAIN_MS 5000u
+#define STEPS_APART 2u /* histories that began together differ by less */
+
+void vitals_open(struct core *core)
+{
+    core->vitals = mem_zero(sizeof *core->vitals);
+    core->history = mem_zero(sizeof *core->history);
+    core->events = mem_zero(sizeof *core->events);
+    vitals_forget(&core->vitals->members[VITALS_SELF].told);
+}
+
+void vitals_close(struct core *core)
+{
+    mem_free(core->vitals);
+    mem_free(core->history);
+    mem_free(core->events);
+}
+
+/* ---- the cluster ---------------------------------------------------------------------------------------- */
+
+uint32_t vitals_members(struct core *core, const struct vitals_member *list[VITALS_MEMBERS_MAX])
+{
+    uint32_t count = 0;
+    vitals_watch(core);
+    for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        if (member->id == 0) continue;
+        uint32_t at = count++;
+        for (; at > 0 && strverscmp(list[at - 1]->identity->name, member->identity->name) > 0;
+             at--) {
+            list[at] = list[at - 1];
+        }
+        list[at] = member;
+    }
+    return count;
+}
+
+const struct vitals_member *vitals_leader(struct core *core)
+{
+    const struct replica *replica = core->shard.replica;
+    const struct vitals_member *leader = NULL;
+    for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        const struct vitals_numbers *numbers = &member->told.numbers;
+        if (member->id == 0 || member->state == VITALS_UNREACHABLE) continue;
+        if (replica != NULL && member->id == replica_leader(replica)) return member;
+        /* While its log is repaired a node knows only what the others say. */
+        if (replica != NULL || member->state != VITALS_UP || numbers->role != VITALS_LEADER)
+            continue;
+        if (leader == NULL || numbers->term > leader->told.numbers.term) leader = member;
+    }
+    return leader;
+}
+
+static uint64_t or_zero(uint64_t value)
+{
+    return value != VITALS_UNKNOWN ? value : 0;
+}
+
+static uint64_t larger(uint64_t a, uint64_t b)
+{
+    return a == VITALS_UNKNOWN || (b != VITALS_UNKNOWN && b > a) ? b : a;
+}
+
+struct vitals_total vitals_total(const struct core *core)
+{
+    struct vitals_total total = {
+        .keys = VITALS_UNKNOWN, .disk_size = VITALS_UNKNOWN, .memory_size = VITALS_UNKNOWN};
+    uint64_t applied = 0;
+    for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        const struct vitals_numbers *numbers = &member->told.numbers;
+        if (member->state != VITALS_UP) continue;
+        total.commands_s += or_zero(numbers->commands_s);
+        total.reads_s += or_zero(numbers->reads_s);
+        total.writes_s += or_zero(numbers->writes_s);
+        total.errors_s += or_zero(numbers->errors_s);
+        total.clients += or_zero(numbers->clients);
+        total.disk_size = larger(total.disk_size, numbers->disk_size);
+        total.memory_size = larger(total.memory_size, numbers->memory_size);
+        histogram_add_window(&total.requests, &member->requests);
+        if (numbers->applied == VITALS_UNKNOWN || numbers->applied < applied) continue;
+        applied = numbers->applied;
+        total.keys = numbers->keys;
+    }
+    return total;
+}
+
+/* ---- sending -------------------------------------------------------------------------------------------- */
+
+static bool understands(const struct core *core, const struct peer *peer)
+{
+    return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
+           core->peers.self_level >= WIRE_LEVEL_TYPES;
+}
+
+/* The place of the peer whose history is to be asked for, since it goes further back; VITALS_SELF: none. */
+static uint32_t oldest_witness(const struct core *core)
+{
+    const struct vitals *vitals = core->vitals;
+    uint64_t most = core->history->count + STEPS_APART;
+    uint32_t place = VITALS_SELF;
+    if (vitals->asked_ms != 0 && core->now_ms < vitals->asked_ms + ASK_AGAIN_MS) return place;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const uint64_t steps = or_zero(vitals->members[i].told.numbers.history_steps);
+        if (vitals->members[i].state != VITALS_UP || steps <= most) continue;
+        if (most >= HISTORY_POINTS && place == VITALS_SELF) break; /* There is no room for more. */
+        most = steps;
+        place = i;
+    }
+    return place;
+}
+
+/* To all if @is_due, else to those who have got nothing on their connection yet. */
+static void send_vitals(struct core *core, bool is_due)
+{
+    struct vitals *vitals = core->vitals;
+    const uint32_t witness = oldest_witness(core);
+    struct buf body = {0};
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        struct peer *peer = &core->peers.list[i];
+        struct vitals_sent *sent = &vitals->sent[i];
+        const bool is_new = sent->link_count != peer->link_count;
+        if (!understands(core, peer) || !(is_due || is_new || i == witness)) continue;
+        /* They must never be what fills the queue to a peer that takes nothing. */
+        if (peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) continue;
+        body.size = 0;
+        const struct vitals_extras extras = {.event_number = is_new ? 0 : sent->event_number,
+                                             .has_requests = is_due,
+                                             .wants_history = i == witness};
+        vitals_encode(core, extras, &body);
+        if (!peer_send(&core->peers, peer, WIRE_VITALS, buf_slice(&body))) continue;
+        sent->link_count = peer->link_count;
+        sent->event_number = core->events->own_count;
+        if (i == witness) vitals->asked_ms = core->now_ms;
+    }
+    buf_close(&body);
+}
+
+static void send_history(struct core *core, struct peer *peer)
+{
+    struct vitals_sent *sent = &core->vitals->sent[peer - core->peers.list];
+    struct buf body = {0};
+    if (!understands(core, peer) || peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) return;
+    if (sent->history_ms != 0 && core->now_ms < sent->history_ms + VITALS_EVERY_MS) return;
+    sent->history_ms = core->now_ms;
+    vitals_encode_history(core, &body);
+    (void)peer_send(&core->peers, peer, WIRE_HISTORY, buf_slice(&body)); /* It asks again. */
+    buf_close(&body);
+}
+
+static void note_history(struct core *core)
+{
+    const struct vitals_total total = vitals_total(core);
+    const struct history_point now = {.values = {[HISTORY_COMMANDS] = total.commands_s,
+                                                 [HISTORY_ERRORS] = total.errors_s,
+                                                 [HISTORY_DISK] = total.disk_size,
+                                                 [HISTORY_MEMORY] = total.memory_size}};
+    history_add(core->history, &now);
+    history_add_requests(core->history, &core->vitals->second);
+}
+
+void vitals_tick(struct core *core)
+{
+    struct vitals *vitals = core->vitals;
+    const bool is_due = core->now_ms >= vitals->look_ms;
+    history_advance(core->history, core->now_ms);
+    vitals_watch(core);
+    if (is_due) {
+        vitals->look_ms = core->now_ms + VITALS_EVERY_MS;
+        vitals_look(core);
+        note_history(core);
+    }
+    send_vitals(core, is_due);
+}
+
+void vitals_part(struct core *core)
+{
+    for (uint32_t i = 0; i < core->peers.count; i++) core->vitals->sent[i].link_count = 0;
+    send_vitals(core, false);
+}
+
+enum err vitals_receive(struct core *core, const struct wire_frame *frame)
+{
+    struct peer *peer = peers_find(&core->peers, frame->from);
+    bool wants_history = false;
+    if (peer == NULL) return OK;
+    struct vitals_member *member = &core->vitals->members[peer - core->peers.list];
+    if (member->id != frame->from) vitals_watch(core);
+    history_advance(core->history, core->now_ms);
+    if (frame->type == WIRE_HISTORY) return vitals_decode_history(core, frame->body);
+    const enum err err = vitals_decode(core, member, frame->body, &wants_history);
+    if (err == OK && wants_history) send_history(core, peer);
+    return err;
+}

@@ -1,0 +1,301 @@
+/* vitals_frame.c - the bodies of VITALS and HISTORY; docs/peer-protocol.md has their fields. A body is read twice: to
+ * see whether it is sound, then to take it. */
+#include "node/core_inner.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/history.h"
+#include "node/monitoring/vitals_inner.h"
+
+#define NUMBER_MAX ((uint64_t)1 << 53) /* what JavaScript can count; sums of these fit */
+#define COUNT_MAX ((uint64_t)1 << 32)  /* of a bucket in one frame */
+#define AGE_MS_MAX ((uint64_t)1 << 40)
+#define UPTIME_VAGUE_MS 2000 /* An uptime is in whole seconds, and may be one old. */
+#define NUMBER_COUNT (sizeof(struct vitals_numbers) / sizeof(uint64_t))
+
+enum field {
+    FIELD_NUMBERS = 1,
+    FIELD_VERSION = 2,
+    FIELD_HEALTH = 3,
+    FIELD_REQUESTS = 4,
+    FIELD_LAG = 5,
+    FIELD_EVENT = 6,
+    FIELD_DOCTOR = 7,
+    FIELD_WANT = 8,
+    FIELD_POINTS = 9,
+    FIELD_HTTP = 10,
+    /* 11 is taken by node/scripting/scripts.c. */
+};
+
+/* ---- writing -------------------------------------------------------------------------------------------- */
+
+static uint64_t begin_field(struct buf *body, enum field tag)
+{
+    buf_u16(body, (uint16_t)tag);
+    buf_u32(body, 0);
+    return body->size;
+}
+
+static void end_field(struct buf *body, uint64_t start)
+{
+    put_u32(body->data + start - 4, (uint32_t)(body->size - start));
+}
+
+static void put_field(struct buf *body, enum field tag, struct slice bytes)
+{
+    buf_u16(body, (uint16_t)tag);
+    buf_sized(body, bytes);
+}
+
+static void put_event(const struct core *core, const struct event *event, struct buf *body)
+{
+    const uint64_t start = begin_field(body, FIELD_EVENT);
+    buf_u64(body, event->id);
+    buf_u64(body, event->topic);
+    buf_u64(body, event->state);
+    buf_u64(body, (uint64_t)((int64_t)core->now_ms - event->at_ms));
+    buf_u8(body, (uint8_t)event->kind);
+    buf_sized(body, slice_text(event->member));
+    buf_sized(body, slice_text(event->text));
+    end_field(body, start);
+}
+
+static void put_requests(const struct histogram *requests, struct buf *body)
+{
+    const uint64_t start = begin_field(body, FIELD_REQUESTS);
+    for (uint32_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
+        if (requests->counts[i] == 0) continue;
+        buf_u64(body, histogram_bound_us(i));
+        buf_u64(body, requests->counts[i]);
+    }
+    end_field(body, start);
+}
+
+static void put_lags(const struct vitals *vitals, struct buf *body)
+{
+    for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+        const struct vitals_member *member = &vitals->members[i];
+        if (member->id == 0) continue;
+        const uint64_t lag[] = {member->id, member->lag_entries, member->lag_ms};
+        put_field(body, FIELD_LAG, slice_of(lag, sizeof lag));
+    }
+}
+
+void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *body)
+{
+    const struct vitals *vitals = core->vitals;
+    const struct vitals_told *told = &vitals->members[VITALS_SELF].told;
+    put_field(body, FIELD_NUMBERS, slice_of(&told->numbers, sizeof told->numbers));
+    put_field(body, FIELD_VERSION, slice_text(told->version));
+    put_field(body, FIELD_HEALTH, slice_text(told->health));
+    put_field(body, FIELD_HTTP, slice_text(told->http));
+    if (extras.has_requests) put_requests(&vitals->second, body);
+    if (told->numbers.role == VITALS_LEADER) put_lags(vitals, body);
+    for (uint32_t i = 0; i < core->events->count; i++) {
+        const struct event *event = &core->events->list[i];
+        if (event->number > extras.event_number) put_event(core, event, body);
+    }
+    const uint64_t start = begin_field(body, FIELD_DOCTOR);
+    doctor_tell(core, body);
+    end_field(body, start);
+    if (extras.wants_history) put_field(body, FIELD_WANT, slice_text(""));
+}
+
+void vitals_encode_history(const struct core *core, struct buf *body)
+{
+    const struct history *history = core->history;
+    const uint64_t start = begin_field(body, FIELD_POINTS);
+    buf_u32(body, HISTORY_STEP_MS);
+    buf_u32(body, (uint32_t)(core->now_ms % HISTORY_STEP_MS));
+    buf_u32(body, HISTORY_LINES);
+    for (uint32_t back = 0; back < history->count; back++) {
+        buf_append(body, history_at(history, back), sizeof(struct history_point));
+    }
+    end_field(body, start);
+    for (uint32_t i = 0; i < core->events->count; i++)
+        put_event(core, &core->events->list[i], body);
+}
+
+/* ---- reading -------------------------------------------------------------------------------------------- */
+
+struct reading {
+    struct core *core;
+    struct vitals_member *from; /* NULL: the frame is a HISTORY */
+    bool takes;
+    bool wants_history;
+    struct slice doctor; /* its part; empty: there is none */
+};
+
+static uint64_t left_of(const struct reader *reader)
+{
+    return (uint64_t)(reader->end - reader->at);
+}
+
+static uint64_t read_number(struct reader *reader)
+{
+    const uint64_t number = reader_u64(reader);
+    return number <= NUMBER_MAX ? number : VITALS_UNKNOWN;
+}
+
+/* What does not fit is cut off. */
+static void copy_text(char *text, uint64_t size, struct slice bytes)
+{
+    if (bytes.size < size) size = bytes.size + 1;
+    if (size > 1) memcpy(text, bytes.data, size - 1);
+    text[size - 1] = 0;
+}
+
+static void read_numbers(const struct reading *reading, struct reader *field)
+{
+    uint64_t numbers[NUMBER_COUNT];
+    if (left_of(field) % sizeof(uint64_t) != 0) field->bad = true;
+    for (uint32_t i = 0; i < NUMBER_COUNT; i++) {
+        numbers[i] = left_of(field) > 0 ? read_number(field) : VITALS_UNKNOWN;
+    }
+    if (reading->takes) memcpy(&reading->from->told.numbers, numbers, sizeof numbers);
+}
+
+static void read_requests(const struct reading *reading, struct reader *field)
+{
+    struct histogram requests = {.counts = {0}};
+    uint64_t total = 0;
+    while (left_of(field) > 0 && !field->bad) {
+        const uint64_t bound_us = reader_u64(field);
+        const uint64_t count = reader_u64(field);
+        if (count > COUNT_MAX - total) field->bad = true;
+        total += count;
+        histogram_note(&requests, bound_us, count);
+    }
+    if (!reading->takes) return;
+    histogram_push(&reading->from->requests, &requests);
+    history_add_requests(reading->core->history, &requests);
+}
+
+static void read_lag(const struct reading *reading, struct reader *field)
+{
+    struct vitals *vitals = reading->core->vitals;
+    const uint64_t id = reader_u64(field);
+    const uint64_t entries = read_number(field);
+    const uint64_t ms = read_number(field);
+    if (!reading->takes || vitals_leader(reading->core) != reading->from) return;
+    vitals->lags_ms = reading->core->now_ms;
+    for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+        if (vitals->members[i].id != id) continue;
+        vitals->members[i].lag_entries = entries;
+        vitals->members[i].lag_ms = ms;
+    }
+}
+
+/* By how much the frame is older than the core's clock says: it may have waited while this process stood still. */
+static int64_t waited_ms(const struct reading *reading)
+{
+    const struct vitals *vitals = reading->core->vitals;
+    const struct vitals_member *from = reading->from;
+    if (from == NULL || from->id == 0 || from->told.numbers.uptime_s > AGE_MS_MAX) return 0;
+    const struct vitals_start *start = &vitals->starts[from - vitals->members];
+    if (start->id == 0 || start->id != from->identity->start_id) return 0;
+    const int64_t ms = (int64_t)reading->core->now_ms - start->at_ms -
+                       (int64_t)from->told.numbers.uptime_s * 1000;
+    return ms >= UPTIME_VAGUE_MS || ms <= -UPTIME_VAGUE_MS ? ms : 0;
+}
+
+static void read_event(const struct reading *reading, struct reader *field)
+{
+    const struct core *core = reading->core;
+    struct event event = {.id = reader_u64(field)};
+    event.topic = reader_u64(field);
+    event.state = reader_u64(field);
+    const uint64_t age_ms = reader_u64(field);
+    const uint8_t kind = reader_u8(field);
+    copy_text(event.member, sizeof event.member, reader_sized(field));
+    copy_text(event.text, sizeof event.text, reader_sized(field));
+    if (!reading->takes || kind >= EVENT_KINDS || age_ms > AGE_MS_MAX) return;
+    event.kind = (enum event_kind)kind;
+    const int64_t ago_ms = (int64_t)age_ms + waited_ms(reading);
+    event.at_ms = (int64_t)core->now_ms - ago_ms;
+    event.wall_ms = (int64_t)core->wall_ms > ago_ms ? core->wall_ms - (uint64_t)ago_ms : 0;
+    events_take(core->events, &event);
+}
+
+static void read_points(const struct reading *reading, struct reader *field)
+{
+    const uint32_t step_ms = reader_u32(field);
+    const uint32_t into_ms = reader_u32(field);
+    const uint64_t lines = reader_u32(field);
+    if (lines == 0 || into_ms >= step_ms || left_of(field) % (lines * sizeof(uint64_t)) != 0) {
+        field->bad = true;
+    }
+    if (!reading->takes || step_ms != HISTORY_STEP_MS) return;
+    /* Its steps begin at other moments than ours: each goes to the one that it overlaps most. */
+    const int64_t earlier_ms = (int64_t)into_ms - (int64_t)(reading->core->now_ms % step_ms);
+    for (int64_t back = earlier_ms * 2 / step_ms; left_of(field) > 0; back++) {
+        struct history_point point;
+        memset(&point, 0xff, sizeof point);
+        for (uint64_t i = 0; i < lines; i++) {
+            const uint64_t value = read_number(field);
+            if (i < HISTORY_LINES) point.values[i] = value;
+        }
+        if (back <= 0 || back >= HISTORY_POINTS) continue;
+        history_adopt(reading->core->history, (uint32_t)back, &point);
+    }
+}
+
+static void read_vital(struct reading *reading, uint16_t tag, struct reader *field)
+{
+    struct vitals_told *told = &reading->from->told;
+    const struct slice bytes = slice_of(field->at, left_of(field));
+    if (tag == FIELD_NUMBERS) read_numbers(reading, field);
+    if (tag == FIELD_REQUESTS) read_requests(reading, field);
+    if (tag == FIELD_LAG) read_lag(reading, field);
+    if (tag == FIELD_DOCTOR) reading->doctor = bytes;
+    if (!reading->takes) return;
+    if (tag == FIELD_VERSION) copy_text(told->version, sizeof told->version, bytes);
+    if (tag == FIELD_HEALTH) copy_text(told->health, sizeof told->health, bytes);
+    if (tag == FIELD_HTTP) copy_text(told->http, sizeof told->http, bytes);
+    if (tag == FIELD_WANT) reading->wants_history = true;
+}
+
+static bool read_fields(struct reading *reading, struct slice body)
+{
+    struct reader reader = reader_of(body);
+    while (left_of(&reader) > 0) {
+        const uint16_t tag = reader_u16(&reader);
+        struct reader field = reader_of(reader_sized(&reader));
+        if (reader.bad) return false;
+        if (tag == FIELD_EVENT) {
+            read_event(reading, &field);
+        } else if (reading->from != NULL) {
+            read_vital(reading, tag, &field);
+        } else if (tag == FIELD_POINTS) {
+            read_points(reading, &field);
+        }
+        if (field.bad) return false;
+    }
+    return true;
+}
+
+static enum err read_body(struct reading *reading, struct slice body)
+{
+    if (!read_fields(reading, body)) return ERR_CORRUPT;
+    if (reading->doctor.size > 0) {
+        const uint32_t place = (uint32_t)(reading->from - reading->core->vitals->members);
+        if (doctor_hear(reading->core, place, reading->doctor) != OK) return ERR_CORRUPT;
+    }
+    reading->takes = true;
+    return read_fields(reading, body) ? OK : ERR_CORRUPT;
+}
+
+enum err vitals_decode(struct core *core, struct vitals_member *from, struct slice body,
+                       bool *wants_history)
+{
+    struct reading reading = {.core = core, .from = from};
+    const enum err err = read_body(&reading, body);
+    if (err == OK) from->heard_ms = core->now_ms;
+    *wants_history = reading.wants_history;
+    return err;
+}
+
+enum err vitals_decode_history(struct core *core, struct slice body)
+{
+    struct reading reading = {.core = core};
+    return read_body(&reading, body);
+}

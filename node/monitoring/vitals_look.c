@@ -1,0 +1,213 @@
+/* vitals_look.c - what this node says of itself. */
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "node/monitoring/history.h"
+#include "node/monitoring/vitals_inner.h"
+#include "node/version.h"
+#include "storage/store_disk.h"
+
+#define NO_LEADER "no leader is known: "
+#define RATES_MS_MIN 500u /* over a shorter time rates are noise */
+
+void vitals_forget(struct vitals_told *told)
+{
+    *told = (struct vitals_told){.version = ""};
+    memset(&told->numbers, 0xff, sizeof told->numbers);
+}
+
+void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
+{
+    char reason[64];
+    char refusal[VITALS_HEALTH_SIZE];
+    if (repair_records_active(&core->shard)) {
+        repair_records_describe(&core->shard, health, VITALS_HEALTH_SIZE);
+        return;
+    }
+    const bool serving = leader_serves(core, reason);
+    loss_describe(&core->shard, health, VITALS_HEALTH_SIZE);
+    if (loss_quarantined(&core->shard)) return;
+    (void)peering_refusal(core, refusal, sizeof refusal);
+    if (refusal[0] != 0) {
+        (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", refusal);
+    } else if (!serving && core->outage.state == OUTAGE_LEADER) {
+        struct buf text = {0};
+        outage_describe(core, &text);
+        (void)snprintf(health, VITALS_HEALTH_SIZE, NO_LEADER "%.*s", (int)text.size,
+                       (const char *)text.data);
+        buf_close(&text);
+    } else if (!serving) {
+        (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", reason);
+    } else if (health[0] == 0) {
+        char skew[160];
+        skew_describe(core, skew, sizeof skew);
+        const char *text = skew[0] != 0 ? skew : "ok";
+        if (core->shard.stalled_ms > 0) text = "the disk hangs";
+        if (shard_keys_full(&core->shard)) text = "max-index-memory reached";
+        if (store_nospace(core->shard.store)) text = "nospace";
+        (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
+    }
+}
+
+/* Unless it leads, a node's health takes all that are connected for in reach. Vitals show who of them is silent. */
+static void recount_health(const struct core *core, char health[VITALS_HEALTH_SIZE])
+{
+    struct buf names = {0};
+    uint32_t needed = 0;
+    uint32_t count = 1;
+    if (strncmp(health, NO_LEADER, sizeof NO_LEADER - 1) != 0) return;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        if (!peer_exists(&core->peers.list[i])) continue;
+        if (core->vitals->members[i].state != VITALS_UNREACHABLE) {
+            count++;
+        } else {
+            buf_printf(&names, "%s%s", names.size > 0 ? ", " : "",
+                       core->peers.list[i].identity.name);
+        }
+    }
+    if (count < outage_in_reach(core, &needed)) {
+        (void)snprintf(health, VITALS_HEALTH_SIZE,
+                       NO_LEADER "%u of %u nodes answer, %u voters are needed; no word from %.*s",
+                       count, peers_others(&core->peers) + 1, needed, (int)names.size,
+                       (const char *)names.data);
+    }
+    buf_close(&names);
+}
+
+/* By how much a counter has grown; CONFIG RESETSTAT, and a shard that is opened again, begin at zero. */
+static uint64_t growth(uint64_t now, uint64_t *before)
+{
+    const uint64_t more = now >= *before ? now - *before : now;
+    *before = now;
+    return more;
+}
+
+static uint64_t per_second(uint64_t count, uint64_t passed_ms)
+{
+    const uint64_t rate = (count * 1000 + passed_ms / 2) / passed_ms;
+    return rate == 0 && count > 0 ? 1 : rate;
+}
+
+static void look_at_rates(struct core *core, const struct net_process *process,
+                          struct vitals_member *self)
+{
+    struct vitals *vitals = core->vitals;
+    struct vitals_before *before = &vitals->before;
+    struct vitals_numbers *numbers = &self->told.numbers;
+    const bool is_first = before->at_ms == 0;
+    const uint64_t passed_ms = is_first ? VITALS_EVERY_MS : core->now_ms - before->at_ms;
+    struct histogram syncs = {.counts = {0}};
+    if (passed_ms < RATES_MS_MIN) return;
+    before->at_ms = core->now_ms;
+    /* What was forwarded to this node counts where its client is. */
+    const uint64_t all = growth(core->stats.commands_total, &before->commands);
+    const uint64_t forwarded = growth(core->stats.forwarded_in_total, &before->forwarded);
+    const uint64_t commands = all > forwarded ? all - forwarded : 0;
+    const uint64_t spent_us = growth(process->user_us + process->system_us, &before->cpu_us);
+    const uint64_t polled_us = growth(core->net->polled_us, &before->polled_us);
+    const uint64_t cpu_us = spent_us > polled_us ? spent_us - polled_us : 0;
+    numbers->commands_s = per_second(commands, passed_ms);
+    numbers->reads_s = per_second(growth(core->shard.read_count, &before->reads), passed_ms);
+    numbers->writes_s = per_second(growth(core->shard.write_count, &before->writes), passed_ms);
+    numbers->errors_s = per_second(growth(core->stats.errors_total, &before->errors), passed_ms);
+    numbers->cpu_percent = process->id != 0 && !is_first ? cpu_us / 10 / passed_ms : VITALS_UNKNOWN;
+
+    STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
+    for (uint32_t i = 0; i < STAGES_KINDS; i++) {
+        histogram_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
+    }
+    histogram_scale(&vitals->second, commands);
+    histogram_push(&self->requests, &vitals->second);
+    if (core->shard.store != NULL)
+        histogram_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
+    histogram_push(&vitals->syncs, &syncs);
+    syncs = (struct histogram){.counts = {0}};
+    histogram_add_window(&syncs, &vitals->syncs);
+    numbers->sync_p99_us = histogram_percentile_us(&syncs, 99);
+}
+
+static void look_at_shard(const struct shard *shard, struct vitals_numbers *numbers)
+{
+    static const uint64_t roles[] = {[REPLICA_FOLLOWER] = VITALS_FOLLOWER,
+                                     [REPLICA_CANDIDATE] = VITALS_CANDIDATE,
+                                     [REPLICA_LEADER] = VITALS_LEADER};
+    if (shard->store == NULL || shard->replica == NULL) {
+        numbers->role = numbers->term = numbers->applied = VITALS_UNKNOWN;
+        numbers->keys = numbers->disk_size = numbers->index_size = VITALS_UNKNOWN;
+        return;
+    }
+    struct spaces *spaces = store_spaces(shard->store);
+    numbers->role = roles[replica_role(shard->replica)];
+    numbers->term = replica_term(shard->replica);
+    numbers->applied = store_applied_index(shard->store);
+    numbers->keys = spaces_key_count(spaces, shard->now);
+    numbers->disk_size = store_stats(shard->store).disk_size;
+    numbers->index_size = spaces_sum(spaces, keydir_memory);
+}
+
+static void look_at_lags(struct core *core)
+{
+    struct vitals *vitals = core->vitals;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        if (!peer_exists(peer)) continue;
+        vitals->members[i].lag_entries = ping_lag_entries(core, peer);
+        vitals->members[i].lag_ms = ping_lag_ms(core, peer);
+    }
+    vitals->members[VITALS_SELF].lag_entries = vitals->members[VITALS_SELF].lag_ms = 0;
+    vitals->lags_ms = core->now_ms;
+}
+
+static void look_at_disk(const struct disk *disk, struct vitals_numbers *numbers)
+{
+    if (disk->space(disk->context, &numbers->disk_free_size) != OK) {
+        numbers->disk_free_size = VITALS_UNKNOWN;
+    }
+    if (disk->capacity == NULL || disk->capacity(disk->context, &numbers->disk_total_size) != OK) {
+        numbers->disk_total_size = VITALS_UNKNOWN;
+    }
+}
+
+/* A listener on all addresses is found at the host where its clients are sent. */
+static void look_at_http(const struct core *core, struct vitals_told *told)
+{
+    const struct config *config = core->config;
+    const enum config_listener listener = config->http.host[0] != 0 ? CONFIG_HTTP : CONFIG_TLS_HTTP;
+    const struct config_address *http = config_listener_address(config, listener);
+    struct config_address client = {0};
+    const char *host = http->host;
+    told->numbers.is_https = config_takes_tls(config, listener);
+    if (host[0] == 0) return;
+    if (host[strspn(host, "0:.")] == 0) {
+        (void)config_parse_address(config->advertise_client, &client);
+        if (client.host[0] == 0) (void)config_parse_address(config->advertise_peer, &client);
+        if (client.host[0] != 0) host = client.host;
+    }
+    const bool is_six = strchr(host, ':') != NULL;
+    (void)snprintf(told->http, sizeof told->http, "%s%s%s:%u", is_six ? "[" : "", host,
+                   is_six ? "]" : "", http->port);
+}
+
+void vitals_look(struct core *core)
+{
+    struct vitals_member *self = &core->vitals->members[VITALS_SELF];
+    struct vitals_numbers *numbers = &self->told.numbers;
+    struct net_process process = {0};
+    if (core->net->process != NULL) core->net->process(core->net->context, &process);
+    self->heard_ms = core->now_ms;
+    core->vitals->second = (struct histogram){.counts = {0}};
+    look_at_rates(core, &process, self);
+    look_at_shard(&core->shard, numbers);
+    if (numbers->role == VITALS_LEADER) look_at_lags(core);
+    numbers->uptime_s = (core->now_ms - core->started_ms) / 1000;
+    numbers->clients = core->session_count;
+    numbers->memory_size = process.resident_size != 0 ? process.resident_size : VITALS_UNKNOWN;
+    numbers->index_size_max = core->config->max_index_memory != 0 ? core->config->max_index_memory
+                                                                  : VITALS_UNKNOWN;
+    numbers->history_steps = core->history->count;
+    look_at_disk(core->disk, numbers);
+    (void)snprintf(self->told.version, sizeof self->told.version, "%s", KV_VERSION);
+    look_at_http(core, &self->told);
+    vitals_health(core, self->told.health);
+    recount_health(core, self->told.health);
+}

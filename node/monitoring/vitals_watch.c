@@ -1,0 +1,238 @@
+/* vitals_watch.c - notices what changes, among the members and at this node, and makes events of it. */
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "node/core_inner.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/vitals_inner.h"
+#include "node/version.h"
+#include "storage/base/hash.h"
+#include "storage/store_disk.h"
+
+#define PAUSE_MS 2000u /* between two ticks: this process stood still, and could hear nobody */
+
+static bool leads(const struct core *core)
+{
+    return core->shard.replica != NULL && replica_role(core->shard.replica) == REPLICA_LEADER;
+}
+
+static struct event event_about(const struct core *core, enum event_kind kind, uint32_t place)
+{
+    struct event event = {.kind = kind};
+    memcpy(event.member, core->vitals->names[place], sizeof event.member);
+    return event;
+}
+
+/* ---- members -------------------------------------------------------------------------------------------- */
+
+/* Only the leader tells of it: who catches up goes through changes of long ago. */
+static void tell_membership(struct core *core, uint32_t place, const char *text)
+{
+    struct event event = event_about(core, EVENT_MEMBER, place);
+    if (!leads(core) || !core->vitals->seen.is_started) return;
+    (void)snprintf(event.text, sizeof event.text, "%s", text);
+    events_see(core, &event);
+}
+
+static void follow_place(struct core *core, uint32_t place, const struct peer_identity *identity,
+                         uint8_t votes)
+{
+    struct vitals *vitals = core->vitals;
+    struct vitals_member *member = &vitals->members[place];
+    const bool is_voter = (votes & PEER_VOTES_NEWEST) != 0;
+    const bool is_other = member->id != identity->node_id;
+    if (is_other && member->id != 0) tell_membership(core, place, "is no member any more");
+    memcpy(vitals->names[place], identity->name, sizeof identity->name);
+    if (is_other) {
+        *member = (struct vitals_member){.id = identity->node_id,
+                                         .identity = identity,
+                                         .is_self = place == VITALS_SELF,
+                                         .state_ms = core->now_ms,
+                                         .lag_entries = VITALS_UNKNOWN,
+                                         .lag_ms = VITALS_UNKNOWN,
+                                         .round_trip_us = VITALS_UNKNOWN};
+        vitals_forget(&member->told);
+        if (place != VITALS_SELF) vitals->sent[place] = (struct vitals_sent){.link_count = 0};
+        if (member->id != 0) {
+            tell_membership(core, place, is_voter ? "joins as a voter" : "joins as a learner");
+        }
+    } else if (member->is_voter != is_voter) {
+        tell_membership(core, place, is_voter ? "becomes a voter" : "gives up its vote");
+    }
+    member->is_voter = is_voter;
+}
+
+static enum vitals_state state_of(const struct core *core, uint32_t place)
+{
+    const struct peer *peer = &core->peers.list[place];
+    const struct vitals_member *member = &core->vitals->members[place];
+    if (!peer->is_connected || !peering_linked(core, member->id)) return VITALS_UNREACHABLE;
+    if (peer->level < WIRE_LEVEL_TYPES || core->peers.self_level < WIRE_LEVEL_TYPES) {
+        /* Whether such a one hangs only its leader can tell, and does so to the others with a finding. */
+        if (!leads(core)) {
+            const struct finding *missed = findings_find(
+                doctor_unsettled(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
+            return missed != NULL ? VITALS_UNREACHABLE : VITALS_OLD;
+        }
+        const bool hangs = member->was_reached && core->outage.members[place].since_ms != 0 &&
+                           core->now_ms >= peer->heard_ms + VITALS_SILENT_MS;
+        return hangs ? VITALS_UNREACHABLE : VITALS_OLD;
+    }
+    if (member->state != VITALS_UP) {
+        const bool has_spoken = member->heard_ms != 0 && member->heard_ms >= member->state_ms &&
+                                core->now_ms < member->heard_ms + VITALS_SILENT_MS;
+        return has_spoken ? VITALS_UP : VITALS_UNREACHABLE;
+    }
+    /* Vitals wait behind whatever else it sends. */
+    uint64_t since_ms = peer->heard_ms > member->heard_ms ? peer->heard_ms : member->heard_ms;
+    if (core->vitals->awake_ms > since_ms) since_ms = core->vitals->awake_ms;
+    return core->now_ms < since_ms + VITALS_SILENT_MS ? VITALS_UP : VITALS_UNREACHABLE;
+}
+
+static void tell_link(struct core *core, uint32_t place, bool is_back)
+{
+    struct event event = event_about(core, EVENT_LINK, place);
+    if (core->stage != CORE_RUNNING) return; /* It is this node that goes. */
+    event.topic = core->vitals->members[place].id;
+    event.state = is_back;
+    (void)snprintf(event.text, sizeof event.text, "is %s, as %s sees it",
+                   is_back ? "in reach again" : "out of reach", core->peers.self.name);
+    events_see(core, &event);
+}
+
+/* Only frames count that came while this process ran: those have not waited. */
+static void watch_start(struct core *core, uint32_t place)
+{
+    struct vitals *vitals = core->vitals;
+    const struct vitals_member *member = &vitals->members[place];
+    const uint64_t uptime_s = member->told.numbers.uptime_s;
+    if (member->heard_ms < vitals->awake_ms + PAUSE_MS || uptime_s > UINT32_MAX) return;
+    if (member->state != VITALS_UP) return;
+    vitals->starts[place] = (struct vitals_start){
+        member->identity->start_id, (int64_t)member->heard_ms - (int64_t)uptime_s * 1000};
+}
+
+static void watch_link(struct core *core, uint32_t place)
+{
+    struct vitals_member *member = &core->vitals->members[place];
+    const enum vitals_state state = state_of(core, place);
+    const bool is_reached = state != VITALS_UNREACHABLE;
+    const uint64_t round_trip_us = core->pings.rows[place].round_trip_us;
+    member->round_trip_us = state == VITALS_UP && round_trip_us != 0 ? round_trip_us
+                                                                     : VITALS_UNKNOWN;
+    if (state == member->state) return;
+    /* Its health counts who is in reach. */
+    if (core->outage.state == OUTAGE_LEADER) core->vitals->look_ms = core->now_ms;
+    if (is_reached != (member->state != VITALS_UNREACHABLE)) {
+        member->state_ms = core->now_ms;
+        if (member->was_reached) tell_link(core, place, is_reached);
+    }
+    if (state != VITALS_UP) member->requests = (struct histogram_window){.next = 0};
+    if (state == VITALS_OLD) {
+        vitals_forget(&member->told);
+        member->heard_ms = 0;
+    }
+    member->was_reached = true;
+    member->state = state;
+}
+
+/* Each node tells of it, under one id: the leader itself may be of a release that tells nothing. */
+static void watch_leader(struct core *core)
+{
+    struct vitals *vitals = core->vitals;
+    const struct vitals_member *leader = vitals_leader(core);
+    if (leader == NULL || core->now_ms >= vitals->lags_ms + VITALS_SILENT_MS) {
+        for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
+            vitals->members[i].lag_entries = vitals->members[i].lag_ms = VITALS_UNKNOWN;
+        }
+    }
+    if (leader == NULL || core->shard.replica == NULL) return;
+    const uint64_t term = replica_term(core->shard.replica);
+    if (term == vitals->seen.leader_term) return;
+    vitals->seen.leader_term = term;
+    vitals->look_ms = core->now_ms; /* What all have said of their roles and health is void. */
+    struct event event = event_about(core, EVENT_LEADER, (uint32_t)(leader - vitals->members));
+    event.id = hash64_seeded("leader", 6, term);
+    (void)snprintf(event.text, sizeof event.text, "leads in term %" PRIu64, term);
+    events_see(core, &event);
+}
+
+/* ---- this node ------------------------------------------------------------------------------------------ */
+
+static bool has_changed(bool *seen, bool is_so)
+{
+    const bool was_so = *seen;
+    *seen = is_so;
+    return was_so != is_so;
+}
+
+static void watch_repairs(struct core *core)
+{
+    struct vitals_seen *seen = &core->vitals->seen;
+    const struct shard *shard = &core->shard;
+    if (has_changed(&seen->is_repairing, repair_records_active(shard))) {
+        events_add(core, EVENT_REPAIR, "%s",
+                   seen->is_repairing ? "repairs its log with records of the others"
+                                      : "has ended the repair of its log");
+    }
+    if (shard->store == NULL || shard->replica == NULL) return;
+    if (has_changed(&seen->is_quarantined, loss_quarantined(shard))) {
+        events_add(core, EVENT_REPAIR, "%s",
+                   seen->is_quarantined ? "has lost data, and takes the state of the others"
+                                        : "has all again that it had lost");
+    }
+    const struct damage *damage = store_damage(shard->store);
+    if (has_changed(&seen->is_damaged, damage->count > 0) && seen->is_damaged) {
+        events_add(core, EVENT_REPAIR, "has found damage in file %08u", damage->spots[0].file);
+    }
+    if (damage->repaired_count > seen->repaired) {
+        events_add(core, EVENT_REPAIR, "has repaired damage in its files");
+    }
+    seen->repaired = damage->repaired_count;
+}
+
+static void watch_self(struct core *core)
+{
+    struct vitals_seen *seen = &core->vitals->seen;
+    const struct shard *shard = &core->shard;
+    if (has_changed(&seen->is_started, true)) {
+        events_add(core, EVENT_START, "starts, version %s", KV_VERSION);
+    }
+    watch_repairs(core);
+    if (shard->store == NULL || shard->replica == NULL) return;
+    if (has_changed(&seen->is_installing, replica_installing(shard->replica)) &&
+        seen->is_installing) {
+        events_add(core, EVENT_SNAPSHOT, "is far behind, and receives a snapshot");
+    }
+    const uint64_t installed = shard_stats(shard).snapshots_installed;
+    if (installed > seen->installed) {
+        events_add(core, EVENT_SNAPSHOT, "has installed a snapshot, up to index %" PRIu64,
+                   store_base(shard->store).index);
+    }
+    seen->installed = installed;
+    if (has_changed(&seen->is_full, store_nospace(shard->store))) {
+        events_add(core, EVENT_DISK, "%s",
+                   seen->is_full ? "has a full disk" : "has room on its disk again");
+    }
+}
+
+void vitals_watch(struct core *core)
+{
+    struct vitals *vitals = core->vitals;
+    struct vitals_member *self = &vitals->members[VITALS_SELF];
+    if (core->now_ms >= vitals->tick_ms + PAUSE_MS) vitals->awake_ms = core->now_ms;
+    vitals->tick_ms = core->now_ms;
+    follow_place(core, VITALS_SELF, &core->peers.self, core->peers.self_votes);
+    self->state = VITALS_UP;
+    self->was_reached = true;
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct peer *peer = &core->peers.list[i];
+        follow_place(core, i, &peer->identity, peer->votes);
+        if (!peer_exists(peer)) continue;
+        watch_link(core, i);
+        watch_start(core, i);
+    }
+    watch_self(core);
+    watch_leader(core);
+}

@@ -1,0 +1,303 @@
+/* eval_script_host.c - redis.call() and its relatives. See eval_script.h. */
+#include "client/resp/slot.h"
+#include "node/commands/access.h"
+#include "node/commands/server/cmd_monitor.h"
+#include "node/commands/server/cmd_push.h"
+#include "node/commands/server/cmd_tracking.h"
+#include "node/commands/command.h"
+#include "node/commands/eval_nested.h"
+#include "node/scripting/eval_script_inner.h"
+#include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
+#include "node/commands/subcommand.h"
+#include "node/core_inner.h"
+#include "node/shard/databases.h"
+#include "node/shard/write_set.h"
+#include "node/shard/task_run.h"
+
+#define CALL_UNITS 4u
+#define SLOW_CALL_UNITS 256u /* of one about the node, such as INFO */
+#define SIZE_PER_UNIT 512u
+#define STEPS_PER_UNIT 256u
+#define COUNT_STEPS_MAX (1u * MIB) /* of comparing channels with patterns */
+#define TIMED_NS 500000u
+#define UNIT_NS 250u
+#define HEAVY_UNITS 80000 /* some 20 ms */
+#define LINES_MAX 100u
+#define LINE_SIZE_MAX 900u
+
+/* Of the commands that the node answers by itself, and of those that look at all keys. */
+#define LOCAL_ONES "time publish select ping echo info cluster command pubsub slowlog"
+#define WALKS "keys scan dbsize randomkey"
+#define UNSLICED "flushall flushdb swapdb"
+
+static bool work(struct eval_script_run *run, uint64_t units)
+{
+    struct shard *shard = run->whole->shard;
+    run->units += units;
+    if (run->write_set != NULL) {
+        task_work(run->write_set->job, units);
+        return true;
+    }
+    shard->work_left -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
+    if (run->is_unsliced && shard->work_left < TASK_WHOLE_UNITS - HEAVY_UNITS) {
+        if (shard->rest_ms == 0) shard->heavy_ms = run->whole->core->now_ms;
+        if (shard->rest_ms != 0) run->whole->waits = run->whole->session->head.task.is_heavy = true;
+    }
+    if (shard->work_left < 0 && !run->whole->waits) run->whole->overflows = true;
+    return !run->whole->overflows && !run->whole->waits;
+}
+
+/* One instruction of Lua may compare megabytes, and counts as one. So processor time is counted where it is more. */
+static uint64_t uncounted_units(struct eval_script_run *run)
+{
+    const struct core *core = run->whole->core;
+    const struct net *net = core->net;
+    if (net->clock_ns == NULL || net->busy_ns == NULL) return 0;
+    const uint64_t now_ns = net->clock_ns(net->context);
+    if (run->timed_turn != core->stats.turns_total) {
+        run->timed_turn = core->stats.turns_total;
+        run->timed_ns = now_ns;
+        run->timed_busy_ns = 0;
+    }
+    if (now_ns - run->timed_ns < TIMED_NS) return 0;
+    /* It costs a system call, but does not count what the system gave to others. */
+    const uint64_t busy_ns = net->busy_ns(net->context);
+    const uint64_t spent = run->timed_busy_ns != 0 ? (busy_ns - run->timed_busy_ns) / UNIT_NS : 0;
+    const uint64_t counted = run->units - run->timed_units;
+    const uint64_t more = spent > counted ? spent - counted : 0;
+    run->timed_ns = now_ns;
+    run->timed_busy_ns = busy_ns;
+    run->timed_units = run->units + more;
+    return more;
+}
+
+static bool work_of_lua(void *context, uint64_t units)
+{
+    return work(context, units + uncounted_units(context));
+}
+
+/* ---- what may be called ---------------------------------------------------------------------------------- */
+
+static bool is_any(const struct command *command, const char *names)
+{
+    return manual_lists(names, slice_text(command->name));
+}
+
+/* NULL: it is one. */
+static const char *no_command(const struct command *command, const struct slice *args,
+                              uint32_t count, const char *unknown, const char *miscounted)
+{
+    char text[192];
+    if (command == NULL || command->name[0] == '\r') return unknown;
+    if (!command_arity_fits(command, count)) return miscounted;
+    if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2) return NULL;
+    if (subcommand_find(command, args[1]) == NULL) return unknown;
+    return subcommand_refusal(command, args, count, text, sizeof text) != NULL ? miscounted : NULL;
+}
+
+static bool is_for_scripts(const struct eval *part)
+{
+    const struct command *command = part->command;
+    const uint32_t flags = command->flags;
+    if ((flags & CMD_SUBCOMMANDS) != 0 && part->count > 1 &&
+        (subcommand_find(command, part->args[1])->flags & SUBCOMMAND_REFUSED) != 0)
+        return false;
+    if ((flags & CMD_LOCAL) != 0) return is_any(command, LOCAL_ONES);
+    if ((flags & CMD_WALKS) != 0) return is_any(command, WALKS);
+    return (flags & (CMD_ALONE | CMD_FORWARDED)) == 0 && command->kind == COMMAND_ORDINARY;
+}
+
+static bool has_one_slot(struct eval_script_run *run, const struct eval *part)
+{
+    const struct getkeys_run runs[] = {getkeys_fixed(part->command, part->count),
+                                       getkeys_moved(part->command, part->args, part->count)};
+    for (uint32_t i = 0; i < 2; i++) {
+        for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
+            const uint32_t slot = slot_of_key(part->args[at]);
+            if (run->slot == EVAL_SCRIPT_NO_SLOT) run->slot = slot;
+            if (run->slot != slot) return false;
+        }
+    }
+    return true;
+}
+
+/* False: an error was replied. */
+static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *steps)
+{
+    char text[ACCESS_TEXT_SIZE];
+    const struct command *command = part->command;
+    const char *error = no_command(command, part->args, part->count,
+                                   "ERR Unknown Redis command called from script",
+                                   "ERR Wrong number of args calling Redis command from script");
+    if (error != NULL) return eval_error(part, error);
+    if (!is_for_scripts(part))
+        return eval_error(part, "ERR This Redis command is not allowed from script");
+    error = access_part_refusal(part->core, part->session, part->args, part->count, "lua", steps,
+                                text);
+    if (error != NULL)
+        return eval_errorf(part, "ERR ACL failure in script: %s", strchr(error, ' ') + 1);
+    if (run->is_read_only &&
+        ((command->flags & CMD_WRITE) != 0 || command->kind == COMMAND_PUBLISH))
+        return eval_error(part, "ERR Write commands are not allowed from read-only scripts.");
+    if (!run->has_one_slot || has_one_slot(run, part)) return true;
+    return eval_error(part,
+                      "ERR Script attempted to access keys that do not hash to the same slot");
+}
+
+/* ---- calls ----------------------------------------------------------------------------------------------- */
+
+static void publish(struct eval_script_run *run, struct eval *part)
+{
+    const uint64_t steps = run->steps;
+    if (!cmd_publish_fits(part)) return;
+    outbox_encode(&run->messages, part->args[1], part->args[2]);
+    if (run->messages.size > OUTBOX_SIZE_MAX)
+        run->refusal = "TOOBIG a script may publish at most 4 MiB: nothing was changed";
+    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->args[1], COUNT_STEPS_MAX,
+                                                      &run->steps));
+    (void)work(run, (run->steps - steps) / STEPS_PER_UNIT); /* The call ends with more of that. */
+}
+
+static void run_local(struct eval_script_run *run, struct eval *part)
+{
+    uint8_t name = 0;
+    if (is_any(part->command, "time")) jobs_note_time(&part->shard->jobs);
+    if (part->command->kind == COMMAND_PUBLISH) {
+        publish(run, part);
+    } else if (!is_any(part->command, "select")) {
+        part->command->function(part);
+    } else if (databases_read_name(part, 1, "SELECT", &name)) {
+        run->whole->selected = name;
+        eval_ok(part);
+    }
+    CHECK(!part->is_later);
+}
+
+/* A rejection promises that nothing was changed. So it ends a script that has begun to write, and undoes it. Corruption
+ * ends any script: one that caught the error would go on as if the key had no value. */
+static void note_refusal(struct eval_script_run *run, const struct eval *part)
+{
+    const struct buf *reply = &run->reply;
+    if (part->failure == EVAL_NO_FAILURE || reply->size == 0 || reply->data[0] != '-') return;
+    if (part->failure == EVAL_REJECTED && !run->whole->wrote) return;
+    reply->data[reply->size - 2] = 0;
+    run->refusal = (const char *)reply->data + 1;
+}
+
+static void run_on_keys(struct eval_script_run *run, struct eval *part)
+{
+    const struct command *command = part->command;
+    cmd_tracking_note_call(part);
+    if (run->write_set == NULL) {
+        eval_part_run(part);
+    } else if (command->key_first == 0 && is_any(command, UNSLICED)) {
+        run->flushes = true;
+    } else {
+        part->write_set = run->write_set;
+        write_set_run(part, eval_part_run);
+    }
+}
+
+static bool call(void *context, const struct slice *args, uint32_t count, int protocol,
+                 struct slice *reply)
+{
+    struct eval_script_run *run = context;
+    const struct command *command = command_find_again(args[0], run->whole->part);
+    uint64_t units = CALL_UNITS + count / 2;
+    uint64_t steps = 0;
+    run->reply.size = 0;
+    if (run->write_set != NULL) write_set_set_time(run->write_set, run->whole);
+    struct eval part = eval_part(run->whole, command, args, count, &run->reply);
+    part.protocol = protocol;
+    part.is_scripted = true;
+    if (may_call(run, &part, &steps)) {
+        if ((command->flags & CMD_LOCAL) == 0) {
+            run_on_keys(run, &part);
+        } else {
+            run_local(run, &part);
+            if ((command->flags & CMD_FAST) == 0) units += SLOW_CALL_UNITS;
+        }
+        if (part.core->monitors != NULL && !part.waits)
+            cmd_monitor_part(part.core, &run->calls, NULL, run->whole->selected, args, count);
+        if (!part.waits) note_refusal(run, &part);
+        part.overflows |= run->whole->overflows;
+        if (!eval_part_end(run->whole, &part, 0) || run->refusal != NULL || run->flushes)
+            return false;
+    }
+    uint64_t size = run->reply.size;
+    for (uint32_t i = 0; i < count; i++) size += args[i].size;
+    *reply = buf_slice(&run->reply);
+    return work(run, units + size / SIZE_PER_UNIT + steps / STEPS_PER_UNIT);
+}
+
+static const char *check(void *context, const struct slice *args, uint32_t count, bool *is_allowed)
+{
+    const struct eval *eval = ((struct eval_script_run *)context)->whole;
+    const struct command *command = command_find(args[0]);
+    uint64_t steps = 0;
+    const char *error = no_command(command, args, count,
+                                   "Invalid command passed to redis.acl_check_cmd()",
+                                   "Wrong number of args for redis.acl_check_cmd()");
+    if (error != NULL) return error;
+    *is_allowed = eval->session->is_unrestricted ||
+                  access_check(&eval->core->catalog, eval->session->user, command, args, count,
+                               &steps)
+                          .reason == DENIAL_NONE;
+    (void)work(context, steps / STEPS_PER_UNIT); /* If that was too much, the next work says so. */
+    return NULL;
+}
+
+/* ---- the log --------------------------------------------------------------------------------------------- */
+
+static void note_line(void *context, int level, struct slice text)
+{
+    static const uint8_t levels[] = {CONFIG_DEBUG, CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN};
+    struct eval_script_run *run = context;
+    if (levels[level] < run->whole->shard->config->log_level || run->line_count++ >= LINES_MAX)
+        return;
+    buf_u8(&run->lines, levels[level]);
+    buf_sized(&run->lines,
+              slice_of(text.data, text.size < LINE_SIZE_MAX ? text.size : LINE_SIZE_MAX));
+}
+
+static void write_lines(const struct eval_script_run *run)
+{
+    struct core *core = run->whole->core;
+    for (struct reader reader = reader_of(buf_slice(&run->lines)); reader.at != reader.end;) {
+        const int level = reader_u8(&reader);
+        const struct slice text = reader_sized(&reader);
+        logger_write(core, level, "script_says", "a script says: %.*s", (int)text.size,
+                     (const char *)text.data);
+        core->turn_served += 8;
+    }
+    if (run->line_count > LINES_MAX)
+        logger_write(core, CONFIG_WARN, "script_lines_left_out",
+                     "%u more lines of that script are left out", run->line_count - LINES_MAX);
+}
+
+struct script_host eval_script_host(struct eval_script_run *run)
+{
+    struct shard *shard = run->whole->shard;
+    const uint64_t limit = shard->config->output_limit_size;
+    return (struct script_host){
+        .context = run,
+        .work = work_of_lua,
+        .call = call,
+        .check = check,
+        .log = note_line,
+        .memory_max = shard->config->script_memory_size,
+        .reply_size_max = limit < FORWARD_REPLY_SIZE_MAX ? limit : FORWARD_REPLY_SIZE_MAX,
+        .seed = shard_random(shard)};
+}
+
+void eval_script_close(struct eval_script_run *run, bool is_final)
+{
+    if (is_final && run->line_count > 0) write_lines(run);
+    if (is_final && run->calls.text.size > 0 && run->whole->core->monitors != NULL)
+        monitors_move(&run->whole->core->monitors->within, &run->calls);
+    buf_close(&run->calls.text);
+    buf_close(&run->reply);
+    buf_close(&run->messages);
+    buf_close(&run->lines);
+}

@@ -1,0 +1,125 @@
+#include "node/session/output_limit.h"
+
+#include "node/core_inner.h"
+
+#define GIVE_UP_WAITING_MS 30000u /* until one that waits for the room of others gets it anyway */
+
+void output_limit_init(struct unread *unread)
+{
+    *unread = (struct unread){.room = OUTPUT_PAUSE_SIZE};
+    list_init(&unread->all);
+}
+
+uint64_t output_limit_max(const struct core *core)
+{
+    const uint64_t least = 2 * core->config->output_limit_size;
+    const uint64_t most = core->config->max_output_size;
+    return most > least ? most : least;
+}
+
+uint64_t output_limit_all(const struct core *core)
+{
+    return core->output_limits.size + core->output_limits.messages;
+}
+
+bool output_limit_is_much(const struct core *core)
+{
+    return output_limit_all(core) > output_limit_max(core) / 2;
+}
+
+void output_limit_set_room(struct core *core, struct unread *unread, uint64_t room)
+{
+    core->output_limits.reserved += room - unread->room;
+    unread->room = room;
+    if (room == OUTPUT_PAUSE_SIZE && core->output_limits.favoured == unread)
+        core->output_limits.favoured = NULL;
+}
+
+static void leave(struct core *core, struct unread *unread)
+{
+    if (list_empty(&unread->all)) return;
+    list_remove(&unread->all);
+    core->output_limits.count--;
+}
+
+void output_limit_drop(struct core *core, struct session *session)
+{
+    struct unread *unread = &session->unread;
+    leave(core, unread);
+    output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
+    core->output_limits.size -= unread->counted;
+    core->output_limits.admitted -= unread->admitted;
+    unread->counted = 0;
+    unread->admitted = 0;
+}
+
+void output_limit_count(struct core *core, struct session *session, uint64_t taken)
+{
+    struct unread *unread = &session->unread;
+    const uint64_t size = session_end(session) - session->sent + unread->beside;
+    if (size == 0 && unread->counted == 0) return;
+    core->output_limits.size += size - unread->counted;
+    unread->counted = size;
+    if (size == 0 || taken > 0) leave(core, unread);
+    if (size == 0) {
+        output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
+    } else if (list_empty(&unread->all)) {
+        list_append(&core->output_limits.clients, &unread->all);
+        core->output_limits.count++;
+        unread->taken_ms = core->now_ms;
+    }
+}
+
+/* ---- large replies ------------------------------------------------------------------------------------------- */
+
+/* Where the bytes are counted that the clients of the node behind @proxy leave unread. */
+static uint64_t *output_limit_there(struct core *core, const struct session *proxy)
+{
+    const struct peer *peer = peers_find(&core->peers, proxy->origin_node);
+    return peer == NULL ? NULL : &core->proxy_unread[peer - core->peers.list];
+}
+
+/* Up to how many unread bytes of all a large value is read for @session. */
+static uint64_t room_for(const struct core *core, const struct session *session)
+{
+    const uint64_t half = output_limit_max(core) / 2;
+    const uint64_t least = core->config->output_limit_size;
+    if (session_end(session) == session->sent) return half;
+    return half - half / 8 > least ? half - half / 8 : least;
+}
+
+bool output_limit_admits(struct core *core, struct session *session, uint64_t size)
+{
+    struct unread *unread = &session->unread;
+    struct output_limits *output_limits = &core->output_limits;
+    const uint64_t room = room_for(core, session);
+    uint64_t *there = session_is_proxy(session) ? output_limit_there(core, session) : NULL;
+    const uint64_t used = there != NULL ? *there : output_limits->size + output_limits->admitted;
+    if (unread->admitted > 0) return true;
+    /* A single large one always fits in the end. */
+    const uint64_t used_max = size < room / 2 ? room - size : room / 2;
+    if (used > used_max) {
+        if (unread->asked_ms == 0) unread->asked_ms = core->now_ms;
+        if (there == NULL) {
+            output_limits->wanted_ms = core->now_ms;
+            output_limits->wanted_size = used_max;
+        }
+        if (core->now_ms - unread->asked_ms < GIVE_UP_WAITING_MS) return false;
+    }
+    unread->admitted = size;
+    output_limits->admitted += there == NULL ? size : 0;
+    if (there != NULL) *there += size;
+    return true;
+}
+
+void output_limit_replied(struct core *core, struct session *session)
+{
+    struct unread *unread = &session->unread;
+    unread->asked_ms = 0;
+    if (unread->admitted == 0) return;
+    if (!session_is_proxy(session)) {
+        core->output_limits.admitted -= unread->admitted;
+        output_limit_count(core, session, 0);
+    }
+    unread->admitted = 0;
+}

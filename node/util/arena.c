@@ -1,0 +1,92 @@
+#include "node/util/arena.h"
+
+#include "storage/base/limits.h"
+#include "storage/base/mem.h"
+
+#define BLOCK_SIZE (64u * KIB)
+#define FREE_SIZE (8u * MIB)
+
+struct arena_block {
+    struct arena_block *next;
+    uint64_t size;
+};
+
+struct arena_buf {
+    struct buf buf;
+    struct arena_buf *next;
+};
+
+static void add_block(struct arena *arena, void *memory, uint64_t size)
+{
+    struct arena_block *block = memory;
+    *block = (struct arena_block){.next = arena->blocks, .size = size};
+    arena->blocks = block;
+    arena->size += size;
+}
+
+static uint8_t *new_block(struct arena *arena, uint64_t size)
+{
+    struct arena_block *block = mem_alloc(sizeof *block + size);
+    add_block(arena, block, sizeof *block + size);
+    return (uint8_t *)(block + 1);
+}
+
+void *arena_alloc(struct arena *arena, uint64_t size)
+{
+    size = align_up(size, 8);
+    if (size >= arena->room_size) {
+        if (size > BLOCK_SIZE / 4) return new_block(arena, size);
+        arena->room = new_block(arena, BLOCK_SIZE);
+        arena->room_size = BLOCK_SIZE;
+    }
+    arena->room += size;
+    arena->room_size -= size;
+    return arena->room - size;
+}
+
+struct buf *arena_buf(struct arena *arena)
+{
+    struct arena_buf *made = arena_alloc(arena, sizeof *made);
+    *made = (struct arena_buf){.next = arena->bufs};
+    arena->bufs = made;
+    return &made->buf;
+}
+
+uint64_t arena_size(const struct arena *arena)
+{
+    uint64_t size = arena->size;
+    for (const struct arena_buf *at = arena->bufs; at != NULL; at = at->next) size += at->buf.size;
+    return size;
+}
+
+void arena_close(struct arena *arena, struct arena_block **litter)
+{
+    for (struct arena_buf *at = arena->bufs; at != NULL; at = at->next) {
+        if (at->buf.capacity < BLOCK_SIZE) {
+            buf_close(&at->buf);
+        } else {
+            add_block(arena, at->buf.data, at->buf.capacity);
+        }
+    }
+    if (arena->blocks == NULL) return;
+    struct arena_block *last = arena->blocks;
+    while (last->next != NULL) last = last->next;
+    last->next = *litter;
+    *litter = arena->blocks;
+    arena_free_some(litter);
+}
+
+void arena_free_some(struct arena_block **litter)
+{
+    for (uint64_t freed = 0; *litter != NULL && freed < FREE_SIZE;) {
+        struct arena_block *block = *litter;
+        if (block->size > 2 * FREE_SIZE) {
+            block->size -= FREE_SIZE;
+            *litter = mem_resize(block, block->size);
+            return;
+        }
+        freed += block->size;
+        *litter = block->next;
+        mem_free(block);
+    }
+}

@@ -1,0 +1,74 @@
+#include "node/util/errors.h"
+
+#include "node/core_inner.h"
+
+/* They have the first places, so that codes which scripts make up cannot take all. */
+static const struct {
+    const char *code;
+    enum refusal reason;
+} refusals[] = {
+    {"CLUSTERDOWN", REFUSAL_NO_LEADER}, {"NOSPACE", REFUSAL_DISK_FULL}, {"OOM", REFUSAL_INDEX_FULL},
+    {"TOOBIG", REFUSAL_TOO_BIG},        {"TRYAGAIN", REFUSAL_BUSY},     {"BUSY", REFUSAL_BUSY},
+    {"LOADING", REFUSAL_BUSY},          {"NOAUTH", REFUSAL_AUTH},       {"WRONGPASS", REFUSAL_AUTH},
+    {"NOPERM", REFUSAL_PERMISSION},
+};
+#define REFUSAL_CODES (sizeof refusals / sizeof refusals[0])
+
+void errors_reset(struct errors *errors)
+{
+    memset(errors->codes, 0, sizeof errors->codes);
+    for (uint32_t i = 0; i < REFUSAL_CODES; i++) {
+        memcpy(errors->codes[i].code, refusals[i].code, strlen(refusals[i].code));
+    }
+}
+
+uint64_t errors_refused(const struct errors *errors, enum refusal reason)
+{
+    uint64_t count = 0;
+    for (uint32_t i = 0; i < REFUSAL_CODES; i++) {
+        if (refusals[i].reason == reason) count += errors->codes[i].count;
+    }
+    return count;
+}
+
+/* The place among the codes of the one that @text begins with. */
+static uint8_t place_of(struct errors *errors, struct slice text)
+{
+    uint32_t at = 0;
+    uint64_t size = 0;
+    while (size < text.size && size < sizeof errors->codes[0].code - 1 && text.data[size] > ' ') {
+        size++;
+    }
+    const struct slice code = slice_of(text.data, size);
+    for (; at < ERRORS_CODES_MAX && errors->codes[at].code[0] != 0; at++) {
+        if (slice_equal(code, slice_text(errors->codes[at].code))) return (uint8_t)at;
+    }
+    if (at < ERRORS_CODES_MAX) memcpy(errors->codes[at].code, code.data, size);
+    return (uint8_t)at;
+}
+
+static void count(struct core *core, uint8_t place)
+{
+    core->stats.errors_total++;
+    if (place < ERRORS_CODES_MAX) core->errors.codes[place].count++;
+}
+
+void errors_count(struct core *core, struct slice text)
+{
+    count(core, place_of(&core->errors, text));
+}
+
+void errors_note(struct core *core, const char *text, bool is_own)
+{
+    struct errors *errors = &core->errors;
+    /* What a former attempt replied was thrown away. */
+    if ((core->commandstats.seen & COMMANDSTATS_ERRED) == 0) errors->noted.size = 0;
+    core->commandstats.seen |= COMMANDSTATS_ERRED | (is_own ? COMMANDSTATS_FAILED : 0u);
+    buf_u8(&errors->noted, place_of(errors, slice_text(text)));
+}
+
+void errors_count_noted(struct core *core)
+{
+    const struct buf *noted = &core->errors.noted;
+    for (uint64_t i = 0; i < noted->size; i++) count(core, noted->data[i]);
+}

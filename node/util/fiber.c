@@ -1,0 +1,113 @@
+#include "node/util/fiber.h"
+
+#include <sys/mman.h>
+#include <ucontext.h>
+
+#include "node/lua/script.h"
+#include "storage/base/check.h"
+#include "storage/base/limits.h"
+#include "storage/base/mem.h"
+
+#define STACK_SIZE (SCRIPT_STACK_SIZE + 512u * KIB)
+#define GUARD_SIZE (64u * KIB) /* the largest size of a page */
+
+/* The address sanitizer has to be told of other stacks. Without it these are null. */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+__attribute__((weak)) void __sanitizer_start_switch_fiber(void **, const void *, size_t);
+__attribute__((weak)) void __sanitizer_finish_switch_fiber(void *, const void **, size_t *);
+__attribute__((weak)) void __asan_unpoison_memory_region(const volatile void *, size_t);
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+struct side {
+    ucontext_t context;
+    const void *stack;
+    size_t stack_size;
+    void *frames; /* the sanitizer's */
+};
+
+struct fiber {
+    struct side own, caller;
+    uint8_t *memory;
+    void (*function)(void *argument);
+    void *argument;
+    bool has_returned;
+};
+
+static void arrive(struct side *here, struct side *from)
+{
+    if (__sanitizer_finish_switch_fiber == NULL) return;
+    __sanitizer_finish_switch_fiber(here->frames, &from->stack, &from->stack_size);
+}
+
+/* Not swapcontext(), for which the sanitizer forgets what it knows of the stack. */
+static void change_over(struct side *here, struct side *there)
+{
+    volatile bool is_back = false;
+    CHECK(getcontext(&here->context) == 0);
+    if (is_back) {
+        arrive(here, there);
+        return;
+    }
+    is_back = true;
+    if (__sanitizer_start_switch_fiber != NULL) {
+        __sanitizer_start_switch_fiber(&here->frames, there->stack, there->stack_size);
+    }
+    CHECK(setcontext(&there->context) == 0);
+}
+
+/* makecontext() passes nothing wider than an int. */
+static void enter(uint32_t high, uint32_t low)
+{
+    /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
+    struct fiber *fiber = (struct fiber *)(uintptr_t)((uint64_t)high << 32 | low);
+    arrive(&fiber->own, &fiber->caller);
+    fiber->function(fiber->argument);
+    fiber->has_returned = true;
+    fiber_pause(fiber);
+}
+
+__attribute__((noinline)) static void make_context(struct fiber *fiber)
+{
+    CHECK(getcontext(&fiber->own.context) == 0);
+    const uint64_t address = (uintptr_t)fiber;
+    fiber->own.context.uc_stack = (stack_t){.ss_sp = fiber->memory + GUARD_SIZE,
+                                            .ss_size = STACK_SIZE};
+    makecontext(&fiber->own.context, (void (*)(void))enter, 2, (uint32_t)(address >> 32),
+                (uint32_t)address);
+}
+
+struct fiber *fiber_create(void (*function)(void *argument), void *argument)
+{
+    struct fiber *fiber = mem_zero(sizeof *fiber);
+    fiber->memory = mmap(NULL, GUARD_SIZE + STACK_SIZE, PROT_READ | PROT_WRITE,
+                         MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
+    if (fiber->memory == MAP_FAILED || mprotect(fiber->memory, GUARD_SIZE, PROT_NONE) != 0) {
+        fatal(EXIT_BUG, "out of memory: a stack of %u bytes was refused", STACK_SIZE);
+    }
+    fiber->own.stack = fiber->memory + GUARD_SIZE;
+    fiber->own.stack_size = STACK_SIZE;
+    fiber->function = function;
+    fiber->argument = argument;
+    make_context(fiber);
+    return fiber;
+}
+
+bool fiber_resume(struct fiber *fiber)
+{
+    CHECK(!fiber->has_returned);
+    change_over(&fiber->caller, &fiber->own);
+    return fiber->has_returned;
+}
+
+void fiber_pause(struct fiber *fiber)
+{
+    change_over(&fiber->own, &fiber->caller);
+}
+
+void fiber_destroy(struct fiber *fiber)
+{
+    if (__asan_unpoison_memory_region != NULL)
+        __asan_unpoison_memory_region(fiber->memory + GUARD_SIZE, STACK_SIZE);
+    CHECK(munmap(fiber->memory, GUARD_SIZE + STACK_SIZE) == 0);
+    mem_free(fiber);
+}
