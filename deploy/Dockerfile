@@ -16,7 +16,7 @@ COPY --from=build --chown=7379:7379 /volume/ /
 USER 7379:7379
 WORKDIR /data
 VOLUME /data
-# Each option of docs/options.md is a variable. Inside a container loopback reaches nobody: listen everywhere, and publish
+# Each option of docs/reference/options.md is a variable. Inside a container loopback reaches nobody: listen everywhere, and publish
 # only the ports that are wanted. So a new node needs certificates and users, or KVNODE_INSECURE=yes.
 ENV PATH=/usr/bin \
     LANG=C.UTF-8 \

@@ -1,7 +1,7 @@
 # Three nodes in containers: docker compose -f deploy/docker-compose.yml up --build --wait
 #
 # Clients reach them from this machine at 127.0.0.1:7001 to 7003, Redis Cluster clients at 127.0.0.1:7301 to 7303, and from
-# containers of this network at node1:6379 to node3:6379, and 6380. docs/install.md says more.
+# containers of this network at node1:6379 to node3:6379, and 6380. docs/operating/install.md says more.
 name: flashkv
 
 x-node: &node

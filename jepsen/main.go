@@ -1,4 +1,4 @@
-// jepsen attacks a cluster of real nodes and judges what its clients were told: docs/jepsen.md. jepsen/run starts it.
+// jepsen attacks a cluster of real nodes and judges what its clients were told: docs/internals/testing.md. jepsen/run starts it.
 package main
 
 import (

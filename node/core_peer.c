@@ -20,7 +20,7 @@
 #define UNSAVED "who it is cannot be noted on the disk, so it has to come again: "
 #define ADVICE_REFUSED                                                                             \
     "; this node neither votes nor leads: stop it and put back the directory that it used last "   \
-    "(docs/operations.md, \"When a node is gone\")"
+    "(docs/operating/troubleshooting.md, \"When a node is gone\")"
 
 uint32_t core_peer_count(const struct core *core)
 {

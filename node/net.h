@@ -27,7 +27,7 @@ struct net_field {
 /* A line for the operator. */
 struct net_line {
     int level;         /* "debug" .. "error" is 0 .. 3 */
-    const char *event; /* a literal that docs/logs.md lists */
+    const char *event; /* a literal that docs/reference/logs.md lists */
     const char *text;
     const struct net_field *fields; /* up to one without a name; NULL: none */
 };

@@ -1,5 +1,5 @@
 /* guard.h - every check of incoming messages, and every workaround for the library's known
- * faults. docs/libraft.md lists them, W1 to W21, and the rules A to D.
+ * faults. docs/internals/libraft.md lists them, W1 to W21, and the rules A to D.
  *
  * libraft 0.22.1 as packaged has its own assertions compiled out and believes what it is told.
  * Nothing from a peer reaches raft_step() before the functions below have seen it; each names

@@ -245,7 +245,7 @@ static void watch_disk(struct replica *replica)
 }
 
 /* The last entry that may be applied. What is committed is durable on a majority, of which a leader need not be part
- * (docs/decisions/0015). The others wait for their disks: that an entry is applied ends a quarantine. */
+ * (docs/internals/decisions/0015). The others wait for their disks: that an entry is applied ends a quarantine. */
 static uint64_t applicable(const struct replica *replica)
 {
     const uint64_t persisted = store_persisted_index(replica->store);

@@ -4,7 +4,7 @@
  * and the workarounds for the library's known faults. Results are numbers that the owner reads after
  * replica_turn(): role, term, leader, committed, applied. Nothing calls back.
  *
- * Order of work for every event (docs/architecture.md): ballot durable, then log, then messages.
+ * Order of work for every event (docs/internals/architecture.md): ballot durable, then log, then messages.
  * Messages go into the queues of struct peers. Times are monotonic milliseconds. Not thread-safe. */
 #ifndef KV_RAFT_REPLICA_H
 #define KV_RAFT_REPLICA_H

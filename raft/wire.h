@@ -7,7 +7,7 @@
  *   16  u64 cluster id       24  u64 from (node id)  32  u64 to       40  u64 incarnation of the sender
  *   48  u64 checksum: XXH3-64 of the body, seeded with XXH3-64 of bytes 0 .. 48
  *
- * Bodies are described at the encode functions of their owners (docs/peer-protocol.md has all of them).
+ * Bodies are described at the encode functions of their owners (docs/internals/peer-protocol.md has all of them).
  * Decoding allocates nothing: bodies borrow from the input. */
 #ifndef KV_RAFT_WIRE_H
 #define KV_RAFT_WIRE_H
@@ -81,7 +81,7 @@ enum wire_type {
     /* What a node says of itself, and the last hour, see node/monitoring/vitals.h. */
     WIRE_VITALS = 93,
     WIRE_HISTORY = 94,
-    /* MONITOR, and a forwarded command that was slow: see docs/peer-protocol.md. */
+    /* MONITOR, and a forwarded command that was slow: see docs/internals/peer-protocol.md. */
     WIRE_MONITOR_WANT = 95,
     WIRE_MONITOR_LINES = 96,
     WIRE_SLOW = 97,

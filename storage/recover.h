@@ -1,6 +1,6 @@
 /* recover.h - start-up of the log: what of the bytes on disk is the log?
  *
- * Reads every file, decides by the table in docs/data-file.md, and changes the disk only after it
+ * Reads every file, decides by the table in docs/internals/data-file.md, and changes the disk only after it
  * has decided that all is well:
  *
  *   nothing but zeros behind the last group    clean end; the segment goes on if the last group is

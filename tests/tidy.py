@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""tidy.py - the rules of docs/conventions.md that a machine can check; those for documents are in tidy_documents.py.
+"""tidy.py - the rules of docs/internals/conventions.md that a machine can check; those for documents are in tidy_documents.py.
 
     tests/tidy.py              checks the tree
     tests/tidy.py --self-test  plants one violation of each rule and expects it to be found
@@ -261,7 +261,7 @@ class Tidy:
             if deterministic:
                 for call in re.finditer(r"(?<![\w.>])(\w+)\s*\(", line):
                     if call.group(1) in BANNED and call.group(1) not in allowed:
-                        self.problem(path, number, "banned", f"{call.group(1)}() here: see Determinism in docs/conventions.md")
+                        self.problem(path, number, "banned", f"{call.group(1)}() here: see Determinism in docs/internals/conventions.md")
             if re.search(r"(?<![\w.>])assert\s*\(", line):
                 self.problem(path, number, "assert", "assert() is banned, use CHECK")
             if re.search(r"\bgoto\s+(?!cleanup\b)", line):
@@ -343,7 +343,7 @@ CLEAN = {
     "storage/base/mem.c": "void *mem_get(unsigned long n)\n{\n    return malloc(n);\n}\n",
     "node/host/host_loop.c": "#include <uv.h>\n\nvoid host_go(void)\n{\n    time(0);\n}\n",
     "README.md": "Words.\n",
-    "docs/conventions.md": "# Rules\n\n## Layout\n\nstorage/base/  the ground\n  bytes mem  bytes\n"
+    "docs/internals/conventions.md": "# Rules\n\n## Layout\n\nstorage/base/  the ground\n  bytes mem  bytes\n"
                            "storage/  files\n  log  the log\nnode/host/  libuv\n  host_loop  the loop\n",
 }
 
@@ -392,12 +392,12 @@ PLANTED = [
     ("file", "storage/log.c", "/* See log_" + "lost(). */\n"),
     ("code", "storage/log.c", "/* X" + "7: a fault that nobody lists. */\n"),
     ("code", "tests/test_log.c", "TEST(log, x7" + "_is_in_no_list)\n"),
-    ("code", "docs/faults.md", "| F1 | a fault |\n\nRule " + "A.\n"),
+    ("code", "docs/internals/testing.md", "| F1 | a fault |\n\nRule " + "A.\n"),
     ("link", "README.md", "[a page](docs/lost" + ".html)\n"),
     ("link", "README.md", "# Words\n\n[a heading](#wor" + "ld)\n"),
     ("step", "README.md", "1. `storage/log.c`: `log_add()`.\n2. `storage/log.h`: `log_add()`.\n"),
     ("layout", "storage/ballot.c", "int ballot;\n"),
-    ("layout", "docs/conventions.md", "# Rules\n\n## Layout\n\nstorage/  files\n  log lost  the log\n"),
+    ("layout", "docs/internals/conventions.md", "# Rules\n\n## Layout\n\nstorage/  files\n  log lost  the log\n"),
     ("prose", "README.md", "word " * 21 + "end\n"),
 ]
 

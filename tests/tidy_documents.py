@@ -6,9 +6,9 @@ import re
 
 PROSE_COLUMNS_MAX = 100
 # Made by programs: whoever makes them decides how wide they are.
-GENERATED = ("docs/commands.md",)
+GENERATED = ("docs/reference/commands.md",)
 # The page that names every module under the heading Layout.
-LAYOUT = "docs/conventions.md"
+LAYOUT = "docs/internals/conventions.md"
 
 COMMENT_OR_LITERAL = re.compile(
     r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.DOTALL

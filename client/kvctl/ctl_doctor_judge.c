@@ -8,7 +8,7 @@
 #include "client/kvctl/ctl_access.h"
 #include "node/cluster/peering.h"
 
-#define SEE_LOG "Read its log; docs/doctor.md says more."
+#define SEE_LOG "Read its log; docs/operating/troubleshooting.md says more."
 #define REFUSED_BY "refused by "
 #define SEE_SILENT                                                                                 \
     "First read the end of its log: a node that is starting, or waits for space on its disk, "     \
@@ -468,14 +468,14 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
         }
         if (command != NULL)
             (void)snprintf(command, room,
-                           "too few voters are left to replace it; see docs/backups.md.");
+                           "too few voters are left to replace it; see docs/operating/backup.md.");
         buf_printf(&steps, "%s runs, but is refused and cannot vote. ", name);
     }
     if (steps.size > start_size) {
-        (void)snprintf(doctor->recovery, sizeof doctor->recovery, "%.*s%s", (int)steps.size - 1,
-                       (const char *)steps.data,
-                       intact >= needed ? ""
-                                        : " If a majority has lost its data: docs/backups.md.");
+        (void)snprintf(
+            doctor->recovery, sizeof doctor->recovery, "%.*s%s", (int)steps.size - 1,
+            (const char *)steps.data,
+            intact >= needed ? "" : " If a majority has lost its data: docs/operating/backup.md.");
     }
     buf_close(&down);
     buf_close(&steps);
@@ -500,7 +500,7 @@ static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
                 doctor->recovery[0] != 0
                     ? doctor->recovery
                     : "Bring back the members that are missing. If they are lost for good: "
-                      "docs/backups.md.",
+                      "docs/operating/backup.md.",
                 since_ms},
             "Nothing is served: of %u voters %u %s there, and %u are needed.", voters, there,
             there == 1 ? "is" : "are", needed);

@@ -1,4 +1,4 @@
-/* ctl_import.h - kvctl import: what its sources share. docs/migrating.md tells how it is used.
+/* ctl_import.h - kvctl import: what its sources share. docs/using/migrating.md tells how it is used.
  *
  * An import that has not ended keeps what the next run needs in the cluster, so that it cannot disagree with the data.
  * Its keys are named after the source:

@@ -301,11 +301,12 @@ static enum ctl_exit complain_leaderless(struct ctl *ctl)
         size += (size_t)snprintf(away + size, sizeof away - size, "%s%s", size > 0 ? ", " : "",
                                  member->name);
     }
-    return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
-                        "there is no leader, which takes a majority of the voters%s%s. Start those "
-                        "that are down; if their data are lost: docs/backups.md, \"When a majority "
-                        "is lost for good\"",
-                        size > 0 ? "; out of reach: " : "", away);
+    return ctl_complain(
+        ctl, CTL_NO_ANSWER, "no_leader",
+        "there is no leader, which takes a majority of the voters%s%s. Start those "
+        "that are down; if their data are lost: docs/operating/backup.md, \"When a majority "
+        "is lost for good\"",
+        size > 0 ? "; out of reach: " : "", away);
 }
 
 static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
@@ -443,7 +444,7 @@ static void put_start(const struct ctl *ctl, const struct change *change)
                  kv_address(ctl->kv));
     if (!ctl_access_is_used()) return;
     (void)puts("\nGive it certificates as the others have them, and with users the options "
-               "join-user\nand join-password: docs/security.md");
+               "join-user\nand join-password: docs/operating/security.md");
 }
 
 static void put_done(const struct change *change, const struct members *members)

@@ -196,9 +196,10 @@ static void tell_restored(const struct ctl *ctl, const char *data, const struct 
             if (member->id == identity->node_id) (void)printf(" --peer %s ...\n", member->address);
         }
         time_text(made_ms, made);
-        (void)printf("TTLs resume from the time of the backup, %s: keys that have expired since\n"
-                     "come back with the time to live that they had then (docs/backups.md)\n",
-                     made);
+        (void)printf(
+            "TTLs resume from the time of the backup, %s: keys that have expired since\n"
+            "come back with the time to live that they had then (docs/operating/backup.md)\n",
+            made);
         return;
     }
     ctl_json_begin();

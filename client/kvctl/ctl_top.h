@@ -1,4 +1,5 @@
-/* ctl_top.h - the parts of kvctl top (docs/top.md): what it knows, the picture of that, and the terminal.
+/* ctl_top.h - the parts of kvctl top (docs/operating/monitoring.md): what it knows, the picture of that, and the
+ * terminal.
  *
  * Texts of servers are made printable ASCII when they are taken in: a byte is a column, and none is a command to the
  * terminal. */

@@ -32,12 +32,12 @@ static const struct ctl_command commands[] = {
      ctl_status, false},
     {"doctor", NULL, "",
      "what is wrong, how bad, since when, what to do; the exit code is 1 if anything is, and 3 "
-     "without a leader; see docs/doctor.md",
+     "without a leader; see docs/operating/troubleshooting.md",
      0, 0, 0, ctl_doctor, true},
     {"top", NULL, "[--once | --interval TIME]",
      "a live view of the cluster: members, rates, latency, findings, events; q ends it; with "
      "--once, or into a pipe, it prints one picture; --interval is the time between two pictures "
-     "(1s), and makes it go on in a pipe; see docs/top.md",
+     "(1s), and makes it go on in a pipe; see docs/operating/monitoring.md",
      0, 0, BIT(CTL_ONCE) | BIT(CTL_INTERVAL), ctl_top, true},
     {"get", NULL, "KEY [--raw] [--rev R]",
      "the value or the elements of a key, also as they were at a revision; --raw: the bytes of a "
@@ -64,7 +64,7 @@ static const struct ctl_command commands[] = {
     {"txn", NULL, "",
      "conditions and commands from the standard input, carried out at one moment: sections if, "
      "then, else, and end at last; 1 if a condition does not hold or a command fails; see "
-     "docs/transactions.md",
+     "docs/using/transactions.md",
      0, 0, 0, ctl_txn, false},
     {"watch", NULL, "[PREFIX] [--from REV] [--prev] [--limit N]",
      "every change of the keys that begin so, as it happens, or from a revision on; 0: from the "
@@ -141,7 +141,7 @@ static const struct ctl_command commands[] = {
      "--notified: do not "
      "change the source's notify-keyspace-events; --keep: resume after the end, too; the source's "
      "password may be in KVCTL_SOURCE_PASS; see "
-     "docs/migrating.md",
+     "docs/using/migrating.md",
      1, 1,
      BIT(CTL_KEEP) | BIT(CTL_FOLLOW) | BIT(CTL_NO_FOLLOW) | BIT(CTL_IDLE) | BIT(CTL_NOTIFIED) |
          BIT(CTL_SOURCE_DB) | BIT(CTL_SOURCE_CACERT) | BIT(CTL_SOURCE_CERT) | BIT(CTL_SOURCE_KEY),
@@ -296,7 +296,7 @@ void ctl_help(const char *name)
         "4 outcome unknown: a write that may have happened.");
 }
 
-/* What etcdctl, redis-cli and shells call it, and what it is here: docs/etcd.md has more. */
+/* What etcdctl, redis-cli and shells call it, and what it is here: docs/using/migrating.md has more. */
 static const char *const foreign[][2] = {
     {"put", "set"},
     {"delete", "del"},

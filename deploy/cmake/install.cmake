@@ -17,7 +17,7 @@ function(kv_program name section summary see)
   install(FILES ${page} DESTINATION ${CMAKE_INSTALL_MANDIR}/man${section} OPTIONAL)
 endfunction()
 
-set(documents "README.md and docs/operations.md among the documents of flashkv, in share/doc.")
+set(documents "README.md and docs/operating/clustering.md among the documents of flashkv, in share/doc.")
 if(TARGET kvnode)
   kv_program(kvnode 8 "node of a replicated key-value cluster with the protocol of Redis"
     "kvctl(1), kvbench(1), kv(3). ${documents}")

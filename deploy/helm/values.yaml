@@ -16,7 +16,7 @@ rollout:
   # `helm upgrade` refuses to restart pods while one is down. The refusal names the number that overrides it, once.
   forceRevision: 0
 
-# Names of secrets. docs/install.md has the commands that make them.
+# Names of secrets. docs/operating/install.md has the commands that make them.
 tls:
   # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.
   secret: ""
@@ -40,7 +40,7 @@ resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }
 
-# Options of kvnode, as in docs/options.md. A change restarts one node after the other.
+# Options of kvnode, as in docs/reference/options.md. A change restarts one node after the other.
 options: {}
 #  retention: 1gb
 # Options whose values are in secrets.
@@ -72,7 +72,7 @@ podAnnotations:
   prometheus.io/scrape: "true"
   prometheus.io/port: "8379"
 
-# For the Prometheus Operator and Grafana: see docs/monitoring.md.
+# For the Prometheus Operator and Grafana: see docs/operating/monitoring.md.
 monitoring:
   podMonitor: false
   rules: "" # --set-file monitoring.rules=deploy/monitoring/alerts.yml

@@ -1,4 +1,4 @@
-# Alerts for FlashKV. docs/monitoring.md says how to load them; docs/alerts.md is made of this file.
+# Alerts for FlashKV. docs/operating/monitoring.md says how to load them; docs/reference/alerts.md is made of this file.
 #
 # Each target needs the label flashkv_cluster, and an instance that stays the same when its node restarts.
 # `critical`: clients suffer now, or will within days. `warning`: a cause; the cluster still serves.
@@ -23,7 +23,7 @@ groups:
             Run `kvctl doctor`: it says which members are missing, and why. Start those that are down, with the data
             directories that they had. The cluster serves again as soon as a majority is connected. Do not empty a
             data directory. If the cluster serves, the page Targets of Prometheus says why it reads no node. If a
-            majority is lost for good, follow docs/backups.md.
+            majority is lost for good, follow docs/operating/backup.md.
 
       - alert: FlashKVDiskFull
         expr: |
@@ -36,7 +36,7 @@ groups:
           action: >-
             `kvctl disk` shows which disks are full, and how much of the data is garbage. Enlarge the volumes, or free
             space outside the data directory. Never remove files of the data directory. Writes go on within seconds.
-            Deleting keys may not be enough: see docs/limits.md.
+            Deleting keys may not be enough: see docs/reference/limits.md.
 
       - alert: FlashKVIndexFull
         expr: |
@@ -89,7 +89,7 @@ groups:
             Look at Where the time goes on the dashboard. If it is `commit` and `sync`, the disk is slow: move the
             leadership with `kvctl leader transfer NAME`. If it is `replicate`, the network or the disks of the
             followers are slow. If it is `queue` or `evaluate`, the node has too much to do: `SLOWLOG GET` names the
-            commands, and `CLIENT LIST` the clients. docs/stages.md explains each stage.
+            commands, and `CLIENT LIST` the clients. docs/operating/monitoring.md explains each stage.
 
       - alert: FlashKVConnectionsRefused
         expr: |
@@ -315,7 +315,7 @@ groups:
             The key index of {{ $labels.flashkv_cluster }} takes {{ $value | humanizePercentage }} of
             max-index-memory.
           action: >-
-            At 100 % new keys are refused. Raise `max-index-memory` on every node, or delete keys. docs/limits.md says
+            At 100 % new keys are refused. Raise `max-index-memory` on every node, or delete keys. docs/reference/limits.md says
             how much memory a key takes.
 
       - alert: FlashKVFileHandlesLow
@@ -376,7 +376,7 @@ groups:
           description: >-
             A certificate or an authority of {{ $labels.flashkv_cluster }} has {{ $value | humanizeDuration }} left.
           action: >-
-            `kvctl status` names the node and the file. Renew it as docs/tls.md says. If a program should have renewed
+            `kvctl status` names the node and the file. Renew it as docs/operating/security.md says. If a program should have renewed
             it, look at that program.
 
       - alert: FlashKVCertificateRefused
@@ -425,5 +425,5 @@ groups:
           summary: Prometheus knows no node.
           description: No target has the label flashkv_cluster, so an outage would go unnoticed.
           action: >-
-            Give the targets of each cluster that label, as docs/monitoring.md shows. If there is no cluster any more,
+            Give the targets of each cluster that label, as docs/operating/monitoring.md shows. If there is no cluster any more,
             remove these rules.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""generate.py - writes dashboard.json from the panels below, and docs/alerts.md from alerts.yml. Needs PyYAML."""
+"""generate.py - writes dashboard.json from the panels below, and docs/reference/alerts.md from alerts.yml. Needs PyYAML."""
 
 import importlib
 import json
@@ -160,7 +160,7 @@ ROWS["Is it up? (the whole cluster)"] = [
                         "or flashkv_ready{C} + 1 or up{C})"},
                  named((0, "down", "red"), (1, "not serving", "orange"), (2, "follower", "green"),
                        (3, "leader", "blue"))),
-        timeline("Alerts", "Alerts of this cluster that fired. docs/alerts.md says what to do about each.",
+        timeline("Alerts", "Alerts of this cluster that fired. docs/reference/alerts.md says what to do about each.",
                  {"{{alertname}}": 'group by (alertname) (ALERTS{C, alertstate="firing", severity="warning"}) '
                                    'or 2 * group by (alertname) (ALERTS{C, alertstate="firing", severity="critical"}) '
                                    'or label_replace(vector(0), "alertname", "none", "", "") '
@@ -192,12 +192,12 @@ ROWS["What clients get"] = [
 ROWS["Where the time goes"] = [
     [
         graph("Stages, p99", "queue, evaluate, apply: the processor. log_write, sync: this disk. replicate: the "
-              "network and the other disks. commit spans log_write, sync and replicate. See docs/stages.md.", "s",
+              "network and the other disks. commit spans log_write, sync and replicate. See docs/operating/monitoring.md.", "s",
               {"{{stage}}": quantile(0.99, "flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
         graph("Stages, mean", "The usual time of each stage. Stages overlap, so they do not add up.", "s",
               {"{{stage}}": mean("flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
         graph("Processor", "100 % is one core. One thread carries out all commands of a node. Polling is the part "
-              "in which it only waits for the next one: see docs/threads.md.", "percentunit",
+              "in which it only waits for the next one: see docs/operating/tuning.md.", "percentunit",
               {NODE: rate("process_cpu_seconds_total", "instance"),
                f"{NODE} polling": rate("flashkv_busy_poll_seconds_total", "instance")}),
     ],
@@ -357,7 +357,7 @@ def files(groups: list[Json]) -> dict[pathlib.Path, str]:
     """What is made, from the groups of alerts.yml."""
     return {
         FOLDER / "dashboard.json": json.dumps(dashboard(), indent=1) + "\n",
-        FOLDER.parents[1] / "docs" / "alerts.md": page([rule for group in groups for rule in group["rules"]]),
+        FOLDER.parents[1] / "docs" / "reference" / "alerts.md": page([rule for group in groups for rule in group["rules"]]),
     }
 
 

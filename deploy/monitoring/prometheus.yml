@@ -1,4 +1,4 @@
-# Prometheus for the nodes of deploy/docker-compose.yml, and a pattern for your own: see docs/monitoring.md.
+# Prometheus for the nodes of deploy/docker-compose.yml, and a pattern for your own: see docs/operating/monitoring.md.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

@@ -1,5 +1,5 @@
 /* manual.h - what commands guarantee and which errors they may give, where their rows do not say so, and which commands
- * of Redis there are not. docs/commands.md is made of it, and COMMAND DOCS answers the same words. */
+ * of Redis there are not. docs/reference/commands.md is made of it, and COMMAND DOCS answers the same words. */
 #ifndef KV_COMMANDS_MANUAL_H
 #define KV_COMMANDS_MANUAL_H
 
@@ -29,7 +29,7 @@ bool manual_lists(const char *names, struct slice name);
 /* Why a command of Redis is not here; NULL: it is none. Asked only when command_find knew nothing. */
 const char *manual_missing(struct slice name);
 
-/* The whole of docs/commands.md; in manual_page.c. */
+/* The whole of docs/reference/commands.md; in manual_page.c. */
 void manual_page(struct buf *out);
 /* What a table says of the first group that has @command. The last group, without names, has all. */
 struct manual_group {

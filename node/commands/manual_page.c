@@ -1,4 +1,4 @@
-/* manual_page.c - docs/commands.md, out of the command table and manual.c. */
+/* manual_page.c - docs/reference/commands.md, out of the command table and manual.c. */
 #include <inttypes.h>
 
 #include "node/commands/command.h"

@@ -1,4 +1,5 @@
-/* host_append.h - the log's lane: what makes a small group cheap. docs/decisions/0012-the-way-to-the-disk.md says why.
+/* host_append.h - the log's lane: what makes a small group cheap. docs/internals/decisions/0012-the-way-to-the-disk.md
+ * says why.
  *
  * Zeros ahead. The first write to a block that fallocate() reserved changes the file's extents, and its sync has to
  * write those, too. So while groups are small, the one that reaches such blocks takes HOST_APPEND_ZEROS_SIZE zeros

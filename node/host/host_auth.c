@@ -178,7 +178,7 @@ static enum err judge(bool is_open, char *message)
     if (config->is_excepted) return OK;
     return err_say(ERR_INVALID, message,
                    "%s: give tls-cert-file, peer-cert-file and requirepass or aclfile "
-                   "(docs/security.md), listen on 127.0.0.1, or say --insecure",
+                   "(docs/operating/security.md), listen on 127.0.0.1, or say --insecure",
                    text);
 }
 

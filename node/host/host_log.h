@@ -1,4 +1,4 @@
-/* host_log.h - lines for the operator, on standard error, as text or JSON: docs/logs.md.
+/* host_log.h - lines for the operator, on standard error, as text or JSON: docs/reference/logs.md.
  *
  * A line is one write(2) that a pipe takes whole, so lines of several threads do not mix. The settings are made before
  * the first thread starts; afterwards only the level changes, which is atomic. Each event has HOST_LOG_BURST lines, and
@@ -18,7 +18,7 @@ struct net_line;
 void host_log_setup(int level, bool json, const char *node);
 void host_log_level(int level); /* from here on */
 
-/* @event: a literal that docs/logs.md lists. */
+/* @event: a literal that docs/reference/logs.md lists. */
 void host_log_write(const struct net_line *line);
 void host_log_line(int level, const char *event, const char *text);
 void host_log_printf(int level, const char *event, const char *format, ...)

@@ -8,7 +8,8 @@
  * The system may drop a page that is believed to be cached. When the loop has waited for a page, or a copy has met
  * SIGBUS, the maps become *wary*: reads are preadv2() with RWF_NOWAIT, until no belief was wrong for a while.
  * That while doubles when it happens again soon, since a system drops a page now and then with memory to spare, too.
- * Files that are not mapped are always read that way. docs/decisions/0013-values-through-maps.md has the reasons.
+ * Files that are not mapped are always read that way. docs/internals/decisions/0013-values-through-maps.md has the
+ * reasons.
  *
  * All functions are for the thread that called host_maps_init(), but for host_maps_forget(). */
 #ifndef KV_HOST_HOST_MAPS_H

@@ -299,8 +299,8 @@ static void tell_help(void)
     }
     printf("\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n",
            "config FILE", "reads options from FILE", "commands",
-           "docs/commands.md: what clients can ask", "figures",
-           "docs/metrics.md: what INFO and /metrics tell", "help", "this text", "version",
+           "docs/reference/commands.md: what clients can ask", "figures",
+           "docs/reference/metrics.md: what INFO and /metrics tell", "help", "this text", "version",
            "the version");
     printf("\nSIGTERM, SIGINT: hands leadership over, finishes what was accepted, exits; a\n"
            "second signal exits at once. SIGHUP: reads the options again.\n"

@@ -13,8 +13,8 @@ enum host_wish {
     HOST_WISH_RUN,
     HOST_WISH_HELP,
     HOST_WISH_VERSION,
-    HOST_WISH_COMMANDS, /* docs/commands.md */
-    HOST_WISH_METRICS,  /* docs/metrics.md */
+    HOST_WISH_COMMANDS, /* docs/reference/commands.md */
+    HOST_WISH_METRICS,  /* docs/reference/metrics.md */
 };
 
 struct host_options {

@@ -1,7 +1,8 @@
 /* host_poll.h - busy polling: a loop whose next event is about to come looks for it in place of sleeping.
  *
  * To sleep and be woken costs more than a small request does, in a virtual machine many times more, and a lone read
- * pays it four times. docs/decisions/0017-busy-polling.md has the reasons. The loop polls only while both hold:
+ * pays it four times. docs/internals/decisions/0017-busy-polling.md has the reasons. The loop polls only while both
+ * hold:
  *
  *   - most of its last waits ended within the window, which is also the longest that it polls
  *   - nobody else needs its processor. Between two looks it yields. Whoever keeps the processor then delays the

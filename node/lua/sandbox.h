@@ -24,7 +24,7 @@ struct sandbox;
  *
  * An instruction that walks a long string, or keys that collide, counts as any other. So @work is also called after at
  * most 256 instructions, and after fewer while the box has large objects, even with 0 units: who has a clock should
- * look at it there. docs/decisions/0010-lua-in-a-box.md says what nothing interrupts. */
+ * look at it there. docs/internals/decisions/0010-lua-in-a-box.md says what nothing interrupts. */
 struct sandbox_run {
     bool (*work)(void *context, uint64_t units);
     void *context;

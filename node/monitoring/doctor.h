@@ -1,4 +1,4 @@
-/* doctor.h - what is wrong with this node and its cluster, as findings (finding.h, docs/doctor.md).
+/* doctor.h - what is wrong with this node and its cluster, as findings (finding.h, docs/operating/troubleshooting.md).
  *
  * Once a second a node looks at itself, and at the others as far as it sees them. What it finds travels in its vitals,
  * so that each node knows the findings of all that it hears. A finding begins when its cause has lasted for a while and

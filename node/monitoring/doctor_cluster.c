@@ -187,14 +187,15 @@ static void see_no_majority(struct core *core, uint32_t count, uint32_t needed)
                    why_missing(core, i));
     }
     buf_u8(&missing, 0);
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
-                   .advice = "Start the missing members, or mend the network to them. `kvctl "
-                             "doctor` asks each one. If they are lost for good: docs/backups.md."},
-               "%s serves nothing: it reaches %u of %u voters, and %u are needed. Missing: %s.",
-               core->identity.name, count, peers_voters(&core->peers), needed,
-               (const char *)missing.data);
+    doctor_see(
+        core,
+        (struct doctor_sight){
+            DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
+            .advice =
+                "Start the missing members, or mend the network to them. `kvctl "
+                "doctor` asks each one. If they are lost for good: docs/operating/backup.md."},
+        "%s serves nothing: it reaches %u of %u voters, and %u are needed. Missing: %s.",
+        core->identity.name, count, peers_voters(&core->peers), needed, (const char *)missing.data);
     buf_close(&missing);
 }
 
@@ -344,7 +345,8 @@ static bool look_at_expected(struct core *core)
         const bool is_missed = row->replaces != 0 ||
                                doctor_held_ms(core, DOCTOR_EXPECTED, row->name) > EVEN_MS;
         (void)snprintf(advice, sizeof advice,
-                       "Start it with --join and an empty data directory (docs/members.md). If it "
+                       "Start it with --join and an empty data directory "
+                       "(docs/operating/membership.md). If it "
                        "is not to come: `kvctl member remove %.64s`.",
                        row->name);
         doctor_see(

@@ -232,7 +232,7 @@ static void look_at_tls(struct core *core)
                        (struct doctor_sight){
                            DOCTOR_CERTIFICATE, is_imminent ? FINDING_CRITICAL : FINDING_WARNING,
                            .advice = "Put new files in the place of the old ones: the node takes "
-                                     "them without a restart (docs/tls.md)."},
+                                     "them without a restart (docs/operating/security.md)."},
                        "%s. From its end on, %s cannot connect.", core->tls.sides[i].ending,
                        i == CORE_SIDE_PEERS ? "members" : "clients");
         }
@@ -251,8 +251,9 @@ static void look_at_listeners(struct core *core)
 {
     static const char label[] = "insecure: ";
     const struct config *config = core->config;
-    struct doctor_sight sight = {DOCTOR_INSECURE, FINDING_WARNING,
-                                 .advice = "docs/securing.md has the steps to TLS and users."};
+    struct doctor_sight sight = {
+        DOCTOR_INSECURE, FINDING_WARNING,
+        .advice = "docs/operating/security.md has the steps to TLS and users."};
     char text[ERR_MESSAGE_SIZE];
     if (login_warning(core, text)) doctor_see(core, sight, "%s.", text);
     if (exposure_warning(config, users_are_open(&core->users), text)) {

@@ -79,9 +79,9 @@ const char finding_advice_disk_full[] =
     "for space, and answer nothing. Remove no file of the data directory. `kvctl disk` shows "
     "garbage. The newest log is kept whole, deleted data included, up to the option retention: "
     "lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
-const char finding_advice_lost[] =
-    "Write or delete the keys whose reading fails, or restore a backup (docs/backups.md). Look at "
-    "its disk (`dmesg`, `smartctl`).";
+const char finding_advice_lost[] = "Write or delete the keys whose reading fails, or restore a "
+                                   "backup (docs/operating/backup.md). Look at "
+                                   "its disk (`dmesg`, `smartctl`).";
 
 const char *finding_even_text(uint32_t voters, char text[FINDING_TEXT_SIZE])
 {
@@ -103,7 +103,7 @@ const char *finding_refusal_advice(const char *name, const char *refusal,
                        "start: a mistyped address counts. If %s is new, stop it, move away the "
                        "directory that it has just made, and start it with their line, mistake "
                        "included. Then correct --cluster on all, and restart one after the other "
-                       "(docs/operations.md, \"A new member is refused\").",
+                       "(docs/operating/troubleshooting.md, \"A new member is refused\").",
                        name);
     } else if (strstr(refusal, "no member that we know") != NULL) {
         (void)snprintf(text, FINDING_TEXT_SIZE,

@@ -29,7 +29,8 @@ enum finding_severity {
 
 /* Code and member say which finding it is: a list has one of each. */
 struct finding {
-    char code[FINDING_CODE_SIZE]; /* a stable word of docs/doctor.md; newer members may know more */
+    char code
+        [FINDING_CODE_SIZE]; /* a stable word of docs/operating/troubleshooting.md; newer members may know more */
     enum finding_severity severity;
     char member[NAME_SIZE_MAX + 1]; /* whom it is about; empty: the cluster */
     uint64_t since_ms;              /* wall clock; 0: not known */

@@ -1,5 +1,5 @@
-/* overview.h - the whole cluster as this node knows it: /overview and KV.OVERVIEW (docs/overview.md). Programs read
- * them: fields are only added. */
+/* overview.h - the whole cluster as this node knows it: /overview and KV.OVERVIEW (docs/reference/http-api.md).
+ * Programs read them: fields are only added. */
 #ifndef KV_MONITORING_OVERVIEW_H
 #define KV_MONITORING_OVERVIEW_H
 

@@ -2,7 +2,7 @@
  * or without. Nothing but what people are shown depends on it.
  *
  *   VITALS   fields, each: u16 tag, u32 size, bytes. Unknown tags are skipped, and so is what a field has at its end
- *            beyond what is known here. docs/peer-protocol.md has the fields. */
+ *            beyond what is known here. docs/internals/peer-protocol.md has the fields. */
 #ifndef KV_MONITORING_VITALS_H
 #define KV_MONITORING_VITALS_H
 

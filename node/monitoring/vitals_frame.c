@@ -1,5 +1,5 @@
-/* vitals_frame.c - the bodies of VITALS and HISTORY; docs/peer-protocol.md has their fields. A body is read twice: to
- * see whether it is sound, then to take it. */
+/* vitals_frame.c - the bodies of VITALS and HISTORY; docs/internals/peer-protocol.md has their fields. A body is read
+ * twice: to see whether it is sound, then to take it. */
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"

@@ -1,4 +1,4 @@
-/* config.h - the options of a node: names, defaults, validation. docs/options.md lists them.
+/* config.h - the options of a node: names, defaults, validation. docs/reference/options.md lists them.
  *
  * An option is given as --name value, as a line `name = value` of the file of --config, or as the
  * environment variable KVNODE_NAME ('-' becomes '_'); flag beats environment beats file. This module knows nothing

@@ -19,7 +19,7 @@ static const struct {
     {"here it is peer-ca-cert-file", "peer-trusted-ca-file"},
     {"nodes speak mutual TLS with peer-cert-file, peer-key-file and peer-ca-cert-file",
      "tls-replication tls-cluster tls-client-cert-file tls-client-key-file peer-client-*"},
-    {"there is none: a certificate names its user or member (docs/tls.md)",
+    {"there is none: a certificate names its user or member (docs/operating/security.md)",
      "client-cert-* peer-cert-*"},
     {"there is none: deploy/certs makes certificates", "auto-tls peer-auto-tls"},
     {"there is none: keys are read without a passphrase",

@@ -80,7 +80,8 @@ enum err config_tls_related(const struct config *config, char *message)
     };
     for (uint32_t i = 0; i < sizeof needs / sizeof needs[0]; i++) {
         if (needs[i].value[0] == 0 || needs[i].needed_value[0] != 0) continue;
-        return err_say(ERR_INVALID, message, "%s: it needs %s, which is not given (docs/tls.md)",
+        return err_say(ERR_INVALID, message,
+                       "%s: it needs %s, which is not given (docs/operating/security.md)",
                        needs[i].option, needs[i].needed);
     }
     return OK;

@@ -47,7 +47,7 @@ enum err listed_check(const struct config *config, const struct identity *identi
         (void)snprintf(message, 512,
                        "cluster: it lists %s, but this data directory was begun by %s alone: to "
                        "begin anew, move the directory away; to keep its data, take it along in a "
-                       "backup (docs/operations.md, \"Started alone\")",
+                       "backup (docs/operating/troubleshooting.md, \"Started alone\")",
                        given, known);
     } else {
         (void)snprintf(message, 512,

@@ -3,7 +3,7 @@
  * An entry costs every node turns, packets and a sync, however little is in it. A leader proposes as soon as the last
  * entry is synced, so a moderate rate of writes from many clients makes as many entries as the disks take. With
  * processors to spare that gives the shortest waits. Without, as under the quota of a container, the node is stopped
- * for many milliseconds at a time. Then fewer entries are quicker (docs/decisions/0016).
+ * for many milliseconds at a time. Then fewer entries are quicker (docs/internals/decisions/0016).
  *
  * So the open batch waits for the next millisecond when all of these hold:
  *

@@ -13,7 +13,7 @@
  *
  * Otherwise the job has a conflict: it is dropped and restarted. The restart excludes the cause. After an expiry it
  * pauses expiry: the keys that it holds do not expire, and commands that would see one expired wait. After a changed
- * key or a flush it holds that whole database from the start. docs/decisions/0018 has the reasons. */
+ * key or a flush it holds that whole database from the start. docs/internals/decisions/0018 has the reasons. */
 #ifndef KV_SHARD_JOB_H
 #define KV_SHARD_JOB_H
 

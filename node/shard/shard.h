@@ -1,7 +1,8 @@
 /* shard.h - one shard's pipeline: evaluate, propose, apply, release replies.
  *
  * Owns the store and the replica. Five numbers hold every turn: replies released <= applied <= committed,
- * and max(committed, persisted) <= last. Only a leader applies what is not persisted (docs/decisions/0015). */
+ * and max(committed, persisted) <= last. Only a leader applies what is not persisted
+ * (docs/internals/decisions/0015). */
 #ifndef KV_SHARD_SHARD_H
 #define KV_SHARD_SHARD_H
 

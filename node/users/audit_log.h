@@ -1,5 +1,5 @@
 /* audit_log.h - the audit log (option audit): who logged in or failed to, and who changed the cluster. One JSON object
- * for each event; docs/security.md lists the fields. */
+ * for each event; docs/operating/security.md lists the fields. */
 #ifndef KV_USERS_AUDIT_LOG_H
 #define KV_USERS_AUDIT_LOG_H
 

@@ -5,8 +5,8 @@
 struct core;
 struct net_field;
 
-/* @level: enum config_log_level; what is below the option log-level is dropped. @event: a literal that docs/logs.md
- * lists. Programs rely on it, whatever becomes of the words. */
+/* @level: enum config_log_level; what is below the option log-level is dropped. @event: a literal that
+ * docs/reference/logs.md lists. Programs rely on it, whatever becomes of the words. */
 void logger_write(struct core *core, int level, const char *event, const char *format, ...)
     __attribute__((cold, format(printf, 4, 5)));
 /* The same with figures for the log in JSON: @fields, up to one without a name. */

@@ -1,7 +1,7 @@
 /* inlining.h - where the code of a function lies. None of these changes what it does.
  *
  * A plain command passes through some forty small functions, and a call costs about twenty instructions. So that path
- * is put together in a few pieces, and what it seldom needs is kept out of them (docs/performance.md). */
+ * is put together in a few pieces, and what it seldom needs is kept out of them (docs/internals/benchmarks.md). */
 #ifndef KV_BASE_INLINING_H
 #define KV_BASE_INLINING_H
 

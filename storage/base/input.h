@@ -1,7 +1,7 @@
 /* input.h - text as people type and save it: encodings, line ends, blanks, quotes, sizes, times, yes and no.
  *
  * Options of a node and of kvctl, from wherever they come, and what kvctl reads go through here, so that all of them
- * take the same forms. docs/options.md, "How values are written", lists these.
+ * take the same forms. docs/reference/options.md, "How values are written", lists these.
  *
  * Functions that give a text give NULL when they understood, else why they did not, as a part of a sentence; it may be
  * empty when there is nothing to say but that it is no such thing. */

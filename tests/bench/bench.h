@@ -1,4 +1,5 @@
-/* bench.h - a load generator for Redis and etcd servers: an epoll loop on each thread. docs/kvbench.md is its manual.
+/* bench.h - a load generator for Redis and etcd servers: an epoll loop on each thread. docs/internals/kvbench.md is its
+ * manual.
  *
  * Each connection keeps at most `pipeline` requests outstanding and sends the next ones when replies came. What
  * it costs matters as much as what it measures, because generator and servers share the machine: requests are

@@ -70,7 +70,7 @@ ALLOWED = {"r": ("r", "rw"), "w": ("w", "rw"), "rw": ("rw",), "e": ("r", "w", "r
 
 
 def is_of_redis_7(call):
-    """Redis 7 has the command, and asks as much for it as is asked here (docs/users.md)."""
+    """Redis 7 has the command, and asks as much for it as is asked here (docs/operating/acl.md)."""
     return not any(word.startswith(("KV.", "DELEX", "DELIFEQ", "DIGEST", "EVAL", "FCALL", "IFEQ", *OF_REDIS_8)) for word in call)
 
 

@@ -324,7 +324,7 @@ class Table(unittest.TestCase):
 
         codes = set(re.findall(r'^KIND\(\w+, "(\w+)"', read("node/monitoring/doctor.def"), re.M))
         codes |= set(re.findall(r'(?:sight\)\{|sight = \{|\.code = )\s*"(\w+)"', read("client/kvctl/ctl_doctor_judge.c")))
-        self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/doctor.md"), re.M)))
+        self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/operating/troubleshooting.md"), re.M)))
         caused = set(re.findall(r'self\.finds\(cluster, "(\w+)"', read("tests/cluster/test_doctor.py")))
         for expected in re.findall(r'EXPECT_(?:ALL_)?FOUND\(.*, "(.+)"\)', read("tests/node/test_doctor.c")):
             caused |= set(re.findall(r"(\w+):", expected))

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The log of a node: its events, JSON, floods, and stalls that only a real process has (docs/logs.md, docs/slow.md)."""
+"""The log of a node: its events, JSON, floods, and stalls that only a real process has (docs/reference/logs.md, docs/operating/troubleshooting.md)."""
 
 import json
 import os
@@ -36,7 +36,7 @@ class Events(unittest.TestCase):
                     written.add(event.strip('"'))
                 else:
                     self.assertIn(path.name, ("logger.c", "host_log.c"), f"{event} is no literal")
-        table = (TOP / "docs/logs.md").read_text().split("## Events")[1]
+        table = (TOP / "docs/reference/logs.md").read_text().split("## Events")[1]
         self.assertEqual(written, set(re.findall(r"^\| `([a-z_]+)` \|", table, re.MULTILINE)))
 
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""An open cluster gets TLS and users by the steps of docs/securing.md, and no operation of its clients fails."""
+"""An open cluster gets TLS and users by the steps of docs/operating/security.md, and no operation of its clients fails."""
 
 import os
 import pathlib
@@ -12,7 +12,7 @@ import harness
 from certs import NODES, Certs
 from harness import Client, Cluster, Lost, ReplyError, wait_until
 
-PAGE = pathlib.Path(harness.TOP, "docs", "securing.md").read_text(encoding="utf-8")
+PAGE = pathlib.Path(harness.TOP, "docs", "operating", "security.md").read_text(encoding="utf-8")
 
 
 def step(number):

@@ -1,5 +1,5 @@
 """likeness.py - when two replies (reference.py) count as the same: they are equal byte for byte, or differ by time, by
-chance, by an order that Redis does not promise, or by what docs/differences.md lists."""
+chance, by an order that Redis does not promise, or by what docs/using/compatibility.md lists."""
 
 import math
 import re

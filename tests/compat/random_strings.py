@@ -145,7 +145,7 @@ def make(rng):
     elif change < 0.08:
         words = words + [rng.choice(JUNK) or b"foo"]
     elif change < 0.11 and len(words) > 2:
-        # Never the key: an empty one is refused here, which docs/differences.md says.
+        # Never the key: an empty one is refused here, which docs/using/compatibility.md says.
         words[rng.randrange(2, len(words))] = rng.choice(JUNK) or b"foo"
     if words[0] in (b"WAIT", b"SCAN") and change < 0.11:
         words = words[:1]  # A cursor is another one in each server; and who waits, waits.

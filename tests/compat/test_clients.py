@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Unmodified clients against three nodes, in every face that they know: what they can do, and what they feel when the
-leader changes. docs/clients.md has the table that must come out of this.
+leader changes. docs/using/clients.md has the table that must come out of this.
 
 The `limits` of a client are promises: how many operations may fail, and how long one may take, while it writes every 20
 ms through a planned move of the leader and a kill -9 of the next one. Whoever is connected to a node that lives on may be
@@ -22,7 +22,7 @@ ELECTION_MS = 1000
 ELECTION_MAX_MS = 2 * ELECTION_MS + 300
 LOAD_SECONDS = 9
 
-# Failed operations, longest operation in ms; None: no promise, it is the client's own doing, see docs/clients.md.
+# Failed operations, longest operation in ms; None: no promise, it is the client's own doing, see docs/using/clients.md.
 QUIET = (0, ELECTION_MAX_MS)
 
 

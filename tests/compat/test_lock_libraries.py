@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Lock libraries, unmodified, in the versions of the lock files beside them: a lock is taken, refused to another one on
-another node, prolonged, given back, and, once it is over, not taken from who has it then. docs/locks.md names them."""
+another node, prolonged, given back, and, once it is over, not taken from who has it then. docs/using/locks.md names them."""
 
 import os
 import subprocess

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Unmodified clients over TLS, as a user with few rights, and tools that manage users. docs/clients.md has what each needs."""
+"""Unmodified clients over TLS, as a user with few rights, and tools that manage users. docs/using/clients.md has what each needs."""
 
 import hashlib
 import os

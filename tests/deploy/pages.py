@@ -1,4 +1,4 @@
-"""pages.py - what docs/install.md shows under a heading, for tests that do just that."""
+"""pages.py - what docs/operating/install.md shows under a heading, for tests that do just that."""
 
 import os
 import re
@@ -13,7 +13,7 @@ import harness
 
 def _section(heading):
     with open(
-        os.path.join(harness.TOP, "docs", "install.md"), encoding="utf-8"
+        os.path.join(harness.TOP, "docs", "operating", "install.md"), encoding="utf-8"
     ) as file:
         parts = re.split(r"^#+ (.*)\n", file.read(), flags=re.MULTILINE)
     return parts[parts.index(heading) + 1]

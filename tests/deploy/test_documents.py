@@ -44,7 +44,7 @@ class Documents(unittest.TestCase):
         options = defaults()
         self.assertGreater(len(options), 30)
         table = {}
-        for line in read("docs/options.md").splitlines():
+        for line in read("docs/reference/options.md").splitlines():
             row = re.match(r"\| (`[a-z-]+`(?:, `[a-z-]+`)*) \| (.*?) \| ", line)
             names = re.findall(r"`([a-z-]+)`", row.group(1)) if row else []
             found = re.findall(r"(as )?`([^`]+)`", row.group(2)) if row else []

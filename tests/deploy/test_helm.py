@@ -437,7 +437,7 @@ class Release(unittest.TestCase):
         self.wait_ready()
         with Client(6379, 10, self.pods()["db-0"].host) as client:
             client.call("SET", "k", "open")
-        page = pathlib.Path(harness.TOP, "docs", "securing.md").read_text(encoding="utf-8")
+        page = pathlib.Path(harness.TOP, "docs", "operating", "security.md").read_text(encoding="utf-8")
         for settings in re.findall(r"^\| \d \| `(.*)` \|$", page, re.MULTILINE):
             self.roll(settings)
         self.assertEqual(b"open", self.call("db-1", "GET", "k"))

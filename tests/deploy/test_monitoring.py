@@ -292,7 +292,7 @@ class RealNodes(unittest.TestCase):
         named = set(re.findall(r"\b(?:flashkv|process)_\w+", " ".join(queries))) - {"flashkv_cluster"}
         # These are told only with TLS; the page is made of the nodes' table.
         with_tls = {name for name in named if name.endswith("certificate_end_timestamp_seconds")}
-        page = pathlib.Path(harness.TOP, "docs", "metrics.md").read_text(encoding="utf-8")
+        page = pathlib.Path(harness.TOP, "docs", "reference", "metrics.md").read_text(encoding="utf-8")
         self.assertEqual([], [name for name in with_tls if f"`{name}`" not in page])
         self.assertEqual(set(), named - with_tls - set(prometheus.get("label/__name__/values")))
         for name, label, values in re.findall(r'(flashkv_\w+){(reason|severity|kind)=~?"([\w|]+)"', " ".join(queries)):

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""deploy/package: its packages are installed, used, upgraded and removed as docs/install.md says."""
+"""deploy/package: its packages are installed, used, upgraded and removed as docs/operating/install.md says."""
 
 import glob
 import os

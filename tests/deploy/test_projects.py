@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Other people's projects use the client library as docs/install.md shows: found, fetched, or by pkg-config."""
+"""Other people's projects use the client library as docs/operating/install.md shows: found, fetched, or by pkg-config."""
 
 import json
 import os

@@ -425,7 +425,7 @@ TEST(doctor, damage_is_a_loss_for_a_node_alone_and_is_remembered_for_a_day)
     EXPECT_FOUND(fixture.core, "damaged:alone");
     EXPECT_EQ(worst(fixture.core)->severity, FINDING_CRITICAL);
     EXPECT_SAYS(fixture.core, "are lost");
-    EXPECT_ADVISES(fixture.core, "docs/backups.md");
+    EXPECT_ADVISES(fixture.core, "docs/operating/backup.md");
     fixture_close(&fixture);
 }
 

@@ -6,8 +6,8 @@
 
 struct sim;
 
-/* Is every node, all of them up, within the bound of docs/data-file.md? Counted from the keys, not by the figures that
- * compaction keeps for itself. */
+/* Is every node, all of them up, within the bound of docs/internals/data-file.md? Counted from the keys, not by the
+ * figures that compaction keeps for itself. */
 bool check_space_bounded(struct sim *sim);
 /* Fails the run with the figures of who is not. */
 void check_space_fail(struct sim *sim);

@@ -11,7 +11,7 @@
 #include "tests/sim/sim.h"
 
 #define NOTE "shard-0000/QUARANTINE"
-#define GROUP_MAGIC 0x5247564bu /* the first bytes of a group, docs/data-file.md, */
+#define GROUP_MAGIC 0x5247564bu /* the first bytes of a group, docs/internals/data-file.md, */
 #define GROUP_USED_AT 4u        /* and where it says how long it is */
 
 /* Starts of a wrong disk in a row. */

@@ -8,7 +8,7 @@
 {{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
 {{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
 {{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
-{{- fail "name the secrets tls.secret, tls.peerSecret and users.secret (docs/install.md), or --set insecure=true to run without TLS or passwords" }}
+{{- fail "name the secrets tls.secret, tls.peerSecret and users.secret (docs/operating/install.md), or --set insecure=true to run without TLS or passwords" }}
 {{- end }}
 {{- if and (.Values.users).file (not $secrets.users) }}
 {{- fail "users.file is a key of users.secret: name that secret" }}

@@ -1,6 +1,6 @@
 /* metrics.h - what this node counts and measures. Each figure is one row of metrics_table.c, and INFO, /metrics and
- * docs/metrics.md are made of these rows. A new one that is a field of the core, or of a struct below, is a row and
- * nothing else. One that must be worked out gets a field below, and a line in metrics_collect.c.
+ * docs/reference/metrics.md are made of these rows. A new one that is a field of the core, or of a struct below, is a
+ * row and nothing else. One that must be worked out gets a field below, and a line in metrics_collect.c.
  *
  * Programs and dashboards read them: a name keeps its meaning and its unit for good, and none is taken away. */
 #ifndef KV_MONITORING_METRICS_METRICS_H
@@ -152,7 +152,7 @@ void metrics_histogram(const struct latency *latency, struct metric_series *seri
 void metrics_info(struct metrics *metrics, const struct metrics_section *section, struct buf *out);
 /* /metrics in the text format of Prometheus. */
 void metrics_prometheus(struct core *core, struct buf *out);
-/* The whole of docs/metrics.md; in metrics_page.c. */
+/* The whole of docs/reference/metrics.md; in metrics_page.c. */
 void metrics_page(struct buf *out);
 
 #endif

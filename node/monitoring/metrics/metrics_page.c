@@ -1,4 +1,4 @@
-/* metrics_page.c - docs/metrics.md, out of the table of figures. */
+/* metrics_page.c - docs/reference/metrics.md, out of the table of figures. */
 #include "node/monitoring/metrics/metrics.h"
 
 static void put_start(struct buf *out)

@@ -473,8 +473,9 @@ static const struct metric stats[] = {
                .act = "one in a hundred takes more than 0.1 seconds: `flashkv_stage_seconds` tells "
                       "where")},
     {HISTOGRAM(.metric = "stage_seconds", BY("stage", metrics_of_stages),
-               .help = "How long each stage takes: `queue`, `evaluate`, `log_write`, `sync`, "
-                       "`replicate`, `commit`, `apply`, `reply`; see docs/stages.md.")},
+               .help =
+                   "How long each stage takes: `queue`, `evaluate`, `log_write`, `sync`, "
+                   "`replicate`, `commit`, `apply`, `reply`; see docs/operating/monitoring.md.")},
 };
 
 static const struct metric replication[] = {
