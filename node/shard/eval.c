@@ -23,7 +23,8 @@
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u         /* A flush counts as a look at so many keys. */
 #define DIGEST_SIZE_MAX (256u * MIB) /* of a transaction: some 40 ms */
-#define EXPIRED_EFFECTS_MAX 24576u   /* Expired keys that reads may still delete in one batch. */
+#define REDIS_STRING_SIZE_MAX (512u * MIB)
+#define EXPIRED_EFFECTS_MAX 24576u /* Expired keys that reads may still delete in one batch. */
 
 struct eval eval_begin(struct shard *shard, struct session *session, const struct command *command,
                        const struct slice *args, uint32_t count)
@@ -663,11 +664,14 @@ bool eval_value_fits(struct eval *eval, uint64_t size)
 {
     const uint64_t max = eval->shard->config->max_value_size;
     if (size <= max) return true;
-    return eval_errorf(eval,
-                       "TOOBIG a value has at most %" PRIu64
-                       " bytes (max-value), this one has %" PRIu64
-                       ": string exceeds maximum allowed size",
-                       max, size);
+    const uint8_t failure = eval->failure;
+    eval_errorf(eval,
+                "TOOBIG a value has at most %" PRIu64 " bytes (max-value), this one has %" PRIu64
+                ": string exceeds maximum allowed size",
+                max, size);
+    /* Redis rejects that size, too, and executes the rest of a transaction. */
+    if (size > REDIS_STRING_SIZE_MAX && !eval->is_scripted) eval->failure = failure;
+    return false;
 }
 
 bool eval_pattern_fits(struct eval *eval, struct slice pattern)

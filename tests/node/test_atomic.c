@@ -118,5 +118,6 @@ TEST(atomic, an_error_of_the_client_or_of_its_script_is_that_commands_alone_as_i
     EXPECT_HAS(ask("multi\r\nincr a\r\nlpush a x\r\neval \"return redis.error_reply('OOM mine')\" "
                    "0\r\nincr a\r\nexec"),
                "-OOM mine :2 ");
+    EXPECT_HAS(ask("multi\r\nsetrange s 4294967296 x\r\nincr a\r\nexec"), "allowed size :3 ");
     end();
 }
