@@ -412,6 +412,22 @@ static NOINLINE bool make_alone(struct shard *shard, uint32_t count)
     return batches_open_empty(&shard->batches);
 }
 
+/* A write that the old rules allowed must not follow an ACL change in the log, so writes wait until that is applied.
+ * They then come before the next change, or a series of changes would starve them. */
+static NOINLINE bool waits_for_acl(struct shard *shard, const struct command *command)
+{
+    const uint64_t turn = shard->core->stats.turns_total;
+    const bool is_in_flight = shard->acl_number > shard->batches.retired_number;
+    if ((command->flags & CMD_WRITE) == 0) return false;
+    if (command->kind != COMMAND_ACL_CHANGE) {
+        if (is_in_flight) shard->acl_turn = turn + 2;
+        if (!is_in_flight && turn >= shard->acl_turn) shard->acl_number = 0;
+        return is_in_flight;
+    }
+    if (!is_in_flight && turn < shard->acl_turn) shard->core->more = true;
+    return is_in_flight || turn < shard->acl_turn;
+}
+
 bool shard_evaluate(struct shard *shard, struct session *session, const struct command *command,
                     const struct slice *args, uint32_t count)
 {
@@ -427,10 +443,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
         session->head.applied_batch = shard->own_number;
     }
     if (batches->retired_number < session->head.applied_batch) return false;
-    /* A write that the old rules allowed must not follow the entry of an ACL change. */
-    if (shard->acl_number > batches->retired_number && shard->acl_number != batches->open->number &&
-        (command->flags & CMD_WRITE) != 0)
-        return false;
+    if (shard->acl_number != 0 && waits_for_acl(shard, command)) return false;
     session->head.applied_batch = 0;
     /* A large value that is laid out becomes an entry of its own, without a copy. */
     const bool is_large = session->head.wants_alone || prepare_is_built(session->head.prepare);

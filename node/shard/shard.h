@@ -90,7 +90,8 @@ struct shard {
     uint64_t transfer_target;
     uint64_t read_awaited; /* The last round that a reply waits for: that is in flight, too. */
     uint64_t swap_number;  /* Of the newest batch that may have a SWAPDB. */
-    uint64_t acl_number;   /* Of the newest batch that has an ACL change. */
+    uint64_t acl_number;   /* Of the newest batch that has an ACL change; 0: it is long applied. */
+    uint64_t acl_turn;     /* No further ACL change is evaluated before this turn. */
     uint64_t large_number; /* Of the batch that waited a turn because it is large. */
     uint64_t
         own_number; /* Of the newest batch with keys that commands look for among the applied ones. */

@@ -296,3 +296,18 @@ TEST(isolation, a_write_does_not_follow_the_entry_of_the_acl_change_that_forbids
     EXPECT_BEGINS(answer(1), "-NOPERM");
     end();
 }
+
+TEST(isolation, a_write_does_not_follow_an_acl_change_in_its_entry_and_is_not_starved_by_many)
+{
+    begin_with_user();
+    post(0, "acl setuser app resetkeys");
+    post(1, "set key late");
+    EXPECT_BEGINS(answer(1), "-NOPERM");
+    for (int i = 0; i < 100; i++)
+        post(0, i % 2 == 0 ? "acl setuser app off" : "acl setuser app on");
+    pass(3);
+    post(2, "set other 1");
+    EXPECT_TEXT(answer(2), "+OK ");
+    EXPECT_FALSE(is_answered(0));
+    end();
+}

@@ -110,7 +110,8 @@ static void choose(struct sim *sim, struct sim_jobs_client *client)
 
 static uint32_t some_slots(struct sim *sim)
 {
-    return (uint32_t)(below(sim, 256) & below(sim, 256));
+    const uint64_t half = below(sim, 256);
+    return (uint32_t)(half & below(sim, 256));
 }
 
 static void put_script(struct sim *sim, struct sim_jobs_client *client, struct buf *out)
