@@ -431,7 +431,9 @@ class Damage(unittest.TestCase):
         if not hasattr(faultio, "READ"):
             self.skipTest("faultio cannot fail reads")
         self.victim.start(environment=faults.environment).wait_serving()
-        self.expect_repair(self.victim, lambda: faults.arm(faultio.READ, faultio.ERROR, 1, 5))
+        # Just after a start the node reads other files, too, and one of those reads could take the one error.
+        name = os.path.basename(sealed(self.victim)[0])
+        self.expect_repair(self.victim, lambda: faults.arm(faultio.READ, faultio.ERROR, 1, 5, name))
 
     # ---- what is refused --------------------------------------------------------------------------------
 
