@@ -262,7 +262,9 @@ class Afterwards(unittest.TestCase):
                 for commands in ("HSET h f v", "SWAPDB 0 1", "SELECT 1;SET k v", "MULTI;SELECT 1;SET k v;EXEC"):
                     with follower.client() as client:
                         reply = client.pipeline([command.split() for command in commands.split(";")])[-1]
-                    self.assertEqual("ERR", (reply[-1] if isinstance(reply, list) else reply).code, commands)
+                    # A leader of today discards the whole transaction.
+                    code = "EXECABORT" if "EXEC" in commands and node is leader else "ERR"
+                    self.assertEqual(code, (reply[-1] if isinstance(reply, list) else reply).code, commands)
                 self.assertEqual(0, old.call("DBSIZE"))
             replace(old, TODAY)
             typed.fill(old, 1, "new")
