@@ -17,7 +17,7 @@ PAGE = pathlib.Path(harness.TOP, "docs", "operating", "security.md").read_text(e
 
 def step(number):
     """The lines that the page shows in this step."""
-    return re.findall(r"^    (\S.*)$", PAGE.split(f"\n## {number}. ")[1].split("\n## ")[0], re.MULTILINE)
+    return re.findall(r"^    (\S.*)$", PAGE.split(f"\n### {number}. ")[1].split("\n#")[0], re.MULTILINE)
 
 
 class Application(threading.Thread):

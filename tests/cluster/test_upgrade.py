@@ -46,7 +46,7 @@ def cluster_of(*programs, **options):
 
 
 def start_other(node, program):
-    """What docs/operating/clustering.md calls an upgrade, of one node; or its way back."""
+    """What docs/operating/upgrading.md calls an upgrade, of one node; or its way back."""
     code = node.terminate()
     assert code == EXIT_CLEAN, f"{node.name} ended with {code}\n{node.log_tail()}"
     node.bin = program
