@@ -11,7 +11,7 @@ import subprocess
 import sys
 import tempfile
 
-from tidy_documents import Documents
+from tidy_documents import TEST_DATA, Documents
 
 SOURCE_LINES_MAX = 800
 HEADER_LINES_MAX = 220
@@ -77,8 +77,8 @@ PREFIXES = {
     "client/examples/watch": ("main",),
 }
 
-# What is no text: inputs of the fuzz targets, files that earlier versions wrote, and the pictures of the page.
-DATA = re.compile(r"tests/(fuzz/corpus|\w+/golden)/|docs/page-(light|dark|phone)\.png$")
+# The only binary files allowed: test data, and screenshots of the web UI.
+DATA = re.compile(TEST_DATA.pattern + r"|docs/images/page-(light|dark|phone)\.png$")
 
 # Nothing in the tree may depend on, or tell of, the machine on which it was written.
 FOREIGN = ("/wo" + "rk/", "../sha" + "red", "/ro" + "ot/", "/ho" + "me/", "/tmp/pl" + "an",
@@ -334,6 +334,8 @@ class Tidy:
 
 # ---- the rules' own test ---------------------------------------------------------------------------
 
+LAYOUT_TABLE = ("# Rules\n\n## Layout\n\n| `storage/base/` | bytes |\n| `storage/` | files |\n"
+                "| `node/host/` | libuv |\n| `tests/` | tests |\n")
 CLEAN = {
     "storage/base/bytes.h": "#ifndef KV_BASE_BYTES_H\n#define KV_BASE_BYTES_H\n#endif\n",
     "storage/log.h": '#ifndef KV_STORAGE_LOG_H\n#define KV_STORAGE_LOG_H\n#include "storage/base/bytes.h"\n#endif\n',
@@ -343,8 +345,13 @@ CLEAN = {
     "storage/base/mem.c": "void *mem_get(unsigned long n)\n{\n    return malloc(n);\n}\n",
     "node/host/host_loop.c": "#include <uv.h>\n\nvoid host_go(void)\n{\n    time(0);\n}\n",
     "README.md": "Words.\n",
-    "docs/internals/conventions.md": "# Rules\n\n## Layout\n\nstorage/base/  the ground\n  bytes mem  bytes\n"
-                           "storage/  files\n  log  the log\nnode/host/  libuv\n  host_loop  the loop\n",
+    "docs/internals/conventions.md": LAYOUT_TABLE,
+    "docs/images/page-dark.png": "\udcff",
+    "tests/storage/test_log.c": "int x;\n",
+    # The wording rule ignores code, link targets, longer words, benchmark output and test data.
+    "docs/processors.md": "The cause `processor`, a [preprocessor](processors.md) that carries output.\n\n"
+                          "    anew\n\n```\nanew\n```\n\n<!-- scale keys -->\n2 processors\n<!-- end of scale keys -->\n",
+    "tests/fuzz/corpus/text/input.md": "anew\n",
 }
 
 LONG = "    x++;\n" * (FUNCTION_LINES_MAX + 1)
@@ -396,8 +403,18 @@ PLANTED = [
     ("link", "README.md", "[a page](docs/lost" + ".html)\n"),
     ("link", "README.md", "# Words\n\n[a heading](#wor" + "ld)\n"),
     ("step", "README.md", "1. `storage/log.c`: `log_add()`.\n2. `storage/log.h`: `log_add()`.\n"),
-    ("layout", "storage/ballot.c", "int ballot;\n"),
-    ("layout", "docs/internals/conventions.md", "# Rules\n\n## Layout\n\nstorage/  files\n  log lost  the log\n"),
+    ("layout", "storage/index/keydir.c", "int keydir;\n"),
+    ("layout", "jepsen/check/check.go", "package check\n"),
+    ("layout", "docs/internals/conventions.md", LAYOUT_TABLE + "| `storage/lost/` | nothing |\n"),
+    ("wording", "README.md", "The node starts anew.\n"),
+    ("wording", "README.md", "Nodes carry out commands.\n"),
+    ("wording", "README.md", "The leader carries\n  out `GET`.\n"),
+    ("wording", "README.md", "| `GET` | is carried out | `SET` |\n"),
+    ("wording", "README.md", "# Processors\n"),
+    ("wording", "README.md", "- A list\n  - with one\n    processor\n"),
+    ("wording", "README.md", "See [the thread that decides](README.md).\n"),
+    ("wording", "README.md", "```\ncode\n```\nIt fails for want of space.\n```\ncode\n```\n"),
+    ("wording", "docs/reference/commands.md", "`GET` and its like.\n"),
     ("prose", "README.md", "word " * 21 + "end\n"),
 ]
 

@@ -7,8 +7,21 @@ import re
 PROSE_COLUMNS_MAX = 100
 # Made by programs: whoever makes them decides how wide they are.
 GENERATED = ("docs/reference/commands.md",)
-# The page that names every module under the heading Layout.
+# The page that lists every source directory under the heading Layout.
 LAYOUT = "docs/internals/conventions.md"
+# One row under Layout covers each of these with its subdirectories.
+LISTED_AS_ONE = ("jepsen", "tests")
+# Inputs of fuzz targets, and files that earlier versions wrote.
+TEST_DATA = re.compile(r"tests/(fuzz/corpus|\w+/golden)/")
+# Non-standard phrases and their replacements: see Terminology in conventions.md.
+WORDING = {
+    "anew": "again",
+    "carr(?:y|ies|ied|ying) out": "execute",
+    "processors?": "CPU",
+    "thread that decides": "main thread",
+    "for want of": "for lack of",
+    "its like": "similar ones",
+}
 
 COMMENT_OR_LITERAL = re.compile(
     r'//[^\n]*|/\*.*?\*/|"(?:\\.|[^"\\\n])*"|\'(?:\\.|[^\'\\\n])*\'', re.DOTALL
@@ -35,6 +48,12 @@ KNOWN_CODES = ("C99", "C11", "C17", "C23")
 # An item of a numbered list: the walks through the sources.
 STEP = re.compile(r"^\d+\. (?:.|\n(?! *\n|\d+\. ))*", re.MULTILINE)
 LINK = re.compile(r"\]\(([^)\s]+)\)")
+# Code blocks, code spans, link targets, and the output of tests/bench/scale.
+NOT_PROSE = re.compile(
+    r"^ *```.*?^ *```|(?<=\n\n)(?:    [^\n]*\n)+|`(?:[^`\n]|\n(?!\n))+`|\]\([^)\s]+\)"
+    r"|^<!-- scale \w+ -->$.*?^<!-- end of scale \w+ -->$",
+    re.MULTILINE | re.DOTALL,
+)
 
 
 def comments(path, text):
@@ -71,18 +90,9 @@ def prose(text):
 
 
 def layout(text):
-    """{folder: modules} of the block under the heading Layout. A line that begins with
-    a folder opens it; two blanks behind its names a line says what they do."""
-    folders = {}
-    modules = []
-    for line in text.partition("\n## Layout\n")[2].split("\n"):
-        folder = re.match(r"([\w/]+)/ ", line)
-        names = re.match(r"  (\w+(?: \w+)*)(?:  |$)", line)
-        if folder:
-            modules = folders.setdefault(folder.group(1), [])
-        elif names:
-            modules += names.group(1).split()
-    return folders
+    """The directories in the table under the heading Layout."""
+    section = text.partition("\n## Layout\n")[2].partition("\n## ")[0]
+    return set(re.findall(r"^\| `([\w/-]+)/` \|", section, re.MULTILINE))
 
 
 class Documents:
@@ -122,6 +132,8 @@ class Documents:
                 self.check_steps(path, text)
             if path.endswith(".md") and path not in GENERATED:
                 self.check_width(path, text)
+            if path.endswith(".md") and not TEST_DATA.match(path):
+                self.check_wording(path, text)
         self.check_layout()
 
     def code_of(self, path):
@@ -196,20 +208,30 @@ class Documents:
                 width = f"{columns} columns, at most {PROSE_COLUMNS_MAX}"
                 self.problem(path, number, "prose", width)
 
+    def check_wording(self, path, text):
+        """Prose, headings and tables use the field's terms."""
+        text = NOT_PROSE.sub(lambda found: re.sub(r"[^\n]", "#", found.group()), text)
+        for phrase, term in WORDING.items():
+            # A phrase may be wrapped across lines.
+            pattern = r"\b" + phrase.replace(" ", r"\s+") + r"\b"
+            for found in re.finditer(pattern, text, re.IGNORECASE):
+                advice = f"write '{term}', not '{' '.join(found.group().split())}'"
+                self.problem_at(path, found.start(), "wording", advice)
+
     def check_layout(self):
-        """Every module of the product is named under its folder, and nothing else."""
-        folders = layout(self.texts.get(LAYOUT, ""))
-        modules = set()
+        """Layout lists every source directory, and only directories that exist."""
+        listed = layout(self.texts.get(LAYOUT, ""))
+        first_sources = {}
         for path in sorted(self.paths):
-            folder, name = os.path.split(path)
-            if not path.endswith((".c", ".h")) or path.startswith("tests/"):
-                continue
-            modules.add((folder, name[:-2]))
-            if name[:-2] not in folders.get(folder, ()):
-                text = f"say under Layout in {LAYOUT} what this module does"
+            top = path.split("/")[0]
+            if "/" in path and path.endswith((".c", ".h", ".go")):
+                folder = top if top in LISTED_AS_ONE else os.path.dirname(path)
+                first_sources.setdefault(folder, path)
+        for folder, path in first_sources.items():
+            if folder not in listed:
+                text = f"add {folder}/ to the table under Layout in {LAYOUT}"
                 self.problem(path, 1, "layout", text)
-        for folder, names in folders.items():
-            for name in names:
-                if (folder, name) not in modules:
-                    text = f"Layout names {folder}/{name}, which does not exist"
-                    self.problem(LAYOUT, 1, "layout", text)
+        for folder in sorted(listed):
+            if not any(path.startswith(folder + "/") for path in self.paths):
+                text = f"Layout lists {folder}/, which does not exist"
+                self.problem(LAYOUT, 1, "layout", text)
