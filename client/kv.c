@@ -160,7 +160,7 @@ enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access 
         if (err != KV_OK) return err;
     }
     if (!kv_once_init(&(*kv)->async->once, taken.once != 0)) {
-        return kv_say(*kv, KV_ERR_INVALID, "the system gives no random numbers");
+        return kv_say(*kv, KV_ERR_INVALID, "cannot get random bytes from the kernel");
     }
     return kv_nodes_parse(&(*kv)->async->nodes, taken.nodes, (*kv)->message);
 }
@@ -213,9 +213,9 @@ static enum kv_err get_ready(struct kv *kv)
 {
     struct kv_batch *batch = &kv->op.batch;
     kv_engine_check_fork(kv->async);
-    if (kv->async->nodes.count == 0) return kv_say(kv, KV_ERR_INVALID, "no node is given");
+    if (kv->async->nodes.count == 0) return kv_say(kv, KV_ERR_INVALID, "no node address was given");
     if (batch->once_count > 0 && kv->async->once.id[0] == 0) {
-        return kv_say(kv, KV_ERR_INVALID, "the system gives no random numbers");
+        return kv_say(kv, KV_ERR_INVALID, "cannot get random bytes from the kernel");
     }
     return kv_batch_prepare(batch) ? KV_OK : kv_say(kv, KV_ERR_NOMEM, "no memory for the call");
 }

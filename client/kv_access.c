@@ -16,7 +16,7 @@ static bool is_given(const char *text)
 
 /* ---- the file with the password -------------------------------------------------------------- */
 
-/* The password among the @size bytes of a file, as editors save it. Gives what is wrong, or NULL. */
+/* Extracts the password from the @size bytes of a text file. Returns an error text, or NULL. */
 static const char *take_password(const char *bytes, size_t size, char *password)
 {
     if (size >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0) {
@@ -25,15 +25,17 @@ static const char *take_password(const char *bytes, size_t size, char *password)
     }
     while (size > 0 && (bytes[size - 1] == '\n' || bytes[size - 1] == '\r')) size--;
     if (size == 0) return "it is empty";
-    if (memchr(bytes, 0, size) != NULL) return "it has zero bytes, as UTF-16 has; save it as UTF-8";
-    if (memchr(bytes, '\n', size) != NULL) return "it has several lines; write the password alone";
-    if (size >= KV_PASSWORD_SIZE) return "a password has at most 4096 bytes";
+    if (memchr(bytes, 0, size) != NULL)
+        return "it contains NUL bytes, as in UTF-16; save it as UTF-8";
+    if (memchr(bytes, '\n', size) != NULL)
+        return "it has several lines; it must contain only the password";
+    if (size >= KV_PASSWORD_SIZE) return "a password must not exceed 4096 bytes";
     explicit_bzero(password, KV_PASSWORD_SIZE);
     memcpy(password, bytes, size);
     return NULL;
 }
 
-/* False with @why: the password stays what it was. */
+/* On failure, returns false, fills @why and keeps the previous password. */
 static bool read_password(struct kv_access *access, char *why)
 {
     char bytes[KV_PASSWORD_SIZE + 8];
@@ -58,14 +60,14 @@ static bool read_password(struct kv_access *access, char *why)
     return false;
 }
 
-/* A pipe has told all that it had. */
+/* Rereads the password file. A pipe can be read only once. */
 static void renew_password(struct kv_access *access, const struct kv_log *log)
 {
     char why[KV_MESSAGE_SIZE];
     struct stat file;
     if (access->password_file == NULL) return;
     if (stat(access->password_file, &file) == 0 && !S_ISREG(file.st_mode)) return;
-    if (!read_password(access, why)) kv_log(log, "%s; what was read before is used", why);
+    if (!read_password(access, why)) kv_log(log, "%s; using the previously loaded version", why);
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */
@@ -88,8 +90,9 @@ static const char *contradiction(const struct kv_options *options)
     if (is_given(options->password) && is_given(options->password_file)) {
         return "both a password and a password file are given; give one of them";
     }
-    if (size_of(options->password) > KV_PASSWORD_SIZE) return "a password has at most 4096 bytes";
-    if (size_of(options->tls_server_name) > 256) return "a server name has at most 255 bytes";
+    if (size_of(options->password) > KV_PASSWORD_SIZE)
+        return "a password must not exceed 4096 bytes";
+    if (size_of(options->tls_server_name) > 256) return "a server name must not exceed 255 bytes";
     if (is_given(options->tls_key_file) && !is_given(options->tls_cert_file)) {
         return "a key is given without its certificate; give both";
     }
@@ -197,7 +200,7 @@ static bool repeats_password(struct kv_access *access, struct slice text)
     return repeats;
 }
 
-/* Files and variables pick up characters that nobody sees, or that were meant for the shell. */
+/* Files and environment variables often pick up invisible characters or shell quotes. */
 static const char *password_hint(struct kv_access *access)
 {
     const char *hint = "";
@@ -222,8 +225,8 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
     const bool is_final = kv_unwelcome(text);
     if (has_login && kv_begins(text, "WRONGPASS")) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
-                       "WRONGPASS %s does not let the user %.64s in: the password is wrong, or the "
-                       "user is unknown or off%s",
+                       "WRONGPASS %s rejected the user %.64s: the password is wrong, or the user "
+                       "is unknown or disabled%s",
                        address, access->user, password_hint(access));
         return true;
     }
@@ -237,10 +240,11 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
     }
     /* Servers quote the arguments of a command that they do not know. */
     if (has_login && (kv_begins(text, "ERR unknown") || kv_begins(text, "NOPROTO"))) {
-        (void)snprintf(why, KV_MESSAGE_SIZE, "%s: the server cannot log in with HELLO 3", address);
+        (void)snprintf(why, KV_MESSAGE_SIZE, "%s: the server cannot authenticate with HELLO 3",
+                       address);
         return true;
     }
-    if (has_login && repeats_password(access, text)) text = slice_text("the log-in was refused");
+    if (has_login && repeats_password(access, text)) text = slice_text("authentication failed");
     (void)snprintf(why, KV_MESSAGE_SIZE, "%s%s%.*s", is_final ? "" : address, is_final ? "" : ": ",
                    (int)(text.size < REFUSAL_SIZE_MAX ? text.size : REFUSAL_SIZE_MAX),
                    (const char *)text.data);

@@ -69,7 +69,7 @@ void kv_async_cancel(struct kv_async *async, uint64_t id)
     if ((id & UINT32_MAX) == 0 || place >= async->table_count) return;
     struct kv_op *op = async->table[place];
     if (op == NULL || op->id != id) return;
-    kv_op_abandon(op, KV_ERR_CANCELLED, "it was cancelled");
+    kv_op_abandon(op, KV_ERR_CANCELLED, "the operation was cancelled");
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* The calls for collections of a program with a loop. */
+/* Collection commands of the asynchronous client. */
 #include "client/kv_engine_inner.h"
 
 static enum kv_err submit(struct kv_async *async, const struct kv_callback *then, enum kv_verb verb,

@@ -1,10 +1,11 @@
 /* kv_async_collection.h - libkvclient: the calls of kv_collection.h for a program with an event loop. client/kv.h
- * includes it.
+ * includes this header.
  *
- * A number comes in the result's integer. One element or many come in its elements.
+ * A numeric reply is returned in the result's integer field, and one or more elements in its elements field.
  *
- * A pop that waits has a connection to itself, also when kv_async_command() or a batch starts it. So other operations
- * pass it. The connection is kept for the next such pop. Cancelling the pop closes it: nothing is taken later. */
+ * A blocking pop uses a dedicated connection, even when kv_async_command() or a batch starts it, so other operations
+ * can overtake it. The next blocking pop reuses the connection. Cancelling a pop closes the connection, so that no
+ * element is popped later. */
 #ifndef KV_CLIENT_KV_ASYNC_COLLECTION_H
 #define KV_CLIENT_KV_ASYNC_COLLECTION_H
 
@@ -16,7 +17,7 @@
 extern "C" {
 #endif
 
-/* Any key. A read gives the result's value and one of its collections. */
+/* Keys of any type. A read sets the result's value and one entry of its collections. */
 KV_API enum kv_err kv_async_read(struct kv_async *async, struct kv_bytes key, uint64_t revision,
                                  const struct kv_callback *then);
 KV_API enum kv_err kv_async_pexpire(struct kv_async *async, struct kv_bytes key, int64_t ttl_ms,

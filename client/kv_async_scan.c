@@ -59,7 +59,7 @@ enum kv_err kv_async_scan_next(struct kv_async_scan *scan, const struct kv_callb
     if (!scan->cursor.ended) {
         err = kv_cursor_ask(&scan->cursor, &op->batch);
     } else { /* There is nothing to ask, but the answer comes as any other: later. */
-        op->err = fail(op, KV_ERR_NOT_FOUND, "the scan is at its end");
+        op->err = fail(op, KV_ERR_NOT_FOUND, "the scan has finished");
     }
     if (err != KV_OK) {
         kv_op_discard(op);
@@ -97,7 +97,7 @@ enum kv_err kv_scan_page(struct kv_op *op, struct kv_result *result)
     if (err == KV_OK) err = kv_cursor_take(cursor, page, op->batch.items[0].reply_size);
     if (err == KV_ERR_NOMEM) return fail(op, err, "no memory for a page of the scan");
     if (err != KV_OK) return fail(op, KV_ERR_FAILED, strange);
-    if (page->count == 0) return fail(op, KV_ERR_NOT_FOUND, "the scan is at its end");
+    if (page->count == 0) return fail(op, KV_ERR_NOT_FOUND, "the scan has finished");
     result->entries = async->entries;
     result->collections = async->told.collections;
     result->revision = cursor->revision;

@@ -1,6 +1,6 @@
-/* kv_async_create() of the static library. Functions of libuv that are only named weakly (kv_async_uv.c) are not taken
- * out of a static libuv. This object is linked only into programs that create an asynchronous client, and names them
- * strongly: then they are there, or linking says what is missing. */
+/* kv_async_create() for the static library. Weak references to libuv (kv_async_uv.c) do not pull objects out of a
+ * static libuv. This object is linked only into programs that create an asynchronous client, and it references those
+ * functions strongly: the linker either includes them or reports them as missing. */
 #include <uv.h>
 
 #include "client/kv.h"

@@ -97,7 +97,7 @@ enum kv_err kv_set(struct kv *kv, struct kv_bytes key, struct kv_bytes value,
     if (options == NULL) options = &plain;
     if (!kv_set_words(&words, key, value, options, previous != NULL)) {
         return kv_say(kv, KV_ERR_INVALID,
-                      "these options of a set exclude each other, or if_revision lacks its flag");
+                      "conflicting options for set, or if_revision without its flag");
     }
     enum kv_err err = kv_write(kv, words.args, words.count, &reply);
     if (err != KV_OK) return err;
@@ -168,7 +168,7 @@ enum kv_err kv_txn(struct kv *kv, const struct kv_txn *txn, int *held,
     enum kv_err err = kv_txn_words(&kv->allocator, txn, &args, &count);
     if (err == KV_ERR_NOMEM) return kv_say(kv, err, "no memory for the command");
     if (err != KV_OK) {
-        return kv_say(kv, err, "the transaction has a condition or a command that makes no sense");
+        return kv_say(kv, err, "the transaction has an invalid condition or command");
     }
     err = kv_write(kv, args, count, &reply);
     (void)kv->allocator.resize(kv->allocator.context, args, 0);
@@ -183,7 +183,7 @@ enum kv_err kv_txn(struct kv *kv, const struct kv_txn *txn, int *held,
 
 static enum kv_err check_command(struct kv *kv, const struct kv_bytes *args, size_t count)
 {
-    if (count == 0) return kv_say(kv, KV_ERR_INVALID, "a command has at least one word");
+    if (count == 0) return kv_say(kv, KV_ERR_INVALID, "a command must not be empty");
     if (kv_changes_connection(args, count, kv->async->options.database)) {
         return kv_say(kv, KV_ERR_INVALID, "%.*s would change the state of the connection",
                       (int)args[0].size, (const char *)args[0].data);
@@ -234,7 +234,7 @@ enum kv_err kv_pipeline_add(struct kv_pipeline *pipeline, unsigned flags,
     pipeline->done = false;
     const enum kv_err err = kv_once_add(&kv->async->once, &pipeline->batch, flags, args, count);
     if (err == KV_ERR_NOMEM) return kv_say(kv, err, "no memory for the command");
-    if (err != KV_OK) return kv_say(kv, err, "a command has too many or too long arguments");
+    if (err != KV_OK) return kv_say(kv, err, "too many arguments, or an argument is too long");
     return KV_OK;
 }
 

@@ -1,5 +1,5 @@
-/* kv_cluster.h - libkvclient: the nodes of the cluster and how they are. client/kv.h includes it. What these calls give
- * belongs to the handle, as with those of kv.h. */
+/* kv_cluster.h - libkvclient: cluster membership and node status. client/kv.h includes this header. The handle owns the
+ * results of these calls, as in kv.h. */
 #ifndef KV_CLIENT_KV_CLUSTER_H
 #define KV_CLIENT_KV_CLUSTER_H
 
@@ -16,39 +16,39 @@ struct kv_node {
     const char *id;     /* 16 hexadecimal digits */
     const char *peer;   /* address for other nodes */
     const char *client; /* address for clients */
-    const char *
-        role; /* of a member: "voter" or "learner"; of a status: "leader", "follower", "learner", "down" */
-    /* Of a status only; zero or empty for a node that is down. */
+    /* From kv_members(): "voter" or "learner". From kv_status(): "leader", "follower", "learner" or "down". */
+    const char *role;
+    /* Only kv_status() sets the remaining fields. They are zero or empty for a node that is down. */
     uint64_t term;
-    uint64_t committed; /* log index up to which the cluster has agreed, as this node knows it */
-    uint64_t applied;   /* log index up to which this node's state is */
-    uint64_t
-        lag; /* entries that the leader had committed and this node had not applied 150 ms later */
-    uint64_t keys;       /* count */
-    uint64_t disk_bytes; /* bytes of the data directory */
+    uint64_t committed; /* commit index known to this node */
+    uint64_t applied;   /* last log index that this node has applied */
+    /* Entries that the leader had committed and that this node had not applied 150 ms later. */
+    uint64_t lag;
+    uint64_t keys;       /* number of keys */
+    uint64_t disk_bytes; /* size of the data directory */
     const char *version;
-    const char *health; /* "ok", or what is wrong */
+    const char *health; /* "ok", or a description of the problem */
 };
 
 struct kv_cluster {
-    const char *cluster; /* its token */
-    const char *leader;  /* name; empty when there is none */
+    const char *cluster; /* cluster token */
+    const char *leader;  /* name; empty if there is no leader */
     const struct kv_node *nodes;
     size_t node_count;
 };
 
-/* Asks every node for its status; those that do not answer are "down". A node that runs but rejects the connection
- * (authentication, TLS, too many clients) has the role that the others know, or "unknown" if they are not connected to
- * it. Its version is empty, its numbers are zero, and its health is the error. */
+/* Queries the status of every node. A node that does not answer has the role "down". A node that is running but rejects
+ * the connection (authentication, TLS, too many clients) has the role that the other nodes report, or "unknown" if they
+ * are not connected to it. Its version is empty, its numbers are zero, and its health is the error. */
 KV_API enum kv_err kv_status(struct kv *kv, struct kv_cluster *cluster);
-/* After kv_status(): warning @at (from 0) of cluster->nodes[@node], such as of a certificate that ends soon; NULL
- * behind the last one. What kv_status() gave stays valid. */
+/* After kv_status(), returns warning number @at (from 0) of cluster->nodes[@node], or NULL after the last one. A
+ * certificate that expires soon is one such warning. The result of kv_status() stays valid. */
 KV_API const char *kv_status_warning(const struct kv *kv, size_t node, size_t at);
-/* The members as the node knows them that the handle talks to. */
+/* Lists the members known to the connected node. */
 KV_API enum kv_err kv_members(struct kv *kv, struct kv_cluster *cluster);
-/* Name and client address of the leader; KV_ERR_NOT_FOUND when there is none. */
+/* Returns the name and client address of the leader, or KV_ERR_NOT_FOUND if there is no leader. */
 KV_API enum kv_err kv_leader(struct kv *kv, const char **name, const char **client);
-/* Hands the leadership over to the member @name. */
+/* Transfers leadership to the member @name. */
 KV_API enum kv_err kv_leader_transfer(struct kv *kv, const char *name);
 
 #ifdef __cplusplus

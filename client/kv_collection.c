@@ -1,4 +1,4 @@
-/* The calls for collections of a program that waits. */
+/* Collection commands of the synchronous client. */
 #include "client/kv_handle.h"
 
 static struct kv_result run(struct kv *kv, enum kv_verb verb, ...)

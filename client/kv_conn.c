@@ -136,7 +136,7 @@ void kv_conn_begin(struct kv_conn *conn)
     } else if (kv_socket_numeric(host, port, &conn->found)) {
         dial_first(conn);
     } else if (!kv_loop_resolve(conn, host, port)) {
-        complain(conn, "the name cannot be looked up");
+        complain(conn, "cannot resolve the host name");
         kv_conn_close(conn, KV_SOCKET_NOBODY);
     }
 }
@@ -357,7 +357,7 @@ void kv_conn_watch(struct kv_conn *conn)
     const bool readable = !is_dialing && (conn->feed == NULL || !kv_feed_is_paused(conn->feed));
     const bool writable = is_dialing || conn->is_full;
     if (kv_loop_watch(conn, readable, writable)) return;
-    complain(conn, "the loop cannot watch the connection");
+    complain(conn, "the event loop cannot watch the connection");
     kv_conn_close(conn, KV_SOCKET_LOST);
 }
 
@@ -435,7 +435,7 @@ static bool is_paused(const struct kv_conn *conn)
 
 static void reject(struct kv_conn *conn)
 {
-    complain(conn, "an answer came that nobody asked for");
+    complain(conn, "received an unsolicited reply");
     kv_conn_close(conn, KV_SOCKET_LOST);
 }
 

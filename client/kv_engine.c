@@ -548,7 +548,8 @@ void kv_engine_begin_anew(struct kv_async *async)
         for (size_t i = op->first; i < op->batch.count; i++) {
             if (!op->batch.items[i].read) op->batch.items[i].doubt = true; /* The parent goes on. */
         }
-        kv_op_abandon(op, KV_ERR_CANCELLED, "it was begun before a fork, by the parent process");
+        kv_op_abandon(op, KV_ERR_CANCELLED,
+                      "the parent process started this operation before a fork");
     }
     for (struct kv_conn *conn = async->conns; conn != NULL; conn = conn->next) {
         kv_conn_close(conn, KV_SOCKET_LOST);

@@ -289,7 +289,7 @@ void kv_feed_watched(struct kv_feed *feed, struct kv_op *op)
     }
     if (reply == NULL || reply->type != KV_ARRAY || reply->count < 2 ||
         !kv_reply_uint(&reply->items[1], &revision)) {
-        end(feed, KV_ERR_FAILED, "the answer to KV.WATCH makes no sense");
+        end(feed, KV_ERR_FAILED, "malformed reply to KV.WATCH");
         return;
     }
     if (!feed->has_position) feed->position = revision;
@@ -468,7 +468,7 @@ void kv_feed_message(struct kv_feed *feed, struct slice bytes)
     if (message == NULL) {
         end(feed, KV_ERR_NOMEM, "no memory for the changes");
     } else if (!take_message(feed, message)) {
-        end(feed, KV_ERR_FAILED, "what the node told makes no sense");
+        end(feed, KV_ERR_FAILED, "the node sent a malformed event");
     }
 }
 

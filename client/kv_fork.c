@@ -1,5 +1,6 @@
-/* fork(): a child process has copies of everything, and must share nothing of it with its parent. Each handle notes in
- * which process it was used last; when that is another one it begins anew with connections and ids of its own. */
+/* fork() support. A child process inherits copies of all handles and must not share their state with its parent. Each
+ * handle records the process that last used it. In a different process, the handle opens new connections and uses new
+ * ids. */
 #include "client/kv_inner.h"
 
 #include <sys/random.h>
@@ -10,7 +11,7 @@ static uint32_t process; /* forks between the process that loaded the library an
 static pthread_mutex_t list_mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct kv_guard *guards;
 
-/* A lock that another thread holds while this one forks would stay locked in the child for ever. */
+/* A mutex that another thread holds during fork() would stay locked in the child forever. */
 static void before_fork(void)
 {
     (void)pthread_mutex_lock(&list_mutex);
@@ -67,7 +68,7 @@ void kv_guard_close(struct kv_guard *guard)
     (void)pthread_mutex_destroy(&guard->mutex);
 }
 
-/* Processes that share it would wait for the same times. */
+/* Processes with the same seed would back off in lockstep. */
 uint64_t kv_random_seed(const void *owner)
 {
     uint64_t seed = 0;

@@ -169,8 +169,8 @@ void *kv_resize_with_libc(void *context, void *pointer, size_t size);
 
 /* ---- kv_words.c: commands and answers -------------------------------------------------------- */
 
-#define KV_STRANGE_ANSWER "the server's answer is not one that this library knows"
-#define KV_NO_STRING "WRONGTYPE the key holds a collection: kv_read() gives it"
+#define KV_STRANGE_ANSWER "unexpected reply from the server"
+#define KV_NO_STRING "WRONGTYPE the key holds a collection: use kv_read()"
 
 /* A list that the server could not tell to its end closes with an error and nulls: that error, else @list. */
 const struct kv_reply *kv_reply_unbroken(const struct kv_reply *list);

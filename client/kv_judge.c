@@ -14,7 +14,7 @@ const char *kv_socket_words(enum kv_socket_status status)
     case KV_SOCKET_TIMEOUT: return "no answer in time";
     case KV_SOCKET_NOMEM: return "no memory for the reply";
     case KV_SOCKET_TOO_BIG: return "the reply is too big";
-    case KV_SOCKET_STRANGE: return "what came is not the protocol";
+    case KV_SOCKET_STRANGE: return "the reply is not valid RESP";
     default: return "the connection broke";
     }
 }
@@ -35,13 +35,11 @@ void kv_greeting_failed(char *why, const char *address, enum kv_socket_status st
 {
     if (status == KV_SOCKET_STRANGE) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
-                       "%s: what answers there is no node of FlashKV; it says \"%s\"", address,
-                       strange);
+                       "%s: the server is not a FlashKV node; it replied \"%s\"", address, strange);
     } else if (status == KV_SOCKET_LOST) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
-                       "%s: it was closed from there without an answer: a node that ends, a port "
-                       "that wants TLS, or not "
-                       "a port for clients",
+                       "%s: closed by the peer without an answer: a stopping node, a port that "
+                       "wants TLS, or not a port for clients",
                        address);
     } else {
         (void)snprintf(why, KV_MESSAGE_SIZE, "%s: %s", address, kv_socket_words(status));
@@ -213,7 +211,7 @@ size_t kv_attempt_settle(struct kv_attempt *attempt)
     }
     if (unknown) return attempt->end;
     if (again < attempt->end) {
-        kv_log(attempt->log, "asked again after: %s", attempt->message);
+        kv_log(attempt->log, "retrying after: %s", attempt->message);
     }
     return again;
 }

@@ -1,21 +1,22 @@
-/* Locks as functions: KV.LOCK, KV.RENEW and KV.UNLOCK, each of which may be asked again. */
+/* The lock API: KV.LOCK, KV.RENEW and KV.UNLOCK, all of which are safe to retry. */
 #include "client/kv_handle.h"
 
 #include <stdio.h>
 #include <sys/random.h>
 #include <unistd.h>
 
-#define ROUND_MS 30000 /* then it asks again: a leader may have gone without a word */
+#define ROUND_MS 30000 /* then retry: the leader may have failed silently */
 #define NUMBER_SIZE 24u
-#define ENDED "the lock had ended, and may be another's"
+#define ENDED "the lock has expired and may have another owner"
 
-/* An owner that nobody else has. */
+/* Generates a unique owner name. */
 static bool name_owner(char *owner, size_t room)
 {
     char host[32] = "";
     uint64_t number = 0;
     if (getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number) return false;
-    (void)gethostname(host, sizeof host - 1); /* A long one is cut: the number makes it unique. */
+    /* A long host name is truncated; the random number keeps the owner unique. */
+    (void)gethostname(host, sizeof host - 1);
     (void)snprintf(owner, room, "%s:%ld:%016llx", host, (long)getpid(), (unsigned long long)number);
     return true;
 }
@@ -26,7 +27,7 @@ static struct kv_bytes digits(char *text, int64_t number)
     return kv_text(text);
 }
 
-/* A child process has a copy of the lock: what it did with it would be done to the parent's. */
+/* A child process inherits a copy of the lock, and using that copy would affect the parent's lock. */
 static bool crossed_fork(const struct kv_lock *lock)
 {
     return lock->process != kv_process();
@@ -35,10 +36,10 @@ static bool crossed_fork(const struct kv_lock *lock)
 static enum kv_err refuse_copy(struct kv *kv)
 {
     return kv_say(kv, KV_ERR_INVALID,
-                  "the lock is that of the process which forked this one: take one here");
+                  "the lock belongs to the parent process: acquire a new one after a fork");
 }
 
-/* Is the integer that the server answered above 0? Else @what is said. */
+/* Checks that the server's integer reply is positive; otherwise reports @what. */
 static enum kv_err read_number(struct kv *kv, const struct kv_reply *reply, const char *what,
                                int64_t *number)
 {
@@ -59,7 +60,8 @@ static enum kv_err ask(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int6
                                     KV_TEXT("WAIT"),     digits(wait, wait_ms)};
     kv->next_timeout_ms = kv_after(wait_ms, kv->timeout_ms);
     const enum kv_err err = kv_call_again(kv, args, 6, &reply);
-    return err == KV_OK ? read_number(kv, reply, "the lock is another's", &lock->token) : err;
+    return err == KV_OK ? read_number(kv, reply, "the lock is held by another owner", &lock->token)
+                        : err;
 }
 
 static bool is_final(enum kv_err err)
@@ -73,16 +75,16 @@ enum kv_err kv_lock(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int64_t
     const int64_t end_ms = kv_after(kv_now_ms(), wait_ms > 0 ? wait_ms : 0);
     enum kv_err err = KV_OK;
     *lock = (struct kv_lock){.process = kv_process()};
-    if (ttl_ms < 1) return kv_say(kv, KV_ERR_INVALID, "a lock lasts at least a millisecond");
+    if (ttl_ms < 1) return kv_say(kv, KV_ERR_INVALID, "the TTL of a lock must be at least 1 ms");
     if (!name_owner(lock->owner, sizeof lock->owner)) {
-        return kv_say(kv, KV_ERR_INVALID, "the system gives no random numbers");
+        return kv_say(kv, KV_ERR_INVALID, "cannot get random bytes from the kernel");
     }
     do {
         const int64_t asked_ms = kv_now_ms();
         const int64_t left_ms = end_ms > asked_ms ? end_ms - asked_ms : 0;
         err = ask(kv, name, ttl_ms, left_ms < ROUND_MS ? left_ms : ROUND_MS, lock);
         lock->until_ms = kv_after(asked_ms, ttl_ms);
-        /* When it waited its end is not known: that of a renewal is. */
+        /* After a wait the lock's expiry time is unknown, and a renewal establishes it. */
         if (err == KV_OK && kv_lock_left(lock) <= ttl_ms / 2) {
             err = kv_lock_renew(kv, name, ttl_ms, lock);
         }
@@ -122,6 +124,6 @@ enum kv_err kv_unlock(struct kv *kv, struct kv_bytes name, struct kv_lock *lock)
     enum kv_err err = kv_call_again(kv, args, 3, &reply);
     if (err == KV_OK) err = read_number(kv, reply, ENDED, &number);
     if (err == KV_OK || err == KV_ERR_CONDITION) lock->until_ms = 0;
-    /* An earlier try without an answer may have been the one that gave it back. */
+    /* An earlier attempt that got no reply may have released the lock. */
     return err == KV_ERR_CONDITION && kv->op.batch.items[0].doubt ? KV_OK : err;
 }

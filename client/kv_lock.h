@@ -1,4 +1,4 @@
-/* kv_lock.h - libkvclient: locks that the cluster gives to one owner at a time. client/kv.h includes it.
+/* kv_lock.h - libkvclient: distributed locks. client/kv.h includes this header.
  *
  *     struct kv_lock lock;
  *     enum kv_err err = kv_lock(kv, kv_text("nightly"), 10000, 60000, &lock);
@@ -9,14 +9,14 @@
  *     }
  *     kv_unlock(kv, kv_text("nightly"), &lock);
  *
- * A lock is a key whose value is its owner. It ends by itself after its time to live unless it is renewed, so that one
- * whose owner died does not stay. What the cluster cannot know is whether an owner that is paused goes on after that
- * end and believes that it has the lock. Therefore each lock comes with a token, larger than those of all locks before:
- * send it along with whatever the lock protects, and let that refuse a smaller one than it has seen.
+ * A lock is a key whose value is its owner. The lock expires after its TTL unless it is renewed, so a dead owner cannot
+ * hold it forever. A paused owner may resume after the expiry and still believe that it holds the lock, and the cluster
+ * cannot detect that. Each lock therefore has a fencing token, which is larger than all earlier tokens. Send the token
+ * with every request to the protected resource, and make the resource reject a token lower than one it has seen.
  *
- * Asking again is harmless, so these calls are repeated through any fault up to their deadline, with or without
- * options.once. A lock may be renewed and given back with any handle, by any thread, one at a time. It belongs to the
- * process that took it: in a child that this process forks the calls with it are KV_ERR_INVALID, and change nothing. */
+ * These calls are idempotent, so the library retries them after any failure until their deadline, with or without
+ * options.once. Any thread may renew or release a lock with any handle, one thread at a time. A lock belongs to the
+ * process that acquired it: in a forked child, calls with that lock return KV_ERR_INVALID and change nothing. */
 #ifndef KV_CLIENT_KV_LOCK_H
 #define KV_CLIENT_KV_LOCK_H
 
@@ -36,20 +36,21 @@ struct kv_lock {
     int64_t spare;    /* private */
 };
 
-/* Takes the lock @name for @ttl_ms. While it is another's waits for it up to @wait_ms (0: not at all), and up to the
- * deadline of a call beyond that; who came first gets it first.
- *   KV_ERR_CONDITION  it was another's all the time.
- *   KV_ERR_UNKNOWN    no answer came: nobody else gets the lock before @ttl_ms have passed, if it was given.
- *   others            as kv_set(). */
+/* Acquires the lock @name for @ttl_ms. If another owner holds the lock, waits up to @wait_ms (0: no wait); the usual
+ * call deadline applies on top of that. Waiters are served in arrival order.
+ *   KV_ERR_CONDITION  another owner held the lock for the whole wait.
+ *   KV_ERR_UNKNOWN    no reply arrived. If the lock was granted, it stays held until @ttl_ms have passed.
+ *   others            as for kv_set(). */
 KV_API enum kv_err kv_lock(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int64_t wait_ms,
                            struct kv_lock *lock);
-/* Milliseconds for which the lock is certainly not another's, as far as this process runs; 0: it may be. */
+/* Returns the milliseconds for which no other owner can hold the lock, provided that this process keeps running. 0: the
+ * lock may have another owner. */
 KV_API int64_t kv_lock_left(const struct kv_lock *lock);
-/* From now on another @ttl_ms. KV_ERR_CONDITION: the lock ended, and may be another's. After any other error it is what
- * it was; ask again while kv_lock_left() is above 0. */
+/* Extends the lock to @ttl_ms from now. KV_ERR_CONDITION: the lock has expired and may have another owner. After any
+ * other error the lock is unchanged; retry while kv_lock_left() is above 0. */
 KV_API enum kv_err kv_lock_renew(struct kv *kv, struct kv_bytes name, int64_t ttl_ms,
                                  struct kv_lock *lock);
-/* Gives it back. KV_ERR_CONDITION: it had ended before. */
+/* Releases the lock. KV_ERR_CONDITION: the lock had already expired. */
 KV_API enum kv_err kv_unlock(struct kv *kv, struct kv_bytes name, struct kv_lock *lock);
 
 #ifdef __cplusplus

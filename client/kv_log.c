@@ -1,4 +1,5 @@
-/* The program's log hook: what calls get over without the program hearing of it otherwise. */
+/* The application's log hook. It reports failures that calls recover from and that the application would otherwise not
+ * see. */
 #include "client/kv_inner.h"
 
 #include <stdarg.h>

@@ -177,7 +177,7 @@ enum kv_err kv_nodes_parse(struct kv_nodes *nodes, const char *list, char *messa
         at += strspn(at, ", ");
     }
     if (nodes->count > 0) return KV_OK;
-    (void)snprintf(message, KV_MESSAGE_SIZE, "no node is given");
+    (void)snprintf(message, KV_MESSAGE_SIZE, "no node address was given");
     return KV_ERR_INVALID;
 }
 

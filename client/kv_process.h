@@ -1,5 +1,4 @@
-/* kv_process.h - what libkvclient has to do with the process around it: forks, threads, the program's log. Not
- * installed, not exported. */
+/* kv_process.h - process-level support in libkvclient: forks, threads and the log hook. Not installed, not exported. */
 #ifndef KV_CLIENT_KV_PROCESS_H
 #define KV_CLIENT_KV_PROCESS_H
 
@@ -7,13 +6,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* ---- kv_fork.c: what crossed a fork() -------------------------------------------------------- */
+/* ---- kv_fork.c: fork() detection ------------------------------------------------------------- */
 
-bool kv_process_watch(void); /* before kv_process(); false: no memory */
-/* Another number than before: this is a child process, and what was opened before is its parent's. */
+bool kv_process_watch(void); /* Call before kv_process(). Returns false if out of memory. */
+/* Returns a number that changes in a forked child. Anything opened under another number belongs to the parent. */
 uint32_t kv_process(void);
 uint64_t kv_random_seed(const void *owner); /* for kv_random_next() */
-/* A lock that is free in a child process, whoever held it in the parent. */
+/* A mutex that is unlocked in a forked child, whichever thread held it in the parent. */
 struct kv_guard {
     pthread_mutex_t mutex;
     struct kv_guard *next;
@@ -21,10 +20,10 @@ struct kv_guard {
 void kv_guard_init(struct kv_guard *guard);
 void kv_guard_close(struct kv_guard *guard);
 
-/* ---- kv_log.c: the program's hook ------------------------------------------------------------ */
+/* ---- kv_log.c: the log hook ------------------------------------------------------------------ */
 
 struct kv_log {
-    void (*tell)(void *context, const char *line); /* NULL: nobody wants to know */
+    void (*tell)(void *context, const char *line); /* NULL: logging is off */
     void *context;
 };
 void kv_log(const struct kv_log *log, const char *format, ...)

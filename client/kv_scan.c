@@ -72,13 +72,13 @@ enum kv_err kv_scan_next(struct kv_scan *scan, struct kv_entry *entry)
     if (scan->page != NULL && scan->at == scan->page->count) scan->page = NULL;
     if (scan->page == NULL) {
         if (scan->cursor.ended) {
-            return kv_say(scan->kv, KV_ERR_NOT_FOUND, "the scan is at its end");
+            return kv_say(scan->kv, KV_ERR_NOT_FOUND, "the scan has finished");
         }
         const enum kv_err err = next_page(scan);
         if (err != KV_OK) return err;
         if (scan->page->count == 0) {
             scan->page = NULL;
-            return kv_say(scan->kv, KV_ERR_NOT_FOUND, "the scan is at its end");
+            return kv_say(scan->kv, KV_ERR_NOT_FOUND, "the scan has finished");
         }
     }
     if (!kv_cursor_entry(&scan->cursor, &scan->page->items[scan->at++], entry)) {

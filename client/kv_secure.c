@@ -1,9 +1,9 @@
-/* The options for TLS and users, taken from a command line and checked. */
+/* Parses TLS and authentication options from a command line, and validates options. */
 #include "client/kv_handle.h"
 
 #include <stdio.h>
 
-/* Where the value of the option belongs that the first @size bytes of @word name; NULL: it is not ours. */
+/* Returns the field for the option named by the first @size bytes of @word, or NULL for an unknown option. */
 static const char **place_of(struct kv_options *options, const char *word, size_t size)
 {
     const struct {

@@ -1,8 +1,8 @@
-/* kv_ssl.h - the functions of OpenSSL that libkvclient calls. Not installed, not exported.
+/* kv_ssl.h - the OpenSSL functions that libkvclient calls. Not installed, not exported.
  *
- * They are called through a table, so that a link line with libkvclient.a need not name OpenSSL. The table is that of
- * kv_ssl_linked.c where that object is linked: in the shared library, and with -Wl,-u,kv_ssl_linked. Else it is filled
- * from the system's shared OpenSSL. */
+ * The library calls them through a table, so that a program can link libkvclient.a without naming OpenSSL.
+ * kv_ssl_linked.c provides the table where that object is linked: in the shared library, and with -Wl,-u,kv_ssl_linked.
+ * Otherwise the table is filled from the system's shared OpenSSL. */
 #ifndef KV_CLIENT_KV_SSL_H
 #define KV_CLIENT_KV_SSL_H
 
@@ -62,7 +62,7 @@ struct kv_ssl {
 };
 
 extern struct kv_ssl kv_ssl;
-/* Fills kv_ssl, the first time. False: there is no OpenSSL. */
+/* Fills kv_ssl on the first call. Returns false if OpenSSL is not available. */
 bool kv_ssl_load(void);
 
 #endif

@@ -1,4 +1,5 @@
-/* OpenSSL as the linker finds it. In the archive this is an object of its own, which nothing asks for (kv_ssl.h). */
+/* The OpenSSL table resolved at link time. In the archive this is a separate object that nothing requires
+ * (kv_ssl.h). */
 #include "client/kv_ssl.h"
 
 #define ADDRESS(name) name,

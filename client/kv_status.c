@@ -213,7 +213,7 @@ static enum kv_err ask_node(struct kv *kv, struct kv_overview *overview, size_t 
     } else {
         set_down(overview, at,
                  address[0] != 0 ? kv_message(node)
-                                 : "not seen yet: the log of the others says why");
+                                 : "not seen yet: see the logs of the other members");
         err = KV_OK;
     }
     kv_close(node);

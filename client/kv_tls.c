@@ -1,4 +1,4 @@
-/* TLS on one connection: the handshake, records, and what to tell people when either fails. */
+/* TLS on one connection: the handshake, records, and error messages for both. */
 #include "client/kv_access.h"
 
 #include <errno.h>
@@ -11,14 +11,15 @@ struct kv_tls {
     struct kv_guard guard;
     SSL *ssl;
     int fd;
-    uint32_t process; /* that made it */
+    uint32_t process; /* the process that created the connection */
     const char *address;
     char *why;
     bool is_open;               /* The handshake is done, and nothing has failed. */
     bool is_heard;              /* Data came: the node has accepted our certificate. */
-    bool is_deaf;               /* The node takes no more. */
-    char name[KV_ADDRESS_SIZE]; /* that its certificate must have */
-    size_t out_size; /* of the record that is being sent: OpenSSL wants to be given it again */
+    bool is_deaf;               /* The node accepts no more data. */
+    char name[KV_ADDRESS_SIZE]; /* the name to verify in the certificate */
+    /* Size of the record being sent. OpenSSL requires the same bytes on a retry. */
+    size_t out_size;
     uint8_t out[KV_TLS_RECORD_SIZE];
 };
 
@@ -40,7 +41,7 @@ static int write_socket(BIO *bio, const char *data, int size)
         kv_ssl.BIO_set_flags(bio, BIO_FLAGS_WRITE | BIO_FLAGS_SHOULD_RETRY);
         return -1;
     }
-    /* OpenSSL is not told: it must still read the answers or the alert that came before the end. */
+    /* Hide the error from OpenSSL, which must still read the replies or the alert that arrived before the close. */
     tls->is_deaf = true;
     return size;
 }
@@ -82,7 +83,8 @@ static bool attach_socket(struct kv_tls *tls)
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-/* False: it is no name. For OpenSSL an empty one is any name, and one with a dot in front any below it. */
+/* Returns false for an invalid name. OpenSSL would match an empty name to any host, and a name with a leading dot to
+ * any subdomain. */
 static bool choose_name(struct kv_tls *tls)
 {
     char port[8];
@@ -112,7 +114,7 @@ static enum kv_socket_status begin(struct kv_tls *tls, const struct kv_log *log)
 {
     struct kv_access *access = tls->access;
     if (!choose_name(tls)) {
-        (void)snprintf(tls->why, KV_MESSAGE_SIZE, "%s: the server name is no host name",
+        (void)snprintf(tls->why, KV_MESSAGE_SIZE, "%s: the server name is not a valid host name",
                        tls->address);
         return KV_SOCKET_DISTRUST;
     }
@@ -123,7 +125,7 @@ static enum kv_socket_status begin(struct kv_tls *tls, const struct kv_log *log)
     const bool done = tls->ssl != NULL && attach_socket(tls) && expect_name(tls);
     (void)pthread_mutex_unlock(&access->guard.mutex);
     if (!has_context) return KV_SOCKET_DISTRUST;
-    if (!is_current) kv_log(log, "%s; what was read before is used", tls->why);
+    if (!is_current) kv_log(log, "%s; using the previously loaded version", tls->why);
     return done ? KV_SOCKET_OK : KV_SOCKET_NOMEM;
 }
 
@@ -164,7 +166,7 @@ void kv_tls_destroy(struct kv_tls *tls)
     const struct kv_allocator allocator = tls->access->allocator;
     if (tls->ssl != NULL) {
         enter(tls);
-        /* The farewell of a child process would end the connection of its parent. */
+        /* A close_notify from a child process would close its parent's connection. */
         if (tls->is_open && tls->out_size == 0 && tls->process == kv_process()) {
             (void)kv_ssl.SSL_shutdown(tls->ssl);
         }
@@ -184,28 +186,28 @@ static void explain_certificate(const struct kv_tls *tls, long verdict)
     const char *file = tls->access->ca_file;
     if (verdict == X509_V_ERR_HOSTNAME_MISMATCH || verdict == X509_V_ERR_IP_ADDRESS_MISMATCH) {
         (void)snprintf(tls->why, KV_MESSAGE_SIZE,
-                       "%s: its certificate is not valid for %s; dial a name that it has, or give "
-                       "one as the server name (SNI)",
+                       "%s: its certificate is not valid for %s; connect to a name that it lists, "
+                       "or give one as the server name (SNI)",
                        tls->address, tls->name);
     } else if (verdict == X509_V_ERR_CERT_HAS_EXPIRED || verdict == X509_V_ERR_CERT_NOT_YET_VALID) {
         (void)snprintf(tls->why, KV_MESSAGE_SIZE,
                        "%s: its %s; renew it, or set this machine's clock", tls->address, reason);
     } else {
         (void)snprintf(tls->why, KV_MESSAGE_SIZE,
-                       "%s: its certificate is not trusted by the authorities of %s (%s); give the "
-                       "file of the cluster's authority",
+                       "%s: its certificate is not trusted by the CAs of %s (%s); give the "
+                       "certificate of the cluster's authority",
                        tls->address, file != NULL ? file : "the system", reason);
     }
 }
 
-/* What OpenSSL's @reason says of a node that will fail the same way next time; NULL: it may be passing. */
+/* Describes OpenSSL's @reason if the failure is permanent. Returns NULL if it may be transient. */
 static const char *lasting_cause(const struct kv_tls *tls, int reason)
 {
     switch (reason) {
     case SSL_R_WRONG_VERSION_NUMBER:
     case SSL_R_PACKET_LENGTH_TOO_LONG: return "this port does not speak TLS";
     case SSL_R_UNSUPPORTED_PROTOCOL:
-    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION: return "it speaks no version of TLS that we do";
+    case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION: return "no TLS version in common";
     case SSL_R_TLSV1_UNRECOGNIZED_NAME: return "it does not know the server name (SNI)";
     case SSL_R_SSLV3_ALERT_HANDSHAKE_FAILURE:
         return "it wants a client certificate, or ciphers that we do not offer";
@@ -219,13 +221,14 @@ static const char *lasting_cause(const struct kv_tls *tls, int reason)
     case SSL_R_TLSV1_ALERT_ACCESS_DENIED:
     case SSL_R_TLSV1_ALERT_DECRYPT_ERROR:
         return tls->access->cert_file != NULL
-                   ? "it refuses our client certificate"
+                   ? "it rejected the client certificate"
                    : "it wants a client certificate; give one and its key";
     default: return NULL;
     }
 }
 
-/* Of a call that SSL_get_error() judged as @error. In TLS 1.3 a refusal of our certificate follows the handshake. */
+/* Classifies @error from SSL_get_error(). In TLS 1.3, a rejection of the client certificate arrives after the
+ * handshake. */
 static enum kv_socket_status judge(struct kv_tls *tls, int error)
 {
     if (error == SSL_ERROR_NONE) return KV_SOCKET_OK;
@@ -233,10 +236,9 @@ static enum kv_socket_status judge(struct kv_tls *tls, int error)
     const long verdict = kv_ssl.SSL_get_verify_result(tls->ssl);
     const unsigned long code = kv_ssl.ERR_peek_error();
     const char *reason = code != 0 ? kv_ssl.ERR_reason_error_string(code) : NULL;
-    const char *passing =
-        tls->is_open
-            ? "the connection broke"
-            : "the TLS handshake broke off: a node that ends or is full, or a port without TLS";
+    const char *passing = tls->is_open ? "the connection broke"
+                                       : "the TLS handshake broke off: the node is stopping or "
+                                         "full, or the port does not use TLS";
     const bool may_last = !tls->is_heard && ERR_GET_LIB(code) == ERR_LIB_SSL;
     const char *lasting = may_last ? lasting_cause(tls, ERR_GET_REASON(code)) : NULL;
     tls->is_open = false;
@@ -246,7 +248,7 @@ static enum kv_socket_status judge(struct kv_tls *tls, int error)
     }
     (void)snprintf(tls->why, KV_MESSAGE_SIZE, "%s: %s (%s)", tls->address,
                    lasting != NULL ? lasting : passing,
-                   reason != NULL ? reason : "closed from there");
+                   reason != NULL ? reason : "closed by the peer");
     return lasting != NULL ? KV_SOCKET_DISTRUST : KV_SOCKET_LOST;
 }
 
@@ -283,7 +285,7 @@ ssize_t kv_tls_send(struct kv_tls *tls, const struct iovec *parts, size_t count)
     const enum kv_socket_status status = judge(tls, error);
     leave(tls);
     if (tls->is_deaf || (status != KV_SOCKET_OK && status != KV_SOCKET_TIMEOUT)) {
-        errno = EPIPE; /* Nobody can read a part of a record: it was not sent. */
+        errno = EPIPE; /* The peer cannot read a partial record, so it counts as not sent. */
         return -1;
     }
     if (status == KV_SOCKET_OK) {

@@ -1,9 +1,9 @@
-/* Elements and collections, as the program is given them, out of replies. */
+/* Decodes replies into the elements and collections that the API returns. */
 #include "client/kv_verb.h"
 
 #define SIZE_KEPT (1024u * 1024u)
 
-/* What a row says of a collection, from its type on. One of a range ends behind the count. */
+/* The collection fields of a row, starting at its type. A row of a range ends after the count. */
 enum { AT_TYPE, AT_COUNT, AT_EVENTS, AT_EXTENT, AT_ELEMENTS };
 
 static const char *const type_names[] = {"string", "list", "set", "zset", "hash", "stream", NULL};
@@ -14,7 +14,7 @@ const char *kv_key_type_name(enum kv_key_type type)
     return (unsigned)type <= KV_KEY_STREAM ? type_names[type] : "no_such_type";
 }
 
-/* Its place among the @names; -1: none. */
+/* Returns the index of @reply among @names, or -1. */
 static int find(const char *const *names, const struct kv_reply *reply)
 {
     for (int i = 0; reply->type == KV_STRING && names[i] != NULL; i++) {
@@ -63,8 +63,8 @@ static bool is_list(const struct kv_reply *reply)
     return reply->type == KV_ARRAY || reply->type == KV_MAP || reply->type == KV_SET;
 }
 
-/* Each element is a list of its parts; or all parts stand in one list; or the reply is the only part. @room is enough
- * for an element for each item. */
+/* Accepts three shapes: a list of elements that are lists of parts, one flat list of parts, or a single part. @room has
+ * space for one element per item. */
 static bool read_elements(const struct kv_reply *reply, const char *parts, struct kv_element *room,
                           struct kv_elements *elements)
 {

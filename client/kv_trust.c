@@ -1,4 +1,4 @@
-/* Authorities, certificate and key: OpenSSL's context, made anew when one of their files is another. */
+/* Builds the OpenSSL context from the CA, certificate and key files, and rebuilds it when one of them changes. */
 #include "client/kv_access.h"
 
 #include <errno.h>
@@ -10,7 +10,7 @@
 #include "client/kv_ssl.h"
 
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20" /* of TLS 1.2; all of 1.3 are AEAD */
-#define NO_PEM "it must be a file in PEM form, with -----BEGIN CERTIFICATE-----"
+#define NO_PEM "it must be a PEM file, with -----BEGIN CERTIFICATE-----"
 
 static struct kv_stamp stamp_of(const char *path)
 {
@@ -24,7 +24,7 @@ static struct kv_stamp stamp_of(const char *path)
                              .changed_ns = file.st_ctim.tv_nsec};
 }
 
-/* OpenSSL would ask on the program's terminal. */
+/* Without this callback OpenSSL would prompt on the application's terminal. */
 static int no_passphrase(char *room, int size, int is_writing, void *context)
 {
     (void)is_writing;
@@ -33,7 +33,7 @@ static int no_passphrase(char *room, int size, int is_writing, void *context)
     return -1;
 }
 
-/* Gives false. @advice is for a file that can be read. */
+/* Fills @why and returns false. @advice applies if the file is readable. */
 static bool complain(char *why, const char *what, const char *path, const char *advice)
 {
     char text[128];
@@ -51,16 +51,17 @@ static bool complain(char *why, const char *what, const char *path, const char *
 static bool read_files(const struct kv_access *access, SSL_CTX *context, char *why)
 {
     if (access->ca_file == NULL) {
-        (void)kv_ssl.SSL_CTX_set_default_verify_paths(context); /* Without any nobody is trusted. */
+        /* If none can be loaded, no server is trusted. */
+        (void)kv_ssl.SSL_CTX_set_default_verify_paths(context);
     } else if (kv_ssl.SSL_CTX_load_verify_file(context, access->ca_file) != 1) {
-        return complain(why, "authorities' file", access->ca_file, NO_PEM);
+        return complain(why, "CA file", access->ca_file, NO_PEM);
     }
     if (access->cert_file == NULL) return true;
-    /* The key comes first: then one that does not fit is told from one that cannot be read. */
+    /* Load the key first, to distinguish a mismatched key from an unreadable one. */
     if (kv_ssl.SSL_CTX_use_PrivateKey_file(context, access->key_file, SSL_FILETYPE_PEM) != 1) {
         return access->key_file == access->cert_file
                    ? complain(why, "certificate", access->cert_file,
-                              "it holds no key; give the key's file too")
+                              "it contains no private key; give the key file too")
                    : complain(why, "key", access->key_file,
                               "it must be a private key in PEM form, without a passphrase");
     }
@@ -78,7 +79,7 @@ static bool set_rules(SSL_CTX *context)
     kv_ssl.SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
     kv_ssl.SSL_CTX_set_default_passwd_cb(context, no_passphrase);
     (void)kv_ssl.SSL_CTX_set_options(context, SSL_OP_NO_RENEGOTIATION);
-    /* The system's configuration may ask for more. */
+    /* The system configuration may require a newer version. */
     if (kv_ssl.SSL_CTX_ctrl(context, SSL_CTRL_GET_MIN_PROTO_VERSION, 0, NULL) < TLS1_2_VERSION &&
         kv_ssl.SSL_CTX_ctrl(context, SSL_CTRL_SET_MIN_PROTO_VERSION, TLS1_2_VERSION, NULL) != 1) {
         return false;
@@ -88,7 +89,7 @@ static bool set_rules(SSL_CTX *context)
 
 bool kv_trust_renew(struct kv_access *access, char *why)
 {
-    /* Taken before reading: what changes meanwhile is read again the next time. */
+    /* Stat the files before reading them, so that a concurrent change triggers another reload. */
     const struct kv_stamp stamps[] = {stamp_of(access->ca_file), stamp_of(access->cert_file),
                                       stamp_of(access->key_file)};
     if (access->context != NULL && memcmp(stamps, access->stamps, sizeof stamps) == 0) return true;
@@ -106,7 +107,7 @@ bool kv_trust_renew(struct kv_access *access, char *why)
         (void)snprintf(why, KV_MESSAGE_SIZE, "OpenSSL cannot be set up for TLS 1.2 or newer");
     const bool done = is_made && read_files(access, context, why);
     kv_ssl.ERR_clear_error();
-    /* Open connections hold on to the old one. */
+    /* Open connections keep a reference to the old context. */
     kv_ssl.SSL_CTX_free(done ? access->context : context);
     if (!done) return false;
     access->context = context;

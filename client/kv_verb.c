@@ -59,7 +59,7 @@ static const struct {
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-/* A command under construction. Only one with a list needs more room than is here. */
+/* A command under construction. Only a command with a list argument needs more than the inline space. */
 struct words {
     const struct kv_allocator *allocator;
     struct kv_bytes *args;
@@ -89,7 +89,7 @@ static void add_integer(struct words *words, int64_t number)
     add_digits(words);
 }
 
-/* The program's locale may have another sign for the point, of several bytes. */
+/* The application's locale may use a different, possibly multi-byte, decimal point. */
 static void add_double(struct words *words, double number)
 {
     (void)snprintf(words->digits, NUMBER_SIZE, "%.17g", number);

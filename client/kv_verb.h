@@ -1,4 +1,5 @@
-/* kv_verb.h - commands on collections and their answers, for both clients. Not installed, not exported. */
+/* kv_verb.h - collection commands and their replies, shared by the synchronous and asynchronous clients. Not installed,
+ * not exported. */
 #ifndef KV_CLIENT_KV_VERB_H
 #define KV_CLIENT_KV_VERB_H
 
@@ -6,28 +7,28 @@
 
 #include "client/kv_inner.h"
 
-/* ---- kv_told.c: elements out of replies ------------------------------------------------------ */
+/* ---- kv_told.c: decoding elements from replies ----------------------------------------------- */
 
-/* What the program was given last. It borrows from the replies. */
+/* The elements most recently returned to the application. They borrow from the replies. */
 struct kv_told {
     const struct kv_allocator *allocator;
     struct kv_buffer memory;
-    struct kv_collection *collections; /* Both lie in memory. */
+    struct kv_collection *collections; /* This array and elements point into memory. */
     struct kv_element *elements;
 };
 void kv_told_close(struct kv_told *told);
 
-/* These give KV_ERR_NOMEM, or KV_ERR_INVALID: the reply makes no sense. */
+/* These functions return KV_ERR_NOMEM, or KV_ERR_INVALID for a malformed reply. */
 
-/* Elements that each have @parts, a letter for each: key, name, value, score, expiry. */
+/* Decodes elements. @parts has one letter for each part of an element: key, name, value, score, expiry. */
 enum kv_err kv_told_elements(struct kv_told *told, const struct kv_reply *reply, const char *parts,
                              struct kv_elements *elements);
-/* Where the type stands in a row that is about a collection. */
+/* The position of the type in a row that describes a collection. */
 enum kv_row { KV_ROW_RANGE = 3, KV_ROW_HISTORY = 4, KV_ROW_FEED = 6 };
-/* One of told.collections for each of the @count @rows. */
+/* Fills one entry of told.collections for each of the @count @rows. */
 enum kv_err kv_told_rows(struct kv_told *told, const struct kv_reply *rows, size_t count,
                          enum kv_row at);
-/* The reply to KV.GET in @result. Also KV_ERR_NOT_FOUND and KV_ERR_COMPACTED. */
+/* Decodes the KV.GET reply in @result. May also return KV_ERR_NOT_FOUND or KV_ERR_COMPACTED. */
 enum kv_err kv_told_key(struct kv_told *told, struct kv_result *result);
 
 /* ---- kv_verb.c: the table of commands -------------------------------------------------------- */
@@ -72,12 +73,12 @@ enum kv_verb {
     KV_DO_ZCARD,
 };
 
-/* Adds the command, as kv_once_add(). @arguments are those of the public call. */
+/* Adds the command, like kv_once_add(). @arguments are the arguments of the public call. */
 enum kv_err kv_verb_add(const struct kv_once *once, struct kv_batch *batch, enum kv_verb verb,
                         va_list arguments);
-/* Before each try of a pop with batch.wait_end_ms: it is to wait for the time that is left. */
+/* Sets the timeout of a blocking pop to the time left until batch.wait_end_ms. Call before each attempt. */
 void kv_verb_stamp_wait(struct kv_batch *batch, int64_t now);
-/* Fills in @result from its reply; with an error also @message (KV_MESSAGE_SIZE). */
+/* Fills in @result from its reply. On an error, also fills @message (KV_MESSAGE_SIZE bytes). */
 enum kv_err kv_verb_read(struct kv_told *told, enum kv_verb verb, struct kv_result *result,
                          char *message);
 

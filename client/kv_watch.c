@@ -66,8 +66,7 @@ enum kv_err kv_watch_open(struct kv *kv, const struct kv_feed_options *options,
     if (err != KV_OK) {
         kv_watch_close(made);
         return kv_say(kv, err,
-                      err == KV_ERR_NOMEM ? "no memory for a feed"
-                                          : "the options of a feed make no sense");
+                      err == KV_ERR_NOMEM ? "no memory for a feed" : "invalid feed options");
     }
     *watch = made;
     return KV_OK;

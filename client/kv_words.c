@@ -91,7 +91,7 @@ static const char *condition_words(const struct kv_set_options *options)
 {
     if (options->flags & KV_SET_IF_PRESENT) return "there is no such key";
     if ((options->flags & KV_SET_IF_REVISION) && options->if_revision > 0) {
-        return "the key's revision is another";
+        return "the key has a different revision";
     }
     return "the key exists";
 }

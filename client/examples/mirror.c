@@ -1,10 +1,10 @@
-/* A copy of some keys in memory that is always up to date: loads them, then follows their changes, without a gap.
+/* Keeps an up-to-date copy of some keys in memory: loads them, then follows their changes without a gap.
  *
  *     cc mirror.c $(pkg-config --cflags --libs kvclient) -o mirror
- *     ./mirror 127.0.0.1:7001 config/ 10        ends after 10 changes and prints what it has
+ *     ./mirror 127.0.0.1:7001 config/ 10        exits after 10 changes and prints its copy
  *
- * The feed is opened first. It says from which revision on it will tell changes; the keys are read as they were at
- * exactly that revision. So no change is missed, none is seen twice, and it does not matter how long reading takes. */
+ * The program opens the change feed first. The feed reports its start revision, and the program reads the keys at
+ * exactly that revision. So no change is missed or seen twice, however long the read takes. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -22,12 +22,11 @@ static char *keep(const char *data, size_t size)
 {
     char *text = malloc(size + 1);
     if (text == NULL) abort();
-    memcpy(text, data,
-           size + 1); /* There is a zero byte behind everything that the library gives. */
+    memcpy(text, data, size + 1); /* The library NUL-terminates everything that it returns. */
     return text;
 }
 
-/* @value NULL: the key is gone. */
+/* A NULL @value deletes the key. */
 static void store(const char *key, size_t key_size, const char *value, size_t size)
 {
     struct copy **at = &copies;
@@ -64,7 +63,7 @@ static enum kv_err load(struct kv *kv, struct kv_bytes prefix, uint64_t revision
         store(entry.key, entry.key_size, entry.value.data, entry.value.size);
     }
     kv_scan_close(scan);
-    return err == KV_ERR_NOT_FOUND ? KV_OK : err; /* That is the end of the keys. */
+    return err == KV_ERR_NOT_FOUND ? KV_OK : err; /* The scan has finished. */
 }
 
 static void follow(const struct kv_event *event)
@@ -76,7 +75,8 @@ static void follow(const struct kv_event *event)
     }
 }
 
-/* Until @left changes were seen. KV_ERR_COMPACTED: too slow, what was missed is not kept any more: load again. */
+/* Follows the feed until @left changes were seen. KV_ERR_COMPACTED: the program fell behind the retained history and
+ * must reload. */
 static enum kv_err mirror(struct kv *kv, struct kv_bytes prefix, size_t left, uint64_t *revision)
 {
     const struct kv_feed_options options = {.prefix = prefix};
@@ -88,7 +88,7 @@ static enum kv_err mirror(struct kv *kv, struct kv_bytes prefix, size_t left, ui
         err = kv_watch_next(watch, INT64_MAX, &news);
         if (err != KV_OK) break;
         *revision = news->revision;
-        /* After a fault the feed starts again, behind the last change that it told. */
+        /* After a failure the feed resumes after the last change that it delivered. */
         if (news->state == KV_FEED_STARTED && !is_loaded) {
             err = load(kv, prefix, news->revision);
             is_loaded = 1;

@@ -24,7 +24,7 @@ static const struct {
 };
 
 static const char *values[SETTING_COUNT]; /* NULL: not given */
-static char password[CTL_PASSWORD_SIZE];  /* that was typed, or came from a pipe */
+static char password[CTL_PASSWORD_SIZE];  /* typed at the prompt or read from a pipe */
 static bool has_tls;
 static bool is_settled;
 
@@ -55,10 +55,10 @@ enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char
     const size_t at = find(name);
     if (ctl->in_shell) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "%s holds for the whole shell: give it when the shell is started",
+                            "%s applies to the whole shell: give it when you start the shell",
                             name);
     }
-    /* A variable that was not set must not turn TLS off, or choose another user. */
+    /* An unset shell variable must not disable TLS or select another user. */
     if (at != TLS && at != PASS && value[0] == 0) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "the value of %s is empty", name);
     }
@@ -66,7 +66,7 @@ enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char
     return CTL_DONE;
 }
 
-/* Files of variables often have quotes around their values. A password is taken as it is. */
+/* Environment files often quote their values. A password is used verbatim. */
 static const char *of_environment(size_t at)
 {
     static char texts[SETTING_COUNT][PATH_MAX];
@@ -78,7 +78,7 @@ static const char *of_environment(size_t at)
     return memcpy(texts[at], value.data, value.size);
 }
 
-/* The library reads a file anew for each handle; a pipe can be read only once. */
+/* The library rereads the file for each handle, but a pipe can be read only once. */
 static enum ctl_exit read_pipe(const struct ctl *ctl)
 {
     struct stat file;
@@ -98,7 +98,7 @@ static enum ctl_exit read_pipe(const struct ctl *ctl)
 
 enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_ask)
 {
-    /* Either option for the password beats both variables. */
+    /* Either password option overrides both environment variables. */
     const size_t count = values[PASS] != NULL || values[PASS_FILE] != NULL ? PASS : SETTING_COUNT;
     if (is_settled) return CTL_DONE;
     is_settled = true;

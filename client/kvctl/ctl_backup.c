@@ -126,12 +126,13 @@ static enum job_result partial_open(struct job *job)
     }
     if (access(job->path, F_OK) == 0) {
         char text[4400];
-        (void)snprintf(text, sizeof text, "%s is there already: choose another name", job->path);
+        (void)snprintf(text, sizeof text, "%s already exists: choose another name", job->path);
         return fail(job, CTL_REFUSED, "file", text);
     }
     job->fd = open(job->partial, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (job->fd < 0) return fail_file(job, "cannot make");
-    if (flock(job->fd, LOCK_EX | LOCK_NB) != 0) return fail_file(job, "another save is at work");
+    if (job->fd < 0) return fail_file(job, "cannot create");
+    if (flock(job->fd, LOCK_EX | LOCK_NB) != 0)
+        return fail_file(job, "another save is in progress");
     return JOB_DONE;
 }
 
@@ -175,7 +176,7 @@ static enum job_result partial_end(struct job *job)
     const int opened = open(folder, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     const bool synced = opened >= 0 && fsync(opened) == 0;
     if (opened >= 0) (void)close(opened);
-    return synced ? JOB_DONE : fail_file(job, "cannot sync the folder");
+    return synced ? JOB_DONE : fail_file(job, "cannot fsync the directory");
 }
 
 /* ---- asking a node --------------------------------------------------------------------------- */
@@ -210,7 +211,7 @@ static enum job_result ask_index(struct job *job, uint64_t *index)
         return fail(job, CTL_REFUSED, kv_err_name(err), job->trouble);
     }
     if (reply->type != KV_INTEGER || reply->integer < 0) {
-        return fail(job, CTL_REFUSED, "reply", "the leader gave a strange answer to KV.INDEX");
+        return fail(job, CTL_REFUSED, "reply", "unexpected reply to KV.INDEX from the leader");
     }
     *index = (uint64_t)reply->integer;
     return JOB_DONE;
@@ -244,14 +245,16 @@ static enum job_result begin(struct job *job, uint64_t index)
     const struct kv_reply *manifest = ctl_field(reply, "manifest");
     if (manifest->type != KV_STRING || !number_field(reply, "id", &job->id) ||
         !hex_field(reply, "node_id", &node_id) || !hex_field(reply, "cluster_id", &cluster_id)) {
-        return strange(job, "a strange answer to KV.BACKUP BEGIN");
+        return strange(job, "unexpected reply to KV.BACKUP BEGIN");
     }
     manifest_close(&job->manifest);
     if (manifest_decode(slice_of(manifest->data, manifest->size), &job->manifest, &wrong) != OK) {
-        return strange(job, "its manifest is damaged");
+        return strange(job, "its manifest is corrupt");
     }
-    if (!job->manifest.has_state_hash) return strange(job, "its manifest is of an old version");
-    if (job->manifest.base_index < index) return strange(job, "its base is older than asked for");
+    if (!job->manifest.has_state_hash)
+        return strange(job, "its manifest has an old format version");
+    if (job->manifest.base_index < index)
+        return strange(job, "its snapshot is older than requested");
     const bool is_same = job->node_id == node_id && job->cluster_id == cluster_id &&
                          job->backup.header.storage_id == job->manifest.cluster_id;
     job->node_id = node_id;
@@ -303,7 +306,7 @@ static enum job_result fetch_some(struct job *job, const struct log_file *file,
         err = kv_pipeline_result(pipeline, i, &reply);
         if (err != KV_OK) return judge(job, job->kv, err);
         if (reply->type != KV_STRING || reply->size != size) {
-            return strange(job, "a strange answer to KV.BACKUP READ");
+            return strange(job, "unexpected reply to KV.BACKUP READ");
         }
         backup_put_piece(&job->backup, file->file_id, *offset, slice_of(reply->data, reply->size),
                          &job->out);
@@ -335,7 +338,7 @@ static enum job_result fetch_file(struct job *job, uint32_t at, uint64_t offset)
     const enum err err = backup_verify_file(&job->backup, &job->manifest, at, &wrong, &place);
     if (err == OK) return JOB_DONE;
     char text[256];
-    (void)snprintf(text, sizeof text, "its file %016" PRIx64 " is damaged: offset %" PRIu64 ": %s",
+    (void)snprintf(text, sizeof text, "its file %016" PRIx64 " is corrupt: offset %" PRIu64 ": %s",
                    file->file_id, place, wrong);
     return strange(job, text);
 }
@@ -433,7 +436,7 @@ static enum job_result back_up(struct job *job)
         /* The trouble that ends it all is said below. */
         const bool is_last = try + 1 == TRIES_MAX || next_node(job) == NULL;
         if (!job->ctl->json && !is_last)
-            (void)fprintf(stderr, "kvctl: %s (the save is tried again)\n", job->trouble);
+            (void)fprintf(stderr, "kvctl: %s (retrying the save)\n", job->trouble);
         const struct timespec pause = {.tv_sec = 0, .tv_nsec = PAUSE_MS * 1000000L};
         if (result == JOB_AGAIN) (void)nanosleep(&pause, NULL);
     }

@@ -270,8 +270,8 @@ static enum ctl_exit await_leader(struct ctl *ctl, const char *name)
     }
     if (leader[0] == 0) return no_leader(ctl);
     return ctl_complain(ctl, CTL_REFUSED, "not_transferred",
-                        "%s did not take over, %s still leads: see in kvctl status whether it is "
-                        "in reach and does not lag",
+                        "%s did not take over, %s still leads: check in kvctl status that the "
+                        "target is reachable and does not lag",
                         name, leader);
 }
 

@@ -1,4 +1,4 @@
-/* Collections as text and as JSON. */
+/* Prints collections as text and as JSON. */
 #include "client/kvctl/ctl_data.h"
 
 #include <inttypes.h>
@@ -8,13 +8,13 @@
 
 static const char *const extents[] = {"untold", "whole", "changes"};
 
-/* Only who applies changes needs the positions of a list. */
+/* List positions are needed only to apply changes. */
 static bool has_name(enum kv_key_type type, bool is_change)
 {
     return type != KV_KEY_LIST || is_change;
 }
 
-/* The fields and values of an entry of a stream: none if @value is no array of them. */
+/* Returns the fields and values of a stream entry, or none if @value is not an array of them. */
 static struct resp_reply fields_of(struct kv_bytes value)
 {
     struct resp_reply fields = {0};

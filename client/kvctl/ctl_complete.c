@@ -21,7 +21,7 @@ static void offer(struct ctl_offers *offers, const char *text, const char *candi
 
 /* ---- what the cluster knows ------------------------------------------------------------------ */
 
-/* A tab must not ask for a password. */
+/* Tab completion must not prompt for a password. */
 static bool is_connected(struct ctl *ctl)
 {
     return ctl_access_settle(ctl, false) == CTL_DONE && ctl_connect(ctl) == CTL_DONE;
@@ -147,7 +147,7 @@ static void offer_globals(struct ctl_offers *offers, const char *text)
     }
 }
 
-/* The value of an option. Files are left to the shell, which offers them when it hears nothing. */
+/* Completes the value of an option. File names are left to the shell, which offers them if kvctl prints nothing. */
 static void offer_value(struct ctl *ctl, struct ctl_offers *offers, const char *text,
                         const char *option)
 {
@@ -159,7 +159,7 @@ static void offer_value(struct ctl *ctl, struct ctl_offers *offers, const char *
     }
 }
 
-/* An option of the line that says how to reach the cluster. A bad one shows when the line is run. */
+/* Applies a connection option of the command line. An invalid one is reported when the line is executed. */
 static void note_option(struct ctl *ctl, const char *word, const char *value)
 {
     char name[32];

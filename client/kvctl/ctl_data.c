@@ -129,7 +129,7 @@ static enum ctl_exit set_from_file(struct ctl *ctl, const struct ctl_args *args,
     if (bytes == NULL || is_bad) {
         free(bytes);
         return ctl_complain(ctl, CTL_USAGE, "file", "%s: %s", name,
-                            is_bad ? strerror(error) : "longer than a value may be, 64 MiB");
+                            is_bad ? strerror(error) : "the value exceeds the maximum of 64 MiB");
     }
     const enum kv_err err = kv_set(ctl->kv, args->words[0], kv_bytes_of(bytes, size), options,
                                    NULL);
@@ -163,7 +163,7 @@ enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args)
     }
     if (ctl_is_given(args, CTL_IF_ABSENT) && ctl_is_given(args, CTL_IF_REVISION)) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "--if-absent and --if-revision exclude each other");
+                            "--if-absent and --if-revision are mutually exclusive");
     }
     if (ctl_is_given(args, CTL_FILE)) return set_from_file(ctl, args, &options);
     const enum kv_err err = kv_set(ctl->kv, args->words[0], args->words[1], &options, NULL);
@@ -193,7 +193,7 @@ enum ctl_exit ctl_incr(struct ctl *ctl, const struct ctl_args *args)
     int64_t by = 1;
     int64_t value = 0;
     if (args->count > 1 && !ctl_number(args->words[1], INT64_MIN, INT64_MAX, &by)) {
-        return ctl_complain(ctl, CTL_USAGE, "usage", "incr takes a whole number of 64 bits");
+        return ctl_complain(ctl, CTL_USAGE, "usage", "incr takes a 64-bit integer");
     }
     const enum kv_err err = kv_incr(ctl->kv, args->words[0], by, &value);
     if (err != KV_OK) return ctl_failed(ctl, err);
@@ -276,7 +276,8 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
     struct kv_scan *scan = NULL;
     int64_t limit = 0;
     if (options.keys_only && ctl_is_given(args, CTL_ELEMENTS)) {
-        return ctl_complain(ctl, CTL_USAGE, "usage", "--keys and --elements exclude each other");
+        return ctl_complain(ctl, CTL_USAGE, "usage",
+                            "--keys and --elements are mutually exclusive");
     }
     if (ctl_is_given(args, CTL_LIMIT) &&
         !ctl_number(args->options[CTL_LIMIT], 1, INT64_MAX, &limit)) {
@@ -336,9 +337,9 @@ enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args)
     if (err != KV_OK) return ctl_failed(ctl, err);
     for (size_t i = 0; i < reply->count; i++) {
         if (!put_change(ctl, &reply->items[i])) {
-            return ctl_complain(ctl, CTL_REFUSED, "failed", "the answer is not a history");
+            return ctl_complain(ctl, CTL_REFUSED, "failed", "malformed reply to KV.HISTORY");
         }
     }
     if (reply->count > 0) return CTL_DONE;
-    return ctl_complain(ctl, CTL_REFUSED, "not_found", "nothing is known of this key");
+    return ctl_complain(ctl, CTL_REFUSED, "not_found", "no history is retained for this key");
 }

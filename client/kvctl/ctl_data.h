@@ -1,4 +1,4 @@
-/* ctl_data.h - kvctl's commands about keys, and how what a key holds is shown. */
+/* ctl_data.h - kvctl's key commands, and the printing of values. */
 #ifndef KV_KVCTL_CTL_DATA_H
 #define KV_KVCTL_CTL_DATA_H
 
@@ -20,11 +20,11 @@ enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_type(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args);
 
-/* ctl_collection.c: the @value of a string, or else the @collection, which with @is_change is of a feed or a history.
- * As fields of the object that is open, or within a line. */
+/* ctl_collection.c: prints the @value of a string, or else the @collection, as fields of the open JSON object or within
+ * a line. @is_change is set for a collection from a feed or a history. */
 void ctl_json_content(struct kv_bytes value, const struct kv_collection *collection,
                       bool is_change);
 void ctl_put_content(struct kv_bytes value, const struct kv_collection *collection, bool is_change);
-void ctl_put_elements(const struct kv_collection *collection); /* a line each */
+void ctl_put_elements(const struct kv_collection *collection); /* one per line */
 
 #endif

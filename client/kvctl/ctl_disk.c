@@ -174,16 +174,16 @@ static void put_disk_text(const struct ctl *ctl, const char *name, const struct 
     (void)printf("   %3u%%\n", percent(sums[3], sums[1]));
     /* The first few writes are mostly padding: that ratio would only frighten. */
     const bool is_much = ctl_field_number(disk, "total_written") >= MUCH_BYTES;
-    (void)printf("on disk %s, free %s; %s could be given back%s; since its start %s given back, "
-                 "%s written%s%s%s\n",
-                 ctl_size_text(ctl_field_number(disk, "disk_bytes"), size[0]),
-                 ctl_size_text(ctl_field_number(disk, "free_bytes"), size[1]),
-                 ctl_size_text(ctl_field_number(disk, "garbage"), size[2]),
-                 ctl_field_number(disk, "compacting") != 0 ? ", compacting now" : "",
-                 ctl_size_text(ctl_field_number(disk, "bytes_freed"), size[3]),
-                 ctl_size_text(ctl_field_number(disk, "total_written"), size[4]),
-                 is_much ? " (" : "", is_much ? ctl_field_text(disk, "write_amplification") : "",
-                 is_much ? " for each byte of keys and values)" : "");
+    (void)printf(
+        "on disk %s, free %s; %s reclaimable%s; since startup %s reclaimed, %s written%s%s%s\n",
+        ctl_size_text(ctl_field_number(disk, "disk_bytes"), size[0]),
+        ctl_size_text(ctl_field_number(disk, "free_bytes"), size[1]),
+        ctl_size_text(ctl_field_number(disk, "garbage"), size[2]),
+        ctl_field_number(disk, "compacting") != 0 ? ", compacting now" : "",
+        ctl_size_text(ctl_field_number(disk, "bytes_freed"), size[3]),
+        ctl_size_text(ctl_field_number(disk, "total_written"), size[4]), is_much ? " (" : "",
+        is_much ? ctl_field_text(disk, "write_amplification") : "",
+        is_much ? " for each byte of keys and values)" : "");
 }
 
 enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args)
@@ -270,10 +270,10 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
         moved_before = moved;
         if (ctl_now_ms() - moved_ms > SILENT_MS) {
             ctl_progress_end(progress);
-            return ctl_complain(ctl, CTL_NO_ANSWER, "timeout",
-                                "%s: no progress for %d s: its disk may be full; it goes on by "
-                                "itself when it can",
-                                name, SILENT_MS / 1000);
+            return ctl_complain(
+                ctl, CTL_NO_ANSWER, "timeout",
+                "%s: no progress for %d s: its disk may be full; compaction resumes automatically",
+                name, SILENT_MS / 1000);
         }
         pause_ms(POLL_MS);
     }
@@ -311,10 +311,10 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
         ctl_json_end();
         (void)fputc('\n', stdout);
     } else {
-        (void)printf("%s: %s given back", name, ctl_size_text(freed, size));
+        (void)printf("%s: %s reclaimed", name, ctl_size_text(freed, size));
         if (result.kept > 0) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "
-                         "them, for nodes that lag and for feeds; when it is lowered they go",
+                         "them for lagging nodes and change feeds; lower it to reclaim them",
                          ctl_size_text(result.kept, size));
         }
         (void)fputc('\n', stdout);

@@ -1,4 +1,4 @@
-/* kvctl doctor: what is wrong, for people and as JSON. */
+/* kvctl doctor: prints the findings as text or JSON. */
 #include "client/kvctl/ctl_doctor.h"
 
 #include <stdio.h>
@@ -11,9 +11,10 @@
 #define WIDTH_MIN 30u
 #define WIDTH_USUAL 80u
 #define WIDTH_MAX 100u
-#define STALE_MS 1000 /* Answers that have waited so long for silent members are asked for again. */
-#define ELECTION_MS 3000 /* for which a leader is waited for, */
-#define PAUSE_MS 250     /* with a look so often */
+/* Replies that are this old after waiting for unresponsive members are requested again. */
+#define STALE_MS 1000
+#define ELECTION_MS 3000 /* how long to wait for a leader */
+#define PAUSE_MS 250     /* polling interval during that wait */
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
@@ -30,7 +31,7 @@ static size_t width_of_terminal(void)
     return width > WIDTH_MAX ? WIDTH_MAX : (size_t)width;
 }
 
-/* @column columns are taken already. A `command` stays on one line if one can hold it. */
+/* Wraps @text, starting at @column. A `command` stays on one line if it fits. */
 static void put_words(const char *text, size_t column, size_t width)
 {
     const size_t indent = sizeof INDENT - 1;
@@ -73,7 +74,7 @@ static void put_since(struct buf *line, uint64_t since_ms)
     buf_printf(line, ", for %s (since %s)", finding_time_text(age_ms, age), date);
 }
 
-/* Members of which the same is said share a paragraph. False: it stands in an earlier one. */
+/* Members with the same finding share a paragraph. Returns false if an earlier paragraph covers this finding. */
 static bool put_finding(const struct ctl *ctl, const struct findings *findings, uint32_t at)
 {
     static const char *const labels[FINDING_SEVERITIES] = {"NOTE", "WARNING", "CRITICAL"};
@@ -118,7 +119,8 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
     (void)snprintf(line, sizeof line, "cluster %s, leader %s, %u of %u members answer",
                    doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : nobody, answers,
                    doctor->member_count);
-    put_words(doctor->member_count > 0 ? line : "no member could be asked", 0, width_of_terminal());
+    put_words(doctor->member_count > 0 ? line : "no member could be queried", 0,
+              width_of_terminal());
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }

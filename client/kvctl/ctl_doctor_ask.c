@@ -1,5 +1,5 @@
-/* kvctl doctor asks: first at the addresses that it was given, then the members that it hears of there. Each has a
- * thread, so that those that are silent take their time together. */
+/* kvctl doctor's queries: first the given addresses, then the members that those nodes list. Each query has its own
+ * thread, so that timeouts overlap. */
 #include "client/kvctl/ctl_doctor.h"
 
 #include <netdb.h>
@@ -19,7 +19,7 @@
 
 /* ---- one address ----------------------------------------------------------------------------- */
 
-/* The system takes connections for a process that hangs, and nothing does for a machine that is off. */
+/* The kernel accepts connections for a hung process, but a host that is down accepts none. */
 static bool takes_connections(const char *address)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
@@ -58,8 +58,7 @@ static void note_failure(struct ctl_doctor_visit *visit, enum kv_err err)
     } else if (strstr(why, "max number of clients") != NULL) {
         visit->outcome = CTL_DOCTOR_CROWDED;
     } else if (strstr(why, "ERR unknown command") != NULL) {
-        (void)snprintf(text, sizeof text, "%s: what answers there is no node of FlashKV",
-                       visit->address);
+        (void)snprintf(text, sizeof text, "%s: the server is not a FlashKV node", visit->address);
         why = text;
     } else if (err == KV_ERR_FAILED || ctl_access_hint(why)[0] != 0) {
         visit->outcome = CTL_DOCTOR_DENIED;
@@ -164,7 +163,7 @@ static enum kv_err examine(struct ctl_doctor_visit *visit)
     visit->is_forbidden = err == KV_ERR_FAILED && strstr(kv_message(visit->kv), "NOPERM") != NULL;
     if (err == KV_OK) read_findings(visit, reply, "findings");
     if (err == KV_OK) read_findings(visit, reply, "consequences");
-    return err == KV_ERR_FAILED ? KV_OK : err; /* The first release does not know it. */
+    return err == KV_ERR_FAILED ? KV_OK : err; /* Release 0.1 does not have this command. */
 }
 
 static void *pay_visit(void *context)
@@ -178,7 +177,7 @@ static void *pay_visit(void *context)
 
 /* ---- all of them ----------------------------------------------------------------------------- */
 
-/* Those from @first on that were not asked yet, or have answered. */
+/* Queries the addresses from @first on that are new or have answered before. */
 static void pay_visits(struct ctl_doctor *doctor, uint32_t first)
 {
     pthread_t threads[sizeof doctor->visits / sizeof doctor->visits[0]];
@@ -239,7 +238,7 @@ static bool is_of_cluster(const struct ctl_doctor *doctor, const struct ctl_doct
     return visit->outcome == CTL_DOCTOR_ANSWERED && strcmp(visit->cluster, doctor->cluster) == 0;
 }
 
-/* The cluster is that of the first node that answers; its members are those that the one with the newest term knows. */
+/* The first node that answers determines the cluster. The node with the highest term determines the members. */
 static void list_members(struct ctl_doctor *doctor)
 {
     const struct ctl_doctor_visit *best = NULL;
@@ -255,7 +254,7 @@ static void list_members(struct ctl_doctor *doctor)
     doctor->member_count = best->row_count;
 }
 
-/* Who has answered, and what the others say of those that have not. */
+/* Matches replies to members, and adds what the other nodes report about members that did not answer. */
 static void match_answers(struct ctl_doctor *doctor)
 {
     for (uint32_t m = 0; m < doctor->member_count; m++) {
@@ -283,7 +282,7 @@ enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor)
     if (exit == CTL_DONE) exit = visit_given(ctl, doctor);
     if (exit != CTL_DONE) return exit;
     list_members(doctor);
-    /* Those that are asked may know addresses that the first ones did not. Each member adds one visit at most. */
+    /* A queried node may know further addresses. Each member adds at most one visit. */
     for (uint32_t first = 0; first < doctor->visit_count;) {
         first = doctor->visit_count;
         match_answers(doctor);

@@ -1,4 +1,4 @@
-/* kvctl doctor judges: what the members find, put right by what kvctl has just seen itself. */
+/* kvctl doctor's diagnosis: merges the members' findings and corrects them with kvctl's own observations. */
 #include "client/kvctl/ctl_doctor.h"
 
 #include <inttypes.h>
@@ -8,12 +8,13 @@
 #include "client/kvctl/ctl_access.h"
 #include "node/cluster/peering.h"
 
-#define SEE_LOG "Read its log; docs/operating/troubleshooting.md says more."
+#define SEE_LOG "Read its log, and see docs/operating/troubleshooting.md."
 #define REFUSED_BY "refused by "
 #define SEE_SILENT                                                                                 \
-    "First read the end of its log: a node that is starting, or waits for space on its disk, "     \
-    "answers nothing either. Else see whether the process is stopped, swaps or waits for its "     \
-    "disk: `ps -o stat,wchan -C kvnode`. Only if nothing explains it, kill it and start it again."
+    "First read the end of its log: a node that is starting, or waiting for disk space, "          \
+    "does not answer either. Otherwise check whether the process is stopped, swapping or blocked " \
+    "on "                                                                                          \
+    "disk I/O: `ps -o stat,wchan -C kvnode`. Kill and restart it only if you find no cause."
 
 struct sight {
     const char *code;
@@ -46,7 +47,7 @@ __attribute__((format(printf, 3, 4))) static void see(struct ctl_doctor *doctor,
     findings_add(&doctor->findings, &finding);
 }
 
-/* Takes a finding away for which kvctl has a better one. Gives its time; 0: there was none. */
+/* Removes a finding that kvctl supersedes. Returns its start time, or 0 if there was no such finding. */
 static uint64_t take(struct ctl_doctor *doctor, const char *code, const char *member)
 {
     const struct finding *finding = findings_find(&doctor->findings, code, member);
@@ -56,14 +57,14 @@ static uint64_t take(struct ctl_doctor *doctor, const char *code, const char *me
     return since_ms;
 }
 
-/* The finding of a node that it has no leader; NULL: it has made none. */
+/* Returns a node's finding that it has no leader, or NULL. */
 static const struct finding *lack_of(const struct findings *findings)
 {
     const struct finding *finding = findings_find(findings, "no_majority", "");
     return finding != NULL ? finding : findings_find(findings, "no_leader", "");
 }
 
-/* As far as anybody knows, it works. */
+/* Whether the member appears to be up. */
 static bool is_there(const struct ctl_doctor_member *member)
 {
     if (member->answer != NULL) return true;
@@ -72,7 +73,8 @@ static bool is_there(const struct ctl_doctor_member *member)
                                         member->attempt->outcome != CTL_DOCTOR_LOADING));
 }
 
-/* Whom the node with the newest term names, if that one agrees, or cannot be asked and is there. */
+/* The leader is the member named by the node with the highest term, provided that it confirms this, or cannot be
+ * queried but appears to be up. */
 static void find_leader(struct ctl_doctor *doctor)
 {
     uint64_t term = 0;
@@ -95,7 +97,8 @@ static bool is_cut_off(const struct ctl_doctor *doctor, const struct ctl_doctor_
     return doctor->leader[0] != 0 && answer->leader[0] == 0;
 }
 
-/* What a member says of itself comes first: it is the newest. Who is cut off knows nothing of the others. */
+/* A member's findings about itself are the most recent, so they come first. A partitioned member's findings about other
+ * members are ignored. */
 static void gather(struct ctl_doctor *doctor, bool is_own)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
@@ -114,7 +117,7 @@ static void gather(struct ctl_doctor *doctor, bool is_own)
 static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     static const struct {
-        const char *head, *code; /* NULL: nothing, or it is told otherwise */
+        const char *head, *code; /* NULL: healthy, or reported by another finding */
         enum finding_severity severity;
         const char *advice;
     } healths[] = {
@@ -122,14 +125,14 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
         {"no leader", NULL, FINDING_NOTE, ""},
         {"the leader is not ready", NULL, FINDING_NOTE, ""},
         {"nospace", "disk_full", FINDING_CRITICAL, finding_advice_disk_full},
-        {"the disk hangs", "disk_hangs", FINDING_CRITICAL, "Look at the disk (`dmesg`)."},
+        {"the disk hangs", "disk_hangs", FINDING_CRITICAL, "Check the disk (`dmesg`)."},
         {"max-index-memory", "index_full", FINDING_CRITICAL,
          "Delete keys, or raise max-index-memory on each member."},
         {"quarantined", "quarantined", FINDING_WARNING,
-         "Keep the other members running: it ends by itself. Then look at its disk."},
-        {"damaged", "damaged", FINDING_WARNING, "It repairs itself. Look at its disk."},
+         "Keep the other members running: quarantine ends automatically. Then check its disk."},
+        {"damaged", "damaged", FINDING_WARNING, "The node repairs itself. Check its disk."},
         {"refused", NULL, FINDING_NOTE, ""},
-        {"its clock", "clocks_apart", FINDING_WARNING, "Let NTP keep the clocks right."},
+        {"its clock", "clocks_apart", FINDING_WARNING, "Synchronize the clocks with NTP."},
         {"", "unhealthy", FINDING_WARNING, SEE_LOG},
     };
     size_t at = 0;
@@ -141,8 +144,8 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
         const bool is_lost = is(sight.code, "damaged") && doctor->member_count == 1;
         if (is_lost)
             sight = (struct sight){"damaged", FINDING_CRITICAL, member, finding_advice_lost, 0};
-        see(doctor, sight, "%s tells as its health: %s.%s", answer->name, answer->health,
-            is_lost ? " No other member has a copy: the values that lie there are lost." : "");
+        see(doctor, sight, "%s reports its health as: %s.%s", answer->name, answer->health,
+            is_lost ? " No other member has a copy: the affected values are lost." : "");
     }
     if (answer->warning[0] != 0) {
         see(doctor, (struct sight){"unhealthy", FINDING_WARNING, answer->name, SEE_LOG, 0},
@@ -151,8 +154,8 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     if (answer->is_forbidden) {
         see(doctor,
             (struct sight){"not_examined", FINDING_NOTE, answer->name,
-                           "Ask as a user who has +kv.doctor, or +@admin.", 0},
-            "This user may not ask for its findings, so only its health was looked at.");
+                           "Run doctor as a user with +kv.doctor or +@admin.", 0},
+            "This user may not run KV.DOCTOR, so only the node's health was checked.");
     }
 }
 
@@ -200,7 +203,7 @@ static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visi
 {
     char advice[FINDING_TEXT_SIZE];
     if (!answer->has_findings) judge_health(doctor, answer);
-    /* Its own finding takes some seconds. */
+    /* The node's own finding appears only after some seconds. */
     if (begins(answer->health, "refused") && !blame_minority(doctor, answer)) {
         see(doctor,
             (struct sight){"refused", FINDING_CRITICAL, answer->name,
@@ -208,18 +211,18 @@ static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visi
             "It is %s.", answer->health);
     }
     if (doctor->leader[0] == 0) return;
-    /* If it has a leader it is back, and the others are about to notice. */
+    /* A node that has a leader is back, and the other members will notice shortly. */
     uint64_t since_ms = take(doctor, "member_unreachable", answer->name);
     if (!is_cut_off(doctor, answer)) return;
     const struct finding *lack = lack_of(&answer->findings);
     if (since_ms == 0 && lack != NULL) since_ms = lack->since_ms;
     see(doctor,
         (struct sight){"member_cut_off", FINDING_WARNING, answer->name,
-                       "Look at the network and the firewalls between the peer addresses of the "
+                       "Check the network and the firewalls between the peer addresses of the "
                        "members (`kvctl member list`).",
                        since_ms},
-        "It runs, and does not reach %s, which leads the others: its clients are not served. It "
-        "says: %s.",
+        "The node is running but cannot reach the leader %s, so it cannot serve its clients. It "
+        "reports: %s.",
         doctor->leader, answer->health);
 }
 
@@ -242,20 +245,20 @@ static void judge_absence(struct ctl_doctor *doctor, const struct ctl_doctor_mem
         const bool is_heard = hears_findings(doctor);
         see(doctor,
             (struct sight){"not_examined", is_heard ? FINDING_NOTE : FINDING_WARNING, name,
-                           "If clients come from where kvctl runs, look at its option "
-                           "advertise-client and at the firewall.",
+                           "If clients connect from this host, check the node's option "
+                           "advertise-client and the firewall.",
                            0},
-            "Other members are connected to it%s, but kvctl does not reach it: %s.",
-            is_heard ? " and pass on what it finds" : "", why);
+            "Other members are connected to it%s, but kvctl cannot reach it: %s.",
+            is_heard ? " and relay its findings" : "", why);
         return;
     }
-    /* Of one that kvctl could not try, and of a learner that is awaited, the members know more. */
+    /* The members know more about a node that kvctl could not query, and about an expected learner. */
     const bool is_told = missed != NULL &&
                          (member->attempt == NULL || missed->severity == FINDING_NOTE);
     if (is_told && doctor->leader[0] != 0) return;
     (void)snprintf(advice, sizeof advice,
-                   "If it does not run, read the end of its log and start it. Else look at its "
-                   "machine and its network.");
+                   "If the node is not running, read the end of its log and start it. Otherwise "
+                   "check its host and network.");
     if (doctor->leader[0] != 0) { /* Members change only with a leader. */
         const size_t size = strlen(advice);
         (void)snprintf(advice + size, sizeof advice - size,
@@ -264,7 +267,7 @@ static void judge_absence(struct ctl_doctor *doctor, const struct ctl_doctor_mem
     see(doctor,
         (struct sight){"member_down", FINDING_WARNING, name, advice,
                        take(doctor, "member_unreachable", name)},
-        "Neither kvctl nor the other members reach it: %s.", why);
+        "Neither kvctl nor the other members can reach it: %s.", why);
 }
 
 /* The name of a node that @name refuses; NULL: there is none. */
@@ -307,19 +310,19 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
         (void)take(doctor, "member_unreachable", sight.member);
         see(doctor,
             (struct sight){"not_examined", FINDING_WARNING, sight.member,
-                           "Ask it, too: name its address for clients in --nodes.", 0},
-            "It has answered %s with a refusal, and may well be serving. kvctl has no address of "
+                           "Add its client address to --nodes.", 0},
+            "It refused a connection from %s, and may still be serving. kvctl has no address for "
             "it.",
             refused);
         return;
     }
     if (attempt == NULL) {
-        judge_absence(doctor, member, "no member that answers has seen it since its own start");
+        judge_absence(doctor, member, "no responding member has seen it since that member started");
         return;
     }
     switch (attempt->outcome) {
     case CTL_DOCTOR_ANSWERED:
-        (void)snprintf(text, sizeof text, "at %s answers %s of the cluster %s", attempt->address,
+        (void)snprintf(text, sizeof text, "%s belongs to %s of the cluster %s", attempt->address,
                        attempt->name, attempt->cluster);
         judge_absence(doctor, member, text);
         break;
@@ -329,14 +332,14 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
         sight = (struct sight){"member_hangs", FINDING_WARNING, sight.member, SEE_SILENT,
                                take(doctor, "member_unreachable", sight.member)};
         see(doctor, sight,
-            "Its machine takes connections at %s, and the node gives no answer within %" PRId64
+            "Its host accepts connections at %s, but the node gives no answer within %" PRId64
             " ms.",
             attempt->address, attempt->options.timeout_ms);
         break;
     case CTL_DOCTOR_LOADING:
         sight.code = "repairing";
-        sight.advice = "Start the members that are down: one of them may have what it lacks.";
-        see(doctor, sight, "Its log is damaged, and it serves nobody: %s.", attempt->why);
+        sight.advice = "Start the members that are down: one of them may have the missing entries.";
+        see(doctor, sight, "Its log is corrupt, and it serves no clients: %s.", attempt->why);
         break;
     case CTL_DOCTOR_CROWDED:
         if (findings_find(&doctor->findings, "few_files", sight.member) != NULL) {
@@ -345,15 +348,15 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
             sight.code = "many_connections";
         }
         sight.advice = finding_advice_crowded;
-        see(doctor, sight, "It has all the clients that it can take, and refuses more.");
+        see(doctor, sight, "The node has reached its client limit and rejects new connections.");
         break;
     case CTL_DOCTOR_DENIED:
         if (judge_rejected(doctor, sight.member)) break;
         sight = (struct sight){"not_examined", FINDING_WARNING, sight.member,
-                               "Clients may fare the same: compare its users and its certificate "
-                               "with those of the others.",
+                               "Clients may be rejected too: compare its users and its certificate "
+                               "with those of the other members.",
                                0};
-        see(doctor, sight, "It runs, and kvctl does not get in: %s%s.", attempt->why,
+        see(doctor, sight, "The node is running but rejects kvctl: %s%s.", attempt->why,
             ctl_access_hint(attempt->why));
         break;
     }
@@ -374,13 +377,13 @@ static void see_down(struct ctl_doctor *doctor, const struct buf *whys)
     const bool is_any_absent = count_visits(doctor, CTL_DOCTOR_ABSENT) > 0;
     const bool is_any_silent = count_visits(doctor, CTL_DOCTOR_SILENT) > 0;
     char advice[FINDING_TEXT_SIZE];
-    (void)snprintf(advice, sizeof advice,
-                   "If those are not all members, name the others: `--nodes HOST:PORT,...`.%s%s",
-                   is_any_absent ? " Where no node runs, read the end of its log, and start it."
-                                 : "",
-                   is_any_silent   ? " For each one that hangs: " SEE_SILENT
-                   : is_any_absent ? ""
-                                   : " Read their logs.");
+    (void)snprintf(
+        advice, sizeof advice,
+        "If the cluster has other members, list them: `--nodes HOST:PORT,...`.%s%s",
+        is_any_absent ? " If a node is not running, read the end of its log and start it." : "",
+        is_any_silent   ? " For each one that hangs: " SEE_SILENT
+        : is_any_absent ? ""
+                        : " Read their logs.");
     see(doctor, (struct sight){"cluster_down", FINDING_CRITICAL, "", advice, 0},
         "No node answers: %.*s.", (int)whys->size, (const char *)whys->data);
 }
@@ -392,19 +395,20 @@ static void judge_nobody(struct ctl_doctor *doctor)
         const struct ctl_doctor_visit *visit = &doctor->visits[i];
         if (visit->outcome == CTL_DOCTOR_DENIED) {
             see(doctor,
-                (struct sight){"not_examined", FINDING_CRITICAL, "",
-                               "Give kvctl what clients have for TLS and users: `kvctl --help`.",
-                               0},
-                "No node lets kvctl in: %s%s.", visit->why, ctl_access_hint(visit->why));
+                (struct sight){
+                    "not_examined", FINDING_CRITICAL, "",
+                    "Give kvctl the TLS options and credentials that clients use: `kvctl --help`.",
+                    0},
+                "No node accepts kvctl: %s%s.", visit->why, ctl_access_hint(visit->why));
             buf_close(&whys);
             return;
         }
         buf_text(&whys, i > 0 ? "; " : "");
         if (visit->outcome == CTL_DOCTOR_SILENT) {
-            buf_printf(&whys, "%s: takes connections, and hangs: no answer within %" PRId64 " ms",
+            buf_printf(&whys, "%s: accepts connections but hangs: no answer within %" PRId64 " ms",
                        visit->address, visit->options.timeout_ms);
         } else if (visit->outcome == CTL_DOCTOR_CROWDED) {
-            buf_printf(&whys, "%s: runs, and has all the clients that it can take", visit->address);
+            buf_printf(&whys, "%s: running, but at its client limit", visit->address);
         } else if (visit->outcome == CTL_DOCTOR_ANSWERED) {
             buf_printf(&whys, "%s: knows no members yet", visit->address);
         } else {
@@ -481,7 +485,7 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
     buf_close(&steps);
 }
 
-/* True: it is not for an election that this moment has no leader. */
+/* Returns true if an election in progress does not explain the missing leader. */
 static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
 {
     uint32_t there = 0;
@@ -495,35 +499,35 @@ static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
         const uint64_t since_ms = take(doctor, "no_majority", "");
         plan_recovery(doctor, needed);
         see(doctor,
-            (struct sight){
-                "no_majority", FINDING_CRITICAL, "",
-                doctor->recovery[0] != 0
-                    ? doctor->recovery
-                    : "Bring back the members that are missing. If they are lost for good: "
-                      "docs/operating/backup.md.",
-                since_ms},
-            "Nothing is served: of %u voters %u %s there, and %u are needed.", voters, there,
+            (struct sight){"no_majority", FINDING_CRITICAL, "",
+                           doctor->recovery[0] != 0 ? doctor->recovery
+                                                    : "Bring back the missing members. If they are "
+                                                      "permanently lost: docs/operating/backup.md.",
+                           since_ms},
+            "No quorum: of %u voters %u %s up, and %u are needed.", voters, there,
             there == 1 ? "is" : "are", needed);
         return true;
     }
     if (split != NULL) {
         (void)snprintf(split->advice, sizeof split->advice,
-                       "%u voters run, and do not reach each other. Look at the network and the "
-                       "firewalls between their peer addresses.",
+                       "%u voters are running but cannot reach each other. Check the network and "
+                       "the firewalls between their peer addresses.",
                        there);
         return false;
     }
     if (lack_of(&doctor->findings) != NULL) return true;
     see(doctor,
         (struct sight){"no_leader", FINDING_CRITICAL, "",
-                       "See to the other findings first. Else look at the network between the "
+                       "Resolve the other findings first. Otherwise check the network between the "
                        "members, and read their logs.",
                        0},
-        "Nothing is served: no member leads, though %u of %u voters are there.", there, voters);
+        "The cluster is unavailable: there is no leader, although %u of %u voters are up.", there,
+        voters);
     return false;
 }
 
-/* What older members do not find themselves, and others only after some seconds. */
+/* Reports mixed versions and an even number of voters. Older members do not report these, and newer ones only after
+ * some seconds. */
 static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
 {
     struct buf versions = {0};
@@ -541,9 +545,9 @@ static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
         const struct finding *told = findings_find(&doctor->findings, "versions_apart", "");
         struct sight sight = {
             "versions_apart", told != NULL ? told->severity : FINDING_NOTE, "",
-            "Finish the upgrade, one member at a time. Use what is new only then.", 0};
+            "Finish the upgrade, one member at a time, before you use new features.", 0};
         sight.since_ms = take(doctor, sight.code, "");
-        see(doctor, sight, "Its members run different versions: %.*s.", (int)versions.size,
+        see(doctor, sight, "The members run different versions: %.*s.", (int)versions.size,
             (const char *)versions.data);
     }
     buf_close(&versions);

@@ -120,7 +120,7 @@ static void put_empty(struct ctl_dump *dump, const char *kind)
 {
     ctl_dump_begin(dump, 0, 0, kind);
     ctl_dump_end(dump);
-    if (dump->size > 0) ctl_dump_damage(dump, 0, dump->size, "this file ought to be empty");
+    if (dump->size > 0) ctl_dump_damage(dump, 0, dump->size, "this file should be empty");
 }
 
 static void put_lock(struct ctl_dump *dump)
@@ -196,7 +196,8 @@ void ctl_dump_file(struct ctl_dump *dump, const char *name)
 {
     const struct kind *kind = kind_of(dump, name);
     if (kind == NULL) {
-        ctl_dump_damage(dump, 0, dump->size, "neither its bytes nor its name say what this is");
+        ctl_dump_damage(dump, 0, dump->size,
+                        "unknown file type: neither its content nor its name is recognized");
         return;
     }
     kind->dump(dump);
@@ -219,7 +220,7 @@ enum ctl_exit ctl_dump(struct ctl *ctl, const struct ctl_args *args)
                                 .values = args->options[CTL_VALUES].data != NULL};
         struct stat status;
         if (stat(path, &status) == 0 && S_ISDIR(status.st_mode)) {
-            exit = ctl_complain(ctl, CTL_REFUSED, "file", "%s is a folder: name the files in it",
+            exit = ctl_complain(ctl, CTL_REFUSED, "file", "%s is a directory: name the files in it",
                                 path);
             continue;
         }

@@ -1,4 +1,4 @@
-/* kvctl dump of what collections are made of: anchors (storage/metadata.h), elements and chores (storage/element.h). */
+/* kvctl dump of collections: metadata (storage/metadata.h), elements and GC tasks (storage/element.h). */
 #include "client/kvctl/ctl_dump.h"
 
 #include <math.h>
@@ -101,7 +101,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     return true;
 }
 
-/* ---- anchors --------------------------------------------------------------------------------- */
+/* ---- metadata -------------------------------------------------------------------------------- */
 
 void ctl_dump_events(struct ctl_dump *dump, uint8_t first, uint8_t second)
 {
@@ -152,5 +152,5 @@ void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type typ
         is_sound = metadata_element_read(type, &metadata.embedded, &element);
         if (is_sound && dump->values) put_element(dump, offset, type, &element);
     }
-    if (!is_sound) ctl_dump_damage(dump, offset, value.size, "this is no anchor of a collection");
+    if (!is_sound) ctl_dump_damage(dump, offset, value.size, "invalid collection metadata");
 }

@@ -142,7 +142,7 @@ void ctl_dump_members(struct ctl_dump *dump, uint64_t offset, struct slice paylo
     static const char *const roles[] = {"stand-by", "voter", "spare"};
     struct guard_configuration configuration;
     if (guard_decode_configuration(payload, &configuration) != OK) {
-        ctl_dump_damage(dump, offset, payload.size, "this is no configuration");
+        ctl_dump_damage(dump, offset, payload.size, "invalid configuration");
         return;
     }
     for (uint32_t i = 0; i < configuration.count; i++) {
@@ -166,8 +166,7 @@ static void put_command(struct ctl_dump *dump, uint64_t offset, const struct rec
     }
     if (err == ERR_NOT_FOUND) return;
     ctl_dump_damage(dump, offset + walk.position, 0,
-                    err == ERR_NEWER ? "an effect of a newer format"
-                                     : "an effect that no program of ours wrote");
+                    err == ERR_NEWER ? "an effect of a newer format" : "an invalid effect");
 }
 
 static void put_table(struct ctl_dump *dump, uint64_t offset, const struct record *record)
@@ -181,8 +180,7 @@ static void put_table(struct ctl_dump *dump, uint64_t offset, const struct recor
     }
     if (err == ERR_NOT_FOUND) return;
     ctl_dump_damage(dump, offset + walk.position, 0,
-                    err == ERR_NEWER ? "an item of a newer format"
-                                     : "an item that no program of ours wrote");
+                    err == ERR_NEWER ? "an item of a newer format" : "an invalid item");
 }
 
 static void put_record(struct ctl_dump *dump, uint64_t offset, const struct record *record)
@@ -266,9 +264,7 @@ static void put_group(struct walk *walk, const struct segment_group *group)
     if (is_sound) ctl_dump_hex(dump, "chain", chain.low);
     ctl_dump_end(dump);
     if (!is_sound) {
-        ctl_dump_damage(dump, walk->offset, group->used,
-                        "the bytes of this group are not those that were written, or its end is "
-                        "missing");
+        ctl_dump_damage(dump, walk->offset, group->used, "this group is corrupt or truncated");
     }
     if (walk->has_chain && group->link != walk->chain) {
         ctl_dump_damage(dump, walk->offset, 0, "this group does not link to the one before it");
@@ -310,13 +306,13 @@ static void find_group(struct walk *walk)
     walk->has_chain = false;
     if (is_found) {
         ctl_dump_damage(dump, start, walk->offset - start,
-                        "no group here, although a sound one follows behind these bytes");
+                        "no group here, although a valid one follows these bytes");
         return;
     }
     walk->offset = dump->size;
     if (last > start) {
         ctl_dump_damage(dump, start, last - start,
-                        "no group here: torn, and never acknowledged, or damaged");
+                        "no group here: a torn write that was never acknowledged, or corruption");
     }
     ctl_dump_begin(dump, 0, last, "free");
     ctl_dump_number(dump, "bytes", dump->size - last);
@@ -336,8 +332,9 @@ static void put_header(struct walk *walk)
     const enum err err = segment_header_decode(slice_of(block, sizeof block), &header);
     if (err != OK) {
         ctl_dump_damage(dump, 0, sizeof block,
-                        err == ERR_NEWER ? "the format is newer than this program"
-                                         : "the header is damaged: whose file it is, is not known");
+                        err == ERR_NEWER
+                            ? "the format is newer than this program"
+                            : "the header is corrupt, so the file cannot be identified");
         return;
     }
     walk->has_header = true;
@@ -372,7 +369,7 @@ void ctl_dump_log(struct ctl_dump *dump)
         } else if (has_room) {
             find_group(&walk);
         } else {
-            ctl_dump_damage(dump, walk.offset, dump->size - walk.offset, "the file was cut off");
+            ctl_dump_damage(dump, walk.offset, dump->size - walk.offset, "the file is truncated");
             walk.offset = dump->size;
         }
     }

@@ -77,11 +77,11 @@ static void put_entries(struct ctl_dump *dump, struct hint_reader *reader, struc
         }
         /* Either the chunk was not taken, or an entry in it is none: then the next chunk is known. */
         ctl_dump_damage(dump, chunk, 0,
-                        is_new ? "this chunk is damaged" : "an entry before here is damaged");
+                        is_new ? "this chunk is corrupt" : "an earlier entry is corrupt");
         reader->chunk_count = 0;
         if (reader->offset == chunk && is_new && !skip_chunk(reader, bytes)) {
             ctl_dump_damage(dump, chunk, bytes.size - chunk,
-                            "where the next chunk begins is not known");
+                            "the start of the next chunk is unknown");
             break;
         }
     }
@@ -102,7 +102,7 @@ void ctl_dump_hint(struct ctl_dump *dump)
     }
     /* Its file is below 4 GiB, and so is a hint of it, which is read as a whole. */
     if (dump->size > UINT32_MAX) {
-        ctl_dump_damage(dump, 0, dump->size, "it has a size that it cannot have");
+        ctl_dump_damage(dump, 0, dump->size, "the file size is invalid");
         return;
     }
     ctl_dump_read(dump, 0, buf_extend(&bytes, dump->size), dump->size);
@@ -111,15 +111,15 @@ void ctl_dump_hint(struct ctl_dump *dump)
     enum err err = hint_reader_begin(&reader, &segment, dump->size, buf_slice(&bytes));
     if (err != OK && get_u64(bytes.data) == hash64(bytes.data + 8, HINT_HEADER_SIZE - 8) &&
         get_u64(bytes.data + 72) != dump->size) {
-        ctl_dump_damage(dump, 72, 0, "it has not the size that its header says");
+        ctl_dump_damage(dump, 72, 0, "the file size does not match the header");
         reader.entry_count = count;
         err = OK;
     }
     if (err != OK) {
         ctl_dump_damage(dump, 0, HINT_HEADER_SIZE,
-                        err == ERR_NEWER ? "the format is not that of this program"
-                                         : "the header is damaged, without which chunks cannot be "
-                                           "told");
+                        err == ERR_NEWER
+                            ? "unsupported format version"
+                            : "the header is corrupt, so the chunks cannot be located");
         hint_reader_close(&reader);
         buf_close(&bytes);
         return;
@@ -144,13 +144,14 @@ static bool read_small(struct ctl_dump *dump, uint64_t size_min, uint64_t size_m
                        struct buf *bytes)
 {
     if (dump->size < size_min || dump->size > size_max) {
-        ctl_dump_damage(dump, 0, dump->size, "it has a size that it cannot have");
+        ctl_dump_damage(dump, 0, dump->size, "the file size is invalid");
         return false;
     }
     ctl_dump_read(dump, 0, buf_extend(bytes, dump->size), dump->size);
     const uint64_t covered = dump->size - CHECKSUM_SIZE;
     if (get_u64(bytes->data + covered) == hash64(bytes->data, covered)) return true;
-    ctl_dump_damage(dump, 0, dump->size, "its checksum is wrong: what follows need not be true");
+    ctl_dump_damage(dump, 0, dump->size,
+                    "its checksum is wrong: the following fields are unreliable");
     put_u64(bytes->data + covered, hash64(bytes->data, covered));
     return true;
 }
@@ -369,7 +370,7 @@ static bool read_copy(struct ctl_dump *dump, uint64_t offset, uint8_t *copy, uin
     ctl_dump_read(dump, offset, copy, checked + CHECKSUM_SIZE);
     if (get_u64(copy) != magic || get_u64(copy + checked) != hash64(copy, checked)) {
         ctl_dump_damage(dump, offset, checked + CHECKSUM_SIZE,
-                        "this copy is damaged: what follows need not be true");
+                        "this copy is corrupt: the following fields are unreliable");
     }
     return true;
 }

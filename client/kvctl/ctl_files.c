@@ -362,13 +362,13 @@ enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_rest
     init(files, -1);
     if (mkdir(path, 0700) == 0) {
         const enum err err = sync_folder(AT_FDCWD, path);
-        if (err != OK) return refuse(files, err, message, path, "cannot make");
+        if (err != OK) return refuse(files, err, message, path, "cannot create");
     } else if (errno != EEXIST) {
         const enum err err = err_of_errno(errno);
-        (void)refuse(files, err, message, path, "cannot make");
+        (void)refuse(files, err, message, path, "cannot create");
         if (err == ERR_NOT_FOUND) {
-            (void)snprintf(message, 512, "cannot make %.300s: the folder above it does not exist",
-                           path);
+            (void)snprintf(message, 512,
+                           "cannot create %.300s: the parent directory does not exist", path);
         }
         return err;
     }
@@ -378,10 +378,11 @@ enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_rest
     if (err != OK) return refuse(files, err, message, path, "cannot read");
     if (!*is_empty && !*is_restoring) return OK; /* The caller refuses: nothing is touched. */
     if (fstat(files->folder, &status) != 0 || status.st_uid != geteuid()) {
-        return refuse(files, ERR_PERMISSION, message, path, "somebody else owns");
+        return refuse(files, ERR_PERMISSION, message, path, "another user owns");
     }
     if ((status.st_mode & 077) != 0 && fchmod(files->folder, 0700) != 0) {
-        return refuse(files, err_of_errno(errno), message, path, "cannot close to others");
+        return refuse(files, err_of_errno(errno), message, path,
+                      "cannot restrict the permissions of");
     }
     files->lock = openat(files->folder, LOCK_NAME, O_RDWR | O_CREAT | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (files->lock < 0) return refuse(files, err_of_errno(errno), message, path, "cannot lock");

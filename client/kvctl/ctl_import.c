@@ -10,7 +10,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 
-#define TIMEOUT_MS 30000 /* A change of leader takes less. */
+#define TIMEOUT_MS 30000 /* longer than a leader change */
 #define SAVE_MS 1000
 #define VALUE_SIZE_DEFAULT (8u * MIB)
 #define SIGNAL_COUNT 4u
@@ -67,7 +67,7 @@ static void on_signal(int number)
     is_signalled = 1;
 }
 
-/* The second one ends the process. What nohup has turned off stays off. */
+/* A second signal terminates the process. Signals that nohup ignores stay ignored. */
 static void catch_signals(struct sigaction *before)
 {
     is_signalled = 0;
@@ -88,7 +88,7 @@ bool ctl_import_is_signalled(void)
 bool ctl_import_goes_on(struct ctl_import *import)
 {
     if (is_signalled && !import->ends_at_signal) {
-        ctl_import_fail(import, CTL_REFUSED, "interrupted", "stopped before the end");
+        ctl_import_fail(import, CTL_REFUSED, "interrupted", "interrupted before completion");
     }
     return import->exit == CTL_DONE;
 }
@@ -114,7 +114,7 @@ static bool read_bookmark(const char *text, struct ctl_bookmark *mark)
     return snprintf(mark->events, sizeof mark->events, "%s", text) < (int)sizeof mark->events;
 }
 
-/* Only over what this run wrote last: so it notices another one that took over. */
+/* Overwrites only the bookmark that this run wrote last, which detects a takeover by another run. */
 void ctl_import_save(struct ctl_import *import)
 {
     const struct ctl_bookmark *mark = &import->bookmark;
@@ -159,8 +159,8 @@ static void name_partial(struct ctl_import *import)
 static void resume(struct ctl_import *import, const struct kv_reply *saved)
 {
     if (saved->size >= sizeof import->saved || !read_bookmark(saved->data, &import->bookmark)) {
-        ctl_import_fail(import, CTL_REFUSED, "failed", "the key %s is no bookmark; delete it",
-                        import->name);
+        ctl_import_fail(import, CTL_REFUSED, "failed",
+                        "the key %s is not an import bookmark; delete it", import->name);
         return;
     }
     memcpy(import->saved, saved->data, saved->size + 1);
@@ -170,7 +170,7 @@ static void resume(struct ctl_import *import, const struct kv_reply *saved)
     delete_everywhere(import, import->partial);
 }
 
-/* A user that may not ask gets the default. */
+/* Returns the default if the user may not read the option. */
 static uint64_t ask_value_size(struct kv *kv)
 {
     const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("max-value")};

@@ -1,5 +1,5 @@
-/* kvctl import of an RDB file. It is mapped, and verified to its end before anything is written. What comes through
- * a pipe is stored in a temporary file first. */
+/* kvctl import of an RDB file. The file is memory-mapped and fully verified before anything is written. Input from a
+ * pipe is first stored in a temporary file. */
 #include "client/kvctl/ctl_import.h"
 
 #include <dirent.h>
@@ -17,7 +17,7 @@
 
 #include "node/types/rdb_function.h"
 
-#define RESIDENT_SIZE (8u * MIB) /* read before the pages are given back */
+#define RESIDENT_SIZE (8u * MIB) /* bytes read before the pages are released */
 #define CHUNK_SIZE (64u * KIB)
 #define POLL_MS 100
 
@@ -192,7 +192,7 @@ static uint64_t offset_of(const struct source *source, const struct rdb_file *fi
     return (uint64_t)(file->in.at - source->bytes);
 }
 
-/* Gives the checksum, by which the file is known. */
+/* Returns the checksum, which identifies the file. */
 static uint64_t verify(struct source *source)
 {
     struct ctl_import *import = source->import;
@@ -267,7 +267,7 @@ static void copy(struct source *source)
         ctl_progress_show(&import->progress, import->bookmark.offset, source->size);
     }
     if (file.wrong != NULL) {
-        ctl_import_fail(import, CTL_REFUSED, "file", "%s was changed meanwhile", source->path);
+        ctl_import_fail(import, CTL_REFUSED, "file", "%s changed during the import", source->path);
     }
 }
 

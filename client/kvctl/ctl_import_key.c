@@ -1,4 +1,4 @@
-/* One key of an import. It is read to its end before anything of it is sent. */
+/* Imports one key. The whole value is read before any of it is sent. */
 #include "client/kvctl/ctl_import.h"
 
 #include <inttypes.h>
@@ -17,7 +17,7 @@ const char *ctl_import_unfit(uint64_t target, struct slice key)
     if (target >= SPACE_DATABASES) return "the cluster has the databases 0 to 15; see --source-db";
     if (key.size == 0) return "its name is empty";
     if (key.size > ELEMENT_NAME_SIZE_MAX) return "its name is longer than 65500 bytes";
-    return reserved_key(key) ? "its name begins as the cluster's own keys do" : NULL;
+    return reserved_key(key) ? "its name has a prefix that the cluster reserves" : NULL;
 }
 
 struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE])
@@ -32,11 +32,12 @@ struct survey {
     const char *unfit;
     enum key_type type;
     uint64_t count, size;
-    struct slice groups; /* Of a stream: the bytes behind its head, */
-    uint64_t item_count; /* and the groups, consumers and pending entries in them. */
+    struct slice groups; /* Stream only: the bytes after its head. */
+    /* Stream only: the groups, consumers and pending entries in those bytes. */
+    uint64_t item_count;
 };
 
-/* As rdb_read(), and tells the room: a file gives back the pages that were read. */
+/* Like rdb_read(), and reports the work, so that a file source can release the pages already read. */
 static bool next(struct rdb_reader *reader, struct element *element)
 {
     const struct rdb_room *room = reader->room;
@@ -93,7 +94,7 @@ static struct survey survey_of(struct ctl_import *import, const struct rdb_entry
     survey.count = reader.count;
     if (reader.status == RDB_TOO_LONG) survey.unfit = TOO_LONG;
     if (reader.status == RDB_FOREIGN) survey.unfit = rdb_foreign_name(&reader);
-    if (reader.status == RDB_BAD) survey.unfit = "it is malformed, or of a newer server";
+    if (reader.status == RDB_BAD) survey.unfit = "it is malformed, or from a newer server version";
     return survey;
 }
 
@@ -168,7 +169,7 @@ static void send_expiring(struct ctl_import *import, const struct element *field
     ctl_import_queue(import, args, 8);
 }
 
-/* Name and expiry in one step. Nothing is there to rename when all fields have expired. */
+/* Sets the name and the expiry atomically. There is nothing to rename if all fields have expired. */
 static void publish(struct ctl_import *import, const struct rdb_entry *entry)
 {
     char expiry[RDB_DIGITS_SIZE];

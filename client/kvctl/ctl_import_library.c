@@ -1,4 +1,4 @@
-/* The function libraries of an import. Each is loaded by itself, so one that fails does not hold back the others. */
+/* Imports function libraries. Each is loaded separately, so one failure does not block the others. */
 #include "client/kvctl/ctl_import.h"
 
 #include <stdio.h>
@@ -55,7 +55,7 @@ static const char *execute(struct ctl_import *import, const struct kv_bytes *arg
     for (uint32_t i = 0; i < ATTEMPTS_MAX && err == KV_ERR_UNKNOWN; i++)
         err = kv_command(import->place->kv, KV_NOT_ONCE, args, count, &reply);
     if (err == KV_ERR_FAILED) return kv_message(import->place->kv);
-    (void)ctl_import_check(import, err); /* A failure stays. */
+    (void)ctl_import_check(import, err); /* A failure is sticky. */
     return NULL;
 }
 

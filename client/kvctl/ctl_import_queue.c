@@ -1,10 +1,11 @@
-/* The commands of an import on their way to the cluster: a handle and a pipeline for each database. */
+/* The import's command queue: one handle and one pipeline per database. */
 #include "client/kvctl/ctl_import.h"
 
 #include "client/kvctl/ctl_access.h"
 
 #define QUEUE_SIZE_MAX (4u * MIB)
-#define ONCE_SIZE_MAX (1u * MIB) /* KV.ONCE would carry out a larger command within one turn. */
+/* KV.ONCE would execute a larger command within one event loop iteration. */
+#define ONCE_SIZE_MAX (1u * MIB)
 
 bool ctl_import_wants(const struct ctl_import *import, uint64_t database, struct slice key)
 {
@@ -82,7 +83,7 @@ static void queue(struct ctl_import *import, const struct kv_bytes *args, size_t
     buf_sized(&import->queued_keys, slice_of(args[at].data, args[at].size));
     import->queued_size += size;
     if (++import->queued_count == CTL_IMPORT_BATCH_COUNT || import->queued_size > QUEUE_SIZE_MAX) {
-        (void)ctl_import_flush(import); /* A failure stays. */
+        (void)ctl_import_flush(import); /* A failure is sticky. */
     }
 }
 

@@ -1,4 +1,4 @@
-/* Reads a key of the cluster in pages, and makes its digest. */
+/* Reads a key from the cluster in pages and computes its digest. */
 #include "client/kvctl/ctl_import_digest.h"
 
 #include <stdio.h>

@@ -19,7 +19,7 @@ struct building {
     struct rdb_reader reader;
     struct rdb_stream stream;
     struct buf pending;           /* struct stream_id of all groups, in ascending order */
-    uint64_t placeholder_count;   /* Their ids replace the first of those. */
+    uint64_t placeholder_count;   /* Placeholder ids overwrite the start of that buffer. */
     struct stream_id first;       /* of the entries; 0-0: there is none */
     struct buf group, consumer;   /* the current names */
     struct rdb_stream_item claim; /* time and count of the ids below */

@@ -1,17 +1,18 @@
-/* ctl_input.c - the lines of the standard input, as people and editors save them (storage/base/input.h). */
+/* ctl_input.c - reads standard input by line, in the encodings and line endings that editors produce
+ * (storage/base/input.h). */
 #include "client/kvctl/ctl.h"
 
 #include <stdio.h>
 
 #include "storage/base/input.h"
 
-/* Standard input is read by the line, since commands may come one by one from somebody who waits for their results. */
+/* Standard input is read line by line, because the sender may wait for each result before the next command. */
 static struct {
-    struct buf text; /* lines that were read and not yet given */
-    uint64_t start;  /* of what is left of them */
+    struct buf text; /* lines read but not yet returned */
+    uint64_t start;  /* offset of the unreturned part */
     bool is_begun;
     bool has_failed;   /* A read error was reported. */
-    const char *wrong; /* with all of it */
+    const char *wrong; /* an error that affects the whole input */
     unsigned long count;
 } input;
 
@@ -99,7 +100,7 @@ const char *ctl_read_line(const char **wrong)
     input.start = begin + size + (is_pair ? 2 : 1);
     line[size] = 0;
     if (strlen((const char *)line) != size) {
-        *wrong = "it has a zero byte; in double quotes write \\x00";
+        *wrong = "it contains a NUL byte; write \\x00 in double quotes";
     }
     while (strncmp((const char *)line, "\xef\xbb\xbf", 3) == 0) line += 3;
     return (const char *)line;

@@ -92,9 +92,9 @@ static const char *find_copied(const char *begin, const char *end, bool is_first
     const struct slice word = slice_of(begin, (uint64_t)(end - begin));
     const bool ends = input_is_curly(word, true);
     if (is_first && memmem(begin, word.size, "\xc2\xa0", 2) != NULL) {
-        return "its spaces are no-break spaces, as copied text has them; type them anew";
+        return "it contains no-break spaces, probably from pasted text; retype them";
     }
-    if (*is_open && ends) return "its quotes are those of a word processor; write \" or '";
+    if (*is_open && ends) return "it contains typographic quotes; write \" or '";
     *is_open = (*is_open || input_is_curly(word, false)) && !ends;
     return NULL;
 }

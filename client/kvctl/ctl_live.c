@@ -8,15 +8,15 @@
 #include "storage/base/hash.h"
 
 #define IDLE_MS 1000
-#define ROUND_MS 50 /* A key that changes all the time is copied once in a round. */
+#define ROUND_MS 50 /* A key that changes constantly is copied once per round. */
 #define RETRY_MS 200
 #define FAILURES_MAX 5u        /* walks in a row that do not lead to following, or to the end */
-#define STOP_MS 5000           /* Writers get so long to stop when the import is due to end. */
+#define STOP_MS 5000           /* Time for writers to stop when the import is due to end. */
 #define PASSES_MAX 3u          /* of the verification */
 #define INSPECT_MS 100         /* during a pass */
 #define PROBED_COUNT_MAX 1024u /* databases */
 #define PAGE_COUNT "1000"
-#define CHANGED_SIZE_DUE (16u * MIB) /* A walk is put off for so many changed keys. */
+#define CHANGED_SIZE_DUE (16u * MIB) /* A walk pauses at this size of changed keys. */
 
 /* ---- all keys -------------------------------------------------------------------------------- */
 
@@ -46,7 +46,7 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
         ctl_live_select(live, database);
         const struct resp_node *reply = ctl_redis_call(&live->data, words, CTL_NO_WORD);
         if (reply->span < 3) {
-            ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "its answer to SCAN makes no sense");
+            ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "its reply to SCAN is malformed");
             return;
         }
         cursor = ctl_live_number(reply[1].text);
@@ -243,8 +243,7 @@ static void finish(struct ctl_live *live)
     import->ends_at_signal = live->idle_ms < 0;
     if (live->listens) {
         ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
-                 import->ends_at_signal ? "Ctrl-C or SIGTERM"
-                                        : "nobody writes to the source any more");
+                 import->ends_at_signal ? "Ctrl-C or SIGTERM" : "writes to the source stop");
     }
     do {
         await_idle(live);
@@ -354,7 +353,7 @@ static bool take_options(struct ctl_live *live, const struct ctl_args *args)
         ctl_import_fail(live->import, CTL_USAGE, "usage", "the URL: %s", wrong);
     } else if (has_idle + is_endless + !live->listens > 1) {
         ctl_import_fail(live->import, CTL_USAGE, "usage",
-                        "--idle, --follow and --no-follow exclude each other");
+                        "--idle, --follow and --no-follow are mutually exclusive");
     } else if (has_idle && !ctl_ms(args->options[CTL_IDLE], 1, INT64_MAX, &live->idle_ms)) {
         ctl_import_fail(live->import, CTL_USAGE, "usage", "--idle takes 1 or more " CTL_MS_FORMS);
     }

@@ -1,16 +1,16 @@
-/* ctl_live.h - kvctl import of a server that runs.
+/* ctl_live.h - kvctl import from a running server.
  *
- * The import listens to the server's keyspace notifications, then walks all keys, then copies each key again that was
- * named. A notification says only "look again", and a copy replaces the whole key. So neither their order nor copying
- * twice matters: a key is right once it was copied after its last notification.
+ * The import subscribes to the server's keyspace notifications, walks all keys, then copies each notified key again. A
+ * notification only marks a key as dirty, and a copy replaces the whole key. So neither order nor duplicates matter: a
+ * key is correct once it has been copied after its last notification.
  *
- * A gap is a time of which notifications may be missing: between two runs, after a lost connection, at a FLUSHDB, a
- * SWAPDB or a reload. After one all keys are compared, and those of the ledger (ctl_import.h) that are gone are
- * deleted.
+ * A gap is a period for which notifications may be missing: between two runs, after a lost connection, or at a FLUSHDB,
+ * SWAPDB or reload. After a gap the import compares all keys, and deletes the keys in the ledger (ctl_import.h) that
+ * the source no longer has.
  *
- * Notifications only keep the copy close to the source: some writes have none. Success rests on the verification alone.
- * A pass compares every key of the source with the cluster, looks every key of the ledger up in the source, and repairs
- * what differs. The import succeeds after a pass that found no difference and during which no write was observed. */
+ * Notifications only keep the copy close to the source, because some writes produce none. Success depends on
+ * verification alone. A pass compares every source key with the cluster, looks up every ledger key in the source, and
+ * repairs the differences. The import succeeds after a pass that found no difference and observed no write. */
 #ifndef KV_KVCTL_CTL_LIVE_H
 #define KV_KVCTL_CTL_LIVE_H
 
@@ -22,19 +22,19 @@
     "slots of its cluster are moving or have moved; wait until the resharding has ended, then "    \
     "import each primary again"
 
-/* A set of keys, ordered by database. All zero: an empty one. */
+/* A set of keys, ordered by database. All zero: empty. */
 struct ctl_names {
     void *root;
     uint64_t count;
-    uint64_t size; /* of its memory */
+    uint64_t size; /* bytes of memory */
 };
 
-/* Of INFO. */
+/* Counters from INFO. */
 struct ctl_live_counters {
     uint64_t history; /* A hash of the replication ID, which a promotion changes. */
-    uint64_t flush_count, debug_count; /* calls of commands that can make a gap */
+    uint64_t flush_count, debug_count; /* calls of commands that can cause a gap */
     uint64_t function_count;           /* calls of commands that change libraries */
-    uint64_t change_count;             /* of its keys since it last saved */
+    uint64_t change_count;             /* key changes since the server's last save */
     uint64_t evicted_count;
     bool is_primary; /* A replica also counts the keys that its primary expires as changes. */
 };
@@ -44,32 +44,33 @@ struct ctl_live {
     struct ctl_redis_url url;
     struct ctl_redis data, events;
     bool listens;
-    bool configures; /* It sees to the server's notify-keyspace-events. */
-    int64_t idle_ms; /* without a write, after which it ends; -1: only at a signal */
+    bool configures; /* The import manages the server's notify-keyspace-events. */
+    int64_t idle_ms; /* The import ends after this long without a write; -1: only on a signal. */
 
-    uint64_t selected;                 /* database of data */
-    bool has_expiry_time;              /* The server knows PEXPIRETIME. */
-    uint64_t run_id;                   /* A hash of the server's; 0: it was not reached yet. */
-    bool has_slots;                    /* It is a node of a Redis Cluster and has listed */
-    struct buf slots;                  /* these at the beginning. */
+    uint64_t selected;    /* database selected on the data connection */
+    bool has_expiry_time; /* The server supports PEXPIRETIME. */
+    uint64_t run_id;      /* hash of the server's run id; 0: not connected yet */
+    bool has_slots;       /* The server is a Redis Cluster node and has listed its slots. */
+    struct buf slots;     /* the slots listed at the start */
     struct ctl_live_counters counters; /* at the last inspection */
     int64_t inspected_ms;
-    bool has_changed_libraries; /* The server counts that as a change, and does not notify of it. */
-    bool
-        has_other_keys; /* It has had keys that are not imported, so its count of changes is of no use. */
-    bool has_evicted; /* That was reported. */
-    bool has_heard;   /* A notification has come. */
-    uint64_t
-        expired_hash;     /* Of the key of the last notification, if that was "hexpired"; else 0. */
-    const char *gap;      /* What made one since the walk began; NULL: nothing. */
-    int64_t written_ms;   /* When a client's write was observed last, */
-    uint64_t write_count; /* and how often. */
+    /* The server counts a library change as a change, but sends no notification. */
+    bool has_changed_libraries;
+    /* The server has had keys that are not imported, so its change count is unusable. */
+    bool has_other_keys;
+    bool has_evicted; /* Eviction has been reported. */
+    bool has_heard;   /* A notification has arrived. */
+    /* Hash of the last notification's key if the event was "hexpired"; otherwise 0. */
+    uint64_t expired_hash;
+    const char *gap;      /* cause of a gap since the walk began, or NULL */
+    int64_t written_ms;   /* time of the last observed client write */
+    uint64_t write_count; /* number of observed client writes */
     uint64_t walked_count, total_count;
     struct ctl_names changed, skipped, streams;
-    bool forgets_moved; /* A key of the ledger whose slot has moved is no failure. */
+    bool forgets_moved; /* A ledger key whose slot has moved is not a failure. */
     uint64_t moved_count;
 
-    uint32_t pass_count; /* of the verification, including the current one */
+    uint32_t pass_count; /* verification passes, including the current one */
     bool is_verifying;
     bool names_differences;
     uint64_t difference_count; /* in this pass */
@@ -77,57 +78,59 @@ struct ctl_live {
 
 /* ---- ctl_live_source.c ----------------------------------------------------------------------- */
 
-/* Opens live.data, which fails if the server cannot be imported. */
+/* Opens live.data. The connection fails if the server cannot be imported. */
 void ctl_live_connect(struct ctl_live *live);
-/* What has happened on the server until now is no gap: a walk follows. */
+/* Sets the baseline for gap detection. Earlier events are not gaps, because a walk follows. */
 void ctl_live_mark(struct ctl_live *live);
-/* Checks the server as at connecting, and looks for a gap and for writes since the last call or mark. True: it has
- * counted changes in any database. */
+/* Repeats the checks made when connecting, and looks for a gap and for writes since the last call or mark. Returns true
+ * if the server has counted changes in any database. */
 bool ctl_live_inspect(struct ctl_live *live);
-/* As ctl_import_wants(), for a key or database that the server has shown. */
+/* Like ctl_import_wants(), for a key or database seen on the server. */
 bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key);
 void ctl_live_note_write(struct ctl_live *live);
 bool ctl_live_is_redirect(const struct resp_node *reply); /* MOVED or ASK */
-/* The rest of the line of INFO that has @name; empty: there is none. And the number with which a text begins. */
+/* Return the rest of the INFO line that contains @name (empty if there is none), and the number at the start of
+ * @text. */
 struct slice ctl_live_field(struct slice info, const char *name);
 uint64_t ctl_live_number(struct slice text);
-/* Takes the next line "db3:keys=12,…" off @info, and gives it from the number on; empty: there is none. */
+/* Consumes the next "db3:keys=12,…" line of @info and returns it from the number on; empty if there is none. */
 struct slice ctl_live_next_database(struct slice *info);
 
 /* ---- ctl_live_copy.c ------------------------------------------------------------------------- */
 
-bool ctl_names_add(struct ctl_names *names, uint64_t database,
-                   struct slice key); /* false: it was there */
+/* Returns false if the key was already in the set. */
+bool ctl_names_add(struct ctl_names *names, uint64_t database, struct slice key);
 void ctl_names_add_all(struct ctl_names *names, const struct ctl_names *others);
 void ctl_names_close(struct ctl_names *names);
 
-/* Neither the import nor a connection has failed, and there is no gap. */
+/* Whether the import and both connections are healthy and there is no gap. */
 bool ctl_live_is_well(struct ctl_live *live);
 void ctl_live_select(struct ctl_live *live, uint64_t database);
 
-/* Each deletes the keys that the server does not have. */
+/* Every mode deletes the keys that the server does not have. */
 enum ctl_live_mode {
     CTL_LIVE_COPY,
-    CTL_LIVE_COMPARE, /* Copies those that differ. */
-    CTL_LIVE_PRUNE,   /* Copies none. */
+    CTL_LIVE_COMPARE, /* Copies the keys that differ. */
+    CTL_LIVE_PRUNE,   /* Copies nothing. */
 };
-/* Takes the keys out of @names. */
+/* Processes the keys in @names and removes them from the set. */
 void ctl_live_visit(struct ctl_live *live, struct ctl_names *names, enum ctl_live_mode mode);
 
 /* ---- ctl_live_library.c ---------------------------------------------------------------------- */
 
-/* Gives the cluster the function libraries that the server has now. */
+/* Copies the server's current function libraries to the cluster. */
 void ctl_live_copy_libraries(struct ctl_live *live);
 
 /* ---- ctl_live_listen.c ----------------------------------------------------------------------- */
 
-/* Turns the notifications on, and subscribes. */
+/* Enables notifications and subscribes to them. */
 void ctl_live_listen(struct ctl_live *live);
-/* Puts the keys of the notifications that are here into live.changed; @context is the live. */
+/* Adds the keys of the received notifications to live.changed. @context is the struct ctl_live. */
 void ctl_live_hear(void *context);
-/* The same for all writes that the server has answered by now, if the import listens; and inspects the server. */
+/* Like ctl_live_hear(), for all writes that the server has acknowledged so far, if the import is subscribed. Also
+ * inspects the server. */
 void ctl_live_catch_up(struct ctl_live *live);
-/* Puts back what this run or an earlier one changed on the server, also after a failure. */
+/* Restores the server settings that this run or an earlier one changed, even after a failure. */
 void ctl_live_leave(struct ctl_live *live);
 
 #endif

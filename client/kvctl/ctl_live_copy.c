@@ -1,4 +1,4 @@
-/* Keys of a server that runs into the cluster, some hundreds with each round trip. */
+/* Copies keys from a running server to the cluster, a few hundred per round trip. */
 #include "client/kvctl/ctl_live.h"
 
 #include <inttypes.h>
@@ -9,11 +9,11 @@
 #include "storage/base/mem.h"
 
 #define NAME_OVERHEAD_SIZE 80u
-/* Of values that are asked for together: the server holds them. */
+/* Total size of the values requested together, which the server must buffer. */
 #define ASKED_SIZE_MAX (16u * MIB)
-#define SIZE_ASSUMED (256u * KIB) /* where it does not tell */
+#define SIZE_ASSUMED (256u * KIB) /* assumed if the server does not report a size */
 #define DUMP_SIZE_MAX (4u * MIB)  /* The copy of a larger key is read in pages. */
-/* Reading both sides of a group of keys takes less than this, and than a second for each MiB. */
+/* Upper bound for reading a group of keys from both sides, plus one second per MiB. */
 #define HORIZON_MS 10000u
 /* Without PEXPIRETIME an expiry is known only up to the latency of the server. */
 #define PTTL_TOLERANCE_MS 1000u
@@ -110,7 +110,7 @@ struct batch {
     } rows[CTL_IMPORT_BATCH_COUNT];
 };
 
-/* A key is named once, and counted for as long as there is a reason @why it cannot be imported. */
+/* A key is reported once, and counted for as long as there is a reason @why it cannot be imported. */
 static void judge(struct batch *batch, struct slice key, const char *why)
 {
     struct ctl_live *live = batch->live;
@@ -196,7 +196,7 @@ static void queue_keys(struct batch *batch, const char *name, const char *first,
 
 /* ---- comparing ------------------------------------------------------------------------------- */
 
-/* From the replies to PEXPIRETIME and DUMP at @at. False: they are of no use. */
+/* Computes a digest from the PEXPIRETIME and DUMP replies at @at. Returns false if they are unusable. */
 static bool take_dump(struct ctl_import *import, size_t at, struct ctl_digest *digest)
 {
     const struct kv_reply *reply = NULL;
@@ -273,7 +273,7 @@ static void delete_absent(struct batch *batch, const struct row *row)
     judge(batch, row->key, NULL);
 }
 
-/* Gives why it cannot be imported, or NULL. */
+/* Returns why the key cannot be imported, or NULL. */
 static const char *copy_value(struct batch *batch, const struct row *row, struct slice dump)
 {
     struct ctl_import *import = batch->live->import;
@@ -292,7 +292,7 @@ static const char *copy_value(struct batch *batch, const struct row *row, struct
     return why;
 }
 
-/* A key that changes between its two answers is named again, or differs in the verification. */
+/* A key that changes between its two replies is notified again, or differs in the verification. */
 static void take_value(struct batch *batch, const struct row *row)
 {
     struct ctl_redis *data = &batch->live->data;

@@ -1,4 +1,4 @@
-/* The function libraries of a running server. No notification reports their changes. */
+/* Copies the function libraries of a running server. No notification reports their changes. */
 #include "client/kvctl/ctl_live.h"
 
 #include <inttypes.h>

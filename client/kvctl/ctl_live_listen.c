@@ -1,4 +1,4 @@
-/* What changes on a server while it is imported: its notifications. */
+/* Tracks changes on the source server through keyspace notifications. */
 #include "client/kvctl/ctl_live.h"
 
 #include <stdio.h>
@@ -6,7 +6,7 @@
 #include "storage/base/hash.h"
 
 #define OPTION "notify-keyspace-events"
-/* Beyond it notifications wait at the server, which may hang up. */
+/* Above this size, notifications queue up at the server, which may disconnect. */
 #define CHANGED_SIZE_MAX (128u * MIB)
 #define HEARD_COUNT_MAX 200000u /* at a time: a server may be quicker than we are */
 
@@ -19,7 +19,7 @@ static void refuse_config(struct ctl_live *live)
                    "stop its writers and give --no-follow");
 }
 
-/* Whether it notifies of every change. @letters, of @size bytes, gets the option. */
+/* Whether the server reports every change. Stores the option's value in @letters (@size bytes). */
 static bool is_notifying(struct ctl_live *live, char *letters, size_t size)
 {
     ctl_redis_put(&live->data, "CONFIG GET " OPTION, CTL_NO_WORD);
@@ -34,7 +34,7 @@ static bool is_notifying(struct ctl_live *live, char *letters, size_t size)
     return strchr(letters, 'E') != NULL && strchr(letters, 'A') != NULL;
 }
 
-/* The bookmark has the old value first, for the run that follows one that is killed. */
+/* Saves the old value in the bookmark first, so that the next run can restore it if this one is killed. */
 static void turn_on(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
@@ -136,6 +136,6 @@ void ctl_live_catch_up(struct ctl_live *live)
     }
     if (is_owed && !live->has_heard && ctl_live_is_well(live)) {
         ctl_redis_fail(&live->data, CTL_REDIS_REFUSED,
-                       "it takes writes and notifies of none; set its " OPTION " to EA");
+                       "it accepts writes but sends no notifications; set its " OPTION " to EA");
     }
 }

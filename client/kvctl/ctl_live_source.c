@@ -1,4 +1,4 @@
-/* What a server reports about itself: whether it can be imported, and what happened to it without a notification. */
+/* Inspects the source server: whether it can be imported, and what happened to it without a notification. */
 #include "client/kvctl/ctl_live.h"
 
 #include <inttypes.h>
@@ -54,11 +54,11 @@ static uint64_t hash_of(struct slice info, const char *name)
 static const char *objection_to_replica(const struct ctl_live *live, struct slice info)
 {
     if (live->listens && live->run_id != 0) {
-        return "it has become a replica, which does not notify of all changes; promote it again, "
-               "or stop all writers, let it catch up and give --no-follow";
+        return "it has become a replica, which does not report all changes; promote it again, or "
+               "stop all writers, let it catch up and give --no-follow";
     }
     if (live->listens) {
-        return "it is a replica, which does not notify of all; name the primary, or give "
+        return "it is a replica, which does not report all changes; name the primary, or give "
                "--no-follow";
     }
     if (has(info, "master_sync_in_progress:", "1") ||
@@ -69,14 +69,14 @@ static const char *objection_to_replica(const struct ctl_live *live, struct slic
     return NULL;
 }
 
-/* Why the server that says @info of itself cannot be imported; NULL: it can. */
+/* Returns why the server with this @info cannot be imported, or NULL. */
 static const char *objection_to(const struct ctl_live *live, struct slice info)
 {
     if (ctl_live_field(info, "flashkv_version:").size > 0) {
-        return "it is a node of FlashKV; those move by kvctl backup";
+        return "it is a FlashKV node; use kvctl backup instead";
     }
     if (has(info, "_mode:", "sentinel")) return "it is a Sentinel; name the primary";
-    if (has(info, "\nloading:", "1")) return "it is loading its data; wait for that";
+    if (has(info, "\nloading:", "1")) return "it is loading its data; retry when it has finished";
     if (live->run_id != 0 && live->run_id != hash_of(info, "run_id:")) {
         return "it has restarted, or another server has taken its address; make sure that it has "
                "its data, since the import deletes what it has lost";

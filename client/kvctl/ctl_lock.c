@@ -65,7 +65,7 @@ static enum ctl_exit acquire(struct held *held, int64_t wait_ms)
                                     wait_ms < 0 ? INT64_MAX : wait_ms, &held->lock);
     if (err == KV_OK) return CTL_DONE;
     if (err != KV_ERR_CONDITION) return ctl_failed(held->ctl, err);
-    return ctl_complain(held->ctl, CTL_REFUSED, "locked", "the lock is another's");
+    return ctl_complain(held->ctl, CTL_REFUSED, "locked", "the lock is held by another owner");
 }
 
 /* ---- the command --------------------------------------------------------------------------------------- */
@@ -193,7 +193,8 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, bool agai
         /* The lock was deleted since the last renewal, or expired while this process was suspended. */
         const bool is_lost = unlocked == KV_ERR_CONDITION || (unlocked != KV_OK && has_expired);
         if (is_done) return is_lost ? complain_lost(&held) : exit_of(&held);
-        (void)ctl_complain(ctl, CTL_REFUSED, "lost", "the lock was lost, the command was ended%s%s",
+        (void)ctl_complain(ctl, CTL_REFUSED, "lost",
+                           "the lock was lost, the command was terminated%s%s",
                            is_refused ? ": " : "", is_refused ? kv_message(ctl->kv) : "");
         if (!again || signal_to_pass != 0) return CTL_REFUSED;
     }

@@ -1,7 +1,7 @@
-/* kvctl's commands about the members of the cluster.
+/* kvctl's membership commands.
  *
- * A node takes the wish for a change, and whoever leads fulfils it step by step (node/cluster/member_reconcile.h). So
- * the answer says that the change was accepted, and the list of members when it is done. */
+ * A node records the requested change, and the leader executes it step by step (node/cluster/member_reconcile.h). The
+ * reply therefore only means that the change was accepted; the member list shows when it is complete. */
 #include "client/kvctl/ctl_access.h"
 
 #include <stdio.h>
@@ -12,11 +12,11 @@
 #include "client/kvctl/ctl_sync.h"
 #include "storage/base/input.h"
 
-#define LOOK_MS 200     /* between two looks at the members */
-#define BUSY_MS 5000    /* so long a refusal is not believed that ends by itself */
-#define CHANGE_MS 60000 /* for a change, if nobody says how long it may take */
-#define SURVEY_MS 1000  /* for each node, when all are asked why there is no leader */
-#define MEMBERS_MAX 80u /* with those that are expected */
+#define LOOK_MS 200     /* polling interval for the member list */
+#define BUSY_MS 5000    /* how long to retry a transient rejection */
+#define CHANGE_MS 60000 /* default timeout of a change */
+#define SURVEY_MS 1000  /* per node, when diagnosing a missing leader */
+#define MEMBERS_MAX 80u /* including expected members */
 #define SENTENCE_SIZE 512u
 #define CODE_SIZE 32u
 
@@ -27,7 +27,7 @@ struct member {
     char client[300];
     char role[16]; /* "voter", "learner", "expected" */
     bool is_connected;
-    char note[SENTENCE_SIZE]; /* what it waits for */
+    char note[SENTENCE_SIZE]; /* what the member is waiting for */
 };
 
 struct members {
@@ -42,7 +42,7 @@ static bool is(const char *a, const char *b)
 
 /* ---- the list ---------------------------------------------------------------------------------- */
 
-/* A server's words are not trusted: no control bytes for the terminal. */
+/* Server text is untrusted: control bytes must not reach the terminal. */
 static void copy_text(char *out, size_t room, const struct kv_reply *row, size_t at)
 {
     const struct kv_reply *text = at < row->count ? &row->items[at] : NULL;
@@ -73,7 +73,7 @@ static bool read_members(const struct kv_reply *reply, struct members *members)
     return true;
 }
 
-/* As the leader knows them, with those that are expected. */
+/* Fetches the leader's member list, including expected members. */
 static enum kv_err look(struct ctl *ctl, int64_t timeout_ms, struct members *members)
 {
     const struct kv_bytes args[] = {kv_text("KV.MEMBER"), kv_text("LIST")};
@@ -91,7 +91,7 @@ static enum ctl_exit look_here(struct ctl *ctl, struct members *members)
     const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (read_members(reply, members)) return CTL_DONE;
-    return ctl_complain(ctl, CTL_REFUSED, "failed", "the answer to KV.MEMBERS makes no sense");
+    return ctl_complain(ctl, CTL_REFUSED, "failed", "malformed reply to KV.MEMBERS");
 }
 
 static void put_json(const struct members *members, bool is_expected)
@@ -113,7 +113,7 @@ static void put_json(const struct members *members, bool is_expected)
     }
 }
 
-/* Who is expected is no member: programs count these. */
+/* Expected nodes are not members, and scripts count the members. */
 static void put_members_json(const struct members *members, bool is_stale)
 {
     ctl_json_begin();
@@ -184,22 +184,22 @@ enum ctl_exit ctl_member_list(struct ctl *ctl, const struct ctl_args *args)
 struct change {
     const char *verb;     /* of KV.MEMBER */
     const char *possible; /* "node4 can be added" */
-    const char *open;     /* what is to be said while it is awaited */
+    const char *open;     /* status text while the change is pending */
     const char *name;
-    const char *address; /* empty: it takes none, or it stays */
+    const char *address; /* empty: not applicable, or unchanged */
     bool is_dry;
-    bool is_learner; /* it is not to vote */
+    bool is_learner; /* add as a non-voter */
     bool is_awaited;
     bool is_removal;  /* the step of a replacement in which the old member is removed */
-    int64_t until_ms; /* then nobody waits any longer; INT64_MAX: for ever */
+    int64_t until_ms; /* deadline for waiting; INT64_MAX: none */
     struct member before;
     char typed_name[64]; /* what name and address point at, without blanks */
     char typed_address[300];
-    char code[CODE_SIZE]; /* the answer: a word for programs */
+    char code[CODE_SIZE]; /* machine-readable code of the reply */
     char text[SENTENCE_SIZE];
 };
 
-/* The member of this name, in capitals or not; a member comes before who is expected. */
+/* Finds a member by name, ignoring case. An actual member takes precedence over an expected one. */
 static const struct member *find_name(const struct members *members, const char *name)
 {
     const struct member *found = NULL;
@@ -219,7 +219,7 @@ static const struct member *find_id(const struct members *members, const char *i
     return NULL;
 }
 
-/* Who comes under the name of the change, beside the one that had it. */
+/* Finds the new node that has the change's name, as opposed to the previous member. */
 static const struct member *find_new(const struct members *members, const struct change *change)
 {
     for (size_t i = 0; i < members->count; i++) {
@@ -230,7 +230,7 @@ static const struct member *find_new(const struct members *members, const struct
     return NULL;
 }
 
-/* Whom it concerns; NULL: there is nobody. */
+/* Returns the member that the change affects, or NULL. */
 static const struct member *subject(const struct members *members, const struct change *change)
 {
     const bool comes = is(change->verb, "ADD") || is(change->verb, "REPLACE");
@@ -247,7 +247,7 @@ static bool is_done(const struct members *members, const struct change *change)
     return is(member->role, "voter") || (change->is_learner && is(member->role, "learner"));
 }
 
-/* "REFUSED busy node3 is being removed: …": the code is for programs, the sentence for people. NULL: it is none. */
+/* Splits "REFUSED busy node3 is being removed: …" into its code and its text. Returns NULL for any other message. */
 static const char *read_refusal(const char *message, char code[CODE_SIZE])
 {
     static const char begin[] = "REFUSED ";
@@ -272,7 +272,7 @@ static enum ctl_exit complain_refused(const struct ctl *ctl)
     if (exit == CTL_DONE) (void)ctl_doctor_judge(&doctor);
     if (doctor.recovery[0] != 0) {
         exit = ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
-                            "there is no leader, which takes a majority of the voters. %s",
+                            "there is no leader: an election needs a quorum of the voters. %s",
                             doctor.recovery);
     } else if (doctor.is_outside) {
         exit = ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
@@ -283,7 +283,7 @@ static enum ctl_exit complain_refused(const struct ctl *ctl)
     return exit;
 }
 
-/* Only a leader changes the members, so the way out is to bring back who is away. */
+/* Membership changes need a leader, so the remedy is to bring back the missing voters. */
 static enum ctl_exit complain_leaderless(struct ctl *ctl)
 {
     static struct members members;
@@ -301,12 +301,10 @@ static enum ctl_exit complain_leaderless(struct ctl *ctl)
         size += (size_t)snprintf(away + size, sizeof away - size, "%s%s", size > 0 ? ", " : "",
                                  member->name);
     }
-    return ctl_complain(
-        ctl, CTL_NO_ANSWER, "no_leader",
-        "there is no leader, which takes a majority of the voters%s%s. Start those "
-        "that are down; if their data are lost: docs/operating/backup.md, \"When a majority "
-        "is lost for good\"",
-        size > 0 ? "; out of reach: " : "", away);
+    return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
+                        "there is no leader: an election needs a quorum of the voters%s%s. Start "
+                        "those that are down; if their data is lost, see docs/operating/backup.md",
+                        size > 0 ? "; unreachable: " : "", away);
 }
 
 static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
@@ -321,9 +319,10 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
                             sentence);
     }
     if (err == KV_ERR_FAILED && strstr(message, "unknown command") != NULL) {
-        return ctl_complain(ctl, CTL_REFUSED, "too_old",
-                            "%s runs a version that knows no changes of members: upgrade it",
-                            kv_address(ctl->kv));
+        return ctl_complain(
+            ctl, CTL_REFUSED, "too_old",
+            "%s runs a version that does not support membership changes: upgrade it",
+            kv_address(ctl->kv));
     }
     return ctl_failed(ctl, err);
 }
@@ -334,7 +333,7 @@ static void rest(void)
     (void)nanosleep(&pause, NULL);
 }
 
-/* The leader may have begun only now, or end another change in a moment. */
+/* Whether the error is transient: the leader may have just been elected, or be about to finish another change. */
 static bool ends_by_itself(const struct ctl *ctl, enum kv_err err)
 {
     char code[CODE_SIZE];
@@ -359,14 +358,14 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
     }
     if (err != KV_OK) return fail(ctl, err);
     if (reply->type != KV_ARRAY || reply->count < 2) {
-        return ctl_complain(ctl, CTL_UNKNOWN, "unknown", "the answer to KV.MEMBER makes no sense");
+        return ctl_complain(ctl, CTL_UNKNOWN, "unknown", "malformed reply to KV.MEMBER");
     }
     copy_text(change->code, sizeof change->code, reply, 0);
     copy_text(change->text, sizeof change->text, reply, 1);
     return CTL_DONE;
 }
 
-/* Until the members are as they were wished. */
+/* Waits until the member list reflects the change. */
 static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct members *members)
 {
     struct ctl_progress progress;
@@ -380,7 +379,7 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
                                      members);
         if (err == KV_OK && is_done(members, change)) break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
-        /* A last look that the deadline cuts short says less than the one before it. */
+        /* A final poll that the deadline cuts short is less informative than the previous one. */
         const bool is_cut = err != KV_OK && has_looked && ctl_now_ms() >= change->until_ms;
         has_looked |= err == KV_OK;
         if (member != NULL || (err != KV_OK && !is_cut)) {
@@ -392,8 +391,8 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
         if (ctl_now_ms() >= change->until_ms) {
             ctl_progress_end(&progress);
             return ctl_complain(ctl, CTL_UNKNOWN, "pending",
-                                "%s. The cluster keeps at it: `kvctl member list` shows how far "
-                                "it is",
+                                "%s. The change continues in the background: `kvctl member list` "
+                                "shows its progress",
                                 note);
         }
         rest();
@@ -443,8 +442,10 @@ static void put_start(const struct ctl *ctl, const struct change *change)
                  change->text, change->name, address[0] != 0 ? address : "HOST:PORT",
                  kv_address(ctl->kv));
     if (!ctl_access_is_used()) return;
-    (void)puts("\nGive it certificates as the others have them, and with users the options "
-               "join-user\nand join-password: docs/operating/security.md");
+    (void)puts(
+        "\n"
+        "Give it certificates like those of the other members and, if the cluster has users,\n"
+        "the options join-user and join-password: docs/operating/security.md");
 }
 
 static void put_done(const struct change *change, const struct members *members)
@@ -453,7 +454,7 @@ static void put_done(const struct change *change, const struct members *members)
     size_t voters = 0;
     for (size_t i = 0; i < members->count; i++) voters += is(members->list[i].role, "voter");
     if (is(change->verb, "ADDRESS")) {
-        (void)printf("the others look for %s at %s\n", change->name, change->address);
+        (void)printf("the other members now connect to %s at %s\n", change->name, change->address);
         return;
     }
     if (is(change->before.role, "expected") && member == NULL) {
@@ -461,15 +462,15 @@ static void put_done(const struct change *change, const struct members *members)
         return;
     }
     if (member == NULL) {
-        (void)printf("%s is no member any more; %s it sets its data aside and ends\n", change->name,
-                     change->before.is_connected ? "now" : "should it start again,");
+        (void)printf("%s is no longer a member; %s it sets its data aside and exits\n",
+                     change->name, change->before.is_connected ? "now" : "if it starts again,");
     } else {
         (void)printf("%s %s\n", change->name,
                      is(member->role, "voter") ? "votes" : "follows as a learner");
     }
     if (voters != 2) return;
-    (void)puts("there are two voters: if either stops, nothing is served until it is back. "
-               "A third node ends that");
+    (void)puts("there are two voters: if either stops, the cluster is unavailable until it is "
+               "back. Add a third node");
 }
 
 /* ---- the commands ------------------------------------------------------------------------------ */
@@ -494,7 +495,7 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
                                       : "";
     change->is_dry = args->options[CTL_DRY_RUN].data != NULL;
     change->is_awaited = !change->is_dry && (!comes || args->options[CTL_WAIT].data != NULL);
-    /* Who waits for a node that somebody has to start knows best for how long. */
+    /* Waiting for a node that the operator has to start has no default timeout. */
     change->until_ms = comes && !ctl->has_timeout ? INT64_MAX : ctl_now_ms() + wait_ms;
     const enum kv_err err = look(ctl, ctl->timeout_ms, &members);
     if (err != KV_OK) return fail(ctl, err);
@@ -505,7 +506,7 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
         const bool is_added_again = is(change->verb, "ADD") && is(before->role, "expected");
         if (!is_added_again) change->name = change->before.name;
     }
-    /* Who is expected already is not the one that goes. */
+    /* A node that is already expected is not the one being removed. */
     if (comes && is(change->before.role, "expected")) change->before.id[0] = 0;
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
                          (is(change->verb, "REPLACE") && is(change->before.role, "learner"));

@@ -488,7 +488,8 @@ enum ctl_exit ctl_failed(const struct ctl *ctl, enum kv_err err)
     (void)snprintf(message, sizeof message, "%s", kv_message(ctl->kv));
     if (ctl_is_leaderless(ctl, err)) {
         return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err),
-                            "there is no leader, which takes a majority of the nodes; %s", message);
+                            "there is no leader: an election needs a quorum of the nodes; %s",
+                            message);
     }
     return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err), "%s%s", message,
                         ctl_access_hint(message));

@@ -45,11 +45,11 @@ static void broke(struct ctl_redis *redis)
 {
     const char *reason = ERR_reason_error_string(ERR_get_error());
     ctl_redis_fail(redis, CTL_REDIS_LOST, "the connection broke (%s)",
-                   reason != NULL ? reason : "closed from there");
+                   reason != NULL ? reason : "closed by the peer");
     ERR_clear_error();
 }
 
-/* After a call of OpenSSL that got nowhere. */
+/* Waits after an OpenSSL call that made no progress. */
 static void await_retry(struct ctl_redis *redis)
 {
     if (!BIO_should_retry(redis->bio)) {
@@ -117,7 +117,7 @@ static bool is_bulk(struct slice bytes, struct slice *text)
     return size >= 0;
 }
 
-/* NULL: it is not whole yet. */
+/* Returns NULL if the reply is incomplete. */
 static const struct resp_node *take_reply(struct ctl_redis *redis)
 {
     struct slice text;
@@ -134,7 +134,7 @@ static const struct resp_node *take_reply(struct ctl_redis *redis)
     const enum resp_status status = resp_read(&redis->reply, left);
     if (status == RESP_MORE) return NULL;
     if (status != RESP_OK) {
-        ctl_redis_fail(redis, CTL_REDIS_REFUSED, "its answer is not in the protocol of Redis");
+        ctl_redis_fail(redis, CTL_REDIS_REFUSED, "its reply is not valid RESP");
         return &null;
     }
     redis->taken_size += redis->reply.size;
@@ -179,7 +179,7 @@ const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *word
 
 /* ---- connecting ------------------------------------------------------------------------------ */
 
-/* Gives errno. */
+/* Returns errno. */
 static int dial_one(struct ctl_redis *redis, const struct addrinfo *target)
 {
     const int one = 1;
@@ -215,12 +215,13 @@ static void dial(struct ctl_redis *redis)
     if (redis->bio == NULL) ctl_redis_fail(redis, CTL_REDIS_LOST, "%s", strerror(error));
 }
 
-/* Gives the file that is of no use, or NULL. */
+/* Returns the file that failed to load, or NULL. */
 static const char *load_files(SSL_CTX *context, const struct ctl_redis_url *url)
 {
     const char *key_file = url->key_file != NULL ? url->key_file : url->cert_file;
     if (url->ca_file == NULL) {
-        (void)SSL_CTX_set_default_verify_paths(context); /* Without any, nobody is trusted. */
+        /* If none can be loaded, no server is trusted. */
+        (void)SSL_CTX_set_default_verify_paths(context);
     } else if (SSL_CTX_load_verify_file(context, url->ca_file) != 1) {
         return url->ca_file;
     }
@@ -248,8 +249,8 @@ static void shake(struct ctl_redis *redis)
         const long verdict = SSL_get_verify_result(ssl);
         if (verdict != X509_V_OK) {
             ctl_redis_fail(redis, CTL_REDIS_REFUSED,
-                           "its certificate is not trusted (%s); name a host that it has, and its "
-                           "authority with --source-cacert",
+                           "its certificate is not trusted (%s); use a host name that it lists, "
+                           "and give its CA with --source-cacert",
                            X509_verify_cert_error_string(verdict));
         }
         await_retry(redis);
@@ -264,8 +265,7 @@ static void secure(struct ctl_redis *redis)
     SSL_CTX_free(context);
     if (useless != NULL) {
         ctl_redis_fail(redis, CTL_REDIS_REFUSED,
-                       "%s cannot be read, or is no fitting certificate or key in PEM form",
-                       useless);
+                       "%s cannot be read, or is not a matching PEM certificate or key", useless);
     }
     if (filter == NULL) {
         broke(redis);
@@ -275,7 +275,7 @@ static void secure(struct ctl_redis *redis)
     shake(redis);
 }
 
-/* The server's words are not repeated: they may quote the password. */
+/* The server's error text is not shown, because it may quote the password. */
 static void log_in(struct ctl_redis *redis)
 {
     struct slice args[3] = {slice_text("AUTH"), slice_text(redis->url->user)};
@@ -283,8 +283,9 @@ static void log_in(struct ctl_redis *redis)
     args[count - 1] = slice_text(redis->url->password);
     resp_put_command(&redis->out, args, count);
     if (ctl_redis_read(redis)->kind == RESP_ERROR) {
-        ctl_redis_fail(redis, CTL_REDIS_REFUSED,
-                       "it refuses the log-in: user or password is wrong, or it wants none");
+        ctl_redis_fail(
+            redis, CTL_REDIS_REFUSED,
+            "authentication failed: the user or password is wrong, or the server requires none");
     }
     explicit_bzero(redis->out.data, redis->out.capacity);
 }

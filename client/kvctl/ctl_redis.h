@@ -1,7 +1,7 @@
-/* ctl_redis.h - one connection to a server of Redis or Valkey, from which kvctl imports.
+/* ctl_redis.h - a connection to the Redis or Valkey server from which kvctl imports.
  *
- * libkvclient hides a lost connection, cannot subscribe, and logs in as only Redis 6 and newer can. An import must know
- * of the first and needs the others. The first failure stays: all later calls do nothing, and read a null. */
+ * The import cannot use libkvclient, which hides lost connections, cannot subscribe, and authenticates in a way that
+ * needs Redis 6 or newer. The first failure is sticky: all later calls do nothing and read a null. */
 #ifndef KV_KVCTL_CTL_REDIS_H
 #define KV_KVCTL_CTL_REDIS_H
 
@@ -16,20 +16,21 @@ struct ctl_redis_url {
     char password[CTL_PASSWORD_SIZE];
     char host[CTL_HOST_SIZE];
     char port[8];
-    char address[CTL_HOST_SIZE + 16]; /* for people */
-    int64_t database;                 /* -1: it names none */
-    /* The caller's to fill in. */
+    char address[CTL_HOST_SIZE + 16]; /* for display */
+    int64_t database;                 /* -1: none in the URL */
+    /* The caller sets the remaining fields. */
     const char *ca_file, *cert_file, *key_file;
-    int64_t timeout_ms; /* of silence */
+    int64_t timeout_ms; /* inactivity timeout */
 };
-/* redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]. Gives what is wrong, without quoting anything, or NULL. */
+/* Parses redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]. Returns NULL, or an error text that quotes no part of the
+ * URL. */
 const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url);
 
 enum ctl_redis_state {
     CTL_REDIS_CLOSED,
     CTL_REDIS_OPEN,
-    CTL_REDIS_LOST,    /* Another connection may do better, */
-    CTL_REDIS_REFUSED, /* or will not. */
+    CTL_REDIS_LOST,    /* Reconnecting may help. */
+    CTL_REDIS_REFUSED, /* Reconnecting will not help. */
 };
 
 /* All zero: closed. */
@@ -40,30 +41,30 @@ struct ctl_redis {
     struct bio_st *bio;
     int fd;
     struct buf out, in;
-    uint64_t taken_size; /* of in */
+    uint64_t taken_size; /* consumed bytes of in */
     struct resp_reply reply;
     struct resp_node bulk;
 };
 
-/* Closes what there is, connects and logs in. Keeps @url. */
+/* Closes any previous connection, then connects and authenticates. Borrows @url. */
 void ctl_redis_open(struct ctl_redis *redis, const struct ctl_redis_url *url);
 void ctl_redis_close(struct ctl_redis *redis);
 void ctl_redis_fail(struct ctl_redis *redis, enum ctl_redis_state state, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
-/* Queues the command of the few @words, which spaces divide, and of @last unless its data is NULL. */
+/* Queues a command made of the few space-separated @words, followed by @last unless its data is NULL. */
 void ctl_redis_put(struct ctl_redis *redis, const char *words, struct slice last);
-/* Sends what is queued, and gives the nodes of the next reply until the next call. */
+/* Sends the queued commands and returns the nodes of the next reply, which are valid until the next call. */
 const struct resp_node *ctl_redis_read(struct ctl_redis *redis);
-/* Gives @reply, unless it is an error: that is a failure of the command @name. */
+/* Returns @reply. An error reply fails the connection, and is attributed to the command @name. */
 const struct resp_node *ctl_redis_check(struct ctl_redis *redis, const struct resp_node *reply,
                                         const char *name);
-/* Read and check. */
+/* ctl_redis_read(), then ctl_redis_check(). */
 const struct resp_node *ctl_redis_expect(struct ctl_redis *redis, const char *name);
-/* Put and expect. */
+/* ctl_redis_put(), then ctl_redis_expect(). */
 const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *words,
                                        struct slice last);
-/* Whether a reply has begun to come. Does not wait. */
+/* Whether part of a reply has arrived. Does not block. */
 bool ctl_redis_has_more(struct ctl_redis *redis);
 
 #endif

@@ -1,4 +1,4 @@
-/* The URL of a server to import from. */
+/* Parses the URL of an import source. */
 #include "client/kvctl/ctl_redis.h"
 
 #include <ctype.h>
@@ -6,7 +6,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-/* Undoes %XX. False: the text does not fit in @size bytes, or has a zero byte. */
+/* Decodes %XX. Returns false if the text does not fit in @size bytes or contains a NUL. */
 static bool decode(const char *at, const char *end, char *out, size_t size)
 {
     for (; at < end; at++, out++) {
@@ -38,12 +38,12 @@ static const char *take_address(const char *at, const char *end, struct ctl_redi
     int64_t port = 0;
     if ((is_v6 && *host_end != ']') || host_end == at + is_v6 ||
         !decode(at + is_v6, host_end, url->host, sizeof url->host)) {
-        return "its host is missing or malformed; an IPv6 address stands in brackets";
+        return "its host is missing or malformed; put an IPv6 address in brackets";
     }
     at = host_end + is_v6;
     if (at != end && (*at != ':' || !decode(at + 1, end, url->port, sizeof url->port) ||
                       !ctl_number(kv_text(url->port), 1, UINT16_MAX, &port))) {
-        return "its port is no number from 1 to 65535";
+        return "its port must be a number from 1 to 65535";
     }
     (void)snprintf(url->address, sizeof url->address, is_v6 ? "[%s]:%s" : "%s:%s", url->host,
                    url->port);
@@ -63,7 +63,7 @@ const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url)
     if (at == NULL) return "it begins with neither redis:// nor rediss://";
     const char *sign = strrchr(at, '@');
     if (sign != NULL && !take_login(at, sign, url)) {
-        return "its user or password is too long, or has a zero byte";
+        return "its user or password is too long, or contains a NUL byte";
     }
     if (sign != NULL) at = sign + 1;
     const char *path = at + strcspn(at, "/");

@@ -186,11 +186,11 @@ static void tell_restored(const struct ctl *ctl, const char *data, const struct 
     char id[20];
     (void)snprintf(id, sizeof id, "%016" PRIx64, identity->cluster_id);
     if (!ctl->json) {
-        (void)printf("%s: %s of the new cluster %s, %u member%s; revisions go on behind "
-                     "%" PRIu64 "\nstart it with: kvnode --name %s --data %s",
-                     data, identity->name, id, identity->member_count,
-                     identity->member_count == 1 ? "" : "s", index * 65536 + 65535, identity->name,
-                     data);
+        (void)printf(
+            "%s: %s of the new cluster %s, %u member%s; revisions continue after %" PRIu64 "\n"
+            "start it with: kvnode --name %s --data %s",
+            data, identity->name, id, identity->member_count,
+            identity->member_count == 1 ? "" : "s", index * 65536 + 65535, identity->name, data);
         for (uint32_t i = 0; i < identity->member_count; i++) {
             const struct identity_member *member = &identity->members[i];
             if (member->id == identity->node_id) (void)printf(" --peer %s ...\n", member->address);

@@ -1,5 +1,5 @@
-/* Passwords: read, typed or made; and where they may stand in a line. They never pass through the buffers of stdio's
- * input, which cannot be wiped. */
+/* Reads, prompts for and generates passwords, and detects them in command lines. Passwords never pass through stdio's
+ * input buffers, which cannot be wiped. */
 #include "client/kvctl/ctl_access.h"
 
 #include <errno.h>
@@ -21,10 +21,10 @@ static const char *take_line(struct slice text, char *password)
         text = slice_of(text.data + 3, text.size - 3);
     }
     if (!input_line(&text, &line)) return NULL;
-    if (input_trim(text).size > 0) return "it has several lines; write the password alone";
-    if (line.size >= CTL_PASSWORD_SIZE) return "a password has at most 4096 bytes";
+    if (input_trim(text).size > 0) return "it has several lines; it must contain only the password";
+    if (line.size >= CTL_PASSWORD_SIZE) return "a password must not exceed 4096 bytes";
     if (memchr(line.data, 0, line.size) != NULL) {
-        return "it has zero bytes, as UTF-16 has; save it as UTF-8";
+        return "it contains NUL bytes, as in UTF-16; save it as UTF-8";
     }
     memcpy(password, line.data, line.size);
     password[line.size] = 0;
@@ -47,9 +47,9 @@ const char *ctl_secret_read(int fd, char *password)
     return wrong;
 }
 
-static struct termios usual; /* the terminal as it was */
+static struct termios usual; /* the saved terminal settings */
 
-/* Who ends the program at the prompt gets the echo back. */
+/* Restores echo if a signal terminates the program at the prompt. */
 static void end_at_prompt(int number)
 {
     (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &usual);
@@ -63,11 +63,11 @@ const char *ctl_secret_ask(const char *prompt, char *password)
     const struct sigaction action = {.sa_handler = end_at_prompt};
     struct sigaction before[sizeof numbers / sizeof numbers[0]];
     const size_t count = sizeof numbers / sizeof numbers[0];
-    const char *wrong = "the terminal cannot hide it";
+    const char *wrong = "cannot turn off terminal echo";
     if (tcgetattr(STDIN_FILENO, &usual) != 0) return wrong;
     struct termios silent = usual;
     silent.c_lflag = (silent.c_lflag & ~(tcflag_t)ECHO) | ICANON;
-    silent.c_cc[VSUSP] = _POSIX_VDISABLE; /* The job would come back with an echo. */
+    silent.c_cc[VSUSP] = _POSIX_VDISABLE; /* A suspended job would resume with echo on. */
     for (size_t i = 0; i < count; i++) (void)sigaction(numbers[i], &action, &before[i]);
     if (tcsetattr(STDIN_FILENO, TCSADRAIN, &silent) == 0) {
         (void)fputs(prompt, stderr);
@@ -83,7 +83,7 @@ const char *ctl_secret_generate(char *password)
 {
     uint8_t bytes[GENERATED_SIZE];
     if (getrandom(bytes, sizeof bytes, 0) != (ssize_t)sizeof bytes) {
-        return "the system gives no random numbers";
+        return "cannot get random bytes from the kernel";
     }
     for (size_t i = 0; i < sizeof bytes; i++) (void)snprintf(password + 2 * i, 3, "%02x", bytes[i]);
     explicit_bzero(bytes, sizeof bytes);

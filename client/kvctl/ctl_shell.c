@@ -29,8 +29,10 @@ static void shell_help(void)
         (void)fputs("  ", stdout);
         ctl_put_wrapped(line, 2, 6);
     }
-    (void)puts("  select DATABASE\n  help [COMMAND]\n  exit\n"
-               "Words with spaces stand in quotes; \"\\x00\" is any byte.");
+    (void)puts("  select DATABASE\n"
+               "  help [COMMAND]\n"
+               "  exit\n"
+               "Quote words that contain spaces; write any byte as \"\\x00\".");
 }
 
 static bool is_txn_section(const char *word)
@@ -62,7 +64,7 @@ static enum ctl_exit run_line(struct ctl *ctl, const char *line, bool *over)
             shell_help();
         }
     } else if (strcasecmp(first, "shell") == 0) {
-        exit = ctl_complain(ctl, CTL_USAGE, "usage", "this is the shell");
+        exit = ctl_complain(ctl, CTL_USAGE, "usage", "the shell is already running");
     } else if (ctl->is_script && count == 1 && is_txn_section(first)) {
         exit = ctl_complain(ctl, CTL_USAGE, "usage",
                             "%s without a valid txn line before it: skipped up to end", first);

@@ -1,4 +1,4 @@
-/* kvctl top: asks one node for the overview of the cluster, again and again, and another one when that fails. */
+/* kvctl top: polls one node for the cluster overview, and fails over to another node. */
 #include "client/kvctl/ctl_top.h"
 
 #include <stdio.h>
@@ -12,30 +12,30 @@
 #define INTERVAL_MS 1000
 #define INTERVAL_MS_MIN 100
 #define INTERVAL_MS_MAX 3600000
-#define PATIENCE_MS 1500 /* with one node; keys wait as long */
-#define PAUSE_MS 200     /* before the next one is asked */
-#define HISTORY_MS 2500  /* it is large, and has a new point only every five seconds */
+#define PATIENCE_MS 1500 /* timeout per node; key presses wait as long */
+#define PAUSE_MS 200     /* before trying the next node */
+#define HISTORY_MS 2500  /* The history is large, and gains a point only every five seconds. */
 #define NOTICE_MS 15000
-#define LEADER_PAUSE_MS 10000 /* a leader that did not tell of its commands is left alone */
+#define LEADER_PAUSE_MS 10000 /* backoff after the leader returned no command statistics */
 #define ADDRESSES_MAX (64u + CTL_TOP_MEMBERS_MAX + 1u)
 
 struct top {
     struct ctl *ctl;
     struct ctl_top_view view;
-    /* Whom to ask: those that were given, then the members. */
+    /* Nodes to query: the given addresses, then the members. */
     char addresses[ADDRESSES_MAX][CTL_TOP_ADDRESS_SIZE];
     size_t given_count, count;
     size_t next;
     char asked[CTL_TOP_ADDRESS_SIZE];
-    size_t failures;   /* in a row */
-    char why[512];     /* of the last one */
-    bool is_rejected;  /* The first of them was an error reply or a TLS failure, not silence. */
+    size_t failures;   /* consecutive failures */
+    char why[512];     /* reason for the last failure */
+    bool is_rejected;  /* The first failure was an error reply or a TLS failure, not a timeout. */
     struct buf json;   /* the last overview */
     struct kv *leader; /* NULL: not connected */
     char leader_name[CTL_TOP_NAME_SIZE];
-    int64_t answer_ms;             /* Monotonic: when the last overview came, */
-    int64_t history_ms, leader_ms; /* when these are asked again, */
-    int64_t notice_ms;             /* and when the notice goes. */
+    int64_t answer_ms;             /* monotonic time of the last overview */
+    int64_t history_ms, leader_ms; /* monotonic times of the next queries */
+    int64_t notice_ms;             /* monotonic time at which the notice expires */
 };
 
 /* ---- whom to ask ----------------------------------------------------------------------------- */
@@ -75,7 +75,7 @@ static void turn_to_next(struct top *top)
     if (strcmp(top->addresses[top->next], top->asked) == 0)
         top->next = (top->next + 1) % top->count;
     memcpy(top->asked, top->addresses[top->next++], sizeof top->asked);
-    /* One that is no address leaves the handle where it is. */
+    /* An invalid address leaves the handle on its current node. */
     (void)kv_stay(top->ctl->kv, top->asked);
 }
 
@@ -92,7 +92,7 @@ static void explain(struct top *top, enum kv_err err)
 {
     const char *message = kv_message(top->ctl->kv);
     const char *hint = ctl_access_hint(message);
-    if (err == KV_OK) message = "its answer is no overview";
+    if (err == KV_OK) message = "its reply to KV.OVERVIEW is malformed";
     if (err == KV_ERR_TIMEOUT || err == KV_ERR_REFUSED) message = "it does not answer";
     if (strncmp(message, "NOPERM", 6) == 0) hint = "; the user needs the rule +kv.overview";
     if (strncmp(message, "ERR unknown command", 19) == 0) {
@@ -133,10 +133,11 @@ static enum kv_err ask_overview(struct top *top, int64_t patience_ms)
     return KV_OK;
 }
 
-/* Each node in turn until one answers, and with more patience if none does. Complains. */
+/* Tries each node until one answers, then again with a longer timeout. Prints any error. */
 static enum ctl_exit ask_any(struct top *top)
 {
-    char refusal[sizeof top->why] = ""; /* It says more than the silence of another node. */
+    /* A rejection is more informative than another node's timeout. */
+    char refusal[sizeof top->why] = "";
     enum kv_err err = KV_ERR_REFUSED;
     bool is_slow = false;
     top->view.notice[0] = 0;
@@ -154,7 +155,7 @@ static enum ctl_exit ask_any(struct top *top)
     }
     if (refusal[0] != 0) return ctl_complain(top->ctl, CTL_REFUSED, "failed", "%s", refusal);
     return ctl_complain(top->ctl, ctl_exit_of(err), kv_err_name(err),
-                        "no node tells the overview; %s", top->why);
+                        "no node returned an overview; %s", top->why);
 }
 
 static void drop_leader(struct top *top, int64_t until_ms)
@@ -166,7 +167,7 @@ static void drop_leader(struct top *top, int64_t until_ms)
     top->view.commands_node[0] = 0;
 }
 
-/* The picture goes on without them if they are not to be had, as for a user who may not run INFO. */
+/* Command statistics are optional: the user may lack permission for INFO, for example. */
 static void ask_commands(struct top *top)
 {
     struct ctl_top_view *view = &top->view;
@@ -207,7 +208,7 @@ static void show(struct top *top)
     buf_close(&lines);
 }
 
-/* One question, and what is to be said of how it went. */
+/* Queries the overview once and updates the notice. */
 static void refresh(struct top *top)
 {
     struct ctl_top_view *view = &top->view;
@@ -215,11 +216,11 @@ static void refresh(struct top *top)
     char notice[sizeof top->why + 3 * CTL_TOP_NAME_SIZE];
     const bool was_stale = view->is_stale;
     memcpy(before, view->node, sizeof before);
-    /* When all have failed the way to them may be slow. */
+    /* If all nodes have failed, the network may be slow. */
     const int64_t patience_ms = top->failures < top->count ? PATIENCE_MS : 2 * PATIENCE_MS;
     view->is_stale = ask_overview(top, patience_ms) != KV_OK;
     if (view->is_stale) {
-        (void)snprintf(notice, sizeof notice, "This picture is %d s old. %s",
+        (void)snprintf(notice, sizeof notice, "This data is %d s old. %s",
                        (int)((ctl_now_ms() - top->answer_ms) / 1000), top->why);
         ctl_top_copy(view->notice, sizeof view->notice, notice);
     } else if (was_stale && strcmp(before, view->node) != 0) {
@@ -232,7 +233,7 @@ static void refresh(struct top *top)
     }
 }
 
-/* False: the user has had enough. */
+/* Returns false if the user quits. */
 static bool wait_until(struct top *top, int64_t until_ms)
 {
     enum ctl_top_wish wish = ctl_top_wait(until_ms);
@@ -302,7 +303,7 @@ enum ctl_exit ctl_top(struct ctl *ctl, const struct ctl_args *args)
     kv_close(top->leader);
     buf_close(&top->json);
     mem_free(top);
-    /* The handle stays with one node: the next command of a shell needs another. */
+    /* The handle is pinned to one node, so the shell's next command needs a new handle. */
     ctl->kv_database = -1;
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
     return exit;

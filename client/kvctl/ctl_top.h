@@ -1,15 +1,14 @@
-/* ctl_top.h - the parts of kvctl top (docs/operating/monitoring.md): what it knows, the picture of that, and the
- * terminal.
+/* ctl_top.h - the parts of kvctl top (docs/operating/monitoring.md): the data model, rendering and the terminal.
  *
- * Texts of servers are made printable ASCII when they are taken in: a byte is a column, and none is a command to the
- * terminal. */
+ * Text from servers is converted to printable ASCII on input, so each byte is one column and none is a terminal control
+ * code. */
 #ifndef KV_KVCTL_CTL_TOP_H
 #define KV_KVCTL_CTL_TOP_H
 
 #include "client/kvctl/ctl.h"
 #include "storage/base/bytes.h"
 
-#define CTL_TOP_UNKNOWN UINT64_MAX /* any number below may be this */
+#define CTL_TOP_UNKNOWN UINT64_MAX /* valid for any number below */
 #define CTL_TOP_NAME_SIZE 64u
 #define CTL_TOP_ADDRESS_SIZE 264u
 #define CTL_TOP_MEMBERS_MAX 32u
@@ -17,9 +16,9 @@
 #define CTL_TOP_POINTS_MAX 720u
 #define CTL_TOP_COMMANDS_MAX 1024u
 
-/* ---- ctl_top_view.c: what is known ----------------------------------------------------------- */
+/* ---- ctl_top_view.c: the data model ---------------------------------------------------------- */
 
-/* Of a member, and some of the whole cluster. */
+/* Metrics of a member. Some also exist for the whole cluster. */
 enum ctl_top_metric {
     CTL_TOP_LAG,
     CTL_TOP_COMMANDS,
@@ -52,7 +51,7 @@ struct ctl_top_member {
 
 /* A finding or an event. */
 struct ctl_top_note {
-    char kind[16]; /* of a finding its severity */
+    char kind[16]; /* the severity, for a finding */
     char member[CTL_TOP_NAME_SIZE];
     char text[640];
     uint64_t time_ms;
@@ -61,10 +60,10 @@ struct ctl_top_note {
 struct ctl_top_command {
     char name[48];
     uint64_t calls, us;        /* since the node's start */
-    uint64_t calls_s, each_us; /* between the last two looks */
+    uint64_t calls_s, each_us; /* between the last two samples */
 };
 
-/* All zero: nothing yet. */
+/* All zero: no data yet. */
 struct ctl_top_view {
     char node[CTL_TOP_NAME_SIZE], cluster[CTL_TOP_NAME_SIZE], leader[CTL_TOP_NAME_SIZE];
     uint64_t term, time_ms;
@@ -84,40 +83,42 @@ struct ctl_top_view {
     char commands_node[CTL_TOP_NAME_SIZE];
     int64_t commands_ms; /* monotonic */
 
-    char notice[400]; /* what kvctl has to say itself; empty: nothing */
-    bool is_stale;    /* the last question got no answer */
+    char notice[400]; /* kvctl's own status message; may be empty */
+    bool is_stale;    /* The last query got no reply. */
 };
 
-/* What fits of @text, with '?' for each character that is not printable ASCII. */
+/* Copies as much of @text as fits, with '?' for each character that is not printable ASCII. */
 void ctl_top_copy(char *to, size_t size, const char *text);
-/* Replies to KV.OVERVIEW and KV.OVERVIEW HISTORY, of any form. False: it is none, and nothing has changed. */
+/* Load the replies to KV.OVERVIEW and KV.OVERVIEW HISTORY, which may have any shape. If a reply is not an overview, the
+ * first function returns false and changes nothing. */
 bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *reply);
 void ctl_top_take_history(struct ctl_top_view *view, const struct kv_reply *reply);
-/* INFO commandstats of @node. There are rates from its second one on. */
+/* Loads INFO commandstats of @node. Rates are available from the node's second sample on. */
 void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const char *info,
                            int64_t now_ms);
-/* Any reply as a line of JSON. */
+/* Formats any reply as one line of JSON. */
 void ctl_top_json(const struct kv_reply *reply, struct buf *out);
 
-/* ---- ctl_top_draw.c: the picture ------------------------------------------------------------- */
+/* ---- ctl_top_draw.c: rendering --------------------------------------------------------------- */
 
 struct ctl_top_room {
     size_t columns;
-    size_t rows; /* 0: it is printed, not shown live, and may be as long as it is */
+    size_t rows; /* 0: printed rather than live, with no height limit */
     bool has_colour, has_blocks;
 };
-/* Appends lines, each with a line feed; no more and no longer ones than there is room for. */
+/* Appends newline-terminated lines that fit the rows and columns of @room. */
 void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_room room, struct buf *out);
 
 /* ---- ctl_top_screen.c: the terminal ---------------------------------------------------------- */
 
-bool ctl_top_has_screen(void); /* The standard output is a terminal that can show a live picture. */
+/* Whether standard output is a terminal that supports the live view. */
+bool ctl_top_has_screen(void);
 struct ctl_top_room ctl_top_room(const struct ctl *ctl, bool is_live);
-/* From here to ctl_top_leave() the terminal is ours. Signals that end or stop the process give it back first. */
+/* Takes over the terminal until ctl_top_leave(). Signals that terminate or stop the process restore it first. */
 void ctl_top_enter(const struct ctl *ctl);
 void ctl_top_show(struct slice lines);
 enum ctl_top_wish { CTL_TOP_GO_ON, CTL_TOP_REDRAW, CTL_TOP_QUIT };
-/* Until @until_ms, monotonic; earlier for a key or a signal that wants something. */
+/* Waits until the monotonic time @until_ms, or until a key press or signal needs handling. */
 enum ctl_top_wish ctl_top_wait(int64_t until_ms);
 void ctl_top_leave(void);
 

@@ -1,5 +1,5 @@
-/* kvctl top: the picture. What does not fit is left out, the least important first. Colour says nothing that the words
- * do not. */
+/* kvctl top: rendering. Content that does not fit is omitted, least important first. Colour never carries information
+ * that the text lacks. */
 #include "client/kvctl/ctl_top.h"
 
 #include <inttypes.h>
@@ -80,7 +80,7 @@ static void end_line(struct pen *pen)
     pen->row++;
 }
 
-/* One more part of a line, as a whole or not at all. */
+/* Appends a part of a line, only if all of it fits. */
 static void put_part(struct pen *pen, const char *style, const char *first, const char *second)
 {
     const char *gap = pen->column > 0 ? "  " : "";
@@ -162,7 +162,8 @@ static void draw_head(struct pen *pen, const struct ctl_top_view *view)
     size_t reached = 0;
     for (size_t i = 0; i < view->member_count; i++) {
         reached += !is(view->members[i].state, "unreachable");
-        if (is(view->members[i].state, "old")) word = "connected"; /* It may hang all the same. */
+        /* The node may be hung even so. */
+        if (is(view->members[i].state, "old")) word = "connected";
     }
     (void)snprintf(up, sizeof up, "%zu of %zu", reached, view->member_count);
     put(pen, BOLD, "%.*s", (int)(pen->room.columns / 4), view->cluster);
@@ -201,7 +202,7 @@ static const struct column {
     const char *title;
     enum unit unit;
     int width; /* with the gap before it */
-    int rank;  /* the lowest get room first */
+    int rank;  /* lower ranks get space first */
 } columns[CTL_TOP_METRICS] = {
     [CTL_TOP_LAG] = {"LAG", COUNT, 6, 0},          [CTL_TOP_COMMANDS] = {"CMD/S", COUNT, 7, 1},
     [CTL_TOP_READS] = {"READ/S", COUNT, 7, 11},    [CTL_TOP_WRITES] = {"WRITE/S", COUNT, 8, 10},
@@ -247,7 +248,7 @@ static void draw_member(struct pen *pen, const struct ctl_top_member *member, in
     put(pen, is(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
         member->role);
     if (is(member->state, "old")) {
-        put(pen, YELLOW, " connected; its release tells neither figures nor health");
+        put(pen, YELLOW, " connected; its version reports no metrics or health");
         end_line(pen);
         return;
     }
@@ -376,7 +377,7 @@ static void draw_findings(struct pen *pen, const struct ctl_top_view *view, size
     put(pen, BOLD, "FINDINGS");
     if (view->finding_count == 0) put(pen, GREEN, " none");
     if (view->finding_count > 0) {
-        put(pen, PLAIN, " %zu; kvctl doctor says what to do", view->finding_count);
+        put(pen, PLAIN, " %zu; run kvctl doctor for advice", view->finding_count);
     }
     end_line(pen);
     const size_t end = pen->row + lines;
@@ -407,7 +408,7 @@ static void draw_commands(struct pen *pen, const struct ctl_top_view *view, size
     char each[NUMBER_SIZE];
     end_line(pen);
     put(pen, BOLD, "%-24s %7s %7s", "BUSIEST COMMANDS", "CALLS/S", "EACH");
-    put_part(pen, PLAIN, "carried out by", view->commands_node);
+    put_part(pen, PLAIN, "executed by", view->commands_node);
     end_line(pen);
     for (size_t i = 0; i < lines; i++) {
         const struct ctl_top_command *command = &view->commands[i];

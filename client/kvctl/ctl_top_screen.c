@@ -1,4 +1,4 @@
-/* kvctl top: the terminal. Only sequences of the VT100 are used, and xterm's second screen, which others ignore. */
+/* kvctl top: terminal control. Uses only VT100 sequences and xterm's alternate screen, which other terminals ignore. */
 #include "client/kvctl/ctl_top.h"
 
 #include <errno.h>
@@ -13,7 +13,7 @@
 #define COLUMNS_MAX 1000
 #define SIGNAL_COUNT (sizeof signals / sizeof signals[0])
 
-/* The second screen, no cursor, no wrapping at the edge; and back. */
+/* Switch to the alternate screen, hide the cursor and disable line wrap; and the reverse. */
 static const char entering[] = "\033[?1049h\033[?25l\033[?7l\033[H\033[J";
 static const char leaving[] = "\033[m\033[?7h\033[?25h\033[?1049l";
 static const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH};
@@ -80,7 +80,7 @@ static void write_all(const void *data, size_t size)
     }
 }
 
-/* In the background the system stops the process at tcsetattr(), before anything is written. */
+/* In the background, the kernel stops the process at tcsetattr(), before anything is written. */
 static void take(void)
 {
     struct termios modes = modes_before;
@@ -101,7 +101,7 @@ static void give_back(void)
     if (has_keys) (void)tcsetattr(STDIN_FILENO, TCSANOW, &modes_before);
 }
 
-/* Lets @number do what it does to any process. */
+/* Performs the default action of the signal @number. */
 static void suffer(int number)
 {
     const struct sigaction usual = {.sa_handler = SIG_DFL};
@@ -115,7 +115,7 @@ static void suffer(int number)
     (void)sigaction(number, &ours, NULL);
 }
 
-/* It acts itself, since the program may be waiting for a node that hangs. */
+/* The handler does the work itself, because the program may be blocked on a hung node. */
 static void on_signal(int number)
 {
     const int error = errno;
@@ -140,7 +140,7 @@ void ctl_top_enter(const struct ctl *ctl)
     (void)fflush(stdout);
     is_in_shell = ctl->in_shell;
     wants_quit = 0;
-    /* Who is started in the background stops here, until the shell has set the modes that are to come back. */
+    /* A process started in the background stops here, until the shell has set the modes to restore later. */
     (void)tcdrain(STDOUT_FILENO);
     has_keys = tcgetattr(STDIN_FILENO, &modes_before) == 0;
     (void)sigemptyset(&caught);
@@ -161,7 +161,7 @@ void ctl_top_show(struct slice lines)
     struct buf out = {0};
     sigset_t before;
     uint32_t row = 1;
-    /* Each line is wiped before it is written: behind a full one that would take its last character. */
+    /* Each line is erased before it is written: erasing after a full line would remove its last character. */
     for (uint64_t at = 0; at < lines.size; row++) {
         const uint8_t *end = memchr(lines.data + at, '\n', lines.size - at);
         const uint64_t size = end != NULL ? (uint64_t)(end - lines.data) - at : lines.size - at;
@@ -169,7 +169,7 @@ void ctl_top_show(struct slice lines)
         buf_append(&out, lines.data + at, size);
         at += size + 1;
     }
-    /* The rest of a picture must not land on the shell's screen. */
+    /* The rest of a frame must not land on the shell's screen. */
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
     if (is_taken) write_all(out.data, out.size);
     (void)sigprocmask(SIG_SETMASK, &before, NULL);

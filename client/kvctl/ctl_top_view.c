@@ -1,4 +1,4 @@
-/* kvctl top: replies become what the picture is made of. */
+/* kvctl top: converts replies into the data model. */
 #include "client/kvctl/ctl_top.h"
 
 #include <stdlib.h>
@@ -87,7 +87,7 @@ bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *rep
         COPY(member->health, told, "health");
         COPY(member->client, told, "client");
         member->state_ms = ctl_field_number(told, "state_ms");
-        /* One that hangs was silent for a while before it counted as unreachable. */
+        /* A hung node was silent for some time before it counted as unreachable. */
         const uint64_t heard_ms = ctl_field_number(told, "heard_ms");
         if (heard_ms > member->state_ms) member->state_ms = heard_ms;
         take_metrics(member->metrics, told);
@@ -124,7 +124,7 @@ static int compare_commands(const void *a, const void *b)
     return strcmp(first->name, second->name);
 }
 
-/* NULL: there is no room for another one. */
+/* Returns NULL if the table is full. */
 static struct ctl_top_command *command_named(struct ctl_top_view *view, const char *name)
 {
     for (size_t i = 0; i < view->command_count; i++) {

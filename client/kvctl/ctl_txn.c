@@ -149,15 +149,15 @@ static bool check_condition(const struct txn_text *text, const char *line,
     const bool has_operator = *count >= 3 && is_operator(words[2].data);
     if (*count < 4 && !has_operator && strpbrk(line + columns[0] - 1, "=<>") != NULL) {
         return wrong(text, columns[*count > 1 ? 1 : 0],
-                     "spaces are missing: a key, one of = != < > and what to compare with are "
-                     "words of their own, as in: value KEY = 100");
+                     "spaces are missing: separate the key, the operator (= != < >) and the "
+                     "operand, as in: value KEY = 100");
     }
     if (*count >= 3 && !has_operator) {
         return wrong(text, columns[2], "=, !=, < or > is expected");
     }
     if (*count != 4) {
         return wrong(text, columns[*count > 4 ? 4 : 0],
-                     "a key, one of = != < > and what to compare with are expected");
+                     "a key, an operator (= != < >) and an operand are expected");
     }
     if (is_revision && !ctl_number(words[3], 0, INT64_MAX, &revision)) {
         return wrong(text, columns[3], "a revision is expected");
@@ -314,7 +314,7 @@ static void put_reply(const struct ctl *ctl, const struct kv_reply *reply)
 static enum ctl_exit put_result(const struct ctl *ctl, const struct kv_reply *reply)
 {
     if (reply->type != KV_ARRAY || reply->count != 2 || reply->items[1].type != KV_ARRAY) {
-        return ctl_complain(ctl, CTL_REFUSED, "error", "the reply to KV.TXN is none");
+        return ctl_complain(ctl, CTL_REFUSED, "error", "malformed reply to KV.TXN");
     }
     const bool is_done = reply->items[0].integer == 1;
     const struct kv_reply *replies = &reply->items[1];

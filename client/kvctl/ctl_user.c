@@ -1,4 +1,4 @@
-/* kvctl's commands about users: ACL, with passwords that stand on no command line. */
+/* kvctl's user commands. They wrap ACL and keep passwords off the command line. */
 #include "client/kvctl/ctl_access.h"
 
 #include <stdio.h>
@@ -118,7 +118,7 @@ static enum ctl_exit no_such_user(const struct ctl *ctl, struct kv_bytes name)
                         (const char *)name.data);
 }
 
-/* ACL SETUSER both makes and changes: a slip in a name would give rights to somebody else. */
+/* ACL SETUSER both creates and modifies users, so a typo in a name would grant permissions to another user. */
 static enum ctl_exit expect_user(struct ctl *ctl, struct kv_bytes name, bool exists)
 {
     const struct kv_bytes words[] = {kv_text("ACL"), kv_text("GETUSER"), name};
@@ -188,7 +188,7 @@ static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, cons
     if (is_generated && (err == KV_OK || err == KV_ERR_UNKNOWN)) {
         note_generated(ctl, args->words[0], err == KV_OK);
     }
-    /* When the outcome is unknown, this may be the only password that still lets anybody in. */
+    /* If the outcome is unknown, this may be the only password that still works. */
     if (err == KV_OK || (err == KV_ERR_UNKNOWN && is_generated)) {
         put_result(ctl, args->words[0], err == KV_OK, is_generated ? secret + 1 : NULL);
     }
@@ -205,9 +205,9 @@ static const char *new_password(const struct ctl *ctl, const struct ctl_args *ar
     }
     const char *wrong = ctl_secret_ask("New password: ", password);
     if (wrong != NULL || password[0] == 0) return wrong;
-    wrong = ctl_secret_ask("Once more: ", again);
+    wrong = ctl_secret_ask("Repeat password: ", again);
     if (wrong == NULL && strcmp(password, again) != 0)
-        wrong = "the two differ; nothing was changed";
+        wrong = "the passwords differ; nothing was changed";
     explicit_bzero(again, sizeof again);
     return wrong;
 }
@@ -227,7 +227,7 @@ static enum ctl_exit set_with_password(struct ctl *ctl, const struct ctl_args *a
     return exit;
 }
 
-/* Does the command line say how the user logs in? */
+/* Whether the command line specifies how the user authenticates. */
 static bool settles_password(const struct ctl_args *args)
 {
     for (size_t i = 1; i < args->count; i++) {
@@ -242,7 +242,7 @@ enum ctl_exit ctl_user_add(struct ctl *ctl, const struct ctl_args *args)
     const bool is_settled = settles_password(args);
     if (is_settled && args->options[CTL_GENERATE].data != NULL) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "--generate goes with neither --cert-only nor a rule about passwords");
+                            "--generate cannot be combined with --cert-only or a password rule");
     }
     const enum ctl_exit exit = expect_user(ctl, args->words[0], false);
     if (exit != CTL_DONE) return exit;

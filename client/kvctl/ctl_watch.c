@@ -93,7 +93,7 @@ static enum ctl_exit run(struct watch *watch, struct kv_watch *feed, uint64_t *o
         if (news == NULL) {
             if (err == KV_ERR_TIMEOUT) continue;
             return ctl_complain(watch->ctl, ctl_exit_of(err), kv_err_name(err),
-                                "the feed cannot go on");
+                                "the feed cannot continue");
         }
         if (is_before_oldest(watch, news)) {
             *oldest = news->oldest_revision;
@@ -122,7 +122,7 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
     const struct kv_bytes limit_text = args->options[CTL_LIMIT];
     if (from_text.data != NULL && !ctl_number(from_text, 0, INT64_MAX, &from)) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
-                            "--from takes a revision, or 0: from the oldest change that is kept");
+                            "--from takes a revision, or 0 for the oldest retained change");
     }
     if (limit_text.data != NULL && !ctl_number(limit_text, 1, INT64_MAX, &limit)) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "--limit takes a number, 1 or more");

@@ -28,133 +28,130 @@ static const char *const default_nodes[] = {"127.0.0.1:6379", "127.0.0.1:7001", 
 static enum ctl_exit help(struct ctl *ctl, const struct ctl_args *args);
 
 static const struct ctl_command commands[] = {
-    {"status", NULL, "", "every node: role, term, indexes, lag, keys, disk, health", 0, 0, 0,
-     ctl_status, false},
+    {"status", NULL, "", "show each node's role, term, indexes, lag, keys, disk usage and health",
+     0, 0, 0, ctl_status, false},
     {"doctor", NULL, "",
-     "what is wrong, how bad, since when, what to do; the exit code is 1 if anything is, and 3 "
-     "without a leader; see docs/operating/troubleshooting.md",
+     "diagnose the cluster: list problems with severity, start time and advice; exit code 1 if "
+     "there is a problem, 3 without a leader; see docs/operating/troubleshooting.md",
      0, 0, 0, ctl_doctor, true},
     {"top", NULL, "[--once | --interval TIME]",
-     "a live view of the cluster: members, rates, latency, findings, events; q ends it; with "
-     "--once, or into a pipe, it prints one picture; --interval is the time between two pictures "
-     "(1s), and makes it go on in a pipe; see docs/operating/monitoring.md",
+     "show a live view of members, rates, latency, findings and events; q quits; with --once, or "
+     "into a pipe, print once and exit; --interval sets the refresh interval (1s) and keeps "
+     "printing into a pipe; see docs/operating/monitoring.md",
      0, 0, BIT(CTL_ONCE) | BIT(CTL_INTERVAL), ctl_top, true},
     {"get", NULL, "KEY [--raw] [--rev R]",
-     "the value or the elements of a key, also as they were at a revision; --raw: the bytes of a "
-     "string and nothing else",
+     "print the value or elements of a key; --rev: as of that revision; --raw: only the bytes of a "
+     "string",
      1, 1, BIT(CTL_RAW) | BIT(CTL_REV), ctl_get, false},
-    {"type", NULL, "KEY", "what a key holds: string, list, set, zset, hash or stream", 1, 1, 0,
-     ctl_type, false},
-    {"history", NULL, "KEY [--count N]", "what became of a key, the newest change first", 1, 1,
+    {"type", NULL, "KEY", "print the type of a key: string, list, set, zset, hash or stream", 1, 1,
+     0, ctl_type, false},
+    {"history", NULL, "KEY [--count N]", "show the history of a key, newest change first", 1, 1,
      BIT(CTL_COUNT), ctl_history, false},
     {"set", NULL, "KEY {VALUE | --file FILE} [--ttl TIME] [--if-absent | --if-revision R]",
-     "set a key, to a file's bytes too; FILE - is the standard input", 1, 2,
+     "set a key to a value or to the contents of a file; FILE - is standard input", 1, 2,
      BIT(CTL_FILE) | BIT(CTL_TTL) | BIT(CTL_IF_ABSENT) | BIT(CTL_IF_REVISION), ctl_set, false},
-    {"del", NULL, "KEY...", "delete keys, in one step", 1, CTL_WORDS_MAX, 0, ctl_del, false},
-    {"incr", NULL, "KEY [N]", "add N (1) to the number that a key holds", 1, 2, 0, ctl_incr, false},
-    {"ttl", NULL, "KEY", "the time until a key expires", 1, 1, 0, ctl_ttl, false},
+    {"del", NULL, "KEY...", "delete keys atomically", 1, CTL_WORDS_MAX, 0, ctl_del, false},
+    {"incr", NULL, "KEY [N]", "increment a key by N (default 1)", 1, 2, 0, ctl_incr, false},
+    {"ttl", NULL, "KEY", "print the time until a key expires", 1, 1, 0, ctl_ttl, false},
     {"scan", NULL,
      "[--prefix P] [--from K] [--to K] [--limit N] [--reverse] [--keys | --elements] [--rev R]",
-     "keys in order with their values, all of one moment; --to is not included; of a collection "
-     "type and count, --elements: its elements, too",
+     "list keys and values in order, at one revision; --to is exclusive; a collection shows its "
+     "type and size, and with --elements its elements",
      0, 0,
      BIT(CTL_PREFIX) | BIT(CTL_FROM) | BIT(CTL_TO) | BIT(CTL_LIMIT) | BIT(CTL_REVERSE) |
          BIT(CTL_KEYS) | BIT(CTL_ELEMENTS) | BIT(CTL_REV),
      ctl_scan, false},
     {"txn", NULL, "",
-     "conditions and commands from the standard input, carried out at one moment: sections if, "
-     "then, else, and end at last; 1 if a condition does not hold or a command fails; see "
+     "execute a transaction from standard input atomically; its sections are if, then, else and a "
+     "final end; exit code 1 if a condition is false or a command fails; see "
      "docs/using/transactions.md",
      0, 0, 0, ctl_txn, false},
     {"watch", NULL, "[PREFIX] [--from REV] [--prev] [--limit N]",
-     "every change of the keys that begin so, as it happens, or from a revision on; 0: from the "
-     "oldest change that is kept; --prev: with the value before",
+     "stream changes to the keys with a prefix; --from: start at a revision, 0 for the oldest "
+     "retained change; --prev: include the previous value",
      0, 1, BIT(CTL_FROM) | BIT(CTL_PREV) | BIT(CTL_LIMIT), ctl_watch, false},
     {"lock", NULL, "NAME [--ttl TIME] [--wait TIME] -- COMMAND...",
-     "run a command while holding a lock, which is renewed; the command ends when the lock is lost",
+     "run a command while holding and renewing a lock; the command is terminated if the lock is "
+     "lost",
      2, CTL_WORDS_MAX, BIT(CTL_TTL) | BIT(CTL_WAIT), ctl_lock, false},
     {"elect", NULL, "NAME [--ttl TIME] [--wait TIME] -- COMMAND...",
-     "the same again and again: whenever elected, until the command ends by itself", 2,
+     "like lock, but campaign again after losing the lock, until the command exits by itself", 2,
      CTL_WORDS_MAX, BIT(CTL_TTL) | BIT(CTL_WAIT), ctl_elect, false},
-    {"leader", NULL, "[SHARD]", "name and client address of the leader", 0, 1, 0, ctl_leader,
-     false},
-    {"leader", "transfer", "NAME", "hand the leadership over to a member, and wait for that", 1, 1,
+    {"leader", NULL, "[SHARD]", "print the name and client address of the leader", 0, 1, 0,
+     ctl_leader, false},
+    {"leader", "transfer", "NAME", "transfer leadership to a member and wait for completion", 1, 1,
      0, ctl_leader_transfer, false},
     {"member", "list", "",
-     "the members of the cluster, and what each of them waits for; without a quorum one node's "
-     "possibly stale copy, and exit code 3",
+     "list the members and what each is waiting for; without a quorum, print one node's possibly "
+     "stale copy and exit with code 3",
      0, 0, 0, ctl_member_list, false},
     {"member", "add", "NAME PEER-ADDRESS [--learner] [--wait] [--dry-run]",
-     "expect a node that is started with --join; it votes once it has caught up, --learner: it "
-     "does "
-     "not; --wait: until then",
+     "add a node that will start with --join; it becomes a voter once it has caught up; --learner: "
+     "it stays a learner; --wait: wait until then",
      2, 2, BIT(CTL_LEARNER) | BIT(CTL_WAIT) | BIT(CTL_DRY_RUN), ctl_member_add, false},
-    {"member", "promote", "NAME [--dry-run]", "let a learner vote, and wait for that", 1, 1,
-     BIT(CTL_DRY_RUN), ctl_member_promote, false},
+    {"member", "promote", "NAME [--dry-run]", "promote a learner to voter and wait for completion",
+     1, 1, BIT(CTL_DRY_RUN), ctl_member_promote, false},
     {"member", "remove", "NAME [--dry-run]",
-     "let a member go, and wait for that: it hands over what it does, sets its data aside and ends",
+     "remove a member and wait for completion; the node hands off its work, sets its data aside "
+     "and exits",
      1, 1, BIT(CTL_DRY_RUN), ctl_member_remove, false},
     {"member", "replace", "NAME [PEER-ADDRESS] [--wait] [--dry-run]",
-     "for a node whose data are lost: remove it, wait for that, and expect another one under its "
-     "name; --wait: until that one votes",
+     "replace a member that has lost its data: remove it, then add a new node under the same name; "
+     "--wait: wait until the new node votes",
      1, 2, BIT(CTL_WAIT) | BIT(CTL_DRY_RUN), ctl_member_replace, false},
-    {"member", "address", "NAME PEER-ADDRESS [--dry-run]",
-     "tell the others where a member has its peer listener now", 2, 2, BIT(CTL_DRY_RUN),
-     ctl_member_address, false},
-    {"user", "list", "", "the users and their rules", 0, 0, 0, ctl_user_list, false},
+    {"member", "address", "NAME PEER-ADDRESS [--dry-run]", "change the peer address of a member", 2,
+     2, BIT(CTL_DRY_RUN), ctl_member_address, false},
+    {"user", "list", "", "list the users and their ACL rules", 0, 0, 0, ctl_user_list, false},
     {"user", "add", "NAME [RULE...] [--generate | --cert-only]",
-     "a new user, with rules as of ACL SETUSER: '~app:*' +@read +@write; the password is asked "
-     "for, or read from the standard input; --generate makes and prints one; --cert-only: only a "
-     "client certificate logs in",
+     "create a user with ACL SETUSER rules, such as '~app:*' +@read +@write; prompts for the "
+     "password or reads it from standard input; --generate: generate and print one; --cert-only: "
+     "authenticate by client certificate only",
      1, CTL_WORDS_MAX, BIT(CTL_GENERATE) | BIT(CTL_CERT_ONLY), ctl_user_add, false},
-    {"user", "rules", "NAME RULE...",
-     "apply rules to a user, on top of those it has: off, -@write, resetkeys", 2, CTL_WORDS_MAX, 0,
-     ctl_user_rules, false},
+    {"user", "rules", "NAME RULE...", "add ACL rules to a user, such as off, -@write or resetkeys",
+     2, CTL_WORDS_MAX, 0, ctl_user_rules, false},
     {"user", "password", "NAME [--generate] [--keep]",
-     "a new password, given as for user add; --keep: the old ones stay valid", 1, 1,
+     "set a new password, given as for user add; --keep: the old ones stay valid", 1, 1,
      BIT(CTL_GENERATE) | BIT(CTL_KEEP), ctl_user_password, false},
     {"user", "remove", "NAME", "delete a user", 1, 1, 0, ctl_user_remove, false},
-    {"check", NULL, "", "compare what the nodes hold, every key counted anew; 1 if they differ", 0,
+    {"check", NULL, "", "recount all keys and compare the replicas; exit code 1 if they differ", 0,
      0, 0, ctl_check, false},
-    {"disk", NULL, "[NAME]", "the files of each node: what lives in them, and what is garbage", 0,
-     1, 0, ctl_disk, false},
-    {"compact", NULL, "[NAME]", "let each node give back all space that it can, and wait for it", 0,
-     1, 0, ctl_compact, false},
+    {"disk", NULL, "[NAME]", "show live and reclaimable bytes per file on each node", 0, 1, 0,
+     ctl_disk, false},
+    {"compact", NULL, "[NAME]", "reclaim disk space on each node and wait for completion", 0, 1, 0,
+     ctl_compact, false},
     {"backup", "save", "FILE [--node NAME]",
-     "all data at one moment into a file, while the cluster runs; from a follower if there is one",
+     "save a consistent snapshot of the running cluster to a file, from a follower if there is one",
      1, 1, BIT(CTL_NODE), ctl_backup_save, false},
-    {"backup", "verify", "FILE", "check every byte of a backup; say what it holds", 1, 1, 0,
+    {"backup", "verify", "FILE", "verify every byte of a backup and print a summary", 1, 1, 0,
      ctl_backup_verify, true},
     {"backup", "restore",
      "FILE --data DIR --name NAME [--cluster NAME=PEER,...] [--cluster-token T] [--peer ADDRESS]",
-     "make the data directory of one node of a new cluster", 1, 1,
+     "create the data directory for one node of a new cluster", 1, 1,
      BIT(CTL_DATA) | BIT(CTL_NAME) | BIT(CTL_CLUSTER) | BIT(CTL_TOKEN) | BIT(CTL_PEER),
      ctl_backup_restore, true},
     {"import", NULL,
      "{redis[s]://[USER:PASSWORD@]HOST:PORT[/DB] | FILE.rdb | -} [--source-db N] "
      "[--idle TIME | --follow | --no-follow] [--notified] [--keep] [--source-cacert FILE] "
      "[--source-cert FILE] [--source-key FILE]",
-     "copy the keys and function libraries of a Redis, then its changes until none came for "
-     "--idle (1s), or with --follow "
-     "until Ctrl-C, then verify all keys; -: an RDB file from standard input; resumes when it is "
-     "run again; 1 if a key or library was left out or the source is still being written to; "
-     "--notified: do not "
-     "change the source's notify-keyspace-events; --keep: resume after the end, too; the source's "
-     "password may be in KVCTL_SOURCE_PASS; see "
-     "docs/using/migrating.md",
+     "copy the keys and function libraries of a Redis server, follow its changes until it is idle "
+     "for --idle (1s), or with --follow until Ctrl-C, then verify all keys; -: read an RDB file "
+     "from standard input; run it again to resume; exit code 1 if a key or library was skipped or "
+     "the source is still being written to; --notified: do not change the source's "
+     "notify-keyspace-events; --keep: stay resumable after completion; the source's password may "
+     "be in KVCTL_SOURCE_PASS; see docs/using/migrating.md",
      1, 1,
      BIT(CTL_KEEP) | BIT(CTL_FOLLOW) | BIT(CTL_NO_FOLLOW) | BIT(CTL_IDLE) | BIT(CTL_NOTIFIED) |
          BIT(CTL_SOURCE_DB) | BIT(CTL_SOURCE_CACERT) | BIT(CTL_SOURCE_CERT) | BIT(CTL_SOURCE_KEY),
      ctl_import, true},
     {"dump", NULL, "FILE... [--values]",
-     "files of a data directory, or a backup, in readable form, also damaged ones", 1,
-     CTL_WORDS_MAX, BIT(CTL_VALUES), ctl_dump, true},
-    {"help", NULL, "[COMMAND]", "this text, or about one command", 0, 1, 0, help, true},
-    {"shell", NULL, "", "type commands; with history and completion on a terminal", 0, 0, 0,
-     ctl_shell, false},
+     "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
+     BIT(CTL_VALUES), ctl_dump, true},
+    {"help", NULL, "[COMMAND]", "show this text, or help for one command", 0, 1, 0, help, true},
+    {"shell", NULL, "", "start an interactive shell, with history and completion on a terminal", 0,
+     0, 0, ctl_shell, false},
     {"complete", NULL, "-- WORD...",
-     "what may stand in place of the last word of a command line: bash and zsh ask this", 0,
-     CTL_WORDS_MAX, 0, ctl_complete, true},
+     "list completions for the last word of a command line; used by bash and zsh", 0, CTL_WORDS_MAX,
+     0, ctl_complete, true},
 };
 
 static const struct {
@@ -261,39 +258,38 @@ void ctl_help(const char *name)
         if (name == NULL || strcasecmp(commands[i].name, name) == 0) put_usage(&commands[i]);
     }
     if (name != NULL) return;
-    (void)puts(
-        "\n"
-        "Options:\n"
-        "  --nodes HOST:PORT,...       any nodes of the cluster, one is enough; default: the\n"
-        "                              environment's KVCTL_NODES, then 127.0.0.1:6379 and\n"
-        "                              127.0.0.1:7001 to 7003\n"
-        "  -n, --db N                  the database, 0 to 15; default 0\n"
-        "  -o text|json                output for people or for programs\n"
-        "  --timeout TIME              the longest that a command may take, in ms or as 10s;\n"
-        "                              default 5000; for a change of the members 60s;\n"
-        "                              for check 10m;\n"
-        "                              for each step of an import 30s;\n"
-        "                              for each node that doctor asks 3s, that top asks 1.5s\n"
-        "  --help, --version\n"
-        "  --                          what follows is no option\n"
-        "\n"
-        "TLS and users:\n"
-        "  --tls                       speak TLS; each of the next four says so, too\n"
-        "  --cacert FILE               the authorities to trust; default: the system's\n"
-        "  --cert FILE                 a client certificate\n"
-        "  --key FILE                  its key\n"
-        "  --sni NAME                  the name that the nodes' certificates have;\n"
-        "                              default: the host of each address\n"
-        "  --user NAME                 log in as this user; default: default; on a\n"
-        "                              terminal a missing password is asked for\n"
-        "  --pass-file FILE            a file that holds the password\n"
-        "  --pass PASSWORD             the password; ps shows it until kvctl has started\n"
-        "\n"
-        "Their defaults are the environment's KVCTL_TLS (yes or no), KVCTL_CACERT,\n"
-        "KVCTL_CERT, KVCTL_KEY, KVCTL_SNI, KVCTL_USER, KVCTL_PASS_FILE and KVCTL_PASS.\n"
-        "\n"
-        "Exit codes: 0 done, 1 refused or not found, 2 usage, 3 no leader or no answer,\n"
-        "4 outcome unknown: a write that may have happened.");
+    (void)puts("\n"
+               "Options:\n"
+               "  --nodes HOST:PORT,...       any nodes of the cluster, one is enough; default:\n"
+               "                              KVCTL_NODES, then 127.0.0.1:6379 and\n"
+               "                              127.0.0.1:7001 to 7003\n"
+               "  -n, --db N                  the database, 0 to 15; default 0\n"
+               "  -o text|json                output format\n"
+               "  --timeout TIME              time limit for a command, in ms or as 10s;\n"
+               "                              default 5000; for a membership change 60s;\n"
+               "                              for check 10m;\n"
+               "                              for each step of an import 30s;\n"
+               "                              per node 3s for doctor and 1.5s for top\n"
+               "  --help, --version\n"
+               "  --                          end of options\n"
+               "\n"
+               "TLS and users:\n"
+               "  --tls                       use TLS; implied by the next four options\n"
+               "  --cacert FILE               CAs to trust; default: the system's\n"
+               "  --cert FILE                 client certificate\n"
+               "  --key FILE                  private key of the client certificate\n"
+               "  --sni NAME                  name to verify in the nodes' certificates;\n"
+               "                              default: the host of each address\n"
+               "  --user NAME                 authenticate as this user; default: default;\n"
+               "                              a terminal prompts for a missing password\n"
+               "  --pass-file FILE            read the password from a file\n"
+               "  --pass PASSWORD             the password; ps shows it until kvctl has started\n"
+               "\n"
+               "Their defaults come from the environment: KVCTL_TLS (yes or no), KVCTL_CACERT,\n"
+               "KVCTL_CERT, KVCTL_KEY, KVCTL_SNI, KVCTL_USER, KVCTL_PASS_FILE and KVCTL_PASS.\n"
+               "\n"
+               "Exit codes: 0 success, 1 rejected or not found, 2 usage, 3 no leader or no\n"
+               "answer, 4 outcome unknown: a write that may have happened.");
 }
 
 /* What etcdctl, redis-cli and shells call it, and what it is here: docs/using/migrating.md has more. */
@@ -535,7 +531,7 @@ static enum ctl_exit check_args(const struct ctl *ctl, const struct ctl_command 
     char other[NAME_SIZE];
     for (size_t i = 0; i < CTL_OPTION_COUNT && reason[0] == 0; i++) {
         if (args->options[i].data == NULL || (command->options & BIT(i)) != 0) continue;
-        (void)snprintf(reason, sizeof reason, "%s knows no option %s, %s does; ",
+        (void)snprintf(reason, sizeof reason, "%s has no option %s, %s does; ",
                        full_name(command, name), options[i].name, full_name(who_takes(i), other));
     }
     const bool fits = args->count >= command->words_min && args->count <= command->words_max;
@@ -573,8 +569,8 @@ static enum ctl_exit connect_to_defaults(struct ctl *ctl)
         return ctl_complain(ctl, CTL_REFUSED, "failed", "%s%s", refusal, ctl_access_hint(refusal));
     }
     return ctl_complain(ctl, CTL_NO_ANSWER, kv_err_name(err),
-                        "no FlashKV node answers on 127.0.0.1:6379 or 7001 to 7003; say where "
-                        "with --nodes HOST:PORT");
+                        "no FlashKV node answers on 127.0.0.1:6379 or 7001 to 7003; give an "
+                        "address with --nodes HOST:PORT");
 }
 
 /* KVCTL_NODES; files of variables often have quotes around their values. */
