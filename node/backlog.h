@@ -1,14 +1,16 @@
 /* backlog.h - input that is pipelined behind a blocked command.
  *
- * A client's FIN arrives behind all of its data. If backpressure stopped the reads, a client that disconnected would
- * stay blocked and be given an element or a lock. So such a session is read on. What it buffers beyond
- * SESSIONS_CROWDED_SIZE is its backlog, until that input has been executed.
+ * A client's FIN arrives after all of its data. If backpressure stopped the reads, a disconnected client would stay
+ * blocked and could be given an element or a lock. So the node keeps reading from a blocked session. Input buffered
+ * beyond SESSIONS_CROWDED_SIZE is the session's backlog until it has been executed.
  *
- * Backlogs are not part of core.request_size: they may stay for hours, and must not slow down other clients. They have
- * a budget of their own, max-inflight for all sessions together. Above it the largest are disconnected.
+ * Backlogs do not count towards core.request_size: they may last for hours and must not slow down other clients. They
+ * have their own budget, max-inflight for all sessions together. Above it, the sessions with the largest backlogs are
+ * disconnected.
  *
- * On a follower every blocking command looks blocked for one round trip. A bulk pipeline of them must meet backpressure
- * and not the limit, so a wait uses more than a quarter of the budget only after BACKLOG_SHORT_WAIT_MS. */
+ * On a follower, every blocking command looks blocked for one round trip. A bulk pipeline of such commands must meet
+ * backpressure rather than the limit, so a wait may use more than a quarter of the budget only after
+ * BACKLOG_SHORT_WAIT_MS. */
 #ifndef KV_NODE_BACKLOG_H
 #define KV_NODE_BACKLOG_H
 

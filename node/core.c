@@ -109,8 +109,8 @@ static void introduce(struct core *core)
     }
     if (listed_left_behind(config, &core->identity)) {
         logger_write(core, CONFIG_WARN, "cluster_left_behind",
-                     "cluster: it lists nodes that this one left behind when it was recovered or "
-                     "restored alone: it goes on alone");
+                     "cluster: the option lists nodes that were dropped when this node was "
+                     "recovered or restored alone; continuing as a single node");
     }
     follow_list(core);
 }

@@ -1,4 +1,4 @@
-/* core_access.c - users in the turn: sessions follow their changes, and strangers are kept within bounds. */
+/* core_access.c - ACL work in the event loop: applies user changes to sessions and limits unauthenticated clients. */
 #include "node/cluster/forward.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_face.h"

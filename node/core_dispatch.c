@@ -1,5 +1,4 @@
-/* core_dispatch.c - what becomes of one command of a client: it is refused, queued, or carried out where node/where.h
- * says. */
+/* core_dispatch.c - dispatches one client command: rejects it, queues it, or executes it where node/where.h decides. */
 #include <stdio.h>
 
 #include "node/clients/push.h"
@@ -141,8 +140,8 @@ static NOINLINE enum core_result go_away(struct core *core, struct session *sess
     if (!forward_knows_database(leader, session)) return fail(session, DATABASES_TOO_OLD_TEXT);
     if (session->forward_count >= FORWARD_COUNT_MAX) return CORE_LATER;
     if (request.size > FORWARD_SIZE_MAX) {
-        return fail(session, "TOOBIG the command is too long to travel to the leader: it was not "
-                             "carried out");
+        return fail(session,
+                    "TOOBIG the command is too long to forward to the leader: it was not executed");
     }
     if (session->forwarded.size - session->forwarded_start + request.size >
         FORWARD_QUEUE_SIZE_MAX) {
@@ -413,7 +412,7 @@ static COLD enum core_result refuse_unknown(struct core *core, struct session *s
     if (is_http(ask->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
-        return fail(session, "ERR this port takes the Redis protocol, not HTTP");
+        return fail(session, "ERR this port serves the Redis protocol, not HTTP");
     }
     txn_break(session);
     core_unknown_command(session, ask->args, ask->count);

@@ -1,4 +1,4 @@
-/* core_face.h - replies that the core makes itself: errors, and where a client has to go. */
+/* core_face.h - replies that the core generates itself: errors and redirects. */
 #ifndef KV_NODE_CORE_FACE_H
 #define KV_NODE_CORE_FACE_H
 
@@ -14,7 +14,8 @@ struct session;
 
 void core_reply_error(struct session *session, const char *text);
 void core_unknown_command(struct session *session, const struct slice *args, uint32_t count);
-/* The client is told where the leader is, MOVED or REDIRECT, instead of being served through this node. */
+/* Returns whether the client is redirected to the leader (MOVED or REDIRECT) instead of being served through this
+ * node. */
 bool core_sends_away(const struct core *core, const struct session *session,
                      const struct peer *leader);
 void core_reply_elsewhere(const struct core *core, struct session *session,

@@ -17,7 +17,7 @@
 
 #define LINKS_MAX (4u * PEERS_MAX)
 #define SAY_AGAIN_MS 60000u
-#define UNSAVED "who it is cannot be noted on the disk, so it has to come again: "
+#define UNSAVED "its identity cannot be saved to disk, so it must reconnect: "
 #define ADVICE_REFUSED                                                                             \
     "; this node neither votes nor leads: stop it and put back the directory that it used last "   \
     "(docs/operating/troubleshooting.md, \"When a node is gone\")"
@@ -83,7 +83,7 @@ const char *core_peer_told(struct core *core, uint64_t node_id)
 void core_peer_up(struct core *core, uint64_t node_id)
 {
     struct peer *peer = peers_find(&core->peers, node_id);
-    outage_note(core, node_id, "it takes a connection, but does not answer");
+    outage_note(core, node_id, "it accepts connections, but does not respond");
     peering_prepare_greeting(core);
     if (peer != NULL) peer_up(&core->peers, peer);
 }
@@ -154,12 +154,11 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
         logger_write(core, CONFIG_INFO, "peer_connected", "connected to %s%s", peer->identity.name,
                      peer->certified != NULL ? " over TLS" : "");
         if (strcmp(peer->identity.peer_address, peer->listed_address) != 0) {
-            logger_write(
-                core, CONFIG_WARN, "peer_address_differs",
-                "%s is at %s, not at %s: run `kvctl member address %s %s`, or a start may not "
-                "find it",
-                peer->identity.name, peer->identity.peer_address, peer->listed_address,
-                peer->identity.name, peer->identity.peer_address);
+            logger_write(core, CONFIG_WARN, "peer_address_differs",
+                         "%s is at %s, not at %s: run `kvctl member address %s %s`, or it may be "
+                         "unreachable after a restart",
+                         peer->identity.name, peer->identity.peer_address, peer->listed_address,
+                         peer->identity.name, peer->identity.peer_address);
         }
     }
 }

@@ -1,10 +1,10 @@
 /* drain.h - how a stopping node closes client connections without losing a request.
  *
- * A request that crosses the FIN on the wire gets no reply, and a client that does not retry reports an error. There is
- * one moment at which a client that waits for its replies has no request in flight: when it is sent the last of them.
- * So after `drain` the listeners are closed, commands are still served (CORE_DISMISSING), and each connection is closed
- * with its next reply, the FIN in the same TCP segment. A pool that checks a connection before use then finds it
- * closed. Connections that stay silent for DRAIN_MS are closed without a reply (CORE_CLOSING). */
+ * A request that crosses the FIN on the wire gets no reply, and a client that does not retry reports an error. A client
+ * that waits for its replies is certain to have no request in flight only when it is sent the last of them. So after
+ * the `drain` period the node closes its listeners, keeps serving commands (CORE_DISMISSING), and closes each
+ * connection with its next reply, with the FIN in the same TCP segment. A pool that checks a connection before use then
+ * finds it closed. Connections that stay idle for DRAIN_MS are closed without a reply (CORE_CLOSING). */
 #ifndef KV_NODE_DRAIN_H
 #define KV_NODE_DRAIN_H
 
@@ -14,11 +14,11 @@
 
 struct core;
 
-/* Before replies are sent: marks the sessions that are closed with theirs. */
+/* Call before replies are sent. Marks the sessions to close together with their replies. */
 void drain_with_replies(struct core *core);
-/* Some client was active within DRAIN_MS, so its next request is worth waiting for. */
+/* Returns whether a client was active within DRAIN_MS, so that its next request is worth waiting for. */
 bool drain_expects_requests(const struct core *core);
-/* No command is served any more: closes the sessions that are owed nothing, before they send one in vain. */
+/* Call once commands are no longer served. Closes the sessions with no pending replies, before they send a request. */
 void drain_idle(struct core *core);
 
 #endif

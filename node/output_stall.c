@@ -31,11 +31,10 @@ static bool is_stuck(const struct core *core, const struct session *session)
 static void close_stuck(struct core *core, struct session *session)
 {
     core->stats.output_limit_closed++;
-    logger_write(
-        core, CONFIG_WARN, "client_closed",
-        "client %s goes on sending commands and does not read its replies, of which %" PRIu64
-        " bytes wait: closed at output-limit",
-        session->address, session_end(session) - session->sent);
+    logger_write(core, CONFIG_WARN, "client_closed",
+                 "client %s keeps sending commands and does not read its replies, of which %" PRIu64
+                 " bytes are pending: closed at output-limit",
+                 session->address, session_end(session) - session->sent);
     cmd_client_close(core, session);
 }
 
@@ -112,8 +111,8 @@ void output_stall_turn(struct core *core)
         if (size <= share) continue;
         core->stats.max_output_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",
-                     "client %s has taken nothing for %" PRIu64 " ms and leaves %" PRIu64
-                     " bytes unread: closed, others need the room (max-output)",
+                     "client %s has not read for %" PRIu64 " ms and leaves %" PRIu64
+                     " bytes unread: closed to free output buffer space (max-output)",
                      session->address, core->now_ms - session->unread.taken_ms, size);
         cmd_client_close(core, session);
     }

@@ -1,4 +1,5 @@
-/* output_stall.h - clients that do not read what they are sent: they are given room, or closed. */
+/* output_stall.h - handles clients that do not read their output: grants them more buffer space, or disconnects
+ * them. */
 #ifndef KV_NODE_OUTPUT_STALL_H
 #define KV_NODE_OUTPUT_STALL_H
 
@@ -7,12 +8,13 @@
 struct core;
 struct session;
 
-/* Now and then, for each client, the oldest connection first: gives it room, or closes it. *@first: none has waited for
- * room yet. */
+/* Call periodically for each client, oldest connection first. Grants the client more buffer space or disconnects it.
+ * *@first is true while no earlier client has been waiting for space. */
 void output_stall_tick(struct core *core, struct session *session, bool *first);
-/* Once a turn: closes those for whom more messages are held than may be. */
+/* Call once per event loop iteration. Disconnects clients whose queued messages exceed the limit. */
 void output_stall_close_over(struct core *core);
-/* Once a turn: closes the slowest while all that is unread is too much. */
+/* Call once per event loop iteration. Disconnects the slowest clients while the total unread output exceeds its
+ * limit. */
 void output_stall_turn(struct core *core);
 
 #endif

@@ -1,4 +1,4 @@
-/* where.h - where a command runs: one table, by what the command is (node/shard/traits.h) and how things stand. */
+/* where.h - decides where a command runs, from its traits (node/shard/traits.h) and the current state. */
 #ifndef KV_NODE_WHERE_H
 #define KV_NODE_WHERE_H
 
@@ -8,31 +8,32 @@
 
 enum where {
     /* On this node. */
-    WHERE_LOCAL,   /* It is about this node or the connection. */
-    WHERE_SLICES,  /* From the applied keys, in slices (node/clients/query.h). */
-    WHERE_LEADER,  /* This node leads. */
-    WHERE_APPLIED, /* From the applied keys as they are, possibly old. */
-    WHERE_INDEXED, /* From the applied keys, once they are new enough (node/cluster/readindex.h). */
-    /* Somewhere else. */
-    WHERE_FORWARDED, /* At the leader: it travels there and its reply back (node/cluster/forward.h). */
-    WHERE_ELSEWHERE, /* At the leader: the client is told where that is, and goes there. */
-    WHERE_RETURNED,  /* At another leader, which the node that sent it has to find. */
-    /* Nowhere, before a leader is known. */
+    WHERE_LOCAL,   /* The command concerns this node or the connection. */
+    WHERE_SLICES,  /* Reads the applied state in slices (node/clients/query.h). */
+    WHERE_LEADER,  /* This node is the leader. */
+    WHERE_APPLIED, /* Reads the applied state as it is, possibly stale. */
+    WHERE_INDEXED, /* Reads the applied state after a read index (node/cluster/readindex.h). */
+    /* On another node. */
+    /* Forwarded to the leader, which sends the reply back (node/cluster/forward.h). */
+    WHERE_FORWARDED,
+    WHERE_ELSEWHERE, /* The client is redirected to the leader. */
+    WHERE_RETURNED,  /* Returned to the forwarding node, which must find the new leader. */
+    /* Parked until a leader is known. */
     WHERE_PARKED,
 };
 
-/* How things stand: the node, the client, and the command as it is called. */
+/* The state of the node, the client and this call of the command. */
 struct where_state {
-    bool leads;     /* This node leads, and may evaluate now. */
-    bool is_proxy;  /* Another node sent the command, taking this one for the leader. */
-    bool is_sliced; /* As it is called it may take more than one turn. */
-    bool is_lost;   /* It tells where the leader is, which nobody knows just now. */
-    /* Looked at only when this node does not lead. */
-    bool
-        reads_old; /* Clients are content with applied keys (option reads), and this node's are whole. */
-    bool reads_here; /* The client asked for reads of a node that does not lead (READONLY). */
-    bool has_leader; /* This node is connected to whoever leads, */
-    bool redirects;  /* and the client can go there itself. */
+    bool leads;     /* This node is the leader and may evaluate commands now. */
+    bool is_proxy;  /* Another node forwarded the command, assuming that this node is the leader. */
+    bool is_sliced; /* This call may take more than one event loop iteration. */
+    bool is_lost;   /* The command reports the leader, and no leader is known. */
+    /* The remaining fields matter only if this node is not the leader. */
+    /* The option reads allows stale reads, and this node's state is complete. */
+    bool reads_old;
+    bool reads_here; /* The client requested follower reads (READONLY). */
+    bool has_leader; /* This node is connected to the leader. */
+    bool redirects;  /* The client can follow a redirect to the leader. */
 };
 
 enum where where_runs(const struct command *command, const struct where_state *state);

@@ -1,9 +1,8 @@
-/* advertise.h - which address of a member a client is told depends on where the client stands.
+/* advertise.h - chooses the member address to advertise to a client, based on the client's network.
  *
- * Behind a mapped port, as in containers, one address of a member cannot do for everybody. Clients from the networks of
- * the option internal-clients reach members where these reach each other: at the host of the peer address. The port is
- * that of this node's own listener, since members of such a network listen alike. Everybody else is told what a member
- * advertises. */
+ * Behind port mapping, as in containers, no single address works for every client. Clients in the networks of the
+ * option internal-clients get the host of the member's peer address. They get the port of this node's own listener,
+ * because the members in such a network use the same ports. All other clients get the member's advertised address. */
 #ifndef KV_CLIENTS_ADVERTISE_H
 #define KV_CLIENTS_ADVERTISE_H
 
@@ -16,19 +15,19 @@ struct core;
 struct session;
 
 struct advertise {
-    bool is_internal; /* It comes from such a network, */
-    bool is_cluster;  /* and wants listeners for Redis Cluster clients. */
-    bool is_tls;      /* It speaks TLS. */
+    bool is_internal; /* The client is in an internal-clients network. */
+    bool is_cluster;  /* The client wants the Redis Cluster listeners. */
+    bool is_tls;      /* The client uses TLS. */
 };
 
-/* Of a client that has just come from @address, host:port. */
+/* Returns whether a client that connected from @address (host:port) is in an internal-clients network. */
 bool advertise_is_internal(const struct core *core, const char *address);
 struct advertise advertise_of(const struct session *session, bool is_cluster);
-/* False: the member has no such listener, or has not introduced itself yet. */
+/* Returns false if the member has no matching listener, or has not sent its identity yet. */
 bool advertise_find(const struct core *core, struct advertise advertise,
                     const struct peer_identity *member, struct config_address *address);
-/* The same as host:port for who wants any listener for ordinary clients; empty: there is none. Gives @text, which has
- * ADDRESS_SIZE_MAX + 1 bytes. */
+/* Like advertise_find(), for any ordinary client listener. Writes host:port to @text (ADDRESS_SIZE_MAX + 1 bytes) and
+ * returns @text, which is empty if there is no such listener. */
 const char *advertise_client_address(const struct core *core, const struct session *session,
                                      const struct peer_identity *member, char *text);
 

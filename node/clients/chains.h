@@ -1,8 +1,8 @@
-/* chains.h - which effects on elements belong to the put of a spread anchor (storage/metadata.h).
+/* chains.h - finds the element effects that belong to a metadata put of a subkey collection (storage/metadata.h).
  *
- * They have its id and stand before it, back to the start of the command or transaction, or to the anchor before that
- * has this id. Those of other collections may stand between them. So an entry is gone through once, each such effect
- * is chained to the one before, and that is remembered for the entries that were looked into lately. */
+ * These effects carry the collection's id and precede the put, back to the start of the command or transaction, or to
+ * the previous metadata put with that id. Effects of other collections may be interleaved. One pass over a log entry
+ * links each effect to its predecessor. The links of recently used entries are cached. */
 #ifndef KV_CLIENTS_CHAINS_H
 #define KV_CLIENTS_CHAINS_H
 
@@ -11,18 +11,19 @@
 
 #define CHAINS_ENTRIES 8u
 
-/* All zero to begin with. */
+/* Zero-initialize before use. */
 struct chains {
     struct chains_entry {
-        uint64_t index;           /* 0: none */
-        uint64_t used;            /* greater: later */
-        struct chain_link *links; /* one for each effect */
+        uint64_t index;           /* Log index; 0: unused. */
+        uint64_t used;            /* LRU stamp; higher is more recent. */
+        struct chain_link *links; /* One link per effect. */
     } entries[CHAINS_ENTRIES];
     uint64_t uses;
 };
 
-/* Appends to @offsets a u32 for each effect of the anchor @revision, the last one first: where it is in @payload, that
- * of its entry. Takes at most half of @budget. ERR_CORRUPT, ERR_NEWER: as effect_walk_next(). */
+/* For each effect of the metadata put at @revision, last one first, appends its u32 offset in @payload to @offsets.
+ * @payload is the put's log entry. Uses at most half of @budget. Returns ERR_CORRUPT or ERR_NEWER like
+ * effect_walk_next(). */
 enum err chains_find(struct chains *chains, struct slice payload, uint64_t revision,
                      struct buf *offsets, int64_t *budget);
 void chains_close(struct chains *chains);

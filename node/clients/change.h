@@ -1,9 +1,10 @@
-/* change.h - the put of a collection, as feeds and histories tell it behind the items that the put of a string has:
+/* change.h - encodes a put of a collection for change feeds and histories. These items follow those of a string put:
  *
- *   type, count, [event ...], extent, [element ...]
+ *     type, count, [event ...], extent, [element ...]
  *
- * The elements (contents.h) apply to an empty collection if the extent is "whole", and to what the key held if it is
- * "changes". With "untold" there are none: the key is to be read at this revision. */
+ * If the extent is "whole", the elements (contents.h) apply to an empty collection. If it is "changes", they apply to
+ * the key's previous contents. If it is "untold", there are no elements and the client must read the key at this
+ * revision. */
 #ifndef KV_CLIENTS_CHANGE_H
 #define KV_CLIENTS_CHANGE_H
 
@@ -12,11 +13,11 @@
 
 #define CHANGE_ITEMS 5u
 
-/* One that is being told. All zero to begin with. */
+/* A change that is being encoded. Zero-initialize before use. */
 struct change {
-    struct contents to; /* The caller sets these two before it begins. */
+    struct contents to; /* The caller sets `to` and `revision` before change_begin(). */
     uint64_t revision;
-    struct buf offsets; /* Of the effects that are left, as chains_find() gave them. */
+    struct buf offsets; /* Offsets of the remaining effects, from chains_find(). */
     struct unpacking value;
 };
 
@@ -24,14 +25,15 @@ static inline bool change_is_of_collection(const struct effect *effect)
 {
     return effect->kind == EFFECT_PUT && effect_type(effect) != KEY_STRING;
 }
-/* Tells what the anchor @value says. @payload is that of its entry; empty: it is not kept. ERR_CORRUPT, ERR_NEWER. */
+/* Encodes the metadata in @value. @payload is its log entry, or empty if the entry is no longer retained. May return
+ * ERR_CORRUPT or ERR_NEWER. */
 enum err change_begin(struct core *core, struct change *change, struct slice payload,
                       struct slice value, int64_t *budget);
 static inline bool change_has_more(const struct change *change)
 {
     return change->offsets.size > 0;
 }
-/* Tells the elements that are left, if any. ERR_MORE: go on in the next slice. ERR_CORRUPT. */
+/* Encodes the remaining elements, if any. ERR_MORE: call again in the next slice. May return ERR_CORRUPT. */
 enum err change_go_on(struct core *core, struct change *change, struct slice payload,
                       int64_t *budget);
 void change_close(struct change *change);

@@ -1,4 +1,4 @@
-/* feed.c - all feeds: whom a change concerns, whose turn it is, marks. */
+/* feed.c - manages all change feeds: matches changes to feeds, schedules the feeds, and sends progress marks. */
 #include "node/clients/feed_inner.h"
 #include "node/core_inner.h"
 

@@ -1,4 +1,4 @@
-/* feed_inner.h - the inside of change feeds, shared by feed.c (who is told when) and feed_tell.c (what, from where). */
+/* feed_inner.h - change feed internals, shared by feed.c (scheduling) and feed_tell.c (reading and encoding events). */
 #ifndef KV_CLIENTS_FEED_INNER_H
 #define KV_CLIENTS_FEED_INNER_H
 
@@ -7,83 +7,84 @@
 #include "storage/effect.h"
 
 enum feed_state {
-    FEED_RESTS,     /* Nothing up to feeds.seen is for it, or all of that is told. */
-    FEED_CONCERNED, /* The command that is looked at changes its keys: it is in feeds.concerned. */
-    FEED_BEHIND,    /* It goes through the log by itself: it is in feeds.busy. */
+    FEED_RESTS, /* The feed has sent all its events up to feeds.seen. */
+    /* The current command changes the feed's keys. The feed is in feeds.concerned. */
+    FEED_CONCERNED,
+    FEED_BEHIND, /* The feed is catching up from the log. It is in feeds.busy. */
 };
 
 struct feed {
-    struct span span; /* In feeds.spans of its database: the keys it is about. */
+    struct span span; /* The watched key range, in feeds.spans of its database. */
     struct list all;  /* In feeds.all. */
-    struct list busy; /* In the list of its state. */
+    struct list busy; /* In the list for the feed's state. */
     struct list own;  /* In push.watches. */
-    struct list mark; /* In feeds.marks, when it wants marks. */
+    struct list mark; /* In feeds.marks if the client requested progress marks. */
     struct push *push;
     uint64_t id;
-    uint8_t database; /* as it is stored */
+    uint8_t database; /* The stored database number. */
     bool has_previous;
     uint64_t progress_ms;
-    uint64_t spoke_ms; /* Last message. */
-    /* Where it is. */
+    uint64_t spoke_ms; /* Time of the last message. */
+    /* Position in the log. */
     enum feed_state state;
-    uint64_t told;     /* Changes up to this revision are told, or of no interest. */
-    uint64_t until;    /* The last revision that may be of interest to it; told, when it rests. */
-    uint64_t next;     /* Entry to look at next, */
-    uint64_t position; /* in it, as in effect_walk; */
-    uint32_t ordinal;  /* of the next effect; 0: the entry was not begun. */
+    uint64_t told;     /* Changes up to this revision were sent or did not match. */
+    uint64_t until;    /* The last revision that may match. Equals `told` in FEED_RESTS. */
+    uint64_t next;     /* The next log entry to read. */
+    uint64_t position; /* Position within that entry, as in effect_walk. */
+    uint32_t ordinal;  /* Ordinal of the next effect; 0: the entry has not been started. */
     struct store_records records;
-    struct store_records before; /* For values before changes. */
+    struct store_records before; /* Reads previous values. */
     bool is_reader;              /* Counted in feeds.readers. */
-    /* The message that is being made: the events of one command so far. */
+    /* The message under construction: the events of one command so far. */
     struct buf rows;
     uint32_t row_count;
-    uint64_t row_revision;     /* of the last of them */
-    struct change change;      /* What is left of that one. */
-    struct unpacking value;    /* For the next row, */
-    struct unpacking previous; /* and the value before. */
-    /* The way back from a change to the put before it, over changes of the expiry, each of which may have to be read
-     * in the background: how far it was gone. */
-    uint64_t way_from; /* revision of the change */
-    uint64_t way_at;   /* revision to look at next; 0: there is none */
+    uint64_t row_revision;     /* Revision of the last row. */
+    struct change change;      /* The unencoded rest of the last row. */
+    struct unpacking value;    /* The value for the next row. */
+    struct unpacking previous; /* The previous value for the next row. */
+    /* Progress of the search from a change back to the preceding put. The search skips expiry changes, each of which
+     * may need a background read. */
+    uint64_t way_from; /* Revision of the change. */
+    uint64_t way_at;   /* The next revision to read; 0: none. */
     uint32_t way_steps;
-    /* A value before whose entry is not kept any more: the key as it was, from where it lies now. */
+    /* Reads a previous value whose log entry is no longer retained, from where the old version is stored now. */
     struct store_past *past;
-    struct buf past_from; /* the key, */
-    struct buf past_to;   /* and the next one */
+    struct buf past_from; /* Start of the range to read: the key. */
+    struct buf past_to;   /* End of the range to read: the key's successor. */
     struct fetch *fetch;
-    /* Where the message's first event is, as position and ordinal: there it begins anew after it had to give up what
-     * there was of it. */
+    /* Position and ordinal of the message's first event. The feed restarts there if it has to discard a partial
+     * message. */
     uint64_t row_position;
     uint32_t row_ordinal;
     bool is_maker;    /* Counted in feeds.makers. */
-    bool wants_maker; /* The message is long, and as many as may be were in the making. */
+    bool wants_maker; /* The message is long and waits for a free slot in feeds.makers. */
 };
 
-/* What came of a slice. */
+/* The result of one time slice. */
 enum feed_outcome {
-    OUTCOME_IDLE,  /* There is nothing more to tell. */
-    OUTCOME_MORE,  /* The slice is over. */
-    OUTCOME_WAITS, /* For the disk or the client. */
-    OUTCOME_OVER,  /* The feed is gone. */
+    OUTCOME_IDLE,  /* The feed has nothing more to send. */
+    OUTCOME_MORE,  /* The slice's budget is used up. */
+    OUTCOME_WAITS, /* The feed is waiting for the disk or the client. */
+    OUTCOME_OVER,  /* The feed has ended. */
 };
 
-/* Clients are told of it, if they listen to its keys. */
+/* Returns whether clients that watch the key are notified of @effect. */
 static inline bool feed_is_public(const struct effect *effect)
 {
     return effect_is_change(effect->kind) && !space_has_elements(effect->space) &&
            !effect_is_internal(effect);
 }
 
-/* Goes on in the log up to feed.until. OVER: the client was told that it ends, and it is to be freed. */
+/* Advances through the log up to feed.until. OUTCOME_OVER: the client was notified, and the caller frees the feed. */
 enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget);
-/* So much waits for its client that nothing more is prepared. */
+/* Backpressure: returns true if the client has so much unsent output that the feed must pause. */
 bool feed_is_full(const struct core *core, const struct feed *feed);
-/* One message of @items: begin, append what follows the feed's id, end. */
+/* To send a message of @items items: call begin, append the items that follow the feed id, then call end. */
 struct buf *feed_message_begin(const struct feed *feed, uint32_t items, const char *name);
 void feed_message_end(struct core *core, struct feed *feed);
-/* Something was told just now: the next mark is due later. */
+/* Records that a message was just sent, which postpones the next progress mark. */
 void feed_spoke(struct core *core, struct feed *feed);
-/* Gives back what a message that is being made takes, and the disk. */
+/* Releases the message under construction and the feed's disk reads. */
 void feed_stop(struct core *core, struct feed *feed);
 
 #endif

@@ -126,8 +126,7 @@ static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
     char text[128];
     const uint64_t oldest = feed_oldest(core, feed->database);
     (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64, feed->told,
-                   is_swapped(core, feed) ? "lies before a SWAPDB" : "is not kept any more",
-                   oldest);
+                   is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained", oldest);
     core->feeds.compacted++;
     return close_with(core, feed, "COMPACTED", text, oldest);
 }
@@ -388,13 +387,11 @@ static enum feed_outcome fail(struct core *core, struct feed *feed, enum err err
     if (err == ERR_NOT_FOUND) return close_compacted(core, feed);
     if (err == ERR_TOO_BIG) {
         return close_with(core, feed, "TOOBIG",
-                          "a transaction has more changes than output-limit lets one message hold",
+                          "the changes of a transaction exceed output-limit for one message",
                           feed->told);
     }
     return close_with(core, feed, "ERR",
-                      "the log could not be read from the disk of this node: it is damaged; go on "
-                      "at another node",
-                      feed->told);
+                      "the log on this node's disk is corrupt; resume on another node", feed->told);
 }
 
 /* The entry that is next. ERR_AGAIN: it is being read, or others read already. */

@@ -96,17 +96,17 @@ const char *pubsub_refusal(const struct core *core, const struct push *push, str
 {
     const struct pubsub *pubsub = &core->pubsub;
     if (name.size > (is_pattern ? PATTERN_SIZE_MAX : PUBSUB_CHANNEL_SIZE_MAX)) {
-        return "TOOBIG the name of a channel has at most 4096 bytes, a pattern 1024";
+        return "TOOBIG a channel name must not exceed 4096 bytes, or a pattern 1024";
     }
     if (push->channel_count + push->pattern_count >= PUBSUB_SESSION_MAX) {
-        return "TOOBIG a connection has at most 10000 subscriptions";
+        return "TOOBIG a connection must not exceed 10000 subscriptions";
     }
     if (pubsub->subscription_count >= PUBSUB_MAX) {
-        return "TRYAGAIN this node has 1000000 subscriptions, which is the most it takes";
+        return "TRYAGAIN this node has reached its limit of 1000000 subscriptions";
     }
     if (is_pattern && pubsub->pattern_count >= PUBSUB_PATTERNS_MAX &&
         pubsub_find(pubsub, name, true) == NULL) {
-        return "TRYAGAIN this node has 4096 different patterns, which is the most it takes";
+        return "TRYAGAIN this node has reached its limit of 4096 different patterns";
     }
     return NULL;
 }

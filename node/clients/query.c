@@ -36,7 +36,8 @@ enum query_result query_compacted(struct query *query, struct eval *eval)
     uint64_t oldest = store_oldest_revision(eval->shard->store, query->database);
     /* Its elements may have to be read as they were before that entry. */
     if (query->has_subkeys) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
-    eval_errorf(eval, "COMPACTED revision %" PRIu64 " is not kept any more: the oldest is %" PRIu64,
+    eval_errorf(eval,
+                "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
                 query->revision, oldest);
     return QUERY_DONE;
 }
@@ -192,7 +193,7 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     query->has_subkeys = false;
     query->revision = query->options.has_at ? query->options.at : newest;
     if (query->revision > newest) {
-        eval_errorf(eval, "ERR revision %" PRIu64 " lies ahead: the newest is %" PRIu64,
+        eval_errorf(eval, "ERR revision %" PRIu64 " is in the future: the newest is %" PRIu64,
                     query->revision, newest);
         return QUERY_DONE;
     }
@@ -295,10 +296,9 @@ static enum query_result open_past(struct query *query, struct eval *eval)
     if (query->has_subkeys ? query_subkeys_open(query) : open_keys(query)) return QUERY_AGAIN;
     query_tick(eval->core, true);
     if (eval->core->now_ms - query->since_ms < eval->core->config->park_ms) return QUERY_MORE;
-    eval_errorf(eval,
-                "TRYAGAIN %u ranges or old revisions are being read on this node, which is "
-                "the most it takes",
-                STORE_PASTS_MAX);
+    eval_errorf(
+        eval, "TRYAGAIN this node has reached its limit of %u concurrent range or historical reads",
+        STORE_PASTS_MAX);
     return QUERY_DONE;
 }
 
@@ -319,12 +319,10 @@ static enum query_result put_rest(struct query *query, struct eval *eval, int64_
 /* Elements have left, and the others are gone. */
 static enum query_result break_off(struct query *query, struct eval *eval)
 {
-    logger_write(
-        eval->core, CONFIG_WARN, "range_ended",
-        "client %s: the range at revision %" PRIu64
-        " cannot be told to its end: what it needs is not kept any more (a slow client, or a "
-        "flush)",
-        eval->session->address, query->revision);
+    logger_write(eval->core, CONFIG_WARN, "range_ended",
+                 "client %s: the range at revision %" PRIu64
+                 " was aborted: the revision is no longer retained (a slow client, or a flush)",
+                 eval->session->address, query->revision);
     query_close_pasts(query);
     query->is_blocked = false;
     query->stage = QUERY_REST;
@@ -339,22 +337,21 @@ static enum query_result give_up(struct query *query, struct eval *eval, enum er
     if (query->has_begun && err == ERR_NOT_FOUND) return break_off(query, eval);
     if (query->has_begun) {
         /* Another node can tell it: whoever asked is to go there. */
-        logger_write(
-            eval->core, CONFIG_WARN, "range_ended",
-            "client %s: the range at revision %" PRIu64
-            " cannot be told to its end, the connection is closed: the disk does not give it",
-            eval->session->address, query->revision);
+        logger_write(eval->core, CONFIG_WARN, "range_ended",
+                     "client %s: the range at revision %" PRIu64
+                     " was aborted by a disk read error; closing the connection",
+                     eval->session->address, query->revision);
         eval->session->closing = true;
         return QUERY_DONE;
     }
     if (err != ERR_NOT_FOUND) {
-        return query_error(eval, "ERR the value could not be read from the disk of this node: it "
-                                 "is damaged; see the node's log");
+        return query_error(eval, "ERR the value could not be read: it is corrupt on this node's "
+                                 "disk; see the node's log");
     }
     if (query->options.has_at && !is_too_old(query)) {
         /* Such as the hint of an old file that was damaged: it is kept, but not to be found at the moment. */
-        return query_error(eval, "TRYAGAIN what tells this revision is being made anew on this "
-                                 "node: ask again, or another node");
+        return query_error(eval, "TRYAGAIN this node is rebuilding the data for this revision: "
+                                 "retry, or use another node");
     }
     if (query->options.has_at) return query_compacted(query, eval);
     if (query->restarts++ == RESTARTS_MAX) {

@@ -163,8 +163,9 @@ static enum query_result finish(struct query *query, struct eval *eval)
 
 static enum query_result fail(struct eval *eval)
 {
-    return query_error(eval, "ERR the history could not be read from the disk of this node: it is "
-                             "damaged; see the node's log");
+    return query_error(
+        eval,
+        "ERR the history could not be read: it is corrupt on this node's disk; see the node's log");
 }
 
 enum query_result query_history(struct query *query, struct eval *eval, int64_t *budget)
@@ -204,8 +205,8 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         if (err != OK) return fail(eval);
         *budget -= 1 + (int64_t)(record.payload.size / UNIT_SIZE);
         if (is_too_long(query, eval)) {
-            return query_error(eval, "TOOBIG the reply would be longer than output-limit: ask "
-                                     "with COUNT");
+            return query_error(eval,
+                               "TOOBIG the reply would be longer than output-limit: use COUNT");
         }
         const bool has_jump = previous != UINT64_MAX && revision_index(previous) > 0;
         query->next = has_jump ? revision_index(previous) : query->next - 1;

@@ -1,4 +1,4 @@
-/* query_inner.h - the inside of queries, shared by query.c and its relatives only. */
+/* query_inner.h - query internals, shared only by the query*.c files. */
 #ifndef KV_CLIENTS_QUERY_INNER_H
 #define KV_CLIENTS_QUERY_INNER_H
 
@@ -7,96 +7,99 @@
 #include "node/shard/eval.h"
 #include "storage/store_past.h"
 
-#define QUERY_FAR_UNITS 4 /* for a value that the keydir does not hold */
+#define QUERY_FAR_UNITS 4 /* Work units for a value that is not in the keydir. */
 
 enum query_stage {
-    QUERY_WAIT,     /* For what was acknowledged before to be applied here. */
-    QUERY_OPEN,     /* For room: so many old revisions are read at a time. */
-    QUERY_COUNT,    /* The range is counted, */
-    QUERY_ELEMENTS, /* and sent. */
-    QUERY_REST,     /* Elements are missing: an error stands in their place. */
-    QUERY_LOG,      /* A history: the log is read backwards. */
+    QUERY_WAIT,     /* Waiting until this node has applied all acknowledged writes. */
+    QUERY_OPEN,     /* Waiting for a slot: concurrent reads of old revisions are limited. */
+    QUERY_COUNT,    /* Counting the range. */
+    QUERY_ELEMENTS, /* Sending the range. */
+    QUERY_REST,     /* Sending an error in place of missing elements. */
+    QUERY_LOG,      /* Reading the log backwards for a history. */
 };
 
-/* The spread collection that a point turned out to be. */
+/* State of a point query whose key is a collection stored as subkeys. */
 struct query_subkeys {
     struct contents to;
     struct metadata metadata;
     uint64_t key_revision;
     int64_t ttl_ms;
-    struct moment now;          /* Fields that expired until then are left out. */
-    uint64_t revision;          /* at which the elements are those of the anchor */
-    struct buf from[2], end[2]; /* The ranges of its elements, and of its stage. */
+    struct moment now;          /* Fields that have expired by this time are omitted. */
+    uint64_t revision;          /* The revision at which the elements match the metadata. */
+    struct buf from[2], end[2]; /* Key ranges of the elements and of the delta. */
 };
 
 struct query {
     enum command_query kind;
     enum query_stage stage;
     struct core *core;
-    bool is_kept;     /* A page that may be gone on with: struct core has it, */
-    uint64_t kept_ms; /* since then. */
-    /* What was asked for. */
-    struct buf from; /* Also the key of a point or a history, */
+    bool is_kept;     /* The query is a resumable page, owned by struct core. */
+    uint64_t kept_ms; /* When is_kept was set. */
+    /* The request. */
+    struct buf from; /* Also the key of a point or history query. */
     struct buf to;
-    struct buf pattern; /* and what KEYS looks for; is_every: all. */
+    struct buf pattern; /* The pattern of KEYS; is_every: it matches all keys. */
     bool is_every;
-    bool has_slot; /* Only keys of this slot. */
+    bool has_slot; /* Only keys in `slot` match. */
     uint32_t slot;
     struct query_options options;
-    uint8_t database;  /* as it is stored */
-    uint64_t revision; /* that is shown */
-    uint64_t since_ms; /* when it began to wait for room */
+    uint8_t database;  /* The stored database number. */
+    uint64_t revision; /* The revision being read. */
+    uint64_t since_ms; /* When the query began to wait for a slot. */
     uint32_t restarts;
     struct store_past *past;
-    bool is_blocked;     /* a value is on its way */
-    bool has_begun;      /* a part of the range was sent */
-    bool has_sent;       /* in this slice */
-    uint64_t count;      /* elements of the range, once it is counted */
-    uint64_t done;       /* elements that were sent */
-    struct buf gathered; /* a reply that is not sent before it is complete */
-    /* A spread collection: then past is that of its elements. */
+    bool is_blocked;     /* A value is being read from disk. */
+    bool has_begun;      /* Part of the range has been sent. */
+    bool has_sent;       /* Output was sent in this slice. */
+    uint64_t count;      /* Elements in the range, once counted. */
+    uint64_t done;       /* Elements sent so far. */
+    struct buf gathered; /* Buffers a reply that is sent only when complete. */
+    /* For a collection stored as subkeys. `past` then reads its elements. */
     bool has_subkeys;
     struct query_subkeys subkeys;
-    struct store_past *staged; /* NULL: it has no stage */
-    /* A history. */
-    struct change change; /* What is left of the last row, */
-    uint64_t row_offset;  /* which begins there in what is gathered. */
+    struct store_past *staged; /* Reads the delta; NULL if there is none. */
+    /* For a history. */
+    struct change change; /* The unencoded rest of the last row. */
+    uint64_t row_offset;  /* Offset of the last row in `gathered`. */
     struct store_records records;
-    uint64_t epoch;     /* of the store that they were asked of, as in struct fetches */
-    uint64_t next;      /* entry to look at */
-    bool is_log_opened; /* What the keydir knows was looked at. */
-    bool has_below;     /* Some changes in that entry were told: all from this one on. */
+    uint64_t epoch;     /* The store's epoch when `records` were requested, as in struct fetches. */
+    uint64_t next;      /* The next log entry to read. */
+    bool is_log_opened; /* The keydir has been consulted. */
+    /* The changes of entry `next` from ordinal `below` on are already in the reply. */
+    bool has_below;
     uint32_t below;
 };
 
-/* What came of a slice. */
+/* The result of one time slice. */
 enum query_result {
-    QUERY_MORE,  /* It goes on in a later turn: the slice is over, or something is being read. */
+    /* Resume in a later event loop iteration: the slice is used up, or a read is pending. */
+    QUERY_MORE,
     QUERY_DONE,  /* The reply is complete. */
-    QUERY_AGAIN, /* Go on at once with another stage. */
+    QUERY_AGAIN, /* Continue immediately with another stage. */
 };
 
-/* The stage QUERY_LOG. */
+/* Runs the QUERY_LOG stage. */
 enum query_result query_history(struct query *query, struct eval *eval, int64_t *budget);
-/* The reply is one error. */
+/* Makes one error the whole reply. */
 enum query_result query_error(struct eval *eval, const char *text);
 enum query_result query_compacted(struct query *query, struct eval *eval);
 bool query_is_client_full(const struct session *session);
 void query_close_pasts(struct query *query);
-/* The count is known: the walk begins anew, and for the last time. */
+/* Restarts the walk for the final pass, once the count is known. */
 void query_begin_sending(struct query *query);
-/* Once, and not before the first element is at hand: what fails until then is an ordinary error. */
+/* Writes the header once. Call only when the first element is available, so that earlier failures are ordinary
+ * errors. */
 void query_put_header(struct query *query, struct eval *eval);
-/* @entry, which @walk gave, goes out. ERR_AGAIN: its value is on its way, and the walk is void. */
+/* Sends @entry, which @walk returned. ERR_AGAIN: its value is being read, and @walk is no longer valid. */
 enum err query_send(struct query *query, struct eval *eval, struct store_past *past,
                     struct past_walk *walk, const struct keydir_entry *entry, int64_t *budget);
 
-/* The key of a point has this spread @metadata. */
+/* Records that the key of a point query is stored as subkeys, with @metadata. */
 void query_subkeys_note(struct query *query, const struct keydir_info *info,
                         const struct metadata *metadata);
-/* Opens its pasts. False: there is no room for them now. */
+/* Opens the collection's store_past readers. Returns false if no slot is free. */
 bool query_subkeys_open(struct query *query);
-/* The elements of one window, and one of them: as walk_window() and put_element() of query.c. */
+/* The subkey counterparts of walk_window() and put_element() in query.c. */
 enum query_result query_subkeys_window(struct query *query, struct eval *eval, int64_t *budget,
                                        enum err *err);
 enum err query_subkeys_put(struct query *query, struct eval *eval, const struct keydir_entry *entry,

@@ -1,5 +1,5 @@
-/* query_subkeys.c - KV.GET of a spread collection: its elements at one revision, under the changes that its stage still
- * held for it then (storage/element.h). A stage that was merged is empty. */
+/* query_subkeys.c - KV.GET of a collection stored as subkeys. Returns the elements at one revision, overlaid with the
+ * changes that the delta held at that revision (storage/element.h). A merged delta is empty. */
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
 

@@ -1,7 +1,7 @@
-/* span.h - ranges of keys, and which of them hold a key: so that a change is shown only to those whom it concerns.
+/* span.h - an interval tree of key ranges, used to find the subscribers that a change affects.
  *
- * A tree of the ranges by where they begin; each node knows the farthest end below it, which tells whether to go down
- * there. Finding a range takes some steps for each doubling of their number, however many do not hold the key. */
+ * Nodes are ordered by range start. Each node records the largest range end in its subtree, so a search can skip
+ * subtrees. Finding a range takes O(log n) steps, regardless of how many ranges do not contain the key. */
 #ifndef KV_CLIENTS_SPAN_H
 #define KV_CLIENTS_SPAN_H
 
@@ -11,17 +11,19 @@
 #include "storage/base/bytes.h"
 #include "storage/base/prng.h"
 
-/* One range, embedded in whoever wants it; all zero while it is in no tree. */
+/* One range, embedded in its owner. All zero while it is not in a tree. */
 struct span {
     struct buf from;
-    struct buf to; /* The first key behind it, */
-    bool is_open;  /* unless it has no end. */
-    uint64_t
-        rank; /* Random: no node has a smaller one than its parent, which keeps the tree flat. */
+    struct buf to; /* Exclusive end; unused if is_open. */
+    bool is_open;  /* The range has no upper bound. */
+    /* Random treap priority, never smaller than the parent's. It keeps the tree balanced. */
+    uint64_t rank;
     struct span *parent;
-    struct span *left;           /* They begin before this one, or with it and are older. */
-    struct span *right;          /* Likewise, behind it. */
-    const struct span *farthest; /* Of this one and all below it the one that ends last. */
+    /* Ranges that start earlier, or start at the same key and are older. */
+    struct span *left;
+    /* Ranges that start later, or start at the same key and are newer. */
+    struct span *right;
+    const struct span *farthest; /* The range in this subtree that ends last. */
 };
 
 struct spans {
@@ -29,15 +31,15 @@ struct spans {
     struct prng prng;
 };
 
-/* Keys from @from to before @to; an empty @to: to the end. Copies both. */
+/* Adds the range [@from, @to); an empty @to means no upper bound. Copies both keys. */
 void spans_add(struct spans *spans, struct span *span, struct slice from, struct slice to);
 void spans_add_key(struct spans *spans, struct span *span, struct slice key);
 void spans_add_prefix(struct spans *spans, struct span *span, struct slice prefix);
 void spans_remove(struct spans *spans, struct span *span);
 
 bool span_has(const struct span *span, struct slice key);
-/* Those that hold @key, by their beginning, then the oldest first. NULL: there is none, or no other. What is added or
- * removed between two calls does no harm, unless it is @span itself. */
+/* Iterate over the ranges that contain @key, ordered by start and then oldest first. Both return NULL at the end.
+ * Ranges other than @span may be added or removed between calls. */
 struct span *spans_first(const struct spans *spans, struct slice key);
 struct span *spans_next(const struct span *span, struct slice key);
 

@@ -1,4 +1,4 @@
-/* tracking_inner.h - the table of who has read what, and what the log does to it; shared by the sources of tracking. */
+/* tracking_inner.h - tracking internals: the table of reads by key and client, and invalidation from the log. */
 #ifndef KV_CLIENTS_TRACKING_INNER_H
 #define KV_CLIENTS_TRACKING_INNER_H
 
@@ -9,7 +9,7 @@ struct tracking_link {
     uint64_t hash;
 };
 
-/* It is there as long as it has reads. */
+/* A tracked key. It exists as long as it has reads. */
 struct tracking_key {
     struct tracking_link link;
     struct list age;
@@ -18,39 +18,39 @@ struct tracking_key {
     uint8_t bytes[];
 };
 
-/* One for a key and a tracker. */
+/* One record per key and tracker. */
 struct tracking_read {
     struct tracking_link link;
     struct list of_key;
     struct list of_tracker;
     struct tracking_key *key;
     struct tracker *tracker;
-    uint64_t number; /* Of the last command that read it. */
-    bool is_again;   /* An earlier one did, too. */
+    uint64_t number; /* The last command that read the key. */
+    bool is_again;   /* An earlier command also read the key. */
 };
 
 /* ---- tracking_table.c ---- */
 
-/* NULL: nobody has read it. */
+/* Returns NULL if no client has read the key. */
 struct tracking_key *tracking_table_find(const struct core *core, struct slice name);
 void tracking_table_add(struct core *core, struct tracker *tracker, struct slice name,
                         uint64_t number);
-/* Frees it, and its key with the last one. */
+/* Frees @read, and its key if this was the key's last read. */
 void tracking_table_remove(struct tracking *tracking, struct tracking_read *read);
 
 /* ---- tracking.c ---- */
 
-/* @writer: id of a session that is not to be told; 0: none. */
+/* @writer is the id of a session that must not be notified; 0: none. */
 void tracking_changed(struct core *core, struct slice key, uint64_t writer);
 void tracking_changed_all(struct core *core);
 
 /* ---- tracking_log.c ---- */
 
-/* There is a first tracker: what is applied from now on counts. */
+/* Call when the first tracker starts. Entries applied from now on cause invalidations. */
 void tracking_log_begin(struct core *core);
-/* There is none any more. */
+/* Call when the last tracker has stopped. */
 void tracking_log_end(struct tracking *tracking);
-/* Goes through what was applied, as far as tracking.left allows. */
+/* Processes applied entries until tracking.left is used up. */
 void tracking_log_turn(struct core *core);
 
 #endif

@@ -1,4 +1,4 @@
-/* tracking_log.c - which keys the applied entries have changed, by whom, and whether these are all entries. */
+/* tracking_log.c - finds the keys that applied entries changed and their writers, and detects missed entries. */
 #include "node/clients/tracking_inner.h"
 #include "node/core_inner.h"
 #include "storage/base/mem.h"

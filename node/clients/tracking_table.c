@@ -1,4 +1,4 @@
-/* tracking_table.c - who has read what: found by key, by key and client, by client, and by age. */
+/* tracking_table.c - the table of tracked reads, indexed by key, by key and client, by client, and by age. */
 #include "node/clients/tracking_inner.h"
 #include "node/core_inner.h"
 #include "storage/base/hash.h"

@@ -1,4 +1,4 @@
-/* unpacking.h - the value of an effect in the log; a large one is unpacked over several turns. */
+/* unpacking.h - returns the value of a log effect. Large values are decompressed over several event loop iterations. */
 #ifndef KV_CLIENTS_UNPACKING_H
 #define KV_CLIENTS_UNPACKING_H
 
@@ -7,14 +7,15 @@
 
 struct core;
 
-/* All zero to begin with. */
+/* Zero-initialize before use. */
 struct unpacking {
-    uint64_t revision; /* whose; 0: none */
+    uint64_t revision; /* Revision of the value; 0: none. */
     bool is_done;
     struct compress_undo undo;
 };
 
-/* The value of @effect, which is @revision; borrowed until the next one. ERR_MORE: go on in the next slice. */
+/* Returns the value of @effect, whose revision is @revision. The value is borrowed until the next one is requested.
+ * ERR_MORE: call again in the next slice. */
 enum err unpacking_value(struct core *core, struct unpacking *unpacking,
                          const struct effect *effect, uint64_t revision, struct slice *value,
                          int64_t *budget);

@@ -257,8 +257,8 @@ const char *access_refuse(struct core *core, const struct session *session,
     if (verdict.reason == DENIAL_AUTH)
         return users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
     if (verdict.is_costly)
-        return "TOOBIG to compare these keys with the user's patterns takes too long: send fewer "
-               "at once";
+        return "TOOBIG matching these keys against the user's patterns takes too long: send fewer "
+               "keys";
     access_note(core, session, verdict, context, slice_text(login_name(session)));
     if (verdict.reason == DENIAL_KEY) return "NOPERM No permissions to access a key";
     if (verdict.reason == DENIAL_CHANNEL) return "NOPERM No permissions to access a channel";

@@ -1,11 +1,11 @@
-/* barrier.h - a session waits until its node has applied the ACL changes that were acknowledged.
+/* barrier.h - makes a session wait until its node has applied all acknowledged ACL changes.
  *
- * A follower applies a change later than the leader, but decides log-ins, MONITOR, subscriptions and HTTP requests by
- * itself. So it holds back the leader's reply to a change until it has applied it, and takes a read index
- * (node/cluster/readindex.h) before a log-in.
+ * A follower applies a change later than the leader, but authorizes logins, MONITOR, subscriptions and HTTP requests
+ * locally. So the follower holds the leader's reply to a change until it has applied the change, and it obtains a read
+ * index (node/cluster/readindex.h) before a login.
  *
- * Where no client command can do the waiting, the request BARRIER_NAME is put into the session's input. It has no reply
- * of its own, and is an unknown command when a client sends it. */
+ * If no client command can do the waiting, the node inserts the request BARRIER_NAME into the session's input. This
+ * request has no reply of its own. If a client sends it, it is an unknown command. */
 #ifndef KV_COMMANDS_BARRIER_H
 #define KV_COMMANDS_BARRIER_H
 
@@ -16,23 +16,24 @@
 struct core;
 struct session;
 
-/* Before the head command logs in. False: call again in a later turn. The wait is bounded, and there is none without a
- * leader: log-ins must work during an outage. */
+/* Call before the head command authenticates. False: call again in a later event loop iteration. The wait is bounded,
+ * and is skipped without a leader, because authentication must work during an outage. */
 bool barrier_login(struct core *core, struct session *session);
-/* Before the first command of a session whose certificate names a user: delays that log-in in the same way. */
+/* Delays certificate authentication in the same way. Call before the first command of a session whose certificate names
+ * a user. */
 void barrier_delay_certificate(struct core *core, struct session *session);
 
 /* Appends the barrier that follows an ACL change to @requests. */
 void barrier_add(struct session *session, struct buf *requests);
-/* The `take` of struct session_forward for such a change. */
+/* The `take` callback of struct session_forward for an ACL change. */
 bool barrier_hold_reply(struct core *core, struct session *session, struct slice request,
                         struct slice reply, struct buf *out);
 /* Sends the held reply, if there is one. */
 void barrier_release(struct session *session);
 
-/* @name is that of a barrier which this node has put into the input of @session. */
+/* Returns whether @name is a barrier that this node inserted into the input of @session. */
 bool barrier_is_next(const struct session *session, struct slice name);
-/* Executes it. False: call again in a later turn. */
+/* Executes the barrier. False: call again in a later event loop iteration. */
 bool barrier_run(struct core *core, struct session *session);
 
 #endif

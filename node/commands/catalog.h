@@ -1,6 +1,7 @@
-/* catalog.h - the commands as users' rules see them: their categories, and what they do to their keys.
+/* catalog.h - the ACL view of the commands: their categories, and how they access their keys.
  *
- * Each command and each subcommand has a place. COMMAND INFO and the check of permissions (access.h) read the same. */
+ * Every command and subcommand has an index, called its place. COMMAND INFO and the ACL check (access.h) use the same
+ * data. */
 #ifndef KV_COMMANDS_CATALOG_H
 #define KV_COMMANDS_CATALOG_H
 
@@ -9,52 +10,54 @@
 
 struct subcommand;
 
-/* What a command reaches beside the keys that the table of commands names. */
+/* What a command accesses in addition to the keys that the command table declares. */
 enum catalog_reach {
     CATALOG_KEYS,     /* Nothing. */
-    CATALOG_SET,      /* Nothing, but it reads its key with some of its options. */
-    CATALOG_BITFIELD, /* Nothing, but it writes its key with some of them. */
-    CATALOG_MOVED,    /* Keys that a count or an option names. */
-    CATALOG_DATABASE, /* Rules may name its argument: select|1. */
-    CATALOG_NESTED,   /* What the commands within it do. */
+    CATALOG_SET,      /* Nothing, but some options make the command read its key. */
+    CATALOG_BITFIELD, /* Nothing, but some options make the command write its key. */
+    CATALOG_MOVED,    /* Keys given by a count or an option. */
+    CATALOG_DATABASE, /* A database, which rules can name: select|1. */
+    CATALOG_NESTED,   /* Whatever the nested commands access. */
     CATALOG_RANGE,    /* The keys between two arguments. */
-    CATALOG_FEED,     /* Those of KV.WATCH. */
+    CATALOG_FEED,     /* The keys that KV.WATCH watches. */
     CATALOG_EVERY_KEY,
-    CATALOG_CHANNEL,  /* Its first argument. */
-    CATALOG_CHANNELS, /* All its arguments, */
-    CATALOG_PATTERNS, /* as patterns. */
+    CATALOG_CHANNEL,  /* The channel in the first argument. */
+    CATALOG_CHANNELS, /* The channels in all arguments. */
+    CATALOG_PATTERNS, /* The channel patterns in all arguments. */
 };
 
 enum catalog_open {
     CATALOG_BY_RULE,
-    CATALOG_TO_USERS, /* Whoever is logged in may: clients need it to find the leader, or it only carries others. */
-    CATALOG_TO_ALL, /* Strangers, too. */
+    /* Any authenticated user: clients need it to find the leader, or it only wraps other commands. */
+    CATALOG_TO_USERS,
+    CATALOG_TO_ALL, /* Unauthenticated clients too. */
 };
 
 struct catalog_row {
     uint8_t reach;       /* enum catalog_reach */
     uint8_t open;        /* enum catalog_open */
-    uint8_t need, other; /* enum user_need: of its first key, and of the others */
+    uint8_t need, other; /* enum user_need for the first key and for the other keys */
 };
 
 struct catalog {
     const struct command *first;
-    uint32_t database_place; /* of select|0; the others follow, and are the last ones */
+    /* Place of select|0. The other databases follow it and end the table. */
+    uint32_t database_place;
     struct rules_words words;
     struct catalog_row rows[USER_COMMANDS_MAX];
 };
 
 void catalog_init(struct catalog *catalog);
-/* @part NULL: of the command itself. */
+/* Returns the place of @part, or of @command itself if @part is NULL. */
 uint32_t catalog_place(const struct command *command, const struct subcommand *part);
-/* What becomes of its first key, or of the others if @is_other, in Redis' words. */
+/* Returns Redis' key flags for the first key of @command, or for its other keys if @is_other. */
 const char *catalog_key_flags(const struct command *command, bool is_other);
-/* The same of its subcommand @name. */
+/* Returns the key flags of the subcommand @name. */
 const char *catalog_part_flags(const struct command *command, struct slice name);
-/* The same, where that depends on the arguments. */
+/* Returns the key flags of one call, for commands whose flags depend on the arguments. */
 const char *catalog_call_flags(const struct command *command, bool is_other,
                                const struct slice *args, uint32_t count);
-/* The options of a command with CATALOG_SET or CATALOG_BITFIELD make it both read and write. */
+/* Returns whether the options make a CATALOG_SET or CATALOG_BITFIELD command both read and write. */
 bool catalog_does_both(uint8_t reach, const struct slice *args, uint32_t count);
 
 #endif

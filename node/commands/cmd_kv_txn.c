@@ -71,7 +71,7 @@ static bool read_condition(struct eval *eval, uint32_t *at)
         return wrong_at(eval, *at, "VALUE, REVISION, EXISTS or ABSENT is expected");
     }
     if (eval->count - *at < targets[target].arg_count) {
-        return wrong_at(eval, *at, "the condition is not whole");
+        return wrong_at(eval, *at, "the condition is incomplete");
     }
     if (!eval_key_fits(eval, eval->args[*at + 1])) return false;
     if (targets[target].arg_count == 4 && operator_of(eval->args[*at + 2]) == 0) {
@@ -92,9 +92,7 @@ static bool read_operation(struct eval *eval, uint32_t *at)
     const uint32_t begin = *at;
     const struct cmd_parts rest = {.first = *at, .end = eval->count};
     if (*at >= eval->count || !cmd_parts_next(eval, &rest, at, &part) || part.count == 0) {
-        return wrong_at(eval, begin,
-                        "the count of an operation's arguments, then these, are "
-                        "expected");
+        return wrong_at(eval, begin, "an operation's argument count and arguments are expected");
     }
     const struct command *command = command_find(part.args[0]);
     const char *unfit = eval_unfit(command, part.args, part.count, text, sizeof text);
@@ -117,8 +115,8 @@ static bool read_section(struct eval *eval, const char *name, uint32_t *at,
         return wrong_at(eval, *at, "a count is expected");
     }
     if (count > TXN_COMMANDS_MAX) {
-        return eval_error(eval,
-                          "TOOBIG a transaction has at most 32768 conditions and as many commands");
+        return eval_error(
+            eval, "TOOBIG a transaction must not exceed 32768 conditions or 32768 commands");
     }
     *at += 1;
     parts->first = *at;

@@ -152,10 +152,10 @@ static bool arguments_fit(struct eval *eval, uint64_t *sequence)
     int64_t number = 0;
     const struct slice id = eval->args[1];
     if (id.size == 0 || id.size > ONCE_ID_SIZE_MAX) {
-        return eval_error(eval, "ERR a client id has 1 to 128 bytes");
+        return eval_error(eval, "ERR a client id must be 1 to 128 bytes long");
     }
     if (!slice_int64(eval->args[2], &number) || number < 1) {
-        return eval_error(eval, "ERR a sequence is an integer above 0");
+        return eval_error(eval, "ERR a sequence must be a positive integer");
     }
     *sequence = (uint64_t)number;
     const struct command *command = command_find(eval->args[3]);
@@ -177,8 +177,8 @@ static bool is_answered(struct eval *eval, const struct once *once, uint64_t seq
         if (once->entries[at].hash == hash) {
             put_reply(eval, once->entries[at].reply);
         } else {
-            eval_error(eval, "ONCE this sequence was used for another command: nothing was "
-                             "carried out");
+            eval_error(eval,
+                       "ONCE this sequence was used for another command: nothing was executed");
         }
         return true;
     }
@@ -186,8 +186,8 @@ static bool is_answered(struct eval *eval, const struct once *once, uint64_t seq
                         (once->count == ONCE_WINDOW && sequence < once->entries[0].sequence);
     if (!is_old) return false;
     eval_errorf(eval,
-                "ONCE sequence %" PRIu64 " is older than the %u that are remembered of this "
-                "client: nothing was carried out now",
+                "ONCE sequence %" PRIu64
+                " is older than the %u that are retained for this client: nothing was executed now",
                 sequence, ONCE_WINDOW);
     return true;
 }
@@ -195,10 +195,10 @@ static bool is_answered(struct eval *eval, const struct once *once, uint64_t seq
 /* What a client's record could not be made of; nothing was changed. */
 static void refuse(struct eval *eval, bool is_long)
 {
-    eval_error(eval, is_long ? "TOOBIG the reply is too long to be remembered by KV.ONCE (16384 "
-                               "bytes, 32 levels): nothing was carried out"
-                             : "OOM too much is remembered for KV.ONCE on behalf of other clients: "
-                               "nothing was carried out, see once-retention");
+    eval_error(eval, is_long ? "TOOBIG the reply is too long for KV.ONCE to store (16384 bytes, 32 "
+                               "levels): nothing was executed"
+                             : "OOM KV.ONCE stores too many replies for other clients: nothing was "
+                               "executed, see once-retention");
 }
 
 static uint64_t expiry_of(struct eval *eval, const struct once *once)
@@ -266,8 +266,8 @@ static void run(struct eval *eval, struct slice key, struct once *once, uint64_t
     if (item.exists) {
         if (!eval_value(eval, &item, &stored)) return;
         if (!read_record(once, stored)) {
-            eval_error(eval, "ERR what is remembered of this client has another form: nothing was "
-                             "carried out");
+            eval_error(eval, "ERR the stored record of this client has an unexpected format: "
+                             "nothing was executed");
             return;
         }
     }

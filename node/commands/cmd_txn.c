@@ -22,7 +22,7 @@ void cmd_multi(struct eval *eval)
         return;
     }
     if (session_is_proxy(eval->session)) { /* Its node keeps what is queued. */
-        eval_error(eval, "ERR this is no transaction");
+        eval_error(eval, "ERR malformed transaction");
         return;
     }
     if (eval->session->is_trace_for_exec) { /* That was the transaction before. */
@@ -198,7 +198,7 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
         eval_error_split(eval);
     } else {
         eval_error(eval, "TOOBIG the replies of the transaction would be longer than output-limit: "
-                         "nothing of it was carried out");
+                         "nothing was executed");
     }
 }
 
@@ -310,7 +310,7 @@ static void exec_parts(struct eval *eval, struct unpacked *unpacked)
     const uint64_t begin = eval->out->size;
     const struct slice *watched = eval->args + 3;
     if (!read_outline(eval, &watches, unpacked, &parts)) {
-        eval_error(eval, "ERR this is no transaction");
+        eval_error(eval, "ERR malformed transaction");
         return;
     }
     if (!is_allowed(eval, watched, watches, &parts)) return;

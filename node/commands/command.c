@@ -1,4 +1,4 @@
-/* command.c - the table of commands, made of commands.def, and its look-ups. */
+/* command.c - the command table, built from commands.def, and its lookup functions. */
 #include "node/commands/command.h"
 
 #include <stddef.h>

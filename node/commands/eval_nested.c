@@ -47,9 +47,9 @@ static bool is_at_one_moment(struct eval *part)
 {
     if ((part->command->flags & CMD_WALKS) == 0 || part->is_applied || part->is_local) return true;
     if (part->is_scripted) return true; /* Those see what is in flight. */
-    return eval_errorf(
-        part, "ERR '%s' looks at all keys: it is not allowed in a transaction that may write",
-        part->command->name);
+    return eval_errorf(part,
+                       "ERR '%s' scans all keys: it is not allowed in a transaction that may write",
+                       part->command->name);
 }
 
 struct eval eval_part(struct eval *eval, const struct command *command, const struct slice *args,
@@ -133,16 +133,15 @@ void eval_error_split(struct eval *eval)
 void eval_error_overflow(struct eval *eval)
 {
     char text[256];
-    (void)snprintf(
-        text, sizeof text,
-        "TOOBIG a transaction may change at most %u keys and %u bytes, where each command "
-        "counts its key and each element anew: nothing of it was carried out; divide it, "
-        "or send a pipeline without MULTI",
-        COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
+    (void)snprintf(text, sizeof text,
+                   "TOOBIG a transaction may change at most %u keys and %u bytes, counting the key "
+                   "and elements of each command separately: nothing was executed; split it, or "
+                   "send a pipeline without MULTI",
+                   COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
     if (eval->shard->work_left < 0) {
         (void)snprintf(text, sizeof text,
-                       "TOOBIG a transaction may look at about %d elements, or run scripts for as "
-                       "long: nothing of it was carried out; do this outside",
+                       "TOOBIG a transaction may read about %d elements, or run scripts for as "
+                       "long: nothing was executed; run this outside a transaction",
                        TASK_WHOLE_UNITS);
     }
     eval->overflows = false;

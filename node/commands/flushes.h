@@ -1,7 +1,8 @@
-/* flushes.h - FLUSHALL, FLUSHDB and SWAPDB get a line in the leader's log and audit log once they are applied.
+/* flushes.h - records applied FLUSHALL, FLUSHDB and SWAPDB commands in the leader's log and audit log.
  *
- * Such a command may be rolled back with its transaction or script, and its batch may be lost with leadership. So it is
- * noted when it is evaluated, confirmed when the client's whole command is over, and written once it is applied. */
+ * Such a command may be rolled back with its transaction or script, and its batch may be lost in a leader change. So
+ * the command is noted when it is evaluated, confirmed when the client's whole command finishes, and logged when it is
+ * applied. */
 #ifndef KV_COMMANDS_FLUSHES_H
 #define KV_COMMANDS_FLUSHES_H
 
@@ -15,18 +16,18 @@ struct eval;
 struct session;
 
 struct flushes {
-    struct list noted;     /* by the command that is being executed, */
-    struct list confirmed; /* and waiting for their batches; oldest first */
+    struct list noted;     /* Flushes of the command that is executing. */
+    struct list confirmed; /* Flushes that wait for their batch to be applied, oldest first. */
 };
 
 void flushes_init(struct flushes *flushes);
 void flushes_close(struct flushes *flushes);
 
-/* @eval has added its effects to the open batch, the first of them at @ordinal. */
+/* Call after @eval has added its effects to the open batch, starting at @ordinal. */
 void flushes_note(const struct eval *eval, uint32_t ordinal);
-/* The command of @session within which some were noted is over, or else will be evaluated again. */
+/* Call when the command of @session that noted flushes has finished (@is_done), or will be evaluated again. */
 void flushes_confirm(struct core *core, const struct session *session, bool is_done);
-/* After entries were applied, and before their batches retire. */
+/* Call after entries are applied and before their batches retire. */
 void flushes_report(struct core *core);
 
 #endif

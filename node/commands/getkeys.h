@@ -1,4 +1,4 @@
-/* getkeys.h - where the keys are among the arguments of any command, those of scripts, KV.TXN and KV.ONCE too. */
+/* getkeys.h - finds the keys among the arguments of any command, including scripts, KV.TXN and KV.ONCE. */
 #ifndef KV_COMMANDS_GETKEYS_H
 #define KV_COMMANDS_GETKEYS_H
 
@@ -7,45 +7,47 @@
 #include "node/shard/traits.h"
 #include "storage/base/bytes.h"
 
-/* A command among the arguments. */
+/* A command nested in the arguments of another. */
 struct getkeys_part {
     const struct slice *args;
     uint32_t count;
 };
 
 struct getkeys_key {
-    struct slice key;              /* borrowed */
-    const struct command *command; /* whose key it is; NULL: a condition looks at it */
-    bool is_other;                 /* not its first one */
+    struct slice key; /* borrowed */
+    /* The command that uses the key; NULL if a condition reads it. */
+    const struct command *command;
+    bool is_other; /* The key is not the command's first key. */
     struct getkeys_part call;
 };
 
-/* Its keys are not at fixed places among its arguments. */
+/* Returns whether the command has keys that are not at fixed positions. */
 bool getkeys_moves(const struct command *command);
-/* The argument that says how many keys follow it; 0: none. */
+/* Returns the index of the numkeys argument, or 0 if there is none. */
 uint32_t getkeys_count_arg(const struct command *command);
-/* An option may name a key that it writes to. */
+/* Returns whether an option can name a destination key. */
 bool getkeys_stores(const struct command *command);
-/* They follow the word STREAMS. */
+/* Returns whether the keys follow the word STREAMS. */
 bool getkeys_of_streams(const struct command *command);
-/* Of a command with CMD_BLOCKS: it has the option that this takes, if any. */
+/* For a CMD_BLOCKS command: returns whether the call has the option needed to block, if one is needed. */
 bool getkeys_may_block(const struct command *command, const struct slice *args, uint32_t count);
 
-/* Arguments that are keys. All zero: none. */
+/* A range of arguments that are keys. All zero: none. */
 struct getkeys_run {
     uint32_t first, end, step;
 };
-/* Those at fixed places, and those that a count or an option names. The arity of @command fits. */
+/* Return the keys at fixed positions, and the keys given by a count or an option. The arity of @command must be
+ * valid. */
 struct getkeys_run getkeys_fixed(const struct command *command, uint32_t count);
 struct getkeys_run getkeys_moved(const struct command *command, const struct slice *args,
                                  uint32_t count);
-/* The first of all these, which gives the command its slot. Empty: there is none. */
+/* Returns the first key, which determines the command's slot, or an empty slice if there is none. */
 struct slice getkeys_first(const struct command *command, const struct slice *args, uint32_t count);
 
-/* Appends one struct getkeys_key for each. NULL, or why that cannot be said, in Redis' words. */
+/* Appends one struct getkeys_key per key to @keys. Returns NULL on success, otherwise Redis' error text. */
 const char *getkeys_find(const struct slice *args, uint32_t count, struct buf *keys);
 
-/* Of KV.TXN and KV.ONCE: appends the commands right within it to @parts, and the keys of its conditions to @keys. */
+/* For KV.TXN and KV.ONCE: appends the directly nested commands to @parts, and the keys of the conditions to @keys. */
 void getkeys_within(const struct getkeys_part *whole, const struct command *command,
                     struct buf *keys, struct buf *parts);
 

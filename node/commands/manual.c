@@ -2,13 +2,11 @@
 
 #include "node/shard/eval.h"
 
-#define LOCAL "Local: answered by the node that was asked, about itself or about this connection."
-#define MAP "Local: answered by the node that was asked, once it knows a leader."
+#define LOCAL "Local: served by the receiving node, about itself or this connection."
+#define MAP "Local: served by the receiving node, once it knows a leader."
 #define READ "Linearizable read: sees every write that was acknowledged before it began."
-#define READ_ALL "Linearizable read, of all keys at one moment."
-#define WRITE                                                                                      \
-    "Linearizable write: acknowledged when a majority of the nodes has it on disk; all of it or "  \
-    "nothing happens."
+#define READ_ALL "Linearizable read of all keys at a single point in time."
+#define WRITE "Linearizable, atomic write: acknowledged once a quorum has it on disk."
 
 const char *manual_guarantee(const struct command *command)
 {
@@ -18,6 +16,14 @@ const char *manual_guarantee(const struct command *command)
     if ((flags & CMD_HERE) != 0) return MANUAL_READ_HERE;
     if ((flags & CMD_READ) != 0) return (flags & CMD_APPLIED) != 0 ? READ_ALL : READ;
     return (flags & CMD_TOPOLOGY) != 0 ? MAP : LOCAL;
+}
+
+const char *manual_usual_kind(const struct command *command)
+{
+    const struct slice guarantee = slice_text(manual_guarantee(command));
+    if (slice_equal(guarantee, slice_text(WRITE))) return "Write";
+    if (slice_equal(guarantee, slice_text(READ))) return "Read";
+    return slice_equal(guarantee, slice_text(LOCAL)) ? "Local" : NULL;
 }
 
 const char *manual_errors(const struct command *command)
@@ -43,20 +49,20 @@ const char *manual_origin(const struct command *command)
     return slice_equal(name, slice_text("delifeq")) ? "Valkey" : "Redis";
 }
 
-/* ---- what there is not ----------------------------------------------------------------------------------- */
+/* ---- unsupported commands -------------------------------------------------------------------------------- */
 
 static const struct manual_family families[] = {
-    {"Insides of HyperLogLogs", "these are for the tests of Redis itself", "pfdebug pfselftest"},
-    {"Channels of shards", "there is one shard, SUBSCRIBE and PUBLISH do the same",
+    {"HyperLogLog internals", "these commands only serve Redis' own tests", "pfdebug pfselftest"},
+    {"Sharded Pub/Sub", "there is only one shard, use SUBSCRIBE and PUBLISH",
      "spublish ssubscribe sunsubscribe"},
-    {"Moving keys", "a node sends no keys to other servers, DUMP and RESTORE carry them",
+    {"Key migration", "a node does not send keys to other servers, use DUMP and RESTORE",
      "migrate restore-asking"},
-    {"Saving", "nothing is to be saved, what is acknowledged is on disk; kvctl backup makes copies",
+    {"Persistence", "acknowledged writes are already on disk; use kvctl backup for backups",
      "bgrewriteaof bgsave lastsave save"},
-    {"Replication of Redis",
-     "the nodes replicate by themselves, kvctl leader transfer lets another lead",
+    {"Redis replication",
+     "replication is automatic, use kvctl leader transfer to change the leader",
      "failover psync replconf replicaof slaveof sync"},
-    {"The server itself", "the node is run by its options and signals, see INFO and CONFIG GET",
+    {"Server control", "a node is controlled by options and signals, see INFO and CONFIG GET",
      "debug lolwut module shutdown"},
 };
 

@@ -1,5 +1,5 @@
-/* manual.h - what commands guarantee and which errors they may give, where their rows do not say so, and which commands
- * of Redis there are not. docs/reference/commands.md is made of it, and COMMAND DOCS answers the same words. */
+/* manual.h - the default guarantees and errors of commands, and the list of unsupported Redis commands.
+ * docs/reference/commands.md and COMMAND DOCS are generated from these texts. */
 #ifndef KV_COMMANDS_MANUAL_H
 #define KV_COMMANDS_MANUAL_H
 
@@ -7,11 +7,13 @@
 #include "storage/base/bytes.h"
 
 #define MANUAL_READ_HERE                                                                           \
-    "Linearizable read, at one moment; any node answers from its own disk, once it has what was "  \
-    "acknowledged before."
+    "Linearizable point-in-time read, served by any node from its own disk once it has all "       \
+    "previously acknowledged writes."
 
 /* A sentence. */
 const char *manual_guarantee(const struct command *command);
+/* Returns "Read", "Write" or "Local" if @command has the usual guarantee of that kind, otherwise NULL. */
+const char *manual_usual_kind(const struct command *command);
 /* The prefixes of errors, beside ERR, separated by a space each; empty: none. */
 const char *manual_errors(const struct command *command);
 /* Who began with it: "Redis", "Valkey" or "FlashKV". */

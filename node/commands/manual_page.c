@@ -11,34 +11,35 @@ static const struct {
     const char *title;
     const char *text;
 } groups[] = {
-    {"string", "Strings", "A value is a string of bytes; numbers are their decimal text."},
-    {"hash", "Hashes", "Fields with values. Each field may have an expiry of its own."},
-    {"list", "Lists", "Values in a row. Index 0 is the leftmost one, -1 the rightmost."},
-    {"set", "Sets", "Members without an order, each at most once."},
-    {"sorted-set", "Sorted sets", "Members in the order of their scores, then of their bytes."},
-    {"stream", "Streams", "Entries with ascending ids, and groups of consumers that share them."},
-    {"geo", "Places", "Members of a sorted set whose scores stand for longitude and latitude."},
-    {"bitmap", "Bits", "The bits of a string. Bit 0 is the highest one of its first byte."},
+    {"string", "Strings", "A value is a byte string. Numbers are stored as decimal text."},
+    {"hash", "Hashes", "A hash maps fields to values. Each field can have its own expiry."},
+    {"list", "Lists", "A list is a sequence of values. Index 0 is the leftmost, -1 the rightmost."},
+    {"set", "Sets", "A set holds unique, unordered members."},
+    {"sorted-set", "Sorted sets", "Members are ordered by score, then by their bytes."},
+    {"stream", "Streams", "A stream holds entries with ascending ids. Consumer groups share them."},
+    {"geo", "Geospatial indexes",
+     "A geospatial index is a sorted set whose scores encode longitude and latitude."},
+    {"bitmap", "Bitmaps", "A bitmap is a string. Bit 0 is the highest bit of its first byte."},
     {"hyperloglog", "HyperLogLogs",
-     "Strings in Redis' format that estimate how many different values they were given."},
-    {"generic", "Keys", "For every key, whatever it holds."},
+     "A HyperLogLog is a string in Redis' format that estimates the number of distinct values."},
+    {"generic", "Keys", "These commands work on keys of any type."},
     {"transactions", "Transactions",
-     "Queued on the node that the client talks to, then carried out at one moment, over any keys. "
-     "`KV.TXN` needs one round trip and knows revisions."},
+     "Commands are queued on the client's node and then executed atomically, on any keys. "
+     "`KV.TXN` needs only one round trip and can compare revisions."},
     {"scripting", "Scripts",
-     "Lua 5.1, run by the leader. All changes of a script are one entry of the log. "
-     "[scripts.md](scripts.md) has the libraries and limits."},
-    {"kv", "Commands of FlashKV",
-     "What Redis has no command for. A revision is a number that grows with every change and that "
-     "all nodes agree on."},
-    {"pubsub", "Channels",
-     "Fire and forget, as in Redis: who does not listen at that moment never hears of it. "
-     "`KV.WATCH` leaves nothing out."},
-    {"connection", "Connection", "Answered by the node that the client talks to."},
-    {"server", "Server", "About the node that the client talks to, unless it says keys."},
+     "The leader runs Lua 5.1 scripts. All writes of a script form one log entry. "
+     "See [Scripting](../using/scripting.md) for the libraries."},
+    {"kv", "FlashKV commands",
+     "These commands have no Redis equivalent. A revision is a number that increases with every "
+     "change and is the same on all nodes."},
+    {"pubsub", "Pub/Sub",
+     "As in Redis, only current subscribers receive a message. "
+     "Use `KV.WATCH` for delivery without gaps."},
+    {"connection", "Connection", "The client's node serves these commands."},
+    {"server", "Server", "These commands concern the client's node, unless they work on keys."},
     {"cluster", "Redis Cluster",
-     "What clients of a Redis Cluster ask on the listener `cluster-client`."},
-    {"sentinel", "Redis Sentinel", "What clients ask who find a leader through Redis Sentinel."},
+     "Redis Cluster clients send these commands to the `cluster-client` listener."},
+    {"sentinel", "Redis Sentinel", "Sentinel clients use these commands to find the leader."},
 };
 #define GROUPS ((uint32_t)(sizeof groups / sizeof groups[0]))
 
@@ -59,7 +60,7 @@ static void put_codes(struct buf *out, const char *words)
 static void put_subcommands(struct buf *out, const struct command *command)
 {
     const struct subcommand *part = NULL;
-    if (subcommand_has(command)) buf_text(out, "| subcommand | |\n| --- | --- |\n");
+    if (subcommand_has(command)) buf_text(out, "| Subcommand | Description |\n| --- | --- |\n");
     for (uint32_t at = 0; (part = subcommand_at(command, at)) != NULL; at++) {
         if ((part->flags & SUBCOMMAND_REFUSED) != 0) continue;
         buf_text(out, "| `");
@@ -76,92 +77,118 @@ static void put_command(struct buf *out, const struct command *command)
 {
     const char *differs = command->differs;
     const char *errors = manual_errors(command);
+    const char *kind = manual_usual_kind(command);
     buf_printf(out, "### %.*s\n\n    %s\n\n%s.\n\n", (int)strlen(command->name), command->syntax,
                command->syntax, command->summary);
     put_subcommands(out, command);
-    buf_printf(out, "- Since %s %s. Complexity: %s.\n- %s\n", manual_origin(command),
-               command->since, command->complexity, manual_guarantee(command));
+    buf_printf(out, "- Since %s %s. Complexity: %s.", manual_origin(command), command->since,
+               command->complexity);
+    if (kind != NULL) {
+        buf_printf(out, " %s.\n", kind);
+    } else {
+        buf_printf(out, "\n- %s\n", manual_guarantee(command));
+    }
     if (differs != NULL) buf_printf(out, "- Unlike Redis: %s\n", differs);
     if (errors[0] != 0) {
         buf_text(out, "- Errors: ");
         put_codes(out, errors);
         buf_text(out, ".\n");
     }
-    if ((command->flags & CMD_ALONE) != 0) buf_text(out, "- Not within a transaction.\n");
+    if ((command->flags & CMD_ALONE) != 0) buf_text(out, "- Not allowed in a transaction.\n");
     buf_text(out, "\n");
 }
 
 static void put_start(struct buf *out)
 {
-    buf_text(out, "# Commands\n\n"
-                  "Made by `kvnode --commands` from the table of commands; `tests/run tidy` fails "
-                  "when it is not what the table says. `COMMAND DOCS` answers\n"
-                  "the same, from any node. Replies and errors are those of Redis 7.2, in RESP2 "
-                  "and RESP3; [differences.md](differences.md) lists what is not.\n"
-                  "In a syntax UPPER CASE is typed as it stands (in any case), `[ ]` may be left "
-                  "out, `|` stands between alternatives, `...` repeats.\n\n");
+    buf_text(out, "# Commands\n"
+                  "\n"
+                  "This page is generated by `kvnode --commands`; do not edit it. `COMMAND DOCS` "
+                  "returns the same\n"
+                  "information from any node. Replies and errors match Redis 7.2, in RESP2 and "
+                  "RESP3, except as\n"
+                  "listed in [Compatibility](../using/compatibility.md).\n"
+                  "\n"
+                  "In a syntax line, UPPER CASE words are case-insensitive keywords, `[ ]` marks "
+                  "optional parts,\n"
+                  "`|` separates alternatives, and `...` marks repetition.\n"
+                  "\n");
 }
 
 static void put_guarantees(struct buf *out)
 {
     buf_text(
         out,
-        "## What holds for all\n\n"
-        "- A **write** is acknowledged when a majority of the nodes has it on disk. All that one "
-        "command changes is one entry of the log: all of it or nothing.\n"
-        "- A **linearizable read** sees every write that was acknowledged before it began, "
-        "whichever nodes the two went to. With the option `reads` = `local` it is a look at the\n"
-        "  node's own state, which may be old.\n"
-        "- On the listener `client` **any node takes any command**; what the leader has to do is "
-        "forwarded. On the listener `cluster-client` a node that does not\n"
-        "  lead answers `MOVED`.\n"
-        "- **Local** commands are answered by the node that was asked and need no leader.\n\n"
-        "| error | meaning | did it happen? |\n| --- | --- | --- |\n"
-        "| `ERR` | the command is wrong, or does not fit the value | no |\n"
-        "| `WRONGTYPE` | the key holds another type than the command is for | no |\n"
-        "| `CLUSTERDOWN` | no leader was found within the option `park` | no |\n"
-        "| `TRYAGAIN` | the node has as many watches or listeners as it takes, or the connection "
-        "to the leader broke before a read was answered | no |\n"
-        "| `MOVED` | another node leads (only on the listener `cluster-client`) | no |\n"
-        "| `UNCERTAIN` | leadership was lost between taking the write and committing it | nobody "
-        "knows |\n"
-        "| `STALE` | `KV.ONCE` with a time as sequence came too late to know whether it was "
-        "carried out before | not now |\n"
-        "| `TOOBIG` | a key, a value, a command or a transaction beyond a limit, which it names | "
+        "## Guarantees and errors\n"
+        "\n"
+        "Each command is marked Write, Read or Local, or states its own guarantee.\n"
+        "See [Guarantees](../using/guarantees.md) for details.\n"
+        "\n"
+        "- A **write** is linearizable and atomic: all changes of one command form one log entry. "
+        "It is\n"
+        "  acknowledged once a quorum has it on disk.\n"
+        "- A **read** is linearizable: it sees every write that was acknowledged before it began, "
+        "on any\n"
+        "  node. With the option `reads` = `local`, it reads the node's own state, which may be "
+        "stale.\n"
+        "- A **local** command concerns the receiving node or the connection, and needs no "
+        "leader.\n"
+        "\n"
+        "On the `client` listener, any node accepts any command and forwards it to the leader if "
+        "needed.\n"
+        "On the `cluster-client` listener, a follower returns `MOVED` instead.\n"
+        "\n"
+        "| Error | Meaning | Executed? |\n"
+        "| --- | --- | --- |\n"
+        "| `ERR` | The command is invalid, or does not fit the value. | no |\n"
+        "| `WRONGTYPE` | The key holds a different type. | no |\n"
+        "| `CLUSTERDOWN` | No leader was found within the `park` timeout. | no |\n"
+        "| `TRYAGAIN` | The node has reached its limit of watches or subscriptions, or lost its "
+        "connection to the leader during a read. | no |\n"
+        "| `MOVED` | Another node is the leader (`cluster-client` listener only). | no |\n"
+        "| `UNCERTAIN` | Leadership was lost after the write was accepted and before it was "
+        "committed. | unknown |\n"
+        "| `STALE` | A `KV.ONCE` request with a timestamp as its sequence is too old to be "
+        "deduplicated. | not by this attempt |\n"
+        "| `TOOBIG` | A key, value, command or transaction exceeds the limit named in the error. | "
         "no |\n"
-        "| `NOSPACE` | the disk is full; deletes, expiry and reads go on | no |\n"
-        "| `OOM` | the index has reached the option `max-index-memory`; deletes and reads go on | "
-        "no |\n"
-        "| `EXECABORT` | a command could not be queued, `EXEC` did nothing | no |\n"
-        "| `COMPACTED` | the revision asked for is not kept any more; the error names the oldest | "
-        "no |\n\n");
+        "| `NOSPACE` | The disk is full. Deletes, expiry and reads still work. | no |\n"
+        "| `OOM` | The index has reached `max-index-memory`. Deletes and reads still work. | no |\n"
+        "| `EXECABORT` | A command could not be queued, so `EXEC` did nothing. | no |\n"
+        "| `COMPACTED` | The requested revision is no longer retained. The error names the oldest "
+        "one. | no |\n"
+        "\n");
 }
 
 static void put_limits(struct buf *out)
 {
     buf_printf(
         out,
-        "## Limits\n\n"
-        "`CONFIG GET` tells those that are options, and `limit-*` those that are not.\n\n"
-        "| what | limit |\n| --- | --- |\n"
-        "| key | 1 to %u bytes |\n"
-        "| value | the option `max-value` (8mb), at most %u MiB |\n"
-        "| arguments of a command | %u, together %u MiB |\n"
-        "| changes of one command or transaction | %u, together %u MiB |\n"
-        "| commands of one connection without a reply | %u; more are read later |\n"
-        "| connections | the option `max-connections` (10000) |\n"
-        "| replies that one client leaves unread | the option `output-limit` (64mb) |\n"
-        "| replies and messages that all clients leave unread | the option `max-output` (256mb) |\n"
-        "| commands of all clients without a reply | the option `max-inflight` (64mb) |\n"
-        "| a message and its channel | %u KiB |\n"
-        "| subscriptions of one connection | %u |\n"
-        "| revisions kept | as many as the option `retention` (256mb) of log holds |\n\n"
-        "A command with too many arguments, too long an argument or too many bytes is read to its "
-        "end\n"
-        "and answered `TOOBIG`; the connection goes on. As in Redis an inline command of more "
-        "than\n"
-        "64 KiB, or an argument of more than 512 MiB, ends the connection: where the next command\n"
-        "begins is not certain then.\n\n",
+        "## Limits\n"
+        "\n"
+        "`CONFIG GET` returns the configurable limits, and `CONFIG GET limit-*` the fixed ones.\n"
+        "See [Limits](limits.md) for the full list.\n"
+        "\n"
+        "| Item | Limit |\n"
+        "| --- | --- |\n"
+        "| Key | 1 to %u bytes |\n"
+        "| Value | `max-value` (8mb), at most %u MiB |\n"
+        "| Arguments per command | %u, %u MiB in total |\n"
+        "| Changes per command or transaction | %u, %u MiB in total |\n"
+        "| Pending commands per connection | %u; further commands are read later |\n"
+        "| Connections | `max-connections` (10000) |\n"
+        "| Unread replies per client | `output-limit` (64mb) |\n"
+        "| Unread replies and messages of all clients | `max-output` (256mb) |\n"
+        "| Pending commands of all clients | `max-inflight` (64mb) |\n"
+        "| Message plus channel name | %u KiB |\n"
+        "| Subscriptions per connection | %u |\n"
+        "| Retained revisions | as many as fit in `retention` (256mb) of log |\n"
+        "\n"
+        "A command that exceeds an argument or size limit is read completely and rejected with "
+        "`TOOBIG`.\n"
+        "The connection stays open. As in Redis, an inline command over 64 KiB or an argument "
+        "over\n"
+        "512 MiB closes the connection, because the start of the next command is then uncertain.\n"
+        "\n",
         KEY_SIZE_MAX, VALUE_SIZE_MAX / MIB, COMMAND_ARGS_MAX, REQUEST_SIZE_MAX / MIB,
         COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX / MIB, SESSION_PIPELINE_MAX, PUBLISH_SIZE_MAX / KIB,
         PUBSUB_SESSION_MAX);
@@ -177,11 +204,15 @@ static bool is_here(const char *name, uint64_t *size)
 
 static void put_missing(struct buf *out)
 {
-    buf_text(out, "## What is not supported\n\n"
-                  "These commands of Redis give\n"
-                  "`ERR unknown command '...', with args beginning with: ...` as in Redis, and "
-                  "then the reason:\n\n"
-                  "| | commands | reason |\n| --- | --- | --- |\n");
+    buf_text(
+        out,
+        "## Unsupported commands\n"
+        "\n"
+        "These Redis commands return `ERR unknown command '...', with args beginning with: ...`,\n"
+        "followed by the reason:\n"
+        "\n"
+        "| Family | Commands | Reason |\n"
+        "| --- | --- | --- |\n");
     for (uint32_t i = 0; manual_family_at(i) != NULL; i++) {
         const struct manual_family *family = manual_family_at(i);
         struct buf names = {0};

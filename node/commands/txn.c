@@ -124,11 +124,12 @@ static const char *no_room(const struct core *core, const struct txn *txn, uint6
 {
     const uint64_t now = txn != NULL ? size_of(txn) : 0;
     if (now + size > TXN_SIZE_MAX) {
-        return "TOOBIG the commands and watched keys of a transaction have at most 16 MiB";
+        return "TOOBIG the commands and watched keys of a transaction must not exceed 16 MiB";
     }
     if (now + size > TXN_SMALL_SIZE &&
         core->txn_size + size > core->config->max_inflight_size / 2) {
-        return "TRYAGAIN the open transactions of all connections hold too much, see max-inflight";
+        return "TRYAGAIN the open transactions of all connections use too much memory, see "
+               "max-inflight";
     }
     return NULL;
 }
@@ -172,12 +173,12 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     const bool writes = cmd_kv_txn_may_write(command, args, count);
     const bool walks = (command->flags & CMD_WALKS) != 0;
     if ((walks && txn->writes) || (writes && txn->walks)) {
-        return "ERR a transaction that looks at all keys cannot write";
+        return "ERR a transaction that scans all keys cannot write";
     }
-    if (txn->count >= TXN_COMMANDS_MAX) return "TOOBIG a transaction has at most 32768 commands";
+    if (txn->count >= TXN_COMMANDS_MAX)
+        return "TOOBIG a transaction must not exceed 32768 commands";
     if (txn->arg_count + count + 1 > TXN_ARGS_MAX) {
-        return "TOOBIG the commands of a transaction, with their arguments, are at most 200000 "
-               "words";
+        return "TOOBIG a transaction must not exceed 200000 words (commands and arguments)";
     }
     const char *refusal = no_room(core, txn, size_of_args(args, count));
     if (refusal != NULL) return refusal;
@@ -348,7 +349,9 @@ static void answer_here(struct core *core, struct session *session, const struct
     if (session->mute != mute && reply.size == 0) {
         /* The array of replies has a place for each command. */
         session->mute = mute;
-        resp_put_error(&reply, "ERR a transaction answers each of its commands: do this outside");
+        resp_put_error(
+            &reply,
+            "ERR every command of a transaction must reply: run this outside the transaction");
     }
     if (reply.size == 0 || reply.size > ANSWER_SIZE_MAX) {
         reply.size = 0;

@@ -1,5 +1,5 @@
-/* within.h - a command and all commands within it, before it runs: the parts of what EXEC becomes, of KV.TXN and of
- * KV.ONCE. What a script calls is not known then. */
+/* within.h - iterates over a command and its nested commands before it runs: the parts of the internal EXEC, of KV.TXN
+ * and of KV.ONCE. The commands that a script will call are not known at that point. */
 #ifndef KV_COMMANDS_WITHIN_H
 #define KV_COMMANDS_WITHIN_H
 
@@ -7,19 +7,20 @@
 #include "node/commands/getkeys.h"
 
 struct within {
-    struct getkeys_part whole; /* count 0: it was given already. */
+    struct getkeys_part whole; /* Its count is 0 once it has been returned. */
     const struct command *command;
-    struct buf parts; /* struct getkeys_part: those that were found, */
-    uint64_t given;   /* and the bytes of them that were given. */
-    struct buf keys;  /* struct getkeys_key: what conditions of KV.TXN look at, so far */
+    struct buf parts; /* The nested commands found so far (struct getkeys_part). */
+    uint64_t given;   /* Bytes of `parts` already returned. */
+    struct buf keys;  /* The keys of KV.TXN conditions found so far (struct getkeys_key). */
     struct buf packed;
     struct resp_parser parser;
 };
 
-/* The arity of @command fits; it keeps @args. */
+/* The arity of @command must be valid. @within borrows @args. */
 void within_init(struct within *within, const struct command *command, const struct slice *args,
                  uint32_t count);
-/* The next command that has none within it. NULL: there is no more. What is malformed is left out: it will not run. */
+/* Returns the next command without nested commands, or NULL at the end. Skips malformed commands, which will not
+ * run. */
 const struct command *within_next(struct within *within, struct getkeys_part *part);
 void within_close(struct within *within);
 

@@ -1,4 +1,4 @@
-/* denials.h - what this node has refused lately, for ACL LOG and the figures. */
+/* denials.h - this node's recent ACL denials, for ACL LOG and the metrics. */
 #ifndef KV_USERS_DENIALS_H
 #define KV_USERS_DENIALS_H
 
@@ -15,22 +15,22 @@ enum denial_reason {
     DENIAL_COUNT
 };
 
-/* The same again within a minute is counted with it. */
+/* Identical denials within a minute share one entry. */
 struct denial {
     enum denial_reason reason;
     const char *context; /* toplevel, multi or lua */
     struct buf object, name, client;
-    uint64_t id, count, first_ms, last_ms; /* by the wall clock */
+    uint64_t id, count, first_ms, last_ms; /* Times are wall clock times. */
 };
 
 struct denials {
-    struct denial list[DENIALS_MAX]; /* the newest first */
+    struct denial list[DENIALS_MAX]; /* newest first */
     uint32_t count;
     uint64_t next_id;
     uint64_t totals[DENIAL_COUNT];
 };
 
-/* The entry, which is the first now; its client is empty, and the caller's to fill. */
+/* Returns the entry, which is now the first. The caller fills in its empty `client` field. */
 struct denial *denials_add(struct denials *denials, enum denial_reason reason, const char *context,
                            struct slice object, struct slice name, uint64_t wall_ms);
 const char *denials_word(enum denial_reason reason);

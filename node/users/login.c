@@ -182,8 +182,8 @@ bool login_warning(const struct core *core, char *text)
 {
     if (core->now_ms >= core->logins.open_until_ms) return false;
     (void)snprintf(text, ERR_MESSAGE_SIZE,
-                   "%s has served a client without a password: give it the requirepass or aclfile "
-                   "that this node has",
+                   "%s has served a client without a password: configure it with this node's "
+                   "requirepass or aclfile",
                    peers_name(&core->peers, core->logins.open_member));
     return true;
 }

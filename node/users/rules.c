@@ -59,7 +59,8 @@ const char *rules_name_refusal(struct slice name)
 {
     if (has_blank(name)) return "Usernames can't contain spaces or null characters";
     if (name.size > 0 && name.data[0] == '>') return "The username is missing before the password";
-    return name.size == 0 || name.size > USER_NAME_MAX ? "Usernames have 1 to 255 bytes" : NULL;
+    return name.size == 0 || name.size > USER_NAME_MAX ? "Usernames must be 1 to 255 bytes long"
+                                                       : NULL;
 }
 
 bool rules_next(struct slice *rest, struct slice *word)
@@ -125,7 +126,7 @@ static const char *add_pattern(struct buf *rules, struct slice rule)
     struct user_pattern pattern = pattern_of(rule);
     const bool is_channel = rule.data[0] == '&';
     if (pattern.grants == 0) return SYNTAX;
-    if (pattern.text.size > PATTERN_SIZE_MAX) return "A pattern has at most 1024 bytes";
+    if (pattern.text.size > PATTERN_SIZE_MAX) return "A pattern must not exceed 1024 bytes";
     const bool is_star = slice_equal(pattern.text, slice_text("*"));
     if (is_everything(rules) && !(is_star && pattern.grants == USER_BOTH)) {
         return is_channel ? "Adding a pattern after the * pattern (or the 'allchannels' flag) is "
@@ -284,7 +285,7 @@ static const char *apply_password(struct user *user, struct slice rule)
 {
     struct password password;
     const uint8_t sign = rule.data[0];
-    if (rule.size > RULES_PASSWORD_SIZE_MAX + 1) return "A password has at most 1024 bytes";
+    if (rule.size > RULES_PASSWORD_SIZE_MAX + 1) return "A password must not exceed 1024 bytes";
     if (sign == '>' || sign == '<') {
         password_sha256(behind(rule, 1), &password);
     } else if (!password_parse(behind(rule, 1), &password)) {
@@ -384,7 +385,7 @@ struct user *rules_apply(const struct rules_words *words, struct slice name,
                          const struct user *before, const struct slice *rules, uint32_t count,
                          char *message)
 {
-    const char *too_many = "A user has at most 1024 rules, of 16384 bytes together";
+    const char *too_many = "A user must not exceed 1024 rules or 16384 bytes of rules";
     struct maker maker = {.words = words};
     uint64_t size = 0;
     for (uint32_t i = 0; i < count; i++) size += rules[i].size;

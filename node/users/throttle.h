@@ -1,15 +1,15 @@
 /* throttle.h - the rate limit on wrong passwords, for AUTH and HTTP.
  *
- * Its whole state is one time, 0 at first: until when the failures so far are paid for. While it allows no attempt, a
- * right password must not be recognised either, or guessing would go on at full speed. */
+ * The state is one timestamp, initially 0: the time at which all failures so far are paid off. While the limit allows
+ * no attempt, a correct password must not be accepted either, or an attacker could keep guessing at full speed. */
 #ifndef KV_USERS_THROTTLE_H
 #define KV_USERS_THROTTLE_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#define THROTTLE_FAILURE_MS 200u /* five a second, */
-#define THROTTLE_BURST_MS 1000u  /* and as many at once */
+#define THROTTLE_FAILURE_MS 200u /* Five failures per second. */
+#define THROTTLE_BURST_MS 1000u  /* A burst of five failures. */
 
 static inline bool throttle_allows(uint64_t paid_ms, uint64_t now_ms)
 {

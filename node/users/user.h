@@ -1,7 +1,7 @@
-/* user.h - one user: passwords, and what it may do. Made of rules (rules.h), and not changed afterwards.
+/* user.h - one user: passwords and permissions. A user is built from rules (rules.h) and is immutable afterwards.
  *
- * As in Redis a user has one selector or several. A command is allowed when one selector allows all of it: the command,
- * its keys and its channels. */
+ * As in Redis, a user has one or more selectors. A command is allowed if a single selector allows the command, its keys
+ * and its channels. */
 #ifndef KV_USERS_USER_H
 #define KV_USERS_USER_H
 
@@ -15,38 +15,38 @@
 #define USER_NAME_MAX 255u
 #define USER_PASSWORDS_MAX 8u
 #define USER_SELECTORS_MAX 8u
-#define USER_COMMANDS_MAX 768u /* and subcommands, that a program may have */
+#define USER_COMMANDS_MAX 768u /* Upper bound on commands plus subcommands. */
 
-/* What is done to a key. A command that only looks whether it exists needs either. */
+/* The access that a command needs to a key. An existence check needs either read or write access. */
 enum user_need { USER_EITHER = 0, USER_READ = 1, USER_WRITE = 2, USER_BOTH = 3 };
 
 struct user_pattern {
     struct slice text;
     uint8_t grants; /* enum user_need */
-    bool is_prefix; /* Plain bytes, and one * behind them. */
+    bool is_prefix; /* The pattern is literal bytes followed by one *. */
 };
 
 struct user_selector {
-    /* Its rules, with a space behind each. */
+    /* The selector's rules, each followed by a space. */
     struct buf key_rules, channel_rules, command_rules;
-    /* What they come to. Patterns borrow from the rules. */
+    /* The compiled rules. Patterns borrow from the rule buffers. */
     struct user_pattern *keys, *channels;
     uint32_t key_count, channel_count;
-    uint64_t commands[USER_COMMANDS_MAX / 64]; /* A bit for each place in struct rules_words. */
+    uint64_t commands[USER_COMMANDS_MAX / 64]; /* One bit per entry of struct rules_words. */
 };
 
 struct user {
     char name[USER_NAME_MAX + 1];
-    uint64_t
-        born; /* Version of the users (users.h) that made it; 0: default, or of this node's options. */
-    bool is_configured; /* It comes from this node's options. */
+    /* The ACL version (users.h) that created the user; 0 for default and for users from this node's options. */
+    uint64_t born;
+    bool is_configured; /* The user is defined in this node's options. */
     bool is_on;
     bool is_nopass;
-    bool is_unrestricted; /* Every command, key and channel. */
+    bool is_unrestricted; /* Every command, key and channel is allowed. */
     uint32_t password_count, selector_count;
     struct password passwords[USER_PASSWORDS_MAX];
     struct user_selector selectors[USER_SELECTORS_MAX];
-    struct buf rules; /* All of it, as rules_describe() tells it. */
+    struct buf rules; /* All rules, as formatted by rules_describe(). */
     uint64_t rules_hash;
 };
 
@@ -57,18 +57,18 @@ static inline bool user_has_command(const struct user_selector *selector, uint32
 {
     return (selector->commands[place / 64] >> (place % 64) & 1) != 0;
 }
-/* Adds to @steps what it took (node/util/glob.h). */
+/* Adds the pattern matching work to @steps (node/util/glob.h). */
 bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need,
                   uint64_t *steps);
-/* All keys that begin so; likewise from @from to before @to, where an empty one is the end. Only a pattern that is a
- * prefix can promise that. */
+/* Return whether the selector covers all keys with @prefix, or all keys in [@from, @to). An empty @to means no upper
+ * bound. Only a prefix pattern can guarantee this. */
 bool user_has_prefix(const struct user_selector *selector, struct slice prefix, uint8_t need);
 bool user_has_range(const struct user_selector *selector, struct slice from, struct slice to);
-/* A pattern of PSUBSCRIBE must be one of the selector's, letter for letter. */
+/* A PSUBSCRIBE pattern must equal one of the selector's patterns exactly. */
 bool user_has_channel(const struct user_selector *selector, struct slice name, bool is_pattern,
                       uint64_t *steps);
 
-/* Whether a list or a notification may name it: any selector reads it. NULL is nobody, who sees nothing. */
+/* Returns whether a listing or notification may name @key: some selector can read it. A NULL @user sees nothing. */
 bool user_sees_key(const struct user *user, struct slice key, uint64_t *steps);
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern);
 

@@ -1,4 +1,4 @@
-/* users_file.c - the users that a node's options give: requirepass, and the lines of aclfile. */
+/* users_file.c - the users defined by a node's options: requirepass and aclfile. */
 #include "node/users/users.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
@@ -12,10 +12,10 @@ static const char *add_line(const struct users *users, struct users_table *table
     uint32_t count = 0;
     if (!rules_next(&line, &word) || word.data[0] == '#') return NULL;
     if (!slice_equal_fold(word, "user") || !rules_next(&line, &name))
-        return "a line is: user NAME RULE...";
-    if (table->count == USERS_MAX) return "these are more than 4096 users";
+        return "expected: user NAME RULE...";
+    if (table->count == USERS_MAX) return "more than 4096 users";
     if (line.size > 0 && memmem(line.data, line.size, "\xc2\xa0", 2) != NULL)
-        return "it has a no-break space, which may be meant as a space";
+        return "the line contains a no-break space; use a plain space";
     struct slice *rules = mem_alloc((RULES_COUNT_MAX + 1) * sizeof *rules);
     /* A # that stands alone is no hash: a comment begins. */
     while (count <= RULES_COUNT_MAX && rules_next(&line, &word) &&
@@ -26,14 +26,14 @@ static const char *add_line(const struct users *users, struct users_table *table
     if (user == NULL) {
         /* The word that is no rule is often a password without its >, and this goes to the log. */
         const bool is_unknown = strstr(room, "': Syntax error") != NULL;
-        return is_unknown ? "one of its words is no rule; a password has > before it, and neither "
-                            "quotes nor blanks"
-                          : room;
+        return is_unknown
+                   ? "unknown rule; a password needs the prefix > and takes no quotes or spaces"
+                   : room;
     }
     user->is_configured = true;
     if (users_table_add(table, user)) return NULL;
     user_destroy(user);
-    return "this user is named by an earlier line, or by requirepass";
+    return "this user is already defined by an earlier line, or by requirepass";
 }
 
 static void add_default(const struct users *users, struct users_table *table, const char *password)
@@ -60,7 +60,7 @@ static enum err replace(struct users *users, struct users_table table, char *mes
         users_table_close(&table);
         return err_say(
             ERR_INVALID, message,
-            "the user default would lose its password: start the node again if that is meant");
+            "the user default would lose its password: restart the node if that is intended");
     }
     users_table_close(&users->configured);
     users->configured = table;

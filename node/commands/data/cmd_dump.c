@@ -19,7 +19,7 @@ static void work(void *eval, uint64_t size)
 void cmd_dump_check_size(struct eval *eval, uint64_t size)
 {
     if (size > DUMP_SIZE_MAX)
-        task_fail(eval, "TOOBIG a DUMP has at most 65 MiB: read this key in parts");
+        task_fail(eval, "TOOBIG a DUMP must not exceed 65 MiB: read this key in parts");
 }
 
 static uint64_t unix_of(struct moment now, uint64_t expiry)
@@ -139,7 +139,7 @@ static uint64_t expiry_of(struct eval *eval, bool is_absolute)
 void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
 {
     if (reader->status == RDB_TOO_LONG) {
-        task_fail(eval, "TOOBIG a string in the payload unpacks to more than 64 MiB");
+        task_fail(eval, "TOOBIG a string in the payload decompresses to more than 64 MiB");
     }
     if (reader->status == RDB_FOREIGN) {
         eval_errorf(eval, DUMP_BAD_FORMAT ": it is %s, which FlashKV does not store",

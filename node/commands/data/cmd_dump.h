@@ -1,4 +1,4 @@
-/* cmd_dump.h - what the sources of DUMP and RESTORE share. All of it may end the task. */
+/* cmd_dump.h - helpers shared by DUMP and RESTORE. Any of them may abort the task. */
 #ifndef KV_COMMANDS_DATA_CMD_DUMP_H
 #define KV_COMMANDS_DATA_CMD_DUMP_H
 
@@ -7,14 +7,14 @@
 
 #define DUMP_BAD_FORMAT "ERR Bad data format"
 
-/* A payload is about to have @size bytes. */
+/* Checks that a payload may grow to @size bytes. */
 void cmd_dump_check_size(struct eval *eval, uint64_t size);
-/* @reader has given all that it has. */
+/* Checks the state of @reader after its last item. */
 void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader);
 
-/* cmd_dump_stream.c: the stream args[1], which exists, as a whole payload. */
+/* Writes the stream args[1], which must exist, as a complete payload (cmd_dump_stream.c). */
 void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to);
-/* With an @expiry_ms that has passed it is only verified. */
+/* Restores a stream. If @expiry_ms has passed, the payload is only validated. */
 void cmd_dump_restore_stream(struct eval *eval, struct rdb_reader *reader, uint64_t expiry_ms,
                              bool has_passed);
 

@@ -197,7 +197,8 @@ static void reply_repeating(struct eval *eval, struct collection *collection, ui
                             uint32_t show)
 {
     if (count > eval->shard->config->output_limit_size / BULK_SIZE_MIN) {
-        task_fail(eval, "TOOBIG the reply would be longer than output-limit: ask for less at once");
+        task_fail(eval,
+                  "TOOBIG the reply would be longer than output-limit: request fewer elements");
     }
     put_array(eval, count, show);
     for (uint64_t i = 0; i < count; i++) put_any(eval, collection, show);

@@ -1,4 +1,4 @@
-/* cmd_fields.c - commands of Redis 8 that name FIELDS of a hash, most of them for their expiry. Texts are as in 8.8. */
+/* cmd_fields.c - the Redis 8 hash commands that take FIELDS, mostly for field expiry. Error texts match Redis 8.8. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_expiry.h"
 #include "node/shard/shard.h"

@@ -1,4 +1,4 @@
-/* cmd_geo.c - commands on places: members of a sorted set whose scores say where they are (node/types/geo.h). */
+/* cmd_geo.c - geospatial commands. A position is stored as the score of a sorted set member (node/types/geo.h). */
 #include <math.h>
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-/* cmd_hash.c - commands on hashes. Those that name FIELDS are in cmd_fields.c. */
+/* cmd_hash.c - hash commands. The commands that take FIELDS are in cmd_fields.c. */
 #include <math.h>
 
 #include "node/commands/data/cmd_elements.h"

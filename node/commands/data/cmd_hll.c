@@ -1,4 +1,4 @@
-/* cmd_hll.c - commands on HyperLogLogs. Redis' PFCOUNT stores its count in the value; this one only reads. */
+/* cmd_hll.c - HyperLogLog commands. Redis' PFCOUNT caches its count in the value; this PFCOUNT is read-only. */
 #include "node/shard/task.h"
 #include "node/types/hll.h"
 #include "storage/base/limits.h"

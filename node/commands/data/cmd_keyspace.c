@@ -344,8 +344,8 @@ void cmd_keys(struct eval *eval)
     } while (cursor != 0 && keys.size <= limit && found.steps <= found.steps_max);
     count_work(&found);
     if (found.steps > found.steps_max) {
-        eval_error(eval, "TOOBIG to compare all keys with this pattern takes too long for a "
-                         "transaction: do this outside");
+        eval_error(eval, "TOOBIG matching all keys against this pattern takes too long: run it "
+                         "outside the transaction");
     } else if (keys.size > limit) {
         eval_error(eval, KEYS_TOO_LONG_TEXT);
     } else {

@@ -20,7 +20,7 @@ static bool read_metadata(struct eval *eval, enum key_type type, struct slice va
     return contents_decode(type, value, metadata) ||
            eval_error_broken(
                eval,
-               "ERR the collection is damaged on this node: ask another one, and see kvctl check");
+               "ERR the collection is corrupt on this node: use another node, and run kvctl check");
 }
 
 static struct contents contents_for(struct eval *eval, const struct item *item)
@@ -150,7 +150,7 @@ static bool range_walk(struct range *range)
         if (!eval_may_walk(range->eval, 1) || !range_add(range, entry)) return false;
         if (range->out.size > range->bytes_max) {
             return eval_error(range->eval,
-                              "TOOBIG the reply would be too long: ask with a smaller LIMIT");
+                              "TOOBIG the reply would be too long: use a smaller LIMIT");
         }
         entry = range->options.is_reverse ? keydir_previous(&cursor) : keydir_next(&cursor);
     }

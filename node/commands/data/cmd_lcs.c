@@ -1,7 +1,7 @@
-/* cmd_lcs.c - LCS: the longest common subsequence of two strings, and among several the one that Redis finds.
+/* cmd_lcs.c - LCS: the longest common subsequence of two strings. Ties are broken as in Redis.
  *
- * The usual table has a length for each pair of prefixes. Here only one row of lengths is kept, along the shorter
- * string, and of each cell the one bit that the way back needs. */
+ * The textbook algorithm stores a length for each pair of prefixes. This one keeps a single row of lengths, along the
+ * shorter string, plus one bit per cell for backtracking. */
 #include <inttypes.h>
 
 #include "node/types/collection.h"

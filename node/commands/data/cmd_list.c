@@ -1,4 +1,4 @@
-/* cmd_list.c - lists. What takes elements off their ends is in cmd_pop.c. */
+/* cmd_list.c - list commands. The pop commands are in cmd_pop.c. */
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_pop.h"
 

@@ -19,7 +19,7 @@ static bool read_ttl(struct eval *eval, uint32_t at, uint64_t *expiry_ms)
     int64_t ttl = 0;
     if (!eval_int(eval, at, &ttl)) return false;
     if (ttl < 1 || (uint64_t)ttl > TTL_MS_MAX) {
-        return eval_error(eval, "ERR the time to live of a lock is 1 to 31536000000 milliseconds");
+        return eval_error(eval, "ERR the TTL of a lock must be 1 to 31536000000 milliseconds");
     }
     *expiry_ms = eval_now(eval).log_ms + (uint64_t)ttl;
     return true;
@@ -29,7 +29,7 @@ static bool owner_fits(struct eval *eval, uint32_t at)
 {
     const uint64_t size = eval->args[at].size;
     if (size > 0 && size <= OWNER_SIZE_MAX) return true;
-    return eval_error(eval, "ERR the owner of a lock has 1 to 1024 bytes");
+    return eval_error(eval, "ERR the owner of a lock must be 1 to 1024 bytes long");
 }
 
 /* Is the key there, and whose is it? False: not known yet, or an error was replied. */
@@ -65,7 +65,8 @@ static bool take_token(struct eval *eval, int64_t *token)
             (void)snprintf(text, sizeof text, "%" PRId64, *token);
             eval_put(eval, buf_slice(&key), slice_text(text), 0, &item);
         } else { /* A token from a new beginning would be smaller than those before. */
-            eval_error(eval, "ERR the counter of tokens is no number: no lock was given");
+            eval_error(eval,
+                       "ERR the fencing token counter is not a number: the lock was not granted");
             ok = false;
         }
     }
@@ -98,7 +99,7 @@ static bool read_wait(struct eval *eval, int64_t *wait_ms)
     }
     if (!eval_int(eval, 5, wait_ms)) return false;
     if (*wait_ms >= 0 && (uint64_t)*wait_ms <= WAIT_MS_MAX) return true;
-    return eval_error(eval, "ERR WAIT takes 0 to 86400000 milliseconds");
+    return eval_error(eval, "ERR WAIT must be 0 to 86400000 milliseconds");
 }
 
 void cmd_kv_lock(struct eval *eval)

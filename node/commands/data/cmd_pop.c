@@ -1,4 +1,4 @@
-/* cmd_pop.c - commands that take elements off an end of a list or a sorted set, at once or when there are some. */
+/* cmd_pop.c - blocking and non-blocking pops from lists and sorted sets. */
 #include "node/commands/data/cmd_pop.h"
 
 #include "node/commands/data/cmd_elements.h"

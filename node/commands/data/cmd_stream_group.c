@@ -1,4 +1,4 @@
-/* cmd_stream_group.c - XGROUP: groups and consumers come and go. */
+/* cmd_stream_group.c - XGROUP: manages consumer groups and consumers. */
 #include "node/commands/data/cmd_stream.h"
 #include "node/shard/shard.h"
 

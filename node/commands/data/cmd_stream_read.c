@@ -1,4 +1,4 @@
-/* cmd_stream_read.c - XREAD and XREADGROUP: what is new in some streams, at once or when there is something. */
+/* cmd_stream_read.c - XREAD and XREADGROUP: blocking and non-blocking reads of new stream entries. */
 #include "node/commands/data/cmd_stream.h"
 #include "node/shard/blocking.h"
 #include "node/shard/shard.h"

@@ -60,9 +60,8 @@ void cmd_mget(struct eval *eval)
         if (ok && eval->out->size - begin <= eval->shard->config->output_limit_size) continue;
         if (ok) {
             eval->out->size = begin;
-            eval_error(
-                eval,
-                "TOOBIG the reply would be longer than output-limit: ask for fewer keys at once");
+            eval_error(eval,
+                       "TOOBIG the reply would be longer than output-limit: request fewer keys");
         } else { /* Only the error stays. */
             memmove(eval->out->data + begin, eval->out->data + before, eval->out->size - before);
             eval->out->size -= before - begin;
@@ -209,7 +208,7 @@ bool cmd_condition_valid(struct eval *eval, const struct cmd_condition *conditio
         is_hex = (byte >= '0' && byte <= '9') || (byte >= 'a' && byte <= 'f') ||
                  (byte >= 'A' && byte <= 'F');
     }
-    if (!is_hex) eval_error(eval, "ERR a digest has exactly 16 hexadecimal characters");
+    if (!is_hex) eval_error(eval, "ERR a digest must be exactly 16 hexadecimal characters");
     return is_hex;
 }
 

@@ -1,7 +1,7 @@
-/* cmd_zset_combine.c - unions, intersections and differences of sorted sets. A set counts as one whose scores are 1.
+/* cmd_zset_combine.c - unions, intersections and differences of sorted sets. Members of a plain set have the score 1.
  *
- * There are two ways. To probe is to look each member of the first source up in the others, which needs no memory. To
- * merge is to sort the members of all sources by name. */
+ * There are two strategies. Probing looks up each member of the first source in the others and needs no memory. Merging
+ * sorts the members of all sources by name. */
 #include <math.h>
 
 #include "node/commands/data/cmd_elements.h"

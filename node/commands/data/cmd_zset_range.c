@@ -1,5 +1,5 @@
-/* cmd_zset_range.c - commands on ranges of sorted sets. Each finds the ranks first (node/types/zrange.h), so counting
- * and the offset of LIMIT walk over nothing. */
+/* cmd_zset_range.c - range commands on sorted sets. Each resolves its range to ranks first (node/types/zrange.h), so
+ * counting and the LIMIT offset need no iteration. */
 #include "node/commands/data/cmd_zset.h"
 #include "node/types/zrange.h"
 

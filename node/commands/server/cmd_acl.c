@@ -1,4 +1,4 @@
-/* cmd_acl.c - ACL, as far as it only tells. Changes are in cmd_acl_change.c. */
+/* cmd_acl.c - the read-only ACL subcommands. The others are in cmd_acl_change.c. */
 #include "node/commands/server/cmd_acl.h"
 
 #include <inttypes.h>

@@ -1,7 +1,7 @@
-/* cmd_acl.h - what the commands about users share with others.
+/* cmd_acl.h - helpers shared by the ACL and authentication commands.
  *
- * ACL SETUSER and DELUSER begin on the node that the client talks to, which hashes the passwords. Then they become the
- * internal command ACL_CHANGE, with the same arguments but # and ! in place of > and <, for the leader. */
+ * ACL SETUSER and DELUSER start on the client's node, which hashes the passwords. That node then sends the leader the
+ * internal command ACL_CHANGE, with the same arguments but # and ! in place of > and <. */
 #ifndef KV_COMMANDS_SERVER_CMD_ACL_H
 #define KV_COMMANDS_SERVER_CMD_ACL_H
 
@@ -11,16 +11,18 @@
 
 #define ACL_CHANGE "\r\nacl"
 #define ACL_TOO_OLD_TEXT                                                                           \
-    "ERR users need all members to run version 0.2 or newer, and to have been in reach with it: "  \
+    "ERR users require all members to run version 0.2 or newer, and to have connected since the "  \
+    "upgrade: "                                                                                    \
     "see kvctl status"
 
 struct eval;
 
-/* AUTH and HELLO. False: an error was replied, or it comes back (eval.is_later). */
+/* Authenticates for AUTH and HELLO. False: an error reply was written, or the command will be retried
+ * (eval.is_later). */
 bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain);
-/* CONFIG SET requirepass: the one password of default; empty: none. */
+/* CONFIG SET requirepass: sets the only password of the default user. An empty @plain removes it. */
 void cmd_acl_require(struct eval *eval, struct slice plain);
-/* The users are as new as they can be had. False as above. */
+/* Returns true once this node's users are as current as possible. False: as for cmd_auth_login(). */
 bool cmd_acl_is_ready(struct eval *eval);
 
 #endif

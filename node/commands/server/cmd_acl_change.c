@@ -90,7 +90,7 @@ static bool hash_rules(struct change *change, const struct slice *rules, uint32_
     for (uint32_t i = 0; i < count; i++) {
         if (i == RULES_COUNT_MAX || change->rules.size + rules[i].size > 2 * RULES_SIZE_MAX) {
             return eval_error(change->eval,
-                              "ERR A user has at most 1024 rules, of 16384 bytes together");
+                              "ERR A user must not exceed 1024 rules or 16384 bytes of rules");
         }
         if (!is_plain(rules[i]) || rules[i].size > RULES_PASSWORD_SIZE_MAX + 1) {
             buf_sized(&change->rules,
@@ -234,7 +234,7 @@ static void lead_setuser(struct eval *eval)
     } else if (before != NULL && slice_equal(buf_slice(&before->rules), buf_slice(&after->rules))) {
         eval_ok(eval);
     } else if (!users_have_room(users, before, after)) {
-        eval_error(eval, "TOOBIG a cluster has at most 4096 users, with 3 MiB of rules together");
+        eval_error(eval, "TOOBIG a cluster must not exceed 4096 users or 3 MiB of rules in total");
     } else if (is_understood(eval)) {
         users_propose(users, eval->shard, before, after);
         count_change(eval);

@@ -1,9 +1,9 @@
-/* cmd_auth.c - logging in.
+/* cmd_auth.c - authentication.
  *
- * A password that this node recognises needs no hash. Any other costs a hash, whether the user exists or not, and
- * counts as a failure until it proves right. Failures are paced twice. Those of an address for one name hold up all its
- * attempts for that name: else the quick answer to a right password would let it guess without waiting. Those of an
- * address for any names hold up its hashes. */
+ * A password that this node has already verified needs no hash. Any other password costs a hash, whether or not the
+ * user exists, and counts as a failure until it proves correct. Two rate limits apply. Failures per address and name
+ * delay all attempts from that address for that name; otherwise the fast reply to a correct password would allow
+ * guessing without waiting. Failures per address, for any name, delay that address's hashes. */
 #include "node/commands/access.h"
 #include "node/commands/barrier.h"
 #include "node/commands/server/cmd_acl.h"
@@ -39,8 +39,9 @@ static bool has_turn(const struct attempt *attempt)
     if (throttle_allows(*attempt->paces[head->paid], now_ms)) return true;
     if (head->since_ms == 0) head->since_ms = now_ms;
     if (now_ms - head->since_ms < PATIENCE_MS) return later(eval);
-    return eval_error(eval,
-                      "TRYAGAIN too many log-ins from this address have failed: try again later");
+    return eval_error(
+        eval,
+        "TRYAGAIN too many failed authentication attempts from this address: try again later");
 }
 
 static void pay(const struct attempt *attempt)

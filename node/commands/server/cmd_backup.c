@@ -26,7 +26,7 @@ static bool file_at(struct eval *eval, uint32_t at, uint64_t *file_id)
         *file_id = *file_id << 4 | (uint64_t)(digit ? byte - '0' : byte - 'a' + 10);
         if (i == 15) return true;
     }
-    return eval_error(eval, "ERR a file is named by its id: 16 hexadecimal digits");
+    return eval_error(eval, "ERR a file id must be 16 hexadecimal digits");
 }
 
 static void put_hex(struct eval *eval, const char *name, uint64_t number)
@@ -66,7 +66,7 @@ static void backup_begin(struct eval *eval)
     uint64_t index = 0;
     if (!eval_uint(eval, 2, &index)) return;
     if (replica_installing(eval->shard->replica) || loss_quarantined(&core->shard)) {
-        eval_error(eval, "ERR this node is not whole, it receives what it lacks: ask another one");
+        eval_error(eval, "ERR this node is still receiving missing data: use another node");
         return;
     }
     const enum err err = backups_begin(&core->backups, eval->shard->store, eval->session->id, index,
@@ -75,8 +75,8 @@ static void backup_begin(struct eval *eval)
     case OK: put_begun(eval, backup); return;
     case ERR_AGAIN: eval->is_later = true; return;
     case ERR_FULL:
-        eval_error(eval, "ERR this node serves as many backups as it can: ask another one, or "
-                         "later");
+        eval_error(eval, "ERR this node has reached its limit of concurrent backups: use another "
+                         "node, or retry later");
         return;
     default:
         eval_error(eval, "ERR this node could not seal its log up to that index in time: its disk "
@@ -95,7 +95,7 @@ static void backup_read(struct eval *eval)
     if (!eval_uint(eval, 2, &id) || !file_at(eval, 3, &file_id)) return;
     if (!eval_uint(eval, 4, &offset) || !eval_uint(eval, 5, &size)) return;
     if (size == 0 || size > BACKUPS_READ_SIZE_MAX) {
-        eval_error(eval, "ERR a piece has 1 to 1048576 bytes");
+        eval_error(eval, "ERR a chunk must be 1 to 1048576 bytes");
         return;
     }
     const enum err err = backups_read(&core->backups, eval->shard->store, id, file_id, offset, size,
@@ -105,7 +105,7 @@ static void backup_read(struct eval *eval)
     case ERR_AGAIN: eval->is_later = true; return;
     case ERR_NOT_FOUND:
         eval_error(eval, "NOBACKUP there is no such backup or file: it ended, or its files could "
-                         "not be kept any longer; begin again");
+                         "not be retained; restart the backup");
         return;
     default: eval_errorf(eval, "ERR a file of this node cannot be read: %s", err_name(err));
     }

@@ -63,7 +63,7 @@ static void set_trace(struct eval *eval)
 {
     eval->session->login->is_told = false; /* Also by a wrong one the one before ends. */
     if (!traceparent_set(eval->session, eval->args[3], txn_is_open(eval->session))) {
-        eval_error(eval, "ERR traceparent must be as W3C Trace Context has it, such as "
+        eval_error(eval, "ERR traceparent must be in W3C Trace Context format, such as "
                          "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01, or empty");
         return;
     }

@@ -198,7 +198,7 @@ void cmd_cluster_no_failures(struct eval *eval)
 /* Carried out by query.c, but for who cannot wait: a transaction. */
 void cmd_cluster_walk(struct eval *eval)
 {
-    eval_error(eval, "ERR commands that look at all keys of a slot are not for transactions");
+    eval_error(eval, "ERR commands that scan all keys of a slot are not allowed in a transaction");
 }
 
 void cmd_cluster(struct eval *eval)

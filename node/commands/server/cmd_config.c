@@ -180,7 +180,7 @@ static void refuse_redis_option(struct eval *eval, struct slice name)
            manual_lists("maxmemory maxmemory-policy", name)
                ? "can't set immutable config: values are on disk and nothing is evicted; to limit "
                  "the memory of keys, set max-index-memory"
-               : "can't set immutable config: it cannot be otherwise here");
+               : "can't set immutable config: only this value is supported");
 }
 
 /* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
@@ -262,8 +262,7 @@ static bool has_room(struct eval *eval, const struct config *config)
     const struct core *core = eval->core;
     if (config->max_connections <= core->connection_room) return true;
     if (config->max_connections <= core->config->max_connections) return true;
-    (void)snprintf(text, sizeof text,
-                   "the limit of open files lets this node take %" PRIu64 " connections",
+    (void)snprintf(text, sizeof text, "the open file limit allows %" PRIu64 " connections",
                    core->connection_room);
     refuse(eval, slice_text("max-connections"), text);
     return false;
@@ -276,7 +275,7 @@ void cmd_config_take(struct core *core, const struct config *fresh)
     if ((fresh->allow_plain_clients && !config->allow_plain_clients) ||
         (fresh->allow_plain_peers && !config->allow_plain_peers)) {
         logger_write(core, CONFIG_WARN, "plain_allowed",
-                     "connections without TLS are taken again: allow-plain-clients or "
+                     "plaintext connections are accepted again: allow-plain-clients or "
                      "allow-plain-peers was turned on");
     }
     config_take_live(core->config, fresh);

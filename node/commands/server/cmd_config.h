@@ -1,12 +1,12 @@
-/* cmd_config.h - options that change while the node runs. */
+/* cmd_config.h - options that can change at runtime. */
 #ifndef KV_COMMANDS_SERVER_CMD_CONFIG_H
 #define KV_COMMANDS_SERVER_CMD_CONFIG_H
 
 struct config;
 struct core;
 
-/* The options that may change become those of @fresh. Most are looked at where they are needed; what is kept elsewhere,
- * too, changes there. */
+/* Copies the runtime-changeable options from @fresh. Most are read where they are used; cached copies are updated
+ * too. */
 void cmd_config_take(struct core *core, const struct config *fresh);
 
 #endif

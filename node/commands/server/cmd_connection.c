@@ -70,7 +70,7 @@ void cmd_hello(struct eval *eval)
         const struct push *push = eval->session->push;
         if (push != NULL && push->watch_count > 0 && version != eval->session->protocol) {
             /* A message that is being made could not be read in either. */
-            eval_error(eval, "ERR the protocol stays as it is while the connection has watches");
+            eval_error(eval, "ERR the protocol cannot change while the connection has watches");
             return;
         }
     }

@@ -1,4 +1,4 @@
-/* cmd_doctor.c - KV.DOCTOR: what this node finds, and what the members that it hears do. */
+/* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/shard/eval.h"

@@ -1,4 +1,4 @@
-/* cmd_face.h - the commands with which clients find their way: cmd_client.c, cmd_cluster.c, cmd_sentinel.c. */
+/* cmd_face.h - helpers for the connection and discovery commands: cmd_client.c, cmd_cluster.c, cmd_sentinel.c. */
 #ifndef KV_COMMANDS_SERVER_CMD_FACE_H
 #define KV_COMMANDS_SERVER_CMD_FACE_H
 
@@ -14,22 +14,22 @@ struct eval;
 struct peer_identity;
 struct session;
 
-/* A name or another text that a client gives itself: false when it is too long or holds spaces (an error was
- * replied). */
+/* Validates a client name or similar attribute. Replies with an error and returns false if it is too long or contains
+ * spaces. */
 bool cmd_client_text_fits(struct eval *eval, struct slice value, const char *what);
-/* Keeps a copy of @value in @text, one of the three such texts of a session; an empty one is none. */
+/* Stores a copy of @value in @text, one of the session's three attributes. An empty value clears the attribute. */
 void cmd_client_set_text(char **text, struct slice value);
-/* Its line of CLIENT LIST. */
+/* Writes the session's CLIENT LIST line. */
 void cmd_client_describe(const struct core *core, const struct session *session, struct buf *out);
-/* Closes the connection at once, and frees the session. */
+/* Closes the connection immediately and frees the session. */
 void cmd_client_close(struct core *core, struct session *session);
-/* The connection is closed: frees the session. */
+/* Frees the session of a connection that is already closed. */
 void cmd_client_gone(struct core *core, struct session *session);
 
-/* 40 hexadecimal digits, the same on every node and as long as it is a member. */
+/* A node id is 40 hexadecimal digits. It is the same on every node, and stable while the node is a member. */
 #define CMD_NODE_ID_SIZE 41u
 void cmd_node_id(const struct core *core, uint64_t node_id, char *text);
-/* A member as clients find it. */
+/* A member as advertised to clients. */
 struct cmd_node {
     const struct peer_identity *identity;
     char host[ADDRESS_SIZE_MAX + 1];
@@ -38,11 +38,11 @@ struct cmd_node {
     bool is_up; /* connected */
     bool leads;
 };
-/* Node @at of all, as a client sees it: 0 is this one. False: it has no listener for such clients, or has not
- * introduced itself yet. */
+/* Describes node @at for a client; 0 is this node. Returns false if the node has no listener for such clients, or has
+ * not sent its identity yet. */
 bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node);
-/* Once a turn: tells who listens to +switch-master when another node leads. */
+/* Call once per event loop iteration. Notifies the subscribers of +switch-master when the leader changes. */
 void cmd_sentinel_turn(struct core *core);
 
 #endif

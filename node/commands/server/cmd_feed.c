@@ -15,7 +15,7 @@ static bool parse_progress(struct eval *eval, uint32_t at, uint64_t *progress_ms
     int64_t value = 0;
     if (!eval_int(eval, at, &value)) return false;
     if (value < FEED_PROGRESS_MIN_MS || value > FEED_PROGRESS_MAX_MS) {
-        return eval_errorf(eval, "ERR PROGRESS takes %u to %u milliseconds", FEED_PROGRESS_MIN_MS,
+        return eval_errorf(eval, "ERR PROGRESS must be %u to %u milliseconds", FEED_PROGRESS_MIN_MS,
                            FEED_PROGRESS_MAX_MS);
     }
     *progress_ms = (uint64_t)value;
@@ -79,12 +79,13 @@ static bool settle(struct eval *eval, struct request *request)
     const uint64_t newest = store_newest_revision(store);
     if (!request->has_from) want->revision = newest;
     if (want->revision > newest) {
-        return eval_errorf(eval, "ERR revision %" PRIu64 " lies ahead: the newest is %" PRIu64,
+        return eval_errorf(eval,
+                           "ERR revision %" PRIu64 " is in the future: the newest is %" PRIu64,
                            want->revision, newest);
     }
     if (want->revision < feed_oldest(core, want->database)) {
         return eval_errorf(
-            eval, "COMPACTED revision %" PRIu64 " is not kept any more: the oldest is %" PRIu64,
+            eval, "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
             want->revision, feed_oldest(core, want->database));
     }
     return true;
@@ -96,7 +97,7 @@ void cmd_kv_watch(struct eval *eval)
     struct core *core = eval->core;
     struct request request = {.want = {.database = eval->database}};
     if (session_is_proxy(session)) {
-        eval_error(eval, "ERR this is for the node that the client talks to");
+        eval_error(eval, "ERR this command cannot be forwarded");
         return;
     }
     if (session->wait_count > 0) { /* First what was asked before. */
@@ -105,11 +106,11 @@ void cmd_kv_watch(struct eval *eval)
     }
     if (!parse(eval, &request)) return;
     if (session->push != NULL && session->push->watch_count >= FEED_SESSION_MAX) {
-        eval_error(eval, "TOOBIG a connection has at most 100 watches");
+        eval_error(eval, "TOOBIG a connection must not exceed 100 watches");
         return;
     }
     if (core->feeds.count >= FEED_MAX) {
-        eval_error(eval, "TRYAGAIN this node has 10000 watches, which is the most it takes");
+        eval_error(eval, "TRYAGAIN this node has reached its limit of 10000 watches");
         return;
     }
     if (!settle(eval, &request)) return;

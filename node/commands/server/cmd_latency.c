@@ -1,4 +1,4 @@
-/* cmd_latency.c - LATENCY: what took long on this node; and what INFO says of commands. */
+/* cmd_latency.c - LATENCY, and the per-command statistics of INFO. */
 #include "node/commands/server/cmd_latency.h"
 
 #include <inttypes.h>
@@ -277,9 +277,9 @@ void cmd_latency_doctor(struct eval *eval)
     const uint64_t threshold_ms = core->config->latency_threshold_ms;
     struct buf text = {0};
     if (threshold_ms == 0) {
-        buf_text(&text, "Nothing is watched: latency-monitor-threshold is 0. CONFIG SET "
-                        "latency-monitor-threshold 100 lets this node note what takes 100 "
-                        "milliseconds or longer.\n");
+        buf_text(&text,
+                 "Latency monitoring is disabled: latency-monitor-threshold is 0. Use CONFIG SET "
+                 "latency-monitor-threshold 100 to record events of 100 milliseconds or longer.\n");
     }
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
         const struct spike_series *series = &core->latency_monitor.series[i];

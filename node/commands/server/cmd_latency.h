@@ -1,4 +1,4 @@
-/* cmd_latency.h - the lines of INFO that speak of commands: how often, how long, which errors. */
+/* cmd_latency.h - the INFO lines for command calls, errors and latency percentiles. */
 #ifndef KV_COMMANDS_SERVER_CMD_LATENCY_H
 #define KV_COMMANDS_SERVER_CMD_LATENCY_H
 

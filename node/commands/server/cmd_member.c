@@ -1,6 +1,6 @@
-/* cmd_member.c - members come and go: KV.MEMBER for who runs the cluster, KV.JOIN for a node that comes.
+/* cmd_member.c - membership changes: KV.MEMBER for operators, KV.JOIN for a joining node.
  *
- * A command asks the gate what would happen and writes the wish into the log; the steward fulfils it
+ * A command validates the change (member_check.h) and writes the intent to the log. The reconciler then performs it
  * (member_reconcile.h). */
 #include <inttypes.h>
 #include <stdio.h>
@@ -148,9 +148,10 @@ static bool is_too_early(struct wish *wish)
         if (node->level < WIRE_LEVEL_MEMBERS && node->id != wish->leaver) name = node->name;
     }
     wish->text.size = 0;
-    buf_printf(&wish->text,
-               "%s has not said yet whether it knows changes of members: start it, or upgrade it",
-               name);
+    buf_printf(
+        &wish->text,
+        "%s has not reported yet whether it supports membership changes: start it, or upgrade it",
+        name);
     (void)refuse(wish, member_check_code(MEMBER_CHECK_TOO_OLD));
     return true;
 }
@@ -246,10 +247,10 @@ static bool refuse_unknown(struct wish *wish, struct slice name)
     if (row != NULL && row->state == MEMBER_INTENT_GONE) {
         buf_printf(&wish->text, "%s was removed already", row->name);
     } else if (row != NULL && row->state == MEMBER_INTENT_EXPECTED) {
-        buf_printf(&wish->text,
-                   "%s has not joined yet: `kvctl member add` once more changes where and as what "
-                   "it is expected",
-                   row->name);
+        buf_printf(
+            &wish->text,
+            "%s has not joined yet: run `kvctl member add` again to change its address or role",
+            row->name);
     } else {
         buf_text(&wish->text, "no member has this name: `kvctl member list` shows them");
     }
@@ -326,7 +327,7 @@ static bool has_room(struct wish *wish)
     }
     if (count + MEMBER_INTENT_GONE_MAX + 2 <= MEMBER_INTENT_MAX) return true;
     wish->text.size = 0;
-    buf_text(&wish->text, "too many nodes are expected: remove one that does not come");
+    buf_text(&wish->text, "too many nodes are waiting to join: remove one that will not join");
     return refuse(wish, member_check_code(MEMBER_CHECK_FULL));
 }
 
@@ -365,7 +366,7 @@ static void add(struct wish *wish, const struct config_member *member)
     const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
     struct member_intent row = {.state = MEMBER_INTENT_EXPECTED, .shall_vote = !wish->is_learner};
     if (before != NULL && before->state == MEMBER_INTENT_MEMBER) {
-        buf_printf(&wish->text, "%s has come, and is about to be a member", before->name);
+        buf_printf(&wish->text, "%s has connected and is about to become a member", before->name);
         reply(wish, MEMBER_CHECK_OPEN);
         return;
     }
@@ -419,7 +420,7 @@ static void remove_expected(struct wish *wish, struct slice name)
         return;
     }
     if (is_too_early(wish)) return;
-    if (!wish->is_dry) buf_printf(&wish->text, "%s is not expected any more", row->name);
+    if (!wish->is_dry) buf_printf(&wish->text, "%s is no longer expected", row->name);
     if (is_for_real(wish)) call_off(wish, row);
     reply(wish, MEMBER_CHECK_OPEN);
 }
@@ -481,7 +482,7 @@ static bool remove_dead(struct wish *wish, const struct member_check_node *node,
         return refuse(wish, "alive");
     }
     if (node->is_connected) {
-        buf_printf(&wish->text, "%s answers: stop it first, or `kvctl member remove %s`",
+        buf_printf(&wish->text, "%s is still running: stop it first, or `kvctl member remove %s`",
                    node->name, node->name);
         return refuse(wish, "alive");
     }
@@ -757,7 +758,7 @@ void cmd_join(struct eval *eval)
     if (!eval_uint(eval, 3, &directory_id) || !eval_uint(eval, 4, &level)) return;
     if (!read_member(eval, name, address, &member)) return;
     if (level < WIRE_LEVEL_MEMBERS || level > WIRE_LEVEL_MAX || directory_id == 0) {
-        (void)eval_error(eval, "REFUSED too_old this program knows no changes of members");
+        (void)eval_error(eval, "REFUSED too_old this version does not support membership changes");
         return;
     }
     begin(&wish, eval);
@@ -773,8 +774,8 @@ void cmd_join(struct eval *eval)
         let_wait(&wish, name, address, find_other(&wish, name));
     } else if (row->state == MEMBER_INTENT_EXPECTED && !is_for_real(&wish)) {
         /* A claim that is not in the log would be nobody's. */
-        (void)eval_error(eval,
-                         "WAIT a member has not said yet whether it knows changes of members");
+        (void)eval_error(
+            eval, "WAIT a member has not reported yet whether it supports membership changes");
     } else {
         struct member_intent claimed = *row;
         claimed.state = MEMBER_INTENT_MEMBER;

@@ -1,6 +1,7 @@
-/* cmd_pause.h - CLIENT PAUSE: commands of this node's own clients wait before they begin.
+/* cmd_pause.h - CLIENT PAUSE: delays new commands from this node's own clients.
  *
- * All else goes on: what has begun, what other nodes forward, Raft, expiry. A node that stops holds nothing. */
+ * Commands in progress, commands forwarded by other nodes, Raft and expiry all continue. A stopping node delays
+ * nothing. */
 #ifndef KV_COMMANDS_SERVER_CMD_PAUSE_H
 #define KV_COMMANDS_SERVER_CMD_PAUSE_H
 
@@ -13,16 +14,17 @@ struct session;
 struct slice;
 
 struct cmd_pause {
-    uint64_t until_ms; /* 0: there is none. */
-    bool is_all;       /* Else only of what may write. */
-    /* Who asked for it last, and its count of commands then: a transaction does not wait for its own pause. */
+    uint64_t until_ms; /* 0: no pause is active. */
+    bool is_all;       /* False: only commands that may write are paused. */
+    /* The session that last requested a pause, and its command count then. A transaction is exempt from its own
+     * pause. */
     uint64_t session, command_count;
 };
 
-/* During a pause: the head command of @session has to wait, and head.is_paused says so. */
+/* During a pause: returns whether the head command of @session must wait, and records that in head.is_paused. */
 bool cmd_pause_holds(struct core *core, struct session *session, const struct command *command,
                      const struct slice *args, uint32_t count);
-/* Before sessions run: ends it when it is time. */
+/* Call before sessions run. Ends the pause when it expires. */
 void cmd_pause_turn(struct core *core);
 
 #endif

@@ -23,7 +23,7 @@ static void confirm(struct eval *eval, const char *what, struct slice name)
 static bool is_client(struct eval *eval)
 {
     if (!session_is_proxy(eval->session)) return true;
-    return eval_error(eval, "ERR this is for the node that the client talks to");
+    return eval_error(eval, "ERR this command cannot be forwarded");
 }
 
 static void subscribe(struct eval *eval, bool is_pattern)
@@ -90,9 +90,9 @@ bool cmd_publish_fits(struct eval *eval)
     if (size <= PUBSUB_CHANNEL_SIZE_MAX && size + eval->args[2].size <= PUBLISH_SIZE_MAX) {
         return true;
     }
-    return eval_error(eval,
-                      "TOOBIG the name of a channel has at most 4096 bytes, and a message with "
-                      "it 262144");
+    return eval_error(
+        eval,
+        "TOOBIG a channel name must not exceed 4096 bytes, or 262144 together with the message");
 }
 
 void cmd_publish(struct eval *eval)
@@ -167,7 +167,7 @@ void cmd_pubsub_channels(struct eval *eval)
             resp_put_array(eval->out, count);
             buf_append(eval->out, list.data, list.size);
         } else {
-            eval_error(eval, "TOOBIG to compare all channels with this pattern takes too long");
+            eval_error(eval, "TOOBIG matching all channels against this pattern takes too long");
         }
     }
     buf_close(&list);

@@ -1,4 +1,4 @@
-/* cmd_server.c - INFO, TIME and ROLE: what describes this node to clients of Redis. */
+/* cmd_server.c - INFO, TIME and ROLE: the commands that describe this node to Redis clients. */
 #include "node/clients/advertise.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/core_inner.h"

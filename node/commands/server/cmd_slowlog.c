@@ -1,4 +1,4 @@
-/* cmd_slowlog.c - SLOWLOG and KV.SLOWLOG: the commands that took long on this node, or for its clients. */
+/* cmd_slowlog.c - SLOWLOG and KV.SLOWLOG: slow commands that ran on this node or came from its clients. */
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 #include "storage/base/check.h"
