@@ -389,7 +389,7 @@ static int64_t ttl_of(const struct query *query, const struct keydir_info *info)
     return info->expiry_ms == 0 ? -1 : moment_left(query->past->keys.now, info->expiry_ms);
 }
 
-/* A key whose @value is an anchor goes out, unless its elements are wanted and are spread. */
+/* Sends a key whose @value is metadata, unless its elements are wanted and are stored as subkeys. */
 static enum err put_collection(struct query *query, struct eval *eval,
                                const struct keydir_info *info, struct slice value)
 {

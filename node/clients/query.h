@@ -51,7 +51,7 @@ bool query_read_options(struct eval *eval, bool is_part, struct query_options *o
 /* The command is carried out in slices, as it is called. */
 bool query_takes(const struct session *session, const struct command *command,
                  const struct slice *args, uint32_t count);
-/* KV.GET found a spread collection: it waits, and is carried out in slices from now on. */
+/* KV.GET found a collection stored as subkeys: the command waits, and runs in slices from now on. */
 void query_take_over(struct eval *eval);
 /* Goes on with the head command of @session. True: it is answered. */
 bool query_run(struct shard *shard, struct session *session, const struct command *command,

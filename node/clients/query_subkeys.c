@@ -22,7 +22,7 @@ void query_subkeys_note(struct query *query, const struct keydir_info *info,
     subkeys->now = query->past->keys.now;
     subkeys->revision = query->revision;
     if (query->revision == revision_of(index, BATCH_EFFECTS_MAX)) return;
-    /* Within an entry, elements may have changed whose anchor is yet to come. */
+    /* Within an entry, elements may change before their metadata does. */
     subkeys->revision = revision_index(info->revision) == index
                             ? info->revision
                             : revision_of(index - 1, BATCH_EFFECTS_MAX);
@@ -54,7 +54,7 @@ bool query_subkeys_open(struct query *query)
         query_close_pasts(query);
         return false;
     }
-    /* The count of the anchor includes fields that have expired and are not deleted yet. */
+    /* The count in the metadata includes fields that have expired and are not deleted yet. */
     query->stage = QUERY_COUNT;
     if (query->subkeys.to.type == KEY_HASH && (metadata->dues[0] != 0 || metadata->dues[1] != 0))
         return true;

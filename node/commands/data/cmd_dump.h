@@ -9,7 +9,7 @@
 
 /* Checks that a payload may grow to @size bytes. */
 void cmd_dump_check_size(struct eval *eval, uint64_t size);
-/* Checks the state of @reader after its last item. */
+/* Aborts the task if @reader stopped because of an error. */
 void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader);
 
 /* Writes the stream args[1], which must exist, as a complete payload (cmd_dump_stream.c). */

@@ -97,7 +97,7 @@ static void transfer_string(struct eval *eval, struct item *from, const struct i
     if (target->from_event != EVENT_NONE) eval_delete(eval, eval->args[1], from);
 }
 
-/* Elements belong to their database: only within it the anchor can go alone. */
+/* Elements belong to their database: only within it can the metadata move alone. */
 static void transfer_collection(struct eval *eval, struct collection *from,
                                 const struct target *target)
 {

@@ -35,7 +35,7 @@ static bool has_integers_only(struct collection *set)
     return true;
 }
 
-/* Redis' names of its compact forms stand for embedded, the others for spread. */
+/* Redis' names of its compact forms stand for embedded, the others for subkeys. */
 static void encoding_of_collection(struct eval *eval)
 {
     static const char *const subkeys[KEY_TYPES] = {[KEY_LIST] = "quicklist",

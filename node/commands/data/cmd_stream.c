@@ -216,7 +216,7 @@ static struct wish read_wish(struct eval *eval, struct slice text)
     return (struct wish){.kind = is_open ? WISH_MS : WISH_EXACT, .id = id_of(eval, text, 0)};
 }
 
-/* The last id is in the anchor, so no clock and no leader can take it back. */
+/* The last id is in the metadata, so no clock or leader change can move it backwards. */
 static struct stream_id new_id(struct eval *eval, struct wish wish, struct stream_id last)
 {
     struct stream_id next = last;

@@ -24,7 +24,7 @@ struct collection *cmd_zset_destination(struct eval *eval, struct slice key,
 
 void cmd_zset_put(struct collection *zset, struct slice name, double score)
 {
-    /* The order of a spread one has no -0, so none is stored. */
+    /* The subkey order cannot represent -0, so -0 is never stored. */
     const struct element member = {.name = name, .score = score == 0 ? 0 : score};
     (void)collection_put(zset, &member);
 }

@@ -12,8 +12,7 @@
 #define ACL_CHANGE "\r\nacl"
 #define ACL_TOO_OLD_TEXT                                                                           \
     "ERR users require all members to run version 0.2 or newer, and to have connected since the "  \
-    "upgrade: "                                                                                    \
-    "see kvctl status"
+    "upgrade: see kvctl status"
 
 struct eval;
 
