@@ -150,7 +150,7 @@ static bool is_too_early(struct wish *wish)
     wish->text.size = 0;
     buf_printf(
         &wish->text,
-        "%s has not reported yet whether it supports membership changes: start it, or upgrade it",
+        "%s has not yet reported whether it supports membership changes: start it, or upgrade it",
         name);
     (void)refuse(wish, member_check_code(MEMBER_CHECK_TOO_OLD));
     return true;
@@ -775,7 +775,7 @@ void cmd_join(struct eval *eval)
     } else if (row->state == MEMBER_INTENT_EXPECTED && !is_for_real(&wish)) {
         /* A claim that is not in the log would be nobody's. */
         (void)eval_error(
-            eval, "WAIT a member has not reported yet whether it supports membership changes");
+            eval, "WAIT a member has not yet reported whether it supports membership changes");
     } else {
         struct member_intent claimed = *row;
         claimed.state = MEMBER_INTENT_MEMBER;
