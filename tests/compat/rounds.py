@@ -1,4 +1,4 @@
-"""rounds.py - how other people's applications are run, unmodified, against three nodes; docs/using/clients.md names them.
+"""rounds.py - how other people's applications are run, unmodified, against three nodes; docs/using/compatibility.md names them.
 
 A program uses the application and asserts what came of it. It runs in rounds against one cluster, and ends with "ok":
 
