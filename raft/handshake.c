@@ -198,14 +198,14 @@ static const char *objection(const struct peers *peers, const struct wire_frame 
                              uint64_t token_hash, const struct peer *peer)
 {
     if (frame->cluster_id != peers->cluster_id) {
-        return "it belongs to another cluster, of other members, addresses or cluster-token";
+        return "it belongs to another cluster, with different members, addresses or cluster-token";
     }
-    if (token_hash != peers->token_hash) return "its cluster-token is another one";
+    if (token_hash != peers->token_hash) return "its cluster-token is different";
     if (frame->from == peers->self.node_id) return "it has our own node id";
     if (frame->to != peers->self.node_id) return "it takes us for another node";
     if (peer == NULL) return "it is no member that we know";
     if (frame->flags >> WIRE_LEVEL_SHIFT < peers->level_needed) {
-        return "its program is too old for this cluster: upgrade it";
+        return "its version is too old for this cluster: upgrade it";
     }
     return NULL;
 }
@@ -271,7 +271,7 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, con
     }
     if (certified != NULL && is_impostor(peers, peer, slice_text(from.identity.name), certified)) {
         snprintf(message, MESSAGE_SIZE,
-                 "%s refuses node %016llx: its certificate is that of another member, %.63s",
+                 "%s refuses node %016llx: its certificate belongs to another member, %.63s",
                  peers->self.name, (unsigned long long)frame->from, certified);
         return ERR_FOREIGN;
     }

@@ -44,7 +44,7 @@ static COLD enum err greet(struct peers *peers, struct link *link, const struct 
                            char *message)
 {
     if (frame->type != WIRE_HELLO) {
-        snprintf(message, MESSAGE_SIZE, "the first frame has the type %u and is no handshake",
+        snprintf(message, MESSAGE_SIZE, "the first frame has the type %u and is not a handshake",
                  frame->type);
         return refuse(peers, link, frame->from, ERR_CORRUPT, message);
     }
@@ -69,7 +69,7 @@ static const char *misfit(const struct peers *peers, const struct link *link,
     if (frame->from != link->from) return "a frame of another node";
     if (frame->to != peers->self.node_id) return "a frame for another node";
     if (frame->shard != 0) return "a frame of an unknown shard";
-    if (peer == NULL) return "a frame of a node that is no member any more";
+    if (peer == NULL) return "a frame of a node that is no longer a member";
     /* A process that was started again has a new incarnation and a new connection: what the one
      * before it still had in flight is not taken any more. */
     if (frame->incarnation != peer->identity.incarnation) return "a frame of an earlier process";
@@ -99,8 +99,7 @@ enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
                          "it speaks TLS, and peer-cert-file is not given here");
             } else if (link->from == 0) {
                 snprintf(message, MESSAGE_SIZE,
-                         "what it sent is no greeting of a node (is it a client, at the wrong "
-                         "port?)");
+                         "it did not send a peer handshake (is it a client, at the wrong port?)");
             } else {
                 snprintf(message, MESSAGE_SIZE, "a frame of node %016llx cannot be read: %s",
                          (unsigned long long)link->from, err_name(err));
@@ -128,7 +127,7 @@ enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
         if (frame->type != WIRE_FRAGMENT) return OK;
         err = fragment_take(link->parts, frame);
         if (err == OK || err == ERR_MORE) return OK;
-        snprintf(message, MESSAGE_SIZE, "node %016llx sent a fragment that does not follow",
+        snprintf(message, MESSAGE_SIZE, "node %016llx sent a fragment out of sequence",
                  (unsigned long long)link->from);
         return refuse(peers, link, link->from, err, message);
     }

@@ -1,4 +1,4 @@
-/* link.h - the incoming half of peer.h: what another node sends over the connection that it dialled. */
+/* link.h - the receiving half of peer.h: frames that another node sends over the connection that it opened. */
 #ifndef KV_RAFT_LINK_H
 #define KV_RAFT_LINK_H
 
@@ -17,12 +17,12 @@ struct link {
 void link_init(struct link *link);
 void link_close(struct link *link);
 void link_feed(struct link *link, struct slice bytes); /* copies */
-/* The next valid frame after the handshake (which it handles itself). The frame borrows until
- * the next link_feed or link_next. A frame that comes in fragments is given when it is complete; before that each
- * fragment is given as WIRE_FRAGMENT, with the frame's type in @part and what is here of its body: a sign of
- * life. ERR_MORE: none now. ERR_CORRUPT ERR_NEWER ERR_FOREIGN: send out, then close;
- * @message (256 bytes) says why. Frames whose cluster, from, to or shard do not fit the
- * link are an error too. */
+/* Returns the next valid frame; the handshake is handled internally. The frame is borrowed until the next
+ * link_feed() or link_next(). A fragmented frame is returned when complete. Until then each fragment is returned as
+ * a sign of life: WIRE_FRAGMENT, with the frame's type in @part and the body received so far.
+ *
+ * ERR_MORE: no frame yet. ERR_CORRUPT, ERR_NEWER, ERR_FOREIGN: send `out`, then close; @message (256 bytes) has the
+ * reason. A frame whose cluster, from, to or shard does not match the link is also an error. */
 enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
                    struct wire_frame *frame, char *message);
 

@@ -430,7 +430,7 @@ static enum err answer_read(struct peers *peers, struct peer *peer, const struct
         return ERR_FOREIGN;
     }
     if (frame->type != WIRE_WELCOME || peer->is_connected) {
-        snprintf(message, MESSAGE_SIZE, "%s sent a frame of type %u where only a welcome fits",
+        snprintf(message, MESSAGE_SIZE, "%s sent a frame of type %u instead of a welcome",
                  peer->identity.name, frame->type);
         return ERR_CORRUPT;
     }
@@ -459,7 +459,8 @@ enum err peer_feed(struct peers *peers, struct peer *peer, struct slice bytes, c
         if (err == ERR_MORE && peer->in.size > HANDSHAKE_FRAME_SIZE_MAX) err = ERR_CORRUPT;
         if (err == ERR_MORE) return OK;
         if (err != OK) {
-            snprintf(message, MESSAGE_SIZE, "the answer of %s at %.100s is not of our protocol: %s",
+            snprintf(message, MESSAGE_SIZE,
+                     "the answer of %s at %.100s violates the peer protocol: %s",
                      peer->identity.name, peer->identity.peer_address, err_name(err));
             return err;
         }

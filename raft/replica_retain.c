@@ -1,6 +1,6 @@
-/* What a leader keeps for peers that were offered a base: the log behind it, which they need when they have it, or they
- * are offered base after base; and its files. It grows with every write, so nothing is kept for a peer that does not
- * work at it: one without room would never find the room for what grew meanwhile. */
+/* What a leader retains for peers that were offered a snapshot: the snapshot's files, and the log after it. Without
+ * that log, a peer would need snapshot after snapshot. The retained data grows with every write, so nothing is
+ * retained for a peer that makes no progress: a peer that is out of disk space would never catch up with the growth. */
 #include "raft/replica_inner.h"
 #include "storage/store_space.h"
 

@@ -251,7 +251,7 @@ static enum err header_load(struct backup *backup, const char **wrong)
     const enum err err = backup->disk->read(backup->disk->context, backup->file, 0, bytes,
                                             sizeof bytes);
     if (err != OK) return err;
-    *wrong = "this is no backup";
+    *wrong = "this is not a backup";
     if (get_u64(bytes) != HEADER_MAGIC) return ERR_CORRUPT;
     *wrong = "the header is damaged";
     backup->chain = hash64(bytes, CHECKED_SIZE);
@@ -315,12 +315,12 @@ enum err backup_load(struct backup *backup, uint64_t size, const char **wrong, u
     if (get_u64(trailer) != TRAILER_MAGIC) return ERR_CORRUPT;
     *wrong = "the trailer is damaged";
     if (get_u64(trailer + 56) != hash64(trailer, CHECKED_SIZE)) return ERR_CORRUPT;
-    *wrong = "it has not the size that its trailer says";
+    *wrong = "its size does not match its trailer";
     if (get_u64(trailer + 40) != size) return ERR_CORRUPT;
     err = pieces_load(backup, end, wrong, at);
     if (err != OK) return err;
     *at = end;
-    *wrong = "its pieces are not those that the trailer counts";
+    *wrong = "its pieces do not match the counts in its trailer";
     if (get_u64(trailer + 8) != backup->piece_count) return ERR_CORRUPT;
     if (get_u64(trailer + 16) != backup->data_size) return ERR_CORRUPT;
     *wrong = "the header of a piece is damaged";
@@ -347,9 +347,9 @@ enum err backup_manifest(struct backup *backup, struct manifest *manifest, const
     if (err == OK) err = manifest_decode(buf_slice(&bytes), manifest, wrong);
     buf_close(&bytes);
     if (err != OK) return err;
-    *wrong = "its manifest is of a version that no backup has";
+    *wrong = "its manifest has a version that is invalid in a backup";
     if (!manifest->has_state_hash) err = ERR_CORRUPT;
-    if (err == OK) *wrong = "its manifest is not the one that header and trailer speak of";
+    if (err == OK) *wrong = "its manifest does not match its header and trailer";
     if (manifest->cluster_id != backup->header.storage_id) err = ERR_CORRUPT;
     if (manifest->base_index != backup->base_index) err = ERR_CORRUPT;
     if (manifest->stamp_ms != backup->stamp_ms) err = ERR_CORRUPT;
@@ -444,14 +444,14 @@ static enum err keys_verify(struct backup *backup, const struct manifest *manife
         *file = manifest->files[i].file_id;
         enum err err = file_hint(backup, manifest, i, &hint, wrong, offset);
         if (err != OK) return err;
-        *wrong = "its effects cannot be carried out";
+        *wrong = "its effects cannot be applied";
         err = keys_apply(spaces, manifest->files[i].number, &hint);
         hint_close(&hint);
         if (err != OK) return err;
     }
     *file = 0;
     *offset = 0;
-    *wrong = "the keys in its files are not those that its manifest vouches for";
+    *wrong = "the keys in its files do not match its manifest";
     if (manifest->state_hash != spaces_hash(spaces)) return ERR_CORRUPT;
     return OK;
 }

@@ -1,25 +1,25 @@
-/* element.h - the elements of spread collections (metadata.h), as keys in the space of elements (space.h).
+/* element.h - subkeys: the elements of large collections (metadata.h), stored as keys in the element space
+ * (space.h).
  *
- * Numbers in keys are big-endian, so that the order of the bytes is theirs. A key begins with the id of its
- * collection, 2 bytes of slot and 8 that no other collection of this log has, and one byte for the section:
+ * Numbers in keys are big-endian, so that keys sort numerically. A key starts with the collection id (2 bytes of
+ * slot, then 8 bytes that are unique in this log) and one section byte:
  *
  *   section   rest of the key                value
- *   NAME      u32 hash of the name, name     hash: the field's, with its expiry; sorted set: the score; set: none
+ *   NAME      u32 hash of the name, name     hash: the value, with its expiry; sorted set: the score; set: none
  *   SCORE     u64 ordered score, name        none
  *   POSITION  u64, then any number of u32    the list's element
  *   DUE       u64 expiry, name               none
  *
- * Streams have sections of their own (stream.h).
+ * Streams have their own sections (stream.h).
  *
- * A stage has an id of its own. It holds changes for another collection under the keys that they will have there; each
- * value has one more byte in front: the kind of the effect.
+ * A delta has its own id. It holds changes to another collection, under the keys that they will have there. Each
+ * value is prefixed with one byte: the effect kind.
  *
- * Chores of the sweeper (node/shard/gc.h) begin with a byte that no slot begins with:
+ * GC tasks (node/shard/gc.h) start with a byte that no slot starts with:
  *
- *   MERGE     id of a stage                  id of the collection that is to get its changes
- *   TRASH     id                             none: the elements are to be deleted
- *   TIMER     u64 expiry, key of a hash      none: then its first field expires
- */
+ *   MERGE     id of a delta                  id of the collection to merge it into
+ *   TRASH     id                             none: the elements are garbage
+ *   TIMER     u64 expiry, key of a hash      none: the hash's first field expires at that time */
 #ifndef KV_STORAGE_ELEMENT_H
 #define KV_STORAGE_ELEMENT_H
 
@@ -29,7 +29,7 @@
 
 #define ELEMENT_ID_SIZE 10u
 #define ELEMENT_PREFIX_SIZE 11u      /* id and section */
-#define ELEMENT_NAME_SIZE_MAX 65500u /* of a field or a member */
+#define ELEMENT_NAME_SIZE_MAX 65500u /* Longest field or member. */
 
 enum element_section {
     ELEMENT_NAME = 1,
@@ -51,13 +51,14 @@ struct element_id {
     uint8_t bytes[ELEMENT_ID_SIZE];
 };
 
-/* What a type does not have is zero. */
+/* Fields that do not apply to the type are zero. */
 struct element {
-    /* Field or member; in a spread list the position, in a stream the id, whose bytes give the order. */
+    /* The field or member. For a list stored as subkeys it is the position, and for a stream the id; both sort
+     * bytewise. */
     struct slice name;
-    struct slice value; /* Of a hash, a list or a stream. */
+    struct slice value; /* For hashes, lists and streams. */
     double score;
-    uint64_t expiry_ms; /* Of a field (moment.h). */
+    uint64_t expiry_ms; /* Expiry of a hash field (moment.h). */
 };
 
 struct element_id element_id_make(uint16_t slot, uint64_t number);
@@ -71,27 +72,27 @@ static inline bool element_id_is_none(const struct element_id *id)
     return get_u64(id->bytes + 2) == 0;
 }
 
-/* These make a key in @key, in the place of what it held. @seed is the storage id. */
+/* These build a key in @key, overwriting its contents. @seed is the storage id. */
 struct slice element_prefix(struct buf *key, const struct element_id *id, uint8_t section);
 struct slice element_key_name(struct buf *key, const struct element_id *id, uint64_t seed,
                               struct slice name);
-/* Of the other sections. */
+/* Builds a key of any section other than NAME. */
 struct slice element_key(struct buf *key, const struct element_id *id, uint8_t section,
                          uint64_t number, struct slice rest);
 struct slice element_key_gc_task(struct buf *key, enum element_gc_task gc_task,
                                  const struct element_id *id);
 struct slice element_key_timer(struct buf *key, uint64_t expiry_ms, struct slice hash);
 
-/* Scores, but for NaN, as numbers in the same order. Both zeros are one. */
+/* Maps a score other than NaN to an integer with the same ordering. -0 and +0 map to the same value. */
 uint64_t element_score_order(double score);
 static inline uint64_t element_number(const uint8_t *at)
 {
     return __builtin_bswap64(get_u64(at));
 }
 
-/* The section that has the elements of a @type in their order. */
+/* Returns the section that holds the elements of @type in rank order. */
 uint8_t element_section_of(enum key_type type);
-/* What @key and @value, which may be empty, say of an element; it borrows from them. False: it is none. */
+/* Decodes an element from @key and @value, which may be empty. @element borrows from both. False if malformed. */
 bool element_decode(enum key_type type, struct slice key, struct slice value,
                     struct element *element);
 

@@ -1,17 +1,18 @@
-/* metadata.h - the value of a collection's key. Every change of the collection puts it anew, behind the effects on its
- * elements and joined to them. It is never packed.
+/* metadata.h - the value stored at a collection's key. Every change to the collection rewrites the metadata, after
+ * the effects on its elements and joined to them. Metadata is never compressed.
  *
- * A small collection is embedded: the anchor has all its elements. A larger one is spread: each element is a key of its
- * own (element.h), and the anchor is short enough to live in the keydir. Layout (little-endian):
+ * A small collection is embedded: the metadata contains all elements. A larger one is stored as subkeys: each
+ * element is a separate key (element.h), and the metadata is short enough to live in the keydir. Layout
+ * (little-endian):
  *
  *              0 u8 flags   1 u8 event   2 u8 second event
  *   embedded   3 u8 count, 1 or more; then for each element, as far as the type has them:
  *                u16 size, name;  u16 size, value;  f64 score
- *   spread     3 id   13 id of a stage   23 u64 count   31 u64, u64: first and end of a list, dues of a hash
- *   a stream   is spread, and its count may be 0;   31 its last id   47 u64 count of all entries that were added
+ *   subkeys    3 id   13 id of a delta   23 u64 count   31 u64, u64: first and end of a list, dues of a hash
+ *   stream     as subkeys, but the count may be 0;   31 its last id   47 u64 count of all entries that were added
  *
- * A command that takes the last element, or the key, deletes it by an effect that has the type, and both events in the
- * low bytes of its expiry. */
+ * A command that removes the last element or the key writes a delete effect. That effect carries the type, and both
+ * events in the low bytes of its expiry. */
 #ifndef KV_STORAGE_METADATA_H
 #define KV_STORAGE_METADATA_H
 
@@ -20,20 +21,22 @@
 #define METADATA_SUBKEYS_SIZE 47u
 #define METADATA_STREAM_SIZE 55u
 #define METADATA_EMBEDDED_COUNT_MAX 128u
-#define METADATA_EMBEDDED_SIZE_MAX 1024u /* of the elements; each change writes all of them */
+/* Total size of the elements; each change rewrites all of them. */
+#define METADATA_EMBEDDED_SIZE_MAX 1024u
 
 enum metadata_flag {
     METADATA_SUBKEYS = 1,
     METADATA_FRACTIONS = 2, /* A list may have positions that are longer than a u64. */
-    /* Of this change of a spread collection. Without either, the effects before the anchor are what changed. */
-    METADATA_FRESH = 4, /* Those effects began with an empty collection. */
-    METADATA_UNTOLD =
-        8, /* They do not tell it: the collection was renamed, or changed over several entries. */
+    /* The next two describe this change to a collection stored as subkeys. If neither is set, the effects before the
+     * metadata are the complete change. */
+    METADATA_FRESH = 4, /* The effects started from an empty collection. */
+    /* The effects do not describe the change: the collection was renamed, or changed over several entries. */
+    METADATA_UNTOLD = 8,
     METADATA_STREAM = 16,
-    METADATA_HOLES = 32, /* The notes of a stream have an id that XDEL took. */
+    METADATA_HOLES = 32, /* The stream's notes hold an id that XDEL deleted. */
 };
 
-/* What made a change, as Redis' notifications call it. The numbers are stored. */
+/* The cause of a change, named as in Redis keyspace notifications. The values are stored on disk. */
 enum metadata_event {
     EVENT_NONE,
     EVENT_LPUSH,
@@ -93,32 +96,32 @@ struct metadata {
     uint8_t flags;
     uint8_t events[2];
     uint64_t count;
-    struct slice embedded; /* Borrows; for metadata_element_read(). */
+    struct slice embedded; /* Borrowed; pass to metadata_element_read(). */
     struct element_id id;
-    struct element_id
-        delta; /* While its MERGE chore exists, the elements are not yet what the anchor says. */
+    /* While this delta's MERGE task exists, the elements lag behind the metadata. */
+    struct element_id delta;
     union {
         struct {
             uint64_t first,
-                end; /* All positions of a list begin with a number from first to below end. */
+                end; /* Every position in a list starts with a number in [first, end). */
         };
-        uint64_t dues
-            [2]; /* No field of a hash expires before: by the log's time, by the wall clock. 0: none does. */
-        struct stream_id last; /* No entry of a stream is above it. */
+        /* Lower bounds on a hash's field expiries, by log time and by wall clock; 0: no field expires. */
+        uint64_t dues[2];
+        struct stream_id last; /* Upper bound on a stream's entry ids. */
     };
     uint64_t added_count;
 };
 
-/* Both append to @out. The elements of an embedded one follow, each by a call. */
+/* Both append to @out. For an embedded collection, encode each element after the metadata. */
 void metadata_encode(const struct metadata *metadata, struct buf *out);
 void metadata_element_encode(enum key_type type, const struct element *element, struct buf *out);
 uint64_t metadata_element_size(enum key_type type, const struct element *element);
 
-/* False: @value is no anchor. Embedded elements are not looked at. */
+/* False if @value is not valid metadata. Embedded elements are not checked. */
 bool metadata_decode(struct slice value, struct metadata *metadata);
-/* Takes the next element off the front of @embedded. False: there is no whole one. */
+/* Consumes the next element of @embedded. False if no complete element is left. */
 bool metadata_element_read(enum key_type type, struct slice *embedded, struct element *element);
-/* NULL: none, or of a newer program. */
+/* NULL for no event, or an event from a newer version. */
 const char *metadata_event_name(uint8_t event);
 
 #endif

@@ -1,13 +1,13 @@
-/* moment.h - what time it is, and when keys expire.
+/* moment.h - the current time, and key expiry times.
  *
- * A moment is the log's time (raft/clock.h) and what the wall clock shows then. Between them lies the offset, which
- * the log has in a key of the server's own (storage/reserved.h), so that all nodes agree on it.
+ * A moment is the log's time (raft/clock.h) together with the wall clock time. The offset between them is stored in
+ * a reserved key (storage/reserved.h), so all nodes agree on it.
  *
- * An expiry is a u64 that effects, hints, tables, backups and the key index carry as it is:
+ * An expiry is a u64 that effects, hints, tables, backups and the key index store unchanged:
  *
  *   0                    never
- *   EXPIRY_WALL clear    when the log's time is so much: "in a minute" lasts a minute, whatever wall clocks do
- *   EXPIRY_WALL set      when the wall clock shows the other 63 bits: "at noon" is noon by a clock that was put right
+ *   EXPIRY_WALL clear    a log time: a relative TTL lasts its full duration, whatever the wall clocks do
+ *   EXPIRY_WALL set      a wall clock time in the other 63 bits: an absolute expiry follows clock corrections
  *
  * All times are milliseconds since the epoch. */
 #ifndef KV_STORAGE_MOMENT_H
@@ -29,7 +29,7 @@ static inline struct moment moment_of(uint64_t log_ms, int64_t offset_ms)
     return (struct moment){.log_ms = log_ms, .wall_ms = wall_ms > 0 ? (uint64_t)wall_ms : 0};
 }
 
-/* A key with @expiry is gone. */
+/* True if a key with @expiry has expired. */
 static inline bool moment_passed(struct moment now, uint64_t expiry)
 {
     if (expiry == 0) return false;
@@ -37,14 +37,14 @@ static inline bool moment_passed(struct moment now, uint64_t expiry)
     return expiry <= now.log_ms;
 }
 
-/* Milliseconds until then, below 0 when it is past. @expiry is not 0. */
+/* Milliseconds until @expiry, negative if it has passed. @expiry must not be 0. */
 static inline int64_t moment_left(struct moment now, uint64_t expiry)
 {
     if ((expiry & EXPIRY_WALL) != 0) return (int64_t)((expiry & ~EXPIRY_WALL) - now.wall_ms);
     return (int64_t)(expiry - now.log_ms);
 }
 
-/* What the wall clock shows then, when it is @offset_ms from the log's time; -1: never. */
+/* Converts @expiry to Unix time, given the wall clock's @offset_ms from the log's time; -1: never. */
 static inline int64_t moment_unix(int64_t offset_ms, uint64_t expiry)
 {
     if (expiry == 0) return -1;

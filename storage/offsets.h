@@ -1,8 +1,8 @@
-/* offsets.h - how far the wall clock was from the log's time, by revision (moment.h).
+/* offsets.h - the history of the offset between the log's time and the wall clock, by revision (moment.h).
  *
- * The key OFFSETS_KEY holds two numbers in decimal digits, with a space between them: the milliseconds from the log's
- * time to that of the wall clock, and what they were before. Whoever applies a change of it notes it here, so that
- * an old revision can be told by the offset of then. Without that key, as in logs of the first release, it is 0. */
+ * OFFSETS_KEY holds two decimal numbers separated by a space: the current and the previous offset, in milliseconds
+ * from the log's time to the wall clock. Each applied change is recorded here, so that an old revision can be
+ * reported with the offset of its time. Without the key, as in logs of the first release, the offset is 0. */
 #ifndef KV_STORAGE_OFFSETS_H
 #define KV_STORAGE_OFFSETS_H
 
@@ -17,15 +17,16 @@ struct offsets {
         uint64_t revision;
         int64_t offset_ms;
     } changes[OFFSETS_COUNT]; /* A ring, in the order of the log. */
-    uint64_t count;           /* Ever noted. */
-    int64_t first_ms;         /* Before the first of them. */
+    uint64_t count;           /* Total number of changes recorded. */
+    int64_t first_ms;         /* The offset before the first change. */
 };
 
-/* The value of the key. */
+/* Encodes the value of OFFSETS_KEY. */
 void offsets_encode(int64_t offset_ms, int64_t before_ms, struct buf *value);
-/* A put of @key at @revision, if it is that key. */
+/* Records a put of @key at @revision, if @key is OFFSETS_KEY. */
 void offsets_note(struct offsets *offsets, struct slice key, struct slice value, uint64_t revision);
-/* At @revision, or at a later one: a start finds only what compaction has left. UINT64_MAX: now. */
+/* Returns the offset at @revision (UINT64_MAX: now). After a restart it may be a later offset, because compaction
+ * drops old changes. */
 int64_t offsets_at(const struct offsets *offsets, uint64_t revision);
 
 #endif

@@ -108,7 +108,7 @@ enum err quarantine_load(struct quarantine *quarantine, struct disk *disk, const
         quarantine->stage = QUARANTINE_REFILLING;
         quarantine->incarnation = incarnation;
         damage_fault_set(&quarantine->fault, DAMAGE_STATE, name, 0,
-                         "a quarantine of which nothing more is known: its file is damaged");
+                         "quarantined for an unknown reason: the quarantine file is corrupt");
         err = quarantine_choose(quarantine, disk, folder);
         if (err == OK) err = quarantine_save(quarantine, disk, folder, cluster_id, node_id);
     }

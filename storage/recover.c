@@ -59,7 +59,8 @@ static enum err check_header(struct recover *recover, uint32_t number, struct sl
     if (header->shard != recover->config->shard) {
         return refuse(recover, ERR_FOREIGN, number, 0, "belongs to another shard");
     }
-    if (header->is_table) return refuse(recover, ERR_CORRUPT, number, 0, "is a table, no segment");
+    if (header->is_table)
+        return refuse(recover, ERR_CORRUPT, number, 0, "is a table, not a segment");
     return OK;
 }
 
@@ -223,14 +224,14 @@ static enum err refuse_rest(struct recover *recover, const struct recover_file *
 {
     if (file->rest == REST_SUSPECT) {
         return refuse(recover, ERR_CORRUPT, file->number, file->end,
-                      "the last group is complete and wrong, so it may have been acknowledged and "
-                      "damaged later");
+                      "the last group is complete but invalid, so it may have been acknowledged "
+                      "and damaged later");
     }
     struct buf what = {0};
     if (file->rest == REST_FOLLOWED) {
         buf_printf(
             &what,
-            "damaged, although the log went on behind it, at %llu, where it is damaged as well",
+            "damaged, although the log continues after it, at %llu, where it is damaged as well",
             (unsigned long long)file->proof_offset);
     } else {
         buf_printf(
@@ -265,11 +266,11 @@ static enum err link_files(struct recover *recover)
             if (before != NULL && before->rest != REST_CLEAN) broken = before;
             if (!replaces && broken != NULL) {
                 return refuse(recover, ERR_CORRUPT, broken->number, broken->end,
-                              "damaged, although a later file goes on behind it");
+                              "damaged, although a later file continues after it");
             }
             if (!replaces) {
                 return refuse(recover, ERR_CORRUPT, file->number, SEGMENT_BLOCK_SIZE,
-                              "does not go on where the file before it ends");
+                              "does not continue where the file before it ends");
             }
             before->end = before->last_offset;
             before->groups--;
@@ -309,7 +310,7 @@ static enum err judge(struct recover *recover)
                                   file->rest_link == last->last_link;
             if (file->rest_link != chain && !replaces) {
                 return refuse(recover, ERR_CORRUPT, file->number, SEGMENT_BLOCK_SIZE,
-                              "does not go on where the file before it ends");
+                              "does not continue where the file before it ends");
             }
         }
         report_torn(recover, file, index);
@@ -673,7 +674,7 @@ static enum err check_expected(struct recover *recover)
         if (file->number <= sealed) continue;
         if (at == recover->count) {
             return refuse(recover, ERR_CORRUPT, file->number, 0,
-                          "is missing, and the log may have gone on in it");
+                          "is missing, and the log may have continued in it");
         }
         if (recover->files[at].header.file_id != file->file_id) {
             return refuse(recover, ERR_CORRUPT, file->number, 0, "is another file under this name");

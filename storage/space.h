@@ -1,7 +1,8 @@
-/* space.h - where a key is, and what it holds.
+/* space.h - key spaces and key types.
  *
- * A space is one keydir. Each database has two: its keys, and the elements of its collections (element.h). Effects and
- * hints name the space in a u16. The number of a database in it is the stored one, which SWAPDB does not change. */
+ * A space is one keydir. Each database has two: one for its keys and one for the elements of its collections
+ * (element.h). Effects and hints store the space as a u16. It contains the stored database number, which SWAPDB does
+ * not change. */
 #ifndef KV_STORAGE_SPACE_H
 #define KV_STORAGE_SPACE_H
 
@@ -28,10 +29,10 @@ static inline bool space_has_elements(uint16_t space)
     return space % 2u == 1;
 }
 
-/* Three bits of an effect's flags. The value of any key but a string is an anchor (metadata.h). */
+/* Stored in three bits of an effect's flags. For every type except strings, the value is metadata (metadata.h). */
 enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
 
-/* As TYPE answers it. */
+/* The name that TYPE returns. */
 static inline const char *space_type_name(enum key_type type)
 {
     static const char *const names[KEY_TYPES] = {"string", "list", "set", "zset", "hash", "stream"};

@@ -189,8 +189,7 @@ static enum err check_hash(struct load *load)
     if (store->manifest.has_state_hash && store->manifest.state_hash != hash) {
         char name[STORE_NAME_SIZE];
         (void)snprintf(name, sizeof name, "%s/" MANIFEST_NAME, store->config.folder);
-        refuse(load, ERR_CORRUPT, name, 0,
-               "the keys in the files are not those that it vouches for");
+        refuse(load, ERR_CORRUPT, name, 0, "the keys in the files do not match it");
         return ERR_CORRUPT;
     }
     store->manifest.has_state_hash = true;

@@ -1,8 +1,8 @@
-/* store_partitions.h - the keydir of a start, made of hints in partitions that processors share.
+/* store_partitions.h - builds the keydir from hint files at startup, in parallel partitions.
  *
- * A partition has a share of the keys and applies what each file did to them, in the order of the files; meanwhile the
- * next hint is read. What a partition finds out about files lies on a shelf of its own, with all files, of which only
- * counts matter. At the end each partition sorts its keys, and the first one takes the others. */
+ * Each partition owns a share of the keys and applies each file's changes to them in file order, while the next hint
+ * is read. A partition records its per-file statistics on its own shelf, which lists all files but is used only for
+ * the counts. At the end each partition sorts its keys, and the first partition merges the others. */
 #ifndef KV_STORAGE_STORE_PARTITIONS_H
 #define KV_STORAGE_STORE_PARTITIONS_H
 
@@ -14,19 +14,19 @@
 struct store_partition {
     struct store *store;
     uint32_t number;
-    uint32_t count;        /* of partitions */
-    struct spaces *spaces; /* The first partition has those of the store, */
-    struct shelf *shelf;   /* and its shelf. */
+    uint32_t count;        /* Number of partitions. */
+    struct spaces *spaces; /* The first partition uses the store's spaces. */
+    struct shelf *shelf;   /* The first partition uses the store's shelf. */
     struct spaces own_spaces;
     struct shelf own;
-    uint32_t file; /* whose hint is applied */
+    uint32_t file; /* The file whose hint is being applied. */
     struct hint_reader reader;
     enum err err;
 };
 
-/* A hint that is read while another one is applied. */
+/* A hint that is read ahead while another is applied. */
 struct store_ahead {
-    uint32_t number; /* of its file; 0: none */
+    uint32_t number; /* File number; 0: none. */
     disk_file handle;
     struct disk_op op;
     bool is_done;
@@ -40,17 +40,17 @@ struct store_partitions {
     struct store_ahead ahead;
 };
 
-/* All files are on the shelf. */
+/* All files must be on the shelf. */
 void store_partitions_begin(struct store_partitions *partitions, struct store *store);
-/* Applies the hint of @file; that of @next (NULL: none) is read meanwhile.
- *   ERR_NOT_FOUND, ERR_CORRUPT, ERR_FOREIGN, ERR_NEWER, ERR_IO: there is no usable one: some of it may have been
- *   applied, and can be once more. */
+/* Applies the hint of @file, and reads ahead the hint of @next (NULL: none). ERR_NOT_FOUND, ERR_CORRUPT,
+ * ERR_FOREIGN, ERR_NEWER and ERR_IO mean that there is no usable hint. Part of it may have been applied; applying
+ * that part again is safe. */
 enum err store_partitions_file(struct store_partitions *partitions, const struct log_file *file,
                                const struct log_file *next);
-/* The same with a hint that was made just now: it is whole. */
+/* Like store_partitions_file(), for a newly built hint, which is known to be intact. */
 void store_partitions_hint(struct store_partitions *partitions, const struct log_file *file,
                            const struct hint *hint);
-/* Makes one keydir of all partitions for each space, @is_good, or drops them. */
+/* Merges the partitions into one keydir per space if @is_good; otherwise drops them. */
 void store_partitions_end(struct store_partitions *partitions, bool is_good);
 
 #endif

@@ -1,4 +1,4 @@
-/* codecs.c - see codecs.h. The guard of `bit` is here, too. */
+/* codecs.c - see codecs.h. Also contains the guard around `bit`. */
 #include "node/lua/codecs.h"
 
 #include "node/lua/codecs_inner.h"

@@ -1,14 +1,15 @@
-/* codecs.h - the libraries cjson, cmsgpack, struct and bit, as the scripts of Redis have them.
+/* codecs.h - the Lua libraries cjson, cmsgpack, struct and bit, as Redis provides them to scripts.
  *
- * bit is the system's, behind a guard. The others count their work, keep all in the box, and do not recurse. */
+ * bit is the system library, wrapped in a guard. The other three count their work, allocate only inside the sandbox,
+ * and do not recurse. */
 #ifndef KV_LUA_CODECS_H
 #define KV_LUA_CODECS_H
 
 #include <lua.h>
 
-/* Makes them globals of the box (sandbox.h). From within sandbox_call(). */
+/* Installs the libraries as globals of the sandbox (sandbox.h). Call within sandbox_call(). */
 void codecs_open(lua_State *lua);
-/* Before each run: no setting of the run before is left. Next to free when there was none. */
+/* Resets the settings that the previous run changed. Call before each run; nearly free if nothing changed. */
 void codecs_reset(lua_State *lua);
 
 #endif

@@ -1,4 +1,4 @@
-/* codecs_inner.h - what the libraries of scripts share. */
+/* codecs_inner.h - helpers shared by the Lua libraries of codecs.h. */
 #ifndef KV_LUA_CODECS_INNER_H
 #define KV_LUA_CODECS_INNER_H
 
@@ -7,33 +7,33 @@
 #include "node/lua/sandbox.h"
 #include "node/lua/codecs.h"
 
-#define CODECS_BYTES_PER_UNIT 256u /* that are copied in a unit of work */
+#define CODECS_BYTES_PER_UNIT 256u /* Bytes copied per unit of work. */
 #define CODECS_STEPS_PER_CHARGE 32u
 
-/* Bytes that grow in the box, so that they count, and nothing is lost when the call does not end. Unlike a
- * luaL_Buffer they leave the top of the stack to the caller. */
+/* A growable buffer inside the sandbox: its memory is counted, and does not leak if the call is aborted. Unlike
+ * luaL_Buffer, it leaves the top of the stack to the caller. */
 struct codecs_room {
     lua_State *lua;
-    int slot; /* of the stack, which keeps the bytes from the collector */
+    int slot; /* Stack slot that protects the bytes from garbage collection. */
     uint8_t *data;
     uint64_t size;
     uint64_t capacity;
     _Alignas(uint64_t) uint8_t first[512];
 };
 
-/* Pushes its slot. */
+/* Pushes the buffer's stack slot. */
 void codecs_room_init(struct codecs_room *room, lua_State *lua);
 uint8_t *codecs_room_extend(struct codecs_room *room, uint64_t more);
 void codecs_room_append(struct codecs_room *room, const void *data, uint64_t size);
 void codecs_room_push(const struct codecs_room *room); /* as a string */
 
-/* Counts a step of some 100 ns. */
+/* Counts one step of about 100 ns. */
 static inline void codecs_step(lua_State *lua, uint32_t *steps)
 {
     if (++*steps % CODECS_STEPS_PER_CHARGE == 0) sandbox_work(lua, CODECS_STEPS_PER_CHARGE / 2);
 }
 
-/* Each pushes the table of a library. */
+/* Each function pushes the table of its library. */
 void codecs_json_open(lua_State *lua);
 void codecs_msgpack_open(lua_State *lua);
 void codecs_struct_open(lua_State *lua);

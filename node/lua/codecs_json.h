@@ -1,6 +1,6 @@
-/* codecs_json.h - cjson: JSON (RFC 8259) as version 2.1.0 of lua-cjson reads and writes it, with its errors.
+/* codecs_json.h - cjson: JSON (RFC 8259), compatible with lua-cjson 2.1.0, including its error messages.
  *
- * That library itself cannot serve: a call of it cannot be interrupted, and takes memory outside of the box. */
+ * lua-cjson itself is not usable here: its calls cannot be interrupted, and it allocates outside the sandbox. */
 #ifndef KV_LUA_CODECS_JSON_H
 #define KV_LUA_CODECS_JSON_H
 
@@ -13,7 +13,7 @@ enum json_setting {
     JSON_ENCODE_DEPTH,
     JSON_DECODE_DEPTH,
     JSON_PRECISION,
-    JSON_ENCODE_INVALID, /* NaN and infinity: 0 are refused, 1 written, 2 null */
+    JSON_ENCODE_INVALID, /* NaN and infinity: 0 rejects them, 1 writes them, 2 writes null. */
     JSON_DECODE_INVALID,
     JSON_KEEP_BUFFER, /* has no effect */
     JSON_SETTING_COUNT,
@@ -23,7 +23,7 @@ struct json_settings {
     int values[JSON_SETTING_COUNT];
 };
 
-/* The first upvalue of each function has the settings of its instance. */
+/* The first upvalue of each function holds the settings of its cjson instance. */
 static inline int *codecs_json_settings(lua_State *lua)
 {
     return ((struct json_settings *)lua_touserdata(lua, lua_upvalueindex(1)))->values;

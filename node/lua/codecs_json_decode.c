@@ -1,4 +1,5 @@
-/* codecs_json_decode.c - cjson.decode(). A text ends at its first zero byte, and Lua puts one behind every string. */
+/* codecs_json_decode.c - cjson.decode(). The input ends at its first zero byte; Lua terminates every string with
+ * one. */
 #include "node/lua/codecs_json.h"
 
 #include <stdlib.h>

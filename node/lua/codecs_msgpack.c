@@ -1,6 +1,6 @@
-/* codecs_msgpack.c - cmsgpack: MessagePack (https://github.com/msgpack/msgpack/blob/master/spec.md) as Redis has it.
+/* codecs_msgpack.c - cmsgpack: MessagePack (https://github.com/msgpack/msgpack/blob/master/spec.md) as in Redis.
  *
- * That is without the types bin and ext. A table with the keys 1 to n, or none, is an array. */
+ * The types bin and ext are not supported. A table with the keys 1 to n, or none, is an array. */
 #include "node/lua/codecs_inner.h"
 
 #include <float.h>

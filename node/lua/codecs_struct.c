@@ -1,4 +1,4 @@
-/* codecs_struct.c - struct: values as the bytes of C, by a format, as Redis has it on 64-bit processors.
+/* codecs_struct.c - struct: packs and unpacks binary data by a format string, as Redis does on 64-bit CPUs.
  *
  *   > <       big and little endian from here on      ![n]      align to at most n bytes, or 8
  *   b h l     signed, of 1, 2 and 8 bytes             B H L T   unsigned

@@ -1,4 +1,4 @@
-/* A box, its runs, and the counting of their work. */
+/* Creating a sandbox, running code in it, and counting work. */
 #include "node/lua/sandbox.h"
 
 #include <lualib.h>

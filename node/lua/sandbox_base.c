@@ -1,4 +1,4 @@
-/* The basic functions that catch errors, load code, take long or would show an address. */
+/* The base library functions that catch errors, load code, run for long or would reveal an address. */
 #include <stdio.h>
 
 #include "node/lua/sandbox_inner.h"

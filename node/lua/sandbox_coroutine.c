@@ -1,4 +1,4 @@
-/* Resuming a coroutine: the hook follows it, and the end of the run comes out of it. */
+/* Resuming coroutines: the hook moves to the coroutine, and the end of the run propagates out of it. */
 #include <string.h>
 
 #include "node/lua/sandbox_inner.h"

@@ -1,4 +1,4 @@
-/* sandbox_inner.h - what the sources of a box share. */
+/* sandbox_inner.h - internals shared by the source files of the sandbox. */
 #ifndef KV_LUA_SANDBOX_INNER_H
 #define KV_LUA_SANDBOX_INNER_H
 
@@ -7,56 +7,58 @@
 #include "node/lua/sandbox.h"
 #include "node/lua/sandbox_heap.h"
 
-/* Work is kept in ticks. One is a plain instruction of Lua, or a byte that a loop looks at. */
+/* Work is counted in ticks. A tick is one simple Lua instruction, or one byte examined by a loop. */
 #define SANDBOX_UNIT_TICKS 64u
-#define SANDBOX_COPY_BYTES 8u    /* that memcpy() or memcmp() get through in a tick */
-#define SANDBOX_PIECE_SIZE 4096u /* of a string, between two looks at the work */
+#define SANDBOX_COPY_BYTES 8u    /* Bytes that memcpy() or memcmp() process per tick. */
+#define SANDBOX_PIECE_SIZE 4096u /* Bytes of a string processed between two work checks. */
 
-/* Tables that last for one run. They are made when needed, and their keys are weak. */
+/* Weak-keyed tables that are created on demand and last for one run. */
 enum sandbox_note {
-    SANDBOX_NOTE_ENVIRONMENTS, /* function or coroutine: what it had before setfenv() */
-    SANDBOX_NOTE_NUMBERS,      /* object: what tostring() shows for its address */
+    SANDBOX_NOTE_ENVIRONMENTS, /* Function or coroutine -> its environment before setfenv(). */
+    SANDBOX_NOTE_NUMBERS, /* Object -> the number that tostring() shows instead of its address. */
     SANDBOX_NOTE_COUNT,
 };
 
 struct sandbox {
     struct sandbox_heap heap;
     lua_State *lua;
-    int entry, globals, notes[SANDBOX_NOTE_COUNT]; /* in the registry; LUA_NOREF: none */
-    /* Lua's own, where ours look at the arguments and then call them. */
+    int entry, globals, notes[SANDBOX_NOTE_COUNT]; /* Registry references; LUA_NOREF: none. */
+    /* The original Lua functions, which our wrappers call after checking the arguments. */
     lua_CFunction format, sort, setfenv, tonumber, byte, coroutine_status;
-    uint64_t settled_size; /* used after the last whole collection */
-    const void *canary;    /* Garbage whose end tells that a cycle of the collector is over. */
+    uint64_t settled_size; /* Bytes in use after the last full collection. */
+    const void *canary;    /* A garbage object; its collection signals the end of a GC cycle. */
 
-    /* Of the run: */
+    /* State of the current run. */
     struct sandbox_run run; /* work is NULL between runs */
     lua_CFunction function;
-    lua_State *running;      /* the coroutine */
-    enum sandbox_end ending; /* SANDBOX_DONE: it is not */
-    uint64_t ticks;          /* not told yet */
+    lua_State *running;      /* The running coroutine. */
+    enum sandbox_end ending; /* SANDBOX_DONE: the run is not ending. */
+    uint64_t ticks;          /* Work not yet reported. */
     uint64_t told_units;
-    uint64_t live_max;           /* used, after a collection */
-    uint64_t collect_size;       /* used, beyond which one is due */
-    uint64_t used_max, held_max; /* beyond which the allocator refuses */
-    uint64_t paced_bits;         /* large_bits of the heap when the hook was set */
+    uint64_t live_max;           /* Limit on the bytes in use after a collection. */
+    uint64_t collect_size;       /* Bytes in use above which a collection is due. */
+    uint64_t used_max, held_max; /* Limits above which allocations fail. */
+    uint64_t paced_bits;         /* The heap's large_bits when the hook was set. */
     bool is_collection_due;
-    bool is_unprotected;  /* Nobody would catch an error: the allocator must not refuse. */
+    bool is_unprotected;  /* No handler would catch an error, so allocations must not fail. */
     bool may_be_resizing; /* The last allocation may have been the array of a table. */
     uint64_t random;
     uint32_t number_count;
-    int pause, step_factor; /* What collectgarbage() was told. It has no effect. */
+    int pause, step_factor; /* Values passed to collectgarbage(); they have no effect. */
 };
 
 /* ---- sandbox.c ---- */
 
-void sandbox_tell(struct sandbox *sandbox); /* the work so far, to who runs it; raises nothing */
-void sandbox_attend(struct sandbox *sandbox,
-                    lua_State *lua); /* tells, collects if that is due, and ends if it has to */
-void sandbox_set_hook(struct sandbox *sandbox); /* of the coroutine that runs */
-void sandbox_end_with(struct sandbox *sandbox,
-                      enum sandbox_end end); /* at the next instruction; raises nothing */
+/* Reports the work so far to the caller. Never raises. */
+void sandbox_tell(struct sandbox *sandbox);
+/* Reports work, collects garbage if due, and ends the run if required. */
+void sandbox_attend(struct sandbox *sandbox, lua_State *lua);
+void sandbox_set_hook(struct sandbox *sandbox); /* Sets the hook of the running coroutine. */
+/* Ends the run at the next instruction. Never raises. */
+void sandbox_end_with(struct sandbox *sandbox, enum sandbox_end end);
 void sandbox_push_note(lua_State *lua, enum sandbox_note note);
-lua_CFunction sandbox_original(lua_State *lua, const char *name); /* from the table on the top */
+/* Looks up @name in the table on top of the stack. */
+lua_CFunction sandbox_original(lua_State *lua, const char *name);
 
 /* sandbox_work() in ticks. */
 static inline void sandbox_spend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
@@ -68,20 +70,22 @@ static inline void sandbox_spend(struct sandbox *sandbox, lua_State *lua, uint64
 /* ---- sandbox_memory.c ---- */
 
 void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size);
-void sandbox_bound_memory(struct sandbox *sandbox); /* from what it has now */
-void sandbox_settle(struct sandbox *sandbox,
-                    lua_State *lua); /* Collects, if earlier runs may have left much garbage. */
+/* Sets the memory limits relative to the current usage. */
+void sandbox_bound_memory(struct sandbox *sandbox);
+/* Collects garbage if earlier runs may have left a lot. */
+void sandbox_settle(struct sandbox *sandbox, lua_State *lua);
 void sandbox_collect(struct sandbox *sandbox, lua_State *lua);
 int sandbox_collectgarbage(lua_State *lua);
 
 /* ---- sandbox_seal.c ---- */
 
-/* Checks that the argument is a table, and replaces a read-only one by its fields. No script may get hold of those. */
+/* Checks that the argument is a table, and replaces a read-only table with its backing table. A script must never
+ * obtain a backing table. */
 void sandbox_check_readable(lua_State *lua, int argument);
 void sandbox_check_writable(lua_State *lua, int argument);
 void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua);
 
-/* Each changes the library on the top of the stack. */
+/* Each function modifies the library on top of the stack. */
 void sandbox_open_seal(struct sandbox *sandbox, lua_State *lua); /* the globals */
 void sandbox_open_base(struct sandbox *sandbox, lua_State *lua); /* the globals */
 void sandbox_open_coroutine(struct sandbox *sandbox, lua_State *lua);
@@ -91,21 +95,24 @@ void sandbox_open_string(struct sandbox *sandbox, lua_State *lua);
 void sandbox_open_patterns(lua_State *lua); /* string */
 void sandbox_open_table(struct sandbox *sandbox, lua_State *lua);
 
-/* ---- sandbox_text.c: a string in the making ---- */
+/* ---- sandbox_text.c: string builder ---------------------------------------------------------- */
 
-/* luaL_Buffer takes 8 KiB of the C stack, counts nothing, and makes garbage of many times the size of its result. */
+/* Replaces luaL_Buffer, which takes 8 KiB of C stack, counts no work, and creates garbage many times the size of its
+ * result. */
 struct sandbox_text {
     struct sandbox *sandbox;
     lua_State *lua;
-    int slot; /* of the stack: holds the bytes once they outgrow @first */
+    int slot; /* Stack slot that holds the bytes once they outgrow @first. */
     char *data;
     size_t size, capacity;
     char first[256];
 };
 
-void sandbox_text_init(struct sandbox_text *text, lua_State *lua);   /* pushes its slot */
-void sandbox_text_reserve(struct sandbox_text *text, uint64_t size); /* so many bytes more */
-/* A script must still reach @data, or it may be collected meanwhile. */
+/* Pushes the builder's stack slot. */
+void sandbox_text_init(struct sandbox_text *text, lua_State *lua);
+/* Reserves @size more bytes. */
+void sandbox_text_reserve(struct sandbox_text *text, uint64_t size);
+/* @data must stay reachable from Lua, or it may be collected during the call. */
 void sandbox_text_add(struct sandbox_text *text, const char *data, size_t size);
 void sandbox_text_add_top(struct sandbox_text *text); /* pops a string or a number */
 void sandbox_text_push(struct sandbox_text *text);

@@ -1,8 +1,8 @@
-/* The bound on the memory of a run, and the collection of garbage.
+/* The memory limit of a run, and garbage collection.
  *
- * Lua 5.1 cannot collect from within its allocator. So a run that passes memory_max goes on to its next instruction or
- * sandbox_work(), and is judged there, after a whole collection. The allocator itself refuses only at twice the
- * bound. */
+ * Lua 5.1 cannot collect garbage from within its allocator. A run that exceeds memory_max therefore continues to its
+ * next instruction or sandbox_work(), and is checked there after a full collection. The allocator itself fails only
+ * at twice the limit. */
 #include "node/lua/sandbox_inner.h"
 
 #define BLOCK_SIZE_MAX (1u << 30)  /* Lua keeps some lengths in an int. */

@@ -1,6 +1,7 @@
-/* Read-only tables, and every function of Lua that would get round them.
+/* Read-only tables, and replacements for every Lua function that could bypass them.
  *
- * Such a table is empty for ever. Its metatable, which no script gets, leads reads to the fields and refuses writes. */
+ * A read-only table is always empty. Its metatable, which scripts cannot obtain, redirects reads to the backing
+ * table and rejects writes. */
 #include "node/lua/sandbox_inner.h"
 #include "storage/base/check.h"
 

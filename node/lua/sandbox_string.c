@@ -1,5 +1,4 @@
-/* Functions of the library string whose time grows with their arguments. Those with patterns are in
- * sandbox_pattern.c. */
+/* String library functions whose running time grows with their arguments. Patterns are in sandbox_pattern.c. */
 #include <ctype.h>
 
 #include "node/lua/sandbox_inner.h"

@@ -1,4 +1,4 @@
-/* The library table: every loop is counted, and nothing writes to a read-only table. */
+/* The table library: every loop counts its work, and no function writes to a read-only table. */
 #include <string.h>
 
 #include "node/lua/sandbox_inner.h"

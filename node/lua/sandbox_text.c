@@ -1,4 +1,4 @@
-/* A string in the making. Its bytes are a userdata, so an error that passes by leaves only garbage. */
+/* A string builder. Its bytes are a userdata, so an error leaves only garbage and leaks nothing. */
 #include <string.h>
 
 #include "node/lua/sandbox_inner.h"

@@ -1,4 +1,4 @@
-/* What stands in for the world outside of a box: chance comes from the seed of the run, time from its work. */
+/* Deterministic randomness and time: random numbers come from the run's seed, and time from its work count. */
 #include <math.h>
 
 #include "node/lua/sandbox_inner.h"

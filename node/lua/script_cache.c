@@ -1,4 +1,4 @@
-/* script_cache.c - what a machine has compiled, by SHA-1. What was not used for longest goes first. */
+/* script_cache.c - a machine's LRU cache of compiled code, indexed by SHA-1. */
 #include "node/lua/script_inner.h"
 
 #include <lauxlib.h>

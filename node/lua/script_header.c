@@ -1,4 +1,4 @@
-/* script_header.c - the shebang line of a script or a library, and the names that stand in it. */
+/* script_header.c - parses the shebang line of a script or library, and validates names. */
 #include "node/lua/script_inner.h"
 
 #define FLAG_COUNT 5u

@@ -1,6 +1,6 @@
-/* script_library.c - a library registers its functions.
+/* script_library.c - function registration while a library loads.
  *
- * The table of a library has for each name, in small letters, the pair {name as registered, function}. */
+ * A library's table maps each lowercase name to the pair {name as registered, function}. */
 #include "node/lua/script_inner.h"
 
 /* Where the arguments of redis.register_function() stand on the stack, once they are read. */

@@ -1,4 +1,4 @@
-/* script_reply.c - what a script returns or raises, as a reply. */
+/* script_reply.c - converts a script's return value or error to a reply. */
 #include "node/lua/script_inner.h"
 
 #include <math.h>

@@ -1,4 +1,4 @@
-/* script_value.c - the reply of a command as a value of Lua. */
+/* script_value.c - converts a command's reply to a Lua value. */
 #include "node/lua/script_inner.h"
 
 #include <lauxlib.h>

@@ -124,7 +124,7 @@ void cmd_function_restore(struct eval *eval)
                         "REPLACE.");
     }
     if (eval->args[2].size > LIBRARIES_SIZE_MAX + 64 * KIB)
-        task_fail(eval, "TOOBIG all libraries together have at most 2 MiB of code");
+        task_fail(eval, "TOOBIG the code of all libraries must not exceed 2 MiB");
     struct libraries libraries = begin_loading(eval);
     struct buf *outline = task_buf(eval);
     if (slice_equal_fold(policy, "flush")) drop_all(&libraries);

@@ -37,7 +37,7 @@ bool cmd_script_text_fits(struct eval *eval, uint64_t size)
     if (eval->whole != NULL) eval->shard->work_left -= (int64_t)(size / 64);
     if (size <= SCRIPTS_TEXT_SIZE_MAX) return true;
     return eval_errorf(eval,
-                       "TOOBIG a script or a library has at most %u bytes, this one has %" PRIu64
+                       "TOOBIG a script or library must not exceed %u bytes, got %" PRIu64
                        ": pass data as arguments",
                        SCRIPTS_TEXT_SIZE_MAX, size);
 }

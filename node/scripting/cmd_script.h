@@ -1,4 +1,4 @@
-/* cmd_script.h - what the commands for scripts and functions share. */
+/* cmd_script.h - helpers shared by the script and function commands. */
 #ifndef KV_SCRIPTING_CMD_SCRIPT_H
 #define KV_SCRIPTING_CMD_SCRIPT_H
 
@@ -6,18 +6,19 @@
 #include "node/shard/eval.h"
 
 #define CMD_SCRIPT_DEBUGGER_TEXT                                                                   \
-    "ERR there is no debugger for scripts, and this connection has asked for one: nothing is run " \
-    "until SCRIPT DEBUG NO; debug the script in a Redis"
+    "ERR there is no debugger for scripts: this connection cannot run scripts until SCRIPT DEBUG " \
+    "NO; use Redis to debug the script"
 
-/* These are false when an error was replied. Fills in keys and arguments, of which there are @key_count keys. */
+/* Fills in @key_count keys and the arguments. This and the next two return false after replying with an error. */
 bool cmd_script_arguments(struct eval *eval, int64_t key_count, struct script_call *call);
-/* Nothing follows FLUSH but SYNC or ASYNC; else @error. */
+/* Checks that only SYNC or ASYNC follows FLUSH; otherwise replies with @error. */
 bool cmd_script_flush_fits(struct eval *eval, const char *error);
 bool cmd_script_text_fits(struct eval *eval, uint64_t size);
-/* What EVAL, EVALSHA or FCALL would run has the flag no-writes. False also when only the disk could tell. */
+/* True if the target of EVAL, EVALSHA or FCALL has the no-writes flag. False also if checking would need a disk
+ * read. */
 bool cmd_script_has_no_writes(struct eval *eval);
 
-/* cmd_script_lock.c. False: it is no script of a lock library. */
+/* cmd_script_lock.c. False if the script does not belong to a known lock library. */
 bool cmd_script_lock_knows(const char *sha);
 bool cmd_script_lock_run(struct eval *eval, const struct script_call *call);
 

@@ -423,7 +423,7 @@ static bool arguments_fit(struct eval *eval, struct run *run)
 {
     const bool is_count = ops[run->op].is_many ? run->key_count >= 1 : run->key_count == 1;
     if (!is_count || run->arg_count < ops[run->op].arg_count) {
-        return eval_error(eval, "ERR the script takes other numbers of keys and arguments");
+        return eval_error(eval, "ERR wrong number of keys or arguments for this script");
     }
     uint64_t bytes = 0;
     for (uint32_t i = 0; i < run->key_count; i++) {

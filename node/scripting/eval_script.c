@@ -53,11 +53,11 @@ static void tell(const struct eval *eval, const char *what)
 {
     const struct session *session = eval->session;
     const bool is_proxy = session_is_proxy(session);
-    logger_write(eval->core, CONFIG_WARN, "script_limit", "a script %s: %s %.*s, of a client %s %s",
-                 what, eval->command->name, eval->args[1].size < 64 ? (int)eval->args[1].size : 64,
-                 (const char *)eval->args[1].data, is_proxy ? "of" : "at",
-                 is_proxy ? peers_name(&eval->core->peers, session->origin_node)
-                          : session->address);
+    logger_write(
+        eval->core, CONFIG_WARN, "script_limit", "a script %s: %s %.*s, from a client %s %s", what,
+        eval->command->name, eval->args[1].size < 64 ? (int)eval->args[1].size : 64,
+        (const char *)eval->args[1].data, is_proxy ? "of" : "at",
+        is_proxy ? peers_name(&eval->core->peers, session->origin_node) : session->address);
 }
 
 static void tell_limit(const struct eval *eval, const char *what)
@@ -104,9 +104,9 @@ static void refuse(struct eval *eval, const struct eval_script_run *run, enum sc
                          "100 ms: nothing was changed");
     } else {
         eval_errorf(eval,
-                    "TOOBIG a script may change at most %u keys and %u bytes, where each command "
-                    "counts its key and each element anew, those of sorted sets twice: nothing was "
-                    "changed; do less in one call",
+                    "TOOBIG a script may change at most %u keys and %u bytes, counting the key and "
+                    "elements of every command, and sorted set members twice: nothing was changed; "
+                    "do less in one call",
                     COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
     }
 }
@@ -265,8 +265,7 @@ static void run_at_once(struct eval *eval, const struct eval_script *script)
         eval->core->turn_served += run.units / UNITS_PER_COMMAND;
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {
             eval->waits = is_alone;
-            run.refusal = "TRYAGAIN too much that scripts have published waits to be told: nothing "
-                          "was changed";
+            run.refusal = "TRYAGAIN the script publish queue is full: nothing was changed";
             end = SCRIPT_STOPPED;
         }
         if (is_alone) eval->root = NULL; /* To keep it is not among its changes. */
@@ -279,7 +278,7 @@ static void run_at_once(struct eval *eval, const struct eval_script *script)
         eval->out->size = begin;
         const bool comes_again = (may_turn_long && turns_long(eval)) || eval->waits;
         if (!comes_again && shard->work_left < 0)
-            tell_limit(eval, "that is not sliced took too long");
+            tell_limit(eval, "that cannot be time-sliced took too long");
         /* A transaction that has too much is undone as a whole. */
         if (!comes_again && (is_alone || !eval->overflows)) refuse(eval, &run, end);
     }

@@ -1,10 +1,11 @@
-/* eval_script.h - a script or a function as one command: what it calls are parts (eval_nested.h), all of one entry.
+/* eval_script.h - executes a script or function as one command. Its calls are parts (eval_nested.h) of one log
+ * entry.
  *
- * It is tried at once, in the machine that the shard keeps. One that has more work than fits in a turn is undone, and
- * run anew as a job, with a machine and a batch of its own (node/shard/write_set.h). So it can be dropped in any pause,
- * and is at its time limit and by SCRIPT KILL.
+ * A script first runs inline, in the shard's machine. If its work does not fit in one event loop iteration, it is
+ * rolled back and restarted as a job, with its own machine and batch (node/shard/write_set.h). A job can be dropped
+ * at any pause, which is how the time limit and SCRIPT KILL end it.
  *
- * As in Redis an error of the script leaves what it has done. A limit leaves nothing. */
+ * As in Redis, a script that raises an error keeps its earlier writes. A script that exceeds a limit is rolled back. */
 #ifndef KV_SCRIPTING_EVAL_SCRIPT_H
 #define KV_SCRIPTING_EVAL_SCRIPT_H
 
@@ -15,19 +16,20 @@
 
 struct eval_script {
     struct script_call call;
-    uint32_t flags;    /* Of a function: enum script_flag. */
-    struct slice text; /* Of EVAL, which keeps it. Else data is NULL, and the cluster has it. */
+    uint32_t flags; /* A function's flags: enum script_flag. */
+    /* Source passed to EVAL, which stores it. Otherwise data is NULL, and the cluster has the source. */
+    struct slice text;
 };
 
-/* The first thing that the command's function asks. True: it is a job, which calls that function once more. */
+/* The command's function calls this first. True if the script runs as a job, which calls that function again. */
 bool eval_script_goes_on(struct eval *eval);
 void eval_script_run(struct eval *eval, const struct eval_script *script);
 
-/* Compiles a script. With @outline it is a library, as in script_load_library(). All calls of one command or
- * transaction share the work that eval_mark() allows. False: an error was replied, or eval.overflows. */
+/* Compiles a script, or a library if @outline is given (see script_load_library()). All calls in one command or
+ * transaction share the work budget of eval_mark(). False if an error was replied or eval.overflows is set. */
 bool eval_script_load(struct eval *eval, const char *sha, struct slice text, struct buf *outline);
 
-/* False: none is running. */
+/* False if no script is running. */
 bool eval_script_kill(struct shard *shard);
 
 #endif

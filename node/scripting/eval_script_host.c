@@ -1,4 +1,4 @@
-/* eval_script_host.c - redis.call() and its relatives. See eval_script.h. */
+/* eval_script_host.c - redis.call() and the other callbacks of a script. See eval_script.h. */
 #include "client/resp/slot.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_monitor.h"
@@ -267,13 +267,13 @@ static void write_lines(const struct eval_script_run *run)
     for (struct reader reader = reader_of(buf_slice(&run->lines)); reader.at != reader.end;) {
         const int level = reader_u8(&reader);
         const struct slice text = reader_sized(&reader);
-        logger_write(core, level, "script_says", "a script says: %.*s", (int)text.size,
+        logger_write(core, level, "script_says", "script log: %.*s", (int)text.size,
                      (const char *)text.data);
         core->turn_served += 8;
     }
     if (run->line_count > LINES_MAX)
         logger_write(core, CONFIG_WARN, "script_lines_left_out",
-                     "%u more lines of that script are left out", run->line_count - LINES_MAX);
+                     "%u more log lines of that script were dropped", run->line_count - LINES_MAX);
 }
 
 struct script_host eval_script_host(struct eval_script_run *run)

@@ -11,7 +11,7 @@
 #define FUNCTION_SIZE (SHA1_TEXT_SIZE + 4)
 #define LIST_SIZE_MAX (512u * KIB)
 #define UNKNOWN_TEXT                                                                               \
-    "ERR the libraries are not stored as they must be: compare the nodes with kvctl check"
+    "ERR the stored function libraries are corrupt: compare the nodes with kvctl check"
 
 struct key {
     uint8_t bytes[sizeof FUNCTION_KEY + LIBRARIES_NAME_SIZE_MAX];
@@ -173,7 +173,7 @@ static void put_library(struct eval *eval, const struct library *library)
     memcpy(value, library->sha, SHA1_TEXT_SIZE);
     for (struct slice rest = library->functions; libraries_next_function(&rest, &function);) {
         if (function.name.size > LIBRARIES_NAME_SIZE_MAX)
-            task_fail(eval, "TOOBIG the name of a function has at most 256 bytes");
+            task_fail(eval, "TOOBIG a function name must not exceed 256 bytes");
         const struct slice name = function_key(&key, function.name);
         if (eval_peek(eval, name).exists && !eval->overflows) {
             eval_errorf(eval, "ERR Function %.*s already exists", (int)function.name.size,
@@ -211,8 +211,8 @@ static struct slice encode(struct eval *eval, const struct libraries *libraries)
     }
     if (count > LIBRARIES_FUNCTIONS_MAX || size > LIBRARIES_SIZE_MAX ||
         list->size > LIST_SIZE_MAX) {
-        task_fail(eval, "TOOBIG all libraries together have at most 2000 functions, 2 MiB of code, "
-                        "and 512 KiB of names and descriptions: use FUNCTION DELETE");
+        task_fail(eval, "TOOBIG all libraries together must not exceed 2000 functions, 2 MiB of "
+                        "code, and 512 KiB of names and descriptions: use FUNCTION DELETE");
     }
     if (new_size == 0) return buf_slice(list);
     if (replica_nospace(eval->shard->replica))

@@ -1,11 +1,11 @@
-/* libraries.h - the libraries of FUNCTION, in keys of the server's own (storage/reserved.h).
+/* libraries.h - FUNCTION libraries, stored in reserved keys (storage/reserved.h).
  *
- *   libraries       for each: the SHA-1 of its code as text, u32 bytes of the code, its outline (node/lua/script.h)
- *                   behind its u32 size
+ *   libraries       for each library: SHA-1 of the code as text, u32 code size, u32 outline size,
+ *                   outline (node/lua/script.h)
  *   code:SHA-1      the code
- *   function:name   the SHA-1 of its library, u32 flags; the name is in small letters
+ *   function:name   SHA-1 of the library, u32 flags; the name is in lowercase
  *
- * A call needs the last alone, which is short enough to be in the keydir. */
+ * A call needs only the last key, whose value is short enough to be stored in the keydir. */
 #ifndef KV_SCRIPTING_LIBRARIES_H
 #define KV_SCRIPTING_LIBRARIES_H
 
@@ -13,9 +13,9 @@
 #include "storage/base/limits.h"
 #include "storage/base/sha1.h"
 
-#define LIBRARIES_FUNCTIONS_MAX 2000u /* of all of them, */
-#define LIBRARIES_SIZE_MAX (2u * MIB) /* and their code */
-#define LIBRARIES_NAME_SIZE_MAX 256u  /* of a function */
+#define LIBRARIES_FUNCTIONS_MAX 2000u /* Functions in all libraries. */
+#define LIBRARIES_SIZE_MAX (2u * MIB) /* Bytes of code in all libraries. */
+#define LIBRARIES_NAME_SIZE_MAX 256u  /* Longest function name. */
 
 struct library {
     char sha[SHA1_TEXT_SIZE + 1];
@@ -23,7 +23,7 @@ struct library {
     struct slice outline;
     struct slice name;
     struct slice functions; /* The rest of the outline. */
-    struct slice code;      /* Of one that is new; else data is NULL. */
+    struct slice code;      /* Set for a new library; otherwise data is NULL. */
     bool is_dropped;
 };
 
@@ -33,31 +33,31 @@ struct library_function {
     struct slice description; /* data is NULL: none */
 };
 
-/* Takes the next one off the front of @functions. False: there is none. */
+/* Consumes the next function from @functions. False at the end. */
 bool libraries_next_function(struct slice *functions, struct library_function *function);
 
-/* No job holds these. False: there is no function of this name, in any case of its letters. */
+/* Jobs do not lock the keys that these two read. False if no function has this name (case-insensitive). */
 bool libraries_find_function(struct eval *eval, struct slice name, char sha[SHA1_TEXT_SIZE + 1],
                              uint32_t *flags);
 struct item libraries_find_code(struct eval *eval, const char *sha);
 
-/* ---- within a task (node/shard/task.h), in its memory ------------------------------------------------ */
+/* ---- within a task (node/shard/task.h), using its memory ------------------------------------- */
 
-/* All of them. It is read, changed, and written once. */
+/* The list of all libraries. A task reads it, modifies it, and writes it once. */
 struct libraries {
     struct buf *list; /* struct library */
 };
 
 struct libraries libraries_read(struct eval *eval);
-/* NULL past the end. Void after libraries_add(). */
+/* NULL past the end. libraries_add() invalidates the result. */
 struct library *libraries_at(const struct libraries *libraries, uint64_t at);
-/* NULL: none that is not dropped has this name. */
+/* NULL if there is no such library, or it was dropped. */
 struct library *libraries_find(const struct libraries *libraries, struct slice name);
 struct slice libraries_code(struct eval *eval, const struct library *library);
-/* Keeps @code and @outline. */
+/* Borrows @code and @outline. */
 struct library libraries_make(const char *sha, struct slice code, struct slice outline);
 void libraries_add(struct libraries *libraries, const struct library *library);
-/* A function that is there twice, or a limit, ends the task. */
+/* Fails the task if a function is defined twice or a limit is exceeded. */
 void libraries_write(struct eval *eval, const struct libraries *libraries);
 
 #endif

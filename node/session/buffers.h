@@ -1,18 +1,19 @@
-/* buffers.h - a session keeps its buffers from command to command, which thousands of sessions cannot afford. */
+/* buffers.h - frees session buffers. A session reuses its buffers, which costs too much memory with thousands of
+ * sessions. */
 #ifndef KV_SESSION_BUFFERS_H
 #define KV_SESSION_BUFFERS_H
 
 #include "node/session/session.h"
 
-/* Beyond so many sessions, one whose replies have all left keeps no more than so many bytes. To wait until it is idle
- * would not do: the process keeps what all of them have held within that time. */
+/* Above BUFFERS_SESSIONS_MANY sessions, a session keeps at most BUFFERS_KEPT_SIZE bytes once its replies are sent.
+ * Waiting until it is idle is not enough: the process retains the memory that all sessions held during that time. */
 #define BUFFERS_SESSIONS_MANY 1000u
 #define BUFFERS_KEPT_SIZE (2u * KIB)
 
-/* If nothing is in them and they take more than @kept_size together. True: they were given back. */
+/* Frees the buffers if they are empty and together larger than @kept_size. True if they were freed. */
 bool buffers_give_back(struct session *session, uint64_t kept_size);
 
-/* After replies have left, of one of @session_count. */
+/* Call after the replies of @session were sent. @session_count is the number of sessions. */
 static inline void buffers_after_replies(struct session *session, uint64_t session_count)
 {
     if (session_count > BUFFERS_SESSIONS_MANY) (void)buffers_give_back(session, BUFFERS_KEPT_SIZE);

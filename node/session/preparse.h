@@ -1,13 +1,13 @@
-/* preparse.h - commands that a worker has parsed: where each of them and its arguments lie in the bytes of one read.
+/* preparse.h - commands parsed by an I/O thread: the positions of commands and arguments in the bytes of one read.
  *
- * A worker knows nothing of the session. It parses what it has just read, from the first thing that looks like a
- * request to the first that is no whole and small array, and sends the outline along with the bytes. The session takes
- * a command from the outline only if its own input begins exactly there, and if it is within the session's limits. The
- * same parser would have found the same then. Anything else is parsed as if there were no outline. So a worker that
- * takes a value for a request wastes its time, and changes nothing.
+ * An I/O thread knows nothing about the session. It parses the bytes it has just read, from the first thing that
+ * looks like a request up to the first request that is not a small, complete array, and sends the result with the
+ * bytes. The session uses a preparsed command only if its own input starts exactly there and the command is within
+ * the session's limits. In that case its own parser would give the same result. All other input is parsed normally.
+ * An I/O thread that mistakes a value for a request therefore wastes time but does no harm.
  *
- * Words of 16 bits: where the first command begins. Then for each command its size, its count of arguments, and for
- * each of these its offset in the command and its size. */
+ * The result is an array of 16-bit words: the offset of the first command; then for each command its size and
+ * argument count, and for each argument its offset in the command and its size. */
 #ifndef KV_SESSION_PREPARSE_H
 #define KV_SESSION_PREPARSE_H
 
@@ -17,27 +17,28 @@
 #include "client/resp/resp.h"
 #include "storage/base/bytes.h"
 
-#define PREPARSE_SIZE_MAX 4096u   /* of the words of one read: 341 GETs */
-#define PREPARSE_ARGS_MAX 64u     /* of a command */
-#define PREPARSE_SEARCH_MAX 4096u /* bytes in which the first command has to begin */
-#define PREPARSE_HEAD_SIZE 4u     /* of the words of a command, before those of its arguments */
+#define PREPARSE_SIZE_MAX 4096u   /* Size of the words for one read: 341 GETs. */
+#define PREPARSE_ARGS_MAX 64u     /* Arguments per command. */
+#define PREPARSE_SEARCH_MAX 4096u /* The first command must start within this many bytes. */
+#define PREPARSE_HEAD_SIZE 4u     /* Size of a command's words before those of its arguments. */
 
-/* Any thread. Makes @words the outline of @bytes, or empty. Leaves @parser as it must be before: between requests. */
+/* Preparses @bytes into @words, which may end up empty. Callable from any thread. @parser must be between requests,
+ * and is left so. */
 void preparse_make(struct resp_parser *parser, struct slice bytes, struct buf *words);
 
-/* That of a session. Places count from the end of its input, which stays when the beginning is consumed. All zero:
- * there is none. */
+/* The preparsed commands of a session. Positions count from the end of the input, so consuming input does not change
+ * them. All zero: none. */
 struct preparse {
     struct buf words;
-    uint32_t at;   /* in @words: the next command, */
-    uint64_t left; /* which begins so many bytes before the end of the input; 0: there is none */
+    uint32_t at;   /* Offset of the next command in @words. */
+    uint64_t left; /* Distance from the next command to the end of the input; 0: no command. */
 };
 
-/* @size bytes have been put behind an input of @input_size. @words: their outline, or empty. It is dropped if the one
- * before is not used up. */
+/* Call after @size bytes were appended to an input of @input_size. @words is their preparse result, or empty. It is
+ * dropped if the previous result is not used up. */
 void preparse_add(struct preparse *preparse, uint64_t input_size, uint64_t size,
                   struct slice words);
-/* The input has changed in another way than at its ends. */
+/* Call when the input changed other than at its ends. */
 static inline void preparse_forget(struct preparse *preparse)
 {
     preparse->left = 0;
@@ -51,7 +52,7 @@ static inline uint32_t preparse_arg_count(const uint8_t *command)
 {
     return get_u16(command + 2);
 }
-/* Of a command whose bytes begin at @bytes. */
+/* Returns argument @at of a command whose bytes start at @bytes. */
 static inline struct slice preparse_arg(const uint8_t *command, const uint8_t *bytes, uint64_t at)
 {
     const uint8_t *place = command + PREPARSE_HEAD_SIZE + at * RESP_PLACE_SIZE;
@@ -62,9 +63,10 @@ static inline const uint8_t *preparse_behind(const uint8_t *command)
     return command + PREPARSE_HEAD_SIZE + (uint64_t)preparse_arg_count(command) * RESP_PLACE_SIZE;
 }
 
-/* The words of the command with which an input of @input_size begins, and of those behind it. Empty: it has none. */
+/* Returns the words of the command at the start of an input of @input_size, and of the commands after it. Empty if
+ * that command was not preparsed. */
 struct slice preparse_find(struct preparse *preparse, uint64_t input_size);
-/* True: @parser is as after RESP_OK of resp_parse() for @input. False: it is unchanged. */
+/* On true, @parser is in the state that resp_parse() leaves after RESP_OK for @input. On false, it is unchanged. */
 bool preparse_take(struct preparse *preparse, struct resp_parser *parser,
                    const struct resp_limits *limits, struct slice input);
 

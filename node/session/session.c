@@ -14,7 +14,7 @@
 #define OUTPUT_LIMIT_COPY_SIZE_MAX (16u * KIB)
 #define UNCERTAIN_TEXT "UNCERTAIN leadership was lost, the write may or may not have happened"
 #define LOST_TEXT                                                                                  \
-    "CLUSTERDOWN leadership was lost before the command was carried out, nothing happened"
+    "CLUSTERDOWN leadership was lost before the command was executed, nothing happened"
 
 struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
 {

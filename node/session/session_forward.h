@@ -1,4 +1,4 @@
-/* session_forward.h - what a session remembers of a request that went to the leader (node/cluster/forward.h). */
+/* session_forward.h - a session's record of a request forwarded to the leader (node/cluster/forward.h). */
 #ifndef KV_SESSION_SESSION_FORWARD_H
 #define KV_SESSION_SESSION_FORWARD_H
 
@@ -11,27 +11,28 @@ struct core;
 struct session;
 
 enum session_answer {
-    SESSION_ASK,       /* The leader's. */
-    SESSION_UNCERTAIN, /* A write that was sent, then the connection broke. */
-    SESSION_TRY_AGAIN, /* A read that was sent before such a write: asked again it could see that write. */
-    SESSION_LONG_ARG, /* A command beyond a limit, which was not kept: enum resp_too_big. */
+    SESSION_ASK,       /* Use the leader's reply. */
+    SESSION_UNCERTAIN, /* A write was sent, and then the connection broke. */
+    SESSION_TRY_AGAIN, /* A read sent before such a write: a retry could observe that write. */
+    SESSION_LONG_ARG,  /* The command exceeded a limit and was discarded: enum resp_too_big. */
     SESSION_MANY_ARGS,
     SESSION_LONG_REQUEST,
 };
 
 /* A request that was forwarded and not answered yet. */
 struct session_forward {
-    uint64_t size; /* Of its bytes in forwarded. */
-    /* Takes what the leader replies to @request and appends what the client is told. False: nonsense. NULL: the client
-     * is told all of it. */
+    uint64_t size; /* Size of the request in session.forwarded. */
+    /* Converts the leader's @reply to @request and appends the client's reply to @out. Returns false if @reply is
+     * malformed. NULL: the reply is passed on unchanged. */
     bool (*take)(struct core *core, struct session *session, struct slice request,
                  struct slice reply, struct buf *out);
     bool is_write;
-    bool is_exec;    /* What the leader replies decides what is published. */
-    bool is_again;   /* A write that is asked again when its answer is lost (KV.LOCK). */
-    bool is_patient; /* A command that may wait for long (CMD_BLOCKS). */
-    bool is_mute;    /* CLIENT REPLY: the client is not told what the leader replies. */
-    uint8_t answer;  /* enum session_answer: what it gets in its turn instead of being sent. */
+    bool is_exec;    /* The leader's reply decides which messages are published. */
+    bool is_again;   /* A write that is retried if its reply is lost (KV.LOCK). */
+    bool is_patient; /* A command that may block for a long time (CMD_BLOCKS). */
+    bool is_mute;    /* CLIENT REPLY: the leader's reply is not sent to the client. */
+    /* enum session_answer: the reply given, in order, instead of sending the request. */
+    uint8_t answer;
 };
 
 #endif

@@ -1,4 +1,4 @@
-/* sessions.h - the clients of this node, and those among them that have something to do. */
+/* sessions.h - the client sessions of this node, and the lists of sessions with pending work. */
 #ifndef KV_SESSION_SESSIONS_H
 #define KV_SESSION_SESSIONS_H
 
@@ -12,18 +12,18 @@
 struct core;
 struct session;
 
-/* NULL: it has gone. */
+/* NULL if the session is gone. */
 struct session *sessions_find(struct core *core, uint64_t id);
-/* It has input to look at. */
+/* The session has input to process. */
 void sessions_mark_ready(struct core *core, struct session *session);
-/* It has replies that may leave. */
+/* The session has replies that can be sent. */
 void sessions_mark_dirty(struct core *core, struct session *session);
-/* It has replies that may not leave yet, if it does. */
+/* Marks the session if it has replies that cannot be sent yet. */
 void sessions_mark_waiting(struct core *core, struct session *session);
-/* The commands of the others take so much memory that @session gets no further ahead than SESSIONS_CROWDED_SIZE, in
- * what is read and in what is forwarded. */
+/* Backpressure: true if other sessions' commands use so much memory that @session may read and forward only
+ * SESSIONS_CROWDED_SIZE bytes ahead. */
 bool sessions_crowd(const struct core *core, const struct session *session);
-/* How many there may be. */
+/* The maximum number of sessions. */
 uint64_t sessions_max(const struct core *core);
 
 #endif

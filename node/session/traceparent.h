@@ -1,5 +1,5 @@
-/* traceparent.h - the trace that a client's commands belong to, as W3C Trace Context writes it:
- * version-trace id-parent id-flags, in 2, 32, 16 and 2 lower-case hexadecimal digits. */
+/* traceparent.h - the trace that a client's commands belong to, in the W3C Trace Context format: version-trace
+ * id-parent id-flags, with 2, 32, 16 and 2 lowercase hexadecimal digits. */
 #ifndef KV_SESSION_TRACEPARENT_H
 #define KV_SESSION_TRACEPARENT_H
 
@@ -13,11 +13,12 @@
 struct command;
 struct session;
 
-/* It holds until the next one; an empty @text ends it. What is said @in_transaction holds to the end of that one.
- * False: @text is none, and the one before has ended all the same: what follows is not of that trace. */
+/* Sets the trace until the next call; an empty @text clears it. A trace set @in_transaction lasts until the
+ * transaction ends. False if @text is invalid. The previous trace is cleared even then, because later commands do
+ * not belong to it. */
 bool traceparent_set(struct session *session, struct slice text, bool in_transaction);
 void traceparent_drop(struct session *session);
-/* That of its @command; "": none. */
+/* Returns the trace of the session's @command, or "". */
 const char *traceparent_of(const struct session *session, const struct command *command);
 
 #endif

@@ -250,7 +250,7 @@ static void line_up(struct eval *eval, const struct blocking_wish *wish)
     struct blocked *blocked = eval->session->head.blocked;
     struct blocking *blocking = &eval->core->blocking;
     if (blocking->place_count + count >= BLOCKING_PLACES_MAX) {
-        task_fail(eval, "TRYAGAIN too many keys are waited for: nothing was changed");
+        task_fail(eval, "TRYAGAIN clients are blocked on too many keys: nothing was changed");
     }
     if (blocking->table == NULL) {
         blocking->table = (struct blocking_line **)mem_zero(TABLE_SIZE *

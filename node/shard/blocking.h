@@ -1,12 +1,12 @@
-/* blocking.h - clients that wait for an element of a list, a sorted set or a stream: BLPOP and its like.
+/* blocking.h - clients blocked on a list, sorted set or stream: BLPOP and similar commands.
  *
- * The command stays at the head of its session's input, and is evaluated anew when it is woken. So it is judged by the
- * rights, the keys and the leader of that moment. The leader keeps a line for each key, in its memory alone. When a key
- * gets elements its line is served from the front, one client at a time, before any other command runs. Those further
- * back cost nothing. A node that does not lead asks on its client's behalf (node/cluster/relay.h).
+ * A blocked command stays at the head of its session's input, and is evaluated again when woken, with the
+ * permissions, keys and leader of that moment. The leader keeps an in-memory wait queue (a "line") for each key.
+ * When a key receives elements, its queue is served from the front, one client at a time, before any other command
+ * runs. Clients further back cost nothing. A follower relays the command for its client (node/cluster/relay.h).
  *
- * An entry of a stream is for all who wait, but for one of each group. So every change of a stream begins a round
- * through its line, which passes over the readers of a group once one of them has found nothing. */
+ * A stream entry goes to every waiting reader, but to only one reader per consumer group. Every change to a stream
+ * therefore starts a pass over its queue, which skips a group's readers once one of them has found nothing. */
 #ifndef KV_SHARD_BLOCKING_H
 #define KV_SHARD_BLOCKING_H
 
@@ -14,8 +14,8 @@
 #include "storage/base/list.h"
 #include "storage/space.h"
 
-#define BLOCKING_KEYS_MAX 4096u      /* of one command */
-#define BLOCKING_PLACES_MAX 1048576u /* of all */
+#define BLOCKING_KEYS_MAX 4096u      /* Keys per command. */
+#define BLOCKING_PLACES_MAX 1048576u /* Queue places of all commands. */
 
 struct command;
 struct core;
@@ -24,15 +24,17 @@ struct session;
 struct shard;
 
 struct blocking {
-    struct blocking_line **table; /* Chains by database and key; NULL: nobody has waited yet. */
-    struct list quiet;            /* Lines: all but those */
-    struct list signalled;        /* whose key may have elements. */
-    struct list lined_up;         /* struct blocked with places, in the order of their arrival */
+    /* Hash chains by database and key; NULL until a client first blocks. */
+    struct blocking_line **table;
+    struct list quiet;     /* Queues that are not signalled. */
+    struct list signalled; /* Queues whose key may have elements. */
+    struct list lined_up;  /* Each struct blocked that has queue places, in arrival order. */
     uint64_t place_count;
-    uint64_t key_count, grouped_count; /* Lines of keys; those in which a group waits. */
+    /* Number of key queues, and of those in which a consumer group waits. */
+    uint64_t key_count, grouped_count;
 };
 
-/* Why it is to wait no longer, before its time is over: CLIENT UNBLOCK, or too much input (node/backlog.h). */
+/* Why a wait ends before its timeout: CLIENT UNBLOCK, or too much input (node/backlog.h). */
 enum blocking_cancel {
     BLOCKING_GOES_ON,
     BLOCKING_AS_TIMEOUT,
@@ -40,12 +42,12 @@ enum blocking_cancel {
     BLOCKING_AS_OVERFLOW
 };
 
-/* Names a command among those of all nodes and all their starts. */
+/* Identifies a command uniquely across all nodes and restarts. */
 struct blocking_ticket {
     uint64_t run, session, command;
 };
 
-/* What the leader is told with the command of another node's client. */
+/* Sent to the leader with a relayed command. */
 struct blocking_order {
     struct blocking_ticket ticket;
     uint64_t term;
@@ -53,68 +55,70 @@ struct blocking_order {
 };
 
 enum blocking_fate {
-    BLOCKING_UNDONE,   /* No other node has carried it out, or will. */
-    BLOCKING_OPEN,     /* One may. */
-    BLOCKING_HAPPENED, /* The log has its receipt. */
+    BLOCKING_UNDONE,   /* No other node has executed the command, or will. */
+    BLOCKING_OPEN,     /* Another node may execute the command. */
+    BLOCKING_HAPPENED, /* The log has the command's receipt. */
     BLOCKING_ANSWERED, /* The client has the reply. */
 };
 
-/* What the client's node knows of the last time that it asked a leader. */
+/* What the client's node knows about its last request to a leader. */
 struct blocking_away {
     enum blocking_fate fate;
-    uint64_t gap_count;     /* of struct relay, then */
-    uint64_t settled_index; /* No receipt lies behind it; UINT64_MAX: not known. */
-    uint64_t lost_ms;       /* Since when no answer will come; 0: not. */
-    uint64_t again_ms;      /* Nobody is asked before. */
+    uint64_t gap_count;     /* relay.gap_count at the time of the request. */
+    uint64_t settled_index; /* No receipt can follow this index; UINT64_MAX: unknown. */
+    uint64_t lost_ms;       /* When the reply became known to be lost; 0: not lost. */
+    uint64_t again_ms;      /* Earliest time of the next request. */
 };
 
-/* What a command has found when it began to wait, and goes by from then on: the ids that $ stands for. A leader may
- * be deposed without knowing it, and lose what is in flight. So they hold for another one only once they are sure. */
+/* State that a command captured when it began to wait and uses from then on: the ids that $ stands for. A deposed
+ * leader may lose its writes in flight, so marks are valid under another leader only once they are confirmed
+ * (is_sure). */
 struct blocking_marks {
-    struct buf bytes; /* Empty: there are none. */
+    struct buf bytes; /* Empty: no marks. */
     bool is_sure;
-    uint64_t term, batch, read; /* They are when, in this term, both are through. */
+    /* The marks are confirmed when this batch and read round complete in this term. */
+    uint64_t term, batch, read;
 };
 
-/* A command from when it first waits until it is over, through any change of leader. */
+/* A blocked command, from its first wait until it completes, across leader changes. */
 struct blocked {
     struct core *core;
     struct session *session;
     uint64_t since_ms;
     enum blocking_cancel cancel;
-    bool has_waited; /* Until then nothing cancels it. */
-    bool is_read;    /* It changes nothing, wherever it runs. */
+    bool has_waited; /* The command cannot be cancelled until this is set. */
+    bool is_read;    /* The command is read-only, wherever it runs. */
     struct blocking_marks marks;
-    /* While it is in the lines of this node. */
+    /* State while the command is in this node's wait queues. */
     bool is_asleep;
     struct list lined_up;
     struct blocking_place *places;
     uint32_t place_count;
     uint64_t timeout_ms; /* 0: none */
-    /* Between nodes. */
-    bool is_relayed; /* It came here with an order. */
+    /* State of relaying between nodes. */
+    bool is_relayed; /* The command came from another node, with an order. */
     struct blocking_order order;
     struct blocking_away away;
     struct list asked;
-    struct buf reply; /* of the receipt */
+    struct buf reply; /* The reply stored in the receipt. */
 };
 
-/* What becomes of a head command that is looked at again. */
+/* What happens to a head command when it is examined again. */
 enum blocking_step {
-    BLOCKING_RUNS, /* as if it had just come */
+    BLOCKING_RUNS, /* Runs as if it had just arrived. */
     BLOCKING_WAITS,
     BLOCKING_DONE,
-    BLOCKING_RETURNS, /* to the node that sent it, not carried out */
+    BLOCKING_RETURNS, /* Goes back, unexecuted, to the node that sent it. */
 };
 
 void blocking_init(struct blocking *blocking);
-void blocking_close(struct blocking *blocking); /* after all sessions */
+void blocking_close(struct blocking *blocking); /* Call after closing all sessions. */
 
 /* ---- for commands ----------------------------------------------------------------------------------------- */
 
 /* NULL is allowed. */
 bool blocking_is_pop(const struct command *command);
-/* It is no part of a transaction. */
+/* True unless the command is part of a transaction. */
 bool blocking_is_allowed(const struct eval *eval);
 
 struct blocking_wish {
@@ -122,47 +126,48 @@ struct blocking_wish {
     const struct slice *keys;
     uint32_t key_count;
     uint64_t timeout_ms; /* 0: none */
-    const struct slice
-        *group;         /* For which it reads streams; NULL: none. It is woken when they go, too. */
-    struct slice marks; /* Are kept, unless it has some. */
+    /* Consumer group that reads the streams; NULL: none. Deleting a stream also wakes its readers. */
+    const struct slice *group;
+    struct slice marks; /* Saved unless the command already has marks. */
 };
-/* None of the keys has anything for it: ends the task (task.h) until one may. Returns if the command may not wait, or
- * has done so for long enough. */
+/* Call when none of the keys has data. Ends the task (task.h) until a key may have some. Returns if the command must
+ * not block, or has timed out. */
 void blocking_wait(struct eval *eval, const struct blocking_wish *wish);
-/* It has waited here, and is looked at again. */
+/* True if the command has waited on this node and is being evaluated again. */
 bool blocking_is_lined_up(const struct eval *eval);
-/* Those that it has left; empty: none, or they do not hold any more. */
+/* Returns the command's saved marks; empty if there are none or they are no longer valid. */
 struct slice blocking_marks(const struct eval *eval);
-/* @key of the stored @database may have got elements; a stream may have changed in any way. */
+/* Signals that @key in the stored @database may have new elements or, for a stream, any change. */
 void blocking_signal(struct shard *shard, uint32_t database, struct slice key);
-/* Any key may have. */
+/* Signals all keys. */
 void blocking_signal_all(struct shard *shard);
-/* False: @session waits for no element. */
+/* False if @session is not blocked on a key. */
 bool blocking_cancel(struct session *session, enum blocking_cancel how);
-/* It waits for an element, a lock or followers, at whichever node. */
+/* True if the session waits for an element, a lock or followers, on any node. */
 bool blocking_holds(const struct session *session);
 
-/* ---- for the turn ----------------------------------------------------------------------------------------- */
+/* ---- for the event loop ---------------------------------------------------------------------- */
 
-/* That of the head command, which is made if it has none. */
+/* Returns the blocking state of the head command, creating it if needed. */
 struct blocked *blocking_begin(struct core *core, struct session *session);
-/* Also when its client has hung up. */
+/* Also true if the client has disconnected. */
 bool blocking_is_cancelled(const struct blocked *blocked);
-/* Of a client of this node, whose command no other node has. */
+/* Resumes the command of a local client. No other node may have the command. */
 enum blocking_step blocking_resume(struct blocked *blocked);
-/* There is no use in running it before it is marked as ready. */
+/* True if running the session is pointless until it is marked ready. */
 bool blocking_sleeps(const struct session *session);
-/* Lines are signalled, and writes are taken. */
+/* True if queues are signalled and writes are accepted. */
 bool blocking_is_due(const struct core *core);
-/* Wakes the first client for whom there is an element: it is to run now. NULL: nobody, or not in this turn. */
+/* Wakes the first client that has an element available; the caller must run it now. NULL if there is none in this
+ * iteration. */
 struct session *blocking_next(struct core *core);
-/* It cannot run now: those behind it go first. */
+/* Call when the command cannot run now, so that the clients behind it go first. */
 void blocking_leave_lines(struct blocked *blocked);
-/* Before sessions run: without leadership there are no lines. */
+/* Call before sessions run. Clears the queues if this node is not the leader. */
 void blocking_turn(struct core *core);
-/* Wakes those whose time is over. */
+/* Wakes clients that have timed out. */
 void blocking_tick(struct core *core);
-/* The command is answered, or the session gone. */
+/* Call when the command is answered or the session closes. */
 void blocking_end(struct blocked *blocked);
 
 #endif

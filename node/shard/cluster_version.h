@@ -1,8 +1,8 @@
-/* cluster_version.h - what all members understand (raft/wire.h), so that it may be put into the log.
+/* cluster_version.h - the feature level (raft/wire.h) that all members support, and that the log may therefore use.
  *
- * A node tells its level in every frame. What rests on a level is used once all members have it; that this was so is
- * logged then, so that a member that is down does not take it back. One that comes back with an older program does,
- * unless the others refuse it (`level_needed` in raft/peer.h). */
+ * A node reports its level in every frame. A feature is used once all members have its level. The leader logs that
+ * fact, so that a member that is down does not lower the cluster version. A member that returns with an older
+ * release does lower it, unless the others reject that member (`level_needed` in raft/peer.h). */
 #ifndef KV_SHARD_CLUSTER_VERSION_H
 #define KV_SHARD_CLUSTER_VERSION_H
 
@@ -11,14 +11,14 @@
 
 struct shard;
 
-/* What all members understood once, as the log says. */
+/* The level that all members once supported, according to the log. */
 uint8_t cluster_version_logged(const struct shard *shard);
-/* Leader: everybody understands what came with @level. */
+/* Leader: true if all members support @level. */
 bool cluster_version_has(struct shard *shard, uint8_t level);
-/* Likewise, but for a member that is to go: it may be gone for good, and say nothing any more. */
+/* Like cluster_version_has(), but ignores @leaver, which is being removed and may be permanently down. */
 bool cluster_version_has_without(struct shard *shard, uint8_t level, uint64_t leaver);
-/* Leader, at the end of a turn: logs what cluster_version_has() has said for the first time, in the entry that rests on
- * it. */
+/* Leader, at the end of an event loop iteration: logs a level that cluster_version_has() has newly confirmed, in the
+ * entry that depends on it. */
 void cluster_version_turn(struct shard *shard);
 
 #endif

@@ -1,16 +1,17 @@
-/* commit_delay.h - when a leader that is short of processors lets writes gather for a millisecond.
+/* commit_delay.h - group commit under CPU pressure: the leader delays a batch by up to a millisecond.
  *
- * An entry costs every node turns, packets and a sync, however little is in it. A leader proposes as soon as the last
- * entry is synced, so a moderate rate of writes from many clients makes as many entries as the disks take. With
- * processors to spare that gives the shortest waits. Without, as under the quota of a container, the node is stopped
- * for many milliseconds at a time. Then fewer entries are quicker (docs/internals/decisions/0016).
+ * Each log entry costs every node event loop iterations, packets and an fsync, however small it is. A leader
+ * proposes as soon as the previous entry is synced, so a moderate write rate from many clients produces as many
+ * entries as the disks can take. With spare CPU, that gives the lowest latency. Without it, for example under a
+ * container's CPU quota, the node is throttled for many milliseconds at a time, and fewer entries are faster
+ * (docs/internals/decisions/0016).
  *
- * So the open batch waits for the next millisecond when all of these hold:
+ * The open batch therefore waits for the next millisecond if all of these hold:
  *
- *   - the node was kept from running for COMMIT_DELAY_BLOCKED_MS of one second, within the last COMMIT_DELAY_LASTS_MS
- *   - the last entry was proposed in this millisecond
- *   - at most half of the recent writers are in that entry and the open batch. Clients that wait for their replies
- *     send nothing more, so a few clients that write without a pause never wait here. */
+ *   - the node was denied the CPU for COMMIT_DELAY_BLOCKED_MS in one second, within the last COMMIT_DELAY_LASTS_MS
+ *   - the previous entry was proposed in this millisecond
+ *   - at most half of the recent writers are in that entry and the open batch. A client that awaits a reply sends
+ *     nothing more, so a few clients that write back to back are never delayed. */
 #ifndef KV_SHARD_COMMIT_DELAY_H
 #define KV_SHARD_COMMIT_DELAY_H
 
@@ -19,26 +20,26 @@
 
 #define COMMIT_DELAY_BLOCKED_MS 20u
 #define COMMIT_DELAY_LASTS_MS 60000u
-#define COMMIT_DELAY_PERIOD_ENTRIES                                                                \
-    32u /* Who wrote to one of so many entries is a recent writer. */
+/* A client that wrote to one of this many entries is a recent writer. */
+#define COMMIT_DELAY_PERIOD_ENTRIES 32u
 
-/* All zero to begin with. */
+/* Zero-initialized. */
 struct commit_delay {
-    uint64_t second_ms;  /* when the second began, */
-    uint64_t blocked_ms; /* in which the node was kept from running for so long */
-    uint64_t until_ms;   /* It is short of processors until then. */
+    uint64_t second_ms;  /* Start of the current second. */
+    uint64_t blocked_ms; /* Time without the CPU in the current second. */
+    uint64_t until_ms;   /* The node counts as short of CPU until this time. */
     uint64_t proposed_ms;
     uint64_t entry_count;
-    /* Writers: */
-    uint32_t open_count;   /* of the open batch, */
-    uint32_t last_count;   /* of the last entry, */
-    uint32_t period_count; /* of this period so far, */
-    uint32_t recent_count; /* and of the period before it. */
+    /* Numbers of writers. */
+    uint32_t open_count;   /* In the open batch. */
+    uint32_t last_count;   /* In the previous entry. */
+    uint32_t period_count; /* In the current period. */
+    uint32_t recent_count; /* In the previous period. */
     bool is_holding;
-    uint64_t held_count; /* entries that have waited */
+    uint64_t held_count; /* Entries that were delayed. */
 };
 
-/* The node was kept from running for @ms. */
+/* Records that the node was denied the CPU for @ms. */
 void commit_delay_blocked(struct commit_delay *commit_delay, uint64_t now_ms, uint64_t ms);
 
 static inline bool commit_delay_is_short(const struct commit_delay *commit_delay, uint64_t now_ms)
@@ -46,7 +47,7 @@ static inline bool commit_delay_is_short(const struct commit_delay *commit_delay
     return now_ms < commit_delay->until_ms;
 }
 
-/* A client has written to the open batch. It keeps *@mark, which is 0 at first. */
+/* Records a client's write to the open batch. The client stores *@mark, initially 0. */
 static inline void commit_delay_wrote(struct commit_delay *commit_delay, uint64_t *mark)
 {
     const uint64_t period_first = commit_delay->entry_count -
@@ -57,11 +58,11 @@ static inline void commit_delay_wrote(struct commit_delay *commit_delay, uint64_
     *mark = commit_delay->entry_count + 1;
 }
 
-/* The open batch could be proposed. True: not before commit_delay_deadline(). */
+/* Call when the open batch is ready to propose. True: wait until commit_delay_deadline(). */
 bool commit_delay_holds(struct commit_delay *commit_delay, uint64_t now_ms);
 void commit_delay_proposed(struct commit_delay *commit_delay, uint64_t now_ms);
 
-/* UINT64_MAX: nothing waits. */
+/* UINT64_MAX if no batch is delayed. */
 static inline uint64_t commit_delay_deadline(const struct commit_delay *commit_delay,
                                              uint64_t now_ms)
 {

@@ -224,11 +224,10 @@ static NOINLINE bool no_value(struct eval *eval, enum err err)
             eval, "ERR the value could not be read from the disk of this node: it is "
                   "damaged; see the node's log");
     }
-    return eval_error(eval, eval->shard->value_left == 0
-                                ? "TOOBIG more values would be read than output-limit allows for "
-                                  "replies: do less at once"
-                                : "TOOBIG the reply would be longer than output-limit: ask for "
-                                  "less at once");
+    return eval_error(
+        eval, eval->shard->value_left == 0
+                  ? "TOOBIG the values to read exceed output-limit: read fewer at once"
+                  : "TOOBIG the reply would be longer than output-limit: request less at once");
 }
 
 /* From the disk, or in slices, while the session waits. */
@@ -332,9 +331,8 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
     if (!item->exists || *revision != 0) return true;
     CHECK(item->flight == batches->open->number);
     if (eval->root != NULL && item->flight_ordinal >= eval->root->batches.effect_count) {
-        return eval_error(eval,
-                          "ERR the revision is not known before the transaction is carried out, "
-                          "which changes this key");
+        return eval_error(eval, "ERR the revision is not known until the transaction that changes "
+                                "this key has been executed");
     }
     /* It is when what gathers is proposed. */
     eval->session->head.wants_alone = true;
@@ -536,8 +534,7 @@ bool eval_fits_disk(struct eval *eval, uint64_t size)
     const struct shard *shard = eval->shard;
     const uint64_t heads = (uint64_t)eval->count * (EFFECT_HEADER_SIZE + 8);
     if (store_fits(shard->store, batches_open_size(&shard->batches) + heads + size)) return true;
-    return eval_error(eval,
-                      "NOSPACE the disk has no room for so large a value: nothing was changed");
+    return eval_error(eval, "NOSPACE not enough disk space for this value: nothing was changed");
 }
 
 static uint64_t size_of_pieces(const struct slice *pieces, uint32_t count)
@@ -653,10 +650,11 @@ bool eval_key_fits(struct eval *eval, struct slice key)
 {
     if (reserved_key(key)) {
         return eval_error(
-            eval, "KEYS_RESERVED keys that begin with the bytes 00 6b 76 00 are the server's own");
+            eval,
+            "KEYS_RESERVED keys that begin with the bytes 00 6b 76 00 are reserved for the server");
     }
     if (key.size > 0 && key.size <= KEY_SIZE_MAX) return true;
-    return eval_errorf(eval, "TOOBIG a key has 1 to %u bytes, this one has %" PRIu64, KEY_SIZE_MAX,
+    return eval_errorf(eval, "TOOBIG a key must have 1 to %u bytes, got %" PRIu64, KEY_SIZE_MAX,
                        key.size);
 }
 
@@ -666,7 +664,7 @@ bool eval_value_fits(struct eval *eval, uint64_t size)
     if (size <= max) return true;
     const uint8_t failure = eval->failure;
     eval_errorf(eval,
-                "TOOBIG a value has at most %" PRIu64 " bytes (max-value), this one has %" PRIu64
+                "TOOBIG a value must not exceed %" PRIu64 " bytes (max-value), got %" PRIu64
                 ": string exceeds maximum allowed size",
                 max, size);
     /* Redis rejects that size, too, and executes the rest of a transaction. */
@@ -677,7 +675,7 @@ bool eval_value_fits(struct eval *eval, uint64_t size)
 bool eval_pattern_fits(struct eval *eval, struct slice pattern)
 {
     if (pattern.size <= PATTERN_SIZE_MAX) return true;
-    return eval_errorf(eval, "TOOBIG a pattern has at most %u bytes, this one has %" PRIu64,
+    return eval_errorf(eval, "TOOBIG a pattern must not exceed %u bytes, got %" PRIu64,
                        PATTERN_SIZE_MAX, pattern.size);
 }
 
@@ -728,7 +726,8 @@ bool eval_may_walk(struct eval *eval, uint64_t keys)
         return true;
     }
     return eval_errorf(
-        eval, "TOOBIG the commands of a transaction look at at most %u keys: do this outside",
+        eval,
+        "TOOBIG a transaction may scan at most %u keys: run this command outside the transaction",
         EVAL_WALK_KEYS_MAX);
 }
 
@@ -742,9 +741,8 @@ bool eval_may_digest(struct eval *eval, uint64_t size)
         *left -= size;
         return true;
     }
-    return eval_error(eval,
-                      "TOOBIG the commands of a transaction make digests of at most 256 MiB: do "
-                      "this outside");
+    return eval_error(eval, "TOOBIG a transaction may hash at most 256 MiB for digests: run this "
+                            "command outside the transaction");
 }
 
 NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)

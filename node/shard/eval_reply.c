@@ -1,4 +1,4 @@
-/* eval_reply.c - replies and errors that many commands have. See eval.h. */
+/* eval_reply.c - replies and errors shared by many commands. See eval.h. */
 #include <stdarg.h>
 #include <stdio.h>
 

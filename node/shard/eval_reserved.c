@@ -65,8 +65,8 @@ static void list_keys(const struct eval *eval, struct buf *keys)
 /* What is on its way may be more than the bounds; once it is applied there is one of each. False. */
 static bool refuse(struct eval *eval)
 {
-    return eval_error(eval, "TRYAGAIN too much is on its way that a flush has to keep: nothing was "
-                            "changed");
+    return eval_error(
+        eval, "TRYAGAIN too many internal writes are pending for a flush: nothing was changed");
 }
 
 bool eval_reserved_gather(struct eval *eval, struct buf *kept)

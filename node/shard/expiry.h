@@ -1,11 +1,11 @@
-/* expiry.h - the leader's part in time: it deletes what is gone, and keeps the log informed.
+/* expiry.h - key expiration on the leader: deletes expired keys and records the time in the log.
  *
- * What is gone at the moment in shard.now (storage/moment.h) is gone for every command at once; the sweeper deletes
- * it in bounded batches. The log has to say two things that followers and later leaders decide by:
+ * A key that has expired at shard.now (storage/moment.h) is immediately invisible to all commands. Active expiry
+ * then deletes it, in bounded batches. Followers and later leaders need two things from the log:
  *
- *   - the offset of the wall clock, whenever it moved: OFFSETS_KEY. A wall clock that goes back could make keys that
- *     were gone come back, so these are deleted before, in the same entry at the latest.
- *   - the time, now and then, when nobody writes and keys expire: a start of all nodes goes on from there. */
+ *   - the wall clock offset (OFFSETS_KEY), whenever it changes. A clock that steps back could revive expired keys,
+ *     so they are deleted first, in the same entry at the latest.
+ *   - the time, periodically, while keys expire and there are no writes. A restart of all nodes resumes from it. */
 #ifndef KV_SHARD_EXPIRY_H
 #define KV_SHARD_EXPIRY_H
 
@@ -15,29 +15,29 @@
 struct shard;
 
 struct expiry {
-    int64_t offset_ms; /* In force: as the log says, or will. */
-    bool
-        is_logged; /* The log says it: time goes on from its newest stamp whenever all nodes were down. */
-    uint64_t noted_ms;    /* When this leader last logged it; 0: not yet. */
-    uint64_t sweep_ms;    /* Next run of the sweeper. */
-    uint16_t swept_space; /* Where it had to stop last. */
-    uint64_t swept_asked; /* Commands evaluated before its last run, */
-    uint64_t asked_ms;    /* and when their number was last seen to grow. */
+    int64_t offset_ms; /* The offset in effect, which is or will be in the log. */
+    /* The offset is logged: after a restart of all nodes, time resumes from the newest stamp. */
+    bool is_logged;
+    uint64_t noted_ms;    /* When this leader last logged the offset; 0: not yet. */
+    uint64_t sweep_ms;    /* Next run of active expiry. */
+    uint16_t swept_space; /* Space in which the last run stopped. */
+    uint64_t swept_asked; /* Number of commands evaluated before the last run. */
+    uint64_t asked_ms;    /* When that number was last seen to grow. */
 };
 
-/* This node begins to lead; what leaders before it logged is applied. */
+/* Call when this node becomes leader, once the entries of earlier leaders are applied. */
 void expiry_lead(struct shard *shard, uint64_t now_ms);
-/* Leader, before commands are evaluated: the log is told what time it is, if need be. */
+/* Leader, before evaluating commands: logs the time if necessary. */
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
-/* Leader, before an entry is made of the open batch, or of one value alone: when it is the first in which something
- * expires, the log says by which time. */
+/* Leader, before the open batch or a single value becomes an entry: if this is the first entry with an expiry, logs
+ * the clock that it refers to. */
 void expiry_mark(struct shard *shard, bool is_alone);
-/* Leader, after them and from expiry.sweep_ms on: deletes what is gone, in bounded batches. */
+/* Leader, after evaluating commands and from expiry.sweep_ms on: deletes expired keys in bounded batches. */
 void expiry_sweep(struct shard *shard, uint64_t now_ms);
-/* Leader: lets the log say what its clock says: after the batch that is returned (0: it does already) every key that is
- * gone now is gone by the log. Looks at most at @keys_max keys. */
+/* Leader: logs the current time. After the returned batch (0: already now), every key that has expired by now has
+ * also expired according to the log. Examines at most @keys_max keys. */
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max);
-/* How long ago the key expired that has waited longest to be deleted; 0: there is none. */
+/* Time since the oldest undeleted key expired; 0 if there is none. */
 uint64_t expiry_lag(const struct shard *shard);
 uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms);
 

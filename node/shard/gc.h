@@ -1,8 +1,8 @@
-/* gc.h - what the leader does for collections after their commands: it merges stages, deletes elements that have no
- * anchor, and fields that have expired.
+/* gc.h - the garbage collector for collections. On the leader, it merges deltas, and deletes orphaned elements and
+ * expired hash fields.
  *
- * What is to be done stands in the log, as chores (storage/element.h), so whoever leads next goes on. The sweeper does
- * one slice at a time, and the next when that one is applied: what it finds among the applied keys is all there is. */
+ * Pending work is stored in the log as GC tasks (storage/element.h), so the next leader continues it. The collector
+ * runs one slice at a time and waits until that slice is applied. It therefore needs to look only at applied keys. */
 #ifndef KV_SHARD_GC_H
 #define KV_SHARD_GC_H
 
@@ -10,54 +10,57 @@
 #include "storage/effect.h"
 #include "storage/index/keydir.h"
 
-#define GC_FIELDS_MAX 256u /* of one hash at once */
+#define GC_FIELDS_MAX 256u /* Fields of one hash deleted at a time. */
 
 struct shard;
 
-/* All zero to begin with. */
+/* Zero-initialized. */
 struct gc {
-    uint64_t batch;      /* The next slice waits until it is applied, */
-    uint64_t next_ms;    /* and until then. */
-    uint64_t seen_index; /* With this entry applied there were no chores, */
-    uint64_t timer_ms;   /* but for timers, of which none is due before; 0: there are none. */
-    uint64_t made_count; /* Elements made since the last slice: it has to keep up with that. */
-    uint64_t debt;       /* Elements made beyond those reclaimed, since the trash was last empty. */
-    bool stalls_writes;  /* The debt is too high: commands that may add elements wait. */
+    uint64_t batch;      /* The next slice waits until this batch is applied. */
+    uint64_t next_ms;    /* Earliest time of the next slice. */
+    uint64_t seen_index; /* At this applied index there were no GC tasks other than timers. */
+    uint64_t timer_ms;   /* No timer is due before this time; 0: there are no timers. */
+    /* Elements created since the last slice, which the GC must keep up with. */
+    uint64_t made_count;
+    uint64_t debt; /* Elements created minus elements reclaimed, since there was last no garbage. */
+    /* Backpressure: the debt is too high, so commands that may add elements wait. */
+    bool stalls_writes;
     bool has_gc_tasks;   /* As of the last slice. */
     uint16_t space;      /* Where the last slice ended. */
-    struct fetch *fetch; /* Values of a stage. */
+    struct fetch *fetch; /* Values of a delta. */
     struct buf key;
 };
 
-/* These add effects that are joined to the one before. A chore is made (EFFECT_PUT), or taken back. */
+/* Creates (EFFECT_PUT) or deletes a GC task. This and the next function add effects joined to the previous effect. */
 void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
                     enum element_gc_task gc_task, const struct element_id *id, struct slice value);
-/* The anchor of the hash @key had the dues @before, and has those @after; NULL: none. */
+/* Updates the timers of the hash @key, whose dues change from @before to @after. NULL means no dues. */
 void gc_retime(struct shard *shard, uint32_t database, struct slice key, const uint64_t *before,
                const uint64_t *after);
-/* Adds @effect, which deletes or overwrites a key, and leaves the elements that it had to the sweeper. */
+/* Adds @effect, which deletes or overwrites a key, and leaves the key's elements to the garbage collector. */
 void gc_replace(struct shard *shard, const struct effect *effect);
 
-/* The stage of @metadata is not merged and applied yet. */
+/* True if the delta of @metadata is not yet merged and applied. */
 bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
                    bool is_applied);
-/* Deletes fields of @key that have expired at @now, unless it is being merged. @joined: flag of the first effect. */
+/* Deletes the fields of @key that have expired at @now, unless a merge is in progress. @joined is the flag of the
+ * first effect. */
 void gc_fields(struct shard *shard, uint32_t database, struct slice key, struct moment now,
                uint8_t joined);
 
-/* A walk over the applied timers of a database. It begins at .due, with the rest zero. */
+/* Iterator over the applied timers of a database. Set .due to the starting point and zero the rest. */
 struct gc_timer {
-    uint64_t due;     /* The first expiry among the fields */
-    struct slice key; /* of this hash. */
+    uint64_t due;     /* The earliest field expiry. */
+    struct slice key; /* Key of the hash. */
     const struct keydir_entry *entry;
     struct keydir_cursor cursor;
 };
-/* False: there is no further one. Those of the wall clock follow those of the log's time. */
+/* False at the end. Wall clock timers come after log time timers. */
 bool gc_timer_next(struct shard *shard, uint32_t database, struct gc_timer *timer);
 
-/* Leader, when commands had their turn. */
+/* Leader: call after commands have run. */
 void gc_turn(struct shard *shard, uint64_t now_ms);
 uint64_t gc_deadline(const struct shard *shard);
-void gc_close(struct gc *gc); /* it is as at the beginning */
+void gc_close(struct gc *gc); /* Resets @gc to its initial state. */
 
 #endif

@@ -1,19 +1,22 @@
-/* job.h - a task (task.h) that takes many turns, at the leader, on a stack of its own.
+/* job.h - a job is a time-sliced task (task.h). It runs on the leader, on its own stack, over many event loop
+ * iterations.
  *
- * A job takes effect at one point: the end of its last slice, when its effects join the open batch. Until then it
- * writes only drafts: elements under an id that no anchor has, which is in the sweeper's trash from the beginning.
- * Therefore a job can be dropped in any pause. All that it has observed must still be true at that point:
+ * A job takes effect atomically at the end of its last slice, when its effects join the open batch. Until then it
+ * writes only shadow collections: elements under an id that no metadata refers to and that is marked as garbage from
+ * the start. A job can therefore be dropped at any pause. Everything that it observed must still be true when it
+ * commits:
  *
- *   keys      The job holds each key that it has looked at. Writers of the key wait, and so do other jobs.
- *   expiry    No key or field that the job saw may expire, also none that it only counted.
- *   time      The job's time advances until it first reads the clock (eval_now()), and is fixed from then on. It must
- *             not come to a key that was changed later, or that a script read together with a later TIME.
- *   flushes   No database in which the job holds keys may be flushed, and none may be swapped.
- *   ACL       The rules of its user must not change.
+ *   keys      The job locks each key that it reads. Writers of the key wait, and so do other jobs.
+ *   expiry    No key or field that the job saw may expire, even one that it only counted.
+ *   time      The job's time advances until it first reads the clock (eval_now()), and is fixed from then on. The job
+ *             must not access a key that was changed later, or that a script read together with a later TIME.
+ *   flushes   No database in which the job has locked keys may be flushed, and none may be swapped.
+ *   ACL       The rules of the job's user must not change.
  *
- * Otherwise the job has a conflict: it is dropped and restarted. The restart excludes the cause. After an expiry it
- * pauses expiry: the keys that it holds do not expire, and commands that would see one expired wait. After a changed
- * key or a flush it holds that whole database from the start. docs/internals/decisions/0018 has the reasons. */
+ * Otherwise the job has a conflict, and is dropped and restarted. The restart excludes the cause. After an expiry,
+ * the job pauses expiry: its locked keys do not expire, and commands that would see one expired wait. After a
+ * changed key or a flush, it locks that whole database from the start. docs/internals/decisions/0018 gives the
+ * reasons. */
 #ifndef KV_SHARD_JOB_H
 #define KV_SHARD_JOB_H
 
@@ -28,83 +31,85 @@ struct item;
 struct job;
 struct shard;
 
-/* All zero to begin with. */
+/* Zero-initialized. */
 struct jobs {
     struct job *list[JOBS_MAX];
     uint32_t count;
-    struct job *running; /* The one whose slice is executing; NULL: none. */
+    struct job *running; /* The job whose slice is executing; NULL: none. */
     uint64_t ended_count;
-    uint64_t dropped_count; /* Those, and the ones that gave way to another. */
-    uint64_t open_turn; /* None begins before it: those who waited for the last one come first. */
-    bool is_hit; /* The command in hand has changed a key that is held: it is to be undone. */
-    struct arena_block *litter; /* Of tasks. */
-    uint32_t write_set_count;   /* Of them, scripts (write_set.h), */
-    uint64_t write_set_id;      /* the next number that those give a collection, */
-    uint64_t kill_count;        /* and how often they were told to end. */
+    uint64_t dropped_count; /* Jobs that ended, plus jobs that yielded to another job. */
+    /* No job starts before this iteration, so commands that waited for the last job run first. */
+    uint64_t open_turn;
+    bool is_hit; /* The current command changed a locked key and must be rolled back. */
+    struct arena_block *litter; /* Task memory waiting to be freed. */
+    uint32_t write_set_count;   /* Number of jobs that are scripts (write_set.h). */
+    uint64_t write_set_id;      /* Next collection number for those scripts. */
+    uint64_t kill_count;        /* Number of requests to kill those scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
-    /* A script of the command in hand has called TIME. */
+    /* A script of the current command has called TIME. */
     bool has_called_time;
-    /* The keys that scripts of the command in hand have read: u8 database, sized key. An empty key is all keys. */
+    /* Keys read by scripts of the current command: u8 database, sized key. An empty key means all keys. */
     struct buf reads;
 };
 
-/* ---- job.c: its life ------------------------------------------------------------------------------------- */
+/* ---- job.c: life cycle ----------------------------------------------------------------------- */
 
-/* Begins the job of the command @eval, or goes on with it. It sets eval.waits until it has the reply. */
+/* Starts or resumes the job of the command @eval. Sets eval.waits until the reply is ready. */
 void job_run(struct eval *eval, void (*function)(struct eval *eval));
-/* The command is over, or nobody waits for it. NULL is allowed. */
+/* Call when the command is complete or abandoned. NULL is allowed. */
 void job_drop(struct job *job);
 
-/* The command as the job has it, and for how long that has been running, without waits for other jobs. */
+/* The job's copy of the command, and its running time, excluding waits for other jobs. */
 const struct eval *job_eval(const struct job *job);
 uint64_t job_age_ms(const struct job *job);
 
-/* From within. @is_idle: it waits for a value, and needs no turn until that has come. */
+/* Call from within the job. @is_idle: the job waits for a value, and need not be scheduled until it arrives. */
 void job_pause(struct job *job, bool is_idle);
 /* Pauses until all effects that are in flight now are applied. */
 void job_await_applied(struct job *job);
-/* @close is called with @context when the job is dropped, while the memory of its task is still there. */
+/* Registers @close, which is called with @context when the job is dropped, before the task's memory is freed. */
 void job_own(struct job *job, void (*close)(void *context), void *context);
 void job_add_shadow(struct job *job, const struct element_id *id);
 
-/* Does one write the draft @id? */
+/* True if a job is writing the shadow collection @id. */
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);
-/* Before sessions run. */
+/* Call before sessions run. */
 void jobs_turn(struct shard *shard);
 void jobs_close(struct jobs *jobs);
-void jobs_check(const struct shard *shard); /* Between turns. */
+void jobs_check(const struct shard *shard); /* Call between event loop iterations. */
 
-/* ---- job_isolation.c: what a job observes. These are called while the shard has its shared batches. ------- */
+/* ---- job_isolation.c: what a job observes. Call while the shard has its shared batches ------- */
 
-/* Excludes the causes of earlier conflicts; it may pause. A script calls it before it runs. */
+/* Excludes the causes of earlier conflicts, and may pause. A script calls this before it runs. */
 void job_prepare(struct job *job);
-/* The job is about to look at @key. False: it is aborted. */
+/* Locks @key before the job reads it. False if the job is aborted. */
 bool job_hold(struct job *job, uint32_t database, struct slice key);
-/* Holds @key ahead of its use. The job depends on its expiry only once it looks at it. */
+/* Locks @key ahead of its use. The job depends on the key's expiry only once it reads the key. */
 void job_declare(struct job *job, uint32_t database, struct slice key);
 /* The job has seen @item, and depends on its expiry and that of its fields. */
 void job_observe(struct job *job, const struct item *item);
-/* The job is about to look at all keys. False: it is aborted, or has to ask again after a pause, while other jobs hold
- * some. No further job gets one meanwhile. */
+/* Locks all keys of @database. False if the job is aborted, or must retry after a pause because other jobs have
+ * locked keys. No further job can lock a key meanwhile. */
 bool job_hold_all(struct job *job, uint32_t database);
-/* The job has seen all keys of @database, in which nothing is in flight. A hash is gone with its last field, so it
- * depends on the expiry of fields, too. */
+/* The job has seen all keys of @database, in which nothing is in flight. A hash disappears with its last field, so
+ * the job also depends on field expiry. */
 void job_observe_all(struct job *job, uint32_t database);
-/* The job has read the clock. This one may be called at any point. */
+/* The job has read the clock. Unlike the others, this function may be called at any point. */
 void job_fix_time(struct job *job);
-/* Nothing of it will take effect; and ends its task if so. */
+/* An aborted job has no effect. job_exit_if_aborted() ends its task. */
 bool job_is_aborted(const struct job *job);
 void job_exit_if_aborted(struct job *job);
 
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
-/* Does one hold @key, other than @own, which may be NULL? */
+/* True if a job other than @own, which may be NULL, has locked @key. */
 bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database, struct slice key);
-/* The command in hand, which may be a job, is undone and waits until a job has ended. */
+/* Rolls back the current command, which may be a job, and makes it wait until a job ends. */
 void jobs_make_wait(struct jobs *jobs);
 
-/* Whether a job other than the running one keeps @key alive, whose @expiry_ms has passed; any key of @database. */
+/* True if a job other than the running one keeps @key alive although @expiry_ms has passed. The second function
+ * checks for any key of @database. */
 bool jobs_pause_expiry(const struct jobs *jobs, uint32_t database, struct slice key,
                        uint64_t expiry_ms);
 bool jobs_pause_expiry_in(const struct jobs *jobs, uint32_t database);
@@ -113,13 +118,13 @@ static inline uint64_t jobs_stamp_ms(const struct jobs *jobs, struct moment now)
 {
     return jobs->paused_ms != 0 ? jobs->paused_ms : now.log_ms;
 }
-/* The wall clock is about to jump: jobs that depend on it are aborted. */
+/* Aborts the jobs that depend on the wall clock. Call before the clock jumps. */
 void jobs_abort_timed(struct jobs *jobs);
 
-/* A script that is no job reads @key; an empty one stands for all. A script calls TIME. */
+/* Record that a script that is not a job reads @key (empty: all keys), or that a script calls TIME. */
 void jobs_note_read(struct shard *shard, uint32_t database, struct slice key);
 void jobs_note_time(struct jobs *jobs);
-/* The command in hand is over. If it called TIME, it has to come after the jobs whose time is earlier. */
+/* Call when the current command ends. If it called TIME, it is ordered after the jobs with an earlier time. */
 void jobs_order_reads(struct shard *shard);
 /* @key counts as changed now, although no effect names it. */
 void jobs_note_use(struct shard *shard, uint32_t database, struct slice key);

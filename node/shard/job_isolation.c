@@ -1,4 +1,4 @@
-/* job_isolation.c - the keys that a job holds, its time, and its conflicts. See job.h. */
+/* job_isolation.c - a job's locked keys, time and conflicts. See job.h. */
 #include "node/core_inner.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/recent_keys.h"

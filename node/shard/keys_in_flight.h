@@ -1,21 +1,22 @@
-/* keys_in_flight.h - all keys of a database with the effects in flight, for a script that lists keys between its
+/* keys_in_flight.h - lists the keys of a database including uncommitted effects, for a script that scans between
  * writes.
  *
- * Whoever walks the applied keys asks here whether each still exists, and for those that only flight has. */
+ * The caller iterates over the applied keys and checks here whether each still exists. It then asks for the keys
+ * that exist only in uncommitted batches. */
 #ifndef KV_SHARD_KEYS_IN_FLIGHT_H
 #define KV_SHARD_KEYS_IN_FLIGHT_H
 
 #include "node/shard/eval.h"
 
-/* First of all. The reply waits for what is in flight; a long script holds the database from here on. */
+/* Call first. The reply waits for the effects in flight, and a long script locks the database from here on. */
 void keys_in_flight_begin(struct eval *eval);
-/* Whether the applied key @info exists; if so, with which @type. */
+/* True if the applied key @info still exists; @type receives its type. */
 bool keys_in_flight_has(struct eval *eval, const struct keydir_info *info, enum key_type *type);
-/* Calls @visit for each key that exists and for which keys_in_flight_has() is not asked, or says no. */
+/* Calls @visit for each existing key that keys_in_flight_has() does not cover or reports as missing. */
 void keys_in_flight_new_keys(struct eval *eval,
                              void (*visit)(void *context, struct slice key, enum key_type type),
                              void *context);
-/* How many exist. It begins by itself. */
+/* Returns the number of keys. Calls keys_in_flight_begin() itself. */
 uint64_t keys_in_flight_count(struct eval *eval);
 
 #endif

@@ -55,9 +55,9 @@ static bool read_floor(struct eval *eval, struct floor *floor)
     floor->retention_ms = reader_u64(&reader);
     floor->offset_ms = (int64_t)reader_u64(&reader);
     if (form == FLOOR_FORM && !reader.bad && reader.at == reader.end) return true;
-    return eval_error(eval,
-                      "ERR what is remembered of forgotten clients has another form: nothing was "
-                      "carried out");
+    return eval_error(
+        eval,
+        "ERR the record of evicted KV.ONCE clients has an unknown format: nothing was executed");
 }
 
 static void write_floor(struct eval *eval, struct floor *floor)
@@ -122,7 +122,7 @@ bool once_timed_admits(struct eval *eval, uint64_t sequence)
         return true;
     }
     return eval_errorf(eval,
-                       "STALE this sequence is too far from now: nothing was carried out, but an "
+                       "STALE this sequence is too far from now: nothing was executed, but an "
                        "earlier command with it may have been. The next one is at least %" PRIu64,
                        larger(floor.sequence + 1, now_ms * 1000));
 }

@@ -1,17 +1,17 @@
-/* once_timed.h - clients of KV.ONCE whose sequences are times: what is forgotten of them is never carried out again.
+/* once_timed.h - KV.ONCE clients whose sequences are timestamps. A forgotten command is never executed again.
  *
- * Such a client has an id that begins with ONCE_TIMED_PREFIX. Its sequences are microseconds of Unix time: when a
- * command was sent first, by whatever clock the client has. What is remembered of it lasts until `once-retention`
- * after its highest sequence, and a sequence that is older than that is refused. So a
- * sequence that is taken and not remembered was never carried out, however late it comes.
+ * The id of such a client starts with ONCE_TIMED_PREFIX. A sequence is the Unix time in microseconds, by the
+ * client's clock, at which the command was first sent. The client's record lasts until `once-retention` after its
+ * highest sequence, and older sequences are rejected. An accepted sequence without a record has therefore never been
+ * executed, however late it arrives.
  *
- * That also allows to forget clients early when there are too many: one replicated number, the floor, tells up to which
- * sequence that happened, and what is not above it is refused.
+ * This also allows evicting clients early when there are too many. One replicated number, the floor, is the highest
+ * evicted sequence. Sequences at or below the floor are rejected.
  *
- * Both go by the log's time and one offset of the wall clock from it, which is part of the floor. When the wall clock
- * was put back, whatever was taken so far is below the floor.
+ * Both checks use the log's time and a wall clock offset that is stored with the floor. When the wall clock steps
+ * back, all sequences accepted so far end up below the floor.
  *
- *   the floor's value   u8 form (1)   u64 sequence   u64 once-retention in milliseconds, as it was then
+ *   the floor's value   u8 form (1)   u64 sequence   u64 once-retention in milliseconds, at that time
  *                       i64 offset in milliseconds */
 #ifndef KV_SHARD_ONCE_TIMED_H
 #define KV_SHARD_ONCE_TIMED_H
@@ -21,12 +21,12 @@
 #define ONCE_TIMED_PREFIX "timed:"
 
 bool once_timed_is(struct slice id);
-/* May a command be carried out whose @sequence is not remembered? False: an error was replied that names a sequence
- * that would be taken, or a value is not here yet (eval.waits). */
+/* Checks whether a command whose @sequence has no record may be executed. False if a value must be fetched first
+ * (eval.waits), or after an error reply that names an acceptable sequence. */
 bool once_timed_admits(struct eval *eval, uint64_t sequence);
-/* When a client is forgotten whose highest sequence is @sequence, which was admitted in this command. */
+/* Returns the expiry of a client record whose highest sequence is @sequence, admitted in this command. */
 uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence);
-/* Before something is remembered of one more client: forgets the oldest if there is little room. */
+/* Call before recording another client. Evicts the oldest clients if space is low. */
 void once_timed_make_room(struct eval *eval);
 
 #endif

@@ -1,28 +1,28 @@
-/* outbox.h - what scripts have published. A message waits as the reply of its command does, for the entry or the round
- * of reads. It is undone with the command's effects, and dropped when leadership is lost. */
+/* outbox.h - messages published by scripts. Like its command's reply, a message waits for the log entry or the read
+ * round. It is rolled back with the command's effects, and dropped when leadership is lost. */
 #ifndef KV_SHARD_OUTBOX_H
 #define KV_SHARD_OUTBOX_H
 
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 
-#define OUTBOX_SIZE_MAX                                                                            \
-    (4u * MIB) /* of one command; with as much waiting, no further one is taken */
+/* Limit per command. While this much is pending, no further command is accepted. */
+#define OUTBOX_SIZE_MAX (4u * MIB)
 
-/* All zero to begin with. */
+/* Zero-initialized. */
 struct outbox {
-    struct buf bytes; /* Each: u64 batch, u64 round, sized channel, sized text. */
-    uint64_t start;   /* Those before are told. */
-    uint64_t sealed;  /* Those behind are of the command in hand. */
+    struct buf bytes; /* For each message: u64 batch, u64 round, sized channel, sized text. */
+    uint64_t start;   /* Messages before this offset have been delivered. */
+    uint64_t sealed;  /* Messages after this offset belong to the current command. */
 };
 
-/* Appends a message to @messages, which are appended to outbox.bytes in the end. */
+/* Appends a message to @messages, which the caller later appends to outbox.bytes. */
 void outbox_encode(struct buf *messages, struct slice channel, struct slice text);
-/* The command in hand is carried out, and its reply waits for these. */
+/* Call when the current command has been executed and its reply waits for @batch and @round. */
 void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round);
-/* Takes the first one if it waits for no more than these. Borrowed until the next call. */
+/* Removes the first message if @batch and @round satisfy it. The slices are borrowed until the next call. */
 bool outbox_take(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
                  struct slice *text);
-void outbox_close(struct outbox *outbox); /* it is as at the beginning */
+void outbox_close(struct outbox *outbox); /* Resets @outbox to its initial state. */
 
 #endif

@@ -1,7 +1,7 @@
 /* recent_keys.h - when each key was last used, for jobs whose time is fixed (job.h).
  *
- * Positions are values of batches.change_count. An answer may be "used" for a key that was not, never the reverse:
- * keys are known by a hash, changes that were rolled back stay, and beyond a bound all keys count as used. */
+ * Positions are values of batches.change_count. False positives are possible, false negatives are not: keys are
+ * identified by a hash, rolled-back changes remain, and above a size limit all keys count as used. */
 #ifndef KV_SHARD_RECENT_KEYS_H
 #define KV_SHARD_RECENT_KEYS_H
 

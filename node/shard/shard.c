@@ -259,12 +259,12 @@ bool shard_may_delete_elements(const struct shard *shard)
 static COLD const char *space_refusal(const struct shard *shard, uint32_t flags)
 {
     if (!shard_may_delete(shard))
-        return "NOSPACE the disk is full, and so is the room that was kept for deletes: make space "
-               "on it";
+        return "NOSPACE the disk is full, including the space reserved for deletes: free disk "
+               "space";
     if ((flags & CMD_FREES) == 0)
-        return "NOSPACE the disk is full: writes are refused, reads and deletes go on";
+        return "NOSPACE the disk is full: writes are rejected, reads and deletes still work";
     if ((flags & CMD_TASK) == 0 || shard_may_delete_elements(shard)) return NULL;
-    return "NOSPACE the disk is too full to remove elements: make space on it, delete strings, or "
+    return "NOSPACE the disk is too full to remove elements: free disk space, delete strings, or "
            "flush a database";
 }
 
@@ -457,8 +457,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     if (session_is_proxy(session) && session->out.size - begin > FORWARD_REPLY_SIZE_MAX) {
         CHECK(!eval.wrote); /* What a write answers is at most one value. */
         session->out.size = begin;
-        eval_error(&eval,
-                   "TOOBIG the reply is too long to travel between nodes: ask for less at once");
+        eval_error(&eval, "TOOBIG the reply exceeds the forwarding limit: request less at once");
     }
     struct session_wait wait = {.wrote = eval.wrote};
     if (eval.batch > batches->retired_number) wait.batch = eval.batch;
@@ -508,7 +507,7 @@ static COLD void hand_over_when_full(struct shard *shard, uint64_t now_ms)
     if (target == 0) return;
     shard->full_ms = now_ms + FULL_RETRY_MS;
     logger_write(shard->core, CONFIG_WARN, "transfer_disk_full",
-                 "the disk is full: leadership goes to a node that has room");
+                 "the disk is full: transferring leadership to a node with free space");
     shard_want_transfer(shard, target, now_ms);
 }
 
@@ -516,9 +515,8 @@ static COLD void transfer(struct shard *shard, uint64_t now_ms)
 {
     if (now_ms >= shard->transfer_until_ms) {
         shard->transfer_wanted = false;
-        logger_write(
-            shard->core, CONFIG_WARN, "transfer_late",
-            "leadership was not handed over in time: the other node is not in reach, or lags");
+        logger_write(shard->core, CONFIG_WARN, "transfer_late",
+                     "leadership transfer timed out: the target node is unreachable or lagging");
         return;
     }
     if (replica_transferring(shard->replica)) return;
@@ -528,7 +526,7 @@ static COLD void transfer(struct shard *shard, uint64_t now_ms)
     if (err == OK || err == ERR_AGAIN) return;
     shard->transfer_wanted = false;
     logger_write(shard->core, CONFIG_WARN, "transfer_failed",
-                 "leadership cannot be handed over: %s", err_name(err));
+                 "leadership cannot be transferred: %s", err_name(err));
 }
 
 static NOINLINE void propose_gathered(struct shard *shard, uint64_t now_ms)

@@ -1,4 +1,4 @@
-/* shard_log.c - what the log of the host says of a shard: who leads, its disk, room and limits. */
+/* shard_log.c - log messages about a shard: leader changes, disk health, free space and limits. */
 #include <stdio.h>
 
 #include "node/core_inner.h"
@@ -33,8 +33,8 @@ static void watch_disk(struct shard *shard)
         if (stalled_ms > HANGS_MS && shard->stalled_ms <= HANGS_MS) {
             logger_write(
                 shard->core, CONFIG_WARN, "disk_hangs",
-                "the disk has not completed a write of the log for %u ms: this node neither "
-                "leads nor votes until it does, and ends after %u seconds; look at the disk",
+                "the disk has not completed a write of the log for %u ms: this node neither leads "
+                "nor votes until it does, and exits after %u seconds; check the disk",
                 HANGS_MS, REPLICA_STALL_FATAL_MS / 1000);
         }
         shard->stalled_ms = stalled_ms;
@@ -56,17 +56,16 @@ static void watch_room(struct shard *shard, uint64_t now_ms)
     if (shard->no_room_ms != 0 && now_ms < shard->no_room_ms + NO_ROOM_REPEAT_MS) return;
     shard->no_room_ms = now_ms;
     if (replica_stats(shard->replica).install_refusal == ERR_EXISTS) {
-        logger_write(
-            shard->core, CONFIG_ERROR, "snapshot_blocked",
-            "shard-0000/incoming is a file, and ought to be a folder: this node lags so far "
-            "behind that it needs the leader's whole state, and that has no place until the "
-            "file is moved away; it goes on by itself");
+        logger_write(shard->core, CONFIG_ERROR, "snapshot_blocked",
+                     "shard-0000/incoming is a file, but must be a directory: this node needs a "
+                     "snapshot from the leader and cannot store it; move the file away, and "
+                     "replication resumes automatically");
         return;
     }
     logger_write(
         shard->core, CONFIG_WARN, "snapshot_no_room",
-        "this node lags so far behind that it needs the leader's whole state, and its disk has no "
-        "room for that beside its own: free space or give it a larger disk; it goes on by itself");
+        "this node needs a snapshot from the leader, but has no disk space for it in addition to "
+        "its current data: free or add space, and replication resumes automatically");
 }
 
 /* Says once that writes are refused for want of space or memory, and once that they are taken again. */
@@ -87,7 +86,7 @@ static void watch_limits(struct shard *shard)
                      is_index_full
                          ? "the index has reached max-index-memory: writes that may add keys are "
                            "refused with OOM until keys are deleted or the option is raised"
-                         : "the index is below max-index-memory again: writes are taken");
+                         : "the index is below max-index-memory again: writes are accepted");
     }
     shard->said_full = is_full;
     shard->said_keydir = is_index_full;
@@ -109,6 +108,6 @@ void shard_explain(const struct shard *shard, enum err err, char *message)
     }
     (void)snprintf(message, 512,
                    "the disk has not completed a write of the log for %u seconds: it counts as "
-                   "lost; look at the disk, then start this node again",
+                   "lost; check the disk, then restart this node",
                    REPLICA_STALL_FATAL_MS / 1000);
 }

@@ -49,8 +49,7 @@ static void check_reply(struct eval *eval)
                         "use HSCAN, SSCAN or ZSCAN");
     }
     if (size > FORWARD_REPLY_SIZE_MAX && session_is_proxy(eval->session)) {
-        task_fail(eval,
-                  "TOOBIG the reply is too long to travel between nodes: ask for less at once");
+        task_fail(eval, "TOOBIG the reply exceeds the forwarding limit: request less at once");
     }
 }
 

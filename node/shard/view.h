@@ -1,4 +1,4 @@
-/* view.h - the applied keys of any space under the effects in flight, whatever the clock says. Commands use eval.h. */
+/* view.h - the applied keys of any space, overlaid with the effects in flight, ignoring expiry. Commands use eval.h. */
 #ifndef KV_SHARD_VIEW_H
 #define KV_SHARD_VIEW_H
 
@@ -7,7 +7,7 @@
 #include "storage/metadata.h"
 #include "storage/base/check.h"
 
-/* An applied one; @entry may be NULL. */
+/* Returns the item of an applied key. @entry may be NULL. */
 static inline struct item view_item(const struct keydir_entry *entry)
 {
     if (entry == NULL) return (struct item){0};
@@ -34,7 +34,7 @@ static inline const struct keydir_entry *view_entry(const struct shard *shard, u
     return keydir_find(store_keydir(shard->store, space), key);
 }
 
-/* A key of which @hit says that it is in flight, or hidden. */
+/* Returns the item of a key that @hit reports as in flight or hidden. */
 static inline struct item view_flying(const struct shard *shard, uint16_t space, struct slice key,
                                       const struct batch_hit *hit)
 {
@@ -48,7 +48,7 @@ static inline struct item view_flying(const struct shard *shard, uint16_t space,
     if (hit->is_expiry_only) {
         item = view_item(keydir_find(store_keydir(shard->store, space), key));
         CHECK(item.exists);
-        item.revision = 0; /* It has a newer one, see flight_revision. */
+        item.revision = 0; /* The key has a newer revision; see flight_revision. */
     }
     item.expiry_ms = hit->expiry_ms;
     item.flight = hit->number;
@@ -58,7 +58,7 @@ static inline struct item view_flying(const struct shard *shard, uint16_t space,
     return item;
 }
 
-/* @is_applied: without what is in flight. item.flight is also set for a key that an effect in flight removes. */
+/* @is_applied: ignore effects in flight. item.flight is also set for a key that an effect in flight removes. */
 static inline struct item view_find(const struct shard *shard, uint16_t space, struct slice key,
                                     bool is_applied)
 {
@@ -69,7 +69,7 @@ static inline struct item view_find(const struct shard *shard, uint16_t space, s
     return view_item(view_entry(shard, space, key));
 }
 
-/* Adds @effect to the open batch. Its previous revision tells whether its key exists. */
+/* Adds @effect to the open batch. Its previous revision indicates whether the key exists. */
 static inline void view_add(struct shard *shard, const struct effect *effect)
 {
     batches_add(&shard->batches, effect);
@@ -77,7 +77,7 @@ static inline void view_add(struct shard *shard, const struct effect *effect)
     if (effect->key.data[0] >= ELEMENT_MERGE) return;
     if (effect->kind == EFFECT_DELETE || effect->previous_revision == 0) order_note(shard, effect);
 }
-/* The same, with the previous revision looked up. A delete of nothing is left out. */
+/* Like view_add(), but looks up the previous revision. Skips the deletion of a missing key. */
 void view_change(struct shard *shard, struct effect effect);
 /* The newest batch that has effects. */
 static inline uint64_t view_newest_batch(const struct shard *shard)
@@ -85,7 +85,7 @@ static inline uint64_t view_newest_batch(const struct shard *shard)
     return shard->batches.open->number - (batches_open_empty(&shard->batches) ? 1 : 0);
 }
 
-/* The type of @key if it is a spread collection, with its @metadata; else KEY_STRING. */
+/* If @key is a collection stored as subkeys, returns its type and @metadata. Otherwise returns KEY_STRING. */
 enum key_type view_subkeys(const struct shard *shard, uint16_t space, struct slice key,
                            struct metadata *metadata);
 

@@ -55,7 +55,8 @@ static void find_dues(struct collection *collection)
     struct metadata *metadata = &collection->metadata;
     struct eval *eval = collection->eval;
     if (collection->key.size > ELEMENT_NAME_SIZE_MAX) {
-        task_fail(eval, "TOOBIG the key of a hash with fields that expire has at most 65500 bytes");
+        task_fail(eval,
+                  "TOOBIG the key of a hash with expiring fields must not exceed 65500 bytes");
     }
     if (!element_id_is_none(&metadata->delta)) return;
     const struct order_range range = collection_subkeys_range(collection, ELEMENT_DUE);
@@ -398,5 +399,5 @@ void collection_check_value(const struct collection *collection, struct slice va
     if (!eval_value_fits(collection->eval, value.size)) task_abort(collection->eval);
     /* A stage needs one byte more. */
     if (value.size >= VALUE_SIZE_MAX)
-        task_fail(collection->eval, "TOOBIG an element has less than 64 MiB");
+        task_fail(collection->eval, "TOOBIG an element must be smaller than 64 MiB");
 }

@@ -1,15 +1,15 @@
-/* collection.h - hashes, lists, sets and sorted sets, as the function of a command sees them. It runs as a task
- * (node/shard/task.h): nothing here returns an error, and nothing is closed.
+/* collection.h - the interface through which commands access hashes, lists, sets and sorted sets. A command runs as
+ * a task (node/shard/task.h), so no function here returns an error and nothing needs closing.
  *
- * Elements have ranks from 0: in a list its order, in a sorted set that of score and name. In a small hash or set it is
- * the order of their arrival, but integers in a set of integers ascend; in a large one it is arbitrary. Access by name
- * takes constant time, by rank logarithmic time. Fields that have expired are not there.
+ * Elements are ranked from 0: a list by position, a sorted set by score and name. A small hash or set uses insertion
+ * order, except that a set of integers is ascending. The order in a large one is arbitrary. Access by name takes
+ * constant time, and by rank logarithmic time. Expired fields are invisible.
  *
- * Changes are written when the task ends, in the order in which their events were named; a collection without elements
- * is deleted. One rule lets a job keep a large change aside until then: once a collection that existed was changed, it
- * is read and changed by name only, and a list is only pushed to. So find out everything first.
+ * Changes are written when the task ends, in the order in which their events were named. An empty collection is
+ * deleted. One rule lets a job buffer a large change until then: once an existing collection has been modified, it
+ * may be accessed only by name, and a list may only be pushed to. Do all other reads first.
  *
- * A stream is opened, renamed, copied and deleted here; what is in it is reached through stream_entries.h. */
+ * Streams are opened, renamed, copied and deleted here. Their contents are accessed through stream_entries.h. */
 #ifndef KV_TYPES_COLLECTION_H
 #define KV_TYPES_COLLECTION_H
 
@@ -19,10 +19,10 @@
 struct collection;
 struct collection_walk;
 
-/* The collection of @key, which is borrowed until the task ends; an empty one when there is no such key, and the same
- * one when it is open already. Another type ends the task with WRONGTYPE. */
+/* Opens the collection at @key, which is borrowed until the task ends. A missing key gives an empty collection, and
+ * a key that is already open gives the same object. Another type ends the task with WRONGTYPE. */
 struct collection *collection_open(struct eval *eval, struct slice key, enum key_type type);
-/* An empty one that takes the place of whatever @key holds when the task ends. Until then that can be read. */
+/* Creates an empty collection that replaces @key when the task ends. The old value stays readable until then. */
 struct collection *collection_create(struct eval *eval, struct slice key, enum key_type type,
                                      uint64_t expiry_ms);
 /* KEY_STRING when there is no such key. */
@@ -30,57 +30,59 @@ enum key_type collection_type(struct eval *eval, struct slice key);
 bool collection_exists(const struct collection *collection);
 uint64_t collection_count(const struct collection *collection);
 bool collection_is_embedded(const struct collection *collection);
-/* What those who listen are told if it is changed; at most two. */
+/* Names the event that subscribers receive if the collection is modified. At most two events. */
 void collection_event(struct collection *collection, enum metadata_event event);
-/* It is about to be changed. The functions below say so themselves. */
+/* Announces a modification. The functions below call this themselves. */
 void collection_change(struct collection *collection);
-/* The task may wait from now on, and what it has changed stays, unless it is a part of another command.
- * False: it may not, but has to return; it is undone then, and run anew. */
+/* Lets the task block from here on and keep its changes, unless it is part of another command. On false, the task
+ * must return instead; it is then rolled back and restarted. */
 bool collection_settle(struct eval *eval);
 
 /* ---- by name: hashes, sets, sorted sets ----------------------------------------------------------------- */
 
-/* False: there is none. @element is borrowed until the next get or at of this collection. */
+/* False if not found. @element is borrowed until the next collection_get() or collection_at() on this collection. */
 bool collection_get(struct collection *collection, struct slice name, struct element *element);
-/* The same without the value of a field, which may be on the disk. @element may be NULL. */
+/* Like collection_get(), but omits a field's value, which may need a disk read. @element may be NULL. */
 bool collection_has(struct collection *collection, struct slice name, struct element *element);
-/* Adds (true), or replaces value, score and expiry. A member that is there as it is to be is no change. Names and
- * values beyond their limits end the task. */
+/* Adds an element (returns true), or replaces its value, score and expiry. Putting an identical member is not a
+ * change. A name or value above its limit ends the task. */
 bool collection_put(struct collection *collection, const struct element *element);
-bool collection_remove(struct collection *collection, struct slice name); /* false: there is none */
+bool collection_remove(struct collection *collection, struct slice name); /* False if not found. */
 
 /* ---- by rank -------------------------------------------------------------------------------------------- */
 
-/* @rank is below the count. Borrowed as by collection_get(). */
+/* @rank must be below the count. The result is borrowed as in collection_get(). */
 struct element collection_at(struct collection *collection, uint64_t rank);
-/* Of a sorted set: how many come before @name with @score, which need not be there. */
+/* Sorted sets: returns the number of members before (@score, @name), which need not exist. */
 uint64_t collection_rank(struct collection *collection, double score, struct slice name);
-/* Removes @count elements from @rank on; all that lie outside of them; those at @ranks, which ascend. */
+/* These remove @count elements from @rank on, all elements outside that range, and the elements at the ascending
+ * @ranks. */
 void collection_remove_range(struct collection *collection, uint64_t rank, uint64_t count);
 void collection_keep_range(struct collection *collection, uint64_t rank, uint64_t count);
 void collection_remove_ranks(struct collection *collection, const uint64_t *ranks, uint64_t count);
 
-/* Of a list. The new element gets @rank: 0 or the count is a push. */
+/* Lists only. The new element gets @rank; inserting at 0 or at the count is a push. */
 void collection_insert(struct collection *collection, uint64_t rank, struct slice value);
 void collection_set(struct collection *collection, uint64_t rank, struct slice value);
 
 enum collection_walk_flag {
-    WALK_REVERSE = 1, /* @rank is the highest. */
+    WALK_REVERSE = 1, /* @rank is the highest rank. */
     WALK_NAMES = 2,   /* Values are not needed. */
 };
-/* At most @count elements from @rank on. Each is borrowed until the next. */
+/* Iterates over at most @count elements from @rank on. Each element is borrowed until the next. */
 struct collection_walk *collection_walk(struct collection *collection, uint64_t rank,
                                         uint64_t count, uint32_t flags);
-/* About @count of them from @cursor on, with the guarantee of SCAN; *@next is 0 at the end. Not of a list. */
+/* Iterates over about @count elements from @cursor on, with the guarantees of SCAN. *@next is 0 at the end. Not for
+ * lists. */
 struct collection_walk *collection_scan(struct collection *collection, uint64_t cursor,
                                         uint64_t count, uint32_t flags, uint64_t *next);
 bool collection_next(struct collection_walk *walk, struct element *element);
 
 /* ---- as a whole ----------------------------------------------------------------------------------------- */
 
-/* It is to be under @key, with its expiry, in the place of whatever is there. The result is for its event alone. */
+/* Moves the collection and its expiry to @key, replacing any value there. Use the result only to name its event. */
 struct collection *collection_rename(struct collection *collection, struct slice key);
-/* So is a copy, in the stored @database. */
+/* Like collection_rename(), but makes a copy in the stored @database. */
 struct collection *collection_copy(struct collection *collection, uint32_t database,
                                    struct slice key);
 void collection_delete(struct collection *collection);

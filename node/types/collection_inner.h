@@ -1,15 +1,15 @@
-/* collection_inner.h - what the sources of collection.h share.
+/* collection_inner.h - internals shared by the source files of collection.h.
  *
- *   collection.c            opening, and writing anchors when the task ends
- *   collection_embedded.c   a small one: an array in the memory of the task
- *   collection_subkeys.c     a large one: keys in the space of elements, in place, in a draft or in a stage
+ *   collection.c            opening collections, and writing their metadata when the task ends
+ *   collection_embedded.c   small collections: an array in task memory
+ *   collection_subkeys.c    large collections: subkeys, written in place, to a shadow or to a delta
  *   collection_name.c       access by name
  *   collection_walk.c       reading by rank
- *   collection_rank.c       changing by rank
+ *   collection_rank.c       modifying by rank
  *   collection_raw.c        the keys of a stream
  *
- * Keys of elements are made in shard.element_key, which others use while a job pauses. So each operation calls
- * task_work() first, and makes its keys afterwards. */
+ * Element keys are built in shard.element_key, which other commands overwrite while a job is paused. Each operation
+ * therefore calls task_work() first and builds its keys afterwards. */
 #ifndef KV_TYPES_COLLECTION_INNER_H
 #define KV_TYPES_COLLECTION_INNER_H
 
@@ -18,9 +18,9 @@
 #include "node/types/collection.h"
 
 #define COLLECTION_UNKNOWN_TEXT                                                                    \
-    "ERR this key is not stored as a collection must be: compare the nodes with kvctl check"
+    "ERR the collection stored at this key is corrupt: compare the nodes with kvctl check"
 
-/* Memory of the task that is used again and again. What was copied to it stays until used is set to 0. */
+/* A reusable buffer in task memory. Its contents stay valid until `used` is reset to 0. */
 struct collection_room {
     uint8_t *data;
     uint64_t used, size;
@@ -32,22 +32,22 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created; /* not opened */
-    bool replaces;   /* What the key holds has other elements than these. */
-    bool is_fresh;   /* This task gave it its id. */
+    bool is_created; /* Created rather than opened. */
+    bool replaces;   /* The key's current value has different elements than this collection. */
+    bool is_fresh;   /* This task assigned the id. */
     uint64_t expiry_ms;
-    struct metadata
-        metadata;     /* As it is to be written; it has a stage only if this task made one. */
-    uint64_t dues[2]; /* Of a hash, as its timers say. */
-    uint64_t flight;  /* Once this batch is applied, all its elements are. */
-    /* Embedded. */
+    /* The metadata to write. It has a delta only if this task created one. */
+    struct metadata metadata;
+    uint64_t dues[2]; /* A hash's dues, according to its timers. */
+    uint64_t flight;  /* Once this batch is applied, all elements are applied. */
+    /* For embedded collections. */
     struct element *elements;
     uint32_t capacity;
-    uint64_t size; /* As they are stored. */
+    uint64_t size; /* Encoded size of the elements. */
 
     struct collection_room got;
     struct collection *next_open;
-    struct list listed; /* Among those that are written in the end. */
+    struct list listed; /* Link in the list of collections to write when the task ends. */
 };
 
 static inline bool collection_has_subkeys(const struct collection *collection)
@@ -62,7 +62,7 @@ static inline bool collection_is_applied(const struct collection *collection)
 {
     return collection->flight <= collection->eval->shard->batches.retired_number;
 }
-/* The groups of a stream change without its anchor, which so says nothing of them. */
+/* A stream's consumer groups change without its metadata, so `flight` does not cover them. */
 static inline bool collection_is_applied_in(const struct collection *collection, uint8_t section)
 {
     return section > ELEMENT_ENTRY ? collection->eval->is_local || collection->eval->is_applied
@@ -70,58 +70,59 @@ static inline bool collection_is_applied_in(const struct collection *collection,
 }
 
 /* collection.c */
-void collection_clear(struct collection *collection); /* The sweeper gets the elements. */
+/* Leaves the elements to the garbage collector. */
+void collection_clear(struct collection *collection);
 struct slice collection_keep(struct eval *eval, struct collection_room *room, struct slice bytes);
 void collection_check_value(const struct collection *collection, struct slice value);
 
 /* collection_embedded.c */
 void collection_embedded_read(struct collection *collection);
-/* The rank of @name; the count when there is none. */
+/* Returns the rank of @name, or the count if it is not found. */
 uint64_t collection_embedded_find(const struct collection *collection, struct slice name);
 /* The rank that a new field or member gets. */
 uint64_t collection_embedded_place(const struct collection *collection,
                                    const struct element *element);
-/* Copies @element. Where there is no room for it, the collection is spread from now on. */
+/* Copies @element. If it does not fit, the collection is converted to subkeys. */
 void collection_embedded_insert(struct collection *collection, uint64_t rank,
                                 const struct element *element);
 void collection_embedded_remove(struct collection *collection, uint64_t rank, uint64_t count);
 
 /* collection_subkeys.c */
-/* It gets an id, and has no elements. */
+/* Assigns an id to the collection, which starts without elements. */
 void collection_subkeys_begin(struct collection *collection);
 struct order_range collection_subkeys_range(const struct collection *collection, uint8_t section);
-/* These are of the key in shard.element_key, and do not pause. @has_kind: the value is one of a stage. */
+/* These operate on the key in shard.element_key, and do not pause. @has_kind: the value comes from a delta. */
 struct item collection_subkeys_find(const struct collection *collection, bool *has_kind);
 /* @previous: as in struct item; NULL: it is looked up. */
 void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
                             const uint64_t *previous);
 void collection_subkeys_delete(struct collection *collection, const uint64_t *previous);
 
-/* collection_name.c, collection_rank.c: of one that is spread */
+/* collection_name.c, collection_rank.c: for collections stored as subkeys */
 bool collection_name_put(struct collection *collection, const struct element *element);
 void collection_rank_push(struct collection *list, bool is_front, struct slice value);
 /* collection_rank.c: appends @count elements of @from, from @rank on. */
 void collection_rank_copy(struct collection *to, struct collection *from, uint64_t rank,
                           uint64_t count);
 
-/* collection_raw.c: @to becomes the stream @from, with the last @entry_count of its entries. */
+/* collection_raw.c: makes @to a copy of the stream @from, with only its last @entry_count entries. */
 void collection_raw_copy(struct collection *to, struct collection *from, uint64_t entry_count);
 
 /* collection_walk.c */
 #define COLLECTION_RUN_MAX 64u
 struct collection_walk {
     struct collection *collection;
-    uint64_t rank; /* Of the next one that is not in the run, */
-    uint64_t left; /* and how many those are. */
+    uint64_t rank; /* Rank of the next element that is not in the run. */
+    uint64_t left; /* Remaining elements that are not in the run. */
     uint32_t flags;
     uint8_t section;
     bool is_dense; /* A list whose positions follow from the ranks. */
-    /* Copies of the next few: so a walk has no place in a tree that a pause or a change would make void. */
+    /* Copies of the next few elements. A walk thus holds no tree position that a pause or a change could invalidate. */
     struct element *run;
     uint32_t run_at, run_count;
     struct collection_room room;
 };
-/* As collection_walk(), in the caller's memory: @run has room for @count, or for COLLECTION_RUN_MAX. */
+/* Like collection_walk(), in the caller's memory. @run must hold @count or COLLECTION_RUN_MAX elements. */
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run);
 

@@ -124,7 +124,7 @@ bool collection_put(struct collection *collection, const struct element *element
     }
     if (own.name.size > ELEMENT_NAME_SIZE_MAX) {
         eval_errorf(collection->eval,
-                    "TOOBIG a field or member has at most %u bytes, this one has %" PRIu64,
+                    "TOOBIG a field or member must not exceed %u bytes, got %" PRIu64,
                     ELEMENT_NAME_SIZE_MAX, own.name.size);
         task_abort(collection->eval);
     }

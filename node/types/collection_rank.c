@@ -1,8 +1,8 @@
-/* collection_rank.c - changing elements by rank, and the positions of a list.
+/* collection_rank.c - modifying elements by rank, and list positions.
  *
- * No element of a list is ever moved: a removal leaves a gap, and an insertion takes a position between those of its
- * neighbours, a fraction if need be. Removals go from the highest rank down. So the ranks that are to come are the
- * same whether changes are made in place or kept in a stage. */
+ * List elements never move. A removal leaves a gap, and an insertion takes a position between its neighbours, using
+ * a fraction if necessary. Removals proceed from the highest rank down, so the remaining ranks are the same whether
+ * changes are made in place or buffered in a delta. */
 #include "node/types/collection_inner.h"
 
 #define POSITION_SIZE_MAX 256u /* at which a list is numbered anew */

@@ -1,8 +1,7 @@
-/* collection_raw.h - a stream as the keys that it is made of (storage/stream.h), for stream_entries.h and
- * stream_groups.h.
+/* collection_raw.h - access to the subkeys of a stream (storage/stream.h), for stream_entries.h and stream_groups.h.
  *
- * A key is given without the id of its collection: it begins with its section. As in collection.h, what a task has
- * changed is found by its key, but a walk or a count need not see it. */
+ * Keys are passed without the collection id, so they start with the section. As in collection.h, a lookup by key
+ * sees the task's own changes, but a walk or a count may not. */
 #ifndef KV_TYPES_COLLECTION_RAW_H
 #define KV_TYPES_COLLECTION_RAW_H
 
@@ -12,40 +11,41 @@ struct collection_pair {
     struct slice key, value;
 };
 
-/* The keys from low on and before end, which are of one section, unless end is the next section alone. */
+/* The keys in [low, end). Both bounds are in one section, unless end is just the next section's byte. */
 struct collection_span {
     struct slice low, end;
 };
 
 struct collection_raw_walk;
 
-/* Whoever changes it names an event, too: else it is not written. */
+/* A caller that modifies the metadata must also name an event, or the change is not written. */
 struct metadata *collection_raw_metadata(struct collection *collection);
-/* It does not exist: from now on it does, and is empty. */
+/* Creates an empty stream. The stream must not exist. */
 void collection_raw_begin(struct collection *collection);
-/* Ends the task: keys are not as they have to be. */
+/* Ends the task because the stored keys are corrupt. */
 _Noreturn void collection_raw_fail(const struct collection *collection);
 
-/* False: there is none. @value may be NULL, and is borrowed until the next get. */
+/* False if not found. @value may be NULL, and is borrowed until the next get. */
 bool collection_raw_get(struct collection *collection, struct slice key, struct slice *value);
-/* The same of a value that has @size bytes, which are copied. */
+/* Like collection_raw_get(), but copies a value of exactly @size bytes. */
 bool collection_raw_read(struct collection *collection, struct slice key, void *value,
                          uint64_t size);
-/* @is_new: it is known not to be there. */
+/* @is_new: the key is known not to exist. */
 void collection_raw_put(struct collection *collection, struct slice key, struct slice value,
                         bool is_new);
-void collection_raw_delete(struct collection *collection, struct slice key); /* It is there. */
+/* The key must exist. */
+void collection_raw_delete(struct collection *collection, struct slice key);
 
 uint64_t collection_raw_count(struct collection *collection, struct collection_span span);
-/* At most @limit keys, with the flags of collection_walk(). *@count says how many; it may be NULL. The key that it has
- * given last may be changed or deleted. */
+/* Iterates over at most @limit keys, with the flags of collection_walk(). @count, if not NULL, receives their
+ * number. The key returned last may be modified or deleted. */
 struct collection_raw_walk *collection_raw_walk(struct collection *collection,
                                                 struct collection_span span, uint64_t limit,
                                                 uint32_t flags, uint64_t *count);
-/* @pair is borrowed until the next. */
+/* @pair is borrowed until the next call. */
 bool collection_raw_next(struct collection_raw_walk *walk, struct collection_pair *pair);
 
-/* Deletes the first @count entries. Nothing else was changed before. */
+/* Deletes the first @count entries. Must precede any other change. */
 void collection_raw_trim(struct collection *collection, uint64_t count);
 
 #endif

@@ -1,8 +1,8 @@
-/* collection_subkeys.c - single keys of a large collection. A change goes to one of three places:
+/* collection_subkeys.c - the subkeys of a large collection. A change is written to one of three places:
  *
- *   in place   with the anchor, in one entry
- *   a draft    of a collection that a job makes: in place, too, but no anchor has its id yet
- *   a stage    of a job that changes much of one that exists: the sweeper merges it once the anchor names it */
+ *   in place   together with the metadata, in one entry
+ *   a shadow   when a job creates a collection: also in place, but no metadata refers to the id yet
+ *   a delta    when a job changes much of an existing collection: the GC merges it once the metadata refers to it */
 #include "client/resp/slot.h"
 #include "node/shard/write_set.h"
 #include "node/types/collection_inner.h"

@@ -1,14 +1,13 @@
-/* hll.h - HyperLogLogs, in the strings that Redis makes of them.
+/* hll.h - HyperLogLogs in Redis' string format.
  *
- * Each of 16,384 registers holds the place of the lowest set bit, from 1, that was highest among the hashes it got.
+ * Each of the 16,384 registers holds the maximum, over its hashes, of the position of the lowest set bit (from 1).
  *
- *            0 "HYLL"   4 u8 1: sparse   5 unused   8 u64 a count; with its highest bit set it is out of date
+ *            0 "HYLL"   4 u8 1: sparse   5 unused   8 u64 cached count, stale if its highest bit is set
  *   dense   16 all registers, 6 bits each, from the lowest bit of a byte on
- *   sparse  16 runs of equal registers, which are 16,384 together:
+ *   sparse  16 runs of equal registers, 16,384 in total:
  *                00nnnnnn            n + 1 zeros
  *                01nnnnnn nnnnnnnn   n + 1 zeros
- *                1vvvvvnn            n + 1 times v + 1
- */
+ *                1vvvvvnn            n + 1 times v + 1 */
 #ifndef KV_TYPES_HLL_H
 #define KV_TYPES_HLL_H
 
@@ -17,28 +16,28 @@
 #define HLL_REGISTERS 16384u
 #define HLL_REGISTERS_SIZE (HLL_REGISTERS * 6u / 8u)
 #define HLL_HEADER_SIZE 16u
-#define HLL_SPARSE_SIZE_MAX 3000u /* of what is encoded: Redis' default */
+#define HLL_SPARSE_SIZE_MAX 3000u /* Largest sparse encoding; Redis' default. */
 
-/* All zero: an empty one. */
+/* All zero: an empty HyperLogLog. */
 struct hll {
-    bool is_dense; /* It never becomes sparse again. */
-    uint8_t registers[HLL_REGISTERS_SIZE +
-                      8]; /* As when dense; then zeros, so that a u64 can be read anywhere. */
+    bool is_dense; /* A dense HyperLogLog never becomes sparse again. */
+    /* Dense encoding, zero-padded so that a u64 can be read at any offset. */
+    uint8_t registers[HLL_REGISTERS_SIZE + 8];
 };
 
-/* @value has the header of one, and if dense its size. The next two take no other. */
+/* True if @value has a valid header and, if dense, the right size. The next two functions require this. */
 bool hll_is_one(struct slice value);
-/* The count that Redis has left in it. False: it is out of date. */
+/* Reads the count that Redis cached in @value. False if it is stale. */
 bool hll_stored_count(struct slice value, int64_t *count);
-/* False: its runs are too few or too many. */
+/* False if the runs cover too few or too many registers. */
 bool hll_decode(struct slice value, struct hll *hll);
 
-/* True: that changed it. */
+/* These two return true if @hll changed. */
 bool hll_add(struct hll *hll, struct slice element);
 bool hll_merge(struct hll *hll, const struct hll *other);
 int64_t hll_count(const struct hll *hll);
 
-/* In the place of what @out held. */
+/* Overwrites @out. */
 struct slice hll_encode(const struct hll *hll, struct buf *out);
 
 #endif

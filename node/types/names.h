@@ -1,19 +1,19 @@
-/* names.h - which byte strings a task (node/shard/task.h) has met. They are copied into its memory. */
+/* names.h - a set of byte strings, copied into the memory of a task (node/shard/task.h). */
 #ifndef KV_TYPES_NAMES_H
 #define KV_TYPES_NAMES_H
 
 #include "node/shard/task.h"
 
-/* It begins with all but eval zero. */
+/* To initialize, set eval and zero the rest. */
 struct names {
     struct eval *eval;
-    const struct name **slots; /* Open addressing; at most half of them are taken. */
+    const struct name **slots; /* Open addressing; at most half of the slots are used. */
     uint64_t slot_count;       /* 0, or a power of two */
     uint64_t count;
     uint64_t seed;
 };
 
-bool names_add(struct names *names, struct slice bytes); /* false: it was there */
+bool names_add(struct names *names, struct slice bytes); /* False if already present. */
 bool names_have(const struct names *names, struct slice bytes);
 
 #endif

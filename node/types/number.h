@@ -1,4 +1,4 @@
-/* number.h - values of strings and fields that are added to. As in Redis those with a point are long double. */
+/* number.h - parsing and formatting for increments of strings and hash fields. As in Redis, floats are long double. */
 #ifndef KV_TYPES_NUMBER_H
 #define KV_TYPES_NUMBER_H
 
@@ -13,9 +13,9 @@
 
 struct slice number_int_text(int64_t value, char text[NUMBER_INT_SIZE]);
 
-/* Everything that strtold takes but white space before it, and what is no number or none that it can hold. */
+/* Accepts what strtold() accepts, except leading white space, NaN and out-of-range values. */
 bool number_float_parse(struct slice bytes, long double *value);
-/* 17 digits behind the point at most, without zeros at the end. */
+/* Formats with at most 17 decimal places, without trailing zeros. */
 struct slice number_float_text(long double value, char text[NUMBER_FLOAT_SIZE]);
 
 #endif

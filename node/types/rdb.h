@@ -1,21 +1,22 @@
-/* rdb.h - values as Redis and Valkey serialize them: in the payloads of DUMP and RESTORE, and in RDB files.
+/* rdb.h - the serialization format of Redis and Valkey, used in DUMP and RESTORE payloads and in RDB files.
  *
- *   payload   u8 code of the encoding, body, u16 version, u64 CRC-64 of all before
- *   file      "REDIS0011" or "VALKEY080"; notes and keys (u8 code, key, body); 0xFF, u64 CRC-64 of all before;
+ *   payload   u8 code of the encoding, body, u16 version, u64 CRC-64 of all preceding bytes
+ *   file      "REDIS0011" or "VALKEY080"; notes and keys (u8 code, key, body); 0xFF, u64 CRC-64 of all preceding bytes;
  *             if it came by diskless replication, possibly the EOF mark of 40 hexadecimal digits
  *
- * Every encoding of the six types is read; streams are in rdb_stream.h. The oldest that can hold a value is written,
- * since a server takes only versions up to its own. Nothing here allocates but in the caller's bufs, so a task may end
- * within rdb_room.work. */
+ * All encodings of the six types can be read; rdb_stream.h handles streams. The writer uses the oldest encoding that
+ * can hold a value, because a server accepts only versions up to its own. This module allocates only in the caller's
+ * buffers, so a task may end inside rdb_room.work. */
 #ifndef KV_TYPES_RDB_H
 #define KV_TYPES_RDB_H
 
 #include "node/types/rdb_pack.h"
 #include "storage/element.h"
 
-#define RDB_VERSION_REDIS 14u  /* The newest that is known: of Redis 8.8, */
-#define RDB_VERSION_VALKEY 80u /* and of Valkey 9, which counts on from here. */
-#define RDB_FRAME_SIZE 11u     /* of a payload beside its body */
+#define RDB_VERSION_REDIS 14u /* Newest known Redis format: Redis 8.8. */
+/* Newest known Valkey format: Valkey 9, whose numbering starts here. */
+#define RDB_VERSION_VALKEY 80u
+#define RDB_FRAME_SIZE 11u /* Size of a payload without its body. */
 
 struct rdb_value {
     uint8_t code;
@@ -23,11 +24,11 @@ struct rdb_value {
     struct slice body; /* Borrows. */
 };
 
-/* What the caller lends. */
+/* Buffers and a callback supplied by the caller. */
 struct rdb_room {
-    struct buf *name, *value; /* For strings that are compressed, */
-    uint64_t size_max;        /* up to this size. */
-    /* Is told between steps of long work how many bytes they took; may be NULL. */
+    struct buf *name, *value; /* Buffers for decompressed strings. */
+    uint64_t size_max;        /* Largest decompressed string. */
+    /* Called between steps of long work with the number of bytes processed. May be NULL. */
     void (*work)(void *context, uint64_t size);
     void *context;
 };
@@ -35,10 +36,10 @@ struct rdb_room {
 /* ---- payloads (rdb.c) ----------------------------------------------------------------------------------- */
 
 uint64_t rdb_checksum(struct slice bytes, const struct rdb_room *room);
-/* False: it is too short, or its checksum is wrong. */
+/* False if the payload is too short or its checksum is wrong. */
 bool rdb_payload_open(struct slice payload, const struct rdb_room *room, struct rdb_value *value);
 bool rdb_version_is_known(uint16_t version);
-/* Makes a payload of the code and the body in @out. */
+/* Completes the code and body in @out to a payload. */
 void rdb_payload_seal(struct buf *out, uint16_t version, const struct rdb_room *room);
 
 /* Expiries of elements are Unix times here. */
@@ -48,7 +49,7 @@ struct rdb_writer {
     enum key_type type;
     uint64_t due_ms; /* When the first field expires; 0: none does. */
 };
-/* A payload of @count elements in the empty writer.out. A string is one element with a value. */
+/* Starts a payload of @count elements in writer.out, which must be empty. A string is one element with a value. */
 void rdb_write_begin(const struct rdb_writer *writer, uint64_t count);
 void rdb_write(const struct rdb_writer *writer, const struct element *element);
 void rdb_write_end(const struct rdb_writer *writer);
@@ -58,28 +59,28 @@ void rdb_write_end(const struct rdb_writer *writer);
 enum rdb_status {
     RDB_OK,
     RDB_BAD,
-    RDB_TOO_LONG, /* A string is beyond rdb_room.size_max. */
-    RDB_FOREIGN,  /* Of another type: rdb_foreign_name(). */
+    RDB_TOO_LONG, /* A string exceeds rdb_room.size_max. */
+    RDB_FOREIGN,  /* An unsupported type; see rdb_foreign_name(). */
 };
 
 struct rdb_reader {
     enum rdb_status status;
     enum key_type type;
-    uint64_t count; /* of elements so far */
+    uint64_t count; /* Elements read so far. */
     const struct rdb_room *room;
     const struct rdb_format *format;
     struct reader in;
     struct rdb_pack pack;
-    uint64_t left;    /* elements or packs that were not begun */
-    uint64_t base_ms; /* from which expiries count */
+    uint64_t left;    /* Elements or packs not yet started. */
+    uint64_t base_ms; /* Base of relative expiries. */
     char digits[3][RDB_DIGITS_SIZE];
 };
 
-/* Keeps @room and the body of @value. */
+/* Borrows @room and the body of @value. */
 void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
                     const struct rdb_room *room);
-/* False at the end, or see reader.status. @element is borrowed until the next call. Names may repeat. Not of a
- * stream. */
+/* False at the end or on error; see reader.status. @element is borrowed until the next call. Names may repeat. Not
+ * for streams. */
 bool rdb_read(struct rdb_reader *reader, struct element *element);
 const char *rdb_foreign_name(const struct rdb_reader *reader); /* "an array" */
 
@@ -87,28 +88,29 @@ const char *rdb_foreign_name(const struct rdb_reader *reader); /* "an array" */
 
 struct rdb_file {
     struct reader in;
-    const char *wrong; /* Why it cannot be read on; NULL: it can. */
-    bool is_aof;       /* The reason is that it is an append-only file, or a part of one. */
+    const char *wrong; /* Why reading cannot continue; NULL: no error. */
+    bool is_aof;       /* The error is that the input is an append-only file, or part of one. */
     uint16_t version;
-    uint64_t database; /* of the last key */
-    uint64_t checksum; /* At the end: of all bytes before it; 0: none was written. */
-    /* If the caller sets it: collects the function libraries, as the body of a payload of rdb_function.h. */
+    uint64_t database; /* Database of the last key. */
+    /* Set at the end: the checksum of all preceding bytes; 0: none was written. */
+    uint64_t checksum;
+    /* If set by the caller, collects the function libraries as a payload body (rdb_function.h). */
     struct buf *functions;
     char digits[RDB_DIGITS_SIZE];
 };
 
 struct rdb_entry {
-    struct slice key;   /* Borrowed until the next one; may lie in rdb_room.name. */
+    struct slice key;   /* Borrowed until the next entry; may point into rdb_room.name. */
     uint64_t expiry_ms; /* Unix time; 0: never. */
     struct rdb_value value;
 };
 
-#define RDB_FILE_HEAD_SIZE 512u /* rdb_file_begin() looks at no more. */
+#define RDB_FILE_HEAD_SIZE 512u /* Most bytes that rdb_file_begin() examines. */
 
-/* Keeps @bytes. */
+/* Borrows @bytes. */
 void rdb_file_begin(struct rdb_file *file, struct slice bytes);
-/* False at the end, where file.in stands behind the checksum, or see file.wrong. Of a value only the extent is
- * verified. */
+/* False on error (see file.wrong) or at the end, where file.in points after the checksum. Only the extent of a value
+ * is verified. */
 bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry);
 
 #endif

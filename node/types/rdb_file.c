@@ -1,4 +1,5 @@
-/* rdb_file.c - the keys of an RDB file. No value says how long it is: each is passed by its layout (rdb_inner.h). */
+/* rdb_file.c - iterates over the keys of an RDB file. Values have no length prefix, so each is skipped by its layout
+ * (rdb_inner.h). */
 #include "node/types/rdb_inner.h"
 
 #define HEAD_SIZE 9u
@@ -150,7 +151,7 @@ static void refuse_head(struct rdb_file *file, struct slice bytes)
         {0, "PK\x03\x04", "it is a zip archive; extract the RDB file from it"},
         {257, "ustar", "it is a tar archive; extract the RDB file from it"},
     };
-    file->wrong = "it does not begin as an RDB file does";
+    file->wrong = "it has no RDB file header";
     for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
         if (has_at(bytes, formats[i].offset, formats[i].magic)) file->wrong = formats[i].wrong;
     }
@@ -230,7 +231,7 @@ static void take_key(struct rdb_file *file, const struct rdb_room *room, struct 
 {
     const char *layout = rdb_format_of(&entry->value)->body;
     if (layout == NULL) {
-        file->wrong = "a value has an unknown encoding: it is damaged, or of a newer server";
+        file->wrong = "a value has an unknown encoding: it is corrupt, or from a newer server";
         return;
     }
     struct rdb_string key = rdb_string_take(&file->in);
@@ -254,7 +255,7 @@ bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rd
     } else if (file->version >= VERSION_CHECKSUM) {
         file->checksum = reader_u64(&file->in);
     }
-    if (file->in.bad) file->wrong = "it is cut short or damaged";
+    if (file->in.bad) file->wrong = "it is truncated or corrupt";
     if (file->wrong == NULL && entry->value.code == NOTE_END) check_trailer(file);
     return file->wrong == NULL && entry->value.code != NOTE_END;
 }

@@ -49,7 +49,7 @@ bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *r
                                                      : rdb_string_unpack(&string, room, room->value,
                                                                          functions->digits);
     if (status != RDB_OK) {
-        functions->error = status == RDB_TOO_LONG ? "TOOBIG a library has at most 1 MiB"
+        functions->error = status == RDB_TOO_LONG ? "TOOBIG a library must not exceed 1 MiB"
                                                   : "ERR Failed loading library payload";
     }
     *code = string.bytes;

@@ -10,16 +10,16 @@ void rdb_function_seal(struct buf *out);
 
 struct rdb_functions {
     struct reader in;
-    const char *error; /* To be replied; NULL: none so far. */
+    const char *error; /* The error reply; NULL: no error so far. */
     char digits[RDB_DIGITS_SIZE];
 };
 
-/* Keeps @payload. */
+/* Borrows @payload. */
 void rdb_function_begin(struct rdb_functions *functions, struct slice payload);
-/* False at the end, or see functions.error. @code is borrowed until the next call. */
+/* False at the end or on error; see functions.error. @code is borrowed until the next call. */
 bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *room,
                        struct slice *code);
-/* The name in the first line of @code, "#!lua name=NAME"; empty: there is none. Borrows. */
+/* Returns the name in the first line of @code, "#!lua name=NAME", or an empty slice. Points into @code. */
 struct slice rdb_function_name(struct slice code);
 
 #endif

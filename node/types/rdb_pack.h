@@ -1,4 +1,4 @@
-/* rdb_pack.h - the strings in which Redis keeps many small entries. Numbers are little-endian.
+/* rdb_pack.h - Redis' compact encodings of many small entries in one string. Numbers are little-endian.
  *
  *   intset     u32 size of a number, u32 count, numbers
  *   ziplist    u32 size, u32 offset of the last, u16 count; each: size of the one before, tag, data; 0xFF
@@ -9,20 +9,20 @@
 
 #include "storage/base/bytes.h"
 
-#define RDB_DIGITS_SIZE 21u /* of an i64 */
+#define RDB_DIGITS_SIZE 21u /* Text size of an i64. */
 
 enum rdb_pack_kind { RDB_PACK_NONE, RDB_INTSET, RDB_ZIPLIST, RDB_LISTPACK, RDB_ZIPMAP };
 
-/* All zero: an empty one. */
+/* All zero: an empty pack. */
 struct rdb_pack {
     enum rdb_pack_kind kind;
-    struct reader in; /* The entries that are left; in.bad: it is malformed. */
-    uint64_t count;   /* of entries so far, */
-    uint64_t total;   /* and of all; UINT64_MAX: it does not say. */
+    struct reader in; /* The remaining entries; in.bad is set if the pack is malformed. */
+    uint64_t count;   /* Entries read so far. */
+    uint64_t total;   /* Total entries; UINT64_MAX: the header does not give it. */
     uint32_t number_size;
 };
 
-/* Keeps @bytes. */
+/* Borrows @bytes. */
 struct rdb_pack rdb_pack_of(enum rdb_pack_kind kind, struct slice bytes);
 static inline bool rdb_pack_has_more(const struct rdb_pack *pack)
 {

@@ -1,17 +1,18 @@
-/* rdb_stream.h - streams in the format of rdb.h, whose rules hold. In the letters of rdb_inner.h, of Redis 7.2:
+/* rdb_stream.h - streams in the RDB format; the rules of rdb.h apply. The Redis 7.2 layout, in the notation of
+ * rdb_inner.h:
  *
  *   (id, pack)   count, last id, first id, highest deleted id, count of all that were added
  *   (name, last id, entries read, (id, time, deliveries), (name, seen, active, (id)))
  *
- * A pack is a listpack: count of its entries, of deleted ones, (field), 0. Then for each entry: flags, how far both
- * halves of its id are from that of the pack, (field, value) or only values for the fields above, count of these items.
- * Times are Unix times here, and -1 is never. */
+ * A pack is a listpack: entry count, deleted count, (field), 0. Then for each entry: flags, the offsets of both
+ * halves of its id from the pack's id, (field, value) or only values for the pack's fields, and the number of these
+ * items. Times are Unix times, and -1 means never. */
 #ifndef KV_TYPES_RDB_STREAM_H
 #define KV_TYPES_RDB_STREAM_H
 
 #include "node/types/rdb.h"
 
-/* In the order in which they come: all entries, the head, then each group with each consumer and what that has. */
+/* Items come in this order: all entries, the head, then each group with its consumers and their pending entries. */
 enum rdb_stream_kind {
     RDB_STREAM_ENTRY,
     RDB_STREAM_HEAD,
@@ -20,22 +21,22 @@ enum rdb_stream_kind {
     RDB_STREAM_PENDING,
 };
 
-/* What its kind does not have is zero. */
+/* Fields that do not apply to the kind are zero. */
 struct rdb_stream_item {
     enum rdb_stream_kind kind;
-    struct stream_id id; /* Of the head and of a group: the last one. */
+    struct stream_id id; /* For the head and for a group: the last id. */
     struct slice bytes;  /* The value of an entry (storage/stream.h), or a name. */
-    uint64_t count;      /* Of entries that were added, or that a group has read; of deliveries. */
+    uint64_t count;      /* Entries added, entries read by a group, or deliveries. */
     struct stream_id deleted;
     int64_t time_ms, active_ms;
 };
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 
-/* All zero but for the first two, to begin with. */
+/* To initialize, set the first two fields and zero the rest. */
 struct rdb_stream {
-    struct rdb_reader *reader; /* It has begun, and its type is KEY_STREAM. */
-    struct buf *index;         /* Is lent, for what is pending in one group. */
+    struct rdb_reader *reader; /* A started reader whose type is KEY_STREAM. */
+    struct buf *index;         /* The caller's buffer for the pending entries of one group. */
     bool has_head, is_in_group, is_over;
     /* Within a pack. */
     struct stream_id base;
@@ -43,24 +44,24 @@ struct rdb_stream {
     uint64_t field_count, live_left, size_left;
     uint64_t entry_count;
     struct stream_id top;
-    /* Behind the head. */
-    struct slice groups; /* All bytes from there on. */
+    /* After the head. */
+    struct slice groups; /* All bytes after the head. */
     uint64_t groups_left, consumers_left, owned_left, unowned_count;
 };
 
-/* As rdb_read(). Ids of entries ascend, and each that is pending has one consumer; names may repeat. */
+/* Like rdb_read(). Entry ids ascend, and each pending entry has one consumer. Names may repeat. */
 bool rdb_stream_read(struct rdb_stream *stream, struct rdb_stream_item *item);
-/* The encoding does not say how many entries its groups have read. */
+/* True if the encoding does not store how many entries each group has read. */
 bool rdb_stream_is_old(const struct rdb_reader *reader);
-/* Appends the body of a stream in the same encoding that has @groups, and never had an entry. */
+/* Appends the body of a stream, in the same encoding, that has @groups and never had an entry. */
 void rdb_stream_put_groups(const struct rdb_reader *reader, struct slice groups, struct buf *out);
 
 /* ---- writing -------------------------------------------------------------------------------------------- */
 
-/* All zero but for the first two, to begin with. */
+/* To initialize, set the first two fields and zero the rest. */
 struct rdb_stream_writer {
     struct rdb_writer to;
-    struct buf *pack; /* Is lent. */
+    struct buf *pack; /* The caller's buffer. */
     bool has_groups;
     uint64_t left, pack_left, item_count;
     struct stream_id base;
@@ -73,7 +74,7 @@ bool rdb_stream_write_entry(struct rdb_stream_writer *writer, struct stream_id i
                             struct slice value);
 void rdb_stream_write_head(const struct rdb_stream_writer *writer, uint64_t entry_count,
                            struct stream_id first, const struct rdb_stream_item *head);
-/* Each list begins with its count: of groups; of each what is pending, then its consumers; of each of these its ids. */
+/* Each list starts with its count: the groups, each group's pending entries and consumers, and each consumer's ids. */
 void rdb_stream_write_count(const struct rdb_stream_writer *writer, uint64_t count);
 void rdb_stream_write(const struct rdb_stream_writer *writer, const struct rdb_stream_item *item);
 void rdb_stream_write_id(const struct rdb_stream_writer *writer, struct stream_id id);

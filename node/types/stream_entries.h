@@ -1,6 +1,7 @@
-/* stream_entries.h - a stream and its entries, as the function of a command sees them. The rules of collection.h hold.
+/* stream_entries.h - the interface through which commands access a stream's entries. The rules of collection.h
+ * apply.
  *
- * A stream is always spread, and exists without entries, too. */
+ * A stream is always stored as subkeys, and can exist without entries. */
 #ifndef KV_TYPES_STREAM_ENTRIES_H
 #define KV_TYPES_STREAM_ENTRIES_H
 
@@ -24,31 +25,32 @@ static inline bool stream_entries_exist(const struct entries *stream)
 {
     return (stream->metadata->flags & METADATA_STREAM) != 0;
 }
-/* What is in the anchor is about to change, for this reason. The stream is made if it does not exist. */
+/* Announces a change to the metadata, caused by @event. Creates the stream if it does not exist. */
 void stream_entries_change(const struct entries *stream, enum metadata_event event);
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 
 /* As collection_raw_get(). */
 bool stream_entries_get(const struct entries *stream, struct stream_id id, struct slice *value);
-/* Those from @low to @high, both included; otherwise as collection_raw_walk(). */
+/* Iterates over the entries from @low to @high inclusive; otherwise like collection_raw_walk(). */
 struct collection_raw_walk *stream_entries_walk(const struct entries *stream, struct stream_id low,
                                                 struct stream_id high, uint64_t limit,
                                                 uint32_t flags, uint64_t *count);
 bool stream_entries_next(struct collection_raw_walk *walk, struct stream_entries_entry *entry);
-/* The id of the first entry, with WALK_REVERSE of the last; 0-0: there is none. */
+/* Returns the id of the first entry, or of the last with WALK_REVERSE; 0-0 if the stream is empty. */
 struct stream_id stream_entries_edge(const struct entries *stream, uint32_t flags);
 uint64_t stream_entries_count_before(const struct entries *stream, struct stream_id id);
-/* The highest id that XDEL took; 0-0: none. */
+/* Returns the highest id deleted by XDEL; 0-0: none. */
 struct stream_id stream_entries_deleted(const struct entries *stream);
 
 /* ---- changing, after stream_entries_change() ------------------------------------------------------------------- */
 
-/* @entry is above all others. Neither this nor the next two change last and added_count. */
+/* @entry must have the highest id. This and the next two functions do not update last and added_count. */
 void stream_entries_append(const struct entries *stream, const struct stream_entries_entry *entry);
-void stream_entries_remove(const struct entries *stream, struct stream_id id); /* It is there. */
+/* The entry must exist. */
+void stream_entries_remove(const struct entries *stream, struct stream_id id);
 void stream_entries_note_deleted(const struct entries *stream, struct stream_id id);
-/* A number for a group or a consumer. */
+/* Allocates a number for a group or a consumer. */
 uint64_t stream_entries_new_number(const struct entries *stream);
 
 #endif

@@ -56,9 +56,7 @@ static struct slice consumer_key(struct key *key, const struct consumer *consume
 static void check_name(struct eval *eval, struct slice name)
 {
     if (name.size <= ELEMENT_NAME_SIZE_MAX) return;
-    eval_errorf(eval,
-                "TOOBIG the name of a group or a consumer has at most %u bytes, this one has "
-                "%" PRIu64,
+    eval_errorf(eval, "TOOBIG a group or consumer name must not exceed %u bytes, got %" PRIu64,
                 ELEMENT_NAME_SIZE_MAX, name.size);
     task_abort(eval);
 }

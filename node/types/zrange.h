@@ -1,5 +1,4 @@
-/* zrange.h - a range of a sorted set, by rank, score or name, and which ranks it has. Finding them takes logarithmic
- * time, however many they are. */
+/* zrange.h - resolves a sorted set range by rank, score or name to ranks, in logarithmic time for any range size. */
 #ifndef KV_TYPES_ZRANGE_H
 #define KV_TYPES_ZRANGE_H
 
@@ -7,13 +6,13 @@
 
 enum zrange_by { ZRANGE_BY_RANK, ZRANGE_BY_SCORE, ZRANGE_BY_NAME };
 
-/* A place between two members. */
+/* A position between two members. */
 struct zrange_end {
-    int64_t rank; /* Below 0: from the last one. */
+    int64_t rank; /* Negative ranks count from the end. */
     double score;
     struct slice name;
-    bool is_behind; /* A member with this very rank, score or name comes before it. */
-    bool is_last;   /* Every name comes before it. */
+    bool is_behind; /* The position is after a member with exactly this rank, score or name. */
+    bool is_last;   /* The position is after every name. */
 };
 
 struct zrange {
@@ -25,10 +24,10 @@ struct zrange_ranks {
     uint64_t first, count;
 };
 
-/* From the arguments of a command, which it borrows. Bad ones end the task. */
+/* Parses and borrows command arguments. Invalid arguments end the task. */
 struct zrange zrange_parse(struct eval *eval, enum zrange_by by, struct slice min,
                            struct slice max);
-/* A range by name means something only where names ascend with the ranks, as with equal scores. */
+/* A range by name is meaningful only if names ascend with rank, as they do when all scores are equal. */
 struct zrange_ranks zrange_find(struct collection *zset, const struct zrange *range);
 
 #endif

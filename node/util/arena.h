@@ -1,4 +1,4 @@
-/* arena.h - memory that is given back all together. */
+/* arena.h - an arena allocator, whose memory is freed all at once. */
 #ifndef KV_UTIL_ARENA_H
 #define KV_UTIL_ARENA_H
 
@@ -6,21 +6,21 @@
 
 struct arena_block;
 
-/* All zero to begin with, or with room that the caller lends. */
+/* Zero-initialized, optionally with an initial buffer (`room`) from the caller. */
 struct arena {
     uint8_t *room;
     uint64_t room_size;
     struct arena_block *blocks;
     struct arena_buf *bufs;
-    uint64_t size; /* Of the blocks. */
+    uint64_t size; /* Total size of the blocks. */
 };
 
 void *arena_alloc(struct arena *arena, uint64_t size); /* aligned to 8 */
 struct buf *arena_buf(struct arena *arena);
 uint64_t arena_size(const struct arena *arena);
-/* To give a gigabyte back takes a tenth of a second. So a large arena becomes part of the list @litter, */
+/* Freeing a gigabyte takes a tenth of a second, so a large arena is moved to the list @litter instead. */
 void arena_close(struct arena *arena, struct arena_block **litter);
-/* of which this frees about a millisecond's worth. */
+/* Frees about a millisecond's worth of blocks from @litter. */
 void arena_free_some(struct arena_block **litter);
 
 #endif

@@ -1,4 +1,4 @@
-/* errors.h - which errors this node replied, by the code that they begin with. */
+/* errors.h - counts this node's error replies by error code. */
 #ifndef KV_UTIL_ERRORS_H
 #define KV_UTIL_ERRORS_H
 
@@ -7,7 +7,7 @@
 
 #include "storage/base/bytes.h"
 
-#define ERRORS_CODES_MAX 48u /* different ones; what is beyond counts in the total only */
+#define ERRORS_CODES_MAX 48u /* Distinct codes. Further codes count only in the total. */
 
 struct core;
 
@@ -16,10 +16,10 @@ struct errors {
         char code[24];
         uint64_t count;
     } codes[ERRORS_CODES_MAX];
-    struct buf noted; /* Places of those that the command in hand replied. */
+    struct buf noted; /* Indexes of the codes that the current command replied with. */
 };
 
-/* Why a node refuses commands; errors of several codes may count as one reason. */
+/* Why a node rejects commands. Several error codes may map to one reason. */
 enum refusal {
     REFUSAL_NO_LEADER,
     REFUSAL_DISK_FULL,
@@ -31,15 +31,15 @@ enum refusal {
     REFUSAL_COUNT,
 };
 
-/* At the start, and for CONFIG RESETSTAT. */
+/* Called at startup and by CONFIG RESETSTAT. */
 void errors_reset(struct errors *errors);
 uint64_t errors_refused(const struct errors *errors, enum refusal reason);
 
-/* The command in hand replied the error @text. @is_own: by itself, not by a command within it. */
+/* Notes that the current command replied with the error @text. @is_own: the command itself did, not a nested one. */
 void errors_note(struct core *core, const char *text, bool is_own);
-/* It is over: what was noted counts. */
+/* Counts the noted errors when the command completes. */
 void errors_count_noted(struct core *core);
-/* The same for a reply that no command of this turn makes. */
+/* Counts an error reply that does not come from a command of this event loop iteration. */
 void errors_count(struct core *core, struct slice text);
 
 #endif

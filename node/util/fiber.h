@@ -1,4 +1,4 @@
-/* fiber.h - a function on a stack of its own, which can pause and be resumed. There is no other thread. */
+/* fiber.h - a coroutine: a function with its own stack that can pause and be resumed, on the caller's thread. */
 #ifndef KV_UTIL_FIBER_H
 #define KV_UTIL_FIBER_H
 
@@ -7,10 +7,10 @@
 struct fiber;
 
 struct fiber *fiber_create(void (*function)(void *argument), void *argument);
-/* Runs it until it pauses, or returns (true). */
+/* Runs the fiber until it pauses (false) or returns (true). */
 bool fiber_resume(struct fiber *fiber);
-void fiber_pause(struct fiber *fiber); /* from within */
-/* Also one that has paused: its function does not go on. */
+void fiber_pause(struct fiber *fiber); /* Call from within the fiber. */
+/* A paused fiber may be destroyed; its function never resumes. */
 void fiber_destroy(struct fiber *fiber);
 
 #endif

@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 /* What the operator does, whatever it was that the disk did not do. */
-#define DISK_ADVICE "; look at the disk, then start this node again: it verifies what is there"
+#define DISK_ADVICE "; check the disk, then restart this node: it verifies its data on startup"
 
 #define BUG_HEAD "kvnode: bug: "
 #define FATAL_HEAD "kvnode: fatal: "

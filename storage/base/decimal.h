@@ -1,8 +1,8 @@
-/* decimal.h - few decimal digits that tell a double from all others.
+/* decimal.h - converts a double to a short decimal that identifies it uniquely.
  *
- * This is Grisu2 of Florian Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers". For about
- * one double in a thousand there are fewer digits than it finds. Newer algorithms find those, but Redis prints these,
- * and programs compare scores as text. */
+ * This is Grisu2, from Florian Loitsch, "Printing Floating-Point Numbers Quickly and Accurately with Integers". For
+ * about one double in a thousand, a shorter decimal exists. Newer algorithms find it, but Redis prints the Grisu2
+ * digits, and applications compare scores as text. */
 #ifndef KV_BASE_DECIMAL_H
 #define KV_BASE_DECIMAL_H
 
@@ -18,7 +18,7 @@ struct decimal {
 
 /* @value is finite and above zero. */
 struct decimal decimal_of(double value);
-/* Writes any double as Redis 7.2 does, and returns the size. No zero follows. */
+/* Formats any double as Redis 7.2 does, and returns the size. The text is not NUL-terminated. */
 uint32_t decimal_text(double value, char text[DECIMAL_TEXT_SIZE]);
 
 #endif

@@ -1,11 +1,11 @@
-/* hash_wide.h - the hashes of hash.h for processors with AVX2, on which long input takes half the time. For hash.c
- * alone. The results are the same. */
+/* hash_wide.h - AVX2 versions of the hashes in hash.h, for use by hash.c only. They give the same results, in half
+ * the time on long input. */
 #ifndef KV_BASE_HASH_WIDE_H
 #define KV_BASE_HASH_WIDE_H
 
 #include "storage/base/hash.h"
 
-/* Only up to here does XXH3 work without vectors. */
+/* XXH3 uses vector instructions only above this size. */
 #define HASH_WIDE_ABOVE 240u
 
 static inline bool hash_wide_takes(uint64_t size)

@@ -1,15 +1,16 @@
-/* inlining.h - where the code of a function lies. None of these changes what it does.
+/* inlining.h - attributes that control inlining and code placement. None of them changes behaviour.
  *
- * A plain command passes through some forty small functions, and a call costs about twenty instructions. So that path
- * is put together in a few pieces, and what it seldom needs is kept out of them (docs/internals/benchmarks.md). */
+ * A simple command passes through about forty small functions, and a call costs about twenty instructions. The hot
+ * path is therefore inlined into a few functions, and rarely used code is kept out of them
+ * (docs/internals/benchmarks.md). */
 #ifndef KV_BASE_INLINING_H
 #define KV_BASE_INLINING_H
 
-/* It never becomes part of its caller, which then needs neither its registers nor its stack. */
+/* Never inlined, so the caller does not pay for the function's registers and stack. */
 #define NOINLINE __attribute__((noinline))
-/* Likewise, and it hardly ever runs: it lies elsewhere, and so does what leads to it. */
+/* Never inlined and rarely executed. The function and the branches that lead to it are moved off the hot path. */
 #define COLD __attribute__((cold, noinline))
-/* All that it calls becomes part of it, as far as that is neither NOINLINE nor COLD; also what is in other sources of
+/* Inlines every callee that is not NOINLINE or COLD, including callees in the other sources listed in
  * deploy/cmake/lto.cmake. */
 #define FLATTEN __attribute__((flatten))
 

@@ -224,7 +224,7 @@ static const char *take_fraction(struct slice text, uint64_t *at, uint64_t numbe
     *at = begin;
     if (!take_digits(text, at, part) || *at - begin > FRACTION_DIGITS_MAX) return "";
     if (*at - begin == 3 && number > 0) {
-        return "three digits behind a point may be thousands or a fraction; write it without them";
+        return "three digits after a point may be thousands or a fraction; write it without them";
     }
     for (uint64_t i = begin; i < *at; i++) *whole *= 10;
     return NULL;

@@ -1,10 +1,10 @@
-/* input.h - text as people type and save it: encodings, line ends, blanks, quotes, sizes, times, yes and no.
+/* input.h - parses user-written text: encodings, line endings, white space, quotes, sizes, durations and booleans.
  *
- * Options of a node and of kvctl, from wherever they come, and what kvctl reads go through here, so that all of them
- * take the same forms. docs/reference/options.md, "How values are written", lists these.
+ * All options of the node and of kvctl, and all input that kvctl reads, are parsed here, so they accept the same
+ * forms. docs/reference/options.md, "How values are written", lists the forms.
  *
- * Functions that give a text give NULL when they understood, else why they did not, as a part of a sentence; it may be
- * empty when there is nothing to say but that it is no such thing. */
+ * Functions that return a string return NULL on success, and otherwise the reason as a sentence fragment. The reason
+ * is empty if there is no more detail than that the input is invalid. */
 #ifndef KV_BASE_INPUT_H
 #define KV_BASE_INPUT_H
 
@@ -13,40 +13,40 @@
 
 #include "storage/base/bytes.h"
 
-/* A file as UTF-8. @text is @bytes themselves, or lies in @room when they are UTF-16 of either order, with a byte order
- * mark or without one. */
+/* Decodes a file to UTF-8. @text is @bytes itself, or points into @room if the file is UTF-16 in either byte order,
+ * with or without a byte order mark. */
 const char *input_decode(struct slice bytes, struct buf *room, struct slice *text);
-/* Do these bytes, with which a file begins, say that it is UTF-16 or UTF-32? */
+/* True if the first @bytes of a file indicate UTF-16 or UTF-32. */
 bool input_is_wide(struct slice bytes);
-/* The next line of *@rest, without its end: LF, CR LF or CR. False: there is none. */
+/* Consumes the next line of *@rest, without its LF, CR LF or CR. False at the end. */
 bool input_line(struct slice *rest, struct slice *line);
 
-/* The part of *@rest up to the next comma; *@rest becomes what follows it. */
+/* Consumes and returns the part of *@rest up to the next comma. */
 struct slice input_item(struct slice *rest);
 
-/* Spaces, tabs, line ends, no-break spaces and byte order marks at both ends are left out. */
+/* Strips spaces, tabs, line endings, no-break spaces and byte order marks from both ends. */
 struct slice input_trim(struct slice text);
-/* Does it begin, or end, with a quote as word processors write them? */
+/* True if @text starts (or, with @at_end, ends) with a typographic quote. */
 bool input_is_curly(struct slice text, bool at_end);
-/* The text that is meant: trimmed; in quotes, single or double, everything between them as it is. */
+/* Trims @text. If it is in single or double quotes, @value is everything between them, unchanged. */
 const char *input_value(struct slice text, struct slice *value);
-/* Where a value ends in a line that may go on with a comment, which begins with # or ; behind a blank, or at once.
- * A # or ; in quotes begins none. */
+/* Returns the size of a value that may be followed by a comment. A comment starts with an unquoted # or ; at the
+ * start of @line or after a blank. */
 uint64_t input_value_size(struct slice line);
 
 /* 65536, 64kb, 64 KiB, 64k, 1.5gb: units are powers of 1024. */
 const char *input_size(struct slice text, uint64_t *size);
 /* 1500 (milliseconds), 1500ms, 1.5s, 10m, 1h30m, 7d. */
 const char *input_ms(struct slice text, uint64_t *ms);
-/* The same in microseconds, which a number without a unit is: 200, 200us, 0.2ms. */
+/* Like input_ms(), in microseconds, which are also the default unit: 200, 200us, 0.2ms. */
 const char *input_us(struct slice text, uint64_t *us);
-/* yes, true, on, 1; no, false, off, 0: in any case. */
+/* Accepts yes, true, on, 1 and no, false, off, 0, case-insensitively. */
 bool input_flag(struct slice text, bool *flag);
 
-/* For "did you mean": @word takes the place of guess->word if it is nearer to @name, and near enough to be a slip of
- * the fingers. Begin with a guess that is all zero. */
+/* For "did you mean": @word replaces guess->word if it is closer to @name, and close enough to be a typo. Start with
+ * a zeroed guess. */
 struct input_guess {
-    const char *word; /* NULL: none is near */
+    const char *word; /* NULL: no word is close enough. */
     uint32_t apart;
 };
 void input_guess(struct input_guess *guess, struct slice name, const char *word);

@@ -1,4 +1,4 @@
-/* btree_inner.h - the nodes of a tree and the order of its entries, for btree.c and btree_check.c. */
+/* btree_inner.h - B+-tree nodes and entry ordering, for btree.c and btree_check.c. */
 #ifndef KV_INDEX_BTREE_INNER_H
 #define KV_INDEX_BTREE_INNER_H
 
@@ -8,13 +8,13 @@
 struct btree_node {
     uint16_t count;
     uint16_t level; /* 0: leaf. */
-    uint32_t skip;  /* Bytes that all entries of the node begin with. */
+    uint32_t skip;  /* Length of the prefix that all entries of the node share. */
     struct btree_node *next;
     struct btree_node *previous;
-    uint32_t head[BTREE_SLOTS]; /* The bytes after those, big-endian, zeros at the end. */
-    uint32_t ref[BTREE_SLOTS];  /* Entries; in an inner node the first one below each child. */
-    struct btree_node
-        *child[]; /* In an inner node only: BTREE_SLOTS of them, then their weights. */
+    uint32_t head[BTREE_SLOTS]; /* The four bytes after the prefix, big-endian, zero-padded. */
+    uint32_t ref[BTREE_SLOTS];  /* Entries; in an inner node, the first entry under each child. */
+    /* Inner nodes only: BTREE_SLOTS children, followed by their weights. */
+    struct btree_node *child[];
 };
 
 static inline uint64_t node_size(uint32_t level)
@@ -23,13 +23,13 @@ static inline uint64_t node_size(uint32_t level)
     return sizeof(struct btree_node) + (level > 0 ? BTREE_SLOTS * child_size : 0);
 }
 
-/* Of an inner node: how many entries lie below each child. They have references of 32 bits, so that is enough. */
+/* Returns the number of entries under each child of an inner node. 32 bits suffice, as entry references are 32-bit. */
 static inline uint32_t *node_weights(struct btree_node *node)
 {
     return (uint32_t *)(void *)(node->child + BTREE_SLOTS);
 }
 
-/* The entries in or below the slots before @slot. */
+/* Returns the number of entries in or under the slots before @slot. */
 static inline uint32_t node_weight_before(struct btree_node *node, uint32_t slot)
 {
     uint32_t weight = 0;
@@ -43,10 +43,10 @@ static inline uint32_t node_weight(struct btree_node *node)
     return node_weight_before(node, node->count);
 }
 
-/* ---- points: what entries are ordered by ----------------------------------------------------- */
+/* ---- points: the sort keys of entries -------------------------------------------------------- */
 
 struct point {
-    uint64_t expiry_ms; /* 0 in the order of keys. */
+    uint64_t expiry_ms; /* 0 in a tree ordered by key. */
     struct slice key;
 };
 
@@ -64,13 +64,13 @@ static inline int point_compare(struct point a, struct point b)
     return slice_compare(a.key, b.key);
 }
 
-/* Bytes of the string that stands for @point. */
+/* Size of the byte string that represents @point. */
 static inline uint64_t point_size(enum btree_order order, struct point point)
 {
     return point.key.size + (order == BTREE_BY_EXPIRY ? 8 : 0);
 }
 
-/* How many first bytes of their strings two points share. */
+/* Length of the common prefix of two points' byte strings. */
 static inline uint64_t point_common(enum btree_order order, struct point a, struct point b)
 {
     const uint64_t before = order == BTREE_BY_EXPIRY ? 8 : 0;
@@ -88,7 +88,7 @@ static inline uint64_t point_common(enum btree_order order, struct point a, stru
     return before + common;
 }
 
-/* Four bytes of @key from @at on, big-endian, zeros behind its end. */
+/* Four bytes of @key starting at @at, big-endian, zero-padded. */
 static inline uint32_t key_head(struct slice key, uint64_t at)
 {
     uint32_t head = 0;
@@ -97,7 +97,7 @@ static inline uint32_t key_head(struct slice key, uint64_t at)
     return head;
 }
 
-/* The same of the string that stands for @point. */
+/* Like key_head(), for the byte string of @point. */
 static inline uint32_t point_head(enum btree_order order, struct point point, uint64_t skip)
 {
     if (order == BTREE_BY_KEY) return key_head(point.key, skip);

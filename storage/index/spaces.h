@@ -1,4 +1,4 @@
-/* spaces.h - the keydirs of all spaces (space.h). Each is made when it is asked for first, and stays where it is. */
+/* spaces.h - the keydirs of all spaces (space.h). A keydir is created on first use and never moves. */
 #ifndef KV_INDEX_SPACES_H
 #define KV_INDEX_SPACES_H
 
@@ -7,15 +7,15 @@
 #include "storage/space.h"
 
 struct spaces {
-    struct keydir *keydirs[SPACE_COUNT]; /* NULL: not made */
-    uint32_t made;                       /* A bit for each space that has one. */
+    struct keydir *keydirs[SPACE_COUNT]; /* NULL: not created. */
+    uint32_t made;                       /* Bit mask of the spaces that have a keydir. */
     uint64_t hash_seed;
-    bool is_loading;       /* They are in a bulk load (keydir.h). */
-    uint32_t rehash_left;  /* A bit for each space that spaces_rehash() has not finished, */
-    uint64_t rehash_error; /* and by how much the others were off. */
+    bool is_loading;       /* A bulk load is in progress (keydir.h). */
+    uint32_t rehash_left;  /* Bit mask of the spaces that spaces_rehash() has not finished. */
+    uint64_t rehash_error; /* Accumulated hash error of the finished spaces. */
 };
 
-/* Goes through the spaces that have a bit in @mask. */
+/* SPACES_EACH iterates over the spaces whose bit is set in @mask. */
 #define SPACES_OF_KEYS 0x55555555u
 #define SPACES_EACH(space, mask)                                                                   \
     for (uint16_t space = spaces_from(mask, 0); (space) < SPACE_COUNT;                             \
@@ -28,33 +28,35 @@ static inline uint16_t spaces_from(uint32_t mask, uint32_t first)
 
 void spaces_init(struct spaces *spaces, uint64_t hash_seed);
 void spaces_close(struct spaces *spaces);
-struct keydir *spaces_make(struct spaces *spaces, uint16_t space); /* which has none */
+/* @space must not have a keydir yet. */
+struct keydir *spaces_make(struct spaces *spaces, uint16_t space);
 static inline struct keydir *spaces_keydir(struct spaces *spaces, uint16_t space)
 {
     return spaces->keydirs[space] != NULL ? spaces->keydirs[space] : spaces_make(spaces, space);
 }
 
-/* As keydir_bulk_begin() and keydir_bulk_end(), also for the keydirs that are made in between. */
+/* Like keydir_bulk_begin() and keydir_bulk_end(); also covers keydirs created in between. */
 void spaces_bulk_begin(struct spaces *spaces, uint64_t expected);
 void spaces_bulk_end(struct spaces *spaces);
 
 const struct keydir_entry *spaces_find(const struct spaces *spaces, uint16_t space,
                                        struct slice key);
-/* As keydir_warm(), before @entries are applied. They get their hashes. */
+/* Like keydir_warm(). Call before applying @entries; fills in their hashes. */
 void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count);
-/* Both spaces of @database, as keydir_clear(). */
+/* Clears both spaces of @database, like keydir_clear(). */
 void spaces_flush(struct spaces *spaces, uint32_t database);
-/* As keydir_bury(); the steps are for all together. */
+/* Like keydir_bury(). All spaces share the @steps. */
 bool spaces_bury(struct spaces *spaces, uint32_t steps);
 
-/* What @figure, such as keydir_count(), says of all spaces together; of those of keys. */
+/* Sum @figure, such as keydir_count(), over all spaces, or over the key spaces only. */
 uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
 uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
-bool spaces_have_expiry(const struct spaces *spaces); /* Any key or element has one. */
-/* The keys that clients have at @now, in all databases. */
+/* True if any key or element has an expiry. */
+bool spaces_have_expiry(const struct spaces *spaces);
+/* Returns the number of client-visible keys at @now, in all databases. */
 uint64_t spaces_key_count(struct spaces *spaces, struct moment now);
-/* The largest limit of memory at which no key should be added: what is used, or two thirds of that with what removed
- * entries left behind. UINT64_MAX: one of them is full whatever the limit is. */
+/* Returns the largest memory limit at which no key should be added: the memory in use, or two thirds of that plus
+ * the space left by removed entries. UINT64_MAX if a keydir is full regardless of the limit. */
 uint64_t spaces_load(const struct spaces *spaces);
 
 /* The state hash: the sum of keydir_hash() times an odd number for each space, which is 1 for space 0. */
