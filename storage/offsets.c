@@ -37,11 +37,11 @@ void offsets_note(struct offsets *offsets, struct slice key, struct slice value,
     if (offsets->count == 0) {
         offsets->first_ms = before_ms;
     } else {
-        /* A start may apply an effect twice, and most changes only tell the time. */
+        /* Recovery may apply an effect twice, and most changes only record the time. */
         const uint64_t newest = (offsets->count - 1) % OFFSETS_COUNT;
         if (offsets->changes[newest].revision >= revision) return;
         const uint64_t known = offsets->changes[newest].revision;
-        /* Compaction left out the change in between: nobody knows when it was, but what it said. */
+        /* Compaction dropped the change in between: its value is known, but not its revision. */
         if (offsets->changes[newest].offset_ms != before_ms) add(offsets, known + 1, before_ms);
         if (before_ms == offset_ms) return;
     }

@@ -171,7 +171,7 @@ enum err store_partitions_file(struct store_partitions *partitions, const struct
     struct buf bytes = {0};
     enum err err = partitions->ahead.number == file->number ? OK : ahead_begin(partitions, file);
     if (err == OK) err = ahead_end(partitions, &bytes);
-    /* What is wrong with the next one shows when it is its turn. */
+    /* An error in the next hint is reported when that hint is applied. */
     if (next != NULL) (void)ahead_begin(partitions, next);
     for (uint32_t i = 0; i < partitions->count && err == OK; i++) {
         struct store_partition *partition = &partitions->list[i];

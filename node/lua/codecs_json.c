@@ -31,7 +31,7 @@ static const struct range {
     [JSON_KEEP_BUFFER] = {.words = two_ways},
 };
 
-/* The functions that tell and change them. */
+/* The functions that get and set the settings. */
 static const struct setter {
     const char *name;
     int first, count;

@@ -8,8 +8,9 @@
 #include "storage/base/mem.h"
 
 #define HOOK_PERIOD_MAX 256
-/* One instruction may walk all of the largest string or table, and nothing tells when it does. So the hook comes the
- * more often the larger that is: between two calls, instructions can walk less than 2^(this + 1) bytes. */
+/* A single instruction may walk the whole of the largest string or table, and this cannot be detected. The hook
+ * therefore fires more often the larger that object is: between two calls, instructions walk less than 2^(this + 1)
+ * bytes. */
 #define HOOK_REACH_BITS 24
 
 struct sandbox *sandbox_of(lua_State *lua)
@@ -95,7 +96,7 @@ void sandbox_set_hook(struct sandbox *sandbox)
     int period = (1 << HOOK_REACH_BITS) >> largest_bit;
     if (period > HOOK_PERIOD_MAX) period = HOOK_PERIOD_MAX;
     if (period == 0 || sandbox->is_collection_due || sandbox->ending != SANDBOX_DONE) period = 1;
-    /* Setting it starts its count anew: a script that could make that happen often would never meet it. */
+    /* Setting the hook restarts its count. A script that could trigger this often would never reach the hook. */
     if (period == lua_gethookcount(sandbox->running)) return;
     sandbox->ticks += (uint64_t)lua_gethookcount(sandbox->running);
     lua_sethook(sandbox->running, hook, LUA_MASKCOUNT, period);
@@ -247,7 +248,8 @@ static int open_libraries(lua_State *lua)
 
 struct sandbox *sandbox_create(void)
 {
-    /* Lua makes these texts where nobody would catch a refusal of the allocator. Those that exist need none. */
+    /* Lua creates these strings where nothing would catch an allocation failure. Existing strings need no
+     * allocation. */
     static const char *const pinned[] = {"error in error handling", "C stack overflow",
                                          "cannot resume non-suspended coroutine"};
     struct sandbox *sandbox = mem_zero(sizeof(*sandbox));

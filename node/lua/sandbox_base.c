@@ -4,7 +4,7 @@
 #include "node/lua/sandbox_inner.h"
 
 #define SOURCE_SIZE_MAX (512u * 1024u * 1024u) /* The lexer counts in an int (CVE-2025-46819). */
-/* The time for a byte grows with the chain of `or` or `elseif` that it is in: work is told often. */
+/* Compile time per byte grows with the length of an `or` or `elseif` chain, so work is reported often. */
 #define SOURCE_PIECE_SIZE 64u
 #define SOURCE_BYTE_TICKS 6u
 

@@ -116,7 +116,7 @@ void sandbox_collect(struct sandbox *sandbox, lua_State *lua)
     sandbox_set_hook(sandbox);
 }
 
-/* Garbage that a run finds is room that it has beyond its bound. Unchecked, that would add up from run to run. */
+/* Garbage left by earlier runs lets a run exceed its limit. Unchecked, this would accumulate from run to run. */
 void sandbox_settle(struct sandbox *sandbox, lua_State *lua)
 {
     if (sandbox->heap.used_size <=
@@ -128,7 +128,7 @@ void sandbox_settle(struct sandbox *sandbox, lua_State *lua)
     sandbox_bound_memory(sandbox);
 }
 
-/* The collector serves all scripts of the box, so none can stop or tune it. */
+/* All scripts in the sandbox share the collector, so no script may stop or tune it. */
 int sandbox_collectgarbage(lua_State *lua)
 {
     enum { STOP, RESTART, COLLECT, COUNT, STEP, SET_PAUSE, SET_STEP_FACTOR };

@@ -7,7 +7,7 @@
 
 /* The array of that metatable. */
 enum {
-    SEAL_MARK = 1, /* the address of the box, which no script can make */
+    SEAL_MARK = 1, /* the address of the sandbox, which no script can forge */
     SEAL_FIELDS,
     SEAL_SHOWN, /* what getmetatable() gives */
 };

@@ -14,7 +14,7 @@
 
 STATIC_CHECK(SCRIPT_STACK_SIZE >= SANDBOX_STACK_SIZE, "a script runs in a box");
 
-/* The argument of a function that the box calls. */
+/* The argument of a function that the sandbox calls. */
 struct errand {
     struct script_machine *machine;
     struct script_entry *entry;
@@ -67,7 +67,7 @@ static void fail(struct script_machine *machine, lua_State *lua, struct slice na
     script_reply_failure(machine, parts, machine->place.size > 0 ? 7 : 2);
 }
 
-/* ---- the box -------------------------------------------------------------------------------------------- */
+/* ---- the sandbox ----------------------------------------------------------------------------- */
 
 static bool go_on(void *context, uint64_t units)
 {

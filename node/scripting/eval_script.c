@@ -18,7 +18,7 @@
 #define AT_ONCE_UNITS (2 * TASK_SLICE_UNITS)
 #define UNITS_PER_COMMAND 4 /* that cost as much as a small command */
 #define TELL_MS 1000u
-#define FETCHES_MAX 4u /* after each of which it began anew */
+#define FETCHES_MAX 4u /* each of which restarted the script */
 
 static bool is_library(const struct eval_script *script)
 {
@@ -31,7 +31,7 @@ static struct script_machine *machine_of(struct shard *shard)
     return shard->machine;
 }
 
-/* It has turned out to be long and not to be sliced, and another such one has just had its turn. */
+/* Throttles back-to-back long scripts that cannot be time-sliced. */
 static bool rests(struct eval *eval)
 {
     eval->waits = eval->session->head.task.is_heavy && eval->shard->rest_ms != 0;
@@ -84,7 +84,7 @@ static void note_error(struct eval *eval, const struct eval_script_run *run, uin
     errors_note(eval->core, code, eval->whole == NULL);
 }
 
-/* Replies why nothing of it was carried out. */
+/* Replies with the reason why the script had no effect. */
 static void refuse(struct eval *eval, const struct eval_script_run *run, enum script_end end)
 {
     const struct config *config = eval->shard->config;

@@ -48,7 +48,7 @@ static bool work(struct eval_script_run *run, uint64_t units)
     return !run->whole->overflows && !run->whole->waits;
 }
 
-/* One instruction of Lua may compare megabytes, and counts as one. So processor time is counted where it is more. */
+/* One Lua instruction may compare megabytes and still counts as one, so CPU time is charged if it is higher. */
 static uint64_t uncounted_units(struct eval_script_run *run)
 {
     const struct core *core = run->whole->core;

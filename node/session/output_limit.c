@@ -2,7 +2,8 @@
 
 #include "node/core_inner.h"
 
-#define GIVE_UP_WAITING_MS 30000u /* until one that waits for the room of others gets it anyway */
+/* until a command that waits for output space is admitted anyway */
+#define GIVE_UP_WAITING_MS 30000u
 
 void output_limit_init(struct unread *unread)
 {

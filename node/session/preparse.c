@@ -4,7 +4,7 @@
 
 #define START_SIZE 2u /* of the first word */
 
-/* ---- the worker's side ---------------------------------------------------------------------------------- */
+/* ---- the I/O thread's side ------------------------------------------------------------------- */
 
 /* A read may begin in the middle of a request. NULL: no other seems to follow soon. */
 static const uint8_t *first_request(struct slice bytes)
@@ -16,7 +16,7 @@ static const uint8_t *first_request(struct slice bytes)
     return line != NULL ? line + 1 : NULL;
 }
 
-/* Adds the command that @rest begins with. Gives its size, or 0: there is none, or no room for it. */
+/* Adds the command at the start of @rest. Returns its size, or 0 if there is none or it does not fit. */
 static uint64_t add_command(struct resp_parser *parser, struct slice rest, struct buf *words)
 {
     static const struct resp_limits limits = {.args_max = PREPARSE_ARGS_MAX,

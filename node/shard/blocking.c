@@ -12,7 +12,7 @@
 #define PASSES_PER_COMMAND 32u        /* over readers, that cost as much as a small command */
 #define ONCE_DATABASE SPACE_DATABASES /* of lines that are for no key: join_repetitions() */
 
-/* Those who wait for one key. There is one at least. */
+/* The clients that wait for one key. Never empty. */
 struct blocking_line {
     struct blocking_line *next;
     struct list state;              /* In blocking.quiet or blocking.signalled. */
@@ -362,9 +362,9 @@ enum blocking_step blocking_resume(struct blocked *blocked)
     return BLOCKING_DONE;
 }
 
-/* ---- the turn --------------------------------------------------------------------------------------------- */
+/* ---- the event loop -------------------------------------------------------------------------- */
 
-/* What the key holds, with all that is on its way. None counts as a string: nobody waits for either. */
+/* The key's type, including effects in flight. A missing key counts as a string: no client waits for either. */
 static enum key_type type_of(struct shard *shard, const struct blocking_line *line)
 {
     if (line->database == ONCE_DATABASE) return KEY_STRING;

@@ -18,7 +18,7 @@
 #include "storage/store_disk.h"
 #include "storage/store_value.h"
 
-#define GC_TASKS_MAX 3u /* for one key: the trash, and two timers */
+#define GC_TASKS_MAX 3u /* for one key: its garbage, and two timers */
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u         /* A flush counts as a look at so many keys. */

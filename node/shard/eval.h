@@ -124,7 +124,7 @@ bool eval_is_gone(const struct eval *eval, struct slice key, uint64_t expiry_ms)
  * values may be asked for, so that all of them are fetched together, but nothing may be replied or changed). Borrowed
  * until the next eval_*. A collection is answered with WRONGTYPE. */
 bool eval_value(struct eval *eval, struct item *item, struct slice *value);
-/* The same of any type: of a collection its anchor. */
+/* The same of any type: of a collection its metadata. */
 bool eval_any_value(struct eval *eval, struct item *item, struct slice *value);
 /* Whether a command that waits may ask for more values. */
 bool eval_wants_more(const struct eval *eval);

@@ -4,8 +4,8 @@
 #include "storage/offsets.h"
 
 #define SWEEP_INTERVAL_MS 100u
-/* How many expired keys are deleted at once, and how soon the next ones: 50,000 a second beside clients' commands,
- * which hardly feel that; four times as many when nobody asks for anything, or when it was not enough. */
+/* How many expired keys are deleted per batch, and how often: 50,000 per second alongside client commands, which
+ * hardly notice; four times as many when the node is idle or expiry falls behind. */
 #define SWEEP_EFFECTS_GENTLE 500u
 #define SWEEP_REPEAT_GENTLE_MS 10u
 #define SWEEP_EFFECTS_MAX 1000u
@@ -20,7 +20,7 @@
 
 /* ---- what is gone ------------------------------------------------------------------------------------ */
 
-/* Elements that expire are left to the sweeper of collections. */
+/* Expired elements are left to the garbage collector (gc.h). */
 static uint32_t swept_spaces(const struct shard *shard)
 {
     return store_spaces(shard->store)->made & SPACES_OF_KEYS;
@@ -66,7 +66,7 @@ static void gone_next(const struct shard *shard, struct gone *gone)
     }
 }
 
-/* It begins behind the database in which the sweeper stopped, so that none waits for another. */
+/* Starts after the database in which the last run stopped, so that no database starves. */
 static struct gone gone_first(const struct shard *shard, struct moment now)
 {
     struct gone gone = {

@@ -8,13 +8,13 @@
 
 #define SLICE_EFFECTS 1024u /* and as many as clients made meanwhile, */
 #define SLICE_EFFECTS_MAX 3072u
-#define SHARE_EFFECTS_MIN 128u /* of it for one stage */
+#define SHARE_EFFECTS_MIN 128u /* of which for one delta */
 #define DEBT_MAX 32768u        /* elements made beyond those reclaimed, at which writes stall */
-#define REPEAT_MS 5u           /* unless somebody waits for a stage */
+#define REPEAT_MS 5u           /* unless a command waits for a delta */
 #define TIMER_MS_MAX 1000      /* The wall clock may have been put right by then. */
 #define TIMER_HEADER_SIZE 9u
 
-/* ---- chores ---------------------------------------------------------------------------------------------- */
+/* ---- GC tasks -------------------------------------------------------------------------------- */
 
 static void change_joined(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
                           struct slice value)
@@ -202,13 +202,13 @@ static bool has_room(const struct gc_slice *work)
            batches_open_size(batches) < 2 * BATCH_SIZE_SOFT;
 }
 
-/* A chore that nothing in flight takes back. */
+/* A GC task that no effect in flight deletes. */
 static bool stands(const struct gc_slice *work, struct slice key)
 {
     return view_find(work->shard, work->space, key, false).flight == 0;
 }
 
-/* Nobody asks for ranks among these. */
+/* Ranks are never requested for these. */
 static void delete_applied(const struct gc_slice *work, const struct keydir_info *info)
 {
     batches_add(&work->shard->batches, &(struct effect){.kind = EFFECT_DELETE,
@@ -282,7 +282,7 @@ static void merge_stages(struct gc_slice *work, uint64_t count)
     work->has_gc_tasks = true;
 }
 
-/* The ids of the collections into which a stage is being merged; NULL: there are none. */
+/* The ids of the collections into which a delta is being merged; NULL: none. */
 static struct keydir *merge_targets(const struct gc_slice *work)
 {
     struct keydir *targets = NULL;
@@ -307,7 +307,7 @@ static void empty_trash(struct gc_slice *work)
         struct alike elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
         work->has_gc_tasks = true;
         if (!stands(work, key) || jobs_shadow(&work->shard->jobs, &id)) continue;
-        /* The rest of its stage would be left behind. */
+        /* The rest of its delta would be left behind. */
         if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
         while (has_room(work) && alike_next(work, &elements)) delete_applied(work, &elements.info);
         work->has_trash_left |= !has_room(work);
@@ -341,14 +341,14 @@ static void fire_timers(struct gc_slice *work, uint64_t from)
     }
 }
 
-/* The next step gets one of so many @shares of the room that is left until @end. */
+/* The next step gets one of @shares equal parts of the budget left until @end. */
 static void give_share(struct gc_slice *work, uint32_t end, uint32_t shares)
 {
     const uint32_t count = work->shard->batches.open->effect_count;
     work->end = count < end ? count + (end - count) / shares : end;
 }
 
-/* Timers, trash and stages share the slice, so that none of them starves. */
+/* Timers, garbage and deltas share the slice, so that none of them starves. */
 static void gc_space(struct gc_slice *work, uint16_t space)
 {
     const uint32_t end = work->end;
@@ -367,7 +367,7 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     if (merge_count > 0) merge_stages(work, merge_count);
 }
 
-/* While there is trash, clients may make only a bounded number of elements more than are reclaimed. */
+/* While there is garbage, clients may create only a bounded number of elements more than are reclaimed. */
 static void count_debt(struct gc *gc, const struct gc_slice *work)
 {
     const uint64_t owed = gc->debt + gc->made_count;

@@ -64,7 +64,7 @@ void job_drop(struct job *job)
         jobs->open_turn = shard->core->stats.turns_total + 2;
     }
     shard->core->more = true;
-    /* The sweeper would not see what is in flight of a draft that is given up. */
+    /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
     job_isolation_close(job);

@@ -140,7 +140,7 @@ void job_isolation_close(struct job *job)
         recent_keys_destroy(batches->recent);
         batches->recent = NULL;
     } else if (job->has_called_time && !job_is_aborted(job)) {
-        /* As in jobs_order_reads(), but its keys may be too many for one turn. */
+        /* As in jobs_order_reads(), but the job may have too many keys for one event loop iteration. */
         recent_keys_add_all(batches->recent, ++batches->change_count);
     }
 }
@@ -249,7 +249,7 @@ void job_observe(struct job *job, const struct item *item)
 {
     struct metadata metadata;
     depend_on(job, item->expiry_ms);
-    /* A hash with fields that expire is spread, and such an anchor is always in memory. */
+    /* A hash with expiring fields is stored as subkeys, so its metadata is always in memory. */
     if (item->type != KEY_HASH || !item->has_value || !metadata_decode(item->value, &metadata))
         return;
     depend_on(job, metadata.dues[0]);

@@ -22,7 +22,7 @@ static bool is_quicker(const struct lazy_replicate_peer *one,
     return one->turn != other->turn ? one->turn < other->turn : one < other;
 }
 
-/* The leader and quicker ones than the peer at @place are a majority. */
+/* True if the leader and the peers faster than the one at @place form a quorum. */
 static bool is_spare(const struct shard *shard, uint64_t place)
 {
     uint32_t voter_count = 1;

@@ -13,7 +13,7 @@
 #define FLOOR_FORM 1u
 #define AHEAD_MS 1000u     /* that a client's clock may be */
 #define OFFSET_STEP_MS 250 /* A wall clock that moved by less is followed later. */
-/* Little room: more than this many are remembered, the commands of a turn or two before the bounds. */
+/* Space is low above this many records, one or two event loop iterations of commands short of the limits. */
 #define COUNT_FULL (RESERVED_COUNT_MAX - 2048u)
 #define SIZE_FULL (RESERVED_SIZE_MAX - MIB)
 #define FORGOTTEN_MAX 1024u /* clients at once */
@@ -134,7 +134,7 @@ uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence)
     return until_of(eval, &floor, sequence);
 }
 
-/* ---- room ----------------------------------------------------------------------------------------------- */
+/* ---- eviction -------------------------------------------------------------------------------- */
 
 static const struct keydir_entry *of_client(const struct keydir_entry *entry, struct slice prefix,
                                             struct keydir_info *info)

@@ -4,8 +4,8 @@
 #include "node/core_inner.h"
 
 #define NO_ROOM_REPEAT_MS 60000u
-#define HANGS_MS                                                                                   \
-    3000u /* Of less the line of its stall tells, when it is over (node/monitoring/stalls.h). */
+/* A shorter hang is logged as a stall once it is over (node/monitoring/stalls.h). */
+#define HANGS_MS 3000u
 
 void shard_log_leader(struct shard *shard)
 {

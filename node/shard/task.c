@@ -11,7 +11,7 @@
 #define UNITS_PER_COMMAND 4      /* that cost as much as a small command */
 #define EFFECT_UNITS 4
 #define COPY_STEP_SIZE (256u * KIB)
-#define FETCHES_MAX 4u /* after each of which it began anew; a job goes on where it was */
+#define FETCHES_MAX 4u /* each of which restarted the task; a job resumes instead */
 
 /* ---- its end --------------------------------------------------------------------------------------------- */
 
@@ -164,7 +164,7 @@ void task_work(struct eval *eval, uint64_t units)
         task_abort(eval);
     }
     if (eval->wrote) {
-        /* Nobody may see half of it. */
+        /* No command may see a partial result. */
         if (task->units < -UNPAUSED_UNITS_MAX && !task->uses_delta) task_exit(eval, TASK_LARGE);
         return;
     }
@@ -188,7 +188,7 @@ void task_await(struct eval *eval)
 
 void task_release_values(struct eval *eval)
 {
-    if (eval->job == NULL) return; /* It may have to begin anew. */
+    if (eval->job == NULL) return; /* The task may have to restart. */
     fetch_end(eval->session->head.fetch);
     eval->session->head.fetch = NULL;
 }

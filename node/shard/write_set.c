@@ -25,7 +25,7 @@ void write_set_open(struct write_set *write_set, struct eval *job)
 {
     struct shard *shard = job->shard;
     *write_set = (struct write_set){.job = job};
-    /* Numbers that were given to scratches which came to nothing can be given again. */
+    /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
     change_places(write_set);
@@ -127,7 +127,8 @@ static void wait_for(struct write_set *write_set, uint64_t batch)
     if (batch > write_set->due_batch) write_set->due_batch = batch;
 }
 
-/* The sweeper leaves a hash alone that is held. What has expired at the script's time goes before it sees the rest. */
+/* The garbage collector skips a locked hash. Fields expired at the script's time are deleted before the script sees
+ * the rest. */
 static void expire_fields(const struct eval *part, struct eval *look, struct slice key)
 {
     struct metadata metadata;
@@ -217,7 +218,7 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
-/* Its entry has this index or a higher one, and whoever leads later begins behind it. */
+/* The write set's entry has this index or a higher one, and any later leader starts after it. */
 uint64_t write_set_id(struct eval *part)
 {
     struct jobs *jobs = &part->shard->jobs;

@@ -32,7 +32,7 @@ static struct slice encode(const struct collection *collection)
     return buf_slice(value);
 }
 
-/* Its draft or stage is taken out of the trash, in the entry that has its anchor. */
+/* Unmarks the shadow or delta as garbage, in the same entry as the metadata. */
 static void keep_shadows(const struct collection *collection)
 {
     struct shard *shard = collection->eval->shard;
@@ -49,7 +49,7 @@ static void keep_shadows(const struct collection *collection)
     }
 }
 
-/* Lets the dues of a hash be exact: a timer that finds nothing would change the key for those who watch it. */
+/* Recomputes the earliest field expiry of a hash. A timer that finds nothing would change the key for its watchers. */
 static void find_dues(struct collection *collection)
 {
     struct metadata *metadata = &collection->metadata;
@@ -189,7 +189,7 @@ static struct collection *make(struct eval *eval, struct slice key, enum key_typ
     return collection;
 }
 
-/* The sweeper has to come first. Only the leader can hurry it, or knows that it will. */
+/* The garbage collector must run first. Only the leader can speed it up, or knows that it will run. */
 _Noreturn static void wait_for_gc(struct eval *eval)
 {
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
@@ -235,7 +235,8 @@ static bool has_expired_fields(const struct collection *collection)
            (moment_passed(gone, dues[0]) || moment_passed(gone, dues[1]));
 }
 
-/* As with keys, the log has to say that fields are gone before a client is told. False: the key is gone with them. */
+/* As with keys, the log must record that fields have expired before a client sees that. False if the key expired
+ * with them. */
 static bool expire_fields(struct collection *collection)
 {
     struct eval *eval = collection->eval;
@@ -397,7 +398,7 @@ struct slice collection_keep(struct eval *eval, struct collection_room *room, st
 void collection_check_value(const struct collection *collection, struct slice value)
 {
     if (!eval_value_fits(collection->eval, value.size)) task_abort(collection->eval);
-    /* A stage needs one byte more. */
+    /* A delta needs one more byte. */
     if (value.size >= VALUE_SIZE_MAX)
         task_fail(collection->eval, "TOOBIG an element must be smaller than 64 MiB");
 }

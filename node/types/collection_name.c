@@ -10,7 +10,7 @@ static void count_work(const struct collection *collection, struct slice name)
     task_work(collection->eval, 2 + name.size / 512);
 }
 
-/* Leaves its key in hand. @element gets all but the value. */
+/* Leaves the key in shard.element_key. @element receives everything except the value. */
 static struct item find(const struct collection *collection, struct slice name,
                         struct element *element, bool *has_kind)
 {
@@ -62,7 +62,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
     return true;
 }
 
-/* Takes the second key of @element in hand: that by score, or by expiry. False: it has none. */
+/* Builds the secondary key of @element, by score or by expiry. False if it has none. */
 static bool second_key(const struct collection *collection, const struct element *element)
 {
     const bool by_score = collection->type == KEY_ZSET;

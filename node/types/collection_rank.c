@@ -5,10 +5,10 @@
  * changes are made in place or buffered in a delta. */
 #include "node/types/collection_inner.h"
 
-#define POSITION_SIZE_MAX 256u /* at which a list is numbered anew */
+#define POSITION_SIZE_MAX 256u /* at which a list is renumbered */
 #define DIGIT_END (UINT64_C(1) << 32)
 #define DIGIT_STEP 4096u
-#define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted at once, not by the sweeper. */
+#define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted directly, not by the garbage collector. */
 
 static const uint64_t absent = 0; /* as a previous revision */
 
@@ -96,7 +96,7 @@ void collection_rank_copy(struct collection *to, struct collection *from, uint64
     while (collection_next(walk, &element)) append(to, &element);
 }
 
-/* It is made anew of these elements, and the sweeper gets the old one. */
+/* The collection is rebuilt from these elements, and the old one is left to the garbage collector. */
 static void rebuild(struct collection *collection, uint64_t rank, uint64_t count)
 {
     struct collection old = *collection;

@@ -42,7 +42,7 @@ static struct slice take_key(const struct collection *collection, struct slice k
     return buf_slice(hand);
 }
 
-/* The anchor does not tell what is in flight of groups, so the reply waits for that itself. */
+/* The metadata does not cover in-flight changes to groups, so the reply waits for them explicitly. */
 static void depend_on(struct eval *eval, uint64_t batch)
 {
     if (batch > eval->batch) eval->batch = batch;
@@ -239,7 +239,7 @@ static bool try_run(struct collection_raw_walk *walk)
         if (!eval->waits) task_abort(eval);
         is_whole = false;
         if (!eval_wants_more(eval)) break;
-        eval->waits = false; /* So that an error of the next one is told from it. */
+        eval->waits = false; /* So that an error of the next one can be distinguished. */
     }
     eval->waits = !is_whole;
     if (count < wanted) walk->left = count;
@@ -316,7 +316,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
     }
 }
 
-/* Whether it takes fewer effects to copy what stays, and to leave the whole of the old one to the sweeper. */
+/* True if copying what remains, and leaving the old stream to the garbage collector, takes fewer effects. */
 static bool is_rebuilt(struct collection *collection, uint64_t count)
 {
     uint64_t rest = collection->metadata.count - count;

@@ -50,7 +50,7 @@ struct order_range collection_subkeys_range(const struct collection *collection,
                        &collection->metadata.id, section, is_applied);
 }
 
-/* The key in hand, under @id. */
+/* The key in shard.element_key, under @id. */
 static struct slice key_under(const struct collection *collection, const struct element_id *id)
 {
     const struct buf *key = &collection->eval->shard->element_key;

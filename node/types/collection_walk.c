@@ -102,7 +102,7 @@ static bool read_run(struct collection_walk *walk)
         if (!eval->waits) task_abort(eval);
         is_whole = false;
         if (!eval_wants_more(eval)) break;
-        eval->waits = false; /* So that an error of the next one is told from it. */
+        eval->waits = false; /* So that an error of the next one can be distinguished. */
     }
     eval->waits = !is_whole;
     return is_whole;

@@ -171,7 +171,7 @@ bool hll_merge(struct hll *hll, const struct hll *other)
     return is_changed;
 }
 
-/* ---- counting: Otmar Ertl's improved estimator, whose two series end when doubles no longer tell ------------ */
+/* ---- counting: Otmar Ertl's improved estimator; both series run to double precision ---------- */
 
 /* Corrects for the share @x, below 1, of registers that are empty. */
 static double sigma(double x)

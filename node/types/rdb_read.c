@@ -134,7 +134,7 @@ static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
     return true;
 }
 
-/* liblzf unpacks in one call, which would hold a turn for as long as a large value takes. */
+/* liblzf decompresses in one call, which would block the event loop on a large value. */
 static bool lzf_unpack(const struct rdb_string *string, const struct rdb_room *room,
                        struct buf *out)
 {

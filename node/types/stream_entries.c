@@ -52,7 +52,8 @@ struct collection_raw_walk *stream_entries_walk(const struct entries *stream, st
     uint8_t to[KEY_SIZE + 1];
     const struct collection_span span = {key_of(from, low),
                                          slice_of(key_of(to, high).data, KEY_SIZE + 1)};
-    if (stream_id_compare(low, stream->metadata->last) > 0) limit = 0; /* as with most who poll */
+    /* the common case when polling */
+    if (stream_id_compare(low, stream->metadata->last) > 0) limit = 0;
     return collection_raw_walk(stream->collection, span, limit, flags, count);
 }
 

@@ -6,7 +6,7 @@
 #define ID_KEY_SIZE (NUMBERED_SIZE + STREAM_ID_SIZE)
 #define SHORT_SIZE 64u
 
-/* Room for a key. */
+/* A buffer for a key. */
 struct key {
     uint8_t bytes[SHORT_SIZE];
 };
@@ -29,7 +29,7 @@ static struct slice id_key(struct key *key, uint8_t section, uint64_t number, st
     return slice_of(key->bytes, ID_KEY_SIZE);
 }
 
-/* @name behind the first @size bytes of @key. Of one that is too long there is enough to be nobody's. */
+/* Appends @name to the first @size bytes of @key. An overlong name is truncated to a length that matches nothing. */
 static struct slice named_key(struct eval *eval, struct key *key, uint64_t size, struct slice name)
 {
     uint8_t *bytes = key->bytes;

@@ -11,7 +11,7 @@
 #define STACK_SIZE (SCRIPT_STACK_SIZE + 512u * KIB)
 #define GUARD_SIZE (64u * KIB) /* the largest size of a page */
 
-/* The address sanitizer has to be told of other stacks. Without it these are null. */
+/* AddressSanitizer must be notified of stack switches. Without it these are null. */
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __attribute__((weak)) void __sanitizer_start_switch_fiber(void **, const void *, size_t);
 __attribute__((weak)) void __sanitizer_finish_switch_fiber(void *, const void **, size_t *);

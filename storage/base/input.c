@@ -45,7 +45,7 @@ static const char *decode_utf16(struct slice bytes, bool is_big, struct buf *out
     return high != 0 ? "it is UTF-16 with broken characters" : NULL;
 }
 
-/* Without a mark it is told by its first character, which is an ASCII one in whatever is read here. */
+/* Without a byte order mark, the first character decides; it is ASCII in every input read here. */
 bool input_is_wide(struct slice bytes)
 {
     if (bytes.size < 2) return false;

@@ -86,7 +86,7 @@ NOINLINE bool spaces_bury(struct spaces *spaces, uint32_t steps)
     return false;
 }
 
-/* ---- figures --------------------------------------------------------------------------------- */
+/* ---- statistics ------------------------------------------------------------------------------ */
 
 static uint64_t sum_of(const struct spaces *spaces, uint32_t mask,
                        uint64_t (*figure)(const struct keydir *))
@@ -163,7 +163,7 @@ bool spaces_rehash(struct spaces *spaces, uint64_t count, uint64_t *hash)
     const uint16_t space = spaces_from(spaces->rehash_left, 0);
     uint64_t found = 0;
     if (!keydir_rehash(spaces->keydirs[space], count, &found)) return false;
-    /* The space goes on changing while the next ones have their turn; the difference does not. */
+    /* The space keeps changing while the next ones are rehashed; the difference does not. */
     spaces->rehash_error += factor_of(space) * (found - keydir_hash(spaces->keydirs[space]));
     spaces->rehash_left &= ~(1u << space);
     *hash = spaces_hash(spaces) + spaces->rehash_error;
