@@ -255,7 +255,7 @@ static NOINLINE void judge(struct shard *shard, uint64_t now_ms)
             shard->core, CONFIG_ERROR, "states_differ",
             "STATES DIFFER: %s has state hash %016" PRIx64 " at index %" PRIu64 ", %s %016" PRIx64,
             peers_name(&shard->core->peers, one->node_id), one->hash, round->index,
-            round->has_majority ? "the majority" : "this node, without a majority,", expected);
+            round->has_majority ? "the majority" : "this node, without a quorum,", expected);
     }
     if (!is_hash) return;
     if (round->has_majority) propose_check(shard, now_ms);
@@ -302,11 +302,12 @@ static COLD void look_at_check(struct shard *shard, uint64_t now_ms)
     audit->check_seen = check.entry_index;
     audit->differences_total++;
     const bool is_other = check.is_known && check.own_hash != check.hash;
-    logger_write(
-        shard->core, CONFIG_ERROR, "states_differ",
-        "STATES DIFFER: at index %" PRIu64 " not all nodes had the same keys; this node is %s",
-        check.index,
-        is_other ? "one that differs" : (check.is_known ? "not one of them" : "too new to tell"));
+    logger_write(shard->core, CONFIG_ERROR, "states_differ",
+                 "STATES DIFFER: at index %" PRIu64
+                 " not all nodes had the same keys; this node is %s",
+                 check.index,
+                 is_other ? "one that differs"
+                          : (check.is_known ? "not one of them" : "too new to compare"));
     if (!is_other) return;
     (void)snprintf(what, sizeof what,
                    "the keys differ from those of the majority at index %" PRIu64 ": state hash "
@@ -321,7 +322,7 @@ static COLD void look_at_count(struct shard *shard, uint64_t now_ms)
     struct damage_fault fault;
     shard->integrity->audit.differences_total++;
     damage_fault_set(&fault, DAMAGE_STATE, "memory", 0,
-                     "the keys in memory are not what was put there: look at the machine's memory");
+                     "the in-memory index is corrupt: check the machine's RAM");
     loss_enter(shard, &fault, now_ms);
 }
 

@@ -20,7 +20,7 @@ static void remove_peer(struct core *core, struct peer *peer)
     struct integrity *integrity = &core->integrity;
     const uint64_t node_id = peer->identity.node_id;
     const uint32_t place = (uint32_t)(peer - core->peers.list);
-    logger_write(core, CONFIG_INFO, "member_gone", "%s is no member any more", peer->identity.name);
+    logger_write(core, CONFIG_INFO, "member_gone", "%s is no longer a member", peer->identity.name);
     if (peer->is_connected) core->net->peer_close(core->net->context, node_id);
     peering_lost(core, node_id);
     replica_forget(core->shard.replica, peer);
@@ -70,8 +70,8 @@ static const char *address_of(struct core *core, const struct identity_member *m
     const char *address = listed_address(core->config, member);
     if (!core->started && strcmp(address, member->address) != 0) {
         logger_write(core, CONFIG_INFO, "member_moved",
-                     "%s is at %s now, as cluster says; it was at %s", member->name, address,
-                     member->address);
+                     "%s is at %s now, according to option cluster; it was at %s", member->name,
+                     address, member->address);
     }
     return address;
 }
@@ -235,7 +235,7 @@ static void hear(struct core *core)
     struct peer_change *heard = &core->peers.heard;
     if (roster_hear(&core->roster, heard->index, buf_slice(&heard->payload))) {
         logger_write(core, CONFIG_INFO, "members_caught_up",
-                     "the members have changed since this node heard of them last");
+                     "the membership has changed since this node last saw it");
         core->roster_unsaved = true;
         core->roster_ms = 0;
         follow_list(core);

@@ -14,8 +14,8 @@
 #define UNCERTAIN_TEXT                                                                             \
     "UNCERTAIN the connection to the leader was lost, the write may or may not have happened"
 #define TRY_AGAIN_TEXT                                                                             \
-    "TRYAGAIN the connection to the leader was lost: this read was not repeated, since a write "   \
-    "behind it may have happened"
+    "TRYAGAIN the connection to the leader was lost: this read was not retried, because a write "  \
+    "after it may have happened"
 
 STATIC_CHECK(COMMAND_ARGS_MAX == 131072 && REQUEST_SIZE_MAX == 80 * MIB, "known_answers name them");
 
@@ -28,12 +28,11 @@ static const struct known {
     [SESSION_UNCERTAIN] = {"\r\nUNCERTAIN", UNCERTAIN_TEXT},
     [SESSION_TRY_AGAIN] = {"\r\nTRYAGAIN", TRY_AGAIN_TEXT},
     [SESSION_LONG_ARG] = {"\r\nTOOBIG",
-                          "TOOBIG an argument is longer than a value may be (max-value): "
-                          "the command was not carried out"},
+                          "TOOBIG an argument exceeds max-value: the command was not executed"},
     [SESSION_MANY_ARGS] = {"\r\nTOOMANY",
-                           "TOOBIG a command has at most 131072 arguments: it was not carried out"},
+                           "TOOBIG the command exceeds 131072 arguments: it was not executed"},
     [SESSION_LONG_REQUEST] = {"\r\nTOOLONG",
-                              "TOOBIG a command has at most 80 MiB: it was not carried out"},
+                              "TOOBIG the command exceeds 80 MiB: it was not executed"},
 };
 #define KNOWN_COUNT ((uint32_t)(sizeof known_answers / sizeof known_answers[0]))
 

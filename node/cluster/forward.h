@@ -34,7 +34,7 @@ enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
 
 /* What a client hears when there was nobody to send its command to for as long as `park`. */
 #define FORWARD_NO_LEADER_TEXT                                                                     \
-    "CLUSTERDOWN no leader is known: the command was not carried out, try again later"
+    "CLUSTERDOWN no leader is known: the command was not executed, try again later"
 
 /* A request that never came from a client: it stands in a session's input in the place of a command whose answer is
  * known already, so that the answer leaves in its turn. The error text, or NULL: @name is an ordinary command. */

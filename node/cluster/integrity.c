@@ -26,8 +26,7 @@ enum err integrity_open(struct shard *shard, const struct replica_member *member
     if (is_begun && (is_quarantined ? store_term(shard->store) == 0 : store_blank(shard->store))) {
         (void)snprintf(message, 512,
                        "folder shard-0000: the log and the vote of this node are gone; nothing was "
-                       "changed: put the "
-                       "folder back from where it went, or replace this node");
+                       "changed: restore the folder, or replace this node");
         return ERR_CORRUPT;
     }
     if (message[0] != 0) logger_write(shard->core, CONFIG_WARN, "recovery", "%s", message);
@@ -79,7 +78,7 @@ static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms,
         /* A start from the disk finds out what is lost, and what can be done about it. */
         loss->reread_ms = now_ms + REREAD_MS;
         logger_write(shard->core, CONFIG_ERROR, "log_unreadable",
-                     "the log cannot be read back from the disk (%s): the state is opened anew",
+                     "the log cannot be read back from the disk (%s): reopening the state",
                      err_name(err));
         err = ERR_AGAIN;
     }

@@ -30,11 +30,11 @@ bool leader_serves(const struct core *core, char *reason)
     const struct shard *shard = &core->shard;
     const char *text = "";
     if (repair_records_active(shard)) {
-        text = "repairing: the log is rebuilt from the others";
+        text = "repairing: rebuilding the log from other members";
     } else if (core->failed != 0 || shard->replica == NULL) {
         text = "not started";
     } else if (loss_quarantined(shard)) {
-        text = "quarantined: it recovers what it lost";
+        text = "quarantined: recovering lost state";
     } else if (replica_installing(shard->replica)) {
         uint64_t here = 0;
         uint64_t all = 0;
@@ -45,7 +45,7 @@ bool leader_serves(const struct core *core, char *reason)
         }
         return false;
     } else if (core->stage != CORE_RUNNING) {
-        text = core->is_leaving ? "it leaves the cluster" : "stopping";
+        text = core->is_leaving ? "leaving the cluster" : "stopping";
     } else if (shard->stalled_ms > 0 && replica_role(shard->replica) == REPLICA_LEADER) {
         text = "the disk hangs";
     } else if (!shard_ready(shard)) {
@@ -62,7 +62,7 @@ bool leader_serves(const struct core *core, char *reason)
             uint32_t needed = 0;
             const uint32_t count = outage_in_reach(core, &needed);
             (void)snprintf(reason, 64,
-                           "%s: %" PRIu32 " of %" PRIu32 " nodes in reach, %" PRIu32 " needed",
+                           "%s: %" PRIu32 " of %" PRIu32 " nodes reachable, %" PRIu32 " needed",
                            text, count, peers_others(&core->peers) + 1, needed);
             return false;
         }

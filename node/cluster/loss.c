@@ -36,8 +36,8 @@ enum err loss_load(struct shard *shard, char *message)
         const struct damage_fault *fault = &loss->quarantine.fault;
         logger_write(
             shard->core, CONFIG_WARN, "quarantine",
-            "QUARANTINE goes on: %s: offset %" PRIu64
-            ": %s; this node neither votes nor serves until it has the state of the others",
+            "QUARANTINE continues: %s: offset %" PRIu64
+            ": %s; this node neither votes nor serves until it has resynced from other members",
             fault->file, fault->offset, fault->what);
     }
     return err;
@@ -92,12 +92,11 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
     if (err == OK) err = save(shard);
     announce(shard);
     if (err != OK) return err;
-    logger_write(
-        shard->core, CONFIG_ERROR, "quarantine",
-        "QUARANTINE: %s: offset %" PRIu64
-        ": %s; this node neither votes nor serves until it has the state of the others; its "
-        "files are set aside in " FOLDER "/aside-%u",
-        fault->file, fault->offset, fault->what, quarantine->aside);
+    logger_write(shard->core, CONFIG_ERROR, "quarantine",
+                 "QUARANTINE: %s: offset %" PRIu64
+                 ": %s; this node neither votes nor serves until it has resynced from other "
+                 "members; its files are set aside in " FOLDER "/aside-%u",
+                 fault->file, fault->offset, fault->what, quarantine->aside);
     return OK;
 }
 
@@ -105,7 +104,7 @@ COLD void loss_enter(struct shard *shard, const struct damage_fault *fault, uint
 {
     if (loss_quarantined(shard)) return;
     if (peers_other_voters(shard->peers) == 0) {
-        fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to take it from", fault->file,
+        fatal(EXIT_BAD_DATA, "%s: %s; there is no other member to resync from", fault->file,
               fault->what);
     }
     enum err err = peering_reincarnate(shard->core);
@@ -155,7 +154,7 @@ static COLD void lift(struct shard *shard)
     announce(shard);
     replica_end_quarantine(shard->replica);
     logger_write(shard->core, CONFIG_INFO, "quarantine_over",
-                 "the quarantine is over: the state of the others is here up to index %" PRIu64,
+                 "the quarantine is over: resynced from other members up to index %" PRIu64,
                  store_applied_index(shard->store));
 }
 
@@ -271,7 +270,8 @@ static COLD void propose_present(struct shard *shard, const struct peer *peer, u
         .ms = now_ms,
     };
     logger_write(shard->core, CONFIG_WARN, "member_recovers",
-                 "%s has lost part of its state and recovers: entry %" PRIu64 " will end that",
+                 "%s has lost part of its state and is recovering: entry %" PRIu64
+                 " will complete the recovery",
                  peer->identity.name, index);
 }
 
@@ -316,9 +316,8 @@ static void give_way(struct shard *shard, uint64_t now_ms)
     if (now_ms < loss->handover_ms || (!is_deaf && !is_damaged)) return;
     loss->handover_ms = now_ms + 5 * shard->config->election_timeout_ms;
     if (is_deaf && has_heir(shard, false)) {
-        logger_write(
-            shard->core, CONFIG_INFO, "transfer_for_recovery",
-            "leadership is handed over, so that a node that lost its state is heard again");
+        logger_write(shard->core, CONFIG_INFO, "transfer_for_recovery",
+                     "transferring leadership, so that a node that lost its state can resync");
         shard_want_transfer(shard, 0, now_ms);
     } else if (is_deaf && peers_pair(shard->peers) != 0) {
         /* Of two voters the other one may be voted for, so there will be a leader: this node, in a new term. */
@@ -334,14 +333,14 @@ void loss_turn(struct shard *shard, uint64_t now_ms)
 {
     const struct damage *damage = store_damage(shard->store);
     if (shard->peers->self_damaged && damage->count == 0 && damage->repaired_count > 0) {
-        logger_write(shard->core, CONFIG_INFO, "files_repaired", "all damaged files are repaired");
+        logger_write(shard->core, CONFIG_INFO, "files_repaired", "all corrupt files are repaired");
     }
     if (!shard->peers->self_damaged && damage->count > 0) {
         logger_write(shard->core, CONFIG_WARN, "files_damaged",
-                     "data file %08u is damaged at offset %" PRIu64 ": %s; look at the disk",
+                     "data file %08u is corrupt at offset %" PRIu64 ": %s; check the disk",
                      damage->spots[0].file, damage->spots[0].offset,
                      peers_others(shard->peers) > 0
-                         ? "it is repaired from the other nodes, and one of them leads meanwhile"
+                         ? "repairing it from the other nodes, one of which leads meanwhile"
                          : "there is no other node that has its values, only a backup does");
     }
     shard->peers->self_damaged = damage->count > 0;

@@ -44,7 +44,7 @@ const char *member_check_code(enum member_check_answer answer)
 static const struct member_check_node *node_of(const struct member_check_view *view, uint64_t id)
 {
     static const struct member_check_node nobody = {
-        .name = "a node that nobody knows", .why = "", .silent_ms = UINT64_MAX};
+        .name = "an unknown node", .why = "", .silent_ms = UINT64_MAX};
     for (uint32_t i = 0; i < view->count; i++) {
         if (view->nodes[i].id == id) return &view->nodes[i];
     }
@@ -140,7 +140,7 @@ static void put_trouble(struct buf *text, const struct member_check_view *view,
                         const struct member_check_node *node)
 {
     switch (trouble_of(view, node)) {
-    case TROUBLE_NONE: buf_printf(text, "%s is well", node->name); return;
+    case TROUBLE_NONE: buf_printf(text, "%s is healthy", node->name); return;
     case TROUBLE_FULL: buf_printf(text, "the disk of %s is full", node->name); return;
     case TROUBLE_BEHIND:
         buf_printf(text, "%s is ", node->name);
@@ -167,16 +167,16 @@ static void put_majority_lost(const struct wish *wish, const struct member_check
     struct buf *text = wish->text;
     const uint32_t count = voters_of(wish->from);
     if (count == 2) {
-        buf_text(text, "of two voters both are needed, and ");
+        buf_text(text, "a quorum needs both voters, and ");
     } else {
-        buf_printf(text, "of %" PRIu32 " voters %" PRIu32 " are needed, and ", count,
+        buf_printf(text, "of %" PRIu32 " voters a quorum needs %" PRIu32 ", and ", count,
                    count / 2 + 1);
     }
     for (uint32_t i = 0; i < away_count; i++) {
         put_comma(text, i, away_count);
         buf_text(text, away[i]->name);
     }
-    buf_text(text, away_count == 1 ? " is away. Start it" : " are away. Start them");
+    buf_text(text, away_count == 1 ? " is unreachable. Start it" : " are unreachable. Start them");
     if (away_count == count) return;
     buf_printf(text, "; if %s lost: `kvnode recover --force` on %s",
                away_count == 1 ? "its disk is" : "their disks are",
@@ -191,7 +191,7 @@ static enum member_check_answer refuse_without_leader(const struct wish *wish)
     uint32_t away_count = 0;
     const uint32_t count = voters_of(wish->from);
     if (view->leader != 0) {
-        buf_printf(wish->text, "%s leads: only it can change the members",
+        buf_printf(wish->text, "%s is the leader: only the leader can change the membership",
                    name_of(view, view->leader));
         return MEMBER_CHECK_NO_LEADER;
     }
@@ -222,22 +222,23 @@ static enum member_check_answer check_leader(const struct wish *wish)
     const char *self = name_of(view, view->self);
     struct buf *text = wish->text;
     if (view->stalled_ms > 0) {
-        buf_printf(text, "the disk of %s, which leads, has hung for %" PRIu64 " s: ", self,
+        buf_printf(text, "the disk of %s, the leader, has hung for %" PRIu64 " s: ", self,
                    view->stalled_ms / 1000);
         buf_text(text, "try again when it works, or another node leads");
     } else if (view->is_transferring) {
-        buf_printf(text, "%s hands leadership over: try again in a moment", self);
+        buf_printf(text, "%s is transferring leadership: try again in a moment", self);
     } else if (view->has_regressed) {
-        buf_printf(text, "%s counts on what another voter has lost: try again when another node ",
-                   self);
+        buf_printf(
+            text, "%s depends on entries that another voter has lost: try again when another node ",
+            self);
         buf_text(text, "leads, in a moment");
     } else if (!view->is_ready || view->last_before == 0) {
         /* Rule A; and what the others acknowledged is measured anew. */
-        buf_printf(text, "%s has only just begun to lead: try again in a moment", self);
+        buf_printf(text, "%s has only just become the leader: try again in a moment", self);
     } else if (view->intent != NULL || view->is_changing) {
         buf_printf(text, "%s: one change at a time, `kvctl member list` shows it",
                    view->intent != NULL ? view->intent
-                                        : "a change of the members is not committed yet");
+                                        : "a membership change is not committed yet");
     } else {
         return MEMBER_CHECK_OPEN;
     }
@@ -252,8 +253,8 @@ static enum member_check_answer check_level(const struct wish *wish)
         if (node->level >= WIRE_LEVEL_MEMBERS) continue;
         buf_printf(wish->text,
                    node->silent_ms == UINT64_MAX
-                       ? "%s has not said yet whether it knows changes of members: start it"
-                       : "%s runs a version that knows no changes of members: upgrade it",
+                       ? "%s has not yet reported whether it supports membership changes: start it"
+                       : "%s runs a version that does not support membership changes: upgrade it",
                    node->name);
         return MEMBER_CHECK_TOO_OLD;
     }
@@ -309,12 +310,13 @@ static enum member_check_answer check_name(const struct wish *wish)
     for (uint32_t i = 0; i < wish->from->count; i++) {
         const struct member_check_node *other = node_of(wish->view, wish->from->members[i].id);
         if (other->id == node->replaces || strcmp(other->name, node->name) != 0) continue;
-        buf_printf(wish->text, "%s is a member: take another name, or `kvctl member replace %s`",
+        buf_printf(wish->text, "%s is a member: choose another name, or `kvctl member replace %s`",
                    node->name, node->name);
         return MEMBER_CHECK_NAME_USED;
     }
     if (node->removed == NULL || node->replaces != 0) return MEMBER_CHECK_OPEN;
-    buf_printf(wish->text, "%s was removed on %s: take another name, or `kvctl member replace %s`",
+    buf_printf(wish->text,
+               "%s was removed on %s: choose another name, or `kvctl member replace %s`",
                node->name, node->removed, node->name);
     return MEMBER_CHECK_NAME_USED;
 }
@@ -337,12 +339,12 @@ static enum member_check_answer check_step(const struct wish *wish)
 {
     enum member_check_answer answer = MEMBER_CHECK_OPEN;
     if (wish->to->count > GUARD_MEMBERS_MAX) {
-        buf_printf(wish->text, "a cluster has at most %u members: remove one first",
+        buf_printf(wish->text, "a cluster cannot exceed %u members: remove one first",
                    GUARD_MEMBERS_MAX);
         return MEMBER_CHECK_FULL;
     }
     if (wish->member == NULL) {
-        buf_text(wish->text, "nothing would change: the members are like that");
+        buf_text(wish->text, "nothing would change: the membership is already as requested");
         return MEMBER_CHECK_INVALID;
     }
     if (wish->step == STEP_REMOVE && voters_of(wish->to) == 0) {
@@ -353,7 +355,8 @@ static enum member_check_answer check_step(const struct wish *wish)
     if (wish->step == STEP_ADD || wish->step == STEP_MOVE) answer = check_address(wish);
     if (answer == MEMBER_CHECK_OPEN && wish->step == STEP_ADD) answer = check_name(wish);
     if (answer != MEMBER_CHECK_OPEN || is_sound(wish)) return answer;
-    buf_text(wish->text, "this is not one step: add a learner, promote, move or remove one member");
+    buf_text(wish->text,
+             "this is not a single change: add a learner, promote, move or remove one member");
     return MEMBER_CHECK_INVALID;
 }
 
@@ -381,14 +384,14 @@ static enum member_check_answer check_quarantine(const struct wish *wish)
     }
     if (quarantined == NULL) return MEMBER_CHECK_OPEN;
     if (away == NULL || fit > voters_of(wish->from) / 2) {
-        buf_printf(wish->text, "%s is in quarantine: try again when `kvctl status` says ok",
+        buf_printf(wish->text, "%s is in quarantine: try again when `kvctl status` shows ok",
                    quarantined->name);
     } else {
-        buf_printf(wish->text, "%s is in quarantine, for which %s is needed, ", quarantined->name,
-                   away->name);
+        buf_printf(wish->text, "%s is in quarantine, and its recovery needs %s, ",
+                   quarantined->name, away->name);
         buf_printf(wish->text,
-                   "which is away. Start it; if its disk is lost: `kvnode recover --force` on %s, "
-                   "which has everything",
+                   "which is unreachable. Start it; if its disk is lost: `kvnode recover --force` "
+                   "on %s, which has all data",
                    name_of(view, view->self));
     }
     return MEMBER_CHECK_QUARANTINED;
@@ -409,7 +412,7 @@ static void put_stop(const struct wish *wish)
         buf_text(text, "the voters are ");
     }
     put_voters(text, view, wish->to);
-    if (count > 2) buf_printf(text, ", of whom %" PRIu32 " are needed", count / 2 + 1);
+    if (count > 2) buf_printf(text, ", of which a quorum needs %" PRIu32, count / 2 + 1);
     for (uint32_t i = 0; i < wish->to->count; i++) {
         const struct guard_member *member = &wish->to->members[i];
         const struct member_check_node *node = node_of(view, member->id);
@@ -420,10 +423,10 @@ static void put_stop(const struct wish *wish)
         if (worst == NULL || trouble < trouble_of(view, worst)) worst = node;
     }
     CHECK(worst != NULL);
-    buf_text(text, ": nothing could be written any more. ");
+    buf_text(text, ": writes would stop. ");
     switch (trouble_of(view, worst)) {
     case TROUBLE_AWAY: buf_printf(text, "Bring %s back, or replace it first", worst->name); break;
-    case TROUBLE_FULL: buf_printf(text, "Make room on %s first", worst->name); break;
+    case TROUBLE_FULL: buf_printf(text, "Free disk space on %s first", worst->name); break;
     default: buf_printf(text, "Try again when %s has caught up", worst->name);
     }
 }
@@ -448,7 +451,8 @@ static enum member_check_answer check_majority(const struct wish *wish)
 static void put_later(const struct wish *wish, const struct member_check_node *node,
                       const char *when)
 {
-    buf_printf(wish->text, ". %s %s", node->shall_vote ? "It votes by itself" : "Promote it", when);
+    buf_printf(wish->text, ". %s %s",
+               node->shall_vote ? "It is promoted automatically" : "Promote it", when);
 }
 
 static enum member_check_answer check_reach(const struct wish *wish,
@@ -462,11 +466,11 @@ static enum member_check_answer check_reach(const struct wish *wish,
         if (!is_voter(member)) continue;
         if (is_self ? trouble_of(view, node) != TROUBLE_AWAY : reaches(view, voter, node->id))
             continue;
-        buf_printf(wish->text, "%s follows as a learner; ", node->name);
+        buf_printf(wish->text, "%s is a learner; ", node->name);
         if (!is_self && trouble_of(view, voter) == TROUBLE_AWAY) {
             put_trouble(wish->text, view, voter);
         } else if (!is_self && !voter->has_told_reach) {
-            buf_printf(wish->text, "%s has not said yet whether it reaches it", voter->name);
+            buf_printf(wish->text, "%s has not yet reported whether it can reach it", voter->name);
         } else {
             buf_printf(wish->text, "%s cannot reach it at %s", voter->name, wish->member->address);
             if (is_self && node->why[0] != 0) buf_printf(wish->text, " (%s)", node->why);
@@ -490,11 +494,11 @@ static enum member_check_answer check_promotion(const struct wish *wish)
     if (answer != MEMBER_CHECK_OPEN) return answer;
     if (node->quarantined) {
         buf_printf(text, "%s is in quarantine", node->name);
-        put_later(wish, node, "when `kvctl status` says ok");
+        put_later(wish, node, "when `kvctl status` shows ok");
         return MEMBER_CHECK_QUARANTINED;
     }
     if (node->nospace) {
-        buf_printf(text, "the disk of %s is full: make room there", node->name);
+        buf_printf(text, "the disk of %s is full: free some space", node->name);
     } else if (is_far || node->match < view->last_before) {
         buf_printf(text, "%s is ", node->name);
         put_behind(text, behind);
@@ -543,12 +547,13 @@ enum member_check_answer member_check_ask(const struct member_check_view *view,
     if (answer != MEMBER_CHECK_OPEN) return answer;
     if (guard_role(to, view->self) != GUARD_VOTER) { /* W14 */
         answer = MEMBER_CHECK_HAND_OVER;
-        buf_printf(text, "%s leads: it hands leadership over first", name_of(view, view->self));
+        buf_printf(text, "%s is the leader: it transfers leadership first",
+                   name_of(view, view->self));
     }
     if (voters_in_the_end(view, to) == 2 && voters_in_the_end(view, from) != 2) {
         if (answer != MEMBER_CHECK_OPEN) buf_text(text, ". ");
-        buf_text(text, "two voters: if either stops, nothing is served until it is back. A third "
-                       "node ends that");
+        buf_text(text, "two voters: if either stops, nothing is served until it is back. Add a "
+                       "third node to tolerate a failure");
     }
     return answer;
 }

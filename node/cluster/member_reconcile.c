@@ -115,7 +115,7 @@ static bool take_step(struct core *core, struct member_reconcile_view *view, uin
     }
     if (is_taken) {
         core->member_reconcile.held = 0;
-        logger_write(core, CONFIG_INFO, "members_change", "the members change: %s%s%.*s", name,
+        logger_write(core, CONFIG_INFO, "members_change", "membership change: %s%s%.*s", name,
                      text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
     } else if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_BUSY) {
         note_held(core, id, &text);

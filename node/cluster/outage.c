@@ -71,7 +71,7 @@ static void put_why(const struct core *core, uint32_t place, struct buf *text)
         buf_printf(text, "it answers, but does not connect to this node, which it knows at %s",
                    core->peers.self.peer_address);
     } else {
-        buf_text(text, why[0] != 0 ? why : "it did not answer yet");
+        buf_text(text, why[0] != 0 ? why : "it has not answered yet");
     }
 }
 
@@ -87,7 +87,7 @@ void outage_describe(const struct core *core, struct buf *text)
     const uint32_t count = outage_in_reach(core, &needed);
     const uint32_t all = peers_others(&core->peers) + 1;
     const char *kind = needed == 1 ? " voter" : " voters";
-    buf_printf(text, "%" PRIu32 " of %" PRIu32 " nodes in reach, %" PRIu32 "%s needed", count, all,
+    buf_printf(text, "%" PRIu32 " of %" PRIu32 " nodes reachable, %" PRIu32 "%s needed", count, all,
                needed, peers_voters(&core->peers) < all ? kind : "");
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if (!is_missing(core, i)) continue;
@@ -138,7 +138,7 @@ static void say_over(struct core *core)
                      peers_name(&core->peers, replica_leader(core->shard.replica)));
     } else {
         logger_write(core, CONFIG_WARN, "outage_over",
-                     "all nodes are in reach again after %" PRIu64 " s", seconds);
+                     "all nodes are reachable again after %" PRIu64 " s", seconds);
     }
 }
 

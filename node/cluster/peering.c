@@ -130,7 +130,7 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
                        why);
     } else if (core->peers.self_refused) {
         (void)snprintf(text, size,
-                       "refused before: its data directory is an older copy, so it elects nobody");
+                       "refused before: its data directory is an older copy, so it does not vote");
     }
     buf_close(&names);
     /* Another node's words end in JSON and HTML. */

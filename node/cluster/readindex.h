@@ -35,7 +35,7 @@ enum readindex_state {
 };
 /* What a client hears then. */
 #define READINDEX_FAILED_TEXT                                                                      \
-    "CLUSTERDOWN no leader is known, or this node lags: the command was not carried out, try "     \
+    "CLUSTERDOWN no leader is known, or this node lags: the command was not executed, try "        \
     "again later"
 
 /* What another node asks of us. */

@@ -48,12 +48,11 @@ bool repair_records_begin(struct shard *shard, const struct damage_fault *fault,
         repair->peers[i] = (struct repair_peer){.state = REPAIR_PEER_UNKNOWN};
     }
     CHECK(log_repair_spot(repair->log, &spot));
-    logger_write(
-        shard->core, CONFIG_ERROR, "repairing",
-        "REPAIRING: %s: offset %" PRIu64
-        ": %s; groups to rebuild: %u; the other members are asked for their records, nothing "
-        "is served until then",
-        fault->file, fault->offset, fault->what, spot.groups_left);
+    logger_write(shard->core, CONFIG_ERROR, "repairing",
+                 "REPAIRING: %s: offset %" PRIu64
+                 ": %s; groups to rebuild: %u; requesting the records from other members, nothing "
+                 "is served until then",
+                 fault->file, fault->offset, fault->what, spot.groups_left);
     return true;
 }
 
@@ -237,11 +236,10 @@ static void say_hopeless(struct shard *shard, uint64_t now_ms)
     }
     if (repair->is_hopeless_said || 2 * damaged <= voters) return;
     repair->is_hopeless_said = true;
-    logger_write(
-        shard->core, CONFIG_ERROR, "repair_stuck",
-        "REPAIRING: %u of %u members are damaged, and nobody has the records that are missing "
-        "here: nothing is served until a member comes back that has them",
-        damaged, voters);
+    logger_write(shard->core, CONFIG_ERROR, "repair_stuck",
+                 "REPAIRING: %u of %u members have corrupt logs, and none has the records that are "
+                 "missing here: nothing is served until a member comes back that has them",
+                 damaged, voters);
 }
 
 /* A full disk is no reason to give up what is already here. */
@@ -249,10 +247,9 @@ static enum err wait_for_space(struct shard *shard, uint64_t now_ms)
 {
     struct repair_records *repair = &shard->integrity->records;
     if (repair->write_ms == 0) {
-        logger_write(
-            shard->core, CONFIG_ERROR, "repair_stuck",
-            "REPAIRING: the disk has no space for the repaired log: free some; it is tried "
-            "again every second");
+        logger_write(shard->core, CONFIG_ERROR, "repair_stuck",
+                     "REPAIRING: the disk has no space for the repaired log: free some; retrying "
+                     "every second");
     }
     repair->write_ms = now_ms + RETRY_MS;
     return ERR_AGAIN;
@@ -267,8 +264,8 @@ static enum err finish(struct shard *shard, uint64_t now_ms)
     if (err == OK) {
         repair->repaired_total += repair->unwritten;
         logger_write(shard->core, CONFIG_WARN, "repaired",
-                     "the damaged groups of the log are rebuilt from the records of other members: "
-                     "nothing is lost, the start begins anew");
+                     "the corrupt groups of the log are rebuilt from the records of other members: "
+                     "nothing is lost, restarting");
     } else {
         logger_write(shard->core, CONFIG_ERROR, "repair_failed",
                      "the repaired log cannot be written: %s", err_name(err));
@@ -283,9 +280,8 @@ static enum err finish(struct shard *shard, uint64_t now_ms)
 
 static enum err give_up(struct shard *shard)
 {
-    logger_write(
-        shard->core, CONFIG_WARN, "repair_failed",
-        "the damaged groups of the log cannot be rebuilt: the state of the others is taken");
+    logger_write(shard->core, CONFIG_WARN, "repair_failed",
+                 "the corrupt groups of the log cannot be rebuilt: resyncing from a snapshot");
     shard->integrity->records.tries = TRIES_MAX;
     repair_records_close(&shard->integrity->records);
     return OK;
@@ -337,11 +333,11 @@ void repair_records_describe(const struct shard *shard, char *text, uint64_t siz
     if (!repair_records_active(shard) || !log_repair_spot(repair->log, &spot)) return;
     (void)snprintf(text, size,
                    "repairing: %s: offset %" PRIu64 ": %s; for %" PRIu64
-                   " s; groups left: %u; the records %" PRIu64 " to %" PRIu64 " are asked for%s",
+                   " s; groups left: %u; the records %" PRIu64 " to %" PRIu64 " are requested%s",
                    repair->fault.file, repair->fault.offset, repair->fault.what,
                    (shard->core->now_ms - repair->since_ms) / 1000, spot.groups_left,
                    spot.first_index, spot.last_index,
                    repair->is_hopeless_said
-                       ? "; nobody has them, and a majority of the members is damaged"
+                       ? "; no member has them, and a quorum of the members has corrupt logs"
                        : "");
 }

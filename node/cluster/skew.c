@@ -52,9 +52,8 @@ void skew_turn(struct core *core)
     if (text[0] == 0 || !log_backoff_due(&skew->log_backoff, core->now_ms, FIRST_MS, LAST_MS))
         return;
     skew->is_told = true;
-    logger_write(
-        core, CONFIG_WARN, "clocks_apart",
-        "this node: %s: put the wrong one right (NTP), or keys end too early or too late that "
-        "were given a time of day (EXAT, PXAT, EXPIREAT)",
-        text);
+    logger_write(core, CONFIG_WARN, "clocks_apart",
+                 "this node: %s: correct the wrong clock (NTP), or keys with an absolute expiry "
+                 "time (EXAT, PXAT, EXPIREAT) expire too early or too late",
+                 text);
 }

@@ -77,7 +77,8 @@ int host_access_judge(const struct config *config, const struct host_http_reques
         return 429;
     }
     if (config->http_password[0] != 0) {
-        *why = "this page needs http-password: as Basic with any user, or as Bearer";
+        *why = "this page needs http-password: use Basic authentication with any user, or a Bearer "
+               "token";
         return is_authorized(request->authorization, config->http_password) ? 200 : 401;
     }
     if (visitor.is_disabled) {
@@ -90,7 +91,7 @@ int host_access_judge(const struct config *config, const struct host_http_reques
         return 403;
     }
     if (visitor.is_tls || !request->is_browser || is_our_host(config, request->host)) return 200;
-    *why =
-        "a browser gets this page at localhost or an IP address; for other names set http-password";
+    *why = "browsers must request this page at localhost or an IP address; for other host names "
+           "set http-password";
     return 403;
 }

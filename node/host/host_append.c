@@ -102,7 +102,8 @@ static const struct disk_op *ring_end(struct host_append *append)
 
 static const struct disk_op *ring_wait(struct host_append *append)
 {
-    host_watchdog_begin(append->lanes->watch, HOST_WATCHDOG_LOOP, "what the loop waits for");
+    host_watchdog_begin(append->lanes->watch, HOST_WATCHDOG_LOOP,
+                        "an operation that blocks the main thread");
     host_ring_wait(append->ring);
     host_watchdog_end(append->lanes->watch, HOST_WATCHDOG_LOOP);
     host_lanes_wake(append->lanes); /* A turn has to follow what is reported. */

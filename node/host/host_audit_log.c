@@ -50,9 +50,10 @@ void host_audit_log_write(const char *fields)
     const uint64_t done = is_torn ? 0 : put(file, buf_slice(&line));
     if (done < line.size && file != STDERR_FILENO) {
         if (!is_failing)
-            host_log_printf(3, "audit_failed",
-                            "audit: the file cannot be written: %s; its lines follow here",
-                            strerror(errno));
+            host_log_printf(
+                3, "audit_failed",
+                "audit: the file cannot be written: %s; writing audit records to standard error",
+                strerror(errno));
         is_torn = is_torn || done > 0;
         (void)put(STDERR_FILENO, buf_slice(&line));
     }

@@ -116,7 +116,7 @@ void host_auth_reload(const struct config *fresh)
     if (config->audit[0] != 0 && host_audit_log_open(config->audit, message) != OK)
         host_log_line(3, "audit_failed", message);
     const enum err err = read_users(NULL, message);
-    if (err != OK) host_log_printf(3, "users_refused", "%s; the users stay as they were", message);
+    if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
     audit_log_command(guard.core, NULL, "config", &cause, 1,
                       slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
 }
@@ -177,8 +177,8 @@ static enum err judge(bool is_open, char *message)
     config->insecure = config->is_excepted = guard.may_be_excepted;
     if (config->is_excepted) return OK;
     return err_say(ERR_INVALID, message,
-                   "%s: give tls-cert-file, peer-cert-file and requirepass or aclfile "
-                   "(docs/operating/security.md), listen on 127.0.0.1, or say --insecure",
+                   "%s: set tls-cert-file, peer-cert-file and requirepass or aclfile "
+                   "(docs/operating/security.md), listen on 127.0.0.1, or pass --insecure",
                    text);
 }
 
@@ -218,8 +218,8 @@ enum err host_auth_start(struct core *core, struct disk *disk, char *message)
     }
     if (err == OK && guard.config->acl_file[0] != 0 && core_is_open(core)) {
         host_log_line(2, "exposed",
-                      "aclfile: everybody is let in as the user default; the line `user default "
-                      "off` ends that");
+                      "aclfile: any client can connect as the user default; add the line `user "
+                      "default off` to prevent that");
     }
     if (err == OK && exposure_warning(guard.config, core_is_open(core), message))
         host_log_line(2, "exposed", message);

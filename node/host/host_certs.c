@@ -118,7 +118,7 @@ static void tell(const struct host_certs *certs, uint32_t at)
     if (!is_on(side)) return;
     const uint64_t end_s = describe_ends(side, ending);
     if (side->refusal[0] != 0) {
-        (void)snprintf(stale, sizeof stale, "%.460s; the files as read before stay in force",
+        (void)snprintf(stale, sizeof stale, "%.460s; the previously loaded files stay in use",
                        side->refusal);
     }
     if (certs->is_forced) certs->told->sides[at].stale[0] = 0; /* Who asks is answered. */
@@ -176,7 +176,7 @@ enum err host_certs_open(struct host_certs *certs, const struct config *config, 
         }
         if (!side->trust.is_early) continue;
         host_log_printf(2, "certificate_warning",
-                        "%s %s: it is not valid yet: look at this machine's clock",
+                        "%s %s: it is not valid yet: check this machine's clock",
                         side->files.options[HOST_TRUST_CERT], side->files.paths[HOST_TRUST_CERT]);
     }
     return OK;

@@ -11,9 +11,9 @@
     8000u /* No power of two: the reads would compete for the same lines of the cache. */
 #define BATCH_WRITE_SIZE (8u * KIB) /* To copy more costs what the call would. */
 #define DELAY_ACKS_EVERY 32u        /* reads of a link */
-#define PLAIN_CLIENT "-DENIED this port takes only TLS: connect with --tls, or rediss://\r\n"
+#define PLAIN_CLIENT "-DENIED this port requires TLS: connect with --tls, or rediss://\r\n"
 #define PLAIN_PEER                                                                                 \
-    "it takes only TLS: give this node peer-cert-file, or set allow-plain-peers there"
+    "it requires TLS: set peer-cert-file on this node, or set allow-plain-peers there"
 
 static struct host_connection *connection_of(struct host_socket *socket)
 {

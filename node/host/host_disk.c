@@ -123,7 +123,7 @@ static enum err reserve(struct host_disk *disk, int file, uint64_t size)
     if (!atomic_exchange(&disk->is_sparse_warned, true)) {
         host_log_line(2, "no_fallocate",
                       "this file system cannot reserve space (fallocate): a full disk may be "
-                      "noticed only in the middle of a write, and then ends the process");
+                      "noticed only in the middle of a write, which then stops the process");
     }
     return result_of(ftruncate(file, (off_t)size));
 }
@@ -209,7 +209,7 @@ static void disk_close(void *context, disk_file file)
 static enum err disk_size(void *context, disk_file file, uint64_t *size)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "a look at a file's size");
+    WATCHED(disk, "a file size query");
     struct stat status;
     enum err err;
     const int handle = host_files_take(&disk->files, file, false, &err);
@@ -249,7 +249,7 @@ static enum err disk_read_medium(void *context, disk_file file, uint64_t offset,
                                  uint64_t size)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "a read past the cache");
+    WATCHED(disk, "a direct read");
     enum err err;
     const int handle = host_files_take(&disk->files, file, false, &err);
     if (handle < 0) return err;
@@ -299,7 +299,7 @@ static enum err disk_create(void *context, const char *name, uint64_t size, stru
                             disk_file *file)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "the making of a file");
+    WATCHED(disk, "the creation of a file");
     char temporary[PATH_SIZE];
     int opened;
     *file = -1;
@@ -322,7 +322,7 @@ static enum err disk_create(void *context, const char *name, uint64_t size, stru
 static enum err disk_replace(void *context, const char *name, struct slice data)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "the replacing of a small file");
+    WATCHED(disk, "the replacement of a small file");
     char temporary[PATH_SIZE];
     int opened;
     temporary_name(name, temporary);
@@ -369,7 +369,7 @@ static enum err disk_remove(void *context, const char *name)
 static enum err disk_make_folder(void *context, const char *name)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "the making of a folder");
+    WATCHED(disk, "the creation of a directory");
     struct stat status;
     check_name(name);
     if (mkdirat(disk->folder, name, 0700) == 0) return sync_parent(disk, name);
@@ -417,7 +417,7 @@ static void sort_names(const struct buf *unsorted, uint64_t count, struct buf *n
 static enum err disk_list(void *context, const char *folder, struct buf *names)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "the listing of a folder");
+    WATCHED(disk, "a directory listing");
     const int opened = host_files_openat(&disk->files, folder[0] != 0 ? folder : ".",
                                          O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (opened < 0) return err_of_errno(errno);
@@ -445,7 +445,7 @@ static enum err disk_list(void *context, const char *folder, struct buf *names)
 static enum err disk_space(void *context, uint64_t *available)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "a look at the free space");
+    WATCHED(disk, "a free space query");
     struct statvfs status;
     if (fstatvfs(disk->folder, &status) != 0) return err_of_errno(errno);
     *available = (uint64_t)status.f_bavail * status.f_frsize;
@@ -455,7 +455,7 @@ static enum err disk_space(void *context, uint64_t *available)
 static enum err disk_capacity(void *context, uint64_t *size)
 {
     struct host_disk *disk = context;
-    WATCHED(disk, "a look at the size of the file system");
+    WATCHED(disk, "a file system size query");
     struct statvfs status;
     if (fstatvfs(disk->folder, &status) != 0) return err_of_errno(errno);
     *size = (uint64_t)status.f_blocks * status.f_frsize;

@@ -29,7 +29,7 @@ static enum err make(const char *path, char *message)
 {
     if (mkdir(path, 0700) != 0) {
         if (errno == EEXIST) return OK;
-        return err_say(err_of_errno(errno), message, "data: cannot make %s: %s", path,
+        return err_say(err_of_errno(errno), message, "data: cannot create %s: %s", path,
                        strerror(errno));
     }
     const int made = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
@@ -39,7 +39,7 @@ static enum err make(const char *path, char *message)
         /* A folder above that we may pass but not read cannot be synced; nothing depends on it yet. */
         err = errno == EACCES || errno == EINVAL ? OK : err_of_errno(errno);
         if (err != OK) {
-            (void)err_say(err, message, "data: cannot make %s: %s", path, strerror(errno));
+            (void)err_say(err, message, "data: cannot create %s: %s", path, strerror(errno));
         }
     }
     if (above >= 0) (void)close(above);
@@ -88,16 +88,16 @@ static enum err check_owner(int folder, const char *path, char *message)
     }
     if (!is_empty && !is_ours) {
         return err_say(ERR_FOREIGN, message,
-                       "data: %s is not empty and is no data directory of kvnode: choose another",
+                       "data: %s is not empty and is not a kvnode data directory: choose another",
                        path);
     }
     if ((status.st_mode & 077) == 0) return OK;
     /* An empty folder made by hand or by a container's start is simply closed to others. */
     if (is_empty && fchmod(folder, 0700) == 0) return OK;
-    return err_say(
-        ERR_PERMISSION, message,
-        "data: others may enter %s (mode %04o), and could have changed it: look, then chmod 700 it",
-        path, (unsigned)status.st_mode & 07777u);
+    return err_say(ERR_PERMISSION, message,
+                   "data: other users can access %s (mode %04o) and could have changed it: check "
+                   "it, then chmod 700 it",
+                   path, (unsigned)status.st_mode & 07777u);
 }
 
 static enum err take_lock(int folder, const char *path, int *lock, char *message)
@@ -142,9 +142,10 @@ void host_folder_warn(int folder, const char *path)
                         "use a local disk",
                         path);
     } else if (status.f_type == OVERLAYFS_SUPER_MAGIC) {
-        host_log_printf(
-            2, "data_unsafe",
-            "data: %s is in the layers of a container and goes with it: put it on a volume", path);
+        host_log_printf(2, "data_unsafe",
+                        "data: %s is in a container's writable layer and is deleted with the "
+                        "container: put it on a volume",
+                        path);
     }
 }
 

@@ -10,7 +10,7 @@
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 
-/* The page takes files and figures from this listener alone, and none of its scripts can turn text into markup. No
+/* The page takes files and metrics from this listener alone, and none of its scripts can turn text into markup. No
  * other site may frame or embed it. */
 static const char careful_headers[] =
     "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
@@ -316,7 +316,7 @@ static bool unwrap(struct http_connection *connection, struct slice *bytes)
         turn_away_client(connection);
     } else if (verdict == HOST_TLS_ACCEPT_PLAIN) {
         respond(connection, 400, "text/plain; charset=utf-8",
-                slice_text("this port takes only TLS: use https://\n"), false);
+                slice_text("this port requires TLS: use https://\n"), false);
     } else if (verdict == HOST_TLS_ACCEPT_REFUSED) {
         connection->is_answered = true; /* by an alert, which a reset would overtake */
         send_more(connection);
@@ -337,7 +337,8 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     if (connection->is_answered) connection->in_size = 0;
     *buffer = uv_buf_init((char *)connection->in + connection->in_size,
                           (unsigned)(sizeof connection->in - connection->in_size));
-    STATIC_CHECK(HOST_TLS_ACCEPT_READ_SIZE <= HOST_HTTP_REQUEST_MAX, "the door's reads fit");
+    STATIC_CHECK(HOST_TLS_ACCEPT_READ_SIZE <= HOST_HTTP_REQUEST_MAX,
+                 "the reads of host_tls_accept fit");
     if (connection->caller.tls_accept != NULL)
         buffer->len = host_tls_accept_read_size(&connection->caller);
 }

@@ -106,11 +106,11 @@ static void mark_revoked(struct host_issuers *issuers, STACK_OF(X509_CRL) * list
     }
 }
 
-bool host_issuers_revoke(const struct host_issuers *issuers, X509 *metadata)
+bool host_issuers_revoke(const struct host_issuers *issuers, X509 *anchor)
 {
     if (issuers->revoked_count == 0) return false;
-    const struct host_issuer *known = find(issuers, metadata);
-    return known != NULL ? known->is_revoked : has_only_revoked_issuers(issuers, metadata);
+    const struct host_issuer *known = find(issuers, anchor);
+    return known != NULL ? known->is_revoked : has_only_revoked_issuers(issuers, anchor);
 }
 
 /* ---- expiry ----------------------------------------------------------------------------------------------- */

@@ -39,7 +39,7 @@ void host_issuers_link(struct host_issuers *issuers, STACK_OF(X509_CRL) * lists,
 void host_issuers_close(struct host_issuers *issuers);
 
 /* Whether the last certificate of a verified chain is revoked. It may stem from earlier files. */
-bool host_issuers_revoke(const struct host_issuers *issuers, X509 *metadata);
+bool host_issuers_revoke(const struct host_issuers *issuers, X509 *anchor);
 /* The other side of a handshake has a genuine certificate with this @chain. NULL is allowed. */
 void host_issuers_note_use(const struct host_issuers *issuers, STACK_OF(X509) * chain);
 

@@ -111,7 +111,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     if (err == OK) err = admission_take(disk, config->name, directory_id, buf_slice(&admission));
     buf_close(&admission);
     if (err == OK) {
-        host_log_printf(1, "joined", "%s is let into the cluster", config->name);
+        host_log_printf(1, "joined", "%s was admitted to the cluster", config->name);
     } else {
         (void)snprintf(message, ERR_MESSAGE_SIZE, "join: %s",
                        err == ERR_NEWER ? "the cluster runs a newer version: upgrade this node"

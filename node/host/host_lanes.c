@@ -138,7 +138,8 @@ void host_lanes_wait(struct host_lanes *lanes, const struct disk_op *op)
         lane->is_awaited = is_awaited;
         (void)pthread_mutex_unlock(&lane->mutex);
         if (!is_awaited) continue;
-        host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOOP, "what the loop waits for");
+        host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOOP,
+                            "an operation that blocks the main thread");
         sleep_on(&lane->ready);
         host_watchdog_end(lanes->watch, HOST_WATCHDOG_LOOP);
     }

@@ -252,10 +252,10 @@ static void try_found(struct attempt *attempt, const struct addrinfo *found)
 static void wait_for_port(struct attempt *attempt, const struct addrinfo *found)
 {
     if (attempt->code != EADDRINUSE) return;
-    host_log_printf(2, "listen_waits",
-                    "%s: port %u is in use, perhaps by the process before this one: waiting up to "
-                    "%u s for it",
-                    attempt->option, (unsigned)attempt->port, WAIT_MS / 1000);
+    host_log_printf(
+        2, "listen_waits",
+        "%s: port %u is in use, perhaps by the previous process: waiting up to %u s for it",
+        attempt->option, (unsigned)attempt->port, WAIT_MS / 1000);
     for (uint32_t i = 0; attempt->code == EADDRINUSE && i < WAIT_MS / WAIT_STEP_MS; i++) {
         uv_sleep(WAIT_STEP_MS);
         try_found(attempt, found);
@@ -273,10 +273,10 @@ static enum err explain(const struct attempt *attempt, char *message)
     const char *option = attempt->option;
     const char *host = attempt->address->host;
     if (attempt->name_code != 0 && !may_become_known(host)) {
-        return err_say(ERR_INVALID, message, "%s: '%s' is no address", option, host);
+        return err_say(ERR_INVALID, message, "%s: '%s' is not a valid address", option, host);
     }
     if (attempt->name_code != 0) {
-        return err_say(ERR_AGAIN, message, "%s: the address of '%s' is not known: %s", option, host,
+        return err_say(ERR_AGAIN, message, "%s: cannot resolve '%s': %s", option, host,
                        gai_strerror(attempt->name_code));
     }
     switch (attempt->code) {
@@ -338,9 +338,10 @@ enum err host_listener_open(struct host_listener *listener, uv_loop_t *loop, con
     }
     if (attempt.count == 0) return explain(&attempt, message);
     if (attempt.missing[0] != 0) {
-        host_log_printf(2, "address_missing",
-                        "%s: '%s' is also %s, which this machine does not have: not listened on",
-                        option, address->host, attempt.missing);
+        host_log_printf(
+            2, "address_missing",
+            "%s: '%s' is also %s, which this machine does not have: not listening on it", option,
+            address->host, attempt.missing);
     }
     adopt(listener, loop, &attempt);
     address->port = attempt.port;

@@ -208,7 +208,7 @@ static void tell_unread(void)
     if (count == 0) return;
     const struct net_field fields[] = {{.name = "count", .number = count}, {0}};
     (void)snprintf(text, sizeof text,
-                   "%" PRIu64 " lines were lost: whoever reads standard error did not take them",
+                   "%" PRIu64 " lines were lost: the reader of standard error did not keep up",
                    count);
     if (try_output(
             &(struct net_line){.level = 2, .event = "lines_lost", .text = text, .fields = fields}))
@@ -229,7 +229,7 @@ void host_log_tell_left_out(void)
         const struct net_field fields[] = {
             {.name = "of", .text = own.event}, {.name = "count", .number = own.left_out}, {0}};
         (void)snprintf(text, sizeof text,
-                       "%" PRIu64 " lines of the event %s were left out: it repeats too often",
+                       "%" PRIu64 " lines of the event %s were suppressed: it repeats too often",
                        own.left_out, own.event);
         output(&(struct net_line){
             .level = own.level, .event = "left_out", .text = text, .fields = fields});

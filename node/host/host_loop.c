@@ -315,10 +315,10 @@ static void say_reloaded(const struct host *host, const struct config *fresh)
     struct buf names = {0};
     config_waiting(host->given, fresh, &names);
     if (names.size == 0) {
-        host_log_line(1, "options_read", "options read again: all are in force");
+        host_log_line(1, "options_read", "options read again: all are in effect");
     } else {
         host_log_printf(1, "options_read",
-                        "options read again; these have changed and wait for a restart: %.*s",
+                        "options read again; these changes require a restart: %.*s",
                         (int)names.size, (const char *)names.data);
     }
     buf_close(&names);
@@ -406,8 +406,8 @@ static void warn_of_names(const struct config *config)
         const struct config_address *address = config_listener_address(config, at);
         if (!config_address_public(address) || (config->public_listeners >> at & 1) != 0) continue;
         host_log_printf(2, "address_local",
-                        "%s: '%s' is an address for this machine alone here: others cannot connect "
-                        "(look at /etc/hosts)",
+                        "%s: '%s' resolves to a loopback address here: other machines cannot "
+                        "connect (check /etc/hosts)",
                         config_listener_name(at), address->host);
     }
 }
@@ -526,11 +526,12 @@ static int start(struct host *host, uint64_t seed, char *message)
     host_maps_allow(&host->disk.maps, &host->loop, config->map_size);
     err = host_disk_start(&host->disk, &host->loop, config->disk_io, config->prewrite);
     if (err != OK) {
-        (void)snprintf(message, 512,
-                       err == ERR_NOT_FOUND ? "disk-io: this system gives the node no io_uring "
-                                              "(%s): allow it, or set disk-io to auto"
-                                            : "cannot start the disk's threads: %s",
-                       strerror(errno));
+        (void)snprintf(
+            message, 512,
+            err == ERR_NOT_FOUND
+                ? "disk-io: io_uring is not available (%s): allow it, or set disk-io to auto"
+                : "cannot start the disk's threads: %s",
+            strerror(errno));
         return EXIT_BAD_CONFIG;
     }
     err = start_core(host, seed, message, &code);

@@ -229,8 +229,8 @@ static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
     if (maps->size - map->size + size > maps->size_max) return;
     if (are_addresses_scarce()) {
         host_log_line(1, "no_maps",
-                      "addresses are limited, as by ulimit -v: each read of an older value is a "
-                      "system call");
+                      "address space is limited (ulimit -v), mmap is disabled: each read of an "
+                      "older value is a system call");
         maps->size_max = 0;
         return;
     }

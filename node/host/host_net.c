@@ -97,7 +97,7 @@ static void judge_open(struct host_net *net)
         list_append(&net->broken, &connection->broken);
     }
     if (plain_count > 0) {
-        host_log_printf(2, "plain_closed", "plain connections are not allowed any more: %u closed",
+        host_log_printf(2, "plain_closed", "plaintext connections are no longer allowed: %u closed",
                         plain_count);
     }
     if (revoked_count > 0) {

@@ -73,7 +73,7 @@ enum err host_net_listen(struct host_net *net, struct config *config, char *mess
 /* Those that other machines reach: a bit for each enum config_listener. */
 uint32_t host_net_public(const struct host_net *net);
 /* From here on connections reach @core. Keeps it and @certs. @closing_max: handles that closing connections may hold,
- * and those at a door. */
+ * and those in host_tls_accept.h. */
 void host_net_start(struct host_net *net, struct core *core, const struct host_certs *certs,
                     uint32_t closing_max);
 /* When the loop has looked at its sockets: reads those that wait for a batch. */

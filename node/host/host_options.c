@@ -109,8 +109,8 @@ static enum err next_argument(const struct host_options *options, int *at,
 {
     const char *text = options->argv[*at];
     if (strncmp(text, "--", 2) != 0 || text[2] == 0) {
-        SAY("'%.64s' is no option: options are --NAME VALUE, a file with them is --config FILE; "
-            "kvnode --help lists all",
+        SAY("'%.64s' is not an option: options are --NAME VALUE, a file with them is --config "
+            "FILE; kvnode --help lists all",
             text);
         return ERR_INVALID;
     }
@@ -198,7 +198,7 @@ static enum err find_quoted_folder(const struct config *config, char *message)
 {
     if (strcmp(config->data, config->data_verbatim) == 0) return OK;
     if (is_used(config->data) || !is_used(config->data_verbatim)) return OK;
-    SAY("data: the data of this node is in a directory whose name is [%s], quotes and blanks "
+    SAY("data: the data of this node is in a directory whose name is [%s], quotes and spaces "
         "included; rename it to [%s]",
         config->data_verbatim, config->data);
     return ERR_INVALID;
@@ -280,11 +280,11 @@ static void tell_help(void)
 {
     printf("kvnode %s - a node of a replicated key-value cluster\n\n"
            "usage: kvnode [--config FILE] [--OPTION VALUE ...]\n"
-           "       kvnode recover --force --data DIR    when a majority is lost for good\n\n"
-           "Each option is also a line `option = value` of FILE and an environment variable,\n"
-           "as KVNODE_MAX_VALUE for max-value. The command line beats the environment, which\n"
-           "beats the file. Without any option a node is a working cluster of one, on this\n"
-           "machine only.\n\n"
+           "       kvnode recover --force --data DIR    after a permanent loss of quorum\n\n"
+           "Options can also be set in FILE (`option = value`) or in the environment\n"
+           "(KVNODE_MAX_VALUE for max-value). The command line overrides the environment,\n"
+           "which overrides the file. Without options, kvnode runs a single-node cluster\n"
+           "that listens on loopback only.\n\n"
            "Sizes are bytes, or 64kb, 1.5mb, 2gb. Times are milliseconds, or 500ms, 5s, 1m.\n\n",
            KV_VERSION);
     const struct config_option *option = config_option(0);
@@ -292,19 +292,18 @@ static void tell_help(void)
         char line[512];
         printf("  --%-25s ", option->name);
         put_wrapped(option->description);
-        (void)snprintf(line, sizeof line, "takes %s; default: %s", option->values,
+        (void)snprintf(line, sizeof line, "values: %s; default: %s", option->values,
                        option->fallback);
         printf("%*s", (int)HELP_INDENT, "");
         put_wrapped(line);
     }
     printf("\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n  --%-25s %s\n",
-           "config FILE", "reads options from FILE", "commands",
-           "docs/reference/commands.md: what clients can ask", "figures",
-           "docs/reference/metrics.md: what INFO and /metrics tell", "help", "this text", "version",
-           "the version");
-    printf("\nSIGTERM, SIGINT: hands leadership over, finishes what was accepted, exits; a\n"
-           "second signal exits at once. SIGHUP: reads the options again.\n"
-           "Exit codes: 0 clean, 1 bad configuration, 2 damaged or foreign data directory,\n"
+           "config FILE", "read options from FILE", "commands", "print docs/reference/commands.md",
+           "figures", "print docs/reference/metrics.md", "help", "print this help", "version",
+           "print the version");
+    printf("\nSIGTERM, SIGINT: transfer leadership, finish accepted commands and exit; a\n"
+           "second signal exits at once. SIGHUP: reload the options.\n"
+           "Exit codes: 0 clean, 1 bad configuration, 2 corrupt or foreign data directory,\n"
            "3 disk failure while running, 70 bug.\n");
 }
 

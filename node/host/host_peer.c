@@ -111,7 +111,7 @@ static void meet_plain(struct host_peer *peer)
         pause_then_dial(peer);
         core_peer_distrusted(
             peer->net->core, peer->id,
-            "it speaks no TLS: give it peer-cert-file, or set allow-plain-peers here");
+            "it does not use TLS: set peer-cert-file there, or set allow-plain-peers here");
         return;
     }
     drop_dial(peer);
@@ -147,7 +147,8 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     if (peer->is_up && connection->socket.is_broken) return; /* The core has given it up already. */
     if (size < 0) {
         if (!peer->is_up)
-            core_peer_missed(peer->net->core, peer->id, "it hangs up in the TLS handshake");
+            core_peer_missed(peer->net->core, peer->id,
+                             "it closed the connection during the TLS handshake");
         pause_then_dial(peer);
         return;
     }

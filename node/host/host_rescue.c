@@ -17,11 +17,9 @@
 static const char usage[] =
     "usage: kvnode recover --force --data DIR\n"
     "\n"
-    "For a stopped node of a cluster whose majority is lost for good. The node becomes a cluster "
-    "of\n"
-    "its own, with a new id and with everything that it has. Writes that were acknowledged and did "
-    "not\n"
-    "reach it are lost. It says what it has and asks for words before it changes anything.\n";
+    "For a stopped node of a cluster that has permanently lost its quorum. The node becomes a\n"
+    "single-node cluster with a new id and keeps all its data. Acknowledged writes that did not\n"
+    "reach it are lost. The command shows the node's state and asks for confirmation first.\n";
 
 bool host_rescue_wanted(int argc, char **argv)
 {
@@ -48,7 +46,7 @@ static bool read_wish(int argc, char **argv, struct wish *wish)
         } else if (strncmp(argv[i], "--data=", 7) == 0) {
             wish->data = argv[i] + 7;
         } else {
-            fprintf(stderr, "kvnode: recover does not know %.100s\n%s", argv[i], usage);
+            fprintf(stderr, "kvnode: recover: unknown argument %.100s\n%s", argv[i], usage);
             return false;
         }
     }
@@ -59,7 +57,8 @@ static bool read_wish(int argc, char **argv, struct wish *wish)
     }
     if (wish->is_forced) return true;
     fprintf(stderr,
-            "kvnode: recover can lose acknowledged writes, so it wants --force, and then asks\n%s",
+            "kvnode: recover can lose acknowledged writes, so it requires --force and a "
+            "confirmation\n%s",
             usage);
     return false;
 }
@@ -87,19 +86,18 @@ static void say_facts(const struct rescue *rescue, const char *data)
     }
     if (rescue->notice[0] != 0) printf("%s\n", rescue->notice);
     if (rescue->is_repeated) printf("An earlier recovery was interrupted; this one finishes it.\n");
-    printf(
-        "\n"
-        "It has the log up to index %" PRIu64 " (term %" PRIu64 "), revision %" PRIu64 ",\n"
-        "written about %s.\n"
-        "\n"
-        "May be lost: every write that was acknowledged and is newer than that.\n"
-        "May become true: writes at its end that were never acknowledged.\n"
-        "Afterwards: a new cluster with a new id whose only member is this node. Other nodes of "
-        "the\n"
-        "old cluster are refused by it: never start them again beside it, and never recover two.\n"
-        "Do this only when a majority of the voters cannot come back.\n"
-        "\n",
-        rescue->last_index, rescue->last_term, rescue->last_index * 65536 + 65535, stamp);
+    printf("\n"
+           "It has the log up to index %" PRIu64 " (term %" PRIu64 "), revision %" PRIu64 ",\n"
+           "written about %s.\n"
+           "\n"
+           "May be lost: every write that was acknowledged and is newer than that.\n"
+           "May take effect: writes at the end of the log that were never acknowledged.\n"
+           "Afterwards: a new cluster with a new id whose only member is this node. It rejects the "
+           "other\n"
+           "nodes of the old cluster: never start them again, and never recover two nodes.\n"
+           "Do this only when a quorum of the voters cannot come back.\n"
+           "\n",
+           rescue->last_index, rescue->last_term, rescue->last_index * 65536 + 65535, stamp);
 }
 
 /* Asks for the exact words. */
@@ -109,7 +107,7 @@ static bool is_confirmed(const struct rescue *rescue)
     char line[WORDS_SIZE + 2];
     (void)snprintf(words, sizeof words, "writes that %s does not have are lost",
                    rescue->identity.name);
-    printf("To go on type exactly: %s\n> ", words);
+    printf("To continue, type exactly: %s\n> ", words);
     (void)fflush(stdout);
     if (fgets(line, sizeof line, stdin) == NULL) line[0] = 0;
     const size_t size = strcspn(line, "\n");
@@ -153,7 +151,7 @@ static int go_on_alone(struct host_disk *disk, const char *data)
     }
     say_facts(&rescue, data);
     if (!is_confirmed(&rescue)) {
-        fprintf(stderr, "kvnode: these are not the words: nothing was changed\n");
+        fprintf(stderr, "kvnode: the confirmation does not match: nothing was changed\n");
         code = EXIT_BAD_CONFIG;
     } else {
         err = rescue_run(&rescue, random_number(), message);

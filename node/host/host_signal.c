@@ -29,7 +29,7 @@ static void *watch(void *unused)
         /* What came at the last moment stays where it is, for the loop. */
         if (files[0].revents != 0) return NULL;
         if (files[1].revents == 0) continue;
-        host_log_line(1, "stopped", "stopped by a signal before the start was over");
+        host_log_line(1, "stopped", "stopped by a signal during startup");
         _exit(0);
     }
 }

@@ -114,7 +114,7 @@ static void fail_as_told(struct host_tls *tls)
         fail(tls, "its certificate is refused", "it names no member with our cluster-token");
     } else if (verified == X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY ||
                verified == X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN) {
-        fail(tls, "its certificate is refused", "its authority is not trusted here");
+        fail(tls, "its certificate is refused", "its CA is not trusted here");
     } else if (verified != X509_V_OK) {
         fail(tls, "its certificate is refused", X509_verify_cert_error_string(verified));
     } else if (alert != NULL) {
@@ -138,7 +138,7 @@ static void on_message(int is_ours, int version, int type, const void *data, siz
         tls->updates_end_ms = now_ms + HOST_TLS_UPDATES_MS;
         tls->update_count = 0;
     }
-    if (++tls->update_count > HOST_TLS_UPDATES_MAX) fail(tls, "TLS failed", "too many new keys");
+    if (++tls->update_count > HOST_TLS_UPDATES_MAX) fail(tls, "TLS failed", "too many key updates");
 }
 
 /* OpenSSL keeps both halves of the key exchange, 5 KiB on the NIST curves, and needs them only to renegotiate. A key

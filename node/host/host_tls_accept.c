@@ -117,9 +117,9 @@ static enum host_tls_accept_verdict judge_plain(struct host_caller *caller)
         return HOST_TLS_ACCEPT_ENTER;
     }
     refuse(caller, caller->listener == CONFIG_PEER
-                       ? "it speaks no TLS: give that node peer-cert-file, or set "
+                       ? "it does not use TLS: set peer-cert-file on that node, or set "
                          "allow-plain-peers here while the cluster moves to TLS"
-                       : "it speaks no TLS");
+                       : "it does not use TLS");
     return HOST_TLS_ACCEPT_PLAIN;
 }
 

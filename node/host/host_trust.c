@@ -19,7 +19,7 @@
 #define GROUPS "X25519:P-256:P-384" /* A stranger must not choose one that takes us long. */
 #define CHAIN_SIZE_MAX (24 * 1024)
 #define DER_BYTE 0x30u
-#define CUT_OFF "it is cut off or damaged"
+#define CUT_OFF "it is truncated or corrupt"
 
 const char *host_trust_reason(void)
 {
@@ -90,7 +90,7 @@ static const char *read_file(const char *path, struct buf *bytes)
     if (file < 0 && errno == EACCES) return "the user of this process may not read it";
     if (file < 0) return strerror(errno);
     if (fstat(file, &facts) != 0 || !S_ISREG(facts.st_mode)) {
-        why = "it is no regular file";
+        why = "it is not a regular file";
     } else if (facts.st_size == 0) {
         why = "it is empty";
     } else if ((uint64_t)facts.st_size > HOST_TRUST_FILE_SIZE_MAX) {
@@ -121,7 +121,7 @@ static const char *clean_lines(struct slice text, BIO *pem)
     for (struct slice line; input_line(&text, &line);) {
         line = input_trim(line);
         if (has(line, "-----END") && has(line, "-----BEGIN")) {
-            return "BEGIN and END stand in one line: its line breaks were lost";
+            return "BEGIN and END are on one line: its line breaks were lost";
         }
         if (has(line, "-----B")) is_inside = true;
         if (has(line, "-----END")) is_inside = false;
@@ -139,7 +139,8 @@ static const char *read_pem(const char *path, BIO *pem)
     const char *why = read_file(path, &bytes);
     if (why == NULL && bytes.size > 0 && bytes.data[0] == DER_BYTE &&
         !has(buf_slice(&bytes), "-----BEGIN")) {
-        why = "it is DER or PKCS#12, not PEM: convert it, as by `openssl x509 -inform der`";
+        why = "it is DER or PKCS#12, not PEM: convert it, for example with `openssl x509 -inform "
+              "der`";
     }
     if (why == NULL) why = input_decode(buf_slice(&bytes), &room, &text);
     if (why == NULL) why = clean_lines(text, pem);
@@ -222,8 +223,8 @@ static const char *check_lists(const struct host_trust *trust)
         const X509_NAME *issuer = X509_CRL_get_issuer(sk_X509_CRL_value(trust->lists, i));
         if (X509_OBJECT_retrieve_by_subject(known, X509_LU_X509, issuer) != NULL) return NULL;
     }
-    return "none of its lists is by a trusted authority: give the right file, or add its issuer to "
-           "the authorities";
+    return "none of its CRLs is signed by a trusted CA: use the right file, or add its issuer to "
+           "the CA file";
 }
 
 static const char *take_file(struct host_trust *trust, enum host_trust_part part, const char *path)
@@ -282,8 +283,8 @@ static enum err check_member(const struct host_trust *trust, const struct host_t
     if (result == X509_V_OK) result = verify_own(trust->context, X509_PURPOSE_SSL_CLIENT);
     if (result == X509_V_OK) return OK;
     return err_say(ERR_INVALID, message,
-                   "peer-cert-file %.200s: %s: it must be signed by an authority of "
-                   "peer-ca-cert-file, for serverAuth and clientAuth",
+                   "peer-cert-file %.200s: %s: it must be signed by a CA in peer-ca-cert-file, for "
+                   "serverAuth and clientAuth",
                    path, X509_verify_cert_error_string(result));
 }
 
@@ -338,7 +339,7 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
     for (enum host_trust_part part = 0; err == OK && part < HOST_TRUST_PARTS; part++) {
         const char *path = files->paths[part];
         if (strstr(path, "-----BEGIN") != NULL) {
-            err = err_say(ERR_INVALID, message, "%s: it takes the path of a file, not its content",
+            err = err_say(ERR_INVALID, message, "%s: expected the path of a file, not its content",
                           files->options[part]);
             break;
         }

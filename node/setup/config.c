@@ -113,7 +113,7 @@ static const char *why_undialable(struct slice text)
     if (colon == NULL) return "its port is missing";
     const uint64_t at = (uint64_t)(colon - text.data);
     if (text.size > at + 2 && memcmp(colon, "://", 3) == 0) {
-        return "an address is written without http:// or the like";
+        return "write the address without a scheme such as http://";
     }
     return "its address is not host:port that others can reach";
 }
@@ -123,13 +123,13 @@ static const char *add_member(struct config_member *members, uint32_t count, str
 {
     struct config_address address;
     const uint8_t *equals = item.size > 0 ? memchr(item.data, '=', item.size) : NULL;
-    if (item.size == 0) return "there is a comma too many";
+    if (item.size == 0) return "there is an extra comma";
     if (equals == NULL) return "it is not name=address";
-    if (count == PEERS_MAX + 1) return "these are too many members";
+    if (count == PEERS_MAX + 1) return "there are too many members";
     const uint64_t name_size = (uint64_t)(equals - item.data);
     const struct slice name = input_trim(slice_of(item.data, name_size));
     const struct slice place = input_trim(slice_of(equals + 1, item.size - name_size - 1));
-    if (!name_valid(name)) return "its name takes letters, digits, '.', '_' and '-'";
+    if (!name_valid(name)) return "its name may contain only letters, digits, '.', '_' and '-'";
     if (!dialable(place, &address)) return why_undialable(place);
     uint32_t at = count;
     for (uint32_t i = 0; i < count; i++) {
@@ -154,7 +154,7 @@ static bool set_cluster(struct config *config, struct slice text, struct refusal
     struct config_member members[PEERS_MAX + 2];
     uint32_t count = 0;
     if (text.size > 0 && text.data[text.size - 1] == ',') {
-        return refuse(refusal, text, "there is a comma too many");
+        return refuse(refusal, text, "there is an extra comma");
     }
     while (text.size > 0) {
         const struct slice item = input_trim(input_item(&text));
@@ -357,7 +357,7 @@ enum err config_set_slice(struct config *config, struct slice name, struct slice
         return OK;
     }
     if (row->kind == KIND_SECRET) refusal.part = slice_text(CONFIG_HIDDEN);
-    return err_say(ERR_INVALID, message, "%s: '%s' is not allowed%s%s; it takes %s%s",
+    return err_say(ERR_INVALID, message, "%s: '%s' is not allowed%s%s; expected %s%s",
                    row->option.name, shown(refusal.part, room), refusal.why[0] != 0 ? ": " : "",
                    refusal.why, row->option.values, units_of(row->kind));
 }
@@ -432,11 +432,11 @@ static const char *bad_relation(const struct config *config)
             if (!collide(config_listener_address(config, i), config_listener_address(config, j)))
                 continue;
             if (j >= CONFIG_TLS_CLIENT) {
-                return "tls-client, tls-cluster-client and tls-http: each takes a port of its own; "
-                       "without them the ordinary ports speak TLS";
+                return "tls-client, tls-cluster-client and tls-http: each needs its own port; "
+                       "without them the ordinary ports use TLS";
             }
             return "client, cluster-client, peer and http: two of them have the same address; each "
-                   "takes a port of its own";
+                   "needs its own port";
         }
     }
     if (config->election_timeout_ms < 3 * config->heartbeat_ms) {
@@ -493,14 +493,14 @@ enum err config_finish(struct config *config, char *message)
         if (fill_advertise(told[i].advertise, told[i].listener, alone)) continue;
         return err_say(
             ERR_INVALID, message,
-            "advertise-%s: it is needed because %s listens on all addresses; it takes %s",
+            "advertise-%s: it is needed because %s listens on all addresses; expected %s",
             told[i].name, told[i].name, ADVERTISE_VALUES);
     }
     if (strlen(config->advertise_tls_client) + strlen(config->advertise_tls_cluster_client) >
         ADVERTISE_TLS_SIZE_MAX) {
         return err_say(ERR_INVALID, message,
-                       "advertise-tls-client and advertise-tls-cluster-client: together they take "
-                       "at most %u bytes",
+                       "advertise-tls-client and advertise-tls-cluster-client: together they must "
+                       "not exceed %u bytes",
                        ADVERTISE_TLS_SIZE_MAX);
     }
     return OK;

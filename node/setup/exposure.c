@@ -32,10 +32,11 @@ bool exposure_warning(const struct config *config, bool is_open, char *warning)
     const bool is_meant = config->insecure && !config->is_excepted;
     warning[0] = 0;
     if (is_exposed) {
-        (void)snprintf(warning, ERR_MESSAGE_SIZE, "insecure: %s; %s", text,
-                       is_meant ? "--insecure allows that, so only a firewall keeps strangers out"
-                                : "set up TLS and users (docs/operating/security.md), or say "
-                                  "--insecure if this is meant");
+        (void)snprintf(
+            warning, ERR_MESSAGE_SIZE, "insecure: %s; %s", text,
+            is_meant ? "--insecure allows that, so only a firewall prevents unauthorized access"
+                     : "set up TLS and users (docs/operating/security.md), or pass --insecure if "
+                       "this is intended");
     } else if (config->insecure) {
         (void)snprintf(warning, ERR_MESSAGE_SIZE,
                        "insecure: no listener needs it; start this node again, without --insecure");

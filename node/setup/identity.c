@@ -247,7 +247,7 @@ enum err identity_open(const struct config *config, struct disk *disk, uint64_t 
     }
     if (err == OK && identity->is_unfinished) {
         (void)snprintf(message, 512,
-                       "file identity: a recovery by force was begun here and not finished; "
+                       "file identity: a forced recovery was started here and not finished; "
                        "nothing was changed: run kvnode recover again");
         err = ERR_CORRUPT;
     }

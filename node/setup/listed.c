@@ -45,15 +45,16 @@ enum err listed_check(const struct config *config, const struct identity *identi
         put_name(known, identity->members[i].name);
     if (identity->member_count == 1) {
         (void)snprintf(message, 512,
-                       "cluster: it lists %s, but this data directory was begun by %s alone: to "
-                       "begin anew, move the directory away; to keep its data, take it along in a "
+                       "cluster: it lists %s, but this data directory was created by %s alone: to "
+                       "start over, move the directory away; to keep its data, migrate it with a "
                        "backup (docs/operating/troubleshooting.md, \"Started alone\")",
                        given, known);
     } else {
-        (void)snprintf(message, 512,
-                       "cluster: it lists %s, but this data directory is of a cluster that began "
-                       "with %s: list those, or choose another directory with the option data",
-                       given, known);
+        (void)snprintf(
+            message, 512,
+            "cluster: it lists %s, but this data directory belongs to a cluster that began with "
+            "%s: list those, or choose another directory with the option data",
+            given, known);
     }
     return ERR_INVALID;
 }

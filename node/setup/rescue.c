@@ -42,7 +42,7 @@ static enum err look_at_members(struct rescue *rescue, struct identity_member *s
     }
     if (self->address[0] != 0) return OK;
     return err_say(ERR_INVALID, message,
-                   "this node was removed from its cluster: it cannot go on with what it has");
+                   "this node was removed from its cluster: its data cannot be recovered");
 }
 
 /* What people must know of the members before they decide. */
@@ -77,7 +77,7 @@ static enum err look_at_quarantine(const struct rescue *rescue, char *message)
                                          identity->node_id, identity->incarnation, message);
     if (err != OK || quarantine.stage == QUARANTINE_NONE) return err;
     return err_say(ERR_INVALID, message,
-                   "this node is in quarantine: %s was damaged (%s), its old files are in " FOLDER
+                   "this node is in quarantine: %s was corrupt (%s), its old files are in " FOLDER
                    "/aside-%u; recover another node, or restore a backup",
                    quarantine.fault.file, quarantine.fault.what, quarantine.aside);
 }

@@ -120,7 +120,7 @@ enum err restore_begin(struct restore *restore, struct disk *disk, struct backup
     *restore = (struct restore){.disk = disk, .backup = backup};
     enum err err = backup_manifest(backup, &restore->manifest, &wrong, &offset);
     if (err != OK) {
-        return err_say(err, message, "the backup is damaged: offset %llu: %s",
+        return err_say(err, message, "the backup is corrupt: offset %llu: %s",
                        (unsigned long long)offset, wrong);
     }
     restore->file_size = manifest_files_size(&restore->manifest);
@@ -170,7 +170,7 @@ enum err restore_step(struct restore *restore, char *message)
     if (err != OK) {
         return err_say(
             err == ERR_NOT_FOUND ? ERR_CORRUPT : err, message,
-            "the backup is damaged: offset %llu: file %016llx is not as the manifest says: %s",
+            "the backup is corrupt: offset %llu: file %016llx does not match the manifest: %s",
             (unsigned long long)at, (unsigned long long)file_id, err_name(err));
     }
     err = store_install_chunk(restore->store, file_id, offset, buf_slice(&restore->piece));
