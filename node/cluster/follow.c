@@ -10,11 +10,11 @@
 #include "storage/base/check.h"
 #include "storage/store_disk.h"
 
-#define RETRY_MS 100u /* on a full disk */
+#define RETRY_MS 100u /* retry interval on a full disk */
 
-/* ---- places --------------------------------------------------------------------------------------------- */
+/* ---- peer slots ----------------------------------------------------------------------------------------- */
 
-/* Everything that is kept by place is emptied here: the next one that gets it would be taken for the one before. */
+/* Clears all per-slot state, so that the slot's next peer is not mistaken for the previous one. */
 static void remove_peer(struct core *core, struct peer *peer)
 {
     struct integrity *integrity = &core->integrity;
@@ -53,7 +53,7 @@ static struct identity_member member_of(const struct core *core, const struct gu
     return member;
 }
 
-/* The log has the address with which the cluster began. */
+/* True if the log has the member's initial address. */
 static bool is_first(const struct core *core, const struct identity_member *member)
 {
     for (uint32_t i = 0; i < core->identity.member_count; i++) {
@@ -63,7 +63,7 @@ static bool is_first(const struct core *core, const struct identity_member *memb
     return false;
 }
 
-/* The option cluster may know of a move that the log does not know of. */
+/* The option cluster may have a newer address than the log. */
 static const char *address_of(struct core *core, const struct identity_member *member)
 {
     if (!is_first(core, member)) return member->address;
@@ -76,12 +76,13 @@ static const char *address_of(struct core *core, const struct identity_member *m
     return address;
 }
 
-/* The data directory that it came with: no other one is let in under its id. 0: not known. */
+/* Returns the id of the data directory that the node joined with, or 0 if unknown. No other directory is accepted
+ * under that node id. */
 static uint64_t directory_of(const struct core *core, uint64_t node_id)
 {
     const struct roster_node *node = roster_find(&core->roster, node_id);
     struct member_intent row;
-    /* An earlier version of the program forgets in the file `peers` who is none of the first members. */
+    /* Older versions drop all but the initial members from the file `peers`. */
     if (node != NULL && node->directory_id != 0) return node->directory_id;
     return member_intent_find(core, node_id, &row) ? row.directory_id : 0;
 }
@@ -95,7 +96,7 @@ static void add_member(struct core *core, const struct guard_member *from)
         (void)snprintf(peer->listed_address, sizeof peer->listed_address, "%s", address);
         return;
     }
-    /* FULL: this node was removed itself, and the others are one more than it can know. */
+    /* FULL: this node was itself removed, and there is one more peer than it has slots for. */
     if (peers_add(&core->peers, from->id, member.name, address) != OK) return;
     peers_find(&core->peers, from->id)->identity.directory_id = directory_of(core, from->id);
     if (!core->started) return;
@@ -103,7 +104,7 @@ static void add_member(struct core *core, const struct guard_member *from)
                  member.name[0] != 0 ? member.name : "a node", address);
 }
 
-/* The others dial @listed. When our listener is elsewhere they hear from us where, and try that too. */
+/* Peers dial @listed. If the listener has another address, this node announces it, and peers try that too. */
 static void introduce_self(struct core *core, const struct guard_member *from)
 {
     char *address = core->peers.self.peer_address;
@@ -140,7 +141,7 @@ static const struct guard_member *self_in(const struct core *core,
     return NULL;
 }
 
-/* Who greets us, or is greeted, hears of the newest committed change, unless the members are still the first ones. */
+/* Makes handshakes carry the newest committed change, unless the cluster still has its initial members. */
 static void tell_change(struct core *core)
 {
     struct peer_change *told = &core->peers.self_change;
@@ -181,7 +182,7 @@ void follow_check(const struct core *core)
         const uint64_t node_id = core->peers.list[i].identity.node_id;
         known += node_id != 0 && guard_role(&newest, node_id) != GUARD_NO_MEMBER;
     }
-    /* A node that was removed itself may have no place for all. */
+    /* A node that was itself removed may not have a slot for every member. */
     if (guard_role(&newest, core->identity.node_id) != GUARD_NO_MEMBER) {
         CHECK(known + 1 == newest.count);
     }
@@ -189,7 +190,7 @@ void follow_check(const struct core *core)
 
 /* ---- the file ------------------------------------------------------------------------------------------- */
 
-/* `identity` knows first that there are other members than the first ones, and that there is a log. */
+/* `identity` must record first that the membership has changed and that a log exists. */
 static enum err save_facts(struct core *core)
 {
     struct identity *identity = &core->identity;
@@ -202,7 +203,7 @@ static enum err save_facts(struct core *core)
     return err;
 }
 
-/* A full disk is no reason to stand still: the log keeps a reserve for this. */
+/* A full disk must not stop the save: the log reserves space for it. */
 static void save(struct core *core)
 {
     const uint64_t cluster_id = core->identity.cluster_id;
@@ -229,7 +230,7 @@ void follow_meet(struct core *core)
     if (is_new && core->roster.is_kept) core->roster_unsaved = true;
 }
 
-/* Another node told who the members are by now, which is more than the log here says. */
+/* Adopts a membership that a peer reported and that is newer than the local log's. */
 static void hear(struct core *core)
 {
     struct peer_change *heard = &core->peers.heard;
@@ -243,7 +244,7 @@ static void hear(struct core *core)
     heard->index = 0;
 }
 
-/* As nearly always. */
+/* True in the common case. */
 static bool is_settled(const struct core *core)
 {
     const struct roster *roster = &core->roster;

@@ -1,20 +1,20 @@
-/* follow.h - the peers of this node are the members that its log names.
+/* follow.h - keeps the node's peers in sync with the membership in its log.
  *
- * Who is in the newest configuration, or in the last one that is known to be committed, has a place in struct peers: it
- * is dialled, and let in. The file `members` (node/setup/roster.h) has both, and is written before this node says
- * that it has anything from the newest one on. */
+ * Each member of the newest configuration, or of the last configuration known to be committed, has a slot in struct
+ * peers: the node dials it and accepts its connections. The file `members` (node/setup/roster.h) stores both
+ * configurations. The node writes that file before it acknowledges any entry from the newest configuration on. */
 #ifndef KV_CLUSTER_FOLLOW_H
 #define KV_CLUSTER_FOLLOW_H
 
 struct core;
 
-/* Gives the members that core->roster has their places, and empties those of nodes that are none any more; tells the
- * others where this node is. */
+/* Assigns peer slots to the members in core->roster and frees the slots of former members. Announces this node's
+ * address to the peers. */
 void follow_list(struct core *core);
-/* Before each turn of the replica, and after its start: what the log says is taken over and noted. */
+/* Adopts and persists the membership in the log. Call after the replica starts and before each replica step. */
 void follow_turn(struct core *core);
-/* Every other member has a place. */
+/* Asserts that every other member has a peer slot. */
 void follow_check(const struct core *core);
-/* The others have said who they are. */
+/* Records the identities that the peers have reported. */
 void follow_meet(struct core *core);
 #endif

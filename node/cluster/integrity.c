@@ -5,9 +5,9 @@
 #include "node/cluster/follow.h"
 #include "node/core_inner.h"
 
-#define REREAD_MS 60000u /* between two starts of the state because its log cannot be read */
+#define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
 
-/* Before this node says anything it knows the members as its log has them. */
+/* The node adopts the membership in its log before it sends anything. */
 static enum err start(struct shard *shard, uint64_t now_ms, char *message)
 {
     const enum err err = shard_start(shard, loss_quarantined(shard), now_ms, message);
@@ -68,14 +68,14 @@ static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
     return OK;
 }
 
-/* The replica has ended with @err. */
+/* Handles a replica that has failed with @err. */
 static COLD enum err recover(struct shard *shard, enum err err, uint64_t now_ms, char *message)
 {
     struct loss *loss = &shard->integrity->loss;
     const bool is_unreadable = (err == ERR_CORRUPT || err == ERR_IO) &&
                                replica_stalled_ms(shard->replica) <= REPLICA_STALL_FATAL_MS;
     if (is_unreadable && peers_other_voters(shard->peers) > 0 && now_ms >= loss->reread_ms) {
-        /* A start from the disk finds out what is lost, and what can be done about it. */
+        /* Reopening from disk determines what is lost and how to repair it. */
         loss->reread_ms = now_ms + REREAD_MS;
         logger_write(shard->core, CONFIG_ERROR, "log_unreadable",
                      "the log cannot be read back from the disk (%s): reopening the state",

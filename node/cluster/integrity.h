@@ -1,8 +1,8 @@
-/* integrity.h - the state of a shard is kept whole, with the help of the other nodes.
+/* integrity.h - detects corruption in a shard's state and repairs it from other nodes.
  *
- * What is on the disk is opened through whatever damage there is: records of the log come from others
- * (repair_records.h), or a loss begins a quarantine (loss.h). While the shard runs its states are compared (audit.h),
- * and values that a disk does not give back are asked from others (repair_values.h). */
+ * The store opens even if its files are corrupt. Either peers supply the missing log records (repair_records.h), or
+ * the node enters quarantine (loss.h). At run time the nodes compare their states (audit.h), and a node fetches
+ * unreadable values from its peers (repair_values.h). */
 #ifndef KV_CLUSTER_INTEGRITY_H
 #define KV_CLUSTER_INTEGRITY_H
 
@@ -20,16 +20,16 @@ struct integrity {
     struct repair_values values;
 };
 
-/* Opens the store, bootstraps it when blank, and starts the replica. @is_begun: it must not be blank; what it has
- * promised would be forgotten (ERR_CORRUPT). ERR_AGAIN: there is no store yet, the log is being repaired
- * (repair_records.h). */
+/* Opens the store, bootstraps it if it is empty, and starts the replica. With @is_begun an empty store is
+ * ERR_CORRUPT, because the node would forget its votes and acknowledgements. ERR_AGAIN: the log is being repaired
+ * (repair_records.h) and there is no store yet. */
 enum err integrity_open(struct shard *shard, const struct replica_member *members, uint32_t count,
                         bool is_begun, uint64_t now_ms, char *message);
 void integrity_close(struct shard *shard);
-/* The replica's turn: completions, timers, applying. Opens the state anew when the disk has another one, or when its
- * log cannot be read. */
+/* Runs one replica step: I/O completions, timers and applying entries. Reopens the state if the disk holds a
+ * different state or the log cannot be read. */
 enum err integrity_advance(struct shard *shard, uint64_t now_ms, char *message);
-/* At the end of a turn: what is damaged here or elsewhere is looked after. */
+/* Advances local repairs and repairs for peers. Call at the end of an event loop iteration. */
 void integrity_turn(struct shard *shard, uint64_t now_ms);
 uint64_t integrity_deadline(const struct shard *shard);
 

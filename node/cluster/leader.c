@@ -13,7 +13,7 @@ const struct peer *leader_peer(struct core *core)
     if (leader == 0 || leader == core->identity.node_id) return NULL;
     const struct peer *peer = peers_find(&core->peers, leader);
     if (peer == NULL || !peer->is_connected) return NULL;
-    /* Its answers come over its own connection to us: nothing is asked that could not be answered. */
+    /* Replies arrive on the leader's own connection to this node, so require that connection too. */
     return peering_linked(core, leader) ? peer : NULL;
 }
 
@@ -21,7 +21,7 @@ bool leader_in_reach(struct core *core)
 {
     if (replica_role(core->shard.replica) == REPLICA_LEADER) return true;
     const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
-    /* Whoever was killed is gone long before the others elect another one: nobody is sent to it meanwhile. */
+    /* A killed leader disconnects long before the next election. Do not redirect clients to it meanwhile. */
     return leader != NULL && leader->is_known && leader->is_connected;
 }
 

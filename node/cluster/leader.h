@@ -1,4 +1,4 @@
-/* leader.h - who leads, and whether it can be asked. */
+/* leader.h - finds the leader and reports whether it is reachable. */
 #ifndef KV_CLUSTER_LEADER_H
 #define KV_CLUSTER_LEADER_H
 
@@ -7,11 +7,12 @@
 struct core;
 struct peer;
 
-/* We lead, or are connected to who does. */
+/* True if this node is the leader or is connected to the leader. */
 bool leader_in_reach(struct core *core);
-/* The leader, when that is another node which can be asked and can answer; NULL: it is not. */
+/* Returns the leader if it is another node and is connected in both directions, otherwise NULL. */
 const struct peer *leader_peer(struct core *core);
-/* Linearizable commands are served, here or by a leader that we can reach; else @reason is why not (64 bytes; NULL). */
+/* True if this node or a reachable leader can serve linearizable commands. Otherwise writes the cause to @reason (64
+ * bytes; may be NULL). */
 bool leader_serves(const struct core *core, char *reason);
 
 #endif

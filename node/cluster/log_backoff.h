@@ -1,5 +1,6 @@
-/* log_backoff.h - how often something that lasts is said: at once, then ever more rarely, so that it neither gets lost
- * in a log nor fills a disk. */
+/* log_backoff.h - exponential backoff for log lines about a persistent condition.
+ *
+ * The first line is logged at once and repeats get rarer, so the condition stays visible without filling the disk. */
 #ifndef KV_CLUSTER_LOG_BACKOFF_H
 #define KV_CLUSTER_LOG_BACKOFF_H
 
@@ -7,11 +8,11 @@
 #include <stdint.h>
 
 struct log_backoff {
-    uint64_t next_ms; /* not before; all zero: nothing was said yet */
+    uint64_t next_ms; /* earliest time of the next line; 0: nothing logged yet */
     uint64_t gap_ms;
 };
 
-/* True: say it now. The next time comes after @first_ms, then after twice as long, up to @last_ms. */
+/* True if the caller should log now. The interval starts at @first_ms and doubles up to @last_ms. */
 static inline bool log_backoff_due(struct log_backoff *log_backoff, uint64_t now_ms,
                                    uint64_t first_ms, uint64_t last_ms)
 {

@@ -4,7 +4,7 @@
 
 #include "raft/wire.h"
 
-/* What differs between the two configurations. */
+/* The difference between the two configurations. */
 enum step { STEP_NONE, STEP_ADD, STEP_REMOVE, STEP_PROMOTE, STEP_MOVE, STEP_OTHER };
 
 struct wish {
@@ -12,7 +12,7 @@ struct wish {
     const struct guard_configuration *from;
     const struct guard_configuration *to;
     enum step step;
-    const struct guard_member *member; /* whom it concerns; NULL: nothing differs */
+    const struct guard_member *member; /* the affected member; NULL: no difference */
     struct buf *text;
 };
 
@@ -38,9 +38,9 @@ const char *member_check_code(enum member_check_answer answer)
     return codes[answer];
 }
 
-/* ---- what is known --------------------------------------------------------------------------------------- */
+/* ---- the view -------------------------------------------------------------------------------------------- */
 
-/* Nothing is known of who was not looked up, which no check lets pass. */
+/* A node that is missing from the view is unknown, and fails every check. */
 static const struct member_check_node *node_of(const struct member_check_view *view, uint64_t id)
 {
     static const struct member_check_node nobody = {
@@ -97,7 +97,7 @@ static enum trouble trouble_of(const struct member_check_view *view,
     return node->match < view->last_before ? TROUBLE_BEHIND : TROUBLE_NONE;
 }
 
-/* ---- words ----------------------------------------------------------------------------------------------- */
+/* ---- message text ---------------------------------------------------------------------------------------- */
 
 /* 48,211 */
 static void put_number(struct buf *text, uint64_t number)
@@ -115,7 +115,7 @@ static void put_behind(struct buf *text, uint64_t count)
     buf_text(text, count == 1 ? " entry behind" : " entries behind");
 }
 
-/* Before item @at of @count. */
+/* Appends the separator before item @at of @count. */
 static void put_comma(struct buf *text, uint32_t at, uint32_t count)
 {
     if (at > 0) buf_text(text, at + 1 == count ? " and " : ", ");
@@ -215,7 +215,7 @@ static enum member_check_answer refuse_without_leader(const struct wish *wish)
     return MEMBER_CHECK_NO_LEADER;
 }
 
-/* Checks 1 and 2: this node, which leads, is sure of its log, and nothing else is under way. */
+/* Checks 1 and 2: the leader is sure of its log, and no other change is in progress. */
 static enum member_check_answer check_leader(const struct wish *wish)
 {
     const struct member_check_view *view = wish->view;
@@ -233,7 +233,7 @@ static enum member_check_answer check_leader(const struct wish *wish)
             self);
         buf_text(text, "leads, in a moment");
     } else if (!view->is_ready || view->last_before == 0) {
-        /* Rule A; and what the others acknowledged is measured anew. */
+        /* Rule A. A new leader must also measure the followers' progress again. */
         buf_printf(text, "%s has only just become the leader: try again in a moment", self);
     } else if (view->intent != NULL || view->is_changing) {
         buf_printf(text, "%s: one change at a time, `kvctl member list` shows it",
@@ -245,7 +245,7 @@ static enum member_check_answer check_leader(const struct wish *wish)
     return MEMBER_CHECK_BUSY;
 }
 
-/* Check 3: everybody understands what comes with changes of members. */
+/* Check 3: all members support membership changes. */
 static enum member_check_answer check_level(const struct wish *wish)
 {
     for (uint32_t i = 0; i < wish->to->count && i < GUARD_MEMBERS_MAX; i++) {
@@ -253,7 +253,7 @@ static enum member_check_answer check_level(const struct wish *wish)
         if (node->level >= WIRE_LEVEL_MEMBERS) continue;
         buf_printf(wish->text,
                    node->silent_ms == UINT64_MAX
-                       ? "%s has not yet reported whether it supports membership changes: start it"
+                       ? "%s has not reported yet whether it supports membership changes: start it"
                        : "%s runs a version that does not support membership changes: upgrade it",
                    node->name);
         return MEMBER_CHECK_TOO_OLD;
@@ -263,9 +263,9 @@ static enum member_check_answer check_level(const struct wish *wish)
     return MEMBER_CHECK_BUSY;
 }
 
-/* ---- the wish -------------------------------------------------------------------------------------------- */
+/* ---- the requested change -------------------------------------------------------------------------------- */
 
-/* The first difference. That there is no other one is guard_one_change()'s question. */
+/* Finds the first difference. guard_one_change() checks that there is no other. */
 static void find_step(struct wish *wish)
 {
     for (uint32_t i = 0; i < wish->to->count; i++) {
@@ -321,8 +321,8 @@ static enum member_check_answer check_name(const struct wish *wish)
     return MEMBER_CHECK_NAME_USED;
 }
 
-/* A step that the library and the other members survive. A voter is never made a learner: with the longest log it could
- * keep all others from being elected, and does not stand for election itself. A spare is no role of ours. */
+/* True if the step is safe for the consensus library and the other members. A voter is never demoted to learner:
+ * with the longest log it could block every election without being a candidate itself. The spare role is not used. */
 static bool is_sound(const struct wish *wish)
 {
     struct buf payload = {0};
@@ -334,7 +334,7 @@ static bool is_sound(const struct wish *wish)
            wish->member == &wish->to->members[wish->to->count - 1];
 }
 
-/* Check 4, but for our own vote. */
+/* Check 4, except for the leader's own vote. */
 static enum member_check_answer check_step(const struct wish *wish)
 {
     enum member_check_answer answer = MEMBER_CHECK_OPEN;
@@ -362,8 +362,8 @@ static enum member_check_answer check_step(const struct wish *wish)
 
 /* ---- the voters ------------------------------------------------------------------------------------------ */
 
-/* Check 5. What a voter acknowledged before it lost something may be void, but is still counted. Its recovery needs a
- * majority without it. */
+/* Check 5: entries that a voter acknowledged before losing data may be gone but are still counted. Its recovery
+ * needs a quorum of the other voters. */
 static enum member_check_answer check_quarantine(const struct wish *wish)
 {
     const struct member_check_view *view = wish->view;
@@ -431,7 +431,7 @@ static void put_stop(const struct wish *wish)
     }
 }
 
-/* Check 6: from the submit on the next voters decide, so a majority of them must be able to answer. */
+/* Check 6: the new voters decide as soon as the change is submitted, so a quorum of them must be available. */
 static enum member_check_answer check_majority(const struct wish *wish)
 {
     uint32_t fit = 0;
@@ -445,9 +445,9 @@ static enum member_check_answer check_majority(const struct wish *wish)
     return MEMBER_CHECK_WOULD_STOP;
 }
 
-/* ---- who is to vote -------------------------------------------------------------------------------------- */
+/* ---- promotion ------------------------------------------------------------------------------------------- */
 
-/* Who becomes a voter by itself needs nobody to try again. */
+/* A learner that is promoted automatically needs no retry by the operator. */
 static void put_later(const struct wish *wish, const struct member_check_node *node,
                       const char *when)
 {
@@ -470,7 +470,7 @@ static enum member_check_answer check_reach(const struct wish *wish,
         if (!is_self && trouble_of(view, voter) == TROUBLE_AWAY) {
             put_trouble(wish->text, view, voter);
         } else if (!is_self && !voter->has_told_reach) {
-            buf_printf(wish->text, "%s has not yet reported whether it can reach it", voter->name);
+            buf_printf(wish->text, "%s has not reported yet whether it can reach it", voter->name);
         } else {
             buf_printf(wish->text, "%s cannot reach it at %s", voter->name, wish->member->address);
             if (is_self && node->why[0] != 0) buf_printf(wish->text, " (%s)", node->why);
@@ -481,7 +481,7 @@ static enum member_check_answer check_reach(const struct wish *wish,
     return MEMBER_CHECK_OPEN;
 }
 
-/* Check 7: whoever votes from now on slows or stops the others if it is not up to it. */
+/* Check 7: a new voter that cannot keep up would slow or stop the cluster. */
 static enum member_check_answer check_promotion(const struct wish *wish)
 {
     const struct member_check_view *view = wish->view;
@@ -513,9 +513,9 @@ static enum member_check_answer check_promotion(const struct wish *wish)
     return MEMBER_CHECK_LAGS;
 }
 
-/* ---- the answer ------------------------------------------------------------------------------------------ */
+/* ---- the decision ---------------------------------------------------------------------------------------- */
 
-/* Voters, and learners that become some by themselves. */
+/* Counts the voters and the learners that are promoted automatically. */
 static uint32_t voters_in_the_end(const struct member_check_view *view,
                                   const struct guard_configuration *configuration)
 {
@@ -536,12 +536,12 @@ enum member_check_answer member_check_ask(const struct member_check_view *view,
     struct wish wish = {.view = view, .from = from, .to = to, .text = text};
     find_step(&wish);
     if (view->leader != view->self) return refuse_without_leader(&wish);
-    /* What can never be comes first: a wish that is only too early is kept until it may be fulfilled. */
+    /* Check permanent errors first: a request that is only too early is kept until it is safe. */
     enum member_check_answer answer = check_step(&wish);
     if (answer == MEMBER_CHECK_OPEN) answer = check_leader(&wish);
     if (answer == MEMBER_CHECK_OPEN) answer = check_level(&wish);
     if (answer == MEMBER_CHECK_OPEN) answer = check_quarantine(&wish);
-    /* Ahead of the majority that it would belong to: it says more about why. */
+    /* Before the quorum check, because the promotion check gives the more specific reason. */
     if (answer == MEMBER_CHECK_OPEN && wish.step == STEP_PROMOTE) answer = check_promotion(&wish);
     if (answer == MEMBER_CHECK_OPEN) answer = check_majority(&wish);
     if (answer != MEMBER_CHECK_OPEN) return answer;

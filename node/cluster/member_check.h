@@ -1,11 +1,11 @@
-/* member_check.h - may the members be changed in this way now?
+/* member_check.h - decides whether a membership change is safe now.
  *
- * A change of the members counts from its submit on and cannot be withdrawn: when the majority that it asks for cannot
- * answer, nothing is committed any more. The consensus library checks nothing of that. So one function decides, for
- * whoever submits a change and for whoever only asks what would happen.
+ * A membership change takes effect when it is submitted and cannot be withdrawn. If the new quorum is unavailable,
+ * the cluster stops committing. The consensus library does not check for this. One pure function therefore decides,
+ * both for real changes and for dry runs.
  *
- * It is pure. What a leader knows comes from member_check_collect.h; what is not in a node's frames (what was agreed
- * about who shall come, and which names are taken) comes from its caller. */
+ * member_check_collect.h supplies the leader's view of the nodes. The caller supplies what peer frames do not carry:
+ * the pending intents and the names that are taken. */
 #ifndef KV_CLUSTER_MEMBER_CHECK_H
 #define KV_CLUSTER_MEMBER_CHECK_H
 
@@ -14,73 +14,79 @@
 
 #include "raft/guard.h"
 
-/* Who is to vote has been near the end of the log for so long: it lagged by less than so many entries, or only by those
- * since the look before (member_check_collect.h). While clients write nobody has everything, and the faster they do,
- * the more entries are on their way. */
+/* A learner must have been caught up for MEMBER_CHECK_NEAR_MS before it is promoted. Caught up means that it lags by
+ * fewer than MEMBER_CHECK_NEAR_COUNT entries, or only by the entries since the previous sample
+ * (member_check_collect.h). Under write load no follower has every entry, and more load means more entries in
+ * flight. */
 #define MEMBER_CHECK_NEAR_COUNT 100u
 #define MEMBER_CHECK_NEAR_MS 3000u
 
 enum member_check_answer {
-    MEMBER_CHECK_OPEN, /* submit it */
-    MEMBER_CHECK_HAND_OVER, /* nothing else is in its way, but it takes our own vote: another one must lead first */
-    /* Refused, nothing changes: */
-    MEMBER_CHECK_NO_LEADER,    /* this node does not lead */
-    MEMBER_CHECK_BUSY,         /* another change is under way, or the leader is not ready for one */
-    MEMBER_CHECK_TOO_OLD,      /* a node runs a program that knows no changes of members */
-    MEMBER_CHECK_FULL,         /* there are as many members as there may be */
-    MEMBER_CHECK_ADDRESS_USED, /* by another member */
-    MEMBER_CHECK_NAME_USED,    /* by another member, or by one that was removed */
-    MEMBER_CHECK_INVALID,      /* not one step that a member may take */
-    MEMBER_CHECK_QUARANTINED,  /* what a voter acknowledged may be void */
-    MEMBER_CHECK_WOULD_STOP,   /* too few of the next voters could answer */
-    MEMBER_CHECK_UNREACHABLE,  /* who is to vote, for one of the voters */
-    MEMBER_CHECK_LAGS,         /* who is to vote has not caught up */
+    MEMBER_CHECK_OPEN, /* the change can be submitted */
+    /* The change removes this leader's vote: transfer leadership first; nothing else prevents it. */
+    MEMBER_CHECK_HAND_OVER,
+    /* The remaining values reject the change. */
+    MEMBER_CHECK_NO_LEADER,    /* this node is not the leader */
+    MEMBER_CHECK_BUSY,         /* another change is in progress, or the leader is not ready */
+    MEMBER_CHECK_TOO_OLD,      /* a node's version does not support membership changes */
+    MEMBER_CHECK_FULL,         /* the cluster has the maximum number of members */
+    MEMBER_CHECK_ADDRESS_USED, /* another member has the address */
+    MEMBER_CHECK_NAME_USED,    /* a current or removed member has the name */
+    MEMBER_CHECK_INVALID,      /* the request is not a single valid change */
+    MEMBER_CHECK_QUARANTINED,  /* a voter may have lost entries that it acknowledged */
+    MEMBER_CHECK_WOULD_STOP,   /* the new voters would have no available quorum */
+    MEMBER_CHECK_UNREACHABLE,  /* a voter cannot reach the learner to be promoted */
+    MEMBER_CHECK_LAGS,         /* the learner to be promoted has not caught up */
 };
 
-/* What is known of a member, or of the node that is to become one. */
+/* The known state of a member, or of a node that is being added. */
 struct member_check_node {
     uint64_t id;
     const char *name;
-    const char *why;   /* the last attempt of the leader to reach it failed; empty: it did not */
-    bool is_connected; /* with the leader, both ways; who is refused, or refuses us, is not */
+    const char *why; /* error of the leader's last attempt to reach the node; empty: none */
+    /* Connected to the leader in both directions; false if either side rejects the other. */
+    bool is_connected;
     bool nospace;
     bool quarantined;
-    uint8_t level;       /* what it understands, see raft/wire.h */
-    uint64_t silent_ms;  /* since its last frame; UINT64_MAX: there was none */
-    uint64_t match;      /* what it has acknowledged to this leader */
-    uint64_t near_ms;    /* for how long it has been near the end of the log; 0: it is not */
-    uint64_t left_ms;    /* about how long it takes to catch up; 0: not known */
-    bool has_told_reach; /* whom it is connected to: */
-    uint32_t reach;      /* bits, by place in member_check_view.nodes */
-    bool shall_vote;     /* a learner that becomes a voter by itself */
-    uint64_t replaces;   /* the id of the member whose name it takes over; 0: none */
-    const char *removed; /* the day on which another node of its name was removed; NULL: none was */
+    uint8_t level;       /* cluster version that the node supports (raft/wire.h) */
+    uint64_t silent_ms;  /* time since the node's last frame; UINT64_MAX: no frame yet */
+    uint64_t match;      /* highest index acknowledged to this leader */
+    uint64_t near_ms;    /* how long the node has been caught up; 0: it lags */
+    uint64_t left_ms;    /* estimated time to catch up; 0: unknown */
+    bool has_told_reach; /* the node has reported its connections */
+    uint32_t reach;      /* connected nodes, one bit per index in member_check_view.nodes */
+    bool shall_vote;     /* the node is a learner that is promoted automatically */
+    uint64_t replaces;   /* id of the member whose name the node takes over; 0: none */
+    const char *removed; /* date on which a node with the same name was removed; NULL: none */
 };
 
 struct member_check_view {
-    uint64_t self;   /* whose view it is */
-    uint64_t leader; /* 0: not known */
-    bool is_ready;   /* we lead, and an entry of our term is committed and applied */
+    uint64_t self;   /* id of the local node */
+    uint64_t leader; /* 0: unknown */
+    bool is_ready;   /* this node leads and has committed and applied an entry of its term */
     bool is_transferring;
-    bool has_regressed;   /* a voter has lost what it acknowledged to us: we cannot hear it */
-    bool is_changing;     /* a change is not committed yet */
-    const char *intent;   /* another one that was begun, "node3 is being replaced"; NULL: none */
-    uint64_t stalled_ms;  /* how long our disk has hung; 0: it does not */
-    uint8_t level;        /* of the log: all members had it */
-    uint64_t last;        /* the log's last index now, */
-    uint64_t last_before; /* and an election timeout ago; 0: we did not lead then */
+    /* A voter has lost entries that it acknowledged, so this leader cannot accept its responses. */
+    bool has_regressed;
+    bool is_changing; /* a membership change is not committed yet */
+    /* Another change in progress, such as "node3 is being replaced"; NULL: none. */
+    const char *intent;
+    uint64_t stalled_ms; /* how long the local disk has been stalled; 0: not stalled */
+    uint8_t level;       /* cluster version in the log, which all members supported */
+    uint64_t last;       /* last log index */
+    /* Last log index one election timeout ago; 0: this node was not the leader then. */
+    uint64_t last_before;
     uint64_t election_ms;
     uint32_t count;
-    struct member_check_node
-        nodes[GUARD_MEMBERS_MAX + 1]; /* members in any order, and who is to come */
+    /* The members in any order, and the node being added. */
+    struct member_check_node nodes[GUARD_MEMBERS_MAX + 1];
 };
 
-/* May @to follow on @from? @text gets a sentence for people: why not and what to do, or, if it may, what they risk;
- * nothing if there is nothing to say. */
+/* Decides whether configuration @to may follow @from. Appends a message for the operator to @text: the reason and
+ * remedy for a rejection, or the risk of an allowed change, if there is one. */
 enum member_check_answer member_check_ask(const struct member_check_view *view,
                                           const struct guard_configuration *from,
                                           const struct guard_configuration *to, struct buf *text);
-/* "would_stop": for programs. */
+/* Returns the machine-readable code, such as "would_stop". */
 const char *member_check_code(enum member_check_answer answer);
 
 #endif

@@ -4,11 +4,11 @@
 #include "node/core_inner.h"
 #include "node/shard/cluster_version.h"
 
-#define RATE_MS 1000u /* the speed at which somebody catches up is measured over so long */
+#define RATE_MS 1000u /* period over which the catch-up rate is measured */
 
-/* ---- over time ------------------------------------------------------------------------------------------- */
+/* ---- sampling -------------------------------------------------------------------------------------------- */
 
-/* @grown: the entries since the look before. */
+/* @grown is the number of entries since the previous sample. */
 static void look_at(struct member_check_follower *follower, uint64_t id, uint64_t behind,
                     uint64_t grown, uint64_t now_ms)
 {
@@ -70,7 +70,7 @@ static uint64_t last_before(const struct core *core)
     return 0;
 }
 
-/* ---- now ------------------------------------------------------------------------------------------------- */
+/* ---- the current view ------------------------------------------------------------------------------------ */
 
 static void look_at_self(const struct core *core, struct member_check_node *node)
 {
@@ -99,7 +99,7 @@ static void look_at_peer(const struct core *core, uint32_t place, uint8_t level,
     node->left_ms = follower->left_ms;
 }
 
-/* Whom the node at @at is connected to: ourselves, or what a peer told. */
+/* Fills in the connections of the node at @at, from local state or from the peer's report. */
 static void look_at_reach(const struct core *core, struct member_check_view *view, uint32_t at)
 {
     struct member_check_node *node = &view->nodes[at];

@@ -29,7 +29,7 @@ static bool decode_key(struct slice key, struct member_intent *row)
            take_text(address + 1, (uint64_t)(end - address - 1), row->address, sizeof row->address);
 }
 
-/* False: it is void. */
+/* Returns false for a row that must be ignored. */
 static bool decode(const struct core *core, const struct keydir_entry *entry,
                    struct member_intent *row)
 {

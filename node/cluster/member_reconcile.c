@@ -9,10 +9,10 @@
 #include "raft/guard.h"
 
 #define LOOK_MS 100u
-#define MOVE_MS 10000u  /* for a new address */
-#define LEAVE_MS 10000u /* for the clients of a member that is to leave */
+#define MOVE_MS 10000u  /* timeout of an address change */
+#define LEAVE_MS 10000u /* timeout for draining a leaving member's clients */
 
-/* ---- what is known --------------------------------------------------------------------------------------- */
+/* ---- the view -------------------------------------------------------------------------------------------- */
 
 static void add_row(struct member_reconcile_view *view, const struct member_intent *row)
 {
@@ -21,7 +21,7 @@ static void add_row(struct member_reconcile_view *view, const struct member_inte
         struct member_check_node *node = &member_check->nodes[i];
         if (node->id != row->id) continue;
         node->shall_vote = row->shall_vote;
-        /* Nobody has met it yet. */
+        /* No handshake with the node has happened yet. */
         if (strcmp(node->name, row->address) == 0 || node->name[0] == 0) node->name = row->name;
     }
 }
@@ -56,7 +56,7 @@ void member_reconcile_remove(struct guard_configuration *members, const struct g
             (members->count - at) * sizeof members->members[0]);
 }
 
-/* The members after the next step for @row. False: there is none. */
+/* Computes the configuration after the next step for @row. Returns false if there is no next step. */
 static bool next_step(const struct member_reconcile_view *view, const struct member_intent *row,
                       struct guard_configuration *next)
 {
@@ -102,7 +102,7 @@ static void note_held(struct core *core, uint64_t id, const struct buf *why)
     memcpy(member_reconcile->why, text, sizeof text);
 }
 
-/* True: the change is on its way. */
+/* Returns true if the change was submitted. */
 static bool take_step(struct core *core, struct member_reconcile_view *view, uint64_t id,
                       const char *name, const struct guard_configuration *next)
 {
@@ -124,7 +124,7 @@ static bool take_step(struct core *core, struct member_reconcile_view *view, uin
     return is_taken;
 }
 
-/* Who is to leave and leads has another one lead, also when it was elected again since it let its clients go. */
+/* A leaving leader transfers leadership, even if it was re-elected after draining its clients. */
 static void hand_over(struct core *core)
 {
     struct shard *shard = &core->shard;
@@ -132,7 +132,7 @@ static void hand_over(struct core *core)
     shard_want_transfer(shard, 0, core->now_ms);
 }
 
-/* Its clients have found another node, or there are none that it could serve. */
+/* True if the member's clients have moved to another node, or it cannot serve any. */
 static bool may_go(struct core *core, const struct member_reconcile_view *view,
                    const struct member_intent *row)
 {
@@ -153,7 +153,7 @@ static bool may_go(struct core *core, const struct member_reconcile_view *view,
     return reach_has_left(core, row->id) || core->now_ms - member_reconcile->leaver_ms >= LEAVE_MS;
 }
 
-/* It is no member any more, for good: its name stays taken. */
+/* Records the removal as final. The name stays reserved. */
 static void note_gone(struct core *core, const struct member_intent *row)
 {
     struct member_intent gone = *row;
@@ -163,7 +163,7 @@ static void note_gone(struct core *core, const struct member_intent *row)
     logger_write(core, CONFIG_INFO, "member_removed", "%s was removed", row->name);
 }
 
-/* True: something was done; the next look shows what is left. */
+/* Returns true after taking an action. The next pass finds the remaining work. */
 static bool advance(struct core *core, struct member_reconcile_view *view,
                     const struct member_intent *row)
 {
@@ -203,9 +203,9 @@ void member_reconcile_move(struct core *core, uint64_t id, const char *address)
     (void)snprintf(member_reconcile->address, sizeof member_reconcile->address, "%s", address);
 }
 
-/* ---- the turn -------------------------------------------------------------------------------------------- */
+/* ---- the periodic pass ----------------------------------------------------------------------------------- */
 
-/* One at a time is enough, since one goes at a time. */
+/* Dropping one row per call is enough, because members are removed one at a time. */
 static void forget_oldest(struct core *core, const struct member_reconcile_view *view)
 {
     const struct member_intent *oldest = NULL;

@@ -1,13 +1,13 @@
-/* member_reconcile.h - lets the members become what was agreed (member_intent.h), one step at a time.
+/* member_reconcile.h - changes the membership to match the intents (member_intent.h), one step at a time.
  *
- * Commands write wishes into the log; the steward of whoever leads looks at them a few times a second, asks the gate
- * (member_check.h) whether the next step is safe, and submits it. So each wish survives a change of leader, and each
- * step may be tried again:
+ * Commands write intents to the log. The leader examines them a few times per second, asks member_check.h whether
+ * the next step is safe, and submits that step. An intent therefore survives a leader change, and every step can be
+ * retried.
  *
- *   a node has come        it is added as a learner; when it has caught up it becomes a voter
- *   a member is to leave   it lets its clients go and hands leadership over, then it is removed, then its name is taken
+ * - A node that has joined is added as a learner, and is promoted when it has caught up.
+ * - A leaving member drains its clients and transfers leadership. It is then removed, and its name is reserved.
  *
- * On the node that is to leave the steward says so to the core, which does the rest. */
+ * On the leaving node, this module notifies the core, which does the rest. */
 #ifndef KV_CLUSTER_MEMBER_RECONCILE_H
 #define KV_CLUSTER_MEMBER_RECONCILE_H
 
@@ -21,23 +21,23 @@
 struct core;
 
 struct member_reconcile {
-    uint64_t look_ms;   /* the next look, */
-    bool is_busy;       /* which cannot wait for the next turn: a wish is not fulfilled yet */
+    uint64_t look_ms;   /* time of the next pass */
+    bool is_busy;       /* an intent is pending, so the next pass needs a timer */
     bool is_leaving;    /* this node is to leave the cluster */
-    uint64_t leaver;    /* whose clients are awaited before it is removed; 0: nobody's */
-    uint64_t leaver_ms; /* since when */
-    uint64_t mover;     /* who gets another address, and nothing came of it yet; 0: nobody */
-    uint64_t mover_ms;  /* given up then */
+    uint64_t leaver;    /* member that must drain its clients before its removal; 0: none */
+    uint64_t leaver_ms; /* time at which the wait for leaver began */
+    uint64_t mover;     /* member with a pending address change; 0: none */
+    uint64_t mover_ms;  /* deadline of the address change */
     char address[ADDRESS_SIZE_MAX + 1];
-    uint64_t held; /* whose next step the gate refused the last time; 0: nobody's, */
-    char why[MEMBER_RECONCILE_WHY_SIZE]; /* and why */
+    uint64_t held; /* node whose next step member_check_ask() last rejected; 0: none */
+    char why[MEMBER_RECONCILE_WHY_SIZE]; /* reason for that rejection */
 };
 
 void member_reconcile_turn(struct core *core);
 uint64_t member_reconcile_deadline(const struct core *core);
-/* The node gets another address as soon as that may be. */
+/* Changes the address of node @id as soon as that is safe. */
 void member_reconcile_move(struct core *core, uint64_t id, const char *address);
-/* Why the next step of this node was refused; empty: it was not. */
+/* Returns why the next step for node @id was rejected, or an empty string. */
 const char *member_reconcile_why(const struct core *core, uint64_t id);
 
 #endif

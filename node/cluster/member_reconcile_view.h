@@ -1,5 +1,5 @@
-/* member_reconcile_view.h - what a leader knows of the members and of what was agreed, for the steward and the commands
- * that change them. */
+/* member_reconcile_view.h - the leader's view of members and intents, shared by reconciliation and the membership
+ * commands. */
 #ifndef KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 #define KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 
@@ -7,17 +7,17 @@
 #include "node/cluster/member_check.h"
 
 struct member_reconcile_view {
-    struct guard_configuration members;    /* the newest ones */
-    struct member_check_view member_check; /* borrows from the rows */
+    struct guard_configuration members;    /* the newest configuration */
+    struct member_check_view member_check; /* borrows from rows */
     struct member_intent rows[MEMBER_INTENT_MAX];
     uint32_t count;
 };
 
 void member_reconcile_look(const struct core *core, struct member_reconcile_view *view);
-/* The gate knows who is to come. */
+/* Adds the joining node of @row to the view for member_check.h. */
 void member_reconcile_introduce(struct member_reconcile_view *view,
                                 const struct member_intent *row);
-/* The members without, or with another address of, one of them; NULL: it is none. */
+/* Helpers for editing a configuration. The lookup returns NULL if @id is not a member. */
 struct guard_member *member_reconcile_member(struct guard_configuration *members, uint64_t id);
 void member_reconcile_remove(struct guard_configuration *members,
                              const struct guard_member *member);

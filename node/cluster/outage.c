@@ -8,13 +8,13 @@
 #define LOOK_MS 1000u
 #define SILENT_MS 3000u
 #define SILENT_BEATS 10u
-#define PATIENCE_MS 5000u /* elections and restarts take less */
-/* Between two lines: without a leader nothing is served, with a member missing one more may be lost. */
+#define PATIENCE_MS 5000u /* longer than an election or a restart */
+/* Intervals between log lines. Without a leader nothing is served; with a member missing, fault tolerance is lower. */
 #define LEADER_FIRST_MS 5000u
 #define LEADER_LAST_MS 60000u
 #define MEMBER_FIRST_MS 60000u
 #define MEMBER_LAST_MS 3600000u
-#define CALM_MS 60000u /* trouble that comes back later than this is another one */
+#define CALM_MS 60000u /* an outage that recurs later than this counts as new */
 
 void outage_note(struct core *core, uint64_t node_id, const char *why)
 {
@@ -22,13 +22,13 @@ void outage_note(struct core *core, uint64_t node_id, const char *why)
     if (peer == NULL) return;
     struct outage_member *member = &core->outage.members[peer - core->peers.list];
     (void)snprintf(member->why, sizeof member->why, "%s", why);
-    /* Another node's words end in JSON and HTML. */
+    /* Sanitize the peer's text, which ends up in JSON and HTML. */
     for (char *at = member->why; *at != 0; at++) {
         if (strchr("\"\\<>&", *at) != NULL) *at = '\'';
     }
 }
 
-/* A process that hangs keeps its connections. Only the leader can tell, whose heartbeats are answered. */
+/* A hung process keeps its connections open. Only the leader detects it, from unanswered heartbeats. */
 static bool is_silent(const struct core *core, const struct peer *peer)
 {
     const uint64_t beats_ms = SILENT_BEATS * (uint64_t)core->config->heartbeat_ms;
@@ -59,7 +59,7 @@ uint32_t outage_in_reach(const struct core *core, uint32_t *needed)
     return count;
 }
 
-/* ---- what is said --------------------------------------------------------------------------------------- */
+/* ---- reporting ------------------------------------------------------------------------------------------ */
 
 static void put_why(const struct core *core, uint32_t place, struct buf *text)
 {
@@ -118,7 +118,7 @@ void outage_json(const struct core *core, struct buf *text)
     buf_text(text, "]");
 }
 
-/* ---- when ----------------------------------------------------------------------------------------------- */
+/* ---- scheduling ----------------------------------------------------------------------------------------- */
 
 static void say(struct core *core, const char *head)
 {

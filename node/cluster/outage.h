@@ -1,8 +1,9 @@
-/* outage.h - which members this node does not reach, since when and why; and telling people so while it matters.
+/* outage.h - tracks which members are unreachable, since when and why, and logs the outage.
  *
- * A member is in reach while both connections between it and us are up and welcomed, and it answers us if we lead.
- * When there is no leader for some seconds, or a member is missing, the log has a line that says who, since when,
- * why, and how many are needed; then ever more rarely, and one when it is over. */
+ * A member is reachable while the connections in both directions have completed their handshake and, if this node
+ * leads, the member responds. When there is no leader for several seconds, or a member is unreachable, the node logs
+ * the affected members, the duration, the cause and the quorum size. The line repeats with backoff. A last line
+ * reports the end of the outage. */
 #ifndef KV_CLUSTER_OUTAGE_H
 #define KV_CLUSTER_OUTAGE_H
 
@@ -20,33 +21,33 @@ struct core;
 enum outage_state { OUTAGE_NONE, OUTAGE_MEMBER, OUTAGE_LEADER };
 
 struct outage_member {
-    uint64_t since_ms;         /* monotonic; 0: it is in reach */
-    char why[OUTAGE_WHY_SIZE]; /* what the last attempt to reach it ended with; empty: none did */
+    uint64_t since_ms;         /* unreachable since (monotonic); 0: reachable */
+    char why[OUTAGE_WHY_SIZE]; /* error of the last connection attempt; empty: none */
 };
 
 struct outage {
     enum outage_state state;
-    uint64_t since_ms;    /* of the state */
-    uint64_t look_ms;     /* the next look */
-    uint64_t followed_ms; /* the last look at which this node did not lead */
+    uint64_t since_ms;    /* time at which the state began */
+    uint64_t look_ms;     /* time of the next check */
+    uint64_t followed_ms; /* last check at which this node was not the leader */
     bool is_told;
-    /* Of each state: what comes back at once is the same trouble, and said no more often. */
+    /* Indexed by state. An outage that recurs at once continues the backoff of the previous one. */
     struct log_backoff paces[OUTAGE_LEADER + 1];
     uint64_t ended_ms[OUTAGE_LEADER + 1];
-    struct outage_member members[PEERS_MAX]; /* as in peers */
+    struct outage_member members[PEERS_MAX]; /* indexed like struct peers */
 };
 
-/* Why @node_id could not be reached just now. */
+/* Records why an attempt to reach @node_id just failed. */
 void outage_note(struct core *core, uint64_t node_id, const char *why);
-/* Once in each turn; cheap. */
+/* Call once per event loop iteration; cheap. */
 void outage_turn(struct core *core);
 uint64_t outage_deadline(const struct core *core);
 
-/* Members in reach, this node too, and how many of all are needed. */
+/* Returns the number of reachable members, including this node, and sets @needed to the quorum size. */
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed);
-/* "1 of 3 nodes in reach, 2 needed" and, for each that is missing, who, since when and why. */
+/* Appends "1 of 3 nodes reachable, 2 needed", then the name, duration and cause for each unreachable member. */
 void outage_describe(const struct core *core, struct buf *text);
-/* The same as fields of a JSON object, each after a comma. */
+/* Appends the same information as JSON object fields, each preceded by a comma. */
 void outage_json(const struct core *core, struct buf *text);
 
 #endif

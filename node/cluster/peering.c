@@ -10,7 +10,7 @@
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 
-/* A full disk is no reason not to start: the log keeps a reserve for this. */
+/* A full disk must not prevent startup: the log reserves space for this write. */
 enum err peering_save(struct core *core)
 {
     enum err err = identity_save(core->disk, &core->identity);
@@ -51,8 +51,7 @@ enum err peering_remember(struct core *core, uint64_t before)
     return err;
 }
 
-/* Notes @fact about ourselves on the disk, before anything is promised that a copy of the directory, made before, would
- * not know of. */
+/* Persists @fact about this node before it promises anything that an earlier copy of the directory would not know. */
 static enum err note(struct core *core, bool *fact)
 {
     if (*fact) return OK;
@@ -133,7 +132,7 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
                        "refused before: its data directory is an older copy, so it does not vote");
     }
     buf_close(&names);
-    /* Another node's words end in JSON and HTML. */
+    /* Sanitize the peer's text, which ends up in JSON and HTML. */
     for (char *at = text; *at != 0; at++) {
         if (strchr("\"\\<>&", *at) != NULL) *at = '\'';
     }

@@ -1,5 +1,5 @@
-/* peering.h - who this node and the others are to each other: what a HELLO and a WELCOME say (raft/handshake.h), what
- * of that is noted on the disk, and who is connected. */
+/* peering.h - the identities of this node and its peers: the contents of HELLO and WELCOME (raft/handshake.h), the
+ * part that is persisted, and the connection state. */
 #ifndef KV_CLUSTER_PEERING_H
 #define KV_CLUSTER_PEERING_H
 
@@ -12,42 +12,44 @@
 struct core;
 struct peer;
 
-/* Saves the identity, on a full disk with the log's reserve. Errors of the disk. */
+/* Saves the identity, using the log's reserved space if the disk is full. Returns disk errors. */
 enum err peering_save(struct core *core);
-/* Goes on under a new incarnation, as after a restart: no frame of before is taken any more. Errors of the disk. */
+/* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
 enum err peering_reincarnate(struct core *core);
-/* Breaks our connections to the others, so that they hear who we are again. */
+/* Closes the outgoing peer connections, so that new handshakes send this node's identity again. */
 void peering_greet_again(struct core *core);
-/* Lets the next frames say which start this is. */
+/* Makes subsequent frames identify the current start of this node. */
 void peering_announce_start(struct core *core);
-/* Before each handshake: what we have promised, and the level that the other one needs. */
+/* Call before each handshake. Updates this node's promises and the cluster version that the peer must support. */
 void peering_prepare_greeting(struct core *core);
 
-/* A number that changes when what we know of the others' directories does. */
+/* Returns a number that changes whenever this node's record of the peers' data directories changes. */
 uint64_t peering_known(const struct core *core);
-/* What the others say of themselves is remembered on the disk, before they get an answer, so that a directory which
- * was wiped, restored or cloned is refused after our own restart too. @before: peering_known() of then. */
+/* Persists what peers reported about themselves, before they get a reply. A wiped, restored or cloned data directory
+ * is then rejected even after this node restarts. @before is the earlier result of peering_known(). */
 enum err peering_remember(struct core *core, uint64_t before);
-/* A peer knows this start: the next one will be another. */
+/* Records that a peer has seen the current start, so the next start must be distinct from it. */
 enum err peering_accepted(struct core *core);
-/* A peer said that this directory is an older copy. That stays true when those who remember are gone. */
+/* Records a peer's report that this data directory is an outdated copy. The mark persists after that peer is gone. */
 void peering_outdated(struct core *core);
 
-/* Its connection to us is open. */
+/* True if the incoming connection from @node_id is open. */
 bool peering_linked(const struct core *core, uint64_t node_id);
-/* Ours to it broke. */
+/* Call when the outgoing connection to @node_id has failed. */
 void peering_lost(struct core *core, uint64_t node_id);
-/* Whether the text of a refusal (raft/handshake.c) only says that two nodes disagree about the cluster or its members.
- * Either of them may be the wrong one. Other reasons are about the refused node's own data or version. */
+/* True if the rejection text (raft/handshake.c) only means that two nodes disagree about the cluster or its members.
+ * Either node may be wrong. Other rejections concern the rejected node's own data or version. */
 static inline bool peering_is_disagreement(const char *refusal)
 {
     return strstr(refusal, "cluster-token") != NULL || strstr(refusal, "node id") != NULL ||
            strstr(refusal, "for another node") != NULL ||
            strstr(refusal, "no member that we know") != NULL;
 }
-/* Whether @peer refuses this node through this node's fault. A disagreement with a minority is that minority's. */
+/* True if @peer rejects this node and this node is at fault. In a disagreement with a minority, the minority is at
+ * fault. */
 bool peering_is_refused_by(const struct core *core, const struct peer *peer);
-/* Who refuses this node in that sense, or did so, and why, for people; empty: nobody. Returns how many do. */
+/* Writes to @text which peers reject or rejected this node in that sense, and why; empty if none. Returns the number
+ * of peers that reject it now. */
 uint32_t peering_refusal(const struct core *core, char *text, uint64_t size);
 
 #endif

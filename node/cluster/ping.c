@@ -4,8 +4,8 @@
 
 #define BODY_SIZE 12u
 #define FLAG 1u
-#define PARTING_MS 2u  /* between the questions of a node that stops */
-#define LOST_MS 10000u /* A PONG is dropped while the other's own connection is down. */
+#define PARTING_MS 2u  /* PING interval while the node is stopping */
+#define LOST_MS 10000u /* a PONG is dropped while the peer's own connection is down */
 
 static uint64_t clock_ns(const struct core *core)
 {
@@ -54,8 +54,8 @@ static uint64_t match_of(const struct core *core, const struct peer *peer)
                                       : store_applied_index(core->shard.store);
 }
 
-/* Who lacks an entry that was there at a mark lags by the age of that mark at least. Beyond the ring it is known only
- * that the peer has not caught up with it since. */
+/* A peer that lacks an entry present at a mark lags by at least the age of that mark. For lag beyond the ring
+ * buffer, it is only known that the peer has not caught up since. */
 static void note_lag(const struct core *core, const struct peer *peer, struct ping_row *row)
 {
     const struct pings *pings = &core->pings;
@@ -75,7 +75,7 @@ static void mark_log(struct core *core)
     struct pings *pings = &core->pings;
     if (replica_role(core->shard.replica) != REPLICA_LEADER) {
         pings->mark_count = 0;
-        /* At its first tick as leader it may have applied entries of its own already. */
+        /* By its first tick, a new leader may already have applied its own entries. */
         pings->led_index = store_applied_index(core->shard.store);
         return;
     }
@@ -110,7 +110,7 @@ static bool has_at(const struct list *sessions, uint64_t node_id)
     return false;
 }
 
-/* A relayed pop does not count: it finds out by itself what became of it (relay.h). */
+/* A relayed pop does not count, because it determines its own outcome (relay.h). */
 static bool lets_go(const struct core *core, uint64_t node_id)
 {
     return replica_leader(core->shard.replica) != node_id && !has_at(&core->forwarding, node_id);
@@ -151,7 +151,7 @@ bool ping_all_have_let_go(const struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
-        /* An older program cannot be asked: it gets all the time that there is. */
+        /* An older version does not answer this request, so it gets the full timeout. */
         if (peer_exists(peer) && peer->is_connected && !core->pings.rows[i].has_let_go)
             return false;
     }

@@ -7,7 +7,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define REPLIES_COUNT_MAX 2048u /* in one frame */
+#define REPLIES_COUNT_MAX 2048u /* replies per frame */
 #define REPLY_HEAD_SIZE 5u
 
 STATIC_CHECK(FORWARD_FRAME_SIZE_MAX + REPLIES_COUNT_MAX * REPLY_HEAD_SIZE + 1024 <=
@@ -32,7 +32,7 @@ static void drop(struct core *core, struct session *proxy)
 {
     struct peer *peer = peers_find(&core->peers, proxy->origin_node);
     if (peer != NULL && fragment_token(peer_lane(peer, WIRE_FORWARD_REPLY)) == proxy->id) {
-        peer_lane_drop(&core->peers, peer, WIRE_FORWARD_REPLY); /* Nobody waits for it. */
+        peer_lane_drop(&core->peers, peer, WIRE_FORWARD_REPLY); /* no origin waits for the reply */
     }
     struct session **at = chain_of(core, proxy->origin_node, proxy->origin_session);
     while (*at != proxy) at = &(*at)->table_next;
@@ -65,7 +65,7 @@ static struct session *make(struct core *core, uint64_t node, uint64_t id, uint3
     return proxy;
 }
 
-/* The proxy for requests from @number on; NULL: nobody waits for them. */
+/* Returns the proxy for requests from @number on, or NULL if the origin no longer waits for them. */
 static struct session *meet(struct core *core, const struct wire_frame *frame, uint64_t id,
                             uint32_t epoch, uint64_t number)
 {
@@ -77,13 +77,14 @@ static struct session *meet(struct core *core, const struct wire_frame *frame, u
             return NULL; /* Overtaken by a newer epoch of the same process. */
     }
     if (proxy != NULL) drop(core, proxy);
-    if (number != 0) return NULL; /* Its beginning was lost with a connection: the origin knows. */
+    /* Earlier requests were lost with a connection, which the origin knows. */
+    if (number != 0) return NULL;
     proxy = make(core, frame->from, id, epoch);
     proxy->origin_incarnation = frame->incarnation;
     return proxy;
 }
 
-/* What the slow log wants to know of the client (node/monitoring/metrics/slowlog.h). False: nonsense. */
+/* Reads the client details for the slow log (node/monitoring/metrics/slowlog.h). Returns false if malformed. */
 static bool take_client(struct session *proxy, struct reader *reader)
 {
     if (reader->at == reader->end) return true;
@@ -101,8 +102,8 @@ static bool take_client(struct session *proxy, struct reader *reader)
         memcpy(proxy->name, name.data, name.size);
     }
     proxy->origin_slow_us = slow_us;
-    if (slow_us < COMMANDSTATS_ALL_US && proxy->work_ns == 0)
-        proxy->work_ns = 1; /* So it is timed. */
+    /* Enables timing. */
+    if (slow_us < COMMANDSTATS_ALL_US && proxy->work_ns == 0) proxy->work_ns = 1;
     return true;
 }
 
@@ -128,7 +129,7 @@ static enum err take_requests(struct core *core, const struct wire_frame *frame)
     const uint8_t manner = reader_u8(&reader);
     const uint8_t protocol = manner % (1u << FORWARD_DATABASE_SHIFT);
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
-    /* A connection may break between a login and its requests. They are not taken for those of default. */
+    /* A connection may break between a login and its requests. Those requests must not run as the user default. */
     const bool tells_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
                               core->peers.self_level >= WIRE_LEVEL_USERS;
     struct session *proxy = meet(core, frame, id, epoch, tells_logins ? UINT64_MAX : number);
@@ -177,7 +178,7 @@ enum err proxy_receive(struct core *core, const struct wire_frame *frame)
 
 /* ---- replies ------------------------------------------------------------------------------------------ */
 
-/* How many of the first waits of @proxy hold, as many as fit into a frame, but one in any case. */
+/* Returns how many leading replies of @proxy can be released: as many as fit in a frame, but at least one. */
 static uint32_t releasable(const struct session *proxy, uint64_t retired, uint64_t confirmed)
 {
     uint32_t count = 0;
@@ -198,7 +199,7 @@ static void write_replies(const struct session *proxy, uint32_t count, struct bu
     buf_u32(out, count);
 }
 
-/* The first reply of @proxy is on its way, or nobody waits for it. */
+/* Drops the first reply of @proxy once it is sent or no longer awaited. */
 static void drop_reply(struct core *core, struct session *proxy)
 {
     const uint64_t end = session_wait_at(proxy, 0)->end;
@@ -209,12 +210,12 @@ static void drop_reply(struct core *core, struct session *proxy)
     proxy->wait_count--;
     session_sent(proxy, proxy->released - proxy->sent);
     if (session_input(proxy) > 0 && list_empty(&proxy->ready)) {
-        sessions_mark_ready(core, proxy); /* It may have stopped for the bytes that just left. */
+        sessions_mark_ready(core, proxy); /* the proxy may have paused on the output just sent */
         core->more = true;
     }
 }
 
-/* A reply that is too big for a whole frame: its bytes are fetched when they leave, and stay until then. */
+/* Sends a reply that exceeds one frame. Its bytes stay in place and are fetched as the fragments are sent. */
 static bool send_big_reply(struct core *core, const struct session *proxy, struct peer *peer)
 {
     struct buf head = {0};
@@ -240,7 +241,7 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
         const struct session_wait *wait = session_wait_at(proxy, 0);
         const uint64_t size = wait->end - proxy->released;
         buf_u8(out, wait->moved ? FORWARD_MOVED : FORWARD_DONE);
-        /* That of a moved one is empty; the proxy may have no memory for replies at all then. */
+        /* The reply of a moved request is empty, and the proxy may then have no reply buffer at all. */
         struct slice reply = slice_of("", 0);
         if (size > 0) {
             reply = slice_of(proxy->out.data + (proxy->released - proxy->out_base), size);
@@ -252,24 +253,24 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
     return true;
 }
 
-/* Sends the first @count replies of @proxy in one frame. False: a big reply is just leaving, and these wait for it. */
+/* Sends the first @count replies of @proxy in one frame. Returns false if they must wait for a large reply. */
 static bool send_replies(struct core *core, struct session *proxy, uint32_t count)
 {
     struct peer *peer = peers_find(&core->peers, proxy->origin_node);
     const uint64_t size = session_wait_at(proxy, count - 1)->end - proxy->released;
     const bool is_big = size > FORWARD_FRAME_SIZE_MAX;
     bool is_sent = false;
-    /* The process that asked is gone: the one that runs there now numbers its sessions and epochs from 1 as well, and
-     * would take the replies for those of another client. */
+    /* The requesting process is gone. Its successor also numbers sessions and epochs from 1, and would deliver the
+     * replies to the wrong client. */
     if (peer != NULL && peer->identity.incarnation != proxy->origin_incarnation) peer = NULL;
     if (peer != NULL) {
         struct fragment_lane *lane = peer_lane(peer, WIRE_FORWARD_REPLY);
         if (fragment_token(lane) == proxy->id || (is_big && fragment_lane_busy(lane))) return false;
         is_sent = is_big ? send_big_reply(core, proxy, peer)
                          : send_small_replies(core, proxy, peer, count);
-        if (is_big && is_sent) return false; /* It leaves piece by piece. */
+        if (is_big && is_sent) return false; /* sent in fragments */
         if (!is_sent && peer->is_connected) {
-            /* Its queue is full. A reply may not be skipped: break the connection, the origin then knows. */
+            /* The peer's queue is full. A reply must not be skipped, so close the connection to notify the origin. */
             core->net->peer_close(core->net->context, proxy->origin_node);
         }
     }
@@ -289,7 +290,7 @@ void proxy_release(struct core *core, struct session *proxy, uint64_t retired, u
     }
 }
 
-/* Replies that waited for a big one to leave. What held once holds for ever, so the numbers of then will do. */
+/* A reply stays releasable once it is, so the earlier batch and round numbers are sufficient. */
 void proxy_flush(struct core *core)
 {
     if (!core->replies_wait) return;
@@ -301,7 +302,7 @@ void proxy_flush(struct core *core)
     }
 }
 
-/* A frame without replies, once for each node. */
+/* Sends each node one frame without replies. */
 void proxy_tick(struct core *core)
 {
     bool is_told[PEERS_MAX] = {false};
@@ -327,7 +328,7 @@ static struct session *proxy_of(struct core *core, uint64_t id)
 void proxy_give(struct core *core, struct peer *peer, const struct fragment_piece *piece)
 {
     struct session *proxy = proxy_of(core, piece->token);
-    CHECK(proxy != NULL); /* Whoever drops a proxy drops what leaves for it. */
+    CHECK(proxy != NULL); /* dropping a proxy also drops its outgoing reply */
     const struct slice reply = slice_of(proxy->out.data + (proxy->released - proxy->out_base),
                                         session_wait_at(proxy, 0)->end - proxy->released);
     const uint64_t end = piece->rest_offset + piece->size;
@@ -335,6 +336,6 @@ void proxy_give(struct core *core, struct peer *peer, const struct fragment_piec
     peer_give(&core->peers, peer, piece, slice_of(reply.data + piece->rest_offset, piece->size));
     if (end < reply.size) return;
     drop_reply(core, proxy);
-    core->replies_wait = true; /* What waits behind it may go. */
+    core->replies_wait = true; /* the replies queued behind it can be sent */
     core->more = true;
 }

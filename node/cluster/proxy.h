@@ -1,5 +1,5 @@
-/* proxy.h - sessions of other nodes' clients, on the leader: commands come in FORWARD frames and replies go back in
- * FORWARD_REPLY frames (forward.h). */
+/* proxy.h - the leader's proxy sessions for clients of other nodes. Commands arrive in FORWARD frames, and replies
+ * return in FORWARD_REPLY frames (forward.h). */
 #ifndef KV_CLUSTER_PROXY_H
 #define KV_CLUSTER_PROXY_H
 
@@ -13,17 +13,17 @@ struct peer;
 struct session;
 struct wire_frame;
 
-/* A FORWARD, FORWARD_CLOSE or FORWARD_CREDIT. ERR_CORRUPT: nonsense, close the link. */
+/* Handles a FORWARD, FORWARD_CLOSE or FORWARD_CREDIT frame. ERR_CORRUPT: the frame is malformed; close the link. */
 enum err proxy_receive(struct core *core, const struct wire_frame *frame);
-/* Sends the replies that wait for no more than batch @retired and read round @confirmed. */
+/* Sends the replies that depend only on batches up to @retired and read rounds up to @confirmed. */
 void proxy_release(struct core *core, struct session *proxy, uint64_t retired, uint64_t confirmed);
-/* Sends those that waited for a big one to leave. */
+/* Sends the replies that were queued behind a large reply. */
 void proxy_flush(struct core *core);
-/* Gives the piece of a big reply that peer_pump() asks for. */
+/* Supplies the fragment of a large reply that peer_pump() requests. */
 void proxy_give(struct core *core, struct peer *peer, const struct fragment_piece *piece);
-/* @node's own connection to us closed: its sessions are gone. */
+/* Drops all sessions of @node after its incoming connection has closed. */
 void proxy_drop_all(struct core *core, uint64_t node);
-/* While commands take long, or wait for one that does, their nodes are told that they are not forgotten. */
+/* Sends keepalives to the nodes whose commands are slow or are waiting for a slow command. */
 void proxy_tick(struct core *core);
 
 #endif

@@ -21,7 +21,7 @@ static void tell(struct core *core, struct peer *leader)
         count++;
     }
     put_u32(body.data + 4, count);
-    /* A leader forgets everything when its term ends, and a connection may have lost what it carried. */
+    /* Report again after a term change, which clears the leader's state, or a reconnect, which may lose frames. */
     const uint64_t about[] = {leader->identity.node_id, replica_term(core->shard.replica),
                               leader->link_count, hash64(body.data, body.size)};
     const uint64_t told = hash64(about, sizeof about);

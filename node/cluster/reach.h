@@ -1,10 +1,11 @@
-/* reach.h - who is connected to whom, as a leader knows it.
+/* reach.h - the leader's view of the connectivity between members.
  *
- * Each node dials all others, and only it knows which of them it reaches. It tells the leader, in a frame REACH, when
- * that or the leader has changed: whoever gets a vote must be within reach of all who have one (member_check.h).
+ * Each node dials all others, and only that node knows which connections are up. It sends the leader a REACH frame
+ * when its connections or the leader change. A learner is promoted only if every voter can reach it
+ * (member_check.h).
  *
- *   REACH   0 u32 flags: 1, the sender leaves the cluster and has let its clients go   4 u32 count
- *           8 the u64 ids of the nodes to which the sender's own connection is up */
+ *   REACH   0 u32 flags: 1, the sender is leaving the cluster and has drained its clients   4 u32 count
+ *           8 the u64 ids of the nodes to which the sender's outgoing connection is up */
 #ifndef KV_CLUSTER_REACH_H
 #define KV_CLUSTER_REACH_H
 
@@ -18,25 +19,25 @@ struct core;
 struct wire_frame;
 
 struct reach_row {
-    uint64_t id; /* of the peer that told it; 0: none did, or another leader was told */
+    uint64_t id; /* id of the reporting peer; 0: no report to this leader */
     bool has_left;
     uint32_t count;
     uint64_t ids[PEERS_MAX];
 };
 
 struct reach {
-    uint64_t told;                    /* a hash of what the leader was told; 0: nothing */
-    uint64_t look_ms;                 /* the next look at what has changed */
-    struct reach_row rows[PEERS_MAX]; /* leader: as in peers */
+    uint64_t told;                    /* hash of the last report to the leader; 0: none */
+    uint64_t look_ms;                 /* time of the next check for changes */
+    struct reach_row rows[PEERS_MAX]; /* leader only; indexed like struct peers */
 };
 
-/* Once in each turn; cheap. */
+/* Call once per event loop iteration; cheap. */
 void reach_turn(struct core *core);
-/* ERR_CORRUPT: close the link. */
+/* Handles a REACH frame. On ERR_CORRUPT the caller closes the link. */
 enum err reach_receive(struct core *core, const struct wire_frame *frame);
-/* Leader: what the peer at @place told last; NULL: nothing. */
+/* Leader only: returns the last report of the peer in slot @place, or NULL. */
 const struct reach_row *reach_told(const struct core *core, uint32_t place);
-/* Leader: @id is to leave, and no client needs it any more. */
+/* Leader only: true if node @id is leaving and has drained its clients. */
 bool reach_has_left(const struct core *core, uint64_t id);
 bool reach_has(const struct reach_row *row, uint64_t id);
 

@@ -10,7 +10,7 @@
 #define RELAY_NAME "\r\nRELAY"
 #define RECALL_NAME "\r\nRECALL"
 #define RECEIPT_KEY RESERVED_PREFIX "receipt"
-#define AGAIN_MS 10u /* between two requests for one command */
+#define AGAIN_MS 10u /* retry interval for one command */
 
 STATIC_CHECK(sizeof(struct blocking_order) == 40, "it travels as it lies in memory");
 
@@ -55,7 +55,7 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
 {
     (void)core;
     (void)request;
-    if (begins_with(reply, slice_text("-UNCERTAIN"))) return true; /* The log will tell. */
+    if (begins_with(reply, slice_text("-UNCERTAIN"))) return true; /* the log decides */
     if (begins_with(reply, slice_text("="))) return take_marks(session->head.blocked, reply);
     buf_append(out, reply.data, reply.size);
     session->head.blocked->away.fate = BLOCKING_ANSWERED;
@@ -93,7 +93,7 @@ static void send_recall(struct blocked *blocked, uint64_t node)
     send(blocked, node, &request)->take = take_index;
 }
 
-/* The leader is to give the command back, if it still has it. */
+/* Asks the leader to return the command if it is still blocked there. */
 static void recall(struct blocked *blocked)
 {
     struct session *session = blocked->session;
@@ -197,7 +197,7 @@ void relay_turn(struct core *core)
 
 /* ---- the origin: the answer was lost ---------------------------------------------------------------------- */
 
-/* With the reply of the receipt, if there is one. */
+/* Answers with the reply from the receipt, if there is one. */
 static enum blocking_step answer(struct blocked *blocked)
 {
     struct session *session = blocked->session;
@@ -211,7 +211,7 @@ static enum blocking_step answer(struct blocked *blocked)
     return BLOCKING_DONE;
 }
 
-/* All entries that could have its receipt were applied. */
+/* True once every entry that could hold the receipt is applied. */
 static bool is_settled(const struct blocked *blocked)
 {
     const uint64_t seen = blocked->core->relay.seen_index;
@@ -274,12 +274,12 @@ bool relay_unwrap(struct core *core, struct session *session, const struct slice
         blocked->marks.is_sure = true;
     }
     blocked->is_relayed = true;
-    /* Nothing but a RECALL follows it. */
+    /* Only a RECALL can follow the command. */
     if (session_input(session) > session->parser.position) blocked->cancel = BLOCKING_AS_TIMEOUT;
     return true;
 }
 
-/* Its node has fallen silent: what was taken for the client might never reach it. */
+/* True if the origin has stopped responding, so an element popped for its client might never arrive. */
 static bool is_out_of_reach(struct core *core, const struct session *proxy)
 {
     const struct peer *origin = peers_find(&core->peers, proxy->origin_node);
@@ -335,7 +335,7 @@ bool relay_answer_marks(const struct blocked *blocked)
     return true;
 }
 
-/* Only the log is to have it, so its key is deleted at once. */
+/* Only the log needs the receipt, so its key is deleted at once. */
 void relay_add_receipt(const struct blocked *blocked, uint64_t begin)
 {
     struct buf receipt = {0};

@@ -1,6 +1,8 @@
-/* skew.h - is the clock of this machine right? A node that does not lead compares its wall clock with the one that the
- * cluster goes by, which is that of whoever leads, and tells people when they differ for long: one of the two machines
- * ends keys with a time of day too early or too late as long as it leads. */
+/* skew.h - detects clock skew between this node and the leader.
+ *
+ * A follower compares its wall clock with the cluster clock, which is the leader's, and logs a warning if they
+ * differ for long. While the node with the wrong clock leads, keys with an absolute expiry time expire too early or
+ * too late. */
 #ifndef KV_CLUSTER_SKEW_H
 #define KV_CLUSTER_SKEW_H
 
@@ -12,17 +14,18 @@
 struct core;
 
 struct skew {
-    uint64_t apart_ms; /* from the leader's clock; 0 on a leader, and while nobody leads */
+    uint64_t apart_ms; /* distance from the leader's clock; 0 on the leader or without one */
     bool is_behind;
-    uint64_t since_ms; /* monotonic; 0: they agree, but for what the way between nodes takes */
-    uint64_t look_ms;  /* the next look */
+    uint64_t since_ms; /* skewed since (monotonic); 0: the clocks agree within the network delay */
+    uint64_t look_ms;  /* time of the next check */
     bool is_told;
     struct log_backoff log_backoff;
 };
 
-/* Once in each turn; cheap. It needs a turn each second, which outage.h sees to. */
+/* Call once per event loop iteration; cheap. Needs one iteration per second, which outage.h ensures. */
 void skew_turn(struct core *core);
-/* "its clock is 3600 s ahead of node2's, which leads", or an empty text: they agree, or it is too early to tell. */
+/* Writes a description such as "its clock is 3600 s ahead of that of node2, which leads". The text is empty if the
+ * clocks agree or the skew has not lasted long enough. */
 void skew_describe(const struct core *core, char *text, uint64_t size);
 
 #endif

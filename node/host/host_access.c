@@ -6,7 +6,7 @@
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 
-/* Hashes are compared, so that the time does not tell how much of a guess was right. */
+/* Compares hashes, so that timing does not reveal how much of a guess was right. */
 static bool is_password(struct slice given, const char *password)
 {
     uint8_t hashes[2][SHA256_DIGEST_LENGTH];
@@ -15,7 +15,7 @@ static bool is_password(struct slice given, const char *password)
     return CRYPTO_memcmp(hashes[0], hashes[1], sizeof hashes[0]) == 0;
 }
 
-/* @coded: "user:password" in Base64. Any user will do. */
+/* @coded is "user:password" in Base64. The user name is ignored. */
 static bool is_basic_password(struct slice coded, const char *password)
 {
     uint8_t pair[HOST_HTTP_REQUEST_MAX];
@@ -40,8 +40,8 @@ static bool is_authorized(struct slice header, const char *password)
     return slice_equal_fold(scheme, "basic") && is_basic_password(rest, password);
 }
 
-/* The owner of a site can let its name stand for 127.0.0.1, and a browser then lets the site read our pages (DNS
- * rebinding). No stranger has an address as such, a name without a dot, or one that the operator gave us. */
+/* Defends against DNS rebinding: a site can point its name at 127.0.0.1, and a browser then lets that site read
+ * these pages. An attacker cannot own an IP literal, a name without a dot, or a name that the operator configured. */
 static bool is_our_host(const struct config *config, struct slice header)
 {
     char host[ADDRESS_SIZE_MAX + 1] = "";

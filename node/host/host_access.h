@@ -1,4 +1,4 @@
-/* host_access.h - who may see which page of the HTTP port. No input or output. */
+/* host_access.h - access control for the HTTP listener. Performs no I/O. */
 #ifndef KV_HOST_HOST_ACCESS_H
 #define KV_HOST_HOST_ACCESS_H
 
@@ -8,14 +8,14 @@ struct host_access_visitor {
     bool is_loopback;
     bool is_tls;
     bool is_certified;
-    bool is_disabled;  /* Its certificate names a user that is off, or does not exist. */
-    bool is_throttled; /* Too many wrong passwords came from its address. */
+    bool is_disabled;  /* the certificate names a disabled or unknown user */
+    bool is_throttled; /* the address has sent too many wrong passwords */
 };
 
-/* A password would decide @request. */
+/* True if a password check would decide @request. */
 bool host_access_is_attempt(const struct config *config, const struct host_http_request *request,
                             struct host_access_visitor visitor);
-/* 200, or the status of the refusal with a sentence in *@why. */
+/* Returns 200, or an HTTP error status with an explanation in *@why. */
 int host_access_judge(const struct config *config, const struct host_http_request *request,
                       struct host_access_visitor visitor, const char **why);
 

@@ -7,10 +7,10 @@
 
 #include "storage/base/check.h"
 
-/* A write that ended during a turn is taken to have ended at most this long after the turn began. */
+/* A write that completes during an event loop iteration counts as completed at most this long after its start. */
 #define UNSEEN_MS 2u
 
-/* ---- zeros ahead ---------------------------------------------------------------------------------------- */
+/* ---- prewriting zeros ----------------------------------------------------------------------------------- */
 
 bool host_append_pays(int folder)
 {
@@ -27,7 +27,7 @@ struct slice host_append_zero(const struct disk_op *op)
     return slice_of(zeros, op->zeros);
 }
 
-/* How many zeros @op takes along. A wrong guess at what was written before costs time, and nothing else. */
+/* Returns how many zeros to write with @op. A wrong guess about earlier writes only costs time. */
 static uint64_t plan_zeros(struct host_append *append, const struct disk_op *op)
 {
     if (!append->is_prewriting || op->unused == 0) return 0;
@@ -43,13 +43,13 @@ static uint64_t plan_zeros(struct host_append *append, const struct disk_op *op)
 
 /* ---- the ring ------------------------------------------------------------------------------------------- */
 
-/* The ring syncs only the bytes that it writes: enough for who says that all before them is synced. */
+/* The ring syncs only the bytes that it writes. That suffices if the submitter declares all earlier bytes synced. */
 static bool suits_ring(const struct disk_op *op)
 {
     return op->unused > 0 && op->zeros == 0 && op->data.size <= HOST_APPEND_SMALL_SIZE;
 }
 
-/* False: the thread has to do it. */
+/* Returns false if the lane's thread must perform the write. */
 static bool ring_begin(struct host_append *append, struct disk_op *op)
 {
     enum err err;
@@ -69,15 +69,15 @@ static bool ring_begin(struct host_append *append, struct disk_op *op)
     return true;
 }
 
-/* Not a failure of the disk: a short write, or no thread in the kernel. The lane's thread writes all of it again,
- * and meets the error if there is one. */
+/* True for a short write or a missing kernel thread, which are not disk failures. The lane's thread repeats the
+ * whole write and reports any real error. */
 static bool is_unfinished(const struct disk_op *op, int32_t result)
 {
     if (result >= 0) return (uint64_t)result < op->data.size;
     return result == -EINTR || result == -EAGAIN || result == -ECANCELED || result == -EOPNOTSUPP;
 }
 
-/* Takes the result that is there. Returns the operation if it was reported. */
+/* Takes the ring's pending result. Returns the operation if it was reported. */
 static const struct disk_op *ring_end(struct host_append *append)
 {
     struct disk_op *op = append->flying;
@@ -106,7 +106,7 @@ static const struct disk_op *ring_wait(struct host_append *append)
                         "an operation that blocks the main thread");
     host_ring_wait(append->ring);
     host_watchdog_end(append->lanes->watch, HOST_WATCHDOG_LOOP);
-    host_lanes_wake(append->lanes); /* A turn has to follow what is reported. */
+    host_lanes_wake(append->lanes); /* an event loop iteration must follow each completion */
     return ring_end(append);
 }
 
@@ -132,7 +132,7 @@ void host_append_start(struct host_append *append, struct host_lanes *lanes,
         .lanes = lanes,
         .files = files,
         .is_prewriting = is_prewriting,
-        /* The few groups of a start do not show yet what is going to come. */
+        /* The few groups written at startup do not predict the workload. */
         .mean_size = 4 * (uint64_t)HOST_APPEND_MEAN_SIZE,
         .ring = ring,
     };

@@ -9,7 +9,7 @@
 #include "storage/base/bytes.h"
 
 static int file = STDERR_FILENO;
-static bool is_failing; /* and that was said */
+static bool is_failing; /* writes are failing, and that was logged */
 static bool is_torn;    /* The file ends in the middle of a line. */
 
 enum err host_audit_log_open(const char *path, char *message)
@@ -23,7 +23,7 @@ enum err host_audit_log_open(const char *path, char *message)
     return OK;
 }
 
-/* How many bytes were taken. */
+/* Returns the number of bytes written. */
 static uint64_t put(int to, struct slice bytes)
 {
     uint64_t done = 0;

@@ -22,7 +22,7 @@ static struct {
     struct config *config;
     struct core *core;
     bool may_be_excepted;
-    bool is_open; /* That much is certain before the log is read. */
+    bool is_open; /* known to be open even before the log is read */
 } guard;
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
@@ -41,7 +41,7 @@ char **host_auth_hide(int argc, char **argv)
     return copy;
 }
 
-/* No core dump, and no debugger but root's. */
+/* Disables core dumps and debugging by anyone but root. */
 static void keep_secret(void *context)
 {
     (void)context;
@@ -58,9 +58,9 @@ static void keep_options_secret(const struct config *config)
     }
 }
 
-/* ---- the users of the options ----------------------------------------------------------------------------- */
+/* ---- users defined by options ----------------------------------------------------------------------------- */
 
-/* Into the core, or for a trial into @users. */
+/* Loads the users into the core, or into @users for validation. */
 static enum err read_users(struct users *users, char *message)
 {
     char reason[HOST_OPTIONS_MESSAGE_SIZE];
@@ -121,7 +121,7 @@ void host_auth_reload(const struct config *fresh)
                       slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
 }
 
-/* ---- what the core calls ---------------------------------------------------------------------------------- */
+/* ---- callbacks for the core ------------------------------------------------------------------------------- */
 
 static void hash(void *context, struct password_work *job)
 {
@@ -152,7 +152,7 @@ void host_auth_bind(struct net *net)
 
 /* ---- the start -------------------------------------------------------------------------------------------- */
 
-/* What a name stands for is known when it is listened on. */
+/* Checks numeric addresses only. A host name is resolved when its listener opens. */
 static bool is_public_number(const struct config_address *address)
 {
     struct in_addr v4;
@@ -193,7 +193,7 @@ enum err host_auth_check(struct config *config, char *message)
             config->public_listeners |= 1u << at;
     }
     enum err err = try_users(&is_open, message);
-    /* The log of a node that has run, or of the cluster that it joins, may have users: that is seen later. */
+    /* The log of an existing node, or of the cluster being joined, may define users. That is checked later. */
     guard.is_open = is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0;
     if (err == OK) err = judge(guard.is_open, message);
     if (err == OK && config->audit[0] != 0) err = host_audit_log_open(config->audit, message);
@@ -212,7 +212,7 @@ enum err host_auth_start(struct core *core, struct disk *disk, char *message)
     enum err err = read_users(NULL, message);
     if (err == OK) err = judge(core_is_open(core), message);
     const bool is_guarded = err == OK ? !guard.config->is_excepted : !guard.may_be_excepted;
-    /* On a full disk the next start does it. */
+    /* On a full disk, the next start writes the file. */
     if (is_guarded && !has_file(EXPOSURE_FILE) && exposure_guard(disk) == ERR_IO) {
         return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
     }

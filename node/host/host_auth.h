@@ -1,21 +1,26 @@
-/* host_auth.h - what users need of the system: their file, hashes, chance, the audit log, a process that keeps its
- * secrets. And the refusal to start exposed (node/setup/exposure.h). One for each process. */
+/* host_auth.h - operating system support for authentication: the ACL file, password hashing, random numbers, the
+ * audit log and protection of secrets in the process.
+ *
+ * This module also refuses to start a node with exposed listeners (node/setup/exposure.h). Its state is
+ * process-wide. */
 #ifndef KV_HOST_HOST_AUTH_H
 #define KV_HOST_HOST_AUTH_H
 
 #include "node/core.h"
 
-/* Gives a copy of the command line, and blanks the passwords in the one that others see. */
+/* Gives a copy of the command line, and blanks the passwords in the original, which other processes can read. */
 char **host_auth_hide(int argc, char **argv);
-/* Before anything is made or opened. Keeps @config. ERR_INVALID: @message says why the node does not start. */
+/* Call before anything is created or opened. Keeps @config. ERR_INVALID: @message explains why the node cannot
+ * start. */
 enum err host_auth_check(struct config *config, char *message);
-/* Likewise when the listeners are open, and it is known which of them other machines reach. */
+/* Repeats the check once the listeners are open and it is known which of them other machines can reach. */
 enum err host_auth_listen(uint32_t public_listeners, char *message);
-/* Before there is a core. */
+/* Sets the authentication callbacks of @net. Call before the core is created. */
 void host_auth_bind(struct net *net);
-/* When @core (keeps) has started. ERR_INVALID as above; ERR_IO. */
+/* Call after @core has started. Keeps @core. Returns ERR_INVALID as above, or ERR_IO. */
 enum err host_auth_start(struct core *core, struct disk *disk, char *message);
-/* SIGHUP: the users of the options, and the file of the audit log. @fresh NULL: the options are as they were. */
+/* Handles SIGHUP: reloads the users defined by options and reopens the audit log. @fresh is NULL if the options are
+ * unchanged. */
 void host_auth_reload(const struct config *fresh);
 
 #endif

@@ -19,7 +19,7 @@ static void run_one(struct host_transfer *transfer, enum host_batch_way way)
     transfer->result = size < 0 ? -errno : (int32_t)size;
 }
 
-/* Returns how many of the list the kernel took, from the first on. The others stay in the ring. */
+/* Returns how many leading transfers the kernel accepted. The others stay in the ring. */
 static uint32_t submit(const struct host_batch *batch, enum host_batch_way way)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
@@ -41,7 +41,7 @@ static void take_results(struct host_batch *batch, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         struct io_uring_cqe *entry = NULL;
-        host_ring_wait(batch->ring); /* Returns at once, as answers_at_once() has seen. */
+        host_ring_wait(batch->ring); /* does not block, as answers_at_once() verified */
         CHECK(io_uring_peek_cqe(batch->ring, &entry) == 0);
         CHECK(entry->user_data < count);
         batch->list[entry->user_data].result = entry->res;
@@ -55,15 +55,16 @@ void host_batch_run(struct host_batch *batch, enum host_batch_way way)
     if (batch->ring != NULL && batch->count > 1) {
         done = submit(batch, way);
         take_results(batch, done);
-        if (done < batch->count) host_batch_close(batch); /* The rest would go with the next. */
+        /* The remaining transfers would be submitted with the next batch. */
+        if (done < batch->count) host_batch_close(batch);
     }
     for (uint32_t i = done; i < batch->count; i++) run_one(&batch->list[i], way);
 }
 
-/* A read of an empty socket must not be kept for later. */
+/* Verifies that a read of an empty socket completes at once instead of staying queued. */
 static bool answers_at_once(struct host_batch *batch)
 {
-    static uint8_t byte; /* A read that was kept may outlive this call. */
+    static uint8_t byte; /* a queued read may outlive this call */
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) return false;
     batch->list[0] = (struct host_transfer){.handle = pair[0], .data = &byte, .size = 1};

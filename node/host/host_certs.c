@@ -9,15 +9,15 @@
 #include "storage/base/hash.h"
 
 #define DAY_S 86400u
-#define RETRY_LOOKS                                                                                \
-    10u /* Files that were refused may become good as they are: valid, or readable. */
+/* Rejected files may become valid or readable without changing, so they are retried. */
+#define RETRY_LOOKS 10u
 
 static bool is_on(const struct host_certs_side *side)
 {
     return side->files.paths[HOST_TRUST_CERT][0] != 0;
 }
 
-/* ---- on a thread ---------------------------------------------------------------------------------------- */
+/* ---- on a pool thread ----------------------------------------------------------------------------------- */
 
 static uint64_t stamp_of(const struct host_trust_files *files)
 {
@@ -38,7 +38,7 @@ static void read_again(struct host_certs_side *side)
     side->refusal[0] = 0;
     if (host_trust_open(fresh, &side->files, side->refusal) != OK) return;
     if (!fresh->is_early && !fresh->is_over) return;
-    /* When it is the one in force, new authorities and lists still count. */
+    /* If this certificate is already in use, new CAs and CRLs are still adopted. */
     const X509 *own = SSL_CTX_get0_certificate(side->trust.context);
     if (X509_cmp(own, SSL_CTX_get0_certificate(fresh->context)) == 0) return;
     (void)snprintf(side->refusal, sizeof side->refusal, "%s %.200s: it %s",
@@ -60,13 +60,13 @@ static void on_look(uv_work_t *look)
         if (!is_due && !certs->is_forced) continue;
         side->tried = stamp;
         read_again(side);
-        OPENSSL_thread_stop(); /* libuv's threads end after OpenSSL has. */
+        OPENSSL_thread_stop(); /* libuv's threads exit after OpenSSL has shut down */
     }
 }
 
-/* ---- on the loop ---------------------------------------------------------------------------------------- */
+/* ---- on the main thread --------------------------------------------------------------------------------- */
 
-/* The log has a line for each new @text. */
+/* Logs each new @text once. */
 static void set_warning(char *warning, const char *text)
 {
     if (text[0] != 0 && strcmp(warning, text) != 0) host_log_line(2, "certificate_warning", text);
@@ -94,7 +94,7 @@ static void describe_end(const struct host_certs_side *side, enum host_trust_par
                    side->files.options[part], side->files.paths[part], when, date, advice);
 }
 
-/* Gives the first expiry that keeps somebody out. Both files are named, so that neither hides the other. */
+/* Returns the first expiry that locks anyone out. Names both files, so that neither hides the other. */
 static uint64_t describe_ends(const struct host_certs_side *side, char *text)
 {
     const uint64_t own_s = side->trust.end_s;
@@ -121,7 +121,8 @@ static void tell(const struct host_certs *certs, uint32_t at)
         (void)snprintf(stale, sizeof stale, "%.460s; the previously loaded files stay in use",
                        side->refusal);
     }
-    if (certs->is_forced) certs->told->sides[at].stale[0] = 0; /* Who asks is answered. */
+    /* A forced reload always logs its result. */
+    if (certs->is_forced) certs->told->sides[at].stale[0] = 0;
     certs->told->sides[at].end_s = end_s;
     set_warning(certs->told->sides[at].ending, ending);
     set_warning(certs->told->sides[at].stale, stale);

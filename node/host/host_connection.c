@@ -7,10 +7,10 @@
 #include "storage/base/mem.h"
 
 #define KEEPALIVE_S 60u
-#define BATCH_READ_SIZE                                                                            \
-    8000u /* No power of two: the reads would compete for the same lines of the cache. */
-#define BATCH_WRITE_SIZE (8u * KIB) /* To copy more costs what the call would. */
-#define DELAY_ACKS_EVERY 32u        /* reads of a link */
+/* Not a power of two, or the reads would compete for the same cache lines. */
+#define BATCH_READ_SIZE 8000u
+#define BATCH_WRITE_SIZE (8u * KIB) /* copying more costs as much as the system call */
+#define DELAY_ACKS_EVERY 32u        /* in reads of a link */
 #define PLAIN_CLIENT "-DENIED this port requires TLS: connect with --tls, or rediss://\r\n"
 #define PLAIN_PEER                                                                                 \
     "it requires TLS: set peer-cert-file on this node, or set allow-plain-peers there"
@@ -61,7 +61,7 @@ void host_connection_drop(struct host_connection *connection)
         uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
 
-/* Tells the core that the connection is gone, unless it knows. */
+/* Notifies the core that the connection is gone, unless it already knows. */
 static void report_closed(struct host_connection *connection)
 {
     void *session = connection->session;
@@ -82,7 +82,7 @@ void host_connection_lose(struct host_connection *connection)
 
 static void arm_linger(struct host_net *net);
 
-/* A client that has sent its end waits for its replies, and may be slow to take the last of them. */
+/* A client that has sent its FIN still waits for its replies, and may read the last ones slowly. */
 static bool is_owed(const struct host_connection *connection)
 {
     const struct host_remote *remote = &connection->remote;
@@ -126,11 +126,11 @@ static void send_end(struct host_connection *connection)
     connection->is_lingering = true;
     host_socket_finish(&connection->socket);
     if (!connection->is_paused) return;
-    connection->is_paused = false; /* What comes is thrown away, but its end has to be seen. */
+    connection->is_paused = false; /* input is discarded, but the FIN must be seen */
     start_reading(connection);
 }
 
-/* The core is done with it: what was accepted is sent, then it goes. */
+/* Sends the accepted output and then closes, after the core has released the connection. */
 static void close_gently(struct host_connection *connection)
 {
     struct host_net *net = connection->net;
@@ -159,9 +159,9 @@ void host_connection_fail(struct host_connection *connection)
     close_gently(connection);
 }
 
-/* ---- coming in ------------------------------------------------------------------------------------------ */
+/* ---- admission ------------------------------------------------------------------------------------------ */
 
-/* Tells the core of it, which may refuse it. */
+/* Passes the connection to the core, which may reject it. */
 static void enter(struct host_connection *connection)
 {
     struct core *core = connection->net->core;
@@ -222,7 +222,7 @@ void host_connection_expel(struct host_socket *socket, bool is_plain)
 
 /* ---- bytes in ------------------------------------------------------------------------------------------- */
 
-/* Whether what is to be read or written now goes into the batch. A client alone never waits for one. */
+/* True if the current read or write goes into the batch. A single client never waits for a batch. */
 static bool joins_batch(const struct host_connection *connection)
 {
     struct host_net *net = connection->net;
@@ -279,7 +279,7 @@ static void note_read(struct host_connection *connection, uint64_t size)
         host_socket_delay_acks(&connection->socket);
 }
 
-/* TLS has its own ways to end. */
+/* Handles the ways in which TLS can end a connection. */
 static void follow_tls(struct host_connection *connection)
 {
     const enum host_tls_state state = connection->socket.tls->state;
@@ -295,7 +295,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
 {
     struct host_connection *connection = socket->data;
     struct host_net *net = connection->net;
-    if (size == UV_ENOBUFS) { /* on_alloc(): it is read with the batch, or in the next turn. */
+    if (size == UV_ENOBUFS) { /* see on_alloc(): read with the batch or in the next iteration */
         if (net->batch.count == HOST_BATCH_MAX) host_connection_read_batch(net);
         return;
     }
@@ -325,7 +325,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     if (connection->socket.tls != NULL && connection->session != NULL) follow_tls(connection);
 }
 
-/* Takes those out of the batch with whom something has happened since they came into it. */
+/* Removes the connections whose state has changed since they joined the batch. */
 static void sift_reads(struct host_batch *batch)
 {
     uint32_t count = 0;
@@ -352,7 +352,7 @@ void host_connection_read_batch(struct host_net *net)
         if (read->result < 0) {
             host_connection_lose(connection);
         } else if (read->result == 0) {
-            connection->is_bulky = true; /* So libuv reads next, and meets the end itself. */
+            connection->is_bulky = true; /* libuv does the next read and sees the end itself */
         } else {
             note_read(connection, (uint64_t)read->result);
             core_client_bytes(net->core, connection->session, read->data, (uint64_t)read->result);
@@ -391,7 +391,7 @@ void host_connection_write_batch(struct host_net *net)
     net->batch_size = 0;
 }
 
-/* False: it has to be sent by itself. */
+/* Returns false if the bytes must be sent outside the batch. */
 static bool write_later(struct host_connection *connection, struct slice bytes)
 {
     struct host_net *net = connection->net;

@@ -29,9 +29,9 @@ void host_files_destroy(struct host_files *files)
     (void)pthread_mutex_destroy(&files->mutex);
 }
 
-/* ---- closing what nobody uses ------------------------------------------------------------------------ */
+/* ---- evicting idle descriptors ----------------------------------------------------------------------- */
 
-/* Whoever calls these holds the mutex. */
+/* The caller of these functions holds the mutex. */
 static struct host_file *file_at(struct host_files *files, disk_file file)
 {
     CHECK(file >= 0);
@@ -43,7 +43,7 @@ static struct host_file *file_at(struct host_files *files, disk_file file)
 static void shut(struct host_files *files, struct host_file *file)
 {
     CHECK(atomic_fetch_sub(&files->open_count, 1) > 0);
-    /* Everything that matters was synced before; an error of close() says nothing about it. */
+    /* Everything that matters is already synced, so an error from close() is irrelevant. */
     (void)close(file->handle);
     file->handle = -1;
 }
@@ -53,7 +53,7 @@ static bool is_writable(int flags)
     return (flags & O_ACCMODE) != O_RDONLY;
 }
 
-/* Closes one that was not used for a while; a writable one only if it @may_be_writable. False: none may be. */
+/* Closes the descriptor of an idle file, of a writable file only if @may_be_writable. False: there is no candidate. */
 static bool shut_one(struct host_files *files, bool may_be_writable)
 {
     for (uint64_t i = 0; i < 2 * (uint64_t)files->count; i++) {
@@ -71,8 +71,8 @@ static bool shut_one(struct host_files *files, bool may_be_writable)
     return false;
 }
 
-/* A handle that is given up while there are none may not come back, and a write that fails ends the node. So a writable
- * file makes way only for what @is_urgent: another one of its kind that the store has open. */
+/* A descriptor released during a shortage may not be available again, and a failed write stops the node. A writable
+ * file is therefore evicted only for an @is_urgent open: another writable file that the store has open. */
 static int open_making_way(struct host_files *files, const char *name, int flags, bool is_urgent)
 {
     for (;;) {
@@ -146,7 +146,7 @@ void host_files_close(struct host_files *files, disk_file file)
     (void)pthread_mutex_unlock(&files->mutex);
 }
 
-/* Opens @one again. Nobody else has to wait for that: the mutex is not held meanwhile. */
+/* Reopens @file. The mutex is released meanwhile, so other threads do not wait. */
 static enum err open_again(struct host_files *files, disk_file file)
 {
     struct stat status;
@@ -161,7 +161,7 @@ static enum err open_again(struct host_files *files, disk_file file)
     (void)pthread_mutex_lock(&files->mutex);
     one = file_at(files, file);
     if (err == OK && (status.st_dev != one->device || status.st_ino != one->inode)) err = ERR_IO;
-    if (err == ERR_NOT_FOUND) err = ERR_IO; /* Somebody took it away. */
+    if (err == ERR_NOT_FOUND) err = ERR_IO; /* the file was removed externally */
     if (err == OK && one->handle < 0) {
         one->handle = handle;
         if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files, true);
@@ -174,7 +174,7 @@ static enum err open_again(struct host_files *files, disk_file file)
 int host_files_take(struct host_files *files, disk_file file, bool is_quick, enum err *err)
 {
     (void)pthread_mutex_lock(&files->mutex);
-    file_at(files, file)->users++; /* It is not closed from here on. */
+    file_at(files, file)->users++; /* prevents eviction */
     *err = OK;
     if (files->list[file].handle < 0) *err = is_quick ? ERR_AGAIN : open_again(files, file);
     struct host_file *one = &files->list[file];
@@ -215,7 +215,7 @@ void host_files_unname(struct host_files *files, const char *name)
         const struct host_file *one = &files->list[i];
         if (one->name == NULL || one->is_nameless || strcmp(one->name, name) != 0) continue;
         files->list[i].users++;
-        /* If it fails, so will who reads it. */
+        /* If reopening fails, later reads of the file fail too. */
         if (one->handle < 0) (void)open_again(files, (disk_file)i);
         files->list[i].users--;
         files->list[i].is_nameless = true;

@@ -1,9 +1,11 @@
-/* host_files.h - files that are open for the store, of which only some are open for the system.
+/* host_files.h - a file descriptor cache for the store's open files.
  *
- * A store keeps all its files open, and there may be tens of thousands, while a process may have a thousand. So a file
- * that nobody uses at the moment may be closed behind the store's back, and is opened again, by its name, when it is
- * used. One that has no name any more stays open, and so does one that was written and not synced: an error of that
- * write is told only to who had the file open. Any thread may call these functions. */
+ * A store keeps all its files open. There may be tens of thousands, while the process may be limited to a thousand
+ * descriptors. The descriptor of an idle file may therefore be closed transparently, and the file is reopened by
+ * name on its next use. An unlinked file stays open. So does a file with unsynced writes, because a write error is
+ * reported only on descriptors that were open at the time.
+ *
+ * All functions are thread-safe. */
 #ifndef KV_HOST_HOST_FILES_H
 #define KV_HOST_HOST_FILES_H
 
@@ -16,12 +18,12 @@
 #include "storage/disk.h"
 
 struct host_file {
-    char *name; /* relative to the folder; NULL: this place is free */
-    int handle; /* of the system; -1: closed for now */
-    int flags;  /* of open() */
+    char *name; /* relative to the directory; NULL: the slot is free */
+    int handle; /* file descriptor; -1: currently closed */
+    int flags;  /* flags for open() */
     uint64_t device, inode;
     uint32_t users;
-    bool is_recent; /* used since it was last looked at whether it may be closed */
+    bool is_recent; /* used since the last eviction scan */
     bool is_nameless;
     bool is_unsynced;
     bool is_mapped;
@@ -30,32 +32,34 @@ struct host_file {
 struct host_files {
     pthread_mutex_t mutex;
     int folder;
-    uint32_t open_max;      /* handles that stay open although nobody uses them, about */
-    struct host_file *list; /* by disk_file */
+    uint32_t open_max;      /* approximate limit on descriptors kept open for idle files */
+    struct host_file *list; /* indexed by disk_file */
     uint32_t count;
     uint32_t capacity;
-    uint32_t free_count;         /* places in the list */
-    uint32_t hand;               /* where it goes on to look for one to close */
-    _Atomic uint64_t open_count; /* handles of the system */
+    uint32_t free_count;         /* free slots in the list */
+    uint32_t hand;               /* clock hand: where the eviction scan continues */
+    _Atomic uint64_t open_count; /* open file descriptors */
 };
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max);
 void host_files_destroy(struct host_files *files);
-/* openat(), which closes files that are only read when there is no handle left. Negative: see errno. */
+/* Like openat(), but closes files that are only being read if no descriptor is available. Negative: see errno. */
 int host_files_openat(struct host_files *files, const char *name, int flags);
-/* @handle (takes) is the file @name, opened with @flags. ERR_IO: it cannot be looked at, and is closed. */
+/* Registers @handle (takes) as the file @name, opened with @flags. ERR_IO: not a regular file, or fstat() failed;
+ * @handle is closed. */
 enum err host_files_add(struct host_files *files, const char *name, int flags, int handle,
                         disk_file *file);
 void host_files_close(struct host_files *files, disk_file file);
-/* Its handle, until host_files_give(). Negative: it was closed, and *err says why it cannot be opened again.
- * @is_quick: it is not tried; ERR_AGAIN. */
+/* Returns the file's descriptor, valid until host_files_give(). A negative result means that the file could not be
+ * reopened, and *@err has the cause. With @is_quick a closed file is not reopened, and the error is ERR_AGAIN. */
 int host_files_take(struct host_files *files, disk_file file, bool is_quick, enum err *err);
 void host_files_give(struct host_files *files, disk_file file);
-/* Something was written to it, or everything synced. */
+/* Records that @file was written to, or fully synced. */
 void host_files_synced(struct host_files *files, disk_file file, bool is_synced);
-/* host_maps.h has it, or no longer. Until then it must not be closed: its number would soon mean another file. */
+/* Records whether host_maps.h has mapped @file. A mapped file must not be closed, because its number would be
+ * reused. */
 void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped);
-/* @name is about to be removed or to get another file: who has this one open keeps it. */
+/* Call before @name is unlinked or replaced, so that current users keep access to the old file. */
 void host_files_unname(struct host_files *files, const char *name);
 
 #endif

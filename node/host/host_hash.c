@@ -16,15 +16,15 @@ static struct {
     uv_cond_t work;
     uv_thread_t threads[THREADS];
     uint32_t thread_count;
-    struct password_work *first, *last; /* that wait */
-    struct password_work *computed;     /* and those that the loop has not heard of */
+    struct password_work *first, *last; /* queued jobs */
+    struct password_work *computed;     /* completed jobs not yet seen by the main thread */
     bool is_ending;
 } pool;
 
 static void work(void *argument)
 {
     (void)argument;
-    /* Of this thread alone, on Linux: who is logged in goes first. Only a wish. */
+    /* Best effort: on Linux this lowers only this thread's priority, so authenticated clients go first. */
     (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICER);
     uv_mutex_lock(&pool.mutex);
     for (;;) {

@@ -1,4 +1,4 @@
-/* host_hash.h - Argon2id on two threads of its own, which begin with the first password: net.hash. */
+/* host_hash.h - implements net.hash: Argon2id on two dedicated threads, which start with the first password. */
 #ifndef KV_HOST_HOST_HASH_H
 #define KV_HOST_HOST_HASH_H
 
@@ -7,9 +7,9 @@
 #include "node/users/password.h"
 
 void host_hash_start(uv_loop_t *loop);
-/* Keeps @job until it is done, which wakes the loop. */
+/* Keeps @job until it completes. Completion wakes the event loop. */
 void host_hash_submit(struct password_work *job);
-/* No job is touched any more afterwards. */
+/* No job is accessed after this function returns. */
 void host_hash_stop(void);
 
 #endif

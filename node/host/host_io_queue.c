@@ -7,8 +7,9 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 
-#define KEEP_SIZE (256u * KIB) /* A buffer beyond this is given back */
-#define USE_FACTOR 16u         /* when a batch has used less than this part of it. */
+/* A buffer above this size is freed when a batch uses less than 1/USE_FACTOR of it. */
+#define KEEP_SIZE (256u * KIB)
+#define USE_FACTOR 16u /* see KEEP_SIZE */
 
 static void on_rung(uv_poll_t *poll, int status, int events)
 {
@@ -16,7 +17,7 @@ static void on_rung(uv_poll_t *poll, int status, int events)
     eventfd_t count;
     (void)status;
     (void)events;
-    (void)eventfd_read(wakeup->file, &count); /* It is silent afterwards in any case. */
+    (void)eventfd_read(wakeup->file, &count); /* the eventfd is clear afterwards in any case */
 }
 
 int host_wakeup_open(struct host_wakeup *wakeup, uv_loop_t *loop)

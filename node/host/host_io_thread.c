@@ -8,29 +8,29 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-/* Letters after which they are posted in the middle of a round: the other thread need not wait for a thousand reads. */
+/* Post after this many messages, so that the main thread does not wait for a thousand reads. */
 #define POST_COUNT 64u
 
 struct host_client {
-    struct host_socket socket; /* first */
+    struct host_socket socket; /* must be the first field */
     struct host_io_thread *worker;
     void *owner;
-    struct host_tls *tls; /* until it is adopted, */
-    int file;             /* and so is this */
+    struct host_tls *tls; /* valid until the client is adopted */
+    int file;             /* valid until the client is adopted */
     bool is_paused;
     bool is_reading;
-    bool is_eof;       /* The socket gives nothing more. */
-    bool is_tls_over;  /* That was said. */
+    bool is_eof;       /* the socket has no more input */
+    bool is_tls_over;  /* the end of TLS was reported */
     bool is_finishing; /* HOST_ORDER_FINISH */
     struct list all;
     struct list stalled;
-    uint64_t read_end;   /* worker.read_size after its last bytes */
-    uint64_t ahead_size; /* Its bytes since it last had none under way. */
-    struct buf backlog;  /* What the socket has not accepted, */
+    uint64_t read_end;   /* the thread's read_size after this client's last input */
+    uint64_t ahead_size; /* input since the client last had none in flight */
+    struct buf backlog;  /* output that the socket has not accepted */
     uint64_t backlog_offset;
-    uint64_t accepted_size; /* all that it has, */
-    uint64_t written_size;  /* how much of that the system has, */
-    uint64_t told_size;     /* and what was said of that. */
+    uint64_t accepted_size; /* total output accepted by the socket */
+    uint64_t written_size;  /* part of accepted_size that the kernel has taken */
+    uint64_t told_size;     /* written_size as last reported */
 };
 
 static void post(struct host_io_thread *worker)
@@ -93,7 +93,7 @@ static uint64_t offer(struct host_client *client, const uint8_t *data, uint64_t 
     return taken;
 }
 
-/* After anything that may have let bytes leave, or brought the end nearer. */
+/* Call after any event that may have sent output or advanced the shutdown. */
 static void follow_output(struct host_client *client)
 {
     struct host_socket *socket = &client->socket;
@@ -113,7 +113,7 @@ static void follow_output(struct host_client *client)
     if (client->is_eof && !host_socket_is_writing(socket)) drop(client);
 }
 
-/* There is a backlog only while the socket is writing, so its completion comes for the rest. */
+/* A backlog exists only while the socket is writing, so this completion always follows to send the rest. */
 static void on_written(struct host_socket *socket)
 {
     struct host_client *client = (struct host_client *)(void *)socket;
@@ -205,7 +205,7 @@ static void follow_reading(struct host_client *client)
 {
     uv_stream_t *stream = (uv_stream_t *)&client->socket.tcp;
     const bool is_wanted = !client->is_paused && list_empty(&client->stalled);
-    /* Once our end is sent, what comes is thrown away, but its end has to be seen. */
+    /* After sending the FIN, discard input but keep reading to see the client's FIN. */
     const bool reads = !client->is_eof && (is_wanted || client->socket.is_finishing);
     if (reads == client->is_reading) return;
     client->is_reading = reads;
@@ -216,21 +216,21 @@ static void note_taken(struct host_io_thread *worker, uint64_t size)
 {
     worker->taken_size = size;
     LIST_EACH(struct host_client, client, &worker->stalled, stalled) {
-        if (client->read_end > size) continue; /* The answer for this one is still to come. */
+        if (client->read_end > size) continue; /* not acknowledged yet */
         list_remove(&client->stalled);
         follow_reading(client);
     }
 }
 
-/* ---- orders --------------------------------------------------------------------------------------------- */
+/* ---- messages from the main thread ---------------------------------------------------------------------- */
 
 static void adopt(struct host_client *client)
 {
     struct host_io_thread *worker = client->worker;
     list_append(&worker->clients, &client->all);
     list_init(&client->stalled);
-    CHECK(host_socket_init(&client->socket, &worker->loop, on_written) ==
-          0); /* It opens nothing. */
+    /* Opens no descriptor. */
+    CHECK(host_socket_init(&client->socket, &worker->loop, on_written) == 0);
     client->socket.tcp.data = client;
     client->socket.tls = client->tls;
     if (uv_tcp_open(&client->socket.tcp, client->file) == 0) {
@@ -250,7 +250,7 @@ static void end(struct host_io_thread *worker)
     uv_close((uv_handle_t *)&worker->idle, NULL);
 }
 
-/* Orders that crossed the news of its end find it closed. */
+/* Messages that crossed HOST_SAID_GONE find the client closed. */
 static void obey_for(struct host_client *client, const struct host_io_message *order)
 {
     if (is_closed(client)) return;
@@ -273,7 +273,7 @@ static void obey_for(struct host_client *client, const struct host_io_message *o
 static void on_check(uv_check_t *check)
 {
     struct host_io_thread *worker = check->data;
-    post(worker); /* What was read does not wait for the writes. */
+    post(worker); /* do not delay the input until the writes are done */
     host_io_queue_take(&worker->orders);
     for (struct host_io_message order; host_io_queue_read(&worker->orders, &order);) {
         switch (order.kind) {
@@ -286,9 +286,9 @@ static void on_check(uv_check_t *check)
     }
 }
 
-/* ---- life ----------------------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------------------ */
 
-/* It only keeps the loop from sleeping: on_check() follows. */
+/* Only keeps the event loop from sleeping; on_check() does the work. */
 static void on_idle(uv_idle_t *idle)
 {
     (void)idle;
@@ -364,7 +364,7 @@ struct host_client *host_io_thread_adopt(struct host_io_thread *worker, void *ow
     return client;
 }
 
-/* Its bell is closed here and not by itself: it may take the last order before that is rung. */
+/* The wakeup is closed here, not by the thread, which may process the last message before the wakeup is signalled. */
 void host_io_thread_stop(struct host_io_thread *worker)
 {
     host_io_queue_write(&worker->orders, (struct host_io_message){.kind = HOST_ORDER_END});

@@ -9,10 +9,11 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define LOAN_SHARE 16u /* of what is free: those who never read do not use it all up */
+/* Share of the free budget per loan, so that stalled clients cannot exhaust it. */
+#define LOAN_SHARE 16u
 #define OWN_SIZE HOST_COPY_CLIENT_SIZE
-#define END_SIZE                                                                                   \
-    (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE) /* of an offer, which is not accepted on loan */
+/* Tail of an offer that is never accepted on loan. */
+#define END_SIZE (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE)
 
 STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE,
              "a client that is clogged is always heard of again");
@@ -23,7 +24,7 @@ static void order(const struct host_remote *remote, struct host_io_message messa
     host_io_queue_write(&remote->handle->worker.orders, message);
 }
 
-/* ---- what the core asks --------------------------------------------------------------------------------- */
+/* ---- callbacks for the core ----------------------------------------------------------------------------- */
 
 static uint64_t loan_of(const struct host_remote *remote)
 {
@@ -89,7 +90,7 @@ static int io_threads_file(void *context, void *pointer)
     return remote->handle == NULL ? io_threads->local.client_file(context, pointer) : remote->file;
 }
 
-/* ---- clients come and go -------------------------------------------------------------------------------- */
+/* ---- assigning and removing clients --------------------------------------------------------------------- */
 
 void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection)
 {
@@ -101,8 +102,8 @@ void host_io_threads_enter(struct host_io_threads *io_threads, struct host_conne
     }
 }
 
-/* libuv cannot move a handle to another loop, nor close one without its file: the worker gets a duplicate. When there
- * is no file handle for that, the client stays with the loop. */
+/* libuv can neither move a handle to another loop nor close it without its descriptor, so the I/O thread gets a
+ * duplicate. If no descriptor is available, the client stays on the main thread. */
 static void hand_over(struct host_io_threads *io_threads, struct host_connection *connection)
 {
     struct host_remote *remote = &connection->remote;
@@ -127,7 +128,7 @@ static void hand_over(struct host_io_threads *io_threads, struct host_connection
 static void hand_over_all(struct host_io_threads *io_threads)
 {
     LIST_EACH(struct host_connection, connection, &io_threads->coming, remote.all) {
-        if (host_socket_is_writing(&connection->socket)) continue; /* when that is done */
+        if (host_socket_is_writing(&connection->socket)) continue; /* retry after the write */
         list_remove(&connection->remote.all);
         if (connection->session == NULL || connection->socket.is_broken) continue;
         hand_over(io_threads, connection);
@@ -156,7 +157,7 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
     order(remote, (struct host_io_message){.kind = HOST_ORDER_DROP});
 }
 
-/* Its worker has closed it, and it was dropped here. */
+/* Call when the I/O thread has closed the client and the main thread has dropped it. */
 static void forget(struct host_io_threads *io_threads, struct host_connection *connection)
 {
     struct host_remote *remote = &connection->remote;
@@ -168,7 +169,7 @@ static void forget(struct host_io_threads *io_threads, struct host_connection *c
     host_connection_release(connection);
 }
 
-/* ---- letters -------------------------------------------------------------------------------------------- */
+/* ---- messages ------------------------------------------------------------------------------------------- */
 
 static void hear(struct host_io_threads *io_threads, const struct host_io_message *message)
 {
@@ -214,8 +215,8 @@ void host_io_threads_take(struct host_io_threads *io_threads)
     }
 }
 
-/* What was taken is told last, so that a client is paused before it could be read again. And nobody is woken for that
- * alone who does not wait for it. */
+/* The acknowledgement goes last, so that a client is paused before it could be read again. An acknowledgement alone
+ * wakes only a thread that waits for it. */
 static void post(struct host_io_handle *handle)
 {
     struct host_io_queue *orders = &handle->worker.orders;
@@ -229,7 +230,7 @@ static void post(struct host_io_handle *handle)
     (void)host_io_queue_post(orders);
 }
 
-/* It only keeps the loop from sleeping: a turn follows. */
+/* Only keeps the event loop from sleeping, so that another iteration follows. */
 static void on_idle(uv_idle_t *idle)
 {
     (void)idle;
@@ -256,9 +257,9 @@ void host_io_threads_post(struct host_io_threads *io_threads)
     (void)(sleeps ? uv_idle_stop(&io_threads->idle) : uv_idle_start(&io_threads->idle, on_idle));
 }
 
-/* ---- life ----------------------------------------------------------------------------------------------- */
+/* ---- lifecycle ------------------------------------------------------------------------------------------ */
 
-/* The other half is for the disk's threads and the kernel. */
+/* Half of the CPUs are left for the disk threads and the kernel. */
 uint32_t host_io_threads_auto(uint32_t processor_count)
 {
     return processor_count <= 3

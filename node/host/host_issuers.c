@@ -62,7 +62,7 @@ void host_issuers_close(struct host_issuers *issuers)
     *issuers = (struct host_issuers){0};
 }
 
-/* By the signature, too: two CAs may have one name. */
+/* Also verifies the signature, because two CAs may have the same name. */
 static bool has_issued(X509 *issuer, X509 *subject)
 {
     if (X509_check_issued(issuer, subject) != X509_V_OK) return false;
@@ -128,7 +128,7 @@ static bool is_renewed(const struct host_issuers *issuers, const struct host_iss
     return false;
 }
 
-/* The one that expires last; NULL: none is known. */
+/* Returns the issuer that expires last, or NULL if none is known. */
 static struct host_issuer *issuer_of(const struct host_issuers *issuers, X509 *subject)
 {
     struct host_issuer *found = NULL;

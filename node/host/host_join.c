@@ -20,9 +20,9 @@
 #define SAY_AGAIN_MS 15000u
 #define SAY_AGAIN_MAX_MS 600000u
 
-/* ---- asking ---------------------------------------------------------------------------------------------- */
+/* ---- the join request ------------------------------------------------------------------------------------ */
 
-/* OK: @admission is what the cluster answered; else @why says what is waited for. */
+/* OK: @admission is the cluster's reply. Otherwise @why describes what the node is waiting for. */
 static enum err ask(struct kv *kv, const struct config *config, uint64_t directory_id,
                     struct buf *admission, const char **why)
 {
@@ -41,7 +41,7 @@ static enum err ask(struct kv *kv, const struct config *config, uint64_t directo
     return OK;
 }
 
-/* "WAIT it is not expected yet": the code is for programs. */
+/* Strips the error code from a reply such as "WAIT it is not expected yet". */
 static const char *without_code(const char *why)
 {
     return strncmp(why, "WAIT ", 5) == 0 ? why + 5 : why;
@@ -52,7 +52,7 @@ static const char *if_given(const char *text)
     return text[0] != 0 ? text : NULL;
 }
 
-/* The others are taken to be set up as this node is. */
+/* Assumes that the other nodes are configured like this one. */
 static void introduce(const struct config *config, struct kv_options *options)
 {
     options->password = if_given(config->join_password[0] != 0 ? config->join_password
@@ -104,7 +104,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     enum err err = admission_begin(disk, random, &directory_id);
     if (err == OK) err = ask_until_admitted(config, directory_id, &admission);
     if (err == OK) err = exposure_guard(disk);
-    /* An empty log has no users, and would let everybody in. */
+    /* An empty log has no users and would admit every client. */
     if (err == OK &&
         (config->join_password[0] != 0 || config->tls_auth_clients == CONFIG_CERTIFY_YES))
         err = users_save(disk, USERS_ANY_VERSION, &(struct users_table){0});

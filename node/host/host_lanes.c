@@ -37,16 +37,16 @@ static void sleep_on(sem_t *semaphore)
 
 /* ---- a thread ------------------------------------------------------------------------------------------- */
 
-/* The disk serves the bulk lane's thread after everybody else, where its scheduler knows priorities. */
+/* Gives the bulk lane's thread the lowest I/O priority, where the I/O scheduler supports priorities. */
 static void give_way(void)
 {
     const int lowest_best_effort = 2 << 13 | 7; /* IOPRIO_CLASS_BE, the last of its levels */
     const int this_thread = 1;                  /* IOPRIO_WHO_PROCESS, which means a thread */
-    /* Only a wish: the lane is slow by the rate of who uses it. */
+    /* Best effort: the lane's users also limit their own rate. */
     (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
 }
 
-/* NULL: the end was called, and nothing is left. */
+/* Returns NULL when the lane is stopping and its queue is empty. */
 static struct disk_op *lane_take(struct host_lane *lane)
 {
     sleep_on(&lane->work);
@@ -64,7 +64,7 @@ static void lane_complete(struct host_lane *lane, struct disk_op *op)
     lane->is_awaited = false;
     (void)pthread_mutex_unlock(&lane->mutex);
     if (is_awaited) CHECK(sem_post(&lane->ready) == 0);
-    host_lanes_wake(lane->owner); /* Also after a wait: a turn has to follow what is reported. */
+    host_lanes_wake(lane->owner); /* even after a wait, an iteration must follow each completion */
 }
 
 static void lane_main(void *argument)
@@ -83,7 +83,7 @@ static void lane_main(void *argument)
     }
 }
 
-/* ---- the loop ------------------------------------------------------------------------------------------- */
+/* ---- the main thread ------------------------------------------------------------------------------------ */
 
 static bool lane_grow(struct host_lane *lane)
 {
@@ -101,7 +101,7 @@ void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op)
     lane->open_count++;
     if (op->lane == DISK_LANE_READ && lane->open_count > lane->thread_count &&
         lane->thread_count < HOST_LANE_READERS) {
-        (void)lane_grow(lane); /* Without it the read waits for one of the others. */
+        (void)lane_grow(lane); /* on failure the read waits for an existing thread */
     }
     (void)pthread_mutex_lock(&lane->mutex);
     host_lanes_enqueue(&lane->queued, op);
@@ -109,7 +109,7 @@ void host_lanes_submit(struct host_lanes *lanes, struct disk_op *op)
     CHECK(sem_post(&lane->work) == 0);
 }
 
-/* Reports what is complete in @lane. True: @awaited was among it. */
+/* Reports the completed operations of @lane. Returns true if @awaited was among them. */
 static bool lane_report(struct host_lane *lane, const struct disk_op *awaited)
 {
     bool found = false;
@@ -160,7 +160,7 @@ static void on_wakeup(uv_poll_t *poll, int status, int events)
     eventfd_t count;
     (void)events;
     CHECK(status == 0);
-    /* In this order: who completes after the look at its lane finds is_rung cleared, and its ring stays. */
+    /* The order matters: a thread that completes after its lane was scanned finds is_rung cleared and signals again. */
     (void)eventfd_read(lanes->wakeup, &count);
     atomic_store(&lanes->is_rung, false);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) (void)lane_report(&lanes->list[i], NULL);

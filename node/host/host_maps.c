@@ -19,17 +19,18 @@
 #include "storage/base/mem.h"
 
 #define SPAN_PAGES 64u
-#define RETRY_MS 1000u        /* between two attempts to map one file */
-#define UNMAP_SIZE (2u * MIB) /* at a time: meanwhile the loop cannot get memory from the system */
-#define LOOK_MS 2u            /* So few reads a second do not wait 64 times, either. */
+#define RETRY_MS 1000u /* between two attempts to map one file */
+/* Per munmap() call, which blocks the main thread's memory allocations. */
+#define UNMAP_SIZE (2u * MIB)
+#define LOOK_MS 2u /* at a low read rate, check for faults sooner than every 64 copies */
 #define MEMORY_TIMES 4u
-#define WARY_AGAIN_TIMES                                                                           \
-    2u /* Within so many times its length behind a wary time, the next is twice as long. */
+/* A wary period that starts within this multiple of the last one's length is twice as long. */
+#define WARY_AGAIN_TIMES 2u
 
-/* What is believed of SPAN_PAGES pages, a bit for each. */
+/* The assumed residency of SPAN_PAGES pages, one bit per page. */
 struct span {
     uint64_t cached;
-    uint64_t wished; /* The thread was told to request them. */
+    uint64_t wished; /* pages queued for the helper thread */
     uint64_t until_ms;
 };
 
@@ -38,7 +39,7 @@ struct host_map {
     uint64_t size; /* 0: not mapped */
     struct span *spans;
     uint64_t retry_ms;
-    uint64_t wish_begin, wish_end; /* pages that were wished for last */
+    uint64_t wish_begin, wish_end; /* the pages requested last */
 };
 
 struct host_maps_range {
@@ -64,7 +65,7 @@ static void *thread_main(void *argument)
     (void)pthread_mutex_lock(&maps->mutex);
     while (maps->retired != NULL || !maps->is_ending) {
         if (maps->retired != NULL) {
-            /* First, since a removed file keeps its space while it is mapped. */
+            /* Unmap first, because a deleted file keeps its disk space while it is mapped. */
             struct host_maps_range *range = maps->retired;
             maps->retired = range->next;
             (void)pthread_mutex_unlock(&maps->mutex);
@@ -75,7 +76,7 @@ static void *thread_main(void *argument)
             maps->wish_first = (maps->wish_first + 1) % HOST_MAPS_WISHES_MAX;
             maps->wish_count--;
             (void)pthread_mutex_unlock(&maps->mutex);
-            /* It may have been unmapped since. This advice harms no memory, whatever is there now. */
+            /* The range may have been unmapped meanwhile. This advice is harmless for any memory. */
             (void)madvise(wish.bytes, (size_t)wish.size, MADV_WILLNEED);
             (void)pthread_mutex_lock(&maps->mutex);
         } else {
@@ -120,13 +121,13 @@ static struct sigaction action_before;
 
 static void on_bus_error(int number, siginfo_t *info, void *context)
 {
-    const bool is_fault = info->si_code > 0; /* else somebody has sent it */
+    const bool is_fault = info->si_code > 0; /* otherwise a process sent the signal */
     if (is_fault && copying != NULL) {
-        /* Here, so that no copy has to make a system call to save the mask. */
+        /* Restore the mask here, so that copies need no system call to save it. */
         (void)pthread_sigmask(SIG_SETMASK, &((const ucontext_t *)context)->uc_sigmask, NULL);
         siglongjmp(*copying, 1);
     }
-    /* It is not ours. A fault comes again by itself. */
+    /* The fault is not from a copy. It recurs under the previous handler. */
     (void)sigaction(number, &action_before, NULL);
     if (!is_fault) (void)raise(number);
 }
@@ -144,7 +145,7 @@ static bool catch_bus_errors(void)
     return pthread_sigmask(SIG_UNBLOCK, &bus, NULL) == 0;
 }
 
-/* False: the disk has failed to give a page, or somebody has cut the file. */
+/* Returns false if the disk failed to read a page or the file was truncated. */
 static bool copy(void *to, const uint8_t *from, uint64_t size)
 {
     sigjmp_buf back;
@@ -219,7 +220,7 @@ static bool start(struct host_maps *maps)
     return true;
 }
 
-/* Maps all of the file @handle in the place of @map, if it has grown beyond that and there is room. */
+/* Replaces @map with a mapping of the whole file @handle, if the file has grown and the limits allow it. */
 static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
 {
     struct stat status;
@@ -235,7 +236,8 @@ static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
         return;
     }
     if (maps->count >= HOST_MAPS_COUNT_MAX || !start(maps)) return;
-    /* No MADV_RANDOM: with it the system would not count a copy as a use, and drop the hottest pages like any. */
+    /* No MADV_RANDOM: the kernel would then not count a copy as an access, and would evict hot pages like any
+     * others. */
     uint8_t *bytes = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, handle, 0);
     if (bytes == MAP_FAILED) {
         if (errno == ENODEV) give_up(maps, "mmap() of a data file", errno);
@@ -246,7 +248,7 @@ static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
         (void)munmap(bytes, (size_t)size);
         return;
     }
-    (void)madvise(bytes, (size_t)size, MADV_DONTDUMP); /* Only a wish. */
+    (void)madvise(bytes, (size_t)size, MADV_DONTDUMP); /* best effort */
     retire(maps, map);
     const uint64_t spans = (size >> maps->page_shift) / SPAN_PAGES + 1;
     *map = (struct host_map){
@@ -287,7 +289,7 @@ static inline struct host_map *map_of(struct host_maps *maps, disk_file file, ui
     return map_first(maps, file, end);
 }
 
-/* ---- beliefs ----------------------------------------------------------------------------------------- */
+/* ---- page residency ---------------------------------------------------------------------------------- */
 
 /* The pages from @first to @last, as far as they are in the span of the first. */
 static inline uint64_t bits_of(uint64_t first, uint64_t last)
@@ -314,7 +316,7 @@ static void ask(const struct host_maps *maps, const struct host_map *map, uint64
     span->wished &= ~span->cached;
 }
 
-/* Who reads a file from one end to the other gets more each time: the system sees no reads that it could go by. */
+/* Sequential reads get a growing readahead, because the kernel sees no read calls to base its own on. */
 static void wish_pages(struct host_maps *maps, struct host_map *map, uint64_t first, uint64_t end)
 {
     const uint64_t page_count = ((map->size - 1) >> maps->page_shift) + 1;
@@ -329,7 +331,7 @@ static void wish_pages(struct host_maps *maps, struct host_map *map, uint64_t fi
                                         .size = (map->wish_end - first) << maps->page_shift});
 }
 
-/* Asks where it has to, and wishes for what is missing. @is_hint: what is on its way is not asked about again. */
+/* Queries residency where needed and requests missing pages. With @is_hint, pages in flight are not queried again. */
 static __attribute__((noinline)) bool find_out(struct host_maps *maps, struct host_map *map,
                                                uint64_t first, uint64_t last, bool is_hint)
 {
@@ -376,7 +378,7 @@ static void doubt(struct host_maps *maps, const struct host_map *map, uint64_t o
 
 /* ---- use --------------------------------------------------------------------------------------------- */
 
-/* @map, unless NULL, believes that the bytes are cached. */
+/* @map is NULL, or is a map that assumes the bytes are cached. */
 static __attribute__((noinline)) enum err read_by_call(struct host_maps *maps,
                                                        const struct host_map *map, disk_file file,
                                                        uint64_t offset, struct iovec into)
@@ -389,11 +391,11 @@ static __attribute__((noinline)) enum err read_by_call(struct host_maps *maps,
     host_files_give(maps->files, file);
     if (got >= 0 && (size_t)got == into.iov_len) return OK;
     if (map != NULL && code == EAGAIN) doubt(maps, map, offset, into.iov_len);
-    /* Not or not wholly in the cache, the end of the file, or a file system that cannot say: the lane finds out. */
+    /* Not fully cached, end of file, or a file system without RWF_NOWAIT: the read lane handles it. */
     return code == EIO ? ERR_IO : ERR_AGAIN;
 }
 
-/* What is cached is prefetched, the rest is wished for. */
+/* Prefetches the cached ranges and requests the others from the disk. */
 static void follow_hints(struct host_maps *maps)
 {
     struct slice cached[HOST_MAPS_HINTS_MAX];
@@ -436,7 +438,7 @@ void host_maps_warm(struct host_maps *maps, disk_file file, uint64_t offset, uin
 {
     struct host_map *map = map_of(maps, file, offset, size);
     if (map == NULL) return;
-    /* With gigabytes of files the beliefs are not in the processor's cache either. */
+    /* With gigabytes of files, the residency bits are not in the CPU cache either. */
     const struct span *span = &map->spans[(offset >> maps->page_shift) / SPAN_PAGES];
     __builtin_prefetch(&span->cached);
     __builtin_prefetch(&span->until_ms);
@@ -507,8 +509,7 @@ uint64_t host_maps_resident(void)
     (void)close(handle);
     if (got <= 0) return 0;
     text[got] = 0;
-    (void)strtoull(at, &at,
-                   10); /* Pages: all, the resident ones, and those of them that are of files. */
+    (void)strtoull(at, &at, 10); /* The fields are total, resident and file-backed pages. */
     const uint64_t resident = strtoull(at, &at, 10);
     const uint64_t of_files = strtoull(at, &at, 10);
     return resident > of_files ? (resident - of_files) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;

@@ -66,7 +66,7 @@ void host_parallel(void *context, void (*work)(void *part), void *const *parts, 
             if (threads[i].is_running) {
                 (void)uv_thread_join(&threads[i].thread);
             } else {
-                work(threads[i].part); /* The system gives no more threads. */
+                work(threads[i].part); /* no more threads are available */
             }
         }
     }

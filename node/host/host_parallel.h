@@ -1,6 +1,6 @@
-/* host_parallel.h - work that processors share: disk.share.
+/* host_parallel.h - implements disk.share: runs work in parallel on several CPUs.
  *
- * Threads exist for one call. Only a start has so much to compute at once, and nothing else runs meanwhile. */
+ * The threads exist for one call. Only startup has this much to compute, and nothing else runs at that time. */
 #ifndef KV_HOST_HOST_PARALLEL_H
 #define KV_HOST_HOST_PARALLEL_H
 
@@ -12,7 +12,7 @@
 uint32_t host_parallel_cpu_count(void);
 /* CPUs that this process can keep busy: that count, capped by the CPU quota of its cgroup. */
 uint32_t host_parallel_processors(void);
-/* As disk.h says; @context is not used. At most HOST_PARALLEL_MAX parts run at a time. */
+/* See disk.h. @context is unused. At most HOST_PARALLEL_MAX parts run at a time. */
 void host_parallel(void *context, void (*work)(void *part), void *const *parts, uint32_t count);
 
 #endif

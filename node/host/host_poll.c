@@ -34,7 +34,7 @@ void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t take
 
 /* ---- the loop ------------------------------------------------------------------------------------------- */
 
-/* Not epoll_wait(): that would take an event away which libuv has asked to be told only once. */
+/* Not epoll_wait(), which would consume an event that libuv registered to receive only once. */
 static bool has_event(const uv_loop_t *loop)
 {
     struct pollfd wish = {.fd = uv_backend_fd(loop), .events = POLLIN};
@@ -59,7 +59,7 @@ void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
     } while (!is_over && !has_event(loop));
     poll->polled_ns += host_process_busy_ns() - busy_before_ns;
     poll->poll_count++;
-    /* libuv reckons how long to sleep from the time that it last knew. */
+    /* libuv computes its sleep time from its cached clock. */
     if (is_over) uv_update_time(loop);
 }
 

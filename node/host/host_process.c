@@ -34,7 +34,7 @@ static bool net_files(void *context, uint64_t *open_count, uint64_t *open_max)
     (void)context;
     if (getrlimit(RLIMIT_NOFILE, &limit) != 0 || stat("/proc/self/fd", &status) != 0) return false;
     *open_max = limit.rlim_cur;
-    *open_count = (uint64_t)status.st_size; /* Linux tells it so from 6.2 on. */
+    *open_count = (uint64_t)status.st_size; /* since Linux 6.2 */
     if (*open_count > 0) return true;
     DIR *folder = opendir("/proc/self/fd");
     if (folder == NULL) {
@@ -44,7 +44,7 @@ static bool net_files(void *context, uint64_t *open_count, uint64_t *open_max)
     for (const struct dirent *entry = readdir(folder); entry != NULL; entry = readdir(folder)) {
         *open_count += entry->d_name[0] != '.';
     }
-    *open_count -= 1; /* that of the folder */
+    *open_count -= 1; /* the directory's own descriptor */
     (void)closedir(folder);
     return true;
 }
@@ -78,7 +78,7 @@ void host_process_bind(struct net *net)
 
 /* ---- control groups: cgroup-v2.rst and sched-bwc.rst of Linux' documentation ----------------------------- */
 
-/* Up to two numbers; 0 for what is none, as "max". */
+/* Reads up to two numbers. A field that is not a number, such as "max", gives 0. */
 static void read_numbers(const char *folder, const char *name, long long *first, long long *second)
 {
     char path[PATH_MAX + 32];
@@ -92,8 +92,8 @@ static void read_numbers(const char *folder, const char *name, long long *first,
     if (second != NULL) *second = strtoll(rest, NULL, 10);
 }
 
-/* The least of @most, of the group in @folder and of those above it, up to the first @top_size bytes of that path. A
- * container may see only its own group, at the top. */
+/* Returns the minimum of @most and the quotas of the cgroup in @folder and its ancestors, up to the first @top_size
+ * bytes of the path. A container may see only its own cgroup, at the top. */
 static uint32_t quota_along(char *folder, size_t top_size, uint32_t most)
 {
     for (;;) {

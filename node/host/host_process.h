@@ -1,15 +1,15 @@
-/* host_process.h - what the system says of this process: its memory, handles, clocks and processors. */
+/* host_process.h - process statistics from the kernel: memory, file descriptors, clocks and CPUs. */
 #ifndef KV_HOST_HOST_PROCESS_H
 #define KV_HOST_HOST_PROCESS_H
 
 #include "node/net.h"
 
-/* Sets the functions of @net that tell it. */
+/* Sets the callbacks of @net that report these statistics. */
 void host_process_bind(struct net *net);
-/* Processor time of the calling thread; 0: it is not known. */
+/* Returns the CPU time of the calling thread; 0: unknown. */
 uint64_t host_process_busy_ns(void);
-/* Whole processors that its control groups allow it, at least 1; UINT32_MAX: they set no bound. /proc and /sys are
- * looked for under the folder @root. */
+/* Returns the whole CPUs that the cgroup quota allows, at least 1, or UINT32_MAX without a quota. Reads /proc and
+ * /sys under the directory @root. */
 uint32_t host_process_quota(const char *root);
 
 #endif

@@ -26,8 +26,8 @@ enum err host_read(int handle, uint64_t offset, void *data, uint64_t size)
     return OK;
 }
 
-/* One aligned piece past the cache; *got may be short at the end of the file. False: this file system, or
- * this file's offset, does not know how. */
+/* Reads one aligned piece with direct I/O. *@got may be short at the end of the file. False: the file system or this
+ * offset does not support direct I/O. */
 static bool read_direct(int file, uint64_t offset, uint8_t *piece, uint64_t size, uint64_t *got)
 {
     *got = 0;

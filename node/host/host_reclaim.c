@@ -9,11 +9,11 @@
 #include <uv.h>
 
 #define PAUSE_MS_MIN 2u
-#define PAUSE_MS_MAX 15u /* The loop may begin to wait during one. */
-#define PAUSE_TIMES 3u   /* as long as the step took: the device has that time for others */
+#define PAUSE_MS_MAX 15u /* the main thread may start to wait during a pause */
+#define PAUSE_TIMES 3u   /* pause as a multiple of the step's duration, left to other I/O */
 #define LEASE_TRIES 16u
 
-/* The system grants a lease for writing only to who alone has a file open. Our map of it may take a moment to go. */
+/* The kernel grants a write lease only to a file's sole opener. This process's own mapping may take a moment to go. */
 static bool is_ours_alone(int handle, bool (*is_urgent)(void *context), void *context)
 {
     /* A lease that is broken sends a signal, and SIGIO would end the process. */

@@ -12,7 +12,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-/* Lets a thread of the kernel do nothing, so that every call that a write needs was made once. 0, or an errno. */
+/* Runs a no-op on a kernel thread, to exercise every system call that a write needs. Returns 0 or an errno. */
 static int try_out(struct io_uring *ring)
 {
     if ((ring->features & IORING_FEAT_NATIVE_WORKERS) == 0) return ENOSYS;
@@ -28,7 +28,7 @@ static int try_out(struct io_uring *ring)
 /* 0, or an errno. */
 static int set_up(struct io_uring *ring, uint32_t entries)
 {
-    /* The kernel need not interrupt the loop to tidy up behind a write. Before Linux 5.19 it does. */
+    /* The kernel need not interrupt the main thread for completion work. Before Linux 5.19 it does. */
     int code = -io_uring_queue_init(entries, ring, IORING_SETUP_COOP_TASKRUN);
     if (code == EINVAL) code = -io_uring_queue_init(entries, ring, 0);
     if (code != 0) return code;

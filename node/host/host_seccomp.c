@@ -11,7 +11,7 @@ bool host_seccomp_survives(void (*trial)(void))
     const pid_t child = fork();
     if (child < 0) return false;
     if (child == 0) {
-        (void)prctl(PR_SET_DUMPABLE, 0); /* Its death is an answer, and needs no core file. */
+        (void)prctl(PR_SET_DUMPABLE, 0); /* being killed is an expected result: no core dump */
         trial();
         _exit(0);
     }

@@ -1,12 +1,13 @@
-/* host_seccomp.h - whether the process would survive calls that it can do without.
+/* host_seccomp.h - tests whether seccomp would kill the process for an optional system call.
  *
- * Nobody can ask a filter of system calls what it would do, and that of systemd kills unless it is told otherwise. */
+ * A seccomp filter cannot be queried, and systemd's filter kills by default. */
 #ifndef KV_HOST_HOST_SECCOMP_H
 #define KV_HOST_HOST_SECCOMP_H
 
 #include <stdbool.h>
 
-/* Under a filter a child calls @trial, so ask while the process is small. False: it died, or could not be made. */
+/* Under a filter, runs @trial in a child process, so call this while the process is small. False: the child died or
+ * could not be forked. */
 bool host_seccomp_survives(void (*trial)(void));
 
 #endif

@@ -13,8 +13,8 @@
 
 static struct {
     sigset_t blocked;
-    int signals; /* tells of SIGTERM and SIGINT */
-    int over;    /* tells that the start is over */
+    int signals; /* readable on SIGTERM and SIGINT */
+    int over;    /* readable when startup is complete */
     pthread_t thread;
     bool is_watched;
 } starting = {.signals = -1, .over = -1};
@@ -26,7 +26,7 @@ static void *watch(void *unused)
     (void)unused;
     for (;;) {
         if (poll(files, 2, -1) < 0) continue;
-        /* What came at the last moment stays where it is, for the loop. */
+        /* A signal that arrived at the last moment stays pending for the event loop. */
         if (files[0].revents != 0) return NULL;
         if (files[1].revents == 0) continue;
         host_log_line(1, "stopped", "stopped by a signal during startup");

@@ -1,14 +1,15 @@
-/* host_signal.h - signals while a node starts, which takes minutes with many keys or when an address is waited for.
+/* host_signal.h - signal handling during startup, which can take minutes with many keys or while waiting for an
+ * address.
  *
- * They are blocked from the first moment of main() on, so that none is lost: the kernel drops what process 1 of a
- * container has no handler for. A thread takes SIGTERM and SIGINT and ends the process with 0, which is safe at any
- * moment, since the data directory is made for worse. SIGHUP waits until the loop takes over, and is served then. */
+ * The signals are blocked from the start of main(), so that none is lost: the kernel drops signals for which PID 1
+ * of a container has no handler. A thread receives SIGTERM and SIGINT and exits with status 0. That is safe at any
+ * time, because the data directory survives crashes. SIGHUP stays pending until the event loop handles it. */
 #ifndef KV_HOST_HOST_SIGNAL_H
 #define KV_HOST_HOST_SIGNAL_H
 
-/* Call it on the first thread, before there is another one. */
+/* Call on the main thread before any other thread exists. */
 void host_signal_begin(void);
-/* The loop has handlers of its own now: what has come and was not served goes to them. */
+/* Call once the event loop has its own handlers. Pending signals are delivered to them. */
 void host_signal_end(void);
 
 #endif

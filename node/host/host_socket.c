@@ -11,12 +11,12 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define PEER_UNSENT_SIZE (128u * 1024u) /* of bytes that the kernel takes before it can send them */
-#define TRY_SIZE_MAX                                                                               \
-    (1u << 20) /* of one attempt: a huge reply must not hold up everybody else's turn */
+#define PEER_UNSENT_SIZE (128u * 1024u) /* limit on unsent bytes in the kernel */
+/* Limit per send, so that a huge reply does not delay other clients. */
+#define TRY_SIZE_MAX (1u << 20)
 #define LATER_SIZE_MAX (16u * KIB)
 
-/* Of all sockets with TLS that a thread has, each for one call: what it received, and what it sends. */
+/* Plaintext and ciphertext buffers shared by all TLS sockets of a thread. Each is valid for one call. */
 static _Thread_local struct buf plain;
 static _Thread_local struct buf wire;
 
@@ -114,13 +114,13 @@ uint64_t host_socket_sent(struct host_socket *socket, struct slice bytes, int64_
 static uint64_t send_bytes(struct host_socket *socket, const uint8_t *data, uint64_t size,
                            uint64_t copy_max)
 {
-    /* Not write(), as libuv would: that passes the checks of files first. */
+    /* send() avoids the file permission checks that libuv's write() goes through. */
     const ssize_t taken = send(host_socket_handle(socket), data,
                                (size_t)(size < TRY_SIZE_MAX ? size : TRY_SIZE_MAX), MSG_NOSIGNAL);
     return host_socket_sent(socket, slice_of(data, size), taken < 0 ? -errno : taken, copy_max);
 }
 
-/* Records are numbered, so each one that was made has to leave. */
+/* TLS records are numbered, so every record that was produced must be sent. */
 static void send_records(struct host_socket *socket, struct slice records)
 {
     if (records.size == 0 || socket->is_broken) return;
@@ -129,7 +129,7 @@ static void send_records(struct host_socket *socket, struct slice records)
     } else if (socket->later.size + records.size <= LATER_SIZE_MAX) {
         buf_append(&socket->later, records.data, records.size);
     } else {
-        socket->is_broken = true; /* It asks for answers and reads none. */
+        socket->is_broken = true; /* the other side triggers responses but reads none */
     }
 }
 
@@ -182,12 +182,12 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms)
 {
     int file;
-    /* None of these is needed for being right; a socket that refuses one is used without it. */
+    /* These options are not needed for correctness, so failures are ignored. */
     (void)uv_tcp_nodelay(&socket->tcp, 1);
     (void)uv_tcp_keepalive(&socket->tcp, 1, keepalive_s);
     if (give_up_ms == 0 || uv_fileno((const uv_handle_t *)&socket->tcp, &file) != 0) return;
     (void)setsockopt(file, IPPROTO_TCP, TCP_USER_TIMEOUT, &give_up_ms, sizeof give_up_ms);
-    /* What the network cannot take yet stays with us, so that a heartbeat waits for little on a slow one. */
+    /* Keep unsent data in user space, so that a heartbeat queues behind little data on a slow network. */
     (void)setsockopt(file, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(unsigned){PEER_UNSENT_SIZE},
                      sizeof(unsigned));
 }
@@ -237,7 +237,7 @@ void host_socket_name(const struct host_socket *socket, char *text)
                    ntohs(is_v6 ? socket->far.v6.sin6_port : socket->far.v4.sin_port));
 }
 
-/* Its four bytes, also at a listener for all addresses; NULL: it is of IPv6. */
+/* Returns the four bytes of the remote IPv4 address, also on a wildcard listener, or NULL for IPv6. */
 static const uint8_t *far_v4(const struct host_socket *socket)
 {
     const struct in6_addr *v6 = &socket->far.v6.sin6_addr;

@@ -12,10 +12,10 @@
 
 static int handle = STDERR_FILENO;
 static bool is_socket;
-static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* of the rest */
-static bool is_stuck;                                    /* the last line was not taken */
-static bool is_torn;                                     /* but a part of it */
-static uint64_t period_ms, waited_ms;                    /* when this period began; waits in it */
+static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER; /* guards the variables below */
+static bool is_stuck;                                    /* the last line was not written */
+static bool is_torn;                                     /* the last line was written in part */
+static uint64_t period_ms, waited_ms; /* start of this period, and time waited in it */
 
 void host_stderr_open(void)
 {
@@ -23,7 +23,7 @@ void host_stderr_open(void)
     if (handle != STDERR_FILENO || fstat(STDERR_FILENO, &status) != 0) return;
     is_socket = S_ISSOCK(status.st_mode);
     if (!S_ISFIFO(status.st_mode) && isatty(STDERR_FILENO) == 0) return;
-    /* Opened anew it has flags of its own. Where another user owns it, poll() alone has to do. */
+    /* A reopened descriptor has its own flags. If another user owns the file, poll() alone must suffice. */
     const int own = open("/proc/self/fd/2", O_WRONLY | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
     if (own >= 0) handle = own;
 }
@@ -50,7 +50,7 @@ static bool has_room(void)
     return count > 0;
 }
 
-/* How many bytes were taken. */
+/* Returns the number of bytes written. */
 static size_t put(const char *text, size_t size)
 {
     size_t done = 0;
@@ -60,7 +60,7 @@ static size_t put(const char *text, size_t size)
                                           : write(handle, text + done, size - done);
         if (written < 0 && errno != EINTR && errno != EAGAIN) break;
         if (written > 0) done += (size_t)written;
-        refusals += written <= 0; /* Another process took the room. */
+        refusals += written <= 0; /* another process used the buffer space */
     }
     return done;
 }

@@ -8,7 +8,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-/* ---- what OpenSSL has in place of a socket -------------------------------------------------------------- */
+/* ---- the BIO that replaces a socket --------------------------------------------------------------------- */
 
 static int edge_read(BIO *edge, char *data, size_t room, size_t *size)
 {
@@ -161,7 +161,8 @@ static void shake_hands(struct host_tls *tls)
     if (tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
         fail(tls, "TLS failed", "its handshake is too long");
     } else if (SSL_want_read(tls->ssl) && SSL_get_state(tls->ssl) == TLS_ST_SR_CLNT_HELLO) {
-        /* OpenSSL would hold the 128 KiB that nine bytes can announce. It waits elsewhere for a record's rest. */
+        /* OpenSSL would allocate the 128 KiB that nine bytes can announce. It waits for the rest of a record
+         * elsewhere. */
         fail(tls, "TLS failed", "its ClientHello is longer than its record");
     } else if (result != 1) {
         if (SSL_get_error(tls->ssl, result) != SSL_ERROR_WANT_READ) fail_as_told(tls);
@@ -175,7 +176,7 @@ static void shake_hands(struct host_tls *tls)
         tls->is_certified = SSL_get0_peer_certificate(tls->ssl) != NULL;
         if (tls->trust->token != NULL) CHECK(tls->names != NULL);
     }
-    ERR_clear_error(); /* What stayed would be taken for an error of the next connection that reads. */
+    ERR_clear_error(); /* a leftover error would be attributed to the next connection */
 }
 
 struct host_tls *host_tls_create(const struct host_trust *trust, enum config_certify certify,

@@ -6,7 +6,7 @@
 
 #define TICK_MS 100u
 #define SAY_MS 60000u
-#define SAY_MAX 20u /* lines in that time; the others are at the level debug */
+#define SAY_MAX 20u /* lines per SAY_MS; further lines are logged at level debug */
 
 static void refuse(struct host_caller *caller, const char *why)
 {
@@ -69,7 +69,7 @@ void host_tls_accept_turn(struct host_tls_accept *tls_accept)
 {
     const uint64_t now = uv_now(tls_accept->timer.loop);
     const bool is_busy = tls_accept->spent_ns >= HOST_TLS_ACCEPT_TURN_NS;
-    /* Two listeners may each accept a quarter in a turn. */
+    /* Two listeners may each accept a quarter of the limit in one event loop iteration. */
     const bool is_crowded = tls_accept->setup.is_patient &&
                             tls_accept->count > tls_accept->setup.count_max / 2;
     if (tls_accept->is_stalled) tls_accept->held_ms += now - tls_accept->turn_ms;

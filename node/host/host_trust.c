@@ -16,7 +16,8 @@
 
 #define CIPHERS_1_2 "ECDHE+AESGCM:ECDHE+CHACHA20"
 #define CIPHERS_1_3 "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256"
-#define GROUPS "X25519:P-256:P-384" /* A stranger must not choose one that takes us long. */
+/* An unauthenticated client must not be able to choose a slow group. */
+#define GROUPS "X25519:P-256:P-384"
 #define CHAIN_SIZE_MAX (24 * 1024)
 #define DER_BYTE 0x30u
 #define CUT_OFF "it is truncated or corrupt"
@@ -45,7 +46,7 @@ void host_trust_allow_slow_curve(SSL *ssl)
     if (SSL_set1_groups_list(ssl, (char[]){GROUPS ":P-521"}) != 1) ERR_clear_error();
 }
 
-/* What follows @prefix. Empty, too, when a zero byte or a comma would make another name of it. */
+/* Returns the part after @prefix. The result is also empty if a zero byte or comma would change the name's meaning. */
 static struct slice name_behind(const GENERAL_NAME *alternative, struct slice prefix)
 {
     const struct slice none = {0};
@@ -80,7 +81,7 @@ char *host_trust_names(const X509 *certificate, const char *token)
     return text;
 }
 
-/* ---- files: each function gives why it failed, or NULL ---------------------------------------------------- */
+/* ---- files: each function returns the reason for a failure, or NULL --------------------------------------- */
 
 static const char *read_file(const char *path, struct buf *bytes)
 {
@@ -114,7 +115,7 @@ static void wipe(struct buf *secret)
     buf_close(secret);
 }
 
-/* Writes @text to @pem without what editors add, and OpenSSL would skip a certificate for in silence. */
+/* Writes @text to @pem without the characters that editors add, which make OpenSSL silently skip a certificate. */
 static const char *clean_lines(struct slice text, BIO *pem)
 {
     bool is_inside = false;
@@ -149,7 +150,7 @@ static const char *read_pem(const char *path, BIO *pem)
     return why;
 }
 
-/* OpenSSL's own would ask at the terminal. */
+/* OpenSSL's default callback would prompt on the terminal. */
 static int no_passphrase(char *phrase, int size, int is_writing, void *is_asked)
 {
     (void)is_writing;
@@ -158,7 +159,7 @@ static int no_passphrase(char *phrase, int size, int is_writing, void *is_asked)
     return -1;
 }
 
-/* Reading has failed only because nothing more is there. */
+/* True if reading failed only because the input has ended. */
 static bool is_at_end(void)
 {
     return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
@@ -210,12 +211,13 @@ static const char *take_lists(const struct host_trust *trust, BIO *pem)
         X509_CRL *list = PEM_read_bio_X509_CRL(pem, NULL, no_passphrase, NULL);
         if (list == NULL && !is_at_end()) return CUT_OFF;
         if (list == NULL) return count > 0 ? NULL : "it holds no revocation list in PEM";
-        sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list)); /* or the first handshake would */
+        /* Otherwise the first handshake sorts it. */
+        sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list));
         CHECK(sk_X509_CRL_push(trust->lists, list) > 0);
     }
 }
 
-/* The wrong file would revoke nobody, and nobody would notice. */
+/* A wrong CRL file would silently revoke nothing. */
 static const char *check_lists(const struct host_trust *trust)
 {
     STACK_OF(X509_OBJECT) *known = X509_STORE_get0_objects(SSL_CTX_get_cert_store(trust->context));
@@ -247,7 +249,7 @@ static const char *take_file(struct host_trust *trust, enum host_trust_part part
 
 /* ---- the whole ------------------------------------------------------------------------------------------ */
 
-/* What a node with our authorities would say of our certificate, whatever its clock says. */
+/* Verifies this node's certificate as a peer with the same CAs would, ignoring the time. */
 static int verify_own(SSL_CTX *context, int purpose)
 {
     STACK_OF(X509) *chain = NULL;
@@ -297,7 +299,7 @@ static bool set_up(SSL_CTX *context, bool is_peer)
     (void)SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
     (void)SSL_CTX_set_max_cert_list(context, CHAIN_SIZE_MAX);
     if (SSL_CTX_get_security_level(context) < 2) SSL_CTX_set_security_level(context, 2);
-    /* An intermediate authority can be trusted without all else that its root has signed. */
+    /* An intermediate CA can be trusted without trusting everything else that its root has signed. */
     return X509_STORE_set_flags(SSL_CTX_get_cert_store(context), X509_V_FLAG_PARTIAL_CHAIN) == 1 &&
            SSL_CTX_set_min_proto_version(context, is_peer ? TLS1_3_VERSION : TLS1_2_VERSION) == 1 &&
            SSL_CTX_set_cipher_list(context, CIPHERS_1_2) == 1 &&

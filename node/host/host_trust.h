@@ -1,11 +1,11 @@
-/* host_trust.h - certificate, key, authorities and revocation lists as they were at one moment, and whom a certificate
- * names.
+/* host_trust.h - one loaded set of certificate, key, CAs and CRLs, and the identities in a certificate.
  *
- * A certificate names a user by the alternative name URI:flashkv:user:NAME, a member by URI:flashkv:member:TOKEN:NAME.
+ * A certificate names a user with the subject alternative name URI:flashkv:user:NAME, and a member with
+ * URI:flashkv:member:TOKEN:NAME.
  *
- * Revocation lists are the operator's word, as the authorities are: what one lists is refused, however old the list is,
- * and an authority needs none. OpenSSL's own check would refuse everybody on the day that a list is out of date. No
- * session is resumed, so each connection shows its certificate. */
+ * CRLs are trusted as operator configuration, like the CAs. A listed certificate is rejected however old the CRL is,
+ * and a CA needs no CRL. OpenSSL's own check would reject every certificate once a CRL is out of date. Sessions are
+ * never resumed, so each connection presents its certificate. */
 #ifndef KV_HOST_HOST_TRUST_H
 #define KV_HOST_HOST_TRUST_H
 
@@ -24,39 +24,39 @@ enum host_trust_part {
     HOST_TRUST_PARTS
 };
 
-/* Its texts are borrowed from options that do not change while the node runs. */
+/* The strings are borrowed from options that do not change at run time. */
 struct host_trust_files {
     const char *options[HOST_TRUST_PARTS];
-    const char *paths[HOST_TRUST_PARTS]; /* empty: not given */
-    const char *token, *member;          /* who this node is; NULL: the files are for clients */
+    const char *paths[HOST_TRUST_PARTS]; /* empty: not set */
+    const char *token, *member;          /* this node's identity; NULL: the files are for clients */
 };
 
 struct host_trust {
     SSL_CTX *context;
     STACK_OF(X509_CRL) * lists;
     struct host_issuers issuers;
-    const char *token; /* as in its files */
-    uint64_t end_s;    /* The first expiry in the file of our certificate, since the epoch. */
-    bool is_early;     /* Our own certificate is not valid yet, */
-    bool is_over;      /* or not any more. */
+    const char *token; /* from struct host_trust_files */
+    uint64_t end_s;    /* first expiry in the node's certificate file, in seconds since the epoch */
+    bool is_early;     /* the node's certificate is not valid yet */
+    bool is_over;      /* the node's certificate has expired */
 };
 
 struct host_trust_files host_trust_files(const struct config *config, bool is_peer);
-/* On any thread. ERR_INVALID: @message names option, file and cause, and there is nothing to close. */
+/* Runs on any thread. ERR_INVALID: @message names the option, file and cause, and there is nothing to close. */
 enum err host_trust_open(struct host_trust *trust, const struct host_trust_files *files,
                          char *message);
-/* Connections keep what they need of it. */
+/* Open connections keep the parts of @trust that they need. */
 void host_trust_close(struct host_trust *trust);
 
-/* A certificate of the verified @chain is revoked, or a CA above it. NULL is allowed. */
+/* True if a certificate of the verified @chain, or a CA above it, is revoked. @chain may be NULL. */
 bool host_trust_revokes_any(const struct host_trust *trust, STACK_OF(X509) * chain);
-/* TLS 1.2 takes a client's key only on a curve that is allowed for the key exchange. Once that is chosen, this allows
- * the curve that is too slow for it. */
+/* TLS 1.2 accepts a client key only on a curve that is allowed for the key exchange. After the key exchange curve is
+ * chosen, this function also allows the curve that is too slow for key exchange. */
 void host_trust_allow_slow_curve(SSL *ssl);
-/* Gives the members of the cluster with @token that it names, with commas between them; without @token its user. NULL:
- * it names none, or several users. */
+/* Gives the comma-separated members of the cluster with @token that @certificate names, or its user if there is no
+ * @token. NULL: the certificate names none, or names several users. */
 char *host_trust_names(const X509 *certificate, const char *token);
-/* Why OpenSSL failed last on this thread, which is forgotten with that. */
+/* Returns and clears the last OpenSSL error on this thread. */
 const char *host_trust_reason(void);
 
 #endif

@@ -1,8 +1,9 @@
-/* host_tsan.h - tells ThreadSanitizer of file descriptors whose creation it does not see.
+/* host_tsan.h - notifies ThreadSanitizer of file descriptors whose creation it does not see.
  *
- * It tracks accesses by descriptor number, and forgets them when it sees that number closed or created. libuv closes
- * sockets with a raw system call, and openat() and fcntl() have no interceptor in GCC 12. So a file that reuses the
- * number of a closed socket would be reported as racing with it. Races on the new descriptor are still reported. */
+ * ThreadSanitizer tracks accesses by descriptor number, and forgets them when it sees that number closed or created.
+ * libuv closes sockets with a raw system call, and GCC 12 has no interceptor for openat() and fcntl(). A file that
+ * reuses the number of a closed socket would therefore be reported as racing with that socket. Races on the new
+ * descriptor are still reported. */
 #ifndef KV_HOST_HOST_TSAN_H
 #define KV_HOST_HOST_TSAN_H
 

@@ -71,7 +71,7 @@ enum err admission_take(struct disk *disk, const char *name, uint64_t directory_
                                 .directory_id = directory_id,
                                 .has_changed = true};
     (void)snprintf(identity.name, sizeof identity.name, "%s", name);
-    /* Without an identity the other file means nothing, so it comes first. */
+    /* Write `members` first: it has no effect until `identity` exists. */
     err = disk->replace(disk->context, ROSTER_FILE, admission.members);
     if (err == OK) err = identity_save(disk, &identity);
     if (err == OK) (void)disk->remove(disk->context, ADMISSION_FILE);

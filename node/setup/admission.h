@@ -1,32 +1,34 @@
-/* admission.h - what a node that joins gets from the cluster, and the data directory that comes of it.
+/* admission.h - the admission that a joining node receives from the cluster, and the data directory created from it.
  *
- *   16 u64 cluster id   24 u64 storage id   32 u64 node id   40 the members (u32 size, the file `members` of roster.h)
+ * The admission uses the framing of sealed.h, version 1:
  *
- * in the frame of sealed.h, with version 1. */
+ *   16 u64 cluster id   24 u64 storage id   32 u64 node id
+ *   40 the members (u32 size, then the file `members` of roster.h) */
 #ifndef KV_SETUP_ADMISSION_H
 #define KV_SETUP_ADMISSION_H
 
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"
 
-/* Made before the cluster is asked: the id of the data directory, so that who is asked twice by one directory knows. */
+/* Written before the join request. Holds the data directory's id, so that the cluster recognizes a retry. */
 #define ADMISSION_FILE "JOINING"
 
 struct admission {
     uint64_t cluster_id;
     uint64_t storage_id;
     uint64_t node_id;
-    struct slice members; /* borrows */
+    struct slice members; /* borrowed */
 };
 
 void admission_encode(const struct admission *admission, struct buf *out);
-/* ERR_CORRUPT, ERR_NEWER. */
+/* Fails with ERR_CORRUPT or ERR_NEWER. */
 enum err admission_decode(struct slice bytes, struct admission *admission);
 
-/* The id that this directory asks with: the one of the file, or @random, which is noted there. Errors of the disk. */
+/* Sets @directory_id for the join request: the id in ADMISSION_FILE, or else @random, which is saved there. Returns
+ * disk errors. */
 enum err admission_begin(struct disk *disk, uint64_t random, uint64_t *directory_id);
-/* Makes the data directory of node @name: `members`, then `identity`. ERR_CORRUPT, ERR_NEWER: @bytes are no admission.
- * Errors of the disk. */
+/* Creates the data directory of node @name: first `members`, then `identity`. ERR_CORRUPT, ERR_NEWER: @bytes is not
+ * a valid admission. Also returns disk errors. */
 enum err admission_take(struct disk *disk, const char *name, uint64_t directory_id,
                         struct slice bytes);
 

@@ -1,4 +1,4 @@
-/* config_file.c - the file of --config, line by line. */
+/* config_file.c - parses the file given with --config. */
 #include <string.h>
 
 #include "node/setup/config.h"
@@ -13,7 +13,7 @@ static struct slice first_word(struct slice line)
     return slice_of(line.data, size);
 }
 
-/* `option value` as in redis.conf, `option: value` as in YAML, [section]: says what to write. */
+/* Explains the correct syntax for `option value` (redis.conf), `option: value` (YAML) and [section] lines. */
 static enum err refuse_line(struct config *config, struct slice line, char *message)
 {
     const struct slice word = first_word(line);
@@ -27,7 +27,7 @@ static enum err refuse_line(struct config *config, struct slice line, char *mess
                        "this is not 'name = value': write %s = ..., with '=' between them",
                        option->name);
     }
-    /* Says what the word may have meant. */
+    /* The error suggests the option that may have been meant. */
     if (word.size < line.size) return config_set_slice(config, word, slice_text(""), message);
     return err_say(ERR_INVALID, message, "this is not 'name = value'");
 }

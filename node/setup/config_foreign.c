@@ -1,7 +1,7 @@
-/* config_foreign.c - options of Redis and etcd that people know, and what stands in their place here. */
+/* config_foreign.c - well-known options of Redis and etcd, and their equivalents here. */
 #include "node/setup/config.h"
 
-/* A name that ends with * stands for all that begin so: the first that fits. */
+/* A name that ends with * matches as a prefix. The first match wins. */
 static const struct {
     const char *here;
     const char *names;

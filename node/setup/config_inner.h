@@ -1,4 +1,4 @@
-/* config_inner.h - the table of options (config_table.c), as config.c reads it. */
+/* config_inner.h - the option table (config_table.c), as used by config.c. */
 #ifndef KV_SETUP_CONFIG_INNER_H
 #define KV_SETUP_CONFIG_INNER_H
 
@@ -20,27 +20,27 @@ enum kind {
     KIND_NETWORKS,
     KIND_MS,
     KIND_COUNT,
-    KIND_US, /* microseconds; -1: never, which is kept as UINT64_MAX */
+    KIND_US, /* microseconds; -1 means never and is stored as UINT64_MAX */
     KIND_SIZE,
     KIND_FLAG,
-    KIND_WORD, /* an enum whose values are the places of its words */
+    KIND_WORD, /* an enum whose values are indexes into words */
     KIND_EVENTS,
 };
 
 struct row {
     struct config_option option;
     enum kind kind;
-    size_t offset; /* of the field in struct config */
+    size_t offset; /* offset of the field in struct config */
     size_t size;
     uint64_t min;
     uint64_t max;
-    const char *words[5]; /* of a KIND_WORD, and then NULL; of a KIND_COUNT: what stands for 0 */
+    const char *words[5]; /* KIND_WORD: the allowed words, then NULL; KIND_COUNT: the word for 0 */
 };
 
 extern const struct row config_rows[];
 extern const uint32_t config_row_count;
 
-/* ERR_INVALID: an option of TLS lacks another one, as @message says. */
+/* ERR_INVALID: a TLS option requires another option; see @message. */
 enum err config_tls_related(const struct config *config, char *message);
 
 #endif

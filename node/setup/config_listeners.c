@@ -1,10 +1,10 @@
-/* config_listeners.c - the listeners of a node, and which of them speak TLS. */
+/* config_listeners.c - the listeners of a node, and which of them use TLS. */
 #include "node/setup/config_inner.h"
 
 static const struct {
     const char *name;
     size_t offset;
-    enum config_listener tls; /* the one that takes TLS in its place, when it is on */
+    enum config_listener tls; /* the listener that serves TLS instead, if it is enabled */
 } listeners[CONFIG_LISTENER_COUNT] = {
     [CONFIG_CLIENT] = {"client", offsetof(struct config, client), CONFIG_TLS_CLIENT},
     [CONFIG_CLUSTER] = {"cluster-client", offsetof(struct config, cluster_client),

@@ -1,4 +1,4 @@
-/* config_networks.c - lists of networks, as 10.0.0.0/8,fd00::/8, and which address belongs to one. */
+/* config_networks.c - parses lists of networks such as 10.0.0.0/8,fd00::/8, and matches addresses against them. */
 #include <arpa/inet.h>
 #include <stdio.h>
 
@@ -10,12 +10,12 @@
 #define NETWORK_SIZE_MAX (INET6_ADDRSTRLEN + sizeof "/128")
 
 struct network {
-    uint8_t bytes[V6_SIZE]; /* IPv4 has V4_SIZE of them */
+    uint8_t bytes[V6_SIZE]; /* IPv4 uses the first V4_SIZE */
     uint32_t size;
-    uint32_t bits; /* that its addresses have in common */
+    uint32_t bits; /* prefix length */
 };
 
-/* IPv4 that came over a socket of IPv6 is IPv4. */
+/* An IPv4-mapped IPv6 address counts as IPv4. */
 static bool parse_host(const char *text, struct network *network)
 {
     static const uint8_t mapped[V6_SIZE - V4_SIZE] = {[10] = 0xff, [11] = 0xff};

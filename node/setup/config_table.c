@@ -1,4 +1,4 @@
-/* config_table.c - every option: name, default, what it takes, and its field in struct config. */
+/* config_table.c - every option: name, default, allowed values, and its field in struct config. */
 #include "node/setup/config_inner.h"
 #include "storage/base/check.h"
 #include "storage/space.h"
@@ -7,7 +7,7 @@
 #define ADDRESS_VALUES "host:port, [v6]:port or :port"
 #define FILE_VALUES "a path, or none"
 #define SECRET_VALUES "at most 512 bytes"
-/* The values that are allowed, and what else there is to say of them, come last. */
+/* The allowed values come last, followed by any other fields of the row. */
 #define ROW(field, kind_, name_, fallback_, description_, ...)                                     \
     {                                                                                              \
         .kind = (kind_), .offset = offsetof(struct config, field),                                 \

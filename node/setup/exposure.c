@@ -27,7 +27,7 @@ bool exposure_find(const struct config *config, bool is_open, char *text)
 bool exposure_warning(const struct config *config, bool is_open, char *warning)
 {
     char text[EXPOSURE_TEXT_SIZE];
-    /* Without the option they are not let in as an open user. */
+    /* Without the option insecure, other machines cannot connect as a user without a password. */
     const bool is_exposed = exposure_find(config, is_open && config->insecure, text);
     const bool is_meant = config->insecure && !config->is_excepted;
     warning[0] = 0;

@@ -1,7 +1,8 @@
-/* exposure.h - listeners that other machines reach without TLS, or without a password.
+/* exposure.h - detects listeners that other machines can reach without TLS or without a password.
  *
- * A node that has one starts only with the option insecure. A directory of a release without that option is excepted,
- * until it has run without such a listener once. The empty file `guarded` says that a directory is not excepted. */
+ * A node with such a listener starts only with the option insecure. A data directory from a release without that
+ * option is exempt until it has run once without such a listener. The empty file `guarded` marks a directory as not
+ * exempt. */
 #ifndef KV_SETUP_EXPOSURE_H
 #define KV_SETUP_EXPOSURE_H
 
@@ -11,9 +12,9 @@
 #define EXPOSURE_FILE "guarded"
 #define EXPOSURE_TEXT_SIZE 320u
 
-/* True: there are such listeners, and @text names them. @is_open: the user default needs no password. */
+/* True if there are exposed listeners; @text then names them. @is_open: the user default needs no password. */
 bool exposure_find(const struct config *config, bool is_open, char *text);
-/* What log and status say, in ERR_MESSAGE_SIZE bytes. False: nothing. */
+/* Writes the warning for the log and the status (ERR_MESSAGE_SIZE bytes). Returns false if there is none. */
 bool exposure_warning(const struct config *config, bool is_open, char *warning);
 enum err exposure_guard(struct disk *disk);
 

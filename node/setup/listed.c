@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#define NAMES_SIZE 121u /* of a list of names in a message; what is longer is cut */
+#define NAMES_SIZE 121u /* buffer for a list of names in a message; longer lists are truncated */
 
 static const struct config_member *find(const struct config *config, const char *name)
 {
@@ -38,7 +38,7 @@ enum err listed_check(const struct config *config, const struct identity *identi
     char given[NAMES_SIZE] = "";
     char known[NAMES_SIZE] = "";
     if (config->member_count == 0 || is_same(config, identity)) return OK;
-    if (identity->member_count == 0) return OK; /* This node came later. */
+    if (identity->member_count == 0) return OK; /* this node joined later */
     if (listed_left_behind(config, identity)) return OK;
     for (uint32_t i = 0; i < config->member_count; i++) put_name(given, config->members[i].name);
     for (uint32_t i = 0; i < identity->member_count; i++)
@@ -76,7 +76,7 @@ static bool is_any(const char *host)
     return host[strspn(host, "0:.")] == 0;
 }
 
-/* Who says where others reach the listener knows of a relay or a mapped port. */
+/* An advertised peer address takes precedence, because it may account for a relay or a mapped port. */
 static struct config_address here(const struct config *config)
 {
     struct config_address address;

@@ -1,22 +1,22 @@
-/* listed.h - option `cluster` beside what the data directory knows.
+/* listed.h - checks the option `cluster` against the data directory.
  *
- * The option makes the members once, at the first start of an empty directory. Afterwards it must still name the
- * members that it named then, or it is meant for another cluster than the one that this node would go on with. Members
- * that came or went since do not matter. The addresses in it may change: the newer one is dialled. */
+ * The option defines the members once, at the first start of an empty directory. Later it must still name those
+ * initial members; otherwise it describes a different cluster than the data does. Later membership changes do not
+ * matter. The addresses in the option may change, and the newer address is dialled. */
 #ifndef KV_SETUP_LISTED_H
 #define KV_SETUP_LISTED_H
 
 #include "node/setup/identity.h"
 
-/* ERR_INVALID: the option is for another cluster; @message (512 bytes) names both and says what to do. */
+/* ERR_INVALID: the option describes another cluster; @message (512 bytes) names both clusters and the remedy. */
 enum err listed_check(const struct config *config, const struct identity *identity, char *message);
-/* The node was rescued or restored alone, and the option still names those that it left behind. */
+/* True if the node was recovered or restored alone and the option still names its former peers. */
 bool listed_left_behind(const struct config *config, const struct identity *identity);
-/* Where @member is dialled: as the option says, else as the directory does. */
+/* Returns the address to dial for @member: from the option, or else from the data directory. */
 const char *listed_address(const struct config *config, const struct identity_member *member);
-/* Whether our peer listener is, as far as can be told, not at @address, which the others dial. */
+/* True if the local peer listener is evidently not at @address, which the other nodes dial. */
 bool listed_elsewhere(const struct config *config, const char *address);
-/* Where it is, for others, as far as we know: with the host of @address when it listens on all. */
+/* Writes the peer listener's presumed address for other nodes. A wildcard listener gets the host of @address. */
 void listed_here(const struct config *config, const char *address, char *text, uint64_t size);
 
 #endif

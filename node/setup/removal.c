@@ -20,7 +20,7 @@ static enum err move(struct disk *disk, const char *folder, const char *file, co
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
-/* `identity` last: as long as it is there this is not finished. */
+/* Moves `identity` last, so its presence means that the move is incomplete. */
 static enum err set_aside(struct disk *disk, const char *aside)
 {
     struct buf names = {0};
@@ -40,7 +40,7 @@ static enum err set_aside(struct disk *disk, const char *aside)
     return err;
 }
 
-/* The first folder that is not in use. */
+/* Chooses the first unused directory name. */
 static void choose(struct disk *disk, char aside[32])
 {
     for (uint32_t number = 1; number < ASIDE_MAX; number++) {

@@ -67,7 +67,7 @@ void roster_close(struct roster *roster)
     *roster = (struct roster){0};
 }
 
-/* ERR_CORRUPT: they can be no members of one cluster. */
+/* ERR_CORRUPT: the initial members do not form a valid cluster. */
 static enum err begin_with_first(struct roster *roster, const struct identity *identity)
 {
     struct guard_configuration first = {.count = identity->member_count};
@@ -147,7 +147,7 @@ static void members_of(const struct roster_change *change, struct guard_configur
     CHECK(guard_decode_configuration(buf_slice(&change->payload), members) == OK);
 }
 
-/* The log is not where the others are. */
+/* True if the local log is behind the membership that peers reported. */
 static bool is_behind(const struct roster *roster)
 {
     return roster->heard.index > roster->newest.index;
@@ -228,13 +228,13 @@ static void take(struct roster_change *known, uint64_t index, struct slice paylo
     buf_append(&known->payload, payload.data, payload.size);
 }
 
-/* The newest of what the log that was set aside had is not settled by what came since. */
+/* True while the new log is not yet committed as far as the newest change of the quarantined log. */
 static bool is_early(const struct roster *roster, uint64_t committed_index)
 {
     return roster->newest.index == 0 || committed_index < roster->newest.index;
 }
 
-/* Who is in no configuration any more is forgotten. */
+/* Drops the nodes that are no longer in any configuration. */
 static void forget_others(struct roster *roster)
 {
     struct guard_configuration members;
@@ -275,24 +275,24 @@ bool roster_follow(struct roster *roster, const struct replica_change *newest,
     const bool is_first = known->index == 0 &&
                           slice_equal(buf_slice(&known->payload), newest->payload);
     if (is_first) {
-        /* A log that came from a backup has other members before them. */
+        /* A log restored from a backup has other members before the initial ones. */
         known->index = newest->index;
         roster->committed.index = newest->index;
         return false;
     }
     if (has_lost && is_early(roster, committed_index)) {
         if (known->index == 0 || newest->index <= known->index) return false;
-        /* A change is proposed when the one before it is committed. */
+        /* A change is proposed only after the previous one is committed. */
         take(&roster->committed, known->index, buf_slice(&known->payload));
         change(roster, newest);
         return true;
     }
-    /* After a start the log has forgotten how far it was committed. */
+    /* After a restart the log does not know its commit index. */
     const bool is_later = committed->index >= roster->committed.index && committed->index > 0 &&
                           !is_same(&roster->committed, committed->index, committed->payload);
     if (!is_later && is_same(known, newest->index, newest->payload)) return false;
     if (is_later) take(&roster->committed, committed->index, committed->payload);
-    /* Only in a log that somebody put back from elsewhere. */
+    /* This happens only if the log was replaced with a copy from elsewhere. */
     if (roster->committed.index > newest->index) {
         take(&roster->committed, newest->index, newest->payload);
     }

@@ -1,17 +1,19 @@
-/* roster.h - the members as this node knew them last: DIR/members.
+/* roster.h - the last known membership, stored in DIR/members.
  *
- * The log says who they are. But a node whose log is set aside or being repaired must know all the same whom to dial,
- * who votes, and whether it is one of a pair. So the newest change in the log and the last one that is known to be
- * committed are noted beside it, before anything from the newest one on is acknowledged (raft/replica.h). Both, because
- * the newest one may yet be cut off. While the members are the first ones, which `identity` has, there is no such file.
+ * The log defines the membership. But a node whose log is quarantined or under repair must still know which peers to
+ * dial, which members vote, and whether the cluster has two voters. The newest membership change and the last one
+ * known to be committed are therefore also saved in this file, before any entry from the newest change on is
+ * acknowledged (raft/replica.h). Both are needed because the newest change may still be truncated. The file does not
+ * exist while the cluster has its initial members, which `identity` holds.
  *
- *   16 u64 cluster id: of another one, which this node was in before a rescue, the file is void
- *   24 u32 level, 1: what all members understand of this file     28 u32 count of nodes
- *   32 u64 index of the newest change, its sized payload (raft/guard.h; both empty: the log has none yet), the same of
- *      the committed one, each node {u64 id, u64 directory id (0: never met), sized name (empty: not known)},
- *      and, if there is one, index and sized payload of a change that another node told of
+ * The file uses the framing of sealed.h, version 1:
  *
- * in the frame of sealed.h, with version 1. */
+ *   16 u64 cluster id; a file with another id, left from before a forced recovery, is ignored
+ *   24 u32 level, 1: the version of this file that all members support     28 u32 count of nodes
+ *   32 u64 index of the newest change and its sized payload (raft/guard.h; both empty: the log has none yet),
+ *      the same for the committed change,
+ *      each node {u64 id, u64 directory id (0: never seen), sized name (empty: unknown)},
+ *      and optionally the index and sized payload of a change that a peer reported */
 #ifndef KV_SETUP_ROSTER_H
 #define KV_SETUP_ROSTER_H
 
@@ -22,13 +24,13 @@
 #include "raft/replica.h"
 
 #define ROSTER_FILE "members"
-/* Of two configurations that have nobody in common. */
+/* Enough for two disjoint configurations. */
 #define ROSTER_NODES_MAX (2u * (PEERS_MAX + 1u))
 
 struct guard_configuration;
 
 struct roster_change {
-    uint64_t index; /* 0: the first members, wherever the log has their entry */
+    uint64_t index; /* 0: the initial members, at whatever index the log has them */
     struct buf payload;
 };
 struct roster_node {
@@ -40,44 +42,44 @@ struct roster_node {
 struct roster {
     struct roster_change newest;
     struct roster_change committed;
-    /* A committed one that another node told of. As long as the log here does not reach so far, as on a node that joins
-     * or that slept while others were replaced, it says who the members are. */
+    /* A committed change that a peer reported. It defines the membership until the local log reaches its index, for
+     * example on a joining node or on one that was down while other members were replaced. */
     struct roster_change heard;
     struct roster_node nodes[ROSTER_NODES_MAX];
     uint32_t node_count;
-    bool is_kept; /* there is a file, or has to be one */
+    bool is_kept; /* the file exists or must be written */
 };
 
-/* Reads the file; the first members of @identity when there is none, or one of another cluster. ERR_CORRUPT, ERR_NEWER
- * and errors of the disk: @message (512 bytes) is one line. roster_close() in any case. */
+/* Reads the file. Uses the initial members of @identity if the file is missing or belongs to another cluster. On
+ * ERR_CORRUPT, ERR_NEWER or a disk error, @message (512 bytes) has one line. Always call roster_close(). */
 enum err roster_read(struct disk *disk, const struct identity *identity, struct roster *roster,
                      char *message);
-/* The file alone. Likewise. */
+/* Decodes only the file's content. Always call roster_close(). */
 enum err roster_decode(struct slice bytes, uint64_t *cluster_id, struct roster *roster);
 void roster_close(struct roster *roster);
-/* Appends the file, of members that are not, or not only, the first ones. */
+/* Appends the encoded file. @roster must hold more than just the initial membership. */
 void roster_encode(uint64_t cluster_id, const struct roster *roster, struct buf *out);
-/* Writes it; durable when it returns. Errors of the disk. */
+/* Writes the file durably. Returns disk errors. */
 enum err roster_save(struct disk *disk, uint64_t cluster_id, const struct roster *roster);
 
-/* What the log says is taken over. @has_lost: the log was set aside, and what is there is what came since, from its
- * beginning on: it counts once it is committed up to where the old one was. True: the members, or what is known of
- * them, changed. */
+/* Updates @roster from the log. @has_lost: the old log was quarantined and the current log is being received again
+ * from its start, so it counts only once it is committed as far as the old one reached. Returns true if the members,
+ * or the information about them, changed. */
 bool roster_follow(struct roster *roster, const struct replica_change *newest,
                    const struct replica_change *committed, uint64_t committed_index, bool has_lost);
-/* Another node told of a change that is committed. True: it is newer than what is known here. */
+/* Records a committed change that a peer reported. Returns true if it is newer than the known changes. */
 bool roster_hear(struct roster *roster, uint64_t index, struct slice payload);
-/* The newest change that is known to be committed; index 0: the members are the first ones. */
+/* Returns the newest change known to be committed. Index 0 means the initial members. */
 const struct roster_change *roster_committed(const struct roster *roster);
-/* Both borrow from @roster. */
+/* Both configurations borrow from @roster. */
 void roster_members(const struct roster *roster, struct guard_configuration *newest,
                     struct guard_configuration *committed);
-/* The newest ones; addresses borrow from @roster. */
+/* Lists the newest members. The addresses borrow from @roster. */
 uint32_t roster_list(const struct roster *roster, struct replica_member *members, uint32_t max);
 bool roster_is_alone(const struct roster *roster, uint64_t node_id);
-/* What node @id said of itself. True: that is new. */
+/* Records the identity that node @id reported. Returns true if the information is new. */
 bool roster_meet(struct roster *roster, uint64_t id, uint64_t directory_id, const char *name);
-/* NULL: nothing is known of it. */
+/* Returns NULL for an unknown node. */
 const struct roster_node *roster_find(const struct roster *roster, uint64_t id);
 
 #endif
