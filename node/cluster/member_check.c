@@ -253,7 +253,7 @@ static enum member_check_answer check_level(const struct wish *wish)
         if (node->level >= WIRE_LEVEL_MEMBERS) continue;
         buf_printf(wish->text,
                    node->silent_ms == UINT64_MAX
-                       ? "%s has not reported yet whether it supports membership changes: start it"
+                       ? "%s has not yet reported whether it supports membership changes: start it"
                        : "%s runs a version that does not support membership changes: upgrade it",
                    node->name);
         return MEMBER_CHECK_TOO_OLD;
@@ -470,7 +470,7 @@ static enum member_check_answer check_reach(const struct wish *wish,
         if (!is_self && trouble_of(view, voter) == TROUBLE_AWAY) {
             put_trouble(wish->text, view, voter);
         } else if (!is_self && !voter->has_told_reach) {
-            buf_printf(wish->text, "%s has not reported yet whether it can reach it", voter->name);
+            buf_printf(wish->text, "%s has not yet reported whether it can reach it", voter->name);
         } else {
             buf_printf(wish->text, "%s cannot reach it at %s", voter->name, wish->member->address);
             if (is_self && node->why[0] != 0) buf_printf(wish->text, " (%s)", node->why);
