@@ -44,7 +44,7 @@ enum err err_of_errno(int code);
 /* What the operator does about damage; every refusal to start because of it ends so. */
 #define ADVICE_DAMAGED                                                                             \
     "nothing was changed: keep a copy of the data directory; the other members continue without "  \
-    "this node, see \"A damaged node\" in docs/operating/clustering.md"
+    "this node, see \"A damaged node\" in docs/operating/troubleshooting.md"
 
 /* The advice that belongs to a refusal because of @err. Never NULL. */
 const char *err_advice(enum err err);

@@ -24,7 +24,7 @@ static bool has(const char *line, const char *words)
 
 static bool is_model_change(const char *line)
 {
-    return has(line, "this is no configuration") || has(line, "this is no anchor");
+    return has(line, "invalid configuration") || has(line, "invalid collection metadata");
 }
 
 /* Dumps a file of the disk into @text. */
@@ -165,7 +165,7 @@ TEST(dump, behind_a_damaged_group_it_goes_on)
     sim_disk_flip(&model.disk, segment(1), (hit + 16) * 8);
     dump(segment(1), false);
     EXPECT_EQ(offset_of("DAMAGED", 0), hit);
-    EXPECT_TRUE(strstr(text, "although a sound one follows") != NULL);
+    EXPECT_TRUE(strstr(text, "although a valid one follows") != NULL);
     EXPECT_TRUE(offset_of("group", hit) > hit);
     EXPECT_EQ(lines("group"), groups - 1);
     end();
@@ -178,7 +178,7 @@ TEST(dump, a_damaged_header_a_cut_and_a_group_of_another_place)
     const uint32_t groups = lines("group");
     sim_disk_flip(&model.disk, segment(1), 20 * 8);
     dump(segment(1), false);
-    EXPECT_TRUE(strstr(text, "the header is damaged") != NULL);
+    EXPECT_TRUE(strstr(text, "the header is corrupt") != NULL);
     EXPECT_EQ(lines("group"), groups);
     sim_disk_flip(&model.disk, segment(1), 20 * 8);
     /* Written over by an older group of the same file. */
@@ -287,7 +287,7 @@ TEST(dump, a_hint_chunk_by_chunk)
     EXPECT_TRUE(lines("put") < 4000);
     sim_disk_flip(&model.disk, "00000001.idx", 30 * 8);
     dump("00000001.idx", false);
-    EXPECT_TRUE(strstr(text, "the header is damaged") != NULL);
+    EXPECT_TRUE(strstr(text, "the header is corrupt") != NULL);
     for (uint64_t size = 0; size < bytes.size; size += 997) {
         sim_disk_put(&model.disk, "00000001.idx", slice_of(bytes.data, size));
         dump("00000001.idx", false);
@@ -307,7 +307,7 @@ TEST(dump, a_hint_of_a_size_that_no_hint_has)
     dump("00000001.idx", false);
     size_told = 0;
     EXPECT_EQ(bad_count, 1);
-    EXPECT_TRUE(strstr(text, "a size that it cannot have") != NULL);
+    EXPECT_TRUE(strstr(text, "the file size is invalid") != NULL);
     end();
 }
 

@@ -164,7 +164,7 @@ class Users(Case):
             self.ctl(cluster, "user", "add", "app", "+@all", stdin="secret\n")
             path = os.path.join(cluster.directory, "password")
             for text, hint in (("secret \n", "ends with whitespace"), ("secret\t\r\n", "ends with whitespace"),
-                               (" secret\n", "begins with whitespace"), ('"secret"\n', "in quotes"), ("other\n", "or off\n")):
+                               (" secret\n", "begins with whitespace"), ('"secret"\n', "in quotes"), ("other\n", "or disabled\n")):
                 with open(path, "w", encoding="ascii", newline="") as file:
                     file.write(text)
                 self.assertIn(hint, self.ctl(cluster, "--user", "app", "--pass-file", path, "leader", code=REFUSED).stderr)

@@ -169,7 +169,7 @@ TEST(kv, the_log_hook_hears_what_a_call_gets_over)
     fake_step(&fake, FAKE_REPLY, FOUND);
     EXPECT_EQ(get(kv, "k", &value), KV_OK);
     (void)snprintf(want, sizeof want,
-                   "%s: connected\nasked again after: %s: the connection broke\n%s: connected\n",
+                   "%s: connected\nretrying after: %s: the connection broke\n%s: connected\n",
                    fake.address, fake.address, fake.address);
     EXPECT_TEXT(lines, want);
     kv_close(kv);

@@ -43,7 +43,7 @@ TEST(kv_lock, what_is_anothers_is_a_condition)
     EXPECT_EQ(kv_lock_left(&lock), 0);
     fake_step(&fake, FAKE_REPLY, ":0\r\n");
     EXPECT_EQ(kv_unlock(kv, kv_text("l"), &lock), KV_ERR_CONDITION);
-    EXPECT_TEXT(kv_message(kv), "the lock had ended, and may be another's");
+    EXPECT_TEXT(kv_message(kv), "the lock has expired and may have another owner");
     EXPECT_EQ(kv_lock(kv, kv_text("l"), 0, 0, &lock), KV_ERR_INVALID);
     kv_close(kv);
     fake_stop(&fake);

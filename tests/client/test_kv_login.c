@@ -29,7 +29,7 @@ TEST(kv_login, a_wrong_password_is_tried_once_and_no_call_is_sent)
     const struct kv_options options = begin(&fake);
     for (int i = 0; i < 4; i++)
         fake_step(&fake, i % 2 ? FAKE_CLOSE : FAKE_REPLY, "-WRONGPASS no\r\n");
-    expect_refusal(&options, "does not let the user app in");
+    expect_refusal(&options, "rejected the user app");
     expect_log(&fake, HELLO HELLO HELLO HELLO);
     fake_stop(&fake);
 }
@@ -47,7 +47,7 @@ TEST(kv_login, a_wrong_password_is_tried_once_at_each_node)
     (void)snprintf(nodes, sizeof nodes, "%s,%s,%s", fakes[0].address, fakes[1].address,
                    fakes[2].address);
     options.nodes = nodes;
-    expect_refusal(&options, "does not let the user app in");
+    expect_refusal(&options, "rejected the user app");
     for (int i = 0; i < 3; i++) {
         expect_log(&fakes[i], HELLO HELLO HELLO HELLO);
         fake_stop(&fakes[i]);
@@ -93,7 +93,7 @@ TEST(kv_login, a_server_that_quotes_the_command_is_not_quoted)
     const struct kv_options options = begin(&fake);
     for (int i = 0; i < 4; i++)
         fake_step(&fake, FAKE_REPLY, "-ERR unknown command: 'open-ses'\r\n");
-    expect_refusal(&options, "cannot log in");
+    expect_refusal(&options, "cannot authenticate");
     EXPECT_TRUE(strstr(told, "open-ses") == NULL);
     fake_stop(&fake);
 }

@@ -104,8 +104,8 @@ static void expect_strange(const char *refusal, const char *words)
 TEST(kv_names, what_is_no_node_is_named_with_its_words)
 {
     expect_strange("HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n",
-                   "no node of FlashKV; it says \"HTTP/1.1 400 Bad Request\"");
-    expect_strange("SSH-2.0-Open\x01", "it says \"SSH-2.0-Open\"");
+                   "not a FlashKV node; it replied \"HTTP/1.1 400 Bad Request\"");
+    expect_strange("SSH-2.0-Open\x01", "it replied \"SSH-2.0-Open\"");
 }
 
 /* A port for something else: takes connections, says @text and closes, until its socket is shut down. */
@@ -158,7 +158,7 @@ TEST(kv_names, who_closes_without_an_answer_is_told_as_that)
     options.nodes = door.address;
     options.timeout_ms = 100;
     EXPECT_EQ(kv_connect(&options, &kv), KV_ERR_TIMEOUT);
-    EXPECT_TRUE(strstr(kv_message(kv), "closed from there without an answer") != NULL);
+    EXPECT_TRUE(strstr(kv_message(kv), "closed by the peer without an answer") != NULL);
     kv_close(kv);
     door_close(&door);
 }

@@ -53,9 +53,9 @@ TEST(kv_tls, the_server_name_is_sent_and_checked_in_place_of_the_host)
     options.tls_server_name = "other.example";
     expect_refusal(&options, "is not valid for other.example");
     options.tls_server_name = ".example";
-    expect_refusal(&options, "no host name");
+    expect_refusal(&options, "not a valid host name");
     options.tls_server_name = ".";
-    expect_refusal(&options, "no host name");
+    expect_refusal(&options, "not a valid host name");
     front_stop(&front);
 }
 
@@ -88,7 +88,7 @@ TEST(kv_tls, a_client_certificate_is_shown_and_its_refusal_is_told)
         expect_refusal(&options, "wants a client certificate");
         options.tls_cert_file = foreign.cert_file.path;
         options.tls_key_file = foreign.key_file.path;
-        expect_refusal(&options, "refuses our client certificate");
+        expect_refusal(&options, "rejected the client certificate");
         options.tls_cert_file = good.cert_file.path;
         options.tls_key_file = good.key_file.path;
         kv_close(connected(&options));
@@ -114,7 +114,7 @@ TEST(kv_tls, files_that_are_of_no_use_are_named)
     options.tls_cert_file = good.cert_file.path;
     expect_invalid(&options, "does not belong to");
     options.tls_key_file = NULL;
-    expect_invalid(&options, "holds no key");
+    expect_invalid(&options, "contains no private key");
     options.tls_ca_file = good.key_file.path;
     expect_invalid(&options, "BEGIN CERTIFICATE");
     options.tls_ca_file = "missing.crt";
@@ -142,14 +142,14 @@ TEST(kv_tls, new_connections_use_renewed_files_but_not_half_of_them)
     EXPECT_EQ(kv_connect(&options, &kv), KV_ERR_FAILED);
     scrap_replace(&ca, &authority.cert_file);
     EXPECT_EQ(set(kv, "k", "v"), KV_ERR_FAILED);
-    EXPECT_WITHIN(kv_message(kv), "refuses our client certificate");
+    EXPECT_WITHIN(kv_message(kv), "rejected the client certificate");
     scrap_replace(&cert, &good.cert_file);
     scrap_replace(&key, &good.key_file);
     EXPECT_EQ(set(kv, "k", "v"), KV_OK);
     scrap_replace(&cert, &renewed.cert_file);
     EXPECT_EQ(kv_stay(kv, front.address), KV_OK); /* a new connection */
     EXPECT_EQ(set(kv, "k", "v"), KV_OK);
-    EXPECT_WITHIN(told, "what was read before is used");
+    EXPECT_WITHIN(told, "using the previously loaded version");
     kv_close(kv);
     front_stop(&front);
 }

@@ -171,7 +171,7 @@ TEST(kvctl, set_takes_its_value_from_a_file_or_the_standard_input)
     EXPECT_EQ(truncate(path, (64 << 20) + 1), 0);
     result = RUN(&fake, "set", "k", "--file", path);
     EXPECT_EQ(result.code, 2);
-    EXPECT_TRUE(strstr(result.err, "longer than a value may be, 64 MiB") != NULL);
+    EXPECT_TRUE(strstr(result.err, "exceeds the maximum of 64 MiB") != NULL);
     EXPECT_EQ(unlink(path), 0);
     result = RUN(&fake, "set", "k", "--file", path);
     EXPECT_EQ(result.code, 2);
@@ -333,8 +333,8 @@ TEST(kvctl, leader)
     expect(&result, 1, "", "kvctl: there is only shard 0\n");
     result = RUN(&fake, "--timeout", "100", "leader", "transfer", "node2");
     expect(&result, 1, "",
-           "kvctl: node2 did not take over, node1 still leads: see in kvctl status whether it is "
-           "in reach and does not lag\n");
+           "kvctl: node2 did not take over, node1 still leads: check in kvctl status that the "
+           "target is reachable and does not lag\n");
     fake_say_leader(&fake, "node2", fake.address);
     result = RUN(&fake, "leader", "transfer", "node2");
     expect(&result, 0, "node2 leads\n", "");
@@ -462,7 +462,7 @@ TEST(kvctl, compact_waits_and_says_what_came_back)
     fake_step(&fake, FAKE_REPLY, DISK("0", "5096"));
     fake_stop(&other);
     struct result result = RUN(&fake, "compact", "node1");
-    expect(&result, 0, "node1: 4.0 KiB given back\n", "");
+    expect(&result, 0, "node1: 4.0 KiB reclaimed\n", "");
     expect_log(&fake, "KV.STATUS\nKV.DISK\nKV.COMPACT\nKV.DISK\nKV.DISK\nKV.DISK\n");
     fake_step(&fake, FAKE_REPLY, STATUS("follower", "3", "90", "90"));
     fake_step(&fake, FAKE_REPLY, "-ERR no\r\n");
@@ -485,7 +485,7 @@ TEST(kvctl, compact_waits_and_says_what_came_back)
               "%2\r\n+window\r\n:1\r\n+dead\r\n:2048\r\n"
               "%2\r\n+window\r\n:0\r\n+dead\r\n:4096\r\n");
     result = RUN(&fake, "compact", "node1");
-    EXPECT_TRUE(strstr(result.out, "node1: 0 B given back; 2.0 KiB of garbage stays") != NULL);
+    EXPECT_TRUE(strstr(result.out, "node1: 0 B reclaimed; 2.0 KiB of garbage stays") != NULL);
     EXPECT_TRUE(strstr(result.out, "retention") != NULL);
     fake_stop(&fake);
 }
@@ -697,8 +697,8 @@ TEST(kvctl, what_copied_text_hides_is_named)
     struct result result = shell(&fake, "set\xc2\xa0k\xc2\xa0v\nset k \xe2\x80\x9c"
                                         "a b\xe2\x80\x9d\n");
     EXPECT_EQ(result.code, 2);
-    EXPECT_TRUE(strstr(result.err, "line 1: its spaces are no-break spaces") != NULL);
-    EXPECT_TRUE(strstr(result.err, "line 2: its quotes are those of a word processor") != NULL);
+    EXPECT_TRUE(strstr(result.err, "line 1: it contains no-break spaces") != NULL);
+    EXPECT_TRUE(strstr(result.err, "line 2: it contains typographic quotes") != NULL);
     result = shell(&fake, "set k \xe2\x80\x9c"
                           "a\xe2\x80\x9d\n"); /* one word: a value as it is */
     expect(&result, 0, "OK\n", "");
@@ -756,7 +756,7 @@ TEST(kvctl, words_of_etcdctl_and_redis_cli_are_told_what_they_are_here)
            "words that begin with -\n");
     result = RUN(&fake, "get", "--prefix", "k");
     expect(&result, 2, "",
-           "kvctl: get knows no option --prefix, scan does; usage: kvctl get KEY [--raw] [--rev "
+           "kvctl: get has no option --prefix, scan does; usage: kvctl get KEY [--raw] [--rev "
            "R]\n");
     fake_stop(&fake);
 }

@@ -62,7 +62,7 @@ TEST(kvctl, a_removal_is_awaited)
     fake_step(&fake, FAKE_REPLY, "-CLUSTERDOWN nobody leads\r\n");
     fake_step(&fake, FAKE_REPLY, "*1\r\n" ROW("a", "1", "voter", ""));
     struct result result = RUN(&fake, "member", "remove", "B");
-    expect(&result, 0, "b is no member any more; now it sets its data aside and ends\n", "");
+    expect(&result, 0, "b is no longer a member; now it sets its data aside and exits\n", "");
     expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER REMOVE b\nKV.MEMBER LIST\nKV.MEMBER LIST\n"
                       "KV.MEMBER LIST\n");
     fake_stop(&fake);
@@ -81,7 +81,7 @@ TEST(kvctl, what_is_awaited_at_the_deadline_is_told)
                                      "b");
     expect(&result, 4, "",
            "{\"error\":{\"code\":\"pending\",\"message\":\"b does not vote yet: it is behind. The "
-           "cluster keeps at it: `kvctl member list` shows how far it is\"}}\n");
+           "change continues in the background: `kvctl member list` shows its progress\"}}\n");
     fake_stop(&fake);
 }
 
@@ -175,7 +175,7 @@ TEST(kvctl, blanks_around_a_name_and_an_address_make_no_difference)
     fake_step(&fake, FAKE_REPLY, ANSWER("ok", ""));
     fake_step(&fake, FAKE_REPLY, TWO);
     struct result result = RUN(&fake, "--timeout", "2000", "member", "address", " b", "b:2 ");
-    expect(&result, 0, "the others look for b at b:2\n", "");
+    expect(&result, 0, "the other members now connect to b at b:2\n", "");
     expect_log(&fake, "KV.MEMBER LIST\nKV.MEMBER ADDRESS b b:2\nKV.MEMBER LIST\n");
     fake_stop(&fake);
 }
@@ -200,7 +200,7 @@ TEST(kvctl, without_a_leader_a_change_tells_who_is_out_of_reach)
     fake_step(&fake, FAKE_SILENT, "");
     struct result result = RUN(&fake, "--timeout", "700", "member", "remove", "b");
     EXPECT_EQ(result.code, 3);
-    EXPECT_TRUE(strstr(result.err, "out of reach: b. Start those that are down") != NULL);
+    EXPECT_TRUE(strstr(result.err, "unreachable: b. Start those that are down") != NULL);
     fake.chooser = say_down;
     result = RUN(&fake, "-o", "json", "--timeout", "700", "member", "remove", "b");
     EXPECT_EQ(result.code, 3);

@@ -172,7 +172,7 @@ class AnyServer:
 
     def test_refusals_name_their_cause(self):
         for words, options in (("--pass-file", self.trust), ("WRONGPASS", self.login("default", "sesame-but-wrong")),
-                               ("authorities of the system", ("--tls",)),
+                               ("CAs of the system", ("--tls",)),
                                ("is not trusted", ("--cacert", f"{self.folder}/peer-ca.crt")),
                                ("not valid for kv.example", (*self.admin, "--sni", "kv.example"))):
             self.refused(words, self.kvctl(*options, "set", "k", "v"))
@@ -217,12 +217,12 @@ class AnyServer:
             shown = answer("Your password: ", PASSWORD + "\n")
             for again in ("sesame-with-a-slip", "sesame-as-typed"):
                 shown += answer("kv> ", "user add typed ~* +@all\n")
-                shown += answer("New password: ", "sesame-as-typed\n") + answer("Once more: ", again + "\n")
+                shown += answer("New password: ", "sesame-as-typed\n") + answer("Repeat password: ", again + "\n")
             shown += answer("kv> ", "user rules typed '>sesame-in-a-rule'\n")
             for line in ("AUTH sesame", "get k --pass sesame", "user password typed sesame", "set kept v", "exit"):
                 answer("kv> ", line + "\n")
             self.assertEqual(0, process.wait(60))
-        self.assertIn("the two differ", shown)
+        self.assertIn("the passwords differ", shown)
         history = (self.folder / ".kvctl_history").read_text()
         self.assertIn("kept", history)
         self.assertNotIn("sesame", shown + history)
@@ -311,7 +311,7 @@ class WithCluster(AnyServer, Secured):
         wait_until("the lock is held", lambda: "held" in path.read_text())
         self.user("rules", "lou", "resetkeys")
         self.assertEqual(1, process.wait(60))
-        self.assertIn("was ended: NOPERM", path.read_text())
+        self.assertIn("was terminated: NOPERM", path.read_text())
 
     def test_status_shows_warnings(self):
         warnings = {one["name"]: one["warnings"] for one in self.settle()["nodes"]}

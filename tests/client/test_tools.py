@@ -66,7 +66,7 @@ class Kvctl(unittest.TestCase):
                                  run("txn", "if\nvalue k = caf\u00e9\nthen\ndel k", encoding))
             code, _, told = run("shell", "set k a\0b\n", "ascii")
             self.assertEqual(USAGE, code)
-            self.assertIn("line 1: it has a zero byte", told)
+            self.assertIn("line 1: it contains a NUL byte", told)
 
     def test_shells_are_told_what_may_come_next(self):
         with Cluster() as cluster:
@@ -163,7 +163,7 @@ class Kvctl(unittest.TestCase):
             self.assertEqual(first, rows[2]["revision"])
             self.assertEqual(1, len(self.ctl(cluster, "history", "k", "--count", "1").stdout.splitlines()))
             self.assertIn("COMPACTED", self.ctl(cluster, "get", "k", "--rev", "1", code=REFUSED).stderr)
-            self.assertIn("lies ahead", self.ctl(cluster, "get", "k", "--rev", str(1 << 60), code=REFUSED).stderr)
+            self.assertIn("in the future", self.ctl(cluster, "get", "k", "--rev", str(1 << 60), code=REFUSED).stderr)
 
     def test_status_and_members(self):
         with Cluster() as cluster:
@@ -332,7 +332,7 @@ class Kvctl(unittest.TestCase):
                                 ("if\n\n value k == 1\n", "line 3, column 10: =, !=, < or >"),
                                 ("if\nrevision k = x\n", "line 2, column 14: a revision"),
                                 ("if\nexists\n", "line 2, column 1: exists and absent take"),
-                                ("if\nvalue k =\n", "line 2, column 1: a key, one of"),
+                                ("if\nvalue k =\n", "line 2, column 1: a key, an operator"),
                                 ("if\nkey k\n", "line 2, column 1: value, revision, exists"),
                                 ("then\n set k 'x\n", "line 2, column 8: a quote"),
                                 ("else\nthen\n", "line 2, column 1: sections are"),

@@ -235,7 +235,7 @@ class Backup(unittest.TestCase):
         target = os.path.join(self.folder, "target")
         done = kvctl("backup", "restore", self.path, "--data", target, "--name", "a")
         self.assertEqual(done.returncode, 1, done)
-        self.assertIn("damaged", done.stderr)
+        self.assertIn("corrupt", done.stderr)
         node = Node("a", os.path.join(self.folder, "a"), {}, data=target)
         node.start()
         self.assertEqual(node.wait_exit(), harness.EXIT_DATA)

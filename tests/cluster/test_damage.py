@@ -299,7 +299,7 @@ class Damage(unittest.TestCase):
         for node in others:
             node.start()
         self.expect_quarantine(self.victim, "MANIFEST")
-        self.assertIn("QUARANTINE goes on: ", self.victim.log())
+        self.assertIn("QUARANTINE continues: ", self.victim.log())
         aside = [name for name in os.listdir(shard(self.victim)) if name.startswith("aside-")]
         self.assertEqual([], [name for folder in aside for name in os.listdir(shard(self.victim, folder))])
 
@@ -341,7 +341,7 @@ class Damage(unittest.TestCase):
     def test_f07_value_in_a_sealed_file_found_by_the_scrub(self):
         path = sealed(self.victim)[0]
         self.expect_repair(self.victim, lambda: flip(path, inside(path)))
-        self.assertIn(f"data file {os.path.basename(path)[:8]} is damaged at offset", self.victim.log())
+        self.assertIn(f"data file {os.path.basename(path)[:8]} is corrupt at offset", self.victim.log())
 
     def test_f07_leader_gives_way_and_is_repaired(self):
         self.victim = self.cluster.leader()
@@ -393,7 +393,7 @@ class Damage(unittest.TestCase):
     def test_f07_newest_segment_is_missing_at_the_start(self):
         self.stop(self.victim)
         os.unlink(unsealed(self.victim))
-        self.expect_quarantine(self.victim, "the log may have gone on in it")
+        self.expect_quarantine(self.victim, "the log may have continued in it")
 
     def test_f07_every_node_has_another_damaged_place(self):
         paths = {node: sealed(node)[number] for number, node in enumerate(self.cluster.nodes)}

@@ -146,7 +146,7 @@ class Differ(unittest.TestCase):
                     flip_in_memory(victim)
                 except PermissionError as error:
                     self.skipTest(f"may not write to another process's memory: {error}")
-                self.expect_taken_out(cluster, victim, "look at the machine's memory")
+                self.expect_taken_out(cluster, victim, "check the machine's RAM")
                 load.wait_ok(100)
                 self.expect_equal(cluster, victim)
                 load.check(cluster.nodes)

@@ -164,7 +164,7 @@ class ThreeNodes(unittest.TestCase):
                 fill_more(leader, self.mounts[leader])
                 return cluster.leader() is not leader
             wait_until("another node leads", has_handed_over, 30)
-            self.assertIn("leadership goes to a node that has room", leader.log())
+            self.assertIn("transferring leadership to a node with free space", leader.log())
             begin = len(load.operations)
             load.wait_ok(200)
             refusals = [op for op in load.operations[begin:] if "NOSPACE" in op.note]

@@ -77,7 +77,7 @@ class Members(Case):
             first.pause()
             hangs = self.finds(cluster, "member_hangs", first, "--timeout", "1500",
                                without=["member_unreachable", "no_leader"])
-            self.assertRegex(hangs["advice"], "^First read .* waits for space")
+            self.assertRegex(hangs["advice"], "^First read .* waiting for disk space")
             first.kill()
             down = self.finds(cluster, "member_down", first, nodes=[third], without=["member_unreachable"])
             self.assertIn(f":{first.client_port}: Connection refused", down["what"])
@@ -104,7 +104,7 @@ class Members(Case):
             hidden.options["advertise-client"] = f"{hidden.host}:{harness.free_port()}"
             with cluster:
                 note = self.finds(cluster, "not_examined", hidden, nodes=cluster.nodes[:1])
-                self.assertEqual(("note", True), (note["severity"], "kvctl does not reach it" in note["what"]))
+                self.assertEqual(("note", True), (note["severity"], "kvctl cannot reach it" in note["what"]))
                 self.assertEqual("note", self.finds(cluster, "insecure", hidden, nodes=cluster.nodes[:1])["severity"])
                 alone = cluster.followers()[0]
                 net.isolate(alone)
@@ -125,7 +125,7 @@ class Members(Case):
             down = self.finds(cluster, "cluster_down", None, "--timeout", "500")
             advice = down["advice"]
             self.assertIn("no answer within 500 ms", down["what"])
-            self.assertEqual((True, False), ("that hangs" in advice, "Where no node runs" in advice))
+            self.assertEqual((True, False), ("that hangs" in advice, "If a node is not running" in advice))
             node.kill()
 
     def test_a_mistyped_address_and_the_steps_that_mend_it(self):

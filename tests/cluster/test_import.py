@@ -128,7 +128,7 @@ class Moving(ImportTest):
         url = f"rediss://mover:p%40ss@127.0.0.1:{port}"
         files = ["--source-cacert", certs / "ca.crt", "--source-cert", certs / "redis.crt", "--source-key", certs / "redis.key"]
         self.assertIn("not trusted", self.copy(url, code=REFUSED).stderr)
-        self.assertIn("refuses the log-in", self.copy(url.replace("%40", "a"), *files, code=REFUSED).stderr)
+        self.assertIn("authentication failed", self.copy(url.replace("%40", "a"), *files, code=REFUSED).stderr)
         self.assertIn("give --notified", self.copy(url, *files, code=REFUSED).stderr)
         self.theirs.call("CONFIG", "SET", EVENTS, "EA")
         self.copy(url, *files, "--notified", "--idle", "10")
@@ -140,13 +140,13 @@ class Moving(ImportTest):
         self.theirs.call("SET", "k", 1)
         process.terminate()
         self.end(process, REFUSED)
-        self.assertIn("notifies of none", self.log.read_text())
+        self.assertIn("sends no notifications", self.log.read_text())
 
     def test_mistakes_are_explained(self):
         for code, text, *arguments in (
                 (USAGE, "neither redis://", self.url.replace("redis", "http")), (USAGE, "its port", self.url + "00"),
                 (USAGE, "number of a database", self.url + "/x"), (USAGE, "give both", self.url, "-n", "1"),
-                (USAGE, "exclude each other", self.url, "--follow", "--idle", "1s"), (USAGE, "give an RDB file", self.log),
+                (USAGE, "mutually exclusive", self.url, "--follow", "--idle", "1s"), (USAGE, "give an RDB file", self.log),
                 (USAGE, "not for a file", self.log, "--follow"),
                 (NO_ANSWER, "check the address", f"redis://127.0.0.1:{harness.free_port()}"),
                 (REFUSED, "kvctl backup", f"redis://127.0.0.1:{self.cluster.nodes[0].client_port}")):

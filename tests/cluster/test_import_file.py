@@ -36,7 +36,7 @@ class Files(ImportTest):
             self.assert_same()
         self.assertEqual([], list(pathlib.Path(self.redis.directory).glob("kvctl-import-*")))
         self.ours.call("FLUSHALL")
-        self.assertIn("cut short", self.pipe(data[:-1], code=REFUSED))
+        self.assertIn("truncated", self.pipe(data[:-1], code=REFUSED))
         self.assertIn("gzip -dc", self.pipe(gzip.compress(data), code=REFUSED))
         self.assertIn("is empty", self.pipe(b"", code=USAGE))
         self.assertIn("set TMPDIR", self.pipe(data, code=REFUSED, TMPDIR=str(self.log)))
@@ -72,8 +72,8 @@ class Files(ImportTest):
         with tarfile.open(archive, "w") as tar:
             tar.add(path, "dump.rdb")
         wrong = sound.replace(b"first", b"worst")
-        for text, damaged in (("cut short", sound[:-12]), ("checksum", wrong), ("checksum", wrong + EOF_MARK),
-                              ("append-only", sound + b"*1\r\n"), ("does not begin", sound[1:]),
+        for text, damaged in (("truncated", sound[:-12]), ("checksum", wrong), ("checksum", wrong + EOF_MARK),
+                              ("append-only", sound + b"*1\r\n"), ("no RDB file header", sound[1:]),
                               ("follows its end", sound + sound), ("follows its end", sound + EOF_MARK[1:]),
                               ("gzip", gzip.compress(sound)), ("bzip2", bz2.compress(sound)), ("xz", lzma.compress(sound)),
                               ("tar archive", archive.read_bytes())):

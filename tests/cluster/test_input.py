@@ -80,7 +80,7 @@ class Refused(unittest.TestCase):
             (["--max-value", "65mb"], ("max-value", "64mb")),
             (["--reads", "sometimes"], ("reads", "quorum", "local")),
             (["--port", "6379"], ("port", "client = host:port")),
-            (["--listen-client-urls", "http://127.0.0.1:2379"], ("listen-client-urls", "here it is client")),
+            (["--listen-client-urls", "http://127.0.0.1:2379"], ("listen-client-urls", "use client")),
             (["--park", "2m"], ("park", "0 to 60000 milliseconds")),
             (["--log-level", "loud"], ("log-level", "debug")),
             (["--election-timeout", "-5"], ("election-timeout",)),
@@ -156,10 +156,10 @@ class Refused(unittest.TestCase):
         self.node.wait_serving()
         write("park = 12\n")
         self.node.process.send_signal(signal.SIGHUP)
-        wait_until("the log tells", lambda: "options read again: all are in force" in self.node.log())
+        wait_until("the log tells", lambda: "options read again: all are in effect" in self.node.log())
         write("park = 12\nheartbeat = 44\nmax-value = 1m\n")
         self.node.process.send_signal(signal.SIGHUP)
-        wait_until("the log tells", lambda: "wait for a restart: heartbeat, max-value" in self.node.log())
+        wait_until("the log tells", lambda: "require a restart: heartbeat, max-value" in self.node.log())
 
     def conf(self, text, encoding="utf-8"):
         """A node that is given this file, in its own directory, and nothing else."""
@@ -359,7 +359,7 @@ class Refused(unittest.TestCase):
                 self.assertEqual(data.value("fill", number, 4000), reply)
         if errors:
             self.assertIn("damaged", self.node.status()["health"])
-            self.assertIn("damaged", self.node.log())
+            self.assertIn("corrupt", self.node.log())
         return errors
 
     def everything_is_there(self):

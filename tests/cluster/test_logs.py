@@ -57,7 +57,7 @@ class Json(unittest.TestCase):
                 client.call("CONFIG", "SET", "park", 999)
             self.assertEqual(0, node.terminate(PATIENCE))
             said = lines_of(node, "script_says")
-            self.assertEqual('a script says: "\\\n\x1bü€😀' r"\xff\xc3 \xed\xa0\x80\xc0\xaf\xc2\x9b", said[0]["message"])
+            self.assertEqual('script log: "\\\n\x1bü€😀' r"\xff\xc3 \xed\xa0\x80\xc0\xaf\xc2\x9b", said[0]["message"])
             self.assertTrue(1000 <= len(said) <= 1001 + time.monotonic() - begin, len(said))
             self.assertEqual(5002 - len(said), sum(line["count"] for line in lines_of(node, "left_out")
                                                    if line["of"] == "script_says"))
@@ -83,7 +83,7 @@ class Json(unittest.TestCase):
                     for _ in range(100):
                         client.call("SET", "k", "v")
             self.assertEqual(harness.EXIT_DISK, node.wait_exit(PATIENCE))
-            self.assertIn("look at the disk", lines_of(node, "fatal")[0]["message"])
+            self.assertIn("check the disk", lines_of(node, "fatal")[0]["message"])
 
 
 class Unread(unittest.TestCase):

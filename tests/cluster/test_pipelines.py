@@ -89,7 +89,7 @@ class Unread(unittest.TestCase):
                 self.assertLess(node.memory() - base, 160 << 20)
                 self.assertGreater(info(node, "max_output_closed"), 30)
                 self.assertLessEqual(info(node, "unread_bytes"), 64 << 20)
-                self.assertIn("others need the room (max-output)", node.log())
+                self.assertIn("to free output buffer space (max-output)", node.log())
                 # Who reads is not concerned, also when it writes first.
                 commands = [("ECHO", message)] * 60
                 self.assertEqual([message] * 60, good.pipeline(commands))
@@ -102,7 +102,7 @@ class Unread(unittest.TestCase):
             with node.client(30 * harness.SLOW) as client:
                 with self.assertRaises(Lost):
                     client.send_raw(Client.encode(("ECHO", VALUE)) * 100)
-                harness.wait_until("the log", lambda: "goes on sending commands and does not read" in node.log())
+                harness.wait_until("the log", lambda: "keeps sending commands and does not read" in node.log())
                 self.assertEqual(1, info(node, "output_limit_closed"))
 
 

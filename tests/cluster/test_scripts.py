@@ -79,7 +79,7 @@ class Scripts(unittest.TestCase):
             with self.assertRaisesRegex(ReplyError, r"TOOBIG .* 200 ms \(script-time-limit\)"):
                 second.call("EVAL", "redis.call('set', 'k0', 1) while true do end", 0)
             self.assertIn(f"a script was ended by script-time-limit: eval redis.call('set', 'k0', 1) while true do end, "
-                          f"of a client of {second.name}", leader.log())
+                          f"from a client of {second.name}", leader.log())
             self.assertEqual([b"n"], first.call("KEYS", "*"))
 
     def test_scripts_without_end_in_transactions_take_turns_with_everybody_else(self):

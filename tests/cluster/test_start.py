@@ -42,7 +42,7 @@ class Alone(unittest.TestCase):
             os.unlink(self.node.log_path)
         self.names.set(own=[])
         self.node.start({"peer": f"own:{self.node.peer_port}"})
-        return wait_log(self.node, " warn ", "'own' is not known", "waits until that changes")
+        return wait_log(self.node, " warn ", "cannot resolve 'own'", "waits until that changes")
 
     def test_own_name_that_becomes_known_later_is_waited_for(self):
         self.wait_waiting()
@@ -96,7 +96,7 @@ class Alone(unittest.TestCase):
     def test_several_addresses_share_one_free_port(self):
         self.names.set(own=["127.0.0.1", "127.0.0.2"])
         self.node.start({"client": "own:0"})
-        wait_log(self.node, " warn ", "client: 'own' is an address for this machine alone")
+        wait_log(self.node, " warn ", "client: 'own' resolves to a loopback address")
         port = int(wait_log(self.node, "ready: ").split("clients on own:")[1].split(",")[0])
         for address in ("127.0.0.1", "127.0.0.2"):
             with Client(port, host=address) as client:
@@ -133,7 +133,7 @@ class Lists(unittest.TestCase):
             node.call("SET", "a", "1")
             self.assertEqual(EXIT_CLEAN, node.terminate())
             node.options["cluster"] = members
-            self.refused(node, "lists node1, node2, node3", "begun by node1 alone", "backup")
+            self.refused(node, "lists node1, node2, node3", "created by node1 alone", "backup")
             del node.options["cluster"]
             self.assertEqual(b"1", node.start().wait_serving().call("GET", "a"))
 
@@ -179,11 +179,11 @@ class Outage(unittest.TestCase):
             node.options["cluster"] = node.options["cluster"].replace(
                 f"node3=127.0.0.1:{unknown.peer_port}", f"node3=typo:{unknown.peer_port}")
             node.start()
-            line = wait_log(node, " warn ", "no leader, nothing is served: 1 of 3 nodes in reach, 2 needed")
+            line = wait_log(node, " warn ", "no leader, nothing is served: 1 of 3 nodes reachable, 2 needed")
             self.assertIn(f"node2 is missing for 5 s: 127.0.0.1:{refusing.peer_port}: connection refused", line)
             self.assertIn(f"node3 is missing for 5 s: typo:{unknown.peer_port}: temporary failure", line)
             status, reason = node.http("/readyz")
-            self.assertEqual((503, b"no leader is known: 1 of 3 nodes in reach, 2 needed\n"), (status, reason))
+            self.assertEqual((503, b"no leader is known: 1 of 3 nodes reachable, 2 needed\n"), (status, reason))
             facts = json.loads(node.http("/status")[1])
             self.assertEqual((3, 1, 2), (facts["members"], facts["in_reach"], facts["needed"]))
             self.assertEqual(["node2", "node3"], [missing["name"] for missing in facts["missing"]])
@@ -200,16 +200,16 @@ class Outage(unittest.TestCase):
             others = cluster.followers()
             for node in others:
                 node.kill()
-            line = wait_log(leader, " warn ", "no leader, nothing is served: 1 of 3 nodes in reach, 2 needed")
+            line = wait_log(leader, " warn ", "no leader, nothing is served: 1 of 3 nodes reachable, 2 needed")
             for node in others:
                 self.assertIn(f"{node.name} is missing for", line)
             health = [row for row in cluster.kvctl("status").stdout.splitlines() if row.startswith(leader.name)]
-            self.assertIn("1 of 3 nodes in reach", health[0])
+            self.assertIn("1 of 3 nodes reachable", health[0])
             others[0].start().wait_serving()
             wait_log(leader, " warn ", "there is a leader again after")
-            wait_log(leader, " warn ", "2 of 3 nodes in reach, 2 needed", f"{others[1].name} is missing for")
+            wait_log(leader, " warn ", "2 of 3 nodes reachable, 2 needed", f"{others[1].name} is missing for")
             others[1].start().wait_serving()
-            wait_log(leader, " warn ", "all nodes are in reach again after")
+            wait_log(leader, " warn ", "all nodes are reachable again after")
 
 
 class Addresses(unittest.TestCase):

@@ -85,7 +85,7 @@ class Connections(unittest.TestCase):
             node = cluster.nodes[0]
             for port in (node.client_port, node.cluster_client_port):
                 with Client(port) as plain:
-                    self.assertRaisesRegex(ReplyError, "takes only TLS", plain.call, "PING")
+                    self.assertRaisesRegex(ReplyError, "requires TLS", plain.call, "PING")
             self.assertRegex(get(node.http_port, "/"), "(?s)400 Bad Request.*https://")
             secure.call("CONFIG", "SET", "allow-plain-clients", "yes")
             self.assertIn("allow-plain-clients is on", get(node.http_port, "/status"))
@@ -327,9 +327,9 @@ class Files(unittest.TestCase):
         files = [("tls-key-file", "locked", "encrypted"), ("tls-key-file", "node2.key", "not the key of"),
                  ("tls-key-file", "node1.crt", "no private key"), ("tls-cert-file", "node1.key", "no certificate"),
                  ("tls-cert-file", "der", "DER"), ("tls-cert-file", "missing", "No such file"),
-                 ("tls-cert-file", "line", "line breaks"), ("tls-ca-cert-file", "half", "cut off"),
-                 ("tls-ca-cert-file", ".", "no regular file"), ("peer-crl-file", "empty", "empty"),
-                 ("peer-crl-file", "ca.crl", "trusted authority")]
+                 ("tls-cert-file", "line", "line breaks"), ("tls-ca-cert-file", "half", "truncated"),
+                 ("tls-ca-cert-file", ".", "not a regular file"), ("peer-crl-file", "empty", "empty"),
+                 ("peer-crl-file", "ca.crl", "trusted CA")]
         cases = [({option: certs / name}, f"{option} /.*: .*{why}") for option, name, why in files] + [
             ({"tls-key-file": None}, "needs tls-key-file"), ({"peer-ca-cert-file": None}, "needs peer-ca-cert-file"),
             ({"cluster-token": "other"}, "URI:flashkv:member:other:node1"),
@@ -381,7 +381,7 @@ class Files(unittest.TestCase):
             self.assertAlmostEqual(figure(node, "tls_certificate_end_ms") / 1000, time.time() + 864000, delta=7200)
             certs.issue("old", "ca", "IP:127.0.0.1", (-2, -1))
             (certs / "half").write_text((certs / "node1.crt").read_text()[:300])
-            for certificate, why in (("half", "cut off"), ("node1.crt", "not the key"), ("old.crt", "has expired")):
+            for certificate, why in (("half", "truncated"), ("node1.crt", "not the key"), ("old.crt", "has expired")):
                 mount(why[:3], certificate, "old.key")
                 node.process.send_signal(signal.SIGHUP)
                 wait_log(node, why)

@@ -54,8 +54,8 @@ class Peers(unittest.TestCase):
         """The test plays node2, with a greeting that the real one made."""
         certs = Certs(*NODES)
         name = "URI:flashkv:member:flashkv:node2"
-        bad = [(certs / "node3-peer", "that of another member, node3"),
-               (certs / "node2", "authority is not trusted"),
+        bad = [(certs / "node3-peer", "another member, node3"),
+               (certs / "node2", "CA is not trusted"),
                (certs.issue("old", "peer-ca", name, (-2, -1)), "certificate has expired"),
                (certs.issue("gone", "peer-ca", name), "certificate revoked"),
                (certs.issue("token", "peer-ca", "URI:flashkv:member:other:node2"), "names no member")]
@@ -115,8 +115,8 @@ class Peers(unittest.TestCase):
             move(two)
             for node in (one, two):
                 node.call("CONFIG", "SET", "allow-plain-peers", "no")
-            wait_log(one, "it speaks no TLS: give it peer-cert-file")
-            wait_log(three, "it takes only TLS")
+            wait_log(one, "it does not use TLS: set peer-cert-file there")
+            wait_log(three, "it requires TLS")
             self.assertEqual(figure(one, "cluster_connections"), 1)
             three.kill()
             certs.secure(three)

@@ -248,7 +248,7 @@ class Afterwards(unittest.TestCase):
             replace(node, TODAY)
             cluster.member("ADD", *new)
             start_other(node, BEFORE)
-            wait_until("it is refused", lambda: "its program is too old for this cluster" in leader.log())
+            wait_until("it is refused", lambda: "is too old for this cluster" in leader.log())
             self.assertEqual("OK", leader.call("SET", "k", "v"))
             replace(node, TODAY)
             self.assertEqual(b"v", node.call("GET", "k"))

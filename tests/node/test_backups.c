@@ -110,9 +110,9 @@ TEST(backups, what_is_not_there_is_refused)
         {"%llu %016llx %llu %llu", (unsigned long long)id + 1, file, 0, 10, "-NOBACKUP "},
         {"%llu %016llx %llu %llu", (unsigned long long)id, file + 1, 0, 10, "-NOBACKUP "},
         {"%llu %016llx %llu %llu", (unsigned long long)id, file, used, 10, "-NOBACKUP "},
-        {"%llu %016llx %llu %llu", (unsigned long long)id, file, 0, 0, "-ERR a piece "},
-        {"%llu %016llx %llu %llu", (unsigned long long)id, file, 0, 1048577, "-ERR a piece "},
-        {"%llu %017llx %llu %llu", (unsigned long long)id, file, 0, 1, "-ERR a file is named "},
+        {"%llu %016llx %llu %llu", (unsigned long long)id, file, 0, 0, "-ERR a chunk "},
+        {"%llu %016llx %llu %llu", (unsigned long long)id, file, 0, 1048577, "-ERR a chunk "},
+        {"%llu %017llx %llu %llu", (unsigned long long)id, file, 0, 1, "-ERR a file id must "},
         {"-%llu %016llx %llu %llu", (unsigned long long)id, file, 0, 1, "-ERR value is out "},
         {"%llu %016llx -%llu %llu", (unsigned long long)id, file, 7, 1, "-ERR value is out "},
         {"%llu %016llx %llu %llu", (unsigned long long)id, file, used - 5, 10, "$5\r\n"},
@@ -141,7 +141,7 @@ TEST(backups, backups_are_few_and_end_by_themselves)
     fixture_open_sized(&f, 64 * KIB);
     fill(3);
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) (void)field(begin_backup(), "id");
-    EXPECT_EQ(strncmp(begin_backup(), "-ERR this node serves as many", 29), 0);
+    EXPECT_EQ(strncmp(begin_backup(), "-ERR this node has reached its limit", 36), 0);
     fixture_run(&f, BACKUPS_IDLE_MS + 200);
     (void)field(begin_backup(), "id");
     fixture_close(&f);

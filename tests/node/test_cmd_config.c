@@ -38,7 +38,7 @@ TEST(cmd_config, capitals_make_no_difference_in_names_and_patterns)
     memset(buf_extend(&long_one, 1025), 'P', 1025);
     buf_text(&long_one, "\r\n");
     EXPECT_TEXT(fixture_ask(&fixture, 0, long_one.data, long_one.size),
-                "-TOOBIG a pattern has at most 1024 bytes, this one has 1025\r\n");
+                "-TOOBIG a pattern must not exceed 1024 bytes, got 1025\r\n");
     buf_close(&long_one);
     fixture_close(&fixture);
 }
@@ -127,7 +127,7 @@ TEST(cmd_config, all_of_the_pairs_or_none)
     struct fixture fixture;
     fixture_open(&fixture);
     SAYS("CONFIG SET park 1 drain none",
-         FAILED("drain") "drain: 'none' is not allowed; it takes 0 to 60000" MS "\r\n");
+         FAILED("drain") "drain: 'none' is not allowed; expected 0 to 60000" MS "\r\n");
     SAYS("CONFIG SET park 1 PARK 2", FAILED("PARK") "duplicate parameter\r\n");
     SAYS("CONFIG SET maxclients 5 max-connections 6",
          FAILED("max-connections") "duplicate parameter\r\n");
@@ -162,7 +162,7 @@ TEST(cmd_config, names_and_values_as_people_type_them)
     SAYS("CONFIG SET timeout 5m", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "idle-timeout"), "300000");
     SAYS("CONFIG SET cert-file x", "-ERR Unknown option or number of arguments for CONFIG SET - "
-                                   "'cert-file' (here it is tls-cert-file)\r\n");
+                                   "'cert-file' (use tls-cert-file)\r\n");
     SAYS("COMMAND LIST FILTERBY PATTERN GETDE*", "*1\r\n$6\r\ngetdel\r\n");
     fixture_close(&fixture);
 }
@@ -173,13 +173,13 @@ TEST(cmd_config, names_of_redis)
     fixture_open(&fixture);
     SAYS("CONFIG SET appendonly YES save \"\" maxmemory-policy noeviction maxmemory 0", "+OK\r\n");
     SAYS("CONFIG SET appendonly no",
-         FAILED("appendonly") "can't set immutable config: it cannot be otherwise here\r\n");
+         FAILED("appendonly") "can't set immutable config: only this value is supported\r\n");
     EXPECT_TRUE(strstr(fixture_say(&fixture, "CONFIG SET MaxMemory 100mb"),
                        "set max-index-memory") != NULL);
     SAYS("CONFIG SET timeout -1",
          FAILED("timeout") "argument must be a number that is not negative\r\n");
     SAYS("CONFIG SET timeout 99999999",
-         FAILED("idle-timeout") "idle-timeout: '99999999000' is not allowed; it takes 0 to "
+         FAILED("idle-timeout") "idle-timeout: '99999999000' is not allowed; expected 0 to "
                                 "86400000" MS "\r\n");
     SAYS("CONFIG SET timeout 300", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "idle-timeout"), "300000");
@@ -195,7 +195,7 @@ TEST(cmd_config, connections_are_bounded_by_the_machine_too)
     EXPECT_TEXT(value_of(&fixture, "maxclients"), "3");
     EXPECT_TEXT(value_of(&fixture, "max-connections"), "10000");
     SAYS("CONFIG SET max-connections 20000",
-         FAILED("max-connections") "the limit of open files lets this node take 3 connections\r\n");
+         FAILED("max-connections") "the open file limit allows 3 connections\r\n");
     SAYS("CONFIG SET park 7", "+OK\r\n"); /* It is not about that. */
     SAYS("CONFIG SET max-connections 2", "+OK\r\n");
     EXPECT_TEXT(value_of(&fixture, "maxclients"), "2");

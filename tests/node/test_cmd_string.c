@@ -39,9 +39,9 @@ TEST(cmd_string, digests_are_those_of_redis)
     SAYS("SET k v IFDEQ b6acb9d84a38ff75", "$-1\r\n");
     SAYS("SET k v IFDNE B6ACB9D84A38FF74", "$-1\r\n");
     SAYS("SET k v IFDEQ b6acb9d84a38ff7",
-         "-ERR a digest has exactly 16 hexadecimal characters\r\n");
+         "-ERR a digest must be exactly 16 hexadecimal characters\r\n");
     SAYS("SET k v IFDEQ b6acb9d84a38ff7x",
-         "-ERR a digest has exactly 16 hexadecimal characters\r\n");
+         "-ERR a digest must be exactly 16 hexadecimal characters\r\n");
     SAYS("SET k v IFDEQ B6ACB9D84A38FF74", "+OK\r\n");
     SAYS("DELEX k IFDEQ b6acb9d84a38ff74", ":0\r\n");
     SAYS("DELEX k IFDNE b6acb9d84a38ff74", ":1\r\n");
@@ -84,7 +84,7 @@ TEST(cmd_string, a_part_may_lie_anywhere)
     SAYS("SETRANGE none 7 \"\"", ":0\r\n");
     SAYS("EXISTS none", ":0\r\n");
     SAYS("SETRANGE k 9223372036854775807 xx",
-         "-TOOBIG a value has at most 8388608 bytes (max-value), this one has "
+         "-TOOBIG a value must not exceed 8388608 bytes (max-value), got "
          "9223372036854775809: string exceeds maximum allowed size\r\n");
     fixture_close(&fixture);
 }

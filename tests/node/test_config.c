@@ -110,7 +110,7 @@ TEST(config, names_and_paths)
 {
     expect_taken("name", "node-1.a_b", "node-1.a_b");
     expect_refused("name", "", "1 to 63 letters");
-    expect_refused("name", "a b", "name: 'a b' is not allowed; it takes 1 to 63 letters");
+    expect_refused("name", "a b", "name: 'a b' is not allowed; expected 1 to 63 letters");
     expect_refused("cluster-token", "a\nb", "'a?b' is not allowed");
     expect_refused("data", "", "a path");
     char path[2000];
@@ -202,11 +202,11 @@ TEST(config, sizes_and_numbers)
     expect_taken("max-index-memory", "24gb", "24gb");
     expect_refused("max-index-memory", "25gb", "0 to 24gb");
     expect_taken("retention", "0", "0");
-    expect_refused("max-value", "65mb", "max-value: '65mb' is not allowed; it takes 1kb to 64mb");
+    expect_refused("max-value", "65mb", "max-value: '65mb' is not allowed; expected 1kb to 64mb");
     expect_refused("max-value", "1023", "1kb to 64mb");
     expect_refused("segment-size", "100001", "steps of 4kb");
     expect_refused("park", "abc",
-                   "park: 'abc' is not allowed; it takes 0 to 60000 milliseconds, or a time");
+                   "park: 'abc' is not allowed; expected 0 to 60000 milliseconds, or a time");
     expect_refused("park", "5kb", "0 to 60000");
     expect_refused("park", "-1", "0 to 60000");
     expect_refused("max-connections", "0", "1 to 1000000");
@@ -215,8 +215,8 @@ TEST(config, sizes_and_numbers)
     expect_taken("max-value", "\"4 MiB\"", "4mb");
     expect_taken("park", "1.5s", "1500");
     expect_taken("idle-timeout", "1h30m", "5400000");
-    expect_refused("park", "5x", "'5x' is not allowed: its unit is not known; it takes 0 to 60000");
-    expect_refused("park", "2m", "'2m' is not allowed; it takes 0 to 60000 milliseconds");
+    expect_refused("park", "5x", "'5x' is not allowed: its unit is not known; expected 0 to 60000");
+    expect_refused("park", "2m", "'2m' is not allowed; expected 0 to 60000 milliseconds");
     expect_refused("max-value", "1.500mb", "may be thousands or a fraction");
 }
 
@@ -250,7 +250,7 @@ TEST(config, cluster_is_sorted_and_its_names_and_addresses_differ)
     expect_taken("cluster", " b = h2:2 ,\ta=h1:1", "a=h1:1,b=h2:2");
     expect_refused("cluster", "a=h1:1,b=h2,c=h3:3", "cluster: 'b=h2' is not allowed: its port is");
     expect_refused("cluster", "a=h1:1,a=h2:2", "'a=h2:2' is not allowed: its name occurs twice");
-    expect_refused("cluster", "a=http://h1:1", "an address is written without http://");
+    expect_refused("cluster", "a=http://h1:1", "without a scheme such as http://");
     expect_refused("cluster", "a=h1:1,a=h2:2", "name=peer-address");
     expect_refused("cluster", "a=h1:1,b=h1:1", "name=peer-address");
     expect_refused("cluster", "a=h1:1,", "name=peer-address");
@@ -293,29 +293,29 @@ TEST(config, file_lines_comments_and_errors)
         {"name = a\nname = b\n", "line 2: name was set on line 1 already"},
         {"\n\nhello\n", "line 3: this is not 'name = value'"},
         {"parc = 5", "line 1: unknown option 'parc'; did you mean 'park'? kvnode --help lists all"},
-        {"park = x", "line 1: park: 'x' is not allowed; it takes 0 to 60000" MS},
-        {"park =", "line 1: park: '' is not allowed; it takes 0 to 60000" MS},
-        {"\r\r# c\rpark = x", "line 4: park: 'x' is not allowed; it takes 0 to 60000" MS},
+        {"park = x", "line 1: park: 'x' is not allowed; expected 0 to 60000" MS},
+        {"park =", "line 1: park: '' is not allowed; expected 0 to 60000" MS},
+        {"\r\r# c\rpark = x", "line 4: park: 'x' is not allowed; expected 0 to 60000" MS},
         {"park 5", "line 1: this is not 'name = value': write park = ..., with '=' between them"},
         {"park: 5", "line 1: this is not 'name = value': write park = ..., with '=' between them"},
         {"[node]\npark = 5",
          "line 1: this is not 'name = value': there are no [sections]; remove the line"},
-        {"port 6379", "line 1: unknown option 'port': it is a part of client = host:port"},
+        {"port 6379", "line 1: unknown option 'port': it is part of client = host:port"},
         {"appendonly yes",
-         "line 1: unknown option 'appendonly': there is none: each write is on the disks "
-         "of a majority before it is answered"},
+         "line 1: unknown option 'appendonly': not supported: each write is on the disks "
+         "of a quorum before it is acknowledged"},
         {"sentinel monitor a 10.0.0.1 6379 2", "line 1: unknown option 'sentinel': every node "
                                                "answers clients of Sentinel, for the name in "
                                                "sentinel-master"},
         {"parc 5", "line 1: unknown option 'parc'; did you mean 'park'? kvnode --help lists all"},
-        {"maxclients a=b", "line 1: unknown option 'maxclients': here it is max-connections"},
+        {"maxclients a=b", "line 1: unknown option 'maxclients': use max-connections"},
         {"data = /a ;b", "line 1: data: what follows the ';' may be a comment or a part of the "
                          "path; put the path in quotes"},
-        {"data = \"/a", "line 1: data: '\"/a' is not allowed: its quote is not closed; it takes a "
+        {"data = \"/a", "line 1: data: '\"/a' is not allowed: its quote is not closed; expected a "
                         "path of at most 1023 bytes"},
         {"data = \xe2\x80\x9c/a\xe2\x80\x9d", "line 1: data: '\?\?\?/a\?\?\?' is not allowed: its "
                                               "quotes are those of a word processor; write "
-                                              "\" or '; it takes a path of at most 1023 bytes"},
+                                              "\" or '; expected a path of at most 1023 bytes"},
         {"NAME = a\nname = b\n", "line 2: name was set on line 1 already"},
         {"= 5", "line 1: unknown option ''; kvnode --help lists all"},
     };
@@ -365,13 +365,13 @@ TEST(config, file_means_the_same_however_it_is_saved)
 /* What people bring along from elsewhere names what there is here, and no name is suggested that is another word. */
 TEST(config, options_of_redis_and_etcd_name_ours)
 {
-    expect_refused("port", "1", "unknown option 'port': it is a part of client = host:port");
-    expect_refused("maxclients", "1", "here it is max-connections");
+    expect_refused("port", "1", "unknown option 'port': it is part of client = host:port");
+    expect_refused("maxclients", "1", "use max-connections");
     expect_refused("MasterAuth", "x", "join-password");
     expect_refused("hash-max-listpack-entries", "1", "how a type is stored is fixed");
-    expect_refused("data-dir", "x", "here it is data");
-    expect_refused("DATA_DIR", "x", "here it is data");
-    expect_refused("initial-cluster", "x", "here it is cluster");
+    expect_refused("data-dir", "x", "use data");
+    expect_refused("DATA_DIR", "x", "use data");
+    expect_refused("initial-cluster", "x", "use cluster");
     expect_refused("cluster-tokne", "x", "did you mean 'cluster-token'?");
     expect_refused("KVNODE_MAX_VALUE", "1", "did you mean 'max-value'?");
     expect_refused("path", "x", "unknown option 'path'; kvnode --help lists all");

@@ -111,7 +111,8 @@ TEST(contents, replies_and_messages_have_their_shapes)
         {"SELECT 1\r\nKV.HISTORY h\r\nKV.RANGE a z\r\nKV.GET h", "+OK ?0 ?0 ?-1 ", ""},
         {"SADD s a\r\nFLUSHDB\r\nSWAPDB 1 2\r\nSELECT 0", ":1 +OK +OK +OK ", ""},
         {"FLUSHDB", "+OK ", "* ?1 ?6 $5 flush _ _ :* _ :-1 "},
-        {"SWAPDB 0 1\r\nSET a 1", "+OK +OK ", ">5 $9 kv.closed :1 $9 COMPACTED * before a SWAPDB*"},
+        {"SWAPDB 0 1\r\nSET a 1", "+OK +OK ",
+         ">5 $9 kv.closed :1 $9 COMPACTED * precedes a SWAPDB*"},
         {"KV.WATCH KEY a FROM 0", "-COMPACTED *", ""},
     };
     struct fixture f;

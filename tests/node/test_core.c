@@ -255,7 +255,7 @@ TEST(core, scan_keys_and_ranges)
         pattern[size] = '*';
         memcpy(pattern + size + 1025, "\r\n", 2);
         EXPECT_TEXT(fixture_ask(&f, 0, pattern, (uint64_t)size + 1027),
-                    "-TOOBIG a pattern has at most 1024 bytes, this one has 1025\r\n");
+                    "-TOOBIG a pattern must not exceed 1024 bytes, got 1025\r\n");
     }
     EXPECT_TEXT(fixture_say(&f, "KV.RANGE key03 key05 KEYS"),
                 "*2\r\n$5\r\nkey03\r\n$5\r\nkey04\r\n");
@@ -297,8 +297,8 @@ TEST(core, hostile_patterns_do_not_make_a_turn_long)
     buf_printf(&line, "MULTI\r\nKEYS %.*s\r\nEXEC\r\n", (int)hostile.size,
                (const char *)hostile.data);
     EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size),
-                "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG to compare all keys with this pattern takes too "
-                "long for a transaction: do this outside\r\n");
+                "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG matching all keys against this pattern takes too "
+                "long: run it outside the transaction\r\n");
     line.size = 0;
     buf_printf(&line, "KEYS %.*s\r\n", (int)hostile.size, (const char *)hostile.data);
     EXPECT_TEXT(fixture_ask(&f, 0, line.data, line.size), "*0\r\n");
@@ -339,7 +339,7 @@ TEST(core, too_long_keys_and_values_are_refused_and_the_connection_goes_on)
     EXPECT_TRUE(strncmp(reply, "-TOOBIG ", 8) == 0);
     EXPECT_TRUE(strstr(reply, "+PONG\r\n") != NULL);
     EXPECT_TEXT(fixture_say(&f, "SET \"\" v"),
-                "-TOOBIG a key has 1 to 65536 bytes, this one has 0\r\n");
+                "-TOOBIG a key must have 1 to 65536 bytes, got 0\r\n");
     buf_close(&command);
     fixture_close(&f);
 }
@@ -402,7 +402,8 @@ TEST(core, a_web_request_is_not_obeyed)
     fixture_open(&f);
     for (int i = 0; i < 3; i++) {
         const char *reply = fixture_ask(&f, i + 1, requests[i], strlen(requests[i]));
-        EXPECT_TRUE(strstr(reply, "-ERR this port takes the Redis protocol, not HTTP\r\n") != NULL);
+        EXPECT_TRUE(strstr(reply, "-ERR this port serves the Redis protocol, not HTTP\r\n") !=
+                    NULL);
         EXPECT_TRUE(f.clients[i + 1].is_closed);
     }
     EXPECT_TEXT(fixture_say(&f, "EXISTS k"), ":0\r\n");

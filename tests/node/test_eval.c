@@ -66,7 +66,7 @@ TEST(eval, ever_new_scripts_push_out_the_oldest_of_their_kind_alone)
     EXPECT_TEXT(ask("script exists %s", sha_of("return 'loaded'")), "*1 :0 ");
     buf_u8(&large, 'x');
     post_words(0, slice_text("eval"), buf_slice(&large), slice_text("0"));
-    EXPECT_BEGINS(answer(0), "-TOOBIG a script or a library has at most 1048576 bytes");
+    EXPECT_BEGINS(answer(0), "-TOOBIG a script or library must not exceed 1048576 bytes");
     buf_close(&large);
     end();
 }
@@ -143,7 +143,7 @@ TEST(eval, in_a_transaction_it_is_a_part_with_the_bound_of_the_whole)
                     " return redis.call('incr', 'n')\" 0\r\nincr n\r\nexec"),
                 "+OK +QUEUED +QUEUED +QUEUED *3 :1 :1 :2 ");
     EXPECT_BEGINS(ask("multi\r\nincr n\r\neval \"" FOR_EVER "\" 0\r\nexec"),
-                  "+OK +QUEUED +QUEUED -TOOBIG a transaction may look at");
+                  "+OK +QUEUED +QUEUED -TOOBIG a transaction may read");
     for (int i = 0; i < 2; i++)
         EXPECT_TEXT(ask("kv.once me 1 eval \"return redis.call('incr', 'n')\" 0"), ":3 ");
     EXPECT_BEGINS(ask("kv.once me 2 eval \"redis.call('incr', 'n') local t = {} "

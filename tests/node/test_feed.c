@@ -246,12 +246,12 @@ TEST(feed, bad_requests_are_refused_with_reasons)
     EXPECT_TEXT(watch_error(&fixture, "KEY a FROM -1"),
                 "-ERR value is out of range, must be positive ");
     EXPECT_TEXT(watch_error(&fixture, "KEY a PROGRESS 5"),
-                "-ERR PROGRESS takes 10 to 86400000 milliseconds ");
-    EXPECT_TEXT(watch_error(&fixture, "KEY \"\""), "-TOOBIG a key has 1 to 65536 bytes, this one "
-                                                   "has 0 ");
+                "-ERR PROGRESS must be 10 to 86400000 milliseconds ");
+    EXPECT_TEXT(watch_error(&fixture, "KEY \"\""), "-TOOBIG a key must have 1 to 65536 bytes, "
+                                                   "got 0 ");
     (void)snprintf(words, sizeof words, "KEY a FROM %" PRIu64, newest(&fixture) + 1);
     const char *ahead = watch_error(&fixture, words);
-    if (strstr(ahead, "lies ahead: the newest is ") == NULL) EXPECT_TEXT(ahead, "lies ahead");
+    if (strstr(ahead, "in the future: the newest is ") == NULL) EXPECT_TEXT(ahead, "in the future");
     EXPECT_TEXT(say_at(&fixture, FEED, "KV.UNWATCH 1"),
                 "-ERR there is no such watch on this connection ");
     EXPECT_TEXT(say_at(&fixture, FEED, "MULTI"), "+OK ");
@@ -261,9 +261,10 @@ TEST(feed, bad_requests_are_refused_with_reasons)
     for (uint32_t i = 0; i < FEED_SESSION_MAX; i++) {
         EXPECT_EQ(watch(&fixture, FEED, "KEY a"), i + 1);
     }
-    EXPECT_TEXT(watch_error(&fixture, "KEY a"), "-TOOBIG a connection has at most 100 watches ");
+    EXPECT_TEXT(watch_error(&fixture, "KEY a"),
+                "-TOOBIG a connection must not exceed 100 watches ");
     EXPECT_TEXT(say_at(&fixture, FEED, "HELLO 2"),
-                "-ERR the protocol stays as it is while the connection has watches ");
+                "-ERR the protocol cannot change while the connection has watches ");
     EXPECT_EQ(fixture.core->feeds.count, FEED_SESSION_MAX);
     EXPECT_TEXT(say_at(&fixture, FEED, "RESET"), "+RESET ");
     EXPECT_EQ(fixture.core->feeds.count, 0);

@@ -501,9 +501,8 @@ TEST(forward, what_a_client_does_not_want_to_hear_is_carried_out_in_silence)
          "CLIENT REPLY ON\r\nGET n\r\n",
          "+OK\r\n$1\r\n8\r\n"},
         {"MULTI\r\nINCR n\r\nCLIENT REPLY SKIP\r\nEXEC\r\nGET n\r\n",
-         "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:9\r\n-ERR a transaction answers each of its "
-         "commands: "
-         "do this outside\r\n$1\r\n9\r\n"},
+         "+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n:9\r\n-ERR every command of a transaction "
+         "must reply: run this outside the transaction\r\n$1\r\n9\r\n"},
         {"CLIENT REPLY SKIP\r\nKV.RANGE a z\r\nGET n\r\n", "$1\r\n9\r\n"},
         {"CLIENT REPLY OFF\r\nSUBSCRIBE x\r\nUNSUBSCRIBE x\r\nCLIENT REPLY ON\r\n",
          "*3\r\n$9\r\nsubscribe\r\n$1\r\nx\r\n:1\r\n*3\r\n$11\r\nunsubscribe\r\n$1\r\nx\r\n:0\r\n"
@@ -562,8 +561,8 @@ TEST(forward, commands_with_too_many_arguments_are_refused_in_their_turn)
         say_bytes(&trio, at, text.data, text.size);
         trio_run(&trio, 100);
         EXPECT_TEXT(heard(&trio, at),
-                    "+OK\r\n$1\r\nv\r\n-TOOBIG a command has at most 131072 arguments: "
-                    "it was not carried out\r\n$1\r\nv\r\n");
+                    "+OK\r\n$1\r\nv\r\n-TOOBIG the command exceeds 131072 arguments: "
+                    "it was not executed\r\n$1\r\nv\r\n");
         say(&trio, at, "MULTI\r\n");
         say_bytes(&trio, at, text.data, text.size);
         trio_run(&trio, 100);

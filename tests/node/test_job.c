@@ -266,7 +266,7 @@ TEST(task, limits_refuse_the_whole_command)
     open_with_zset();
     post(0, "multi\r\nzrem z 1");
     for (int i = 0; i < 100; i++) post(0, "zrange z 0 -1");
-    assert_non_null(strstr(ask("exec"), "-TOOBIG a transaction may look at about 500000 elements"));
+    assert_non_null(strstr(ask("exec"), "-TOOBIG a transaction may read about 500000 elements"));
     fixture.config.output_limit_size = fixture.config.max_value_size = KIB;
     assert_memory_equal(ask("zrandmember z -100000000"), "-TOOBIG the reply", 17);
     close_with(2 * MANY);

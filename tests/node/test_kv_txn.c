@@ -89,8 +89,8 @@ TEST(kv_txn, within_multi_it_is_a_command_like_any_other)
                         "KV.GET k\r\nEXEC\r\n";
     EXPECT_TEXT(fixture_ask(&f, 0, lines, strlen(lines)),
                 "+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*4\r\n+OK\r\n"
-                "*2\r\n:1\r\n*1\r\n:2\r\n$1\r\n2\r\n-ERR the revision is not known before the "
-                "transaction is carried out, which changes this key\r\n");
+                "*2\r\n:1\r\n*1\r\n:2\r\n$1\r\n2\r\n-ERR the revision is not known until the "
+                "transaction that changes this key has been executed\r\n");
     lines = "SET k 5\r\nMULTI\r\nSET j 1\r\nKV.GET k\r\nEXEC\r\n";
     const char *reply = fixture_ask(&f, 0, lines, strlen(lines));
     EXPECT_TRUE(strstr(reply, "*2\r\n+OK\r\n*3\r\n$1\r\n5\r\n:") != NULL);
@@ -111,14 +111,14 @@ TEST(kv_txn, mistakes_are_named_with_their_place)
         {"KV.TXN IF 1", "-ERR syntax error at argument 3 of KV.TXN: VALUE, REVISION"},
         {"KV.TXN IF 1 KEY k", "-ERR syntax error at argument 3 of KV.TXN: VALUE, REVISION"},
         {"KV.TXN IF 1 VALUE k =",
-         "-ERR syntax error at argument 3 of KV.TXN: the condition is not"},
+         "-ERR syntax error at argument 3 of KV.TXN: the condition is inc"},
         {"KV.TXN IF 1 VALUE k == 1", "-ERR syntax error at argument 5 of KV.TXN: =, !=, < or >"},
         {"KV.TXN IF 1 REVISION k = x", "-ERR syntax error at argument 6 of KV.TXN: a revision"},
         {"KV.TXN IF 1 REVISION k = -1", "-ERR syntax error at argument 6 of KV.TXN: a revision"},
-        {"KV.TXN THEN 1", "-ERR syntax error at argument 3 of KV.TXN: the count of an operation's"},
-        {"KV.TXN THEN 1 GET k", "-ERR syntax error at argument 3 of KV.TXN: the count of an"},
-        {"KV.TXN THEN 1 3 GET k", "-ERR syntax error at argument 3 of KV.TXN: the count of an"},
-        {"KV.TXN THEN 1 0 GET", "-ERR syntax error at argument 3 of KV.TXN: the count of an"},
+        {"KV.TXN THEN 1", "-ERR syntax error at argument 3 of KV.TXN: an operation's argument"},
+        {"KV.TXN THEN 1 GET k", "-ERR syntax error at argument 3 of KV.TXN: an operation's"},
+        {"KV.TXN THEN 1 3 GET k", "-ERR syntax error at argument 3 of KV.TXN: an operation's"},
+        {"KV.TXN THEN 1 0 GET", "-ERR syntax error at argument 3 of KV.TXN: an operation's"},
         {"KV.TXN THEN 1 2 GET k 2", "-ERR syntax error at argument 6 of KV.TXN: IF, THEN and"},
         {"KV.TXN ELSE 0 THEN 0", "-ERR syntax error at argument 3 of KV.TXN: IF, THEN and ELSE"},
         {"KV.TXN THEN 1 2 NOSUCH k", "-ERR unknown command 'NOSUCH'"},

@@ -54,7 +54,7 @@ TEST(listed, node_that_was_alone_is_refused_unless_it_was_recovered_alone)
     const struct config later = config_of("node1=a:1,node3=c:1");
     struct identity identity = identity_of(&alone);
     EXPECT_EQ(listed_check(&later, &identity, message), ERR_INVALID);
-    EXPECT_TRUE(strstr(message, "begun by node1 alone") != NULL);
+    EXPECT_TRUE(strstr(message, "created by node1 alone") != NULL);
     EXPECT_FALSE(listed_left_behind(&later, &identity));
     identity.cluster_id++;
     EXPECT_EQ(listed_check(&later, &identity, message), OK);

@@ -42,14 +42,14 @@ TEST(lock, bad_arguments_are_refused)
         const char *ask;
         const char *want;
     } cases[] = {
-        {"KV.LOCK l 0 a", "-ERR the time to live of a lock is 1 to 31536000000 milliseconds\r\n"},
+        {"KV.LOCK l 0 a", "-ERR the TTL of a lock must be 1 to 31536000000 milliseconds\r\n"},
         {"KV.LOCK l x a", "-ERR value is not an integer or out of range\r\n"},
         {"KV.LOCK l 1 a WAIT", "-ERR syntax error\r\n"},
         {"KV.LOCK l 1 a FOR 5", "-ERR syntax error\r\n"},
-        {"KV.LOCK l 1 a WAIT -1", "-ERR WAIT takes 0 to 86400000 milliseconds\r\n"},
-        {"KV.LOCK l 1 a WAIT 86400001", "-ERR WAIT takes 0 to 86400000 milliseconds\r\n"},
+        {"KV.LOCK l 1 a WAIT -1", "-ERR WAIT must be 0 to 86400000 milliseconds\r\n"},
+        {"KV.LOCK l 1 a WAIT 86400001", "-ERR WAIT must be 0 to 86400000 milliseconds\r\n"},
         {"KV.LOCK l 1", "-ERR wrong number of arguments for 'kv.lock' command\r\n"},
-        {"KV.RENEW l -5 a", "-ERR the time to live of a lock is 1 to 31536000000 milliseconds\r\n"},
+        {"KV.RENEW l -5 a", "-ERR the TTL of a lock must be 1 to 31536000000 milliseconds\r\n"},
     };
     for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         EXPECT_TEXT(fixture_say(&f, cases[i].ask), cases[i].want);

@@ -97,11 +97,11 @@ TEST(manual, unknown_commands_of_redis_name_the_reason)
     fixture_open(&f);
     EXPECT_TEXT(
         fixture_say(&f, "MIGRATE a b"),
-        "-ERR unknown command 'MIGRATE', with args beginning with: 'a' 'b' (a node sends no "
-        "keys to other servers, DUMP and RESTORE carry them)\r\n");
+        "-ERR unknown command 'MIGRATE', with args beginning with: 'a' 'b' (a node does not "
+        "send keys to other servers, use DUMP and RESTORE)\r\n");
     EXPECT_TEXT(fixture_say(&f, "KV.TXN THEN 1 3 migrate a b"),
-                "-ERR unknown command 'migrate' (a node sends no keys to other servers, DUMP and "
-                "RESTORE carry them)\r\n");
+                "-ERR unknown command 'migrate' (a node does not send keys to other servers, use "
+                "DUMP and RESTORE)\r\n");
     EXPECT_TEXT(fixture_say(&f, "lpushy"),
                 "-ERR unknown command 'lpushy', with args beginning with: \r\n");
     EXPECT_TRUE(manual_missing(slice_text("")) == NULL);

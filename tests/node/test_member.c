@@ -71,7 +71,7 @@ TEST(member, who_is_expected_is_corrected_by_adding_it_again)
     struct member_intent rows[MEMBER_INTENT_MAX];
     open_one();
     expect_answer(0, "KV.MEMBER ADD B 127.0.0.1:7102", "B is expected");
-    expect_answer(0, "KV.MEMBER PROMOTE b", "B has not joined yet: `kvctl member add` once more");
+    expect_answer(0, "KV.MEMBER PROMOTE b", "B has not joined yet: run `kvctl member add` again");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "b is expected");
     EXPECT_EQ(member_intent_list(core_at(&trio, 0), rows), 1);
     EXPECT_TEXT(rows[0].name, "b");
@@ -105,7 +105,7 @@ TEST(member, a_learner_stays_one_until_it_is_promoted)
     struct buf text = {0};
     outage_describe(core_at(&trio, 0), &text);
     buf_u8(&text, 0);
-    EXPECT_TEXT((const char *)text.data, "2 of 2 nodes in reach, 1 voter needed");
+    EXPECT_TEXT((const char *)text.data, "2 of 2 nodes reachable, 1 voter needed");
     buf_close(&text);
     expect_answer(0, "KV.MEMBER PROMOTE b DRYRUN", "ok");
     trio_run(&trio, 500);
@@ -196,7 +196,7 @@ TEST(member, a_lost_disk_is_replaced_under_the_same_name_and_address)
 {
     trio_open(&trio);
     expect_set(&trio, 0);
-    expect_answer(0, "KV.MEMBER REPLACE c", "-REFUSED alive c answers: stop it first");
+    expect_answer(0, "KV.MEMBER REPLACE c", "-REFUSED alive c is still running: stop it first");
     freeze(&trio, 2);
     trio_run(&trio, 500);
     expect_answer(0, "KV.JOIN c 127.0.0.1:7103 77 2", "-WAIT c is a member with another data");
@@ -241,9 +241,9 @@ TEST(member, who_was_lost_before_the_first_change_can_be_replaced)
     EXPECT_TRUE(runs_until_it_leads(&trio, 0, 10000));
     /* It has only just begun to lead, which passes. This does not. */
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7109", "-REFUSED name_used b is a member");
-    expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not said yet");
+    expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not yet reported");
     trio_run(&trio, 1000);
-    expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not said yet");
+    expect_answer(0, "KV.MEMBER ADD d 127.0.0.1:7104", "-REFUSED too_old c has not yet reported");
     expect_answer(0, "KV.MEMBER REPLACE c", "ok");
     trio_run(&trio, 500);
     EXPECT_EQ(count_voters(0), 2);
@@ -373,6 +373,6 @@ TEST(member, names_of_those_who_went_first_are_free_again)
         (void)trio_ask(&trio, 0, line, 100);
     }
     expect_answer(0, "KV.MEMBER ADD last 127.0.0.1:7199",
-                  "-REFUSED full too many nodes are expected");
+                  "-REFUSED full too many nodes are waiting");
     trio_close(&trio);
 }

@@ -408,8 +408,9 @@ static void promote_second_under_load(struct scene *scene)
 }
 
 #define TWO_VOTERS                                                                                 \
-    "two voters: if either stops, nothing is served until it is back. A third node ends that"
-#define ONE_STEP "this is not one step: add a learner, promote, move or remove one member"
+    "two voters: if either stops, nothing is served until it is back. Add a third node to "        \
+    "tolerate a failure"
+#define ONE_STEP "this is not a single change: add a learner, promote, move or remove one member"
 
 static const struct {
     void (*make)(struct scene *scene);
@@ -421,7 +422,7 @@ static const struct {
     {add_second_for_reads, MEMBER_CHECK_OPEN, ""},
     {remove_dead, MEMBER_CHECK_OPEN, ""},
     {remove_third, MEMBER_CHECK_OPEN, TWO_VOTERS},
-    {remove_leader, MEMBER_CHECK_HAND_OVER, "node1 leads: it hands leadership over first"},
+    {remove_leader, MEMBER_CHECK_HAND_OVER, "node1 is the leader: it transfers leadership first"},
     {move_one, MEMBER_CHECK_OPEN, ""},
     {replacement, MEMBER_CHECK_OPEN, ""},
     {promote, MEMBER_CHECK_OPEN, ""},
@@ -429,98 +430,100 @@ static const struct {
     {promote_second_under_load, MEMBER_CHECK_OPEN, ""},
     {quarantined_voter_goes, MEMBER_CHECK_OPEN, ""},
 
-    {follower, MEMBER_CHECK_NO_LEADER, "node2 leads: only it can change the members"},
+    {follower, MEMBER_CHECK_NO_LEADER,
+     "node2 is the leader: only the leader can change the membership"},
     {election, MEMBER_CHECK_NO_LEADER, "no leader is known yet: try again in a moment"},
     {no_log, MEMBER_CHECK_NO_LEADER, "this node does not know the members yet: ask another one"},
     {pair_without_leader, MEMBER_CHECK_NO_LEADER,
-     "of two voters both are needed, and node2 is away. Start it; if its disk is lost: "
-     "`kvnode recover --force` on node1"},
+     "a quorum needs both voters, and node2 is unreachable. Start it; if its disk is lost: `kvnode "
+     "recover --force` on node1"},
     {three_without_leader, MEMBER_CHECK_NO_LEADER,
-     "of 3 voters 2 are needed, and node2 and node3 are away. Start them; if their disks are lost: "
-     "`kvnode recover --force` on node1"},
+     "of 3 voters a quorum needs 2, and node2 and node3 are unreachable. Start them; if their "
+     "disks are lost: `kvnode recover --force` on node1"},
     {five_without_leader, MEMBER_CHECK_NO_LEADER,
-     "of 5 voters 3 are needed, and node2, node3 and node4 are away. Start them; if their disks "
-     "are lost: `kvnode recover --force` on the voter whose log is the newest"},
+     "of 5 voters a quorum needs 3, and node2, node3 and node4 are unreachable. Start them; if "
+     "their disks are lost: `kvnode recover --force` on the voter whose log is the newest"},
 
-    {fresh_leader, MEMBER_CHECK_BUSY, "node1 has only just begun to lead: try again in a moment"},
+    {fresh_leader, MEMBER_CHECK_BUSY,
+     "node1 has only just become the leader: try again in a moment"},
     {unmeasured_leader, MEMBER_CHECK_BUSY,
-     "node1 has only just begun to lead: try again in a moment"},
-    {handing_over, MEMBER_CHECK_BUSY, "node1 hands leadership over: try again in a moment"},
+     "node1 has only just become the leader: try again in a moment"},
+    {handing_over, MEMBER_CHECK_BUSY, "node1 is transferring leadership: try again in a moment"},
     {deaf_leader, MEMBER_CHECK_BUSY,
-     "node1 counts on what another voter has lost: try again when another node leads, in a moment"},
+     "node1 depends on entries that another voter has lost: try again when another node leads, in "
+     "a moment"},
     {hanging_disk, MEMBER_CHECK_BUSY,
-     "the disk of node1, which leads, has hung for 3 s: try again when it works, or another node "
+     "the disk of node1, the leader, has hung for 3 s: try again when it works, or another node "
      "leads"},
     {other_intent, MEMBER_CHECK_BUSY,
      "node3 is being replaced: one change at a time, `kvctl member list` shows it"},
     {uncommitted, MEMBER_CHECK_BUSY,
-     "a change of the members is not committed yet: one change at a time, `kvctl member list` "
-     "shows it"},
+     "a membership change is not committed yet: one change at a time, `kvctl member list` shows "
+     "it"},
     {old_log, MEMBER_CHECK_BUSY,
      "the last member has only just been upgraded: try again in a moment"},
 
     {old_member, MEMBER_CHECK_TOO_OLD,
-     "node2 runs a version that knows no changes of members: upgrade it"},
+     "node2 runs a version that does not support membership changes: upgrade it"},
     {silent_newcomer, MEMBER_CHECK_TOO_OLD,
-     "node4 has not said yet whether it knows changes of members: start it"},
+     "node4 has not yet reported whether it supports membership changes: start it"},
 
-    {seventeenth, MEMBER_CHECK_FULL, "a cluster has at most 16 members: remove one first"},
+    {seventeenth, MEMBER_CHECK_FULL, "a cluster cannot exceed 16 members: remove one first"},
     {taken_address, MEMBER_CHECK_ADDRESS_USED, "a2 is the address of node2: change that first"},
     {move_to_taken_address, MEMBER_CHECK_ADDRESS_USED,
      "a2 is the address of node2: change that first"},
     {taken_name, MEMBER_CHECK_NAME_USED,
-     "node3 is a member: take another name, or `kvctl member replace node3`"},
+     "node3 is a member: choose another name, or `kvctl member replace node3`"},
     {removed_name, MEMBER_CHECK_NAME_USED,
-     "node4 was removed on 2026-12-02: take another name, or `kvctl member replace node4`"},
+     "node4 was removed on 2026-12-02: choose another name, or `kvctl member replace node4`"},
 
-    {nothing, MEMBER_CHECK_INVALID, "nothing would change: the members are like that"},
+    {nothing, MEMBER_CHECK_INVALID, "nothing would change: the membership is already as requested"},
     {two_steps, MEMBER_CHECK_INVALID, ONE_STEP},
     {new_in_the_middle, MEMBER_CHECK_INVALID, ONE_STEP},
     {new_voter, MEMBER_CHECK_INVALID, ONE_STEP},
     {demotion, MEMBER_CHECK_INVALID, ONE_STEP},
 
     {quarantined_voter, MEMBER_CHECK_QUARANTINED,
-     "node3 is in quarantine: try again when `kvctl status` says ok"},
+     "node3 is in quarantine: try again when `kvctl status` shows ok"},
     {quarantined_voter_and_lost_disk, MEMBER_CHECK_QUARANTINED,
-     "node3 is in quarantine, for which node2 is needed, which is away. Start it; if its disk "
-     "is lost: `kvnode recover --force` on node1, which has everything"},
+     "node3 is in quarantine, and its recovery needs node2, which is unreachable. Start it; if its "
+     "disk is lost: `kvnode recover --force` on node1, which has all data"},
 
     {remove_one_of_two_left, MEMBER_CHECK_WOULD_STOP,
      "removing node2 leaves node1 and node3, and node3 has not answered for 12 s (connection "
-     "refused): nothing could be written any more. Bring node3 back, or replace it first"},
+     "refused): writes would stop. Bring node3 back, or replace it first"},
     {remove_one_beside_full_disk, MEMBER_CHECK_WOULD_STOP,
-     "removing node2 leaves node1 and node3, and the disk of node3 is full: nothing could be "
-     "written any more. Make room on node3 first"},
+     "removing node2 leaves node1 and node3, and the disk of node3 is full: writes would stop. "
+     "Free disk space on node3 first"},
     {remove_one_beside_laggard, MEMBER_CHECK_WOULD_STOP,
-     "removing node2 leaves node1 and node3, and node3 is 48,211 entries behind: nothing could be "
-     "written any more. Try again when node3 has caught up"},
+     "removing node2 leaves node1 and node3, and node3 is 48,211 entries behind: writes would "
+     "stop. Try again when node3 has caught up"},
     {promotion_makes_four, MEMBER_CHECK_WOULD_STOP,
-     "with node4 the voters are node1, node2, node3 and node4, of whom 3 are needed, and the disk "
-     "of node2 is full and node3 is 11 entries behind: nothing could be written any more. Make "
-     "room on node2 first"},
+     "with node4 the voters are node1, node2, node3 and node4, of which a quorum needs 3, and the "
+     "disk of node2 is full and node3 is 11 entries behind: writes would stop. Free disk space on "
+     "node2 first"},
     {remove_only_voter, MEMBER_CHECK_WOULD_STOP,
      "node1 is the only voter: promote another member first"},
 
     {promote_out_of_leaders_reach, MEMBER_CHECK_UNREACHABLE,
-     "node3 follows as a learner; node1 cannot reach it at a3 (connection refused). It votes by "
-     "itself once all voters reach it"},
+     "node3 is a learner; node1 cannot reach it at a3 (connection refused). It is promoted "
+     "automatically once all voters reach it"},
     {promote_out_of_voters_reach, MEMBER_CHECK_UNREACHABLE,
-     "node3 follows as a learner; node2 cannot reach it at a3. It votes by itself once all voters "
-     "reach it"},
+     "node3 is a learner; node2 cannot reach it at a3. It is promoted automatically once all "
+     "voters reach it"},
     {promote_unknown_reach, MEMBER_CHECK_UNREACHABLE,
-     "node3 follows as a learner; node2 has not said yet whether it reaches it. Promote it once "
-     "all voters reach it"},
+     "node3 is a learner; node2 has not yet reported whether it can reach it. Promote it once all "
+     "voters reach it"},
     {promote_beside_dead_voter, MEMBER_CHECK_UNREACHABLE,
-     "node4 follows as a learner; node3 has not answered for 12 s. Promote it once all voters "
-     "reach it"},
+     "node4 is a learner; node3 has not answered for 12 s. Promote it once all voters reach it"},
     {promote_quarantined, MEMBER_CHECK_QUARANTINED,
-     "node3 is in quarantine. It votes by itself when `kvctl status` says ok"},
+     "node3 is in quarantine. It is promoted automatically when `kvctl status` shows ok"},
     {promote_laggard, MEMBER_CHECK_LAGS,
-     "node3 is 48,211 entries behind, about 40 s. It votes by itself then"},
+     "node3 is 48,211 entries behind, about 40 s. It is promoted automatically then"},
     {promote_too_early, MEMBER_CHECK_LAGS,
-     "node3 has only just caught up. It votes by itself in a few seconds"},
+     "node3 has only just caught up. It is promoted automatically in a few seconds"},
     {promote_full, MEMBER_CHECK_LAGS,
-     "the disk of node3 is full: make room there. It votes by itself then"},
+     "the disk of node3 is full: free some space. It is promoted automatically then"},
 };
 
 static enum member_check_answer ask(struct scene *scene)

@@ -74,14 +74,14 @@ TEST(member_check_collect, a_leader_refuses_to_remove_whom_it_needs)
     EXPECT_TRUE(strstr((const char *)text.data, "two voters: ") != NULL);
     EXPECT_EQ(ask_removal(&trio, 0, 0, &text), MEMBER_CHECK_HAND_OVER);
     EXPECT_EQ(ask_removal(&trio, 1, 2, &text), MEMBER_CHECK_NO_LEADER);
-    EXPECT_TEXT((const char *)text.data, "a leads: only it can change the members");
+    EXPECT_TEXT((const char *)text.data,
+                "a is the leader: only the leader can change the membership");
     trio.members[2].is_frozen = true;
     trio_run(&trio, 1500);
     EXPECT_EQ(ask_removal(&trio, 0, 2, &text), MEMBER_CHECK_OPEN);
     EXPECT_EQ(ask_removal(&trio, 0, 1, &text), MEMBER_CHECK_WOULD_STOP);
-    EXPECT_TEXT((const char *)text.data,
-                "removing b leaves a and c, and c has not answered for 1 s: nothing could be "
-                "written any more. Bring c back, or replace it first");
+    EXPECT_TEXT((const char *)text.data, "removing b leaves a and c, and c has not answered for 1 "
+                                         "s: writes would stop. Bring c back, or replace it first");
     buf_close(&text);
     trio_close(&trio);
 }
@@ -94,7 +94,8 @@ TEST(member_check_collect, a_new_leader_measures_anew)
     trio_stop_first(&trio);
     EXPECT_TRUE(trio_second_leads(&trio));
     EXPECT_EQ(ask_removal(&trio, 1, 0, &text), MEMBER_CHECK_BUSY);
-    EXPECT_TEXT((const char *)text.data, "b has only just begun to lead: try again in a moment");
+    EXPECT_TEXT((const char *)text.data,
+                "b has only just become the leader: try again in a moment");
     trio_run(&trio, 1500);
     EXPECT_EQ(ask_removal(&trio, 1, 0, &text), MEMBER_CHECK_OPEN);
     EXPECT_EQ(ask_removal(&trio, 1, 2, &text), MEMBER_CHECK_WOULD_STOP);

@@ -138,7 +138,7 @@ TEST(nested, errors_of_parts_are_replies)
                 "-ERR wrong number of arguments for 'get' command\r\n"
                 "-ERR 'ping' is not allowed inside a transaction\r\n"
                 "-ERR 'kv.check' is not allowed inside a transaction\r\n"
-                "-ERR 'dbsize' looks at all keys: it is not allowed in a transaction that may "
+                "-ERR 'dbsize' scans all keys: it is not allowed in a transaction that may "
                 "write\r\n");
     eval_rollback(&w.eval, &w.mark);
     world_close(&w);
@@ -249,7 +249,7 @@ TEST(nested, revisions_of_changes_on_their_way)
     EXPECT_TRUE(part(&w, "KV.GET k"));
     EXPECT_TRUE(part(&w, "SET k w"));
     EXPECT_TRUE(part(&w, "KV.GET k")); /* Nobody can know it yet: an error. */
-    EXPECT_TRUE(strstr(text(&w), "-ERR the revision is not known before") != NULL);
+    EXPECT_TRUE(strstr(text(&w), "-ERR the revision is not known until") != NULL);
     eval_rollback(&w.eval, &w.mark);
     fixture_run(&w.f, 20);
     world_close(&w);
@@ -306,8 +306,8 @@ TEST(nested, values_read_by_a_transaction_are_bounded)
     buf_text(&line, "KV.TXN IF 19");
     for (uint32_t i = 0; i < 19; i++) buf_text(&line, " VALUE big = v");
     buf_text(&line, "\r\n");
-    EXPECT_TRUE(
-        strncmp(fixture_ask(&fixture, 0, line.data, line.size), "-TOOBIG more values", 19) == 0);
+    EXPECT_TRUE(strncmp(fixture_ask(&fixture, 0, line.data, line.size),
+                        "-TOOBIG the values to read", 26) == 0);
     line.size = 0;
     buf_text(&line, "MULTI\r\n");
     for (uint32_t i = 0; i < 20; i++) buf_text(&line, "GETRANGE big 1 1\r\n");
@@ -339,8 +339,8 @@ TEST(nested, flushes_of_a_transaction_are_bounded)
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].kind, RESP_ERROR);
-    EXPECT_TRUE(strstr((const char *)out->data,
-                       "because of: TOOBIG the commands of a transaction look") != NULL);
+    EXPECT_TRUE(strstr((const char *)out->data, "because of: TOOBIG a transaction may scan") !=
+                NULL);
     EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":1\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "FLUSHALL\r\nDBSIZE"), "+OK\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.ONCE id 1 SET a 1\r\nDBSIZE"), "+OK\r\n:0\r\n");

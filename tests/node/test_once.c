@@ -102,9 +102,9 @@ TEST(once, bad_input_is_refused)
         const char *want;
     } cases[] = {
         {"KV.ONCE c 1", "-ERR wrong number of arguments for 'kv.once' command\r\n"},
-        {"KV.ONCE c 0 INCR n", "-ERR a sequence is an integer above 0\r\n"},
-        {"KV.ONCE c -1 INCR n", "-ERR a sequence is an integer above 0\r\n"},
-        {"KV.ONCE c x INCR n", "-ERR a sequence is an integer above 0\r\n"},
+        {"KV.ONCE c 0 INCR n", "-ERR a sequence must be a positive integer\r\n"},
+        {"KV.ONCE c -1 INCR n", "-ERR a sequence must be a positive integer\r\n"},
+        {"KV.ONCE c x INCR n", "-ERR a sequence must be a positive integer\r\n"},
         {"KV.ONCE c 1 NOSUCH n", "-ERR unknown command 'NOSUCH'\r\n"},
         {"KV.ONCE c 1 INCR", "-ERR wrong number of arguments for 'incr' command\r\n"},
         {"KV.ONCE c 1 PING", "-ERR 'ping' is not allowed inside a transaction\r\n"},
@@ -112,7 +112,7 @@ TEST(once, bad_input_is_refused)
         {"KV.ONCE c 1 KV.ONCE c 2 INCR n", "-ERR 'kv.once' is not allowed inside of KV.ONCE\r\n"},
         {"KV.ONCE c 1 INCR n", ":1\r\n"},
         {"KV.ONCE c 1 INCR m",
-         "-ONCE this sequence was used for another command: nothing was carried out\r\n"},
+         "-ONCE this sequence was used for another command: nothing was executed\r\n"},
     };
     for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         EXPECT_TEXT(fixture_say(&f, cases[i].ask), cases[i].want);

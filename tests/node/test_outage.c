@@ -17,16 +17,16 @@ TEST(outage, a_member_that_hangs_with_its_connections_open_is_missing_for_the_le
     trio_open(&trio);
     trio_run(&trio,
              10000); /* Nobody asks for anything: heartbeats alone tell that all are there. */
-    EXPECT_TEXT(told(&trio, 0, &text), "3 of 3 nodes in reach, 2 needed");
+    EXPECT_TEXT(told(&trio, 0, &text), "3 of 3 nodes reachable, 2 needed");
     trio.members[2].is_frozen = true;
     trio_run(&trio, 6000);
     EXPECT_TEXT(told(&trio, 0, &text),
-                "2 of 3 nodes in reach, 2 needed; c is missing for 2 s: it is connected, but does "
+                "2 of 3 nodes reachable, 2 needed; c is missing for 2 s: it is connected, but does "
                 "not answer: its process, machine or disk hangs");
-    EXPECT_TEXT(told(&trio, 1, &text), "3 of 3 nodes in reach, 2 needed");
+    EXPECT_TEXT(told(&trio, 1, &text), "3 of 3 nodes reachable, 2 needed");
     trio.members[2].is_frozen = false;
     trio_run(&trio, 1000);
-    EXPECT_TEXT(told(&trio, 0, &text), "3 of 3 nodes in reach, 2 needed");
+    EXPECT_TEXT(told(&trio, 0, &text), "3 of 3 nodes reachable, 2 needed");
     buf_close(&text);
     trio_close(&trio);
 }
@@ -39,7 +39,7 @@ TEST(outage, a_new_leader_gives_the_others_time_to_answer)
     trio_run(&trio, 10000);
     trio_stop_first(&trio);
     EXPECT_TRUE(trio_second_leads(&trio));
-    EXPECT_TRUE(strstr(told(&trio, 1, &text), "2 of 3 nodes in reach, 2 needed; a is missing") !=
+    EXPECT_TRUE(strstr(told(&trio, 1, &text), "2 of 3 nodes reachable, 2 needed; a is missing") !=
                 NULL);
     EXPECT_TRUE(strstr((const char *)text.data, "; c is missing") == NULL);
     buf_close(&text);

@@ -185,7 +185,7 @@ TEST(unread, who_writes_on_and_never_reads_is_closed_and_named_in_the_log)
         fixture_run(&f, 1);
     }
     EXPECT_TRUE(client->is_closed);
-    EXPECT_TRUE(strstr(said, "client 127.0.0.1:1 goes on sending commands and does not read") !=
+    EXPECT_TRUE(strstr(said, "client 127.0.0.1:1 keeps sending commands and does not read") !=
                 NULL);
     EXPECT_EQ(f.core->stats.output_limit_closed, 1);
     EXPECT_EQ(all_unread(&f), 0);
@@ -401,7 +401,7 @@ TEST(unread, beyond_the_bound_of_all_the_slowest_goes_first)
     EXPECT_FALSE(f.clients[2].is_closed);
     EXPECT_FALSE(f.clients[3].is_closed);
     EXPECT_EQ(f.core->stats.max_output_closed, 1);
-    EXPECT_TRUE(strstr(said, "others need the room (max-output)") != NULL);
+    EXPECT_TRUE(strstr(said, "to free output buffer space (max-output)") != NULL);
     fixture_close(&f);
 }
 

@@ -76,7 +76,7 @@ TEST(pubsub, what_is_too_much_is_refused)
     (void)fixture_got_flat(&fixture, 1);
     (void)fixture_ask(&fixture, 1, line.data, line.size);
     const char *text = fixture_got_flat(&fixture, 1);
-    if (strstr(text, "-TOOBIG a connection has at most 10000 subscriptions ") == NULL) {
+    if (strstr(text, "-TOOBIG a connection must not exceed 10000 subscriptions ") == NULL) {
         EXPECT_TEXT(text + strlen(text) - 100, "-TOOBIG");
     }
     EXPECT_EQ(fixture.core->pubsub.subscription_count, PUBSUB_SESSION_MAX);
@@ -90,8 +90,8 @@ TEST(pubsub, what_is_too_much_is_refused)
     buf_text(&line, "\r\n");
     (void)fixture_ask(&fixture, 0, line.data, line.size);
     EXPECT_TEXT(fixture_got_flat(&fixture, 0),
-                "-TOOBIG the name of a channel has at most 4096 bytes, and a "
-                "message with it 262144 ");
+                "-TOOBIG a channel name must not exceed 4096 bytes, or "
+                "262144 together with the message ");
     buf_close(&line);
     fixture_close(&fixture);
 }

@@ -635,7 +635,7 @@ TEST(query, a_flush_ends_what_is_kept)
     EXPECT_TEXT(say(&fixture, "SET k 2"), "+OK\r\n");
     (void)snprintf(line, sizeof line, "KV.RANGE a z AT %llu", before);
     (void)snprintf(expected, sizeof expected,
-                   "-COMPACTED revision %llu is not kept any more: the oldest is %llu\r\n", before,
+                   "-COMPACTED revision %llu is no longer retained: the oldest is %llu\r\n", before,
                    flush);
     EXPECT_TEXT(say(&fixture, line), expected);
     (void)snprintf(line, sizeof line, "KV.RANGE a z AT %llu", flush);
@@ -691,8 +691,8 @@ TEST(query, a_range_waits_for_one_of_the_views_and_hears_how_many_there_are)
     }
     EXPECT_TEXT(fixture_say(&fixture, "KV.RANGE a z KEYS"), "");
     fixture_run(&fixture, fixture.config.park_ms + 100);
-    EXPECT_TEXT(fixture_got(&fixture, 0), "-TRYAGAIN 48 ranges or old revisions are being read on "
-                                          "this node, which is the most it takes\r\n");
+    EXPECT_TEXT(fixture_got(&fixture, 0), "-TRYAGAIN this node has reached its limit of 48 "
+                                          "concurrent range or historical reads\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.RANGE a z KEYS"), "");
     store_past_close(views[7]);
     fixture_run(&fixture, 10);
@@ -747,7 +747,7 @@ TEST(query, files_that_a_slow_reader_would_need_and_are_gone_are_not_damaged)
         core_client_writable(fixture.core, slow->session);
         fixture_run(&fixture, 1);
     }
-    EXPECT_TRUE(strstr(last_warning, "what it needs is not kept any more") != NULL);
+    EXPECT_TRUE(strstr(last_warning, "the revision is no longer retained") != NULL);
     EXPECT_EQ(store_damage(core_store(fixture.core))->count, 0);
     fixture_close(&fixture);
 }

@@ -184,7 +184,7 @@ TEST(rdb, a_file_is_told_from_an_append_only_file_and_from_other_formats)
         {BYTES(FILE_HEAD "\372\4bits\300\1" FILE_REST), NULL, false},
         {BYTES(FILE_HEAD "\372\10aof-base\300\1" FILE_REST), "base", true},
         {BYTES(FILE_HEAD "\372\14aof-preamble\0011" FILE_REST), "preamble", true},
-        {BYTES(FILE_HEAD "\372\10aof-base"), "cut short", false},
+        {BYTES(FILE_HEAD "\372\10aof-base"), "truncated", false},
         {BYTES(FILE_HEAD FILE_REST "*1\r\n"), "preamble", true},
         {BYTES(FILE_HEAD FILE_REST "#TS:1\r\n"), "preamble", true},
         {BYTES(FILE_HEAD FILE_REST "\n"), "follows", false},
@@ -196,7 +196,7 @@ TEST(rdb, a_file_is_told_from_an_append_only_file_and_from_other_formats)
         {BYTES("file a.1.base.rdb seq 1 type b\n"), "manifest", true},
         {BYTES("\x28\xb5\x2f\xfd"), "zstd", false},
         {BYTES("\x04\x22\x4d\x18"), "lz4", false},
-        {BYTES("*"), "does not begin", false},
+        {BYTES("*"), "no RDB file header", false},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
         struct rdb_file file;

@@ -88,9 +88,9 @@ TEST(reach, who_is_to_vote_is_reached_by_every_voter)
                   is_cut ? MEMBER_CHECK_UNREACHABLE : MEMBER_CHECK_OPEN);
     }
     buf_u8(&text, 0);
-    EXPECT_TEXT((const char *)text.data,
-                "c follows as a learner; b cannot reach it at 127.0.0.1:7103. Promote it once all "
-                "voters reach it");
+    EXPECT_TEXT(
+        (const char *)text.data,
+        "c is a learner; b cannot reach it at 127.0.0.1:7103. Promote it once all voters reach it");
     buf_close(&text);
     trio_close(&trio);
 }

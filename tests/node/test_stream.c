@@ -69,12 +69,11 @@ TEST(stream, what_is_too_long_is_refused_and_leaves_nothing)
     stage_open(&stage, 0);
     put(&stage, 0, "XGROUP CREATE s ");
     for (uint32_t i = 0; i <= ELEMENT_NAME_SIZE_MAX; i++) put(&stage, 0, "g");
-    EXPECT_TEXT(
-        ask(&stage, 0, " 0 MKSTREAM"),
-        "-TOOBIG the name of a group or a consumer has at most 65500 bytes, this one has 65501");
+    EXPECT_TEXT(ask(&stage, 0, " 0 MKSTREAM"),
+                "-TOOBIG a group or consumer name must not exceed 65500 bytes, got 65501");
     core_of(&stage, 0)->config->max_value_size = 8;
     EXPECT_TEXT(ask(&stage, 0, "XADD s * one 1 two 22\nEXISTS s"),
-                "-TOOBIG a value has at most 8 bytes (max-value), this one has 9: string exceeds "
+                "-TOOBIG a value must not exceed 8 bytes (max-value), got 9: string exceeds "
                 "maximum allowed size :0");
     stage_close(&stage);
 }

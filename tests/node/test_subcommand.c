@@ -107,8 +107,8 @@ TEST(subcommand, help_lists_what_is_not_refused)
     fixture_open(&fixture);
     EXPECT_TEXT(fixture_say(&fixture, "MEMORY HELP"),
                 "*5\r\n+MEMORY <subcommand> [<argument> ...]. Subcommands are:\r\n+HELP\r\n"
-                "+    This text.\r\n+USAGE key [SAMPLES count]\r\n"
-                "+    Bytes of memory that a key takes in the index.\r\n");
+                "+    Shows this help.\r\n+USAGE key [SAMPLES count]\r\n"
+                "+    Returns the bytes that a key uses in the index.\r\n");
     EXPECT_TRUE(strstr(fixture_say(&fixture, "SENTINEL HELP"), "FAILOVER") == NULL);
     fixture_close(&fixture);
 }

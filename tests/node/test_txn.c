@@ -242,7 +242,8 @@ TEST(txn, what_it_may_hold_is_bounded)
     fixture_run(&f, 500);
     buf_u8(&f.clients[0].out, 0);
     EXPECT_TRUE(strstr((const char *)f.clients[0].out.data,
-                       "-TOOBIG a transaction has at most 32768 commands\r\n-EXECABORT ") != NULL);
+                       "-TOOBIG a transaction must not exceed 32768 commands\r\n-EXECABORT ") !=
+                NULL);
     EXPECT_TEXT(fixture_say(&f, "EXISTS n"), ":0\r\n");
     text.size = 0;
     buf_printf(&text, "*%u\r\n$5\r\nWATCH\r\n", TXN_WATCHES_MAX + 2);
@@ -365,8 +366,8 @@ TEST(txn, too_much_change_is_refused_as_a_whole)
     buf_u8(&f.clients[0].out, 0);
     EXPECT_TRUE(strstr((const char *)f.clients[0].out.data,
                        "+QUEUED\r\n-TOOBIG a transaction may change at most 32768 keys and "
-                       "15728640 bytes, where each command counts its key and each element anew: "
-                       "nothing of it was carried out;") != NULL);
+                       "15728640 bytes, counting the key and elements of each command "
+                       "separately: nothing was executed;") != NULL);
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":0\r\n");
     buf_close(&text);
     fixture_close(&f);
@@ -404,10 +405,10 @@ TEST(txn, walks_show_the_same_moment_as_everything_else)
         "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n:2\r\n$1\r\n2\r\n"
         "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nDBSIZE\r\nSET c 3\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that looks at all keys cannot write\r\n"
+                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write\r\n"
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET c 3\r\nSCAN 0\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that looks at all keys cannot write\r\n"
+                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write\r\n"
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     fixture_close(&f);
 }
@@ -430,8 +431,8 @@ TEST(txn, walks_are_bounded)
     for (uint32_t i = 0; i < sizeof walks / sizeof walks[0]; i++) {
         (void)snprintf(line, sizeof line, "MULTI\r\n%s\r\nEXEC\r\n", walks[i]);
         EXPECT_TEXT(fixture_ask_lines(&f, line),
-                    "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG the commands of a transaction look at at most "
-                    "10000 keys: do this outside\r\n");
+                    "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG a transaction may scan at most "
+                    "10000 keys: run this command outside the transaction\r\n");
     }
     EXPECT_TRUE(strncmp(fixture_ask_lines(&f, "KEYS *\r\n"), "*11000\r\n", 8) == 0);
     fixture_close(&f);
@@ -468,7 +469,7 @@ TEST(txn, the_internal_command_is_checked)
             count++;
         }
         resp_put_command(&text, args, count);
-        EXPECT_TEXT(fixture_ask(&f, 0, text.data, text.size), "-ERR this is no transaction\r\n");
+        EXPECT_TEXT(fixture_ask(&f, 0, text.data, text.size), "-ERR malformed transaction\r\n");
         buf_close(&text);
     }
     EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":0\r\n");

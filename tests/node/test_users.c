@@ -495,7 +495,7 @@ TEST(users, are_refused_while_a_member_would_not_know_them)
     trio.members[2].core->peers.self_level = WIRE_LEVEL_USERS - 1;
     trio_run(&trio, 200);
     EXPECT_BEGINS(trio_ask(&trio, 1, "ACL SETUSER default off\r\n", 100),
-                  "-ERR users need all members");
+                  "-ERR users require all members");
     EXPECT_EQ(trio.members[0].core->users.version, 0);
     trio_close(&trio);
 }

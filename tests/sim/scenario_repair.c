@@ -273,7 +273,7 @@ TEST(repair, f07_what_nobody_has_is_not_made_up)
     EXPECT_FALSE(sim_wait_leader(sim, 30000));
     for (uint32_t i = 0; i < 3; i++) {
         EXPECT_TRUE(core_repairing(sim->nodes[i].core));
-        EXPECT_TRUE(says(&sim->nodes[i], "/status", "a majority of the members is damaged"));
+        EXPECT_TRUE(says(&sim->nodes[i], "/status", "a quorum of the members has corrupt logs"));
         EXPECT_TRUE(says(&sim->nodes[i], "/readyz", "repairing"));
         EXPECT_TRUE(says(&sim->nodes[i], "/metrics", "flashkv_repairing 1"));
         EXPECT_TEXT(sim_ask(sim, i, 1000, "GET k"), "");

@@ -64,7 +64,7 @@ static void take_error(struct sim *sim, struct sim_feed_client *client, struct s
     if (strncmp(line, "COMPACTED ", 10) == 0) {
         take_gone(sim, client, strtoull(strrchr(line, ' ') + 1, NULL, 10));
     } else if (strncmp(line, "CLUSTERDOWN ", 12) == 0 || strncmp(line, "LOADING ", 8) == 0 ||
-               strstr(line, "lies ahead") != NULL) {
+               strstr(line, "is in the future") != NULL) {
         /* Ahead: the node has lost what it had, and there was no leader to ask. */
         hang_up(sim, client);
         step_in(sim, client, 20 + below(sim, 100));

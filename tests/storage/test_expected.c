@@ -95,7 +95,7 @@ TEST(expected, f07_a_newest_segment_that_vanished_is_noticed_in_every_state)
         }
         if (f.is_open) fixture_kill(&f);
         drop(number);
-        fixture_refused(&f, ERR_CORRUPT, "is missing, and the log may have gone on in it");
+        fixture_refused(&f, ERR_CORRUPT, "is missing, and the log may have continued in it");
         fixture_end(&f);
     }
 }

@@ -358,7 +358,7 @@ TEST(recover, lost_synced_groups_are_refused_not_cut)
              lost[i].count * SEGMENT_BLOCK_SIZE);
         char name[SEGMENT_NAME_SIZE];
         name_of(name, lost[i].number); /* the damaged file, not one behind it */
-        fixture_refused(&f, ERR_CORRUPT, lost[i].is_all ? "does not go on" : name);
+        fixture_refused(&f, ERR_CORRUPT, lost[i].is_all ? "does not continue" : name);
         sim_disk_crash(&f.disk);
         sim_disk_put_image(&f.disk, &image);
     }
@@ -367,7 +367,7 @@ TEST(recover, lost_synced_groups_are_refused_not_cut)
         name_of(name, number);
         EXPECT_TRUE(sim_disk_drop(&f.disk, name));
         /* Of the newest one the name is known; the loss of an older one shows in the links. */
-        fixture_refused(&f, ERR_CORRUPT, number == 2 ? "is missing, and" : "does not go on");
+        fixture_refused(&f, ERR_CORRUPT, number == 2 ? "is missing, and" : "does not continue");
         sim_disk_crash(&f.disk);
         sim_disk_put_image(&f.disk, &image);
     }
@@ -431,14 +431,14 @@ static void rotten_proof(bool is_mark)
         for (uint64_t bit = behind * 8; bit < (behind + GROUP_HEADER_SIZE) * 8; bit += 5) {
             sim_disk_flip(&f.disk, name, bit);
             sim_disk_flip(&f.disk, name, bit + 3);
-            fixture_refused(&f, ERR_CORRUPT, "although the log went on behind it");
+            fixture_refused(&f, ERR_CORRUPT, "although the log continues after it");
             sim_disk_flip(&f.disk, name, bit);
             sim_disk_flip(&f.disk, name, bit + 3);
         }
         /* Without its header the damaged group ends nowhere: nothing but a header behind it would tell. */
         spoil(number, behind, slice_of(garbage, sizeof garbage));
         if (at > offset) {
-            fixture_refused(&f, ERR_CORRUPT, "although the log went on behind it");
+            fixture_refused(&f, ERR_CORRUPT, "although the log continues after it");
         } else {
             fixture_open(&f);
             EXPECT_TRUE(strstr(fixture_message(&f), "torn tail") != NULL);
@@ -523,7 +523,7 @@ TEST(recover, group_torn_in_a_new_file_proves_what_came_before_it)
     fixture_crash(&f);
     sim_disk_put_image(&f.disk, &image);
     wipe(1, 3 * SEGMENT_BLOCK_SIZE, SEGMENT_BLOCK_SIZE);
-    fixture_refused(&f, ERR_CORRUPT, "does not go on");
+    fixture_refused(&f, ERR_CORRUPT, "does not continue");
     sim_image_close(&image);
     fixture_end(&f);
 }
@@ -566,10 +566,10 @@ TEST(recover, complete_but_wrong_last_group_is_refused)
     name_of(name, f.log.active->file.number);
     fixture_kill(&f);
     sim_disk_flip(&f.disk, name, (used - 4096 + 300) * 8);
-    fixture_refused(&f, ERR_CORRUPT, "complete and wrong");
+    fixture_refused(&f, ERR_CORRUPT, "complete but invalid");
     sim_disk_flip(&f.disk, name, (used - 4096 + 300) * 8);
     sim_disk_flip(&f.disk, name, (used - 4096 + 20) * 8); /* its header */
-    fixture_refused(&f, ERR_CORRUPT, "complete and wrong");
+    fixture_refused(&f, ERR_CORRUPT, "complete but invalid");
     fixture_end(&f);
 }
 

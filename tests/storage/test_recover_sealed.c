@@ -91,7 +91,7 @@ TEST(recover_sealed, manifest_that_does_not_fit_the_files_is_refused)
     sealed[1].chain.low++;
     fixture_refused(&f, ERR_CORRUPT, "what the manifest says");
     f.start.load_number = UINT32_MAX;
-    fixture_refused(&f, ERR_CORRUPT, "does not go on");
+    fixture_refused(&f, ERR_CORRUPT, "does not continue");
     sealed[1].chain.low--;
     fixture_open(&f);
     fixture_verify(&f);
