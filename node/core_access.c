@@ -5,16 +5,16 @@
 #include "node/core_inner.h"
 #include "node/setup/exposure.h"
 
-#define STRANGERS_SHARE 4u /* a quarter of all connections, */
-#define HOST_SHARE 8u      /* and an eighth from one address, */
-#define GRACE_MS 1000u     /* but for those that have just come, as a pool of connections does */
+#define UNAUTHENTICATED_SHARE 4u /* a quarter of all connections, */
+#define HOST_SHARE 8u            /* and an eighth from one address, */
+#define GRACE_MS 1000u /* but for those that have just come, as a pool of connections does */
 
 void core_access_open(struct core *core)
 {
     catalog_init(&core->catalog);
     users_init(&core->users, &core->catalog.words);
     passwords_init(&core->passwords, core->net, core->seed);
-    list_init(&core->logins.strangers);
+    list_init(&core->logins.unauthenticated);
 }
 
 void core_access_close(struct core *core)
@@ -115,20 +115,20 @@ static void turn_away(struct core *core, struct login *login)
 void core_access_make_room(struct core *core)
 {
     const struct logins *logins = &core->logins;
-    if (logins->stranger_count <= sessions_max(core) / STRANGERS_SHARE) return;
-    turn_away(core, LIST_ITEM(logins->strangers.next, struct login, stranger));
+    if (logins->unauthenticated_count <= sessions_max(core) / UNAUTHENTICATED_SHARE) return;
+    turn_away(core, LIST_ITEM(logins->unauthenticated.next, struct login, unauthenticated));
 }
 
 void core_access_tick(struct core *core)
 {
     const struct logins *logins = &core->logins;
     const uint64_t max = sessions_max(core);
-    LIST_EACH(struct login, login, &logins->strangers, stranger) {
-        if (login->stranger_ms == 0) login->stranger_ms = core->now_ms;
-        const uint64_t age_ms = core->now_ms - login->stranger_ms;
-        const uint32_t of_host = logins->strangers_of[login->host % LOGIN_SLOTS];
-        const bool is_crowded = logins->stranger_count > 1 &&
-                                (logins->stranger_count > max / STRANGERS_SHARE ||
+    LIST_EACH(struct login, login, &logins->unauthenticated, unauthenticated) {
+        if (login->unauthenticated_ms == 0) login->unauthenticated_ms = core->now_ms;
+        const uint64_t age_ms = core->now_ms - login->unauthenticated_ms;
+        const uint32_t of_host = logins->unauthenticated_of[login->host % LOGIN_SLOTS];
+        const bool is_crowded = logins->unauthenticated_count > 1 &&
+                                (logins->unauthenticated_count > max / UNAUTHENTICATED_SHARE ||
                                  of_host > max / HOST_SHARE);
         if (age_ms >= core->config->handshake_timeout_ms || (is_crowded && age_ms >= GRACE_MS))
             turn_away(core, login);

@@ -17,8 +17,9 @@
 #define SIZE_PER_COMMAND 1024u /* and bytes of a request or a reply */
 #define APPLIED_COMMANDS_MAX (CORE_TURN_SERVED_MAX / 4 * 3)
 #define INPUT_PAUSE_SIZE                                                                           \
-    (256u * KIB)                  /* unread input at which reading stops while the session waits */
-#define STRANGER_SIZE (16u * KIB) /* of an argument, of input that waits, and of unread replies */
+    (256u * KIB) /* unread input at which reading stops while the session waits */
+#define UNAUTHENTICATED_SIZE                                                                       \
+    (16u * KIB) /* of an argument, of input that waits, and of unread replies */
 #define BULK_SLACK (64u * KIB)
 #define BULKY_MS 2000u     /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u      /* after which a session gives its buffers back, */
@@ -36,12 +37,12 @@ static struct resp_limits limits_of(const struct core *core)
 }
 
 /* What is enough to log in. */
-static const struct resp_limits stranger_limits = {.args_max = 10,
-                                                   .bulk_max = STRANGER_SIZE,
-                                                   .request_max = 2 * STRANGER_SIZE,
-                                                   .inline_max = STRANGER_SIZE};
+static const struct resp_limits unauthenticated_limits = {.args_max = 10,
+                                                          .bulk_max = UNAUTHENTICATED_SIZE,
+                                                          .request_max = 2 * UNAUTHENTICATED_SIZE,
+                                                          .inline_max = UNAUTHENTICATED_SIZE};
 
-static bool is_stranger(const struct session *session)
+static bool is_unauthenticated(const struct session *session)
 {
     return session->user == NULL && !session_is_proxy(session);
 }
@@ -56,7 +57,7 @@ static bool may_run(const struct session *session)
         return session->answered_bytes + waiting < session->credit + OUTPUT_PAUSE_SIZE;
     }
     return session_end(session) - session->sent <
-           (session->user != NULL ? session->unread.room : STRANGER_SIZE);
+           (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
 }
 
 static enum resp_status parse(struct core *core, struct session *session,
@@ -221,7 +222,7 @@ static bool run_session(struct core *core, struct session *session, const struct
         guess_key(core, session, work);
         const struct slice input = session_input_bytes(session);
         const enum resp_status status = parse(
-            core, session, is_stranger(session) ? &stranger_limits : &limits, input);
+            core, session, is_unauthenticated(session) ? &unauthenticated_limits : &limits, input);
         if (status == RESP_MORE) {
             if (session->begun_ms == 0) session->begun_ms = core->now_ms;
             return false;
@@ -301,7 +302,7 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
                                         session->head.lock != NULL ||
                                         session->head.blocked != NULL || session->head.is_paused);
     uint64_t input_max = sessions_crowd(core, session) ? SESSIONS_CROWDED_SIZE : INPUT_PAUSE_SIZE;
-    if (session->user == NULL) input_max = STRANGER_SIZE;
+    if (session->user == NULL) input_max = UNAUTHENTICATED_SIZE;
     const bool pause = (blocked && session_input(session) >= input_max) ||
                        (!must_read && is_over(core, session));
     if (pause == session->paused) return;
@@ -314,7 +315,8 @@ static NOINLINE void apply_backpressure(struct core *core, struct session *sessi
 /* A session that waits with a lot of input stops reading from its socket: the sender feels it. */
 static NOINLINE void regulate(struct core *core, struct session *session)
 {
-    STATIC_CHECK(SESSIONS_CROWDED_SIZE <= STRANGER_SIZE, "less input than this never pauses");
+    STATIC_CHECK(SESSIONS_CROWDED_SIZE <= UNAUTHENTICATED_SIZE,
+                 "less input than this never pauses");
     if (session_is_proxy(session)) return;
     const uint64_t size = session_input(session) + session->forwarded.size;
     if (size < SESSIONS_CROWDED_SIZE && session->backlog_size == 0 && !session->paused) {

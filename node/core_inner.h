@@ -143,8 +143,8 @@ struct core {
     uint64_t turn_work;   /* What commands did in this turn that costs more than they look like. */
     uint64_t turn_served; /* Commands run in this turn, those that take long as several. */
     bool more;            /* A session has more to do than one turn allows. */
-    uint64_t stranger_log_ms;              /* When a refused stranger was last logged, */
-    struct core_said stranger_said;        /* and what; */
+    uint64_t non_member_log_ms;            /* When a refused stranger was last logged, */
+    struct core_said non_member_said;      /* and what; */
     struct core_said link_said[PEERS_MAX]; /* the same of members, as in peers, who dial us, */
     struct core_said dial_said[PEERS_MAX]; /* and whom we dial. */
     uint64_t tick_ms;                      /* Next look at timeouts. */

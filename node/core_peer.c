@@ -52,7 +52,7 @@ static bool may_say(const struct core *core, struct core_said *said, const char 
 static struct core_said *said_of(struct core *core, struct core_said *list, uint64_t node_id)
 {
     const struct peer *peer = peers_find(&core->peers, node_id);
-    return peer != NULL ? &list[peer - core->peers.list] : &core->stranger_said;
+    return peer != NULL ? &list[peer - core->peers.list] : &core->non_member_said;
 }
 
 /* A certificate is held against the name that the log has for an id. A member may have become known here by its id
@@ -113,7 +113,7 @@ void core_peer_up_certified(struct core *core, uint64_t node_id, const char *cer
     if (peer == NULL) return;
     learn_names(core);
     if (!handshake_certifies(&core->peers, peer, certified)) {
-        (void)snprintf(why, sizeof why, "its certificate is that of another member, %.63s",
+        (void)snprintf(why, sizeof why, "its certificate belongs to another member, %.63s",
                        certified);
         give_up_peer(core, peer, why);
         return;
@@ -174,7 +174,7 @@ void core_peer_writable(struct core *core, uint64_t node_id)
 static void close_link(struct core *core, struct core_link *link);
 
 /* Strangers may not keep the members out: the oldest of them makes room. */
-static void evict_stranger(struct core *core)
+static void evict_non_member(struct core *core)
 {
     for (struct list *at = core->links.next; at != &core->links; at = at->next) {
         struct core_link *link = LIST_ITEM(at, struct core_link, all);
@@ -188,7 +188,7 @@ struct link *core_link_open(struct core *core, void *connection)
 {
     if (core->link_count >= LINKS_MAX) {
         core->stats.links_refused++;
-        evict_stranger(core);
+        evict_non_member(core);
         if (core->link_count >= LINKS_MAX) return NULL;
     }
     struct core_link *link = mem_zero(sizeof *link);
@@ -341,8 +341,8 @@ static COLD void say_closed(struct core *core, uint64_t from, uint64_t claimed, 
     if (from == 0 && !may_say(core, said_of(core, core->link_said, claimed), why)) return;
     /* Strangers may come as often as they like, each with another reason; the log has a line a second for them. */
     if (from == 0 && peers_find(&core->peers, claimed) == NULL) {
-        if (core->now_ms < core->stranger_log_ms + 1000) return;
-        core->stranger_log_ms = core->now_ms;
+        if (core->now_ms < core->non_member_log_ms + 1000) return;
+        core->non_member_log_ms = core->now_ms;
     }
     const char *name = peers_name(&core->peers, from);
     if (name[0] == 0) name = from != 0 ? "a former member" : "an unknown node";

@@ -44,7 +44,7 @@ enum element_section {
     ELEMENT_PENDING,
     ELEMENT_OWNED,
 };
-enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_TRASH, ELEMENT_TIMER };
+enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER };
 
 /* All zero: none. */
 struct element_id {

@@ -122,8 +122,8 @@ MUTANTS = [
     (
         "jobs: trash waits for all merges",
         "node/shard/gc.c",
-        "if (has_trash) empty_trash(work);",
-        "if (has_trash && merge_count == 0) empty_trash(work);",
+        "if (has_garbage) collect_garbage(work);",
+        "if (has_garbage && merge_count == 0) collect_garbage(work);",
         ["test_job"],
     ),
     (

@@ -40,7 +40,7 @@ static bool put_gc_task(struct ctl_dump *dump, struct slice key)
         ctl_dump_bytes(dump, "key", behind(key, 1 + 8), CTL_DUMP_KEY_SHOWN);
         return true;
     }
-    if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] > ELEMENT_TRASH) return false;
+    if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] > ELEMENT_GARBAGE) return false;
     ctl_dump_text(dump, "chore", key.data[0] == ELEMENT_MERGE ? "merge" : "trash");
     put_hex(dump, "collection", behind(key, 1));
     return true;

@@ -188,12 +188,12 @@ static void enter(struct host_connection *connection)
     }
 }
 
-static void tell_plain(struct host_connection *connection, struct slice said)
+static void tell_plain(struct host_connection *connection, struct slice event)
 {
     struct buf text = {0};
     if (connection->face != HOST_FACE_LINK) {
         buf_text(&text, PLAIN_CLIENT);
-    } else if (said.data[0] == '*') {
+    } else if (event.data[0] == '*') {
         buf_text(&text, "-DENIED this port is for the other nodes\r\n");
     } else {
         handshake_refuse_stranger(PLAIN_PEER, &text);

@@ -13,7 +13,7 @@
 
 struct host_client {
     struct host_socket socket; /* must be the first field */
-    struct host_io_thread *worker;
+    struct host_io_thread *thread;
     void *owner;
     struct host_tls *tls; /* valid until the client is adopted */
     int file;             /* valid until the client is adopted */
@@ -21,7 +21,7 @@ struct host_client {
     bool is_reading;
     bool is_eof;       /* the socket has no more input */
     bool is_tls_over;  /* the end of TLS was reported */
-    bool is_finishing; /* HOST_ORDER_FINISH */
+    bool is_finishing; /* HOST_IO_REQUEST_FINISH */
     struct list all;
     struct list stalled;
     uint64_t read_end;   /* the thread's read_size after this client's last input */
@@ -33,24 +33,24 @@ struct host_client {
     uint64_t told_size;     /* written_size as last reported */
 };
 
-static void post(struct host_io_thread *worker)
+static void post(struct host_io_thread *thread)
 {
-    worker->unposted_count = 0;
-    (void)host_io_queue_post(&worker->said);
+    thread->unposted_count = 0;
+    (void)host_io_queue_post(&thread->event);
 }
 
-static void say(struct host_client *client, enum host_said kind, struct slice bytes)
+static void say(struct host_client *client, enum host_io_event kind, struct slice bytes)
 {
-    struct host_io_thread *worker = client->worker;
+    struct host_io_thread *thread = client->thread;
     client->told_size = client->written_size;
-    preparse_make(&worker->parser, bytes, &worker->preparse);
-    host_io_queue_write(&worker->said,
+    preparse_make(&thread->parser, bytes, &thread->preparse);
+    host_io_queue_write(&thread->event,
                         (struct host_io_message){.kind = kind,
                                                  .about = client->owner,
                                                  .number = client->written_size,
                                                  .bytes = bytes,
-                                                 .note = buf_slice(&worker->preparse)});
-    if (++worker->unposted_count >= POST_COUNT) post(worker);
+                                                 .note = buf_slice(&thread->preparse)});
+    if (++thread->unposted_count >= POST_COUNT) post(thread);
 }
 
 /* ---- closing -------------------------------------------------------------------------------------------- */
@@ -65,7 +65,7 @@ static void on_closed(uv_handle_t *handle)
     struct host_client *client = handle->data;
     host_socket_close(&client->socket);
     buf_close(&client->backlog);
-    say(client, HOST_SAID_GONE, (struct slice){0});
+    say(client, HOST_IO_EVENT_GONE, (struct slice){0});
 }
 
 static void drop(struct host_client *client)
@@ -105,7 +105,7 @@ static void follow_output(struct host_client *client)
     if (is_flushed) client->written_size = client->accepted_size;
     const uint64_t untold = client->written_size - client->told_size;
     if (untold >= (client->is_finishing ? 1 : HOST_IO_THREAD_TELL_SIZE)) {
-        say(client, HOST_SAID_WRITTEN, (struct slice){0});
+        say(client, HOST_IO_EVENT_WRITTEN, (struct slice){0});
     }
     if (!is_flushed || !client->is_finishing) return;
     if (!socket->is_finishing) host_socket_finish(socket);
@@ -142,11 +142,11 @@ static void send_bytes(struct host_client *client, struct slice bytes)
 
 static unsigned read_size_of(struct host_client *client)
 {
-    const struct host_io_thread *worker = client->worker;
+    const struct host_io_thread *thread = client->thread;
     if (client->is_finishing) return HOST_READ_CLIENT_SIZE;
-    if (client->read_end <= worker->taken_size) client->ahead_size = 0;
+    if (client->read_end <= thread->taken_size) client->ahead_size = 0;
     if (client->ahead_size >= HOST_IO_THREAD_AHEAD_SIZE) return 0;
-    if (worker->read_size - worker->taken_size < worker->budget_size) return HOST_READ_CLIENT_SIZE;
+    if (thread->read_size - thread->taken_size < thread->budget_size) return HOST_READ_CLIENT_SIZE;
     return client->ahead_size == 0 ? HOST_READ_LATE_SIZE : 0;
 }
 
@@ -154,32 +154,33 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct host_client *client = handle->data;
     (void)suggested;
-    host_io_queue_wake(&client->worker->orders);
-    *buffer = uv_buf_init((char *)client->worker->read_buffer, read_size_of(client));
+    host_io_queue_wake(&client->thread->orders);
+    *buffer = uv_buf_init((char *)client->thread->read_buffer, read_size_of(client));
 }
 
 static void stall(struct host_client *client)
 {
-    struct host_io_thread *worker = client->worker;
-    list_append(&worker->stalled, &client->stalled);
+    struct host_io_thread *thread = client->thread;
+    list_append(&thread->stalled, &client->stalled);
     follow_reading(client);
-    if (worker->asked_size >= client->read_end) return;
-    worker->asked_size = worker->read_size;
-    host_io_queue_write(&worker->said, (struct host_io_message){.kind = HOST_SAID_WAITS});
+    if (thread->asked_size >= client->read_end) return;
+    thread->asked_size = thread->read_size;
+    host_io_queue_write(&thread->event, (struct host_io_message){.kind = HOST_IO_EVENT_WAITS});
 }
 
 static void receive(struct host_client *client, struct slice bytes)
 {
     const enum host_tls_state state = host_socket_receive(&client->socket, &bytes);
     if (bytes.size > 0) {
-        client->worker->read_size += bytes.size;
-        client->read_end = client->worker->read_size;
+        client->thread->read_size += bytes.size;
+        client->read_end = client->thread->read_size;
         client->ahead_size += bytes.size;
-        say(client, HOST_SAID_BYTES, bytes);
+        say(client, HOST_IO_EVENT_BYTES, bytes);
     }
     if (state != HOST_TLS_OPEN) {
         client->is_tls_over = true;
-        say(client, state == HOST_TLS_ENDED ? HOST_SAID_EOF : HOST_SAID_FAILED, (struct slice){0});
+        say(client, state == HOST_TLS_ENDED ? HOST_IO_EVENT_EOF : HOST_IO_EVENT_FAILED,
+            (struct slice){0});
     }
     if (client->socket.is_broken) drop(client);
 }
@@ -192,7 +193,7 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
     } else if (size == UV_EOF) {
         client->is_eof = true;
         follow_reading(client);
-        if (!client->is_finishing) say(client, HOST_SAID_EOF, (struct slice){0});
+        if (!client->is_finishing) say(client, HOST_IO_EVENT_EOF, (struct slice){0});
         follow_output(client);
     } else if (size < 0) {
         drop(client);
@@ -212,10 +213,10 @@ static void follow_reading(struct host_client *client)
     (void)(reads ? uv_read_start(stream, on_alloc, on_read) : uv_read_stop(stream));
 }
 
-static void note_taken(struct host_io_thread *worker, uint64_t size)
+static void note_taken(struct host_io_thread *thread, uint64_t size)
 {
-    worker->taken_size = size;
-    LIST_EACH(struct host_client, client, &worker->stalled, stalled) {
+    thread->taken_size = size;
+    LIST_EACH(struct host_client, client, &thread->stalled, stalled) {
         if (client->read_end > size) continue; /* not acknowledged yet */
         list_remove(&client->stalled);
         follow_reading(client);
@@ -226,11 +227,11 @@ static void note_taken(struct host_io_thread *worker, uint64_t size)
 
 static void adopt(struct host_client *client)
 {
-    struct host_io_thread *worker = client->worker;
-    list_append(&worker->clients, &client->all);
+    struct host_io_thread *thread = client->thread;
+    list_append(&thread->clients, &client->all);
     list_init(&client->stalled);
     /* Opens no descriptor. */
-    CHECK(host_socket_init(&client->socket, &worker->loop, on_written) == 0);
+    CHECK(host_socket_init(&client->socket, &thread->loop, on_written) == 0);
     client->socket.tcp.data = client;
     client->socket.tls = client->tls;
     if (uv_tcp_open(&client->socket.tcp, client->file) == 0) {
@@ -241,46 +242,46 @@ static void adopt(struct host_client *client)
     drop(client);
 }
 
-static void end(struct host_io_thread *worker)
+static void end(struct host_io_thread *thread)
 {
-    LIST_EACH(struct host_client, client, &worker->clients, all) drop(client);
-    (void)uv_poll_stop(&worker->wakeup.poll);
-    uv_close((uv_handle_t *)&worker->prepare, NULL);
-    uv_close((uv_handle_t *)&worker->check, NULL);
-    uv_close((uv_handle_t *)&worker->idle, NULL);
+    LIST_EACH(struct host_client, client, &thread->clients, all) drop(client);
+    (void)uv_poll_stop(&thread->wakeup.poll);
+    uv_close((uv_handle_t *)&thread->prepare, NULL);
+    uv_close((uv_handle_t *)&thread->check, NULL);
+    uv_close((uv_handle_t *)&thread->idle, NULL);
 }
 
-/* Messages that crossed HOST_SAID_GONE find the client closed. */
+/* Messages that crossed HOST_IO_EVENT_GONE find the client closed. */
 static void obey_for(struct host_client *client, const struct host_io_message *order)
 {
     if (is_closed(client)) return;
-    if (order->kind == HOST_ORDER_SEND) {
+    if (order->kind == HOST_IO_REQUEST_SEND) {
         send_bytes(client, order->bytes);
-    } else if (order->kind == HOST_ORDER_PAUSE) {
+    } else if (order->kind == HOST_IO_REQUEST_PAUSE) {
         client->is_paused = order->number != 0;
         follow_reading(client);
-    } else if (order->kind == HOST_ORDER_CORK) {
+    } else if (order->kind == HOST_IO_REQUEST_CORK) {
         host_socket_cork(&client->socket);
-    } else if (order->kind == HOST_ORDER_FINISH) {
+    } else if (order->kind == HOST_IO_REQUEST_FINISH) {
         client->is_finishing = true;
         follow_output(client);
     } else {
-        CHECK(order->kind == HOST_ORDER_DROP);
+        CHECK(order->kind == HOST_IO_REQUEST_DROP);
         drop(client);
     }
 }
 
 static void on_check(uv_check_t *check)
 {
-    struct host_io_thread *worker = check->data;
-    post(worker); /* do not delay the input until the writes are done */
-    host_io_queue_take(&worker->orders);
-    for (struct host_io_message order; host_io_queue_read(&worker->orders, &order);) {
+    struct host_io_thread *thread = check->data;
+    post(thread); /* do not delay the input until the writes are done */
+    host_io_queue_take(&thread->orders);
+    for (struct host_io_message order; host_io_queue_read(&thread->orders, &order);) {
         switch (order.kind) {
-        case HOST_ORDER_ADOPT: adopt(order.about); break;
-        case HOST_ORDER_FORGET: forget(order.about); break;
-        case HOST_ORDER_TAKEN: note_taken(worker, order.number); break;
-        case HOST_ORDER_END: end(worker); break;
+        case HOST_IO_REQUEST_ADOPT: adopt(order.about); break;
+        case HOST_IO_REQUEST_FORGET: forget(order.about); break;
+        case HOST_IO_REQUEST_TAKEN: note_taken(thread, order.number); break;
+        case HOST_IO_REQUEST_END: end(thread); break;
         default: obey_for(order.about, &order);
         }
     }
@@ -296,79 +297,79 @@ static void on_idle(uv_idle_t *idle)
 
 static void on_prepare(uv_prepare_t *prepare)
 {
-    struct host_io_thread *worker = prepare->data;
-    post(worker);
-    (void)(host_io_queue_sleep(&worker->orders) ? uv_idle_stop(&worker->idle)
-                                                : uv_idle_start(&worker->idle, on_idle));
+    struct host_io_thread *thread = prepare->data;
+    post(thread);
+    (void)(host_io_queue_sleep(&thread->orders) ? uv_idle_stop(&thread->idle)
+                                                : uv_idle_start(&thread->idle, on_idle));
 }
 
 static void work(void *argument)
 {
-    struct host_io_thread *worker = argument;
+    struct host_io_thread *thread = argument;
     (void)prctl(PR_SET_NAME, "kvnode-io"); /* For top -H and debuggers. */
-    (void)uv_run(&worker->loop, UV_RUN_DEFAULT);
+    (void)uv_run(&thread->loop, UV_RUN_DEFAULT);
     host_socket_leave_thread();
 }
 
-static void release(struct host_io_thread *worker)
+static void release(struct host_io_thread *thread)
 {
-    host_wakeup_close(&worker->wakeup);
-    (void)uv_run(&worker->loop, UV_RUN_DEFAULT);
-    LIST_EACH(struct host_client, client, &worker->clients, all) forget(client);
-    CHECK(uv_loop_close(&worker->loop) == 0);
-    host_io_queue_close(&worker->orders);
-    host_io_queue_close(&worker->said);
-    mem_free(worker->read_buffer);
-    resp_parser_close(&worker->parser);
-    buf_close(&worker->preparse);
+    host_wakeup_close(&thread->wakeup);
+    (void)uv_run(&thread->loop, UV_RUN_DEFAULT);
+    LIST_EACH(struct host_client, client, &thread->clients, all) forget(client);
+    CHECK(uv_loop_close(&thread->loop) == 0);
+    host_io_queue_close(&thread->orders);
+    host_io_queue_close(&thread->event);
+    mem_free(thread->read_buffer);
+    resp_parser_close(&thread->parser);
+    buf_close(&thread->preparse);
 }
 
-int host_io_thread_start(struct host_io_thread *worker, struct host_wakeup *wakeup,
+int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wakeup,
                          uint64_t budget_size)
 {
-    *worker = (struct host_io_thread){.budget_size = budget_size};
-    int code = uv_loop_init(&worker->loop);
+    *thread = (struct host_io_thread){.budget_size = budget_size};
+    int code = uv_loop_init(&thread->loop);
     if (code != 0) return code;
-    code = host_wakeup_open(&worker->wakeup, &worker->loop);
+    code = host_wakeup_open(&thread->wakeup, &thread->loop);
     if (code != 0) {
-        CHECK(uv_loop_close(&worker->loop) == 0);
+        CHECK(uv_loop_close(&thread->loop) == 0);
         return code;
     }
-    CHECK(uv_prepare_init(&worker->loop, &worker->prepare) == 0);
-    CHECK(uv_check_init(&worker->loop, &worker->check) == 0);
-    CHECK(uv_idle_init(&worker->loop, &worker->idle) == 0);
-    worker->prepare.data = worker->check.data = worker;
-    CHECK(uv_prepare_start(&worker->prepare, on_prepare) == 0);
-    CHECK(uv_check_start(&worker->check, on_check) == 0);
-    host_io_queue_init(&worker->orders, &worker->wakeup);
-    host_io_queue_init(&worker->said, wakeup);
-    list_init(&worker->clients);
-    list_init(&worker->stalled);
-    worker->read_buffer = mem_alloc(HOST_READ_CLIENT_SIZE);
-    resp_parser_init(&worker->parser);
-    code = uv_thread_create(&worker->thread, work, worker);
+    CHECK(uv_prepare_init(&thread->loop, &thread->prepare) == 0);
+    CHECK(uv_check_init(&thread->loop, &thread->check) == 0);
+    CHECK(uv_idle_init(&thread->loop, &thread->idle) == 0);
+    thread->prepare.data = thread->check.data = thread;
+    CHECK(uv_prepare_start(&thread->prepare, on_prepare) == 0);
+    CHECK(uv_check_start(&thread->check, on_check) == 0);
+    host_io_queue_init(&thread->orders, &thread->wakeup);
+    host_io_queue_init(&thread->event, wakeup);
+    list_init(&thread->clients);
+    list_init(&thread->stalled);
+    thread->read_buffer = mem_alloc(HOST_READ_CLIENT_SIZE);
+    resp_parser_init(&thread->parser);
+    code = uv_thread_create(&thread->thread, work, thread);
     if (code == 0) return 0;
-    end(worker);
-    release(worker);
+    end(thread);
+    release(thread);
     return code;
 }
 
-struct host_client *host_io_thread_adopt(struct host_io_thread *worker, void *owner, int file,
+struct host_client *host_io_thread_adopt(struct host_io_thread *thread, void *owner, int file,
                                          struct host_tls *tls, bool is_paused)
 {
     struct host_client *client = mem_alloc(sizeof *client);
     *client = (struct host_client){
-        .worker = worker, .owner = owner, .file = file, .tls = tls, .is_paused = is_paused};
-    host_io_queue_write(&worker->orders,
-                        (struct host_io_message){.kind = HOST_ORDER_ADOPT, .about = client});
+        .thread = thread, .owner = owner, .file = file, .tls = tls, .is_paused = is_paused};
+    host_io_queue_write(&thread->orders,
+                        (struct host_io_message){.kind = HOST_IO_REQUEST_ADOPT, .about = client});
     return client;
 }
 
 /* The wakeup is closed here, not by the thread, which may process the last message before the wakeup is signalled. */
-void host_io_thread_stop(struct host_io_thread *worker)
+void host_io_thread_stop(struct host_io_thread *thread)
 {
-    host_io_queue_write(&worker->orders, (struct host_io_message){.kind = HOST_ORDER_END});
-    (void)host_io_queue_post(&worker->orders);
-    CHECK(uv_thread_join(&worker->thread) == 0);
-    release(worker);
+    host_io_queue_write(&thread->orders, (struct host_io_message){.kind = HOST_IO_REQUEST_END});
+    (void)host_io_queue_post(&thread->orders);
+    CHECK(uv_thread_join(&thread->thread) == 0);
+    release(thread);
 }

@@ -8,7 +8,7 @@
  * flight still gets one small read, so that every client makes progress.
  *
  * Output backpressure. The thread accepts all output and reports how much of it the kernel has taken: with each
- * HOST_SAID_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported. The main thread limits the rest. */
+ * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported. The main thread limits the rest. */
 #ifndef KV_HOST_HOST_IO_THREAD_H
 #define KV_HOST_HOST_IO_THREAD_H
 
@@ -23,35 +23,35 @@
 #define HOST_IO_THREAD_FILES 6u
 
 /* Messages to an I/O thread. All but the last two refer to a client returned by host_io_thread_adopt(). */
-enum host_order {
-    HOST_ORDER_ADOPT,
-    HOST_ORDER_SEND,  /* send the message's bytes */
-    HOST_ORDER_PAUSE, /* number: 1 pauses reading, 0 resumes it */
-    HOST_ORDER_CORK,  /* call host_socket_cork() */
+enum host_io_request {
+    HOST_IO_REQUEST_ADOPT,
+    HOST_IO_REQUEST_SEND,  /* send the message's bytes */
+    HOST_IO_REQUEST_PAUSE, /* number: 1 pauses reading, 0 resumes it */
+    HOST_IO_REQUEST_CORK,  /* call host_socket_cork() */
     /* Send the remaining output and a FIN, then discard input until the client closes. */
-    HOST_ORDER_FINISH,
-    HOST_ORDER_DROP,   /* close at once */
-    HOST_ORDER_FORGET, /* reply to HOST_SAID_GONE; the last message about the client */
-    HOST_ORDER_TAKEN,  /* number: total bytes of HOST_SAID_BYTES processed so far */
-    HOST_ORDER_END,
+    HOST_IO_REQUEST_FINISH,
+    HOST_IO_REQUEST_DROP,   /* close at once */
+    HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_GONE; the last message about the client */
+    HOST_IO_REQUEST_TAKEN,  /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
+    HOST_IO_REQUEST_END,
 };
 
 /* Messages from an I/O thread. All but the last refer to the owner of a client. Their number is the total output for
  * that client that the kernel has taken. */
-enum host_said {
-    HOST_SAID_BYTES, /* input; note: the commands in it (node/session/preparse.h) */
-    HOST_SAID_WRITTEN,
-    HOST_SAID_EOF,    /* the client has finished sending */
-    HOST_SAID_FAILED, /* the client's TLS has failed */
-    HOST_SAID_GONE,   /* the socket is closed; the last message about the client */
-    HOST_SAID_WAITS,  /* a client is not read until HOST_ORDER_TAKEN arrives */
+enum host_io_event {
+    HOST_IO_EVENT_BYTES, /* input; note: the commands in it (node/session/preparse.h) */
+    HOST_IO_EVENT_WRITTEN,
+    HOST_IO_EVENT_EOF,    /* the client has finished sending */
+    HOST_IO_EVENT_FAILED, /* the client's TLS has failed */
+    HOST_IO_EVENT_GONE,   /* the socket is closed; the last message about the client */
+    HOST_IO_EVENT_WAITS,  /* a client is not read until HOST_IO_REQUEST_TAKEN arrives */
 };
 
 struct host_client;
 
 struct host_io_thread {
     struct host_io_queue orders; /* messages to the I/O thread */
-    struct host_io_queue said;   /* messages from the I/O thread */
+    struct host_io_queue event;  /* messages from the I/O thread */
     uv_thread_t thread;
     /* The remaining fields belong to the I/O thread. */
     uv_loop_t loop;
@@ -60,25 +60,25 @@ struct host_io_thread {
     uv_check_t check;
     uv_idle_t idle; /* active while messages are pending */
     struct list clients;
-    struct list stalled; /* clients that wait for HOST_ORDER_TAKEN */
+    struct list stalled; /* clients that wait for HOST_IO_REQUEST_TAKEN */
     uint8_t *read_buffer;
     struct resp_parser parser;
     struct buf preparse;
     uint64_t budget_size;
     uint64_t read_size;  /* total input passed to the main thread */
     uint64_t taken_size; /* part of read_size that the main thread has processed */
-    uint64_t asked_size; /* read_size at the last HOST_SAID_WAITS */
+    uint64_t asked_size; /* read_size at the last HOST_IO_EVENT_WAITS */
     uint32_t unposted_count;
 };
 
 /* Keeps @wakeup, which the thread signals when it posts messages. Returns 0 or a libuv error. After an error there
  * is nothing to stop. */
-int host_io_thread_start(struct host_io_thread *worker, struct host_wakeup *wakeup,
+int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wakeup,
                          uint64_t budget_size);
-/* Writes HOST_ORDER_ADOPT. Takes @file and @tls. @tls is NULL or has completed its handshake. */
-struct host_client *host_io_thread_adopt(struct host_io_thread *worker, void *owner, int file,
+/* Writes HOST_IO_REQUEST_ADOPT. Takes @file and @tls. @tls is NULL or has completed its handshake. */
+struct host_client *host_io_thread_adopt(struct host_io_thread *thread, void *owner, int file,
                                          struct host_tls *tls, bool is_paused);
 /* Waits until the thread has processed all messages and closed all sockets. Its own messages are dropped. */
-void host_io_thread_stop(struct host_io_thread *worker);
+void host_io_thread_stop(struct host_io_thread *thread);
 
 #endif

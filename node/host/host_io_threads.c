@@ -21,7 +21,7 @@ STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE,
 static void order(const struct host_remote *remote, struct host_io_message message)
 {
     message.about = remote->client;
-    host_io_queue_write(&remote->handle->worker.orders, message);
+    host_io_queue_write(&remote->handle->thread.orders, message);
 }
 
 /* ---- callbacks for the core ----------------------------------------------------------------------------- */
@@ -68,7 +68,7 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
     if (taken == 0) return 0;
     count(io_threads, remote, remote->given_size + taken, remote->written_size);
     order(remote,
-          (struct host_io_message){.kind = HOST_ORDER_SEND, .bytes = slice_of(data, taken)});
+          (struct host_io_message){.kind = HOST_IO_REQUEST_SEND, .bytes = slice_of(data, taken)});
     return taken;
 }
 
@@ -79,7 +79,7 @@ static void io_threads_pause(void *context, void *pointer, bool paused)
     if (remote->handle == NULL) {
         io_threads->local.client_pause(context, pointer, paused);
     } else {
-        order(remote, (struct host_io_message){.kind = HOST_ORDER_PAUSE, .number = paused});
+        order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_PAUSE, .number = paused});
     }
 }
 
@@ -121,7 +121,7 @@ static void hand_over(struct host_io_threads *io_threads, struct host_connection
     remote->chain = host_tls_chain(tls);
     list_append(&io_threads->handed, &remote->all);
     host_connection_give_up(connection);
-    remote->client = host_io_thread_adopt(&remote->handle->worker, connection, remote->file, tls,
+    remote->client = host_io_thread_adopt(&remote->handle->thread, connection, remote->file, tls,
                                           connection->is_paused);
 }
 
@@ -137,12 +137,12 @@ static void hand_over_all(struct host_io_threads *io_threads)
 
 void host_io_threads_cork(struct host_connection *connection)
 {
-    order(&connection->remote, (struct host_io_message){.kind = HOST_ORDER_CORK});
+    order(&connection->remote, (struct host_io_message){.kind = HOST_IO_REQUEST_CORK});
 }
 
 void host_io_threads_finish(struct host_connection *connection)
 {
-    order(&connection->remote, (struct host_io_message){.kind = HOST_ORDER_FINISH});
+    order(&connection->remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FINISH});
 }
 
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection)
@@ -154,7 +154,7 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
         return;
     }
     io_threads->dropped_count++;
-    order(remote, (struct host_io_message){.kind = HOST_ORDER_DROP});
+    order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_DROP});
 }
 
 /* Call when the I/O thread has closed the client and the main thread has dropped it. */
@@ -176,9 +176,9 @@ static void hear(struct host_io_threads *io_threads, const struct host_io_messag
     struct core *core = io_threads->net->core;
     struct host_connection *connection = message->about;
     struct host_remote *remote = &connection->remote;
-    if (message->kind == HOST_SAID_GONE) {
+    if (message->kind == HOST_IO_EVENT_GONE) {
         host_connection_lose(connection);
-        order(remote, (struct host_io_message){.kind = HOST_ORDER_FORGET});
+        order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
         forget(io_threads, connection);
         return;
     }
@@ -189,12 +189,12 @@ static void hear(struct host_io_threads *io_threads, const struct host_io_messag
         core_client_writable(core, connection->session);
     }
     if (connection->session == NULL) return;
-    if (message->kind == HOST_SAID_BYTES) {
+    if (message->kind == HOST_IO_EVENT_BYTES) {
         core_client_commands(core, connection->session, message->bytes, message->note);
-    } else if (message->kind == HOST_SAID_EOF) {
+    } else if (message->kind == HOST_IO_EVENT_EOF) {
         connection->is_eof = true;
         core_client_eof(core, connection->session);
-    } else if (message->kind == HOST_SAID_FAILED) {
+    } else if (message->kind == HOST_IO_EVENT_FAILED) {
         host_connection_fail(connection);
     }
 }
@@ -203,10 +203,10 @@ void host_io_threads_take(struct host_io_threads *io_threads)
 {
     for (struct host_io_handle *handle = io_threads->handles;
          handle < io_threads->handles + io_threads->count; handle++) {
-        host_io_queue_take(&handle->worker.said);
-        for (struct host_io_message message; host_io_queue_read(&handle->worker.said, &message);) {
+        host_io_queue_take(&handle->thread.event);
+        for (struct host_io_message message; host_io_queue_read(&handle->thread.event, &message);) {
             handle->taken_size += message.bytes.size;
-            if (message.kind == HOST_SAID_WAITS) {
+            if (message.kind == HOST_IO_EVENT_WAITS) {
                 handle->is_waiting = true;
             } else {
                 hear(io_threads, &message);
@@ -219,10 +219,10 @@ void host_io_threads_take(struct host_io_threads *io_threads)
  * wakes only a thread that waits for it. */
 static void post(struct host_io_handle *handle)
 {
-    struct host_io_queue *orders = &handle->worker.orders;
+    struct host_io_queue *orders = &handle->thread.orders;
     if (orders->written.size == 0 && !handle->is_waiting) return;
     if (handle->told_size != handle->taken_size) {
-        host_io_queue_write(orders, (struct host_io_message){.kind = HOST_ORDER_TAKEN,
+        host_io_queue_write(orders, (struct host_io_message){.kind = HOST_IO_REQUEST_TAKEN,
                                                              .number = handle->taken_size});
     }
     handle->told_size = handle->taken_size;
@@ -252,7 +252,7 @@ void host_io_threads_post(struct host_io_threads *io_threads)
     for (uint32_t i = 0; i < io_threads->count; i++) post(&io_threads->handles[i]);
     bool sleeps = !uv_is_active((const uv_handle_t *)io_threads->busy);
     for (uint32_t i = 0; sleeps && i < io_threads->count; i++) {
-        sleeps = host_io_queue_sleep(&io_threads->handles[i].worker.said);
+        sleeps = host_io_queue_sleep(&io_threads->handles[i].thread.event);
     }
     (void)(sleeps ? uv_idle_stop(&io_threads->idle) : uv_idle_start(&io_threads->idle, on_idle));
 }
@@ -272,9 +272,9 @@ static void start_threads(struct host_io_threads *io_threads, uint32_t wanted, u
     int code = host_wakeup_open(&io_threads->wakeup, io_threads->net->loop);
     if (code == 0) io_threads->handles = mem_zero(wanted * sizeof *io_threads->handles);
     while (code == 0 && io_threads->count < wanted) {
-        struct host_io_thread *worker = &io_threads->handles[io_threads->count].worker;
+        struct host_io_thread *thread = &io_threads->handles[io_threads->count].thread;
         code = io_threads->count < most
-                   ? host_io_thread_start(worker, &io_threads->wakeup, HOST_TURN_SIZE / wanted)
+                   ? host_io_thread_start(thread, &io_threads->wakeup, HOST_TURN_SIZE / wanted)
                    : UV_EMFILE;
         if (code == 0) io_threads->count++;
     }
@@ -316,7 +316,7 @@ void host_io_threads_stop(struct host_io_threads *io_threads)
         forget(io_threads, connection);
     }
     for (uint32_t i = 0; i < io_threads->count; i++)
-        host_io_thread_stop(&io_threads->handles[i].worker);
+        host_io_thread_stop(&io_threads->handles[i].thread);
     mem_free(io_threads->handles);
     io_threads->handles = NULL;
     host_wakeup_close(&io_threads->wakeup);

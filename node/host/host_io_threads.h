@@ -28,12 +28,12 @@ struct host_connection;
 
 /* An I/O thread and the main thread's accounting for it. */
 struct host_io_handle {
-    struct host_io_thread worker;
+    struct host_io_thread thread;
     uint8_t apart[HOST_IO_QUEUE_SEPARATE_SIZE];
     uint32_t client_count;
     uint64_t taken_size; /* input from the thread that has been processed */
     uint64_t told_size;  /* taken_size as last reported to the thread */
-    bool is_waiting;     /* the thread waits for HOST_ORDER_TAKEN */
+    bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_TAKEN */
 };
 
 /* Per-connection state for I/O threads. */

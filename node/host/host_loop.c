@@ -378,7 +378,7 @@ static uint32_t files_reserved(uint64_t files)
     return reserved < FILES_RESERVED_MIN ? FILES_RESERVED_MIN : (uint32_t)reserved;
 }
 
-static uint32_t files_of_workers(const struct config *config)
+static uint32_t files_of_io_threads(const struct config *config)
 {
     return (uint32_t)(config->io_threads - 1) * HOST_IO_THREAD_FILES;
 }
@@ -387,7 +387,7 @@ static uint32_t files_of_workers(const struct config *config)
  * no client. */
 static uint32_t divide_files(const struct config *config, uint64_t files)
 {
-    const uint32_t reserved = files_reserved(files) + files_of_workers(config);
+    const uint32_t reserved = files_reserved(files) + files_of_io_threads(config);
     if (config->max_connections + reserved <= files) return reserved;
     const uint64_t room = files > reserved ? files - reserved : 1;
     host_log_printf(
@@ -575,7 +575,7 @@ static void serve(struct host *host)
     host_io_threads_start(&host->io_threads, &host->net, &host->idle, host->file_limit);
     const uint32_t reserved = divide_files(host->config, host->file_limit);
     host->reserved = reserved;
-    host->beside_data = FILES_RESERVED_MIN + files_of_workers(host->config);
+    host->beside_data = FILES_RESERVED_MIN + files_of_io_threads(host->config);
     warn_of_names(host->config);
     host_folder_warn(host->disk.folder, host->config->data);
     host_certs_start(&host->certs, &host->loop, core_tls_of(host->core));

@@ -144,21 +144,21 @@ static enum err find_special(struct host_options *options, const char **file, ch
 {
     static const struct {
         const char *name;
-        enum host_wish wish;
-    } wishes[] = {{"--help", HOST_WISH_HELP},
-                  {"-h", HOST_WISH_HELP},
-                  {"--version", HOST_WISH_VERSION},
-                  {"--commands", HOST_WISH_COMMANDS},
-                  {"--figures", HOST_WISH_METRICS}};
+        enum host_action wish;
+    } wishes[] = {{"--help", HOST_ACTION_HELP},
+                  {"-h", HOST_ACTION_HELP},
+                  {"--version", HOST_ACTION_VERSION},
+                  {"--commands", HOST_ACTION_COMMANDS},
+                  {"--figures", HOST_ACTION_METRICS}};
     *file = getenv("KVNODE_CONFIG");
-    options->wish = HOST_WISH_RUN;
+    options->wish = HOST_ACTION_RUN;
     for (int at = 1; at < options->argc;) {
         struct argument argument;
         const char *text = options->argv[at];
         for (uint32_t i = 0; i < sizeof wishes / sizeof wishes[0]; i++) {
             if (strcmp(text, wishes[i].name) == 0) options->wish = wishes[i].wish;
         }
-        if (options->wish != HOST_WISH_RUN) return OK;
+        if (options->wish != HOST_ACTION_RUN) return OK;
         const enum err err = next_argument(options, &at, &argument, message);
         if (err != OK) return err;
         if (is_file(argument.name)) *file = argument.value;
@@ -211,7 +211,7 @@ enum err host_options_load(struct host_options *options, struct config *config, 
     if (gethostname(host, sizeof host - 1) != 0) host[0] = 0;
     config_defaults(config, host);
     enum err err = find_special(options, &file, message);
-    if (err != OK || options->wish != HOST_WISH_RUN) return err;
+    if (err != OK || options->wish != HOST_ACTION_RUN) return err;
     if (file != NULL) err = load_file(config, file, message);
     if (err == OK) err = load_environment(config, message);
     if (err == OK) err = load_arguments(options, config, message);
@@ -307,15 +307,15 @@ static void tell_help(void)
            "3 disk failure while running, 70 bug.\n");
 }
 
-void host_options_tell(enum host_wish wish)
+void host_options_tell(enum host_action wish)
 {
     struct buf page = {0};
-    if (wish == HOST_WISH_HELP) tell_help();
-    if (wish == HOST_WISH_VERSION) {
+    if (wish == HOST_ACTION_HELP) tell_help();
+    if (wish == HOST_ACTION_VERSION) {
         printf("kvnode %s (answers as Redis %s)\n", KV_VERSION, KV_REDIS_VERSION);
     }
-    if (wish == HOST_WISH_COMMANDS) manual_page(&page);
-    if (wish == HOST_WISH_METRICS) metrics_page(&page);
+    if (wish == HOST_ACTION_COMMANDS) manual_page(&page);
+    if (wish == HOST_ACTION_METRICS) metrics_page(&page);
     if (page.size > 0) (void)fwrite(page.data, 1, page.size, stdout);
     buf_close(&page);
 }

@@ -9,22 +9,22 @@
 
 #define HOST_OPTIONS_MESSAGE_SIZE 4096u
 
-enum host_wish {
-    HOST_WISH_RUN,
-    HOST_WISH_HELP,
-    HOST_WISH_VERSION,
-    HOST_WISH_COMMANDS, /* docs/reference/commands.md */
-    HOST_WISH_METRICS,  /* docs/reference/metrics.md */
+enum host_action {
+    HOST_ACTION_RUN,
+    HOST_ACTION_HELP,
+    HOST_ACTION_VERSION,
+    HOST_ACTION_COMMANDS, /* docs/reference/commands.md */
+    HOST_ACTION_METRICS,  /* docs/reference/metrics.md */
 };
 
 struct host_options {
     int argc;
     char **argv; /* keeps */
-    enum host_wish wish;
+    enum host_action wish;
 };
 
 /* Fills @config from every source. ERR_INVALID: @message (HOST_OPTIONS_MESSAGE_SIZE) is one line for the
- * operator. When @options->wish is not HOST_WISH_RUN afterwards only that is to be done. */
+ * operator. When @options->wish is not HOST_ACTION_RUN afterwards only that is to be done. */
 enum err host_options_load(struct host_options *options, struct config *config, char *message);
 /* After that has failed: whether log-format is json, whatever is wrong with other options. */
 bool host_options_want_json(const struct host_options *options);
@@ -33,6 +33,6 @@ bool host_options_want_json(const struct host_options *options);
 enum err host_options_read(const char *option, const char *path, struct buf *text, char *message);
 
 /* What is wished for instead of a node, to standard output. */
-void host_options_tell(enum host_wish wish);
+void host_options_tell(enum host_action wish);
 
 #endif

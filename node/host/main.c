@@ -23,7 +23,7 @@ int main(int argc, char **argv)
         host_log_refusal(message);
         return EXIT_BAD_CONFIG;
     }
-    if (options.wish != HOST_WISH_RUN) {
+    if (options.wish != HOST_ACTION_RUN) {
         host_options_tell(options.wish);
         return 0;
     }

@@ -240,7 +240,7 @@ static void join_repetitions(struct blocked *blocked, const struct eval *once)
     join(blocked, ONCE_DATABASE, slice_of(&name, sizeof name), KEY_LIST, 0);
 }
 
-static void line_up(struct eval *eval, const struct blocking_wish *wish)
+static void line_up(struct eval *eval, const struct blocking_request *wish)
 {
     const uint32_t count = wish->key_count;
     const struct slice *name = wish->group;
@@ -289,7 +289,7 @@ static void keep_marks(struct eval *eval, struct slice bytes)
     marks->read = replica_read_request(eval->shard->replica);
 }
 
-void blocking_wait(struct eval *eval, const struct blocking_wish *wish)
+void blocking_wait(struct eval *eval, const struct blocking_request *wish)
 {
     if (!blocking_is_allowed(eval)) return;
     if (eval->is_local) task_exit(eval, TASK_LONG); /* Only the leader has lines. */

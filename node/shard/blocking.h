@@ -121,7 +121,7 @@ bool blocking_is_pop(const struct command *command);
 /* True unless the command is part of a transaction. */
 bool blocking_is_allowed(const struct eval *eval);
 
-struct blocking_wish {
+struct blocking_request {
     enum key_type type;
     const struct slice *keys;
     uint32_t key_count;
@@ -132,7 +132,7 @@ struct blocking_wish {
 };
 /* Call when none of the keys has data. Ends the task (task.h) until a key may have some. Returns if the command must
  * not block, or has timed out. */
-void blocking_wait(struct eval *eval, const struct blocking_wish *wish);
+void blocking_wait(struct eval *eval, const struct blocking_request *wish);
 /* True if the command has waited on this node and is being evaluated again. */
 bool blocking_is_lined_up(const struct eval *eval);
 /* Returns the command's saved marks; empty if there are none or they are no longer valid. */

@@ -57,7 +57,7 @@ NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
     const enum key_type type = view_subkeys(shard, effect->space, effect->key, &metadata);
     view_add(shard, effect);
     if (type == KEY_STRING) return;
-    gc_change_task(shard, database, EFFECT_PUT, ELEMENT_TRASH, &metadata.id, (struct slice){0});
+    gc_change_task(shard, database, EFFECT_PUT, ELEMENT_GARBAGE, &metadata.id, (struct slice){0});
     if (type == KEY_HASH) gc_retime(shard, database, effect->key, metadata.dues, NULL);
     if (type == KEY_STREAM)
         blocking_signal(shard, database, effect->key); /* Its groups are gone. */
@@ -173,7 +173,7 @@ struct gc_slice {
     uint32_t end; /* Count of effects in the open batch at which it is over. */
     bool has_gc_tasks;
     bool has_merged;
-    bool has_trash_left; /* that only the size of the slice kept it from deleting */
+    bool has_garbage_left; /* that only the size of the slice kept it from deleting */
     uint64_t reclaimed_count;
 };
 
@@ -294,9 +294,9 @@ static struct keydir *merge_targets(const struct gc_slice *work)
     return targets;
 }
 
-static void empty_trash(struct gc_slice *work)
+static void collect_garbage(struct gc_slice *work)
 {
-    static const uint8_t first = ELEMENT_TRASH;
+    static const uint8_t first = ELEMENT_GARBAGE;
     struct alike gc_tasks = {.prefix = slice_of(&first, 1)};
     struct keydir *targets = merge_targets(work);
     const uint32_t before = work->shard->batches.open->effect_count;
@@ -310,10 +310,10 @@ static void empty_trash(struct gc_slice *work)
         /* The rest of its delta would be left behind. */
         if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
         while (has_room(work) && alike_next(work, &elements)) delete_applied(work, &elements.info);
-        work->has_trash_left |= !has_room(work);
+        work->has_garbage_left |= !has_room(work);
         if (!has_room(work)) break;
         delete_applied(work, &gc_tasks.info);
-        work->shard->core->stats.swept_total++;
+        work->shard->core->stats.reclaimed_total++;
     }
     work->reclaimed_count += work->shard->batches.open->effect_count - before;
     keydir_destroy(targets);
@@ -357,12 +357,12 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     if (batches_flushed(&work->shard->batches, space) != 0) return;
     if (has_room(work)) work->shard->gc.space = space;
     const uint64_t merge_count = gc_task_count(work, ELEMENT_MERGE);
-    const bool has_trash = gc_task_count(work, ELEMENT_TRASH) > 0;
-    give_share(work, end, 1u + has_trash + (merge_count > 0));
+    const bool has_garbage = gc_task_count(work, ELEMENT_GARBAGE) > 0;
+    give_share(work, end, 1u + has_garbage + (merge_count > 0));
     fire_timers(work, 0);
     fire_timers(work, EXPIRY_WALL);
     give_share(work, end, 1u + (merge_count > 0));
-    if (has_trash) empty_trash(work);
+    if (has_garbage) collect_garbage(work);
     work->end = end;
     if (merge_count > 0) merge_stages(work, merge_count);
 }
@@ -371,8 +371,8 @@ static void gc_space(struct gc_slice *work, uint16_t space)
 static void count_debt(struct gc *gc, const struct gc_slice *work)
 {
     const uint64_t owed = gc->debt + gc->made_count;
-    gc->debt = work->has_trash_left && owed > work->reclaimed_count ? owed - work->reclaimed_count
-                                                                    : 0;
+    gc->debt = work->has_garbage_left && owed > work->reclaimed_count ? owed - work->reclaimed_count
+                                                                      : 0;
     gc->made_count = 0;
     gc->stalls_writes = gc->debt > DEBT_MAX;
 }

@@ -39,10 +39,10 @@ static void keep_shadows(const struct collection *collection)
     const struct metadata *metadata = &collection->metadata;
     const uint32_t database = collection->database;
     if (collection->is_fresh) {
-        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &metadata->id,
+        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_GARBAGE, &metadata->id,
                        (struct slice){0});
     } else if (!element_id_is_none(&metadata->delta)) {
-        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_TRASH, &metadata->delta,
+        gc_change_task(shard, database, EFFECT_DELETE, ELEMENT_GARBAGE, &metadata->delta,
                        (struct slice){0});
         gc_change_task(shard, database, EFFECT_PUT, ELEMENT_MERGE, &metadata->delta,
                        slice_of(metadata->id.bytes, ELEMENT_ID_SIZE));

@@ -25,7 +25,7 @@ static struct element_id new_id(const struct collection *collection)
     task_add(eval,
              (struct effect){.kind = EFFECT_PUT,
                              .space = collection_space(collection),
-                             .key = element_key_gc_task(&shard->gc.key, ELEMENT_TRASH, &id)},
+                             .key = element_key_gc_task(&shard->gc.key, ELEMENT_GARBAGE, &id)},
              true);
     return id;
 }

@@ -9,19 +9,19 @@
 
 #define OPEN_MEMBER_MS 60000u
 
-static void set_stranger(struct core *core, struct login *login, bool is_stranger)
+static void set_unauthenticated(struct core *core, struct login *login, bool is_unauthenticated)
 {
     struct logins *logins = &core->logins;
-    uint32_t *of_host = &logins->strangers_of[login->host % LOGIN_SLOTS];
-    if (is_stranger != list_empty(&login->stranger)) return;
-    if (is_stranger) {
-        list_append(&logins->strangers, &login->stranger);
-        login->stranger_ms = 0; /* The next tick knows the time. */
-        logins->stranger_count++;
+    uint32_t *of_host = &logins->unauthenticated_of[login->host % LOGIN_SLOTS];
+    if (is_unauthenticated != list_empty(&login->unauthenticated)) return;
+    if (is_unauthenticated) {
+        list_append(&logins->unauthenticated, &login->unauthenticated);
+        login->unauthenticated_ms = 0; /* The next tick knows the time. */
+        logins->unauthenticated_count++;
         ++*of_host;
     } else {
-        list_remove(&login->stranger);
-        logins->stranger_count--;
+        list_remove(&login->unauthenticated);
+        logins->unauthenticated_count--;
         --*of_host;
     }
 }
@@ -33,7 +33,7 @@ void login_open(struct core *core, struct session *session)
     login->session = session;
     login->host = hash64_seeded(session->address,
                                 port != NULL ? (uint64_t)(port - session->address) : 0, core->seed);
-    list_init(&login->stranger);
+    list_init(&login->unauthenticated);
     session->login = login;
     (void)login_resolve(core, session); /* default is never gone. */
 }
@@ -41,7 +41,7 @@ void login_open(struct core *core, struct session *session)
 void login_close(struct core *core, struct session *session)
 {
     struct login *login = session->login;
-    set_stranger(core, login, false);
+    set_unauthenticated(core, login, false);
     user_destroy(login->own);
     mem_free(login->name);
     mem_free(login->claim);
@@ -141,7 +141,7 @@ bool login_resolve(struct core *core, struct session *session)
     login->rules_hash = holds ? user->rules_hash : 0;
     session->is_unrestricted = holds && user->is_unrestricted;
     login->is_told = false;
-    set_stranger(core, login, !holds && !is_proxy);
+    set_unauthenticated(core, login, !holds && !is_proxy);
     return is_same || !login->is_chosen;
 }
 

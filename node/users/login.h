@@ -34,20 +34,20 @@ struct login {
     struct user *own;       /* For a proxy: a user defined in the origin node's options. */
     uint64_t rules_hash;    /* Copied from session.user, which is freed when it changes; 0: none. */
     uint64_t host;          /* Hash of the client's address without the port. */
-    struct list stranger;   /* In logins.strangers while unauthenticated. */
-    uint64_t stranger_ms;   /* When the session was added to logins.strangers. */
-    bool has_barrier;       /* The session's input holds a barrier (node/commands/barrier.h). */
-    bool is_delayed;        /* The certificate does not count until the barrier has run. */
-    struct buf held_reply;  /* The reply to an ACL change, sent after the barrier. */
+    struct list unauthenticated; /* In logins.strangers while unauthenticated. */
+    uint64_t unauthenticated_ms; /* When the session was added to logins.strangers. */
+    bool has_barrier;      /* The session's input holds a barrier (node/commands/barrier.h). */
+    bool is_delayed;       /* The certificate does not count until the barrier has run. */
+    struct buf held_reply; /* The reply to an ACL change, sent after the barrier. */
 };
 
 struct logins {
-    struct list strangers; /* Unauthenticated sessions, oldest first. */
-    uint32_t stranger_count;
-    uint32_t strangers_of[LOGIN_SLOTS];  /* Their counts, indexed by login.host. */
-    uint64_t failed_ms[2][LOGIN_SLOTS];  /* Rate limits (node/commands/server/cmd_auth.c). */
-    uint64_t open_member, open_until_ms; /* State of login_warning(). */
-    uint64_t closed_count;               /* Unauthenticated sessions that were closed. */
+    struct list unauthenticated; /* Unauthenticated sessions, oldest first. */
+    uint32_t unauthenticated_count;
+    uint32_t unauthenticated_of[LOGIN_SLOTS]; /* Their counts, indexed by login.host. */
+    uint64_t failed_ms[2][LOGIN_SLOTS];       /* Rate limits (node/commands/server/cmd_auth.c). */
+    uint64_t open_member, open_until_ms;      /* State of login_warning(). */
+    uint64_t closed_count;                    /* Unauthenticated sessions that were closed. */
 };
 
 /* The session's address must be set. */

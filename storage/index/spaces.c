@@ -89,21 +89,21 @@ NOINLINE bool spaces_bury(struct spaces *spaces, uint32_t steps)
 /* ---- statistics ------------------------------------------------------------------------------ */
 
 static uint64_t sum_of(const struct spaces *spaces, uint32_t mask,
-                       uint64_t (*figure)(const struct keydir *))
+                       uint64_t (*metric)(const struct keydir *))
 {
     uint64_t sum = 0;
-    SPACES_EACH(space, mask) sum += figure(spaces->keydirs[space]);
+    SPACES_EACH(space, mask) sum += metric(spaces->keydirs[space]);
     return sum;
 }
 
-uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *))
+uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*metric)(const struct keydir *))
 {
-    return sum_of(spaces, spaces->made, figure);
+    return sum_of(spaces, spaces->made, metric);
 }
 
-uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *))
+uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*metric)(const struct keydir *))
 {
-    return sum_of(spaces, spaces->made & SPACES_OF_KEYS, figure);
+    return sum_of(spaces, spaces->made & SPACES_OF_KEYS, metric);
 }
 
 bool spaces_have_expiry(const struct spaces *spaces)

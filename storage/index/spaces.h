@@ -48,9 +48,9 @@ void spaces_flush(struct spaces *spaces, uint32_t database);
 /* Like keydir_bury(). All spaces share the @steps. */
 bool spaces_bury(struct spaces *spaces, uint32_t steps);
 
-/* Sum @figure, such as keydir_count(), over all spaces, or over the key spaces only. */
-uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
-uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*figure)(const struct keydir *));
+/* Sum @metric, such as keydir_count(), over all spaces, or over the key spaces only. */
+uint64_t spaces_sum(const struct spaces *spaces, uint64_t (*metric)(const struct keydir *));
+uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*metric)(const struct keydir *));
 /* True if any key or element has an expiry. */
 bool spaces_have_expiry(const struct spaces *spaces);
 /* Returns the number of client-visible keys at @now, in all databases. */

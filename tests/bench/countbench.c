@@ -17,8 +17,8 @@
 struct load {
     const char *command;
     uint32_t clients, pipeline, rounds;
-    uint32_t round_us; /* about what a round takes in earnest, for what nodes do by the clock */
-    bool has_workers;  /* They have parsed the requests, which is not counted. */
+    uint32_t round_us;   /* about what a round takes in earnest, for what nodes do by the clock */
+    bool has_io_threads; /* They have parsed the requests, which is not counted. */
 };
 
 static const struct load loads[] = {
@@ -137,7 +137,7 @@ static void run_round(const struct load *load, uint64_t *next)
         bytes.size = 0;
         for (uint32_t i = 0; i < load->pipeline; i++)
             put_request(&bytes, is_set, next != NULL ? (*next)++ : prng_below(&keys, KEYS));
-        if (load->has_workers) preparse_make(&parser, buf_slice(&bytes), &preparse);
+        if (load->has_io_threads) preparse_make(&parser, buf_slice(&bytes), &preparse);
         core_client_commands(enter(0), sessions[client], buf_slice(&bytes), buf_slice(&preparse));
         (void)count(false);
     }
@@ -185,8 +185,8 @@ int main(void)
     while (next < KEYS) run_round(&fill, &next);
     CALLGRIND_START_INSTRUMENTATION;
     for (size_t i = 0; i < sizeof loads / sizeof loads[0]; i++) {
-        measure(&loads[i], loads[i].has_workers ? "leader-with-workers" : "leader", 1);
-        if (!loads[i].has_workers) measure(&loads[i], "follower", 6);
+        measure(&loads[i], loads[i].has_io_threads ? "leader-with-workers" : "leader", 1);
+        if (!loads[i].has_io_threads) measure(&loads[i], "follower", 6);
     }
     CALLGRIND_STOP_INSTRUMENTATION;
     trio_close(&trio);

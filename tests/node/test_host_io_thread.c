@@ -154,7 +154,8 @@ static void connect_end(struct end *end, bool is_paused)
     (void)host_io_queue_post(&bench.worker.orders);
 }
 
-static void order(const struct end *end, enum host_order kind, uint64_t number, struct slice bytes)
+static void order(const struct end *end, enum host_io_request kind, uint64_t number,
+                  struct slice bytes)
 {
     host_io_queue_write(&bench.worker.orders,
                         (struct host_io_message){
@@ -164,10 +165,10 @@ static void order(const struct end *end, enum host_order kind, uint64_t number, 
 
 static struct host_io_message hear(void)
 {
-    return next_letter(&bench.desk, &bench.worker.said);
+    return next_letter(&bench.desk, &bench.worker.event);
 }
 
-static struct host_io_message expect_said(const struct end *end, enum host_said kind)
+static struct host_io_message expect_said(const struct end *end, enum host_io_event kind)
 {
     const struct host_io_message message = hear();
     EXPECT_EQ(message.kind, kind);
@@ -206,19 +207,19 @@ TEST(host_io_thread, a_client_that_has_sent_its_end_gets_all_and_then_ours)
     connect_end(&end, false);
     EXPECT_EQ(write(end.file, "ask", 3), 3);
     EXPECT_EQ(shutdown(end.file, SHUT_WR), 0);
-    EXPECT_TRUE(slice_equal(expect_said(&end, HOST_SAID_BYTES).bytes, slice_text("ask")));
-    (void)expect_said(&end, HOST_SAID_EOF);
+    EXPECT_TRUE(slice_equal(expect_said(&end, HOST_IO_EVENT_BYTES).bytes, slice_text("ask")));
+    (void)expect_said(&end, HOST_IO_EVENT_EOF);
     for (uint64_t at = 0; at < MIB; at += MIB / 4) {
-        order(&end, HOST_ORDER_SEND, 0, slice_of(reply.data + at, MIB / 4));
+        order(&end, HOST_IO_REQUEST_SEND, 0, slice_of(reply.data + at, MIB / 4));
     }
-    order(&end, HOST_ORDER_FINISH, 0, (struct slice){0});
+    order(&end, HOST_IO_REQUEST_FINISH, 0, (struct slice){0});
     read_all(&end, &got);
     EXPECT_TRUE(slice_equal(buf_slice(&got), buf_slice(&reply)));
     for (uint64_t written = 0; written < MIB;)
-        written = expect_said(&end, HOST_SAID_WRITTEN).number;
-    EXPECT_EQ(expect_said(&end, HOST_SAID_GONE).number, MIB);
-    order(&end, HOST_ORDER_SEND, 0, slice_text("crossed"));
-    order(&end, HOST_ORDER_FORGET, 0, (struct slice){0});
+        written = expect_said(&end, HOST_IO_EVENT_WRITTEN).number;
+    EXPECT_EQ(expect_said(&end, HOST_IO_EVENT_GONE).number, MIB);
+    order(&end, HOST_IO_REQUEST_SEND, 0, slice_text("crossed"));
+    order(&end, HOST_IO_REQUEST_FORGET, 0, (struct slice){0});
     buf_close(&reply);
     buf_close(&got);
     finish();
@@ -232,14 +233,14 @@ TEST(host_io_thread, the_last_reply_arrives_though_the_client_was_not_read)
     begin(MIB);
     connect_end(&end, true);
     EXPECT_LT(0, flood(&end));
-    order(&end, HOST_ORDER_SEND, 0, slice_text("-ERR"));
-    order(&end, HOST_ORDER_FINISH, 0, (struct slice){0});
+    order(&end, HOST_IO_REQUEST_SEND, 0, slice_text("-ERR"));
+    order(&end, HOST_IO_REQUEST_FINISH, 0, (struct slice){0});
     read_all(&end, &got);
     EXPECT_TRUE(slice_equal(buf_slice(&got), slice_text("-ERR")));
-    EXPECT_EQ(expect_said(&end, HOST_SAID_WRITTEN).number, 4);
+    EXPECT_EQ(expect_said(&end, HOST_IO_EVENT_WRITTEN).number, 4);
     EXPECT_TRUE(is_ready(end.file, POLLOUT, WAIT_MS)); /* What it sent is thrown away. */
     (void)close(end.file);
-    (void)expect_said(&end, HOST_SAID_GONE);
+    (void)expect_said(&end, HOST_IO_EVENT_GONE);
     buf_close(&got);
     finish();
 }
@@ -251,7 +252,7 @@ static uint64_t flood_until_it_waits(const struct end *end)
     for (;;) {
         (void)flood(end);
         const struct host_io_message message = hear();
-        if (message.kind == HOST_SAID_WAITS) return total;
+        if (message.kind == HOST_IO_EVENT_WAITS) return total;
         EXPECT_TRUE(message.about == end);
         total += message.bytes.size;
         EXPECT_LE(total, HOST_IO_THREAD_AHEAD_SIZE + HOST_READ_CLIENT_SIZE);
@@ -267,14 +268,14 @@ TEST(host_io_thread, a_flood_stops_until_it_is_taken_and_others_get_on)
     const uint64_t first = flood_until_it_waits(&ends[0]);
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, first);
     EXPECT_EQ(flood_until_it_waits(&ends[1]), HOST_READ_LATE_SIZE);
-    order(&ends[0], HOST_ORDER_PAUSE, 1, (struct slice){0});
-    order(&ends[0], HOST_ORDER_TAKEN, first + HOST_READ_LATE_SIZE, (struct slice){0});
+    order(&ends[0], HOST_IO_REQUEST_PAUSE, 1, (struct slice){0});
+    order(&ends[0], HOST_IO_REQUEST_TAKEN, first + HOST_READ_LATE_SIZE, (struct slice){0});
     const uint64_t second = flood_until_it_waits(&ends[1]);
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, second);
-    order(&ends[1], HOST_ORDER_DROP, 0, (struct slice){0});
-    (void)expect_said(&ends[1], HOST_SAID_GONE);
-    order(&ends[0], HOST_ORDER_TAKEN, first + HOST_READ_LATE_SIZE + second, (struct slice){0});
-    order(&ends[0], HOST_ORDER_PAUSE, 0, (struct slice){0});
+    order(&ends[1], HOST_IO_REQUEST_DROP, 0, (struct slice){0});
+    (void)expect_said(&ends[1], HOST_IO_EVENT_GONE);
+    order(&ends[0], HOST_IO_REQUEST_TAKEN, first + HOST_READ_LATE_SIZE + second, (struct slice){0});
+    order(&ends[0], HOST_IO_REQUEST_PAUSE, 0, (struct slice){0});
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, flood_until_it_waits(&ends[0]));
     finish();
     for (uint32_t i = 0; i < 2; i++) (void)close(ends[i].file);
@@ -296,7 +297,7 @@ TEST(host_io_thread, a_stop_sends_what_was_ordered_before_it)
     struct buf got = {0};
     begin(MIB);
     connect_end(&end, false);
-    host_io_queue_write(&bench.worker.orders, (struct host_io_message){.kind = HOST_ORDER_SEND,
+    host_io_queue_write(&bench.worker.orders, (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
                                                                        .about = end.client,
                                                                        .bytes = slice_text("+OK")});
     finish();

@@ -318,7 +318,7 @@ TEST(gc, trash_is_emptied_while_a_stage_is_merged_but_not_that_of_the_stage)
     post_many("rpush", "l", 200, 1, 1);
     post_many("rpush", "l", 4 * MANY, 1, 1);
     assert_string_equal(ask("del gone"), ":300 :200 :24200 :1 ");
-    UNTIL(fixture.core->stats.swept_total == 1)
+    UNTIL(fixture.core->stats.reclaimed_total == 1)
     assert_true(is_merging());
     assert_string_equal(ask("del l"), ":1 ");
     close_with(0);

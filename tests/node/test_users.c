@@ -143,16 +143,16 @@ TEST(users, stranger_that_does_not_read_is_paused_and_then_closed)
 {
     struct fixture f;
     open_closed(&f);
-    struct fixture_client *stranger = fixture_client(&f, 1);
-    stranger->take_max = 0;
-    for (int i = 0; i < 20000 && !stranger->is_paused; i++) {
+    struct fixture_client *unauthenticated = fixture_client(&f, 1);
+    unauthenticated->take_max = 0;
+    for (int i = 0; i < 20000 && !unauthenticated->is_paused; i++) {
         fixture_put(&f, 1, "PING\r\n");
         if (i % 100 == 0) fixture_run(&f, 1);
     }
-    EXPECT_TRUE(stranger->is_paused);
-    EXPECT_LT(stranger->session->in.size + stranger->session->out.size, 64 * KIB);
+    EXPECT_TRUE(unauthenticated->is_paused);
+    EXPECT_LT(unauthenticated->session->in.size + unauthenticated->session->out.size, 64 * KIB);
     fixture_run(&f, 10200);
-    EXPECT_TRUE(stranger->is_closed);
+    EXPECT_TRUE(unauthenticated->is_closed);
     EXPECT_FALSE(f.clients[0].is_closed);
     fixture_close(&f);
 }

@@ -147,7 +147,7 @@ static bool is_swept(struct sim *sim)
 {
     const uint32_t leader = sim_leader(sim);
     return leader != UINT32_MAX && check_elements_gc_tasks(sim, leader, ELEMENT_MERGE) == 0 &&
-           check_elements_gc_tasks(sim, leader, ELEMENT_TRASH) == 0;
+           check_elements_gc_tasks(sim, leader, ELEMENT_GARBAGE) == 0;
 }
 
 void check_elements(struct sim *sim)

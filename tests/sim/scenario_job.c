@@ -36,11 +36,11 @@ TEST(job, the_next_leader_deletes_what_one_left_unfinished)
         struct sim *sim = begin_with_zset(2 + i);
         const uint32_t old = sim_leader(sim);
         /* Its client gives up ever later, until some of the draft is committed. */
-        for (uint64_t ms = 1; ms < 200 && check_elements_gc_tasks(sim, old, ELEMENT_TRASH) == 0;
+        for (uint64_t ms = 1; ms < 200 && check_elements_gc_tasks(sim, old, ELEMENT_GARBAGE) == 0;
              ms++) {
             EXPECT_TEXT(sim_ask(sim, old, ms, lines[i]), "");
         }
-        EXPECT_NE(check_elements_gc_tasks(sim, old, ELEMENT_TRASH), 0);
+        EXPECT_NE(check_elements_gc_tasks(sim, old, ELEMENT_GARBAGE), 0);
         scenario_isolate(sim, old, true, true);
         EXPECT_TEXT(scenario_ask(sim, old, "ZRANK z 3010"), ":3010\r\n");
         sim_net_heal(sim);

@@ -259,15 +259,15 @@ void cmd_kv_members(struct eval *eval)
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i < count; i++) {
         const struct peer *peer = peers_find(&core->peers, members[i].id);
-        struct peer_identity stranger = {.node_id = members[i].id};
+        struct peer_identity unauthenticated = {.node_id = members[i].id};
         if (members[i].id == core->identity.node_id) {
             put_row(eval, &core->peers.self, members[i].is_voter, true);
         } else if (peer != NULL) {
             put_row(eval, &peer->identity, members[i].is_voter, peer->is_connected);
         } else {
-            (void)snprintf(stranger.peer_address, sizeof stranger.peer_address, "%s",
+            (void)snprintf(unauthenticated.peer_address, sizeof unauthenticated.peer_address, "%s",
                            members[i].address);
-            put_row(eval, &stranger, members[i].is_voter, false);
+            put_row(eval, &unauthenticated, members[i].is_voter, false);
         }
     }
 }

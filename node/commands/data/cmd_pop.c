@@ -128,10 +128,10 @@ static struct collection *await_first(struct eval *eval, struct pop *pop, uint32
     }
     struct collection *collection = open_first(eval, pop);
     if (collection != NULL) return collection;
-    blocking_wait(eval, &(struct blocking_wish){.type = pop->type,
-                                                .keys = pop->keys,
-                                                .key_count = pop->key_count,
-                                                .timeout_ms = timeout_ms});
+    blocking_wait(eval, &(struct blocking_request){.type = pop->type,
+                                                   .keys = pop->keys,
+                                                   .key_count = pop->key_count,
+                                                   .timeout_ms = timeout_ms});
     return NULL;
 }
 

@@ -263,12 +263,12 @@ static struct slice marks_of(const struct read *read)
 
 static void await(const struct read *read)
 {
-    const struct blocking_wish wish = {.type = KEY_STREAM,
-                                       .keys = read->keys,
-                                       .key_count = read->key_count,
-                                       .timeout_ms = read->timeout_ms,
-                                       .group = read->is_grouped ? &read->group : NULL,
-                                       .marks = marks_of(read)};
+    const struct blocking_request wish = {.type = KEY_STREAM,
+                                          .keys = read->keys,
+                                          .key_count = read->key_count,
+                                          .timeout_ms = read->timeout_ms,
+                                          .group = read->is_grouped ? &read->group : NULL,
+                                          .marks = marks_of(read)};
     /* A consumer is there while it waits. */
     if (collection_settle(read->eval)) blocking_wait(read->eval, &wish);
 }

@@ -96,7 +96,7 @@ const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end
 struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
-    bool has_workers, is_short, polls;
+    bool has_io_threads, is_short, polls;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries;
     uint64_t memory, index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size,

@@ -74,7 +74,7 @@ static void look_at_keys(const struct shard *shard, struct metrics_node *node)
     node->jobs = shard->jobs.count;
     node->scripts = scripts_count(shard);
     SPACES_EACH(space, store_spaces(shard->store)->made & ~SPACES_OF_KEYS) {
-        static const uint8_t trash[] = {ELEMENT_TRASH, ELEMENT_TRASH + 1};
+        static const uint8_t trash[] = {ELEMENT_GARBAGE, ELEMENT_GARBAGE + 1};
         const struct keydir *elements = store_keydir(shard->store, space);
         node->elements += keydir_count(elements);
         node->trash += keydir_rank(elements, slice_of(&trash[1], 1)) -
@@ -122,8 +122,8 @@ static void look_at_node(struct metrics *metrics)
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
     node->is_short = commit_delay_is_short(&shard->commit_delay, core->now_ms);
-    node->has_workers = core->config->io_threads > 1;
-    node->io_threads = node->has_workers ? core->config->io_threads : 1;
+    node->has_io_threads = core->config->io_threads > 1;
+    node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
     node->clients_max = sessions_max(core);
     node->commands_s = core->rates.commands_s;
     node->input_kib_s = core->rates.bytes_in_s * 100 / KIB;

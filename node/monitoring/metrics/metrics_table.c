@@ -94,7 +94,7 @@ static const struct metric server[] = {
     {GAUGE(.info = "uptime_in_days", NODE(uptime_days), .help = "The same in whole days.")},
     {GAUGE(.info = "io_threads", NODE(io_threads),
            .help = "Threads for clients, the one that decides among them.")},
-    {GAUGE(.info = "io_threads_active", NODE(has_workers),
+    {GAUGE(.info = "io_threads_active", NODE(has_io_threads),
            .help = "1 when that is more than one.")},
     {TEXT(.info = "socket_io", NODE(socket_io),
           .help = "How the thread that decides reads and writes for many clients: `uring` or "
@@ -334,7 +334,7 @@ static const struct metric stats[] = {
     {GAUGE(.info = "elements", .metric = "elements", NODE(elements),
            .help = "Entries of the index for large collections, also of deleted ones.")},
     {COUNTER(
-            .info = "lazyfreed_objects", CORE(stats.swept_total),
+            .info = "lazyfreed_objects", CORE(stats.reclaimed_total),
             .help =
                 "Large collections whose elements this node, as leader, deleted after their key.")},
     {GAUGE(.info = "long_commands", .metric = "long_commands", NODE(jobs),
@@ -640,7 +640,7 @@ static const struct metric security[] = {
     {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
              CORE(passwords.hash_count), .help = "Passwords hashed with Argon2id.")},
     {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
-           CORE(logins.stranger_count), .help = "Connections that have to log in.")},
+           CORE(logins.unauthenticated_count), .help = "Connections that have to log in.")},
     {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
              CORE(logins.closed_count),
              .help = "Those of them that were closed as too slow or too many.")},
