@@ -1,29 +1,30 @@
-# Alerts for FlashKV. docs/operating/monitoring.md says how to load them; docs/reference/alerts.md is made of this file.
+# Prometheus alerting rules for FlashKV. See docs/operating/monitoring.md for setup. generate.py builds
+# docs/reference/alerts.md from this file.
 #
-# Each target needs the label flashkv_cluster, and an instance that stays the same when its node restarts.
-# `critical`: clients suffer now, or will within days. `warning`: a cause; the cluster still serves.
-# The rules of a group are evaluated in order, so one can stand back behind an earlier one: `unless ... ALERTS`.
-# A rate over 2 minutes that has to last for 5 cannot come from one short event, such as a restart.
+# Each target needs the flashkv_cluster label and an instance label that is stable across restarts.
+# `critical`: clients are affected now or will be within days. `warning`: the cluster is still available.
+# Rules in a group are evaluated in order, so an earlier alert can suppress a later one with `unless ... ALERTS`.
+# A 2-minute rate that must hold for 5 minutes cannot be triggered by one short event, such as a restart.
 groups:
   - name: flashkv
     rules:
-      # ---- what clients feel ----------------------------------------------------------------------------------------
+      # ---- client impact --------------------------------------------------------------------------------------------
 
       - alert: FlashKVUnavailable
-        # Also when the targets themselves are gone, as the pods of Kubernetes can be.
+        # Also fires when the targets disappear, as Kubernetes pods can.
         expr: |
           group by (flashkv_cluster) (max_over_time(up{flashkv_cluster!=""}[30m]))
           unless on (flashkv_cluster) flashkv_ready == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No node serves commands.
-          description: No node of {{ $labels.flashkv_cluster }} that Prometheus reaches can read or write.
+          summary: No node is serving commands.
+          description: No node of {{ $labels.flashkv_cluster }} that Prometheus can reach is serving reads or writes.
           action: >-
-            Run `kvctl doctor`: it says which members are missing, and why. Start those that are down, with the data
-            directories that they had. The cluster serves again as soon as a majority is connected. Do not empty a
-            data directory. If the cluster serves, the page Targets of Prometheus says why it reads no node. If a
-            majority is lost for good, follow docs/operating/backup.md.
+            Run `kvctl doctor` to see which members are missing and why. Start stopped members with their existing
+            data directories. The cluster recovers as soon as it has a quorum. Do not wipe a data directory. If the
+            cluster is in fact available, check the Targets page in Prometheus for scrape errors. If the quorum is
+            permanently lost, follow docs/operating/backup.md.
 
       - alert: FlashKVDiskFull
         expr: |
@@ -31,12 +32,13 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: Writes are refused because disks are full.
-          description: '{{ $labels.flashkv_cluster }} answers writes with NOSPACE. Reads go on.'
+          summary: Writes are rejected because disks are full.
+          description: >-
+            {{ $labels.flashkv_cluster }} rejects writes with NOSPACE. Reads still work.
           action: >-
-            `kvctl disk` shows which disks are full, and how much of the data is garbage. Enlarge the volumes, or free
-            space outside the data directory. Never remove files of the data directory. Writes go on within seconds.
-            Deleting keys may not be enough: see docs/reference/limits.md.
+            Run `kvctl disk` to see which disks are full and how much space is reclaimable. Enlarge the volumes, or
+            free up space outside the data directory. Never delete files in the data directory. Writes resume within
+            seconds. Deleting keys may not be enough: see docs/operating/troubleshooting.md.
 
       - alert: FlashKVIndexFull
         expr: |
@@ -44,14 +46,15 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: New keys are refused because the key index is full.
-          description: '{{ $labels.flashkv_cluster }} answers commands that may add keys with OOM.'
+          summary: New keys are rejected because the key index is full.
+          description: >-
+            {{ $labels.flashkv_cluster }} rejects commands that may add keys with OOM.
           action: >-
-            If the machines have memory to spare, raise `max-index-memory` on every node. Otherwise delete keys. No
-            key is ever evicted. If the number of keys has jumped, look for a client that sets no time to live.
+            If the hosts have spare memory, raise `max-index-memory` on every node. Otherwise delete keys; FlashKV
+            never evicts them. If the key count has jumped, look for a client that does not set a TTL.
 
       - alert: FlashKVCommandsFail
-        # Errors that are a client's own, such as WRONGTYPE, do not count. A forwarded command counts on two nodes.
+        # Client errors such as WRONGTYPE are excluded. A forwarded command counts on two nodes.
         expr: |
           (
             sum by (flashkv_cluster) (rate(flashkv_refusals_total{reason=~"no_leader|busy"}[2m]))
@@ -61,17 +64,18 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: More than 5 % of the commands fail through no fault of theirs.
+          summary: More than 5% of commands fail with server-side errors.
           description: >-
-            At least {{ $value | humanizePercentage }} of the commands to {{ $labels.flashkv_cluster }} find no leader,
-            find the node busy, or end as UNCERTAIN.
+            At least {{ $value | humanizePercentage }} of the commands sent to {{ $labels.flashkv_cluster }} fail
+            because there is no leader or the node is busy, or return UNCERTAIN.
           action: >-
-            Choose one node after the other on the dashboard, and look at Refusals. If one node refuses, it is cut off
-            or repairs itself: take it out of the load balancer, which should ask `/readyz`. If all refuse, leaders
-            are being lost, or a script runs for too long. `kvctl doctor` and `SLOWLOG GET` tell which.
+            Check the Rejections panel of the dashboard for each node. If only one node rejects commands, it is
+            partitioned or repairing its data: remove it from the load balancer, which should probe `/readyz`. If all
+            nodes do, the cluster keeps losing its leader or a script is running too long. Use `kvctl doctor` and
+            `SLOWLOG GET` to find out which.
 
       - alert: FlashKVCommandsSlow
-        # With less than one request a second, a single slow one would be the 99th percentile.
+        # Below one request per second, a single slow one would be the 99th percentile.
         expr: |
           max by (flashkv_cluster) (
             histogram_quantile(0.99, sum by (flashkv_cluster, kind, le) (rate(flashkv_request_seconds_bucket[2m]))) > 0.5
@@ -81,15 +85,15 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: One request in a hundred takes more than half a second.
+          summary: The p99 request latency is above 0.5 seconds.
           description: >-
-            One in a hundred reads or writes of {{ $labels.flashkv_cluster }} takes
-            {{ $value | humanizeDuration }} or longer.
+            The p99 latency of reads or writes in {{ $labels.flashkv_cluster }} is {{ $value | humanizeDuration }}.
           action: >-
-            Look at Where the time goes on the dashboard. If it is `commit` and `sync`, the disk is slow: move the
-            leadership with `kvctl leader transfer NAME`. If it is `replicate`, the network or the disks of the
-            followers are slow. If it is `queue` or `evaluate`, the node has too much to do: `SLOWLOG GET` names the
-            commands, and `CLIENT LIST` the clients. docs/operating/monitoring.md explains each stage.
+            Check the Stages panels of the dashboard. If `commit` and `sync` dominate, the disk is slow: transfer
+            leadership with `kvctl leader transfer NAME`. If `replicate` dominates, the network or the followers'
+            disks are slow. If `queue` or `evaluate` dominates, the node is overloaded: find the commands with
+            `SLOWLOG GET` and the clients with `CLIENT LIST`. The stages are described in
+            docs/operating/monitoring.md.
 
       - alert: FlashKVConnectionsRefused
         expr: |
@@ -99,11 +103,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Clients cannot connect.
-          description: '{{ $labels.flashkv_cluster }} refuses {{ $value | humanize }} connections a second.'
+          description: >-
+            {{ $labels.flashkv_cluster }} rejects {{ $value | humanize }} connections per second.
           action: >-
-            `CLIENT LIST` shows who holds the connections, and for how long they have been idle. If an application
-            leaks them, restart it or set `idle-timeout`. Otherwise raise `max-connections`, and with it the limit of
-            open files (`LimitNOFILE`).
+            Run `CLIENT LIST` to see which clients hold connections and how long they have been idle. If an
+            application leaks connections, restart it or set `idle-timeout`. Otherwise raise `max-connections` and the
+            file descriptor limit (`LimitNOFILE`).
 
       - alert: FlashKVCertificateEnds
         expr: |
@@ -113,12 +118,12 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: A certificate ends within two days, or has ended.
+          summary: A certificate expires within two days or has expired.
           description: >-
-            A certificate or an authority of {{ $labels.flashkv_cluster }} has {{ $value | humanizeDuration }} left.
+            A certificate or CA of {{ $labels.flashkv_cluster }} expires in {{ $value | humanizeDuration }}.
           action: >-
-            Renew it now: after its end, no new connection is made with it. `kvctl status` names the node and the
-            file. Replace the file. The node reads it without a restart.
+            Renew the certificate now: new connections fail once it has expired. `kvctl status` shows the node and the
+            file. Replace the file, and the node reloads it without a restart.
 
       # ---- members --------------------------------------------------------------------------------------------------
 
@@ -129,14 +134,15 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A node does not answer Prometheus.
+          summary: Prometheus cannot scrape a node.
           description: >-
-            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} is down or out of reach. The others serve.
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} is down or unreachable. The cluster is still
+            available.
           action: >-
-            Restart no other node meanwhile: that may cost the majority. The last lines of the node's log say why it
-            ended. Start it with the data directory that it had, and it catches up. If its disk is lost, run
-            `kvctl member replace NAME`. If `kvctl status` says that it runs, the page Targets of Prometheus says why
-            it cannot be read.
+            Do not restart another node, or the cluster may lose its quorum. Check the end of the node's log for why
+            it exited. Start it with its existing data directory, and it catches up. If its disk is lost, run
+            `kvctl member replace NAME`. If `kvctl status` shows the node as running, check the Targets page in
+            Prometheus for scrape errors.
 
       - alert: FlashKVNodeNotServing
         expr: |
@@ -145,15 +151,17 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A node runs and does not serve.
-          description: '{{ $labels.instance }} of {{ $labels.flashkv_cluster }} is not ready. The others serve.'
+          summary: A node is running but not serving commands.
+          description: >-
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} is not ready. The cluster is still available.
           action: >-
-            `/readyz` of that node says why. If it reaches no leader, look at the network between the `peer` ports. If
-            it repairs itself or is in quarantine, keep all other members running and wait. If the others refuse its
-            data directory, put back the one that it used last, or run `kvctl member replace NAME`.
+            Check the node's `/readyz` for the reason. If it cannot reach a leader, check the network between the
+            `peer` ports. If it is repairing its log or is quarantined, keep all other members running and wait. If
+            the other members reject its data directory, restore the directory that it last used, or run
+            `kvctl member replace NAME`.
 
       - alert: FlashKVMemberMissing
-        # Names of members need not be those of instances, so the two alerts above are matched by their number.
+        # Member names may differ from instance labels, so the two alerts above are matched by count.
         expr: |
           group by (flashkv_cluster, member) (
             flashkv_member_connected == 0 and ignoring (member) flashkv_leader == 1
@@ -166,12 +174,12 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The leader misses a member that Prometheus does not see as down.
+          summary: The leader cannot reach a member that Prometheus does not report as down.
           description: The leader of {{ $labels.flashkv_cluster }} is not connected to {{ $labels.member }}.
           action: >-
-            `kvctl doctor` says why the leader cannot connect. In Kubernetes, look for a pod that is pending. If the
-            member is gone for good, run `kvctl member replace NAME` or `kvctl member remove NAME`: until then it
-            counts against the majority.
+            Run `kvctl doctor` to see why the leader cannot connect. In Kubernetes, look for a pending pod. If the
+            member is permanently lost, run `kvctl member replace NAME` or `kvctl member remove NAME`. Until then it
+            still counts toward the quorum size.
 
       - alert: FlashKVMemberLags
         expr: |
@@ -183,15 +191,15 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: A member stays more than 10 seconds behind the leader.
+          summary: A member is more than 10 seconds behind the leader.
           description: >-
             {{ $labels.member }} of {{ $labels.flashkv_cluster }} is {{ $value | humanizeDuration }} behind.
           action: >-
-            If Lag on the dashboard falls, the member catches up: wait. Otherwise look at its disk and at the network
-            to it. Restart no other node meanwhile: writes would have to wait for this one.
+            If the Lag panel of the dashboard is falling, wait for the member to catch up. Otherwise check its disk
+            and network. Do not restart another node, because writes would then have to wait for the lagging member.
 
       - alert: FlashKVLeaderFlaps
-        # Each start of a node may cost one election.
+        # Each node restart may cause one election.
         expr: |
           (
             sum by (flashkv_cluster) (increase(flashkv_elections_won_total[15m]))
@@ -201,14 +209,14 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: The leader changes again and again.
+          summary: The leader changes frequently.
           description: >-
-            {{ $labels.flashkv_cluster }} had {{ $value | printf "%.0f" }} elections in 15 minutes that no restart
-            explains.
+            {{ $labels.flashkv_cluster }} had {{ $value | printf "%.0f" }} elections in 15 minutes that were not
+            caused by restarts.
           action: >-
-            Clients wait during each election. The logs of the former leaders name what held them up: a disk, or a
-            machine that gave no processor. Round trip on the dashboard shows a slow network. If the cause cannot be
-            removed, raise `election-timeout` on every node.
+            Clients wait during each election. Check the logs of the former leaders for disk stalls or CPU starvation,
+            and the Round trip panel of the dashboard for a slow network. If you cannot remove the cause, raise
+            `election-timeout` on every node.
 
       - alert: FlashKVNodeRestarts
         expr: |
@@ -218,13 +226,13 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A node is started again and again.
+          summary: A node restarts repeatedly.
           description: >-
-            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} was started {{ $value }} times in 30 minutes.
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} restarted {{ $value }} times in 30 minutes.
           action: >-
-            Read its log before each start. Exit code 3 is a disk that fails. Exit code 70 is a bug: report it with
-            the log. If the log just ends, the process was killed, usually for its memory: raise that limit, or lower
-            `max-index-memory`.
+            Check the log lines before each restart. Exit code 3 means a disk failure. Exit code 70 means a bug:
+            report it and attach the log. If the log ends abruptly, the process was killed, usually for exceeding its
+            memory limit. Raise that limit or lower `max-index-memory`.
 
       # ---- disks and memory -----------------------------------------------------------------------------------------
 
@@ -240,17 +248,17 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A disk has less than 10 % free, or will be full within four hours.
+          summary: A disk has less than 10% free space or will be full within four hours.
           description: >-
-            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} has {{ $value | humanizePercentage }} of its disk
-            left.
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} has {{ $value | humanizePercentage }} free disk
+            space.
           action: >-
-            All nodes hold the same data, so the other disks may follow. `kvctl disk` shows what lives and what is
-            garbage. If much is garbage, run `kvctl compact`. Otherwise enlarge the volume, or delete keys while there
-            is room.
+            All nodes store the same data, so the other disks may fill up too. Run `kvctl disk` to see live and
+            reclaimable space. If much is reclaimable, run `kvctl compact`. Otherwise enlarge the volume, or delete
+            keys before the disk is full.
 
       - alert: FlashKVDiskSlow
-        # A write that hangs is in no histogram yet.
+        # A hung write is not yet in the histogram.
         expr: |
           max by (flashkv_cluster, instance) (
             flashkv_log_write_pending_seconds > 1
@@ -260,14 +268,14 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: One write of the log in a hundred takes more than 0.1 seconds.
+          summary: The p99 latency of log writes is above 0.1 seconds.
           description: >-
-            Slow writes of the log take {{ $value | humanizeDuration }} on {{ $labels.instance }} of
+            Slow log writes take {{ $value | humanizeDuration }} on {{ $labels.instance }} of
             {{ $labels.flashkv_cluster }}.
           action: >-
-            If this node leads, writes wait for its disk whenever a follower is slow or away: run `kvctl leader
-            transfer NAME`. Then look for what else uses the disk, and for a volume that has used up its operations
-            a second. If it is slow only during compactions, lower `compaction-rate`.
+            If this node is the leader, its disk delays writes: run `kvctl leader transfer NAME`. Then check for other
+            processes that use the disk, and for a volume that has reached its IOPS limit. If the disk is slow only
+            during compaction, lower `compaction-rate`.
 
       - alert: FlashKVDiskDamaged
         expr: |
@@ -280,13 +288,14 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: A node has found damaged data.
+          summary: A node has found corrupt data.
           description: >-
-            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} has damaged data, or had within the last hour.
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} has corrupt data, or had some within the last
+            hour.
           action: >-
-            The node repairs itself from the other members, so keep them all running. `kvctl status` shows what is
-            still damaged, and the log names the files. Look at `dmesg` and plan to replace the disk: one that changed
-            bytes once does it again.
+            The node repairs itself from the other members, so keep them all running. `kvctl status` shows the
+            remaining corruption, and the log names the files. Check `dmesg` and plan to replace the disk, because
+            corruption is likely to recur.
 
       - alert: FlashKVCompactionBehind
         expr: |
@@ -295,13 +304,13 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: More than half of the data files, and more than 1 GiB, is garbage.
+          summary: Garbage exceeds both the live data size and 1 GiB.
           description: >-
             {{ $labels.instance }} of {{ $labels.flashkv_cluster }} holds {{ $value | humanize1024 }}B of garbage.
           action: >-
-            Values are overwritten faster than compaction gives their space back. If the disk can do more, raise
-            `compaction-rate`. If `flashkv_compaction_given_up_total` grows, compaction lacks space or meets damage:
-            the log says which.
+            Values are overwritten faster than compaction reclaims their space. If the disk has spare bandwidth, raise
+            `compaction-rate`. If `flashkv_compaction_given_up_total` is increasing, compaction is failing because of
+            a full disk or corruption. The log shows which.
 
       - alert: FlashKVIndexFillsUp
         expr: |
@@ -310,13 +319,12 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The key index has used more than 90 % of its memory.
+          summary: The key index uses more than 90% of its memory limit.
           description: >-
-            The key index of {{ $labels.flashkv_cluster }} takes {{ $value | humanizePercentage }} of
-            max-index-memory.
+            The key index of {{ $labels.flashkv_cluster }} uses {{ $value | humanizePercentage }} of max-index-memory.
           action: >-
-            At 100 % new keys are refused. Raise `max-index-memory` on every node, or delete keys. docs/reference/limits.md says
-            how much memory a key takes.
+            At 100%, new keys are rejected. Raise `max-index-memory` on every node, or delete keys. For the memory
+            needed per key, see docs/operating/tuning.md.
 
       - alert: FlashKVFileHandlesLow
         expr: |
@@ -325,16 +333,16 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A node has used more than 80 % of its file handles.
+          summary: A node uses more than 80% of its file descriptor limit.
           description: >-
-            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} has {{ $value | humanizePercentage }} of its file
-            handles open.
+            {{ $labels.instance }} of {{ $labels.flashkv_cluster }} uses {{ $value | humanizePercentage }} of its file
+            descriptor limit.
           action: >-
-            Each client and each data file takes one. When they run out, clients are refused. If `CLIENT LIST` shows
-            many idle connections, mend that application. Otherwise raise the limit (`LimitNOFILE`) and restart the
-            node.
+            Each client connection and each data file uses one file descriptor. When they run out, new clients are
+            rejected. If `CLIENT LIST` shows many idle connections, fix the application that leaks them. Otherwise
+            raise the limit (`LimitNOFILE`) and restart the node.
 
-      # ---- the rest -------------------------------------------------------------------------------------------------
+      # ---- other ----------------------------------------------------------------------------------------------------
 
       - alert: FlashKVFeedsCutOff
         expr: |
@@ -342,26 +350,26 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: Change feeds have ended because their next change was not kept.
-          description: A reader of {{ $labels.flashkv_cluster }} fell behind by more than the log keeps.
+          summary: Change feeds were closed because their next change was no longer retained.
+          description: A change feed consumer of {{ $labels.flashkv_cluster }} fell behind the retained log.
           action: >-
-            That reader has missed changes, and has to read its keys anew. If it was away for long, raise `retention`.
-            If Lag of feeds on the dashboard grows while it reads, it is slower than the writers: let it watch fewer
-            keys.
+            The consumer has missed changes and must read its keys again. If it was disconnected for a long time,
+            raise `retention`. If the Change feed lag panel of the dashboard rises while the consumer is connected, it
+            is slower than the writers: have it watch fewer keys.
 
       - alert: FlashKVClocksApart
-        # One alert for the cluster: when the leader's clock is wrong, all others differ.
+        # One alert for the cluster: if the leader's clock is wrong, every other node reports skew.
         expr: |
           max by (flashkv_cluster) (abs(flashkv_clock_apart_seconds)) > 2
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The clocks of the machines are more than 2 seconds apart.
-          description: Clocks in {{ $labels.flashkv_cluster }} are {{ $value | humanizeDuration }} apart.
+          summary: Clock skew between hosts exceeds 2 seconds.
+          description: Clocks in {{ $labels.flashkv_cluster }} differ by {{ $value | humanizeDuration }}.
           action: >-
-            Keys that end at a time of day (`EXPIREAT`, `EXAT`) go by the clock of whoever leads. Times to live and
-            locks are not affected. `kvctl status` names the nodes that differ from the leader. If all do, the
-            leader's clock is wrong. Put it right with NTP.
+            Absolute expiry times (`EXPIREAT`, `EXAT`) follow the leader's clock. Relative TTLs and locks are not
+            affected. `kvctl status` shows the nodes whose clock differs from the leader's. If all of them differ, the
+            leader's clock is wrong. Synchronize the clocks with NTP.
 
       - alert: FlashKVCertificateEndsSoon
         expr: |
@@ -372,12 +380,12 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: A certificate ends within two weeks.
+          summary: A certificate expires within two weeks.
           description: >-
-            A certificate or an authority of {{ $labels.flashkv_cluster }} has {{ $value | humanizeDuration }} left.
+            A certificate or CA of {{ $labels.flashkv_cluster }} expires in {{ $value | humanizeDuration }}.
           action: >-
-            `kvctl status` names the node and the file. Renew it as docs/operating/security.md says. If a program should have renewed
-            it, look at that program.
+            `kvctl status` shows the node and the file. Renew the certificate as described in
+            docs/operating/security.md. If renewal is automated, check why it has not run.
 
       - alert: FlashKVCertificateRefused
         expr: |
@@ -385,11 +393,11 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Changed files of TLS cannot be used.
-          description: A node of {{ $labels.flashkv_cluster }} goes on with the certificates that it read earlier.
+          summary: Modified TLS files cannot be loaded.
+          description: A node of {{ $labels.flashkv_cluster }} is still using its previously loaded certificates.
           action: >-
-            Do not restart that node: it may not start with these files. `kvctl status` names the node, the file and
-            what is wrong with it. Correct the file, and the node reads it again.
+            Do not restart the node: it may fail to start with these files. `kvctl status` shows the node, the file
+            and the error. Fix the file, and the node reloads it.
 
       - alert: FlashKVVersionsDiffer
         expr: |
@@ -397,11 +405,12 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: An upgrade was not finished.
+          summary: An upgrade is incomplete.
           description: The nodes of {{ $labels.flashkv_cluster }} run {{ $value }} different versions.
           action: >-
-            They work together, but new commands and options may be refused until all nodes have them. Versions on the
-            dashboard shows which node runs which. Restart the remaining nodes with the new program, one at a time.
+            Mixed versions work together, but new commands and options may be rejected until all nodes support them.
+            The Versions panel of the dashboard shows each node's version. Upgrade the remaining nodes one at a time,
+            as described in docs/operating/upgrading.md.
 
       - alert: FlashKVDoctorFinds
         expr: |
@@ -410,11 +419,11 @@ groups:
         for: 20m
         labels: { severity: warning }
         annotations:
-          summary: The nodes find something critical that no other alert tells.
-          description: A node of {{ $labels.flashkv_cluster }} has a critical finding.
+          summary: There is a critical finding that no other alert covers.
+          description: A node of {{ $labels.flashkv_cluster }} reports a critical finding.
           action: >-
-            Run `kvctl doctor`, or open the page on the HTTP port of any node. Both say what is wrong, since when, and
-            what to do.
+            Run `kvctl doctor`, or open the web UI on the HTTP port of any node. Both show the problem, when it
+            started and how to fix it.
 
       - alert: FlashKVNotMonitored
         expr: |
@@ -422,8 +431,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: Prometheus knows no node.
-          description: No target has the label flashkv_cluster, so an outage would go unnoticed.
+          summary: Prometheus has no FlashKV targets.
+          description: No target has the flashkv_cluster label, so an outage would go unnoticed.
           action: >-
-            Give the targets of each cluster that label, as docs/operating/monitoring.md shows. If there is no cluster any more,
-            remove these rules.
+            Add the label to the targets of each cluster, as shown in docs/operating/monitoring.md. If you no longer
+            run a cluster, remove these rules.

@@ -28,7 +28,7 @@ def rate(metric: str, by: str = "", among: str = "{N}") -> str:
 
 
 def commands(by: str = "", among: str = "{N}") -> str:
-    """One that a follower forwards counts there and at the leader."""
+    """Subtracts forwarded commands, which count on both the follower and the leader."""
     return f"clamp_min({rate('flashkv_commands_total', by, among)} - {rate('flashkv_forwarded_total', by, among)}, 0)"
 
 
@@ -63,7 +63,7 @@ def panel(kind: str, title: str, description: str, queries: dict[str, str], fiel
         "title": title,
         "description": description,
         "datasource": SOURCE,
-        # A tile tells the present. Over a range it would show the last value of a node that is down.
+        # A tile uses an instant query. A range query would show the last value of a node that is down.
         "targets": targets(queries, is_instant=kind == "stat"),
         "fieldConfig": {"defaults": field, "overrides": []},
         "options": options,
@@ -71,13 +71,13 @@ def panel(kind: str, title: str, description: str, queries: dict[str, str], fiel
 
 
 def named(*states: tuple[int, str, str]) -> list[Json]:
-    """Words and colours in place of values."""
+    """Maps values to labels and colours."""
     options = {str(value): {"text": text, "color": color, "index": value} for value, text, color in states}
     return [{"type": "value", "options": options}]
 
 
 def tile(title: str, description: str, unit: str, queries: dict[str, str], **more: Any) -> Json:
-    """A figure of now. `color` is its ground, `steps` the colours from values on, `text` what is shown of it."""
+    """A current value. `color` is the background, `steps` maps thresholds to colours, `text` is the text mode."""
     steps = [(None, more.get("color", "text")), *more.get("steps", {}).items()]
     field = {
         "unit": unit,
@@ -96,7 +96,7 @@ def tile(title: str, description: str, unit: str, queries: dict[str, str], **mor
 
 
 def graph(title: str, description: str, unit: str, queries: dict[str, str], **more: Any) -> Json:
-    """Lines over time. `stacked`: they are parts of a whole. `log`: they lie orders of magnitude apart."""
+    """A time series panel. `stacked` stacks the series, and `log` selects a logarithmic axis."""
     custom: Json = {"fillOpacity": 40 if more.get("stacked") else 0, "showPoints": "auto"}
     field = {"unit": unit, "color": {"mode": "palette-classic"}, "custom": custom}
     if more.get("stacked"):
@@ -129,38 +129,38 @@ def timeline(title: str, description: str, queries: dict[str, str], mappings: li
 NODE = "{{instance}}"
 ROWS: dict[str, list[list[Json]]] = {}
 
-ROWS["Is it up? (the whole cluster)"] = [
+ROWS["Cluster health"] = [
     [
-        tile("Cluster", "Whether any node that Prometheus reaches reads and writes.", "none",
+        tile("Cluster", "Whether any node that Prometheus can reach serves reads and writes.", "none",
              {"state": "(max(flashkv_ready{C}) or 0 * max(up{C})) * (1 + (max((flashkv_disk_full{C} "
                        f"+ flashkv_index_full{{C}} > bool 0) {LEADER}) or vector(0)))"},
-             color="red", mappings=named((0, "DOWN", "red"), (1, "serves", "green"), (2, "FULL", "red"))),
-        tile("Leader", "The node that orders the writes. Nothing is served without one.", "none",
+             color="red", mappings=named((0, "DOWN", "red"), (1, "serving", "green"), (2, "FULL", "red"))),
+        tile("Leader", "The current Raft leader. The cluster is unavailable without one.", "none",
              {NODE: "topk(1, flashkv_term{C} and flashkv_leader{C} == 1)"}, text="name", empty="none"),
-        tile("Nodes out", "Members that are down or do not serve. A majority of the voters has to serve.", "none",
+        tile("Nodes unavailable", "Members that are down or not ready. The cluster needs a quorum of voters.", "none",
              {"out": "clamp_min((max(flashkv_members{C}) or count(up{C})) - (sum(flashkv_ready{C}) or vector(0)), 0)"},
              color="green", steps={1: "orange"}),
-        tile("Commands", "Commands of clients, on all nodes.", "ops",
+        tile("Commands", "Client commands per second across all nodes.", "ops",
              {"commands": commands(among="{C}")}),
-        tile("Errors", "Share of the replies that are errors, those that clients cause among them.", "percentunit",
+        tile("Errors", "Fraction of replies that are errors, including client errors.", "percentunit",
              {"errors": rate("flashkv_errors_total", among="{C}") + f" / ({commands(among='{C}')} > 0)"},
              color="green", steps={0.01: "orange", 0.05: "red"}, empty="idle"),
-        tile("Latency, p99", "99 of 100 requests are answered within this time.", "s",
+        tile("Latency, p99", "99th percentile of request latency.", "s",
              {"p99": quantile(0.99, "flashkv_request_seconds", among="{C}") + " >= 0"},
              color="green", steps={0.1: "orange", 0.5: "red"}, empty="idle"),
-        tile("Fullest disk", "Used share of the fullest file system.", "percentunit",
+        tile("Fullest disk", "Usage of the fullest file system.", "percentunit",
              {"used": "max(1 - flashkv_disk_free_bytes{C} / flashkv_disk_total_bytes{C})"},
              color="green", steps={0.8: "orange", 0.9: "red"}),
-        tile("Findings", "Warnings and worse, of the node that has most. `kvctl doctor` explains them.", "none",
+        tile("Findings", "Warnings and critical findings, maximum over nodes. Run `kvctl doctor` for details.", "none",
              {"findings": "max(sum by (instance) (flashkv_findings{C}))"}, color="green", steps={1: "orange"}),
     ],
     [
-        timeline("Roles", "What each node was. Down: Prometheus could not read it.",
+        timeline("Roles", "Role of each node over time. Down means that Prometheus could not scrape the node.",
                  {NODE: "max by (instance) (flashkv_ready{C} * (1 + flashkv_leader{C}) + 1 "
                         "or flashkv_ready{C} + 1 or up{C})"},
                  named((0, "down", "red"), (1, "not serving", "orange"), (2, "follower", "green"),
                        (3, "leader", "blue"))),
-        timeline("Alerts", "Alerts of this cluster that fired. docs/reference/alerts.md says what to do about each.",
+        timeline("Alerts", "Alerts that fired for this cluster. See docs/reference/alerts.md for what to do.",
                  {"{{alertname}}": 'group by (alertname) (ALERTS{C, alertstate="firing", severity="warning"}) '
                                    'or 2 * group by (alertname) (ALERTS{C, alertstate="firing", severity="critical"}) '
                                    'or label_replace(vector(0), "alertname", "none", "", "") '
@@ -169,35 +169,36 @@ ROWS["Is it up? (the whole cluster)"] = [
     ],
 ]
 
-ROWS["What clients get"] = [
+ROWS["Client traffic"] = [
     [
-        graph("Commands", "Commands by the node that carried them out. One that was forwarded counts at the leader.",
+        graph("Commands", "Commands by the node that executed them. A forwarded command counts on the leader.",
               "ops", {NODE: commands("instance")}, stacked=True),
-        graph("Errors", "All error replies, and the writes among them of which nobody knows whether they happened.",
+        graph("Errors", "All error replies, and writes whose outcome is unknown (UNCERTAIN).",
               "ops", {NODE: rate("flashkv_errors_total", "instance"), "UNCERTAIN": rate("flashkv_uncertain_total")}),
-        graph("Latency", "From the arrival of a request until its reply has left. Commands that block are left out.",
+        graph("Latency", "Time from the arrival of a request until its reply is sent. Excludes blocking commands.",
               "s", {"{{kind}} p99": quantile(0.99, "flashkv_request_seconds", "kind"),
                     "{{kind}} p50": quantile(0.5, "flashkv_request_seconds", "kind")}, log=True, empty="idle"),
     ],
     [
-        graph("Refusals", "Commands and connections that were refused, by reason.", "ops",
+        graph("Rejections", "Rejected commands and connections, by reason.", "ops",
               {"{{reason}}": rate("flashkv_refusals_total", "reason")}),
-        graph("Stalls", "How often a node was held up, by cause. Its log has a line that says for how long.", "ops",
+        graph("Stalls", "Node stalls, by cause. The node's log records the duration of each.", "ops",
               {"{{cause}}": rate("flashkv_stalls_total", "cause")}),
-        graph("Connections", "Connections of clients. Beyond `max-connections` they are refused.", "short",
+        graph("Connections", "Client connections. New connections are rejected at `max-connections`.", "short",
               {NODE: "flashkv_connections{N}"}),
     ],
 ]
 
-ROWS["Where the time goes"] = [
+ROWS["Latency breakdown"] = [
     [
-        graph("Stages, p99", "queue, evaluate, apply: the processor. log_write, sync: this disk. replicate: the "
-              "network and the other disks. commit spans log_write, sync and replicate. See docs/operating/monitoring.md.", "s",
+        graph("Stages, p99", "queue, evaluate, apply: CPU. log_write, sync: this node's disk. replicate: the "
+              "network and the followers' disks. commit spans log_write, sync and replicate. "
+              "See docs/operating/monitoring.md.", "s",
               {"{{stage}}": quantile(0.99, "flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
-        graph("Stages, mean", "The usual time of each stage. Stages overlap, so they do not add up.", "s",
+        graph("Stages, mean", "Mean duration of each stage. Stages overlap, so they do not add up.", "s",
               {"{{stage}}": mean("flashkv_stage_seconds", "stage")}, log=True, empty="idle"),
-        graph("Processor", "100 % is one core. One thread carries out all commands of a node. Polling is the part "
-              "in which it only waits for the next one: see docs/operating/tuning.md.", "percentunit",
+        graph("CPU", "100% is one core. The main thread executes all commands. Polling is the CPU time spent "
+              "waiting for the next command. See docs/operating/tuning.md.", "percentunit",
               {NODE: rate("process_cpu_seconds_total", "instance"),
                f"{NODE} polling": rate("flashkv_busy_poll_seconds_total", "instance")}),
     ],
@@ -205,21 +206,21 @@ ROWS["Where the time goes"] = [
 
 ROWS["Members"] = [
     [
-        graph("Lag", "Age of the oldest entry that a member has not acknowledged to the leader. Below a second it is 0.",
+        graph("Lag", "Age of the oldest entry that a member has not acknowledged. Lag below one second shows as 0.",
               "s", {"{{member}}": "max by (member) (flashkv_member_lag_seconds{C})"}),
         graph("Lag in entries", "Entries that a member has not acknowledged to the leader.", "short",
               {"{{member}}": "max by (member) (flashkv_member_lag_entries{C})"}),
-        graph("Round trip", "Between two nodes. It should stay below a tenth of `election-timeout`.", "s",
+        graph("Round trip", "Round-trip time between nodes. Keep it below a tenth of `election-timeout`.", "s",
               {"{{instance}} to {{member}}": "flashkv_member_round_trip_seconds{N}"}),
     ],
     [
-        graph("Traffic between nodes", "What the chosen nodes send to each member, and receive from it.", "binBps",
+        graph("Traffic between nodes", "Bytes that the selected nodes send to and receive from each member.", "binBps",
               {"to {{member}}": rate("flashkv_member_sent_bytes_total", "member"),
                "from {{member}}": rate("flashkv_member_received_bytes_total", "member")}),
-        graph("Elections and snapshots", "Elections won, and whole states taken over, in the 5 minutes before.", "short",
+        graph("Elections and snapshots", "Elections won and snapshots installed in the preceding 5 minutes.", "short",
               {"elections": "round(sum(increase(flashkv_elections_won_total{N}[5m])))",
                "snapshots": "round(sum(increase(flashkv_snapshots_installed_total{N}[5m])))"}),
-        tile("Versions", "The version of each node, and the time since its start.", "s",
+        tile("Versions", "Version and uptime of each node.", "s",
              {"{{instance}}: {{version}}": "flashkv_build_info{N} * ignoring (version) group_left () "
                                            "(time() - process_start_time_seconds{N})"}, text="value_and_name"),
     ],
@@ -228,35 +229,35 @@ ROWS["Members"] = [
 USED = f" and {rate('flashkv_family_commands_total', 'family')} > 0"
 ROWS["Command families"] = [
     [
-        graph("Commands by family", "A command that was forwarded counts at the leader.", "ops",
+        graph("Commands by family", "A forwarded command counts on the leader.", "ops",
               {"{{family}}": rate("flashkv_family_commands_total", "family") + " > 0"}, stacked=True, empty="idle"),
-        graph("Errors by family", "Commands that were refused or failed. `INFO errorstats` has the codes.", "ops",
+        graph("Errors by family", "Rejected or failed commands. `INFO errorstats` lists the error codes.", "ops",
               {"{{family}}": rate("flashkv_family_errors_total", "family") + USED}, empty="idle"),
-        graph("Work by family, p99", "A command's own work, without what it waited for. `SLOWLOG GET` names slow ones.",
+        graph("Execution time by family, p99", "Excludes waits. `SLOWLOG GET` lists slow commands.",
               "s", {"{{family}}": quantile(0.99, "flashkv_family_seconds", "family") + " >= 0"}, log=True, empty="idle"),
     ],
 ]
 
 ROWS["Disks and compaction"] = [
     [
-        graph("Free space", "Of the file system that has the data. When it is full, writes are refused.", "bytes",
+        graph("Free space", "Free space on the data file system. Writes are rejected when it is full.", "bytes",
               {NODE: "flashkv_disk_free_bytes{N}"}),
-        graph("Writes of the log, p99", "Each with its sync. Above 0.1 s clients feel it.", "s",
+        graph("Log writes, p99", "Log write latency, including fsync. Above 0.1 s, clients are affected.", "s",
               {NODE: quantile(0.99, "flashkv_log_write_seconds", "instance")}, log=True, empty="idle"),
-        graph("Written", "To all data files, by the log and by compaction.", "binBps",
+        graph("Bytes written", "Bytes written to data files by the log and by compaction.", "binBps",
               {NODE: rate("flashkv_bytes_written_total", "instance")}),
     ],
     [
-        graph("Data files", "Of the node that has most. Garbage should not stay above what lives.", "bytes",
+        graph("Data files", "Maximum over the selected nodes. Garbage should not stay above the live data size.", "bytes",
               {"all files": "max(flashkv_disk_bytes{N})", "live": "max(flashkv_live_bytes{N})",
                "garbage": "max(flashkv_garbage_bytes{N})"}),
-        graph("Compaction", "What it reads, writes and gives back. `compaction-rate` bounds it.", "binBps",
+        graph("Compaction", "Bytes read, written and reclaimed by compaction, limited by `compaction-rate`.", "binBps",
               {"read": rate("flashkv_compaction_bytes_read_total"),
                "written": rate("flashkv_compaction_bytes_written_total"),
                "freed": rate("flashkv_compaction_bytes_freed_total")}),
-        graph("Time of a compaction", "The mean of those that ended, with the pauses of `compaction-rate`.", "s",
-              {NODE: mean("flashkv_compaction_seconds", "instance")}, empty="none ended"),
-        graph("Damage", "Parts of data files that are not repaired yet, and those found in the hour before.", "short",
+        graph("Compaction duration", "Mean over completed compactions, including `compaction-rate` throttling.", "s",
+              {NODE: mean("flashkv_compaction_seconds", "instance")}, empty="none completed"),
+        graph("Corruption", "Corrupt ranges in data files: not yet repaired, and found in the preceding hour.", "short",
               {"{{instance}} unrepaired": "flashkv_damaged_ranges{N}",
                "found": "round(sum(increase(flashkv_damage_found_total{N}[1h])))"}),
     ],
@@ -264,31 +265,31 @@ ROWS["Disks and compaction"] = [
 
 ROWS["Memory"] = [
     [
-        graph("Memory by owner", "What memory is allocated for, on the chosen nodes together.", "bytes",
+        graph("Memory by owner", "Allocated memory by purpose, summed over the selected nodes.", "bytes",
               {"{{owner}}": "sum by (owner) (flashkv_owner_memory_bytes{N})"}, stacked=True),
-        graph("Memory of the process", "As the system counts it.", "bytes", {NODE: "process_resident_memory_bytes{N}"}),
-        graph("Key index", "Its share of `max-index-memory`. At 100 % new keys are refused.", "percentunit",
+        graph("Process memory", "Resident memory.", "bytes", {NODE: "process_resident_memory_bytes{N}"}),
+        graph("Key index", "Index memory as a fraction of `max-index-memory`. At 100%, new keys are rejected.", "percentunit",
               {NODE: "flashkv_index_memory_bytes{N} / (flashkv_index_memory_max_bytes{N} > 0)"}, empty="no limit"),
-        graph("Keys", "Of all databases. A node that is up to date has them all.", "short", {NODE: "flashkv_keys{N}"}),
+        graph("Keys", "Keys in all databases. Every up-to-date node stores all keys.", "short", {NODE: "flashkv_keys{N}"}),
     ],
 ]
 
-ROWS["Feeds and messages"] = [
+ROWS["Change feeds and Pub/Sub"] = [
     [
-        graph("Feeds", "Change feeds (`KV.WATCH`), and subscriptions to channels.", "short",
+        graph("Change feeds", "Change feeds (`KV.WATCH`) and Pub/Sub subscriptions.", "short",
               {"feeds": "sum(flashkv_watches{N})", "subscriptions": "sum(flashkv_pubsub_subscriptions{N})"}),
-        graph("Lag of feeds", "Entries that the slowest feed has not come to. Beyond `retention` it is cut off.",
+        graph("Change feed lag", "Entries that the slowest feed is behind. A feed closes if it falls behind `retention`.",
               "short", {NODE: "flashkv_watch_lag_entries{N}"}),
-        graph("Told and lost", "Changes and messages that clients were told, and what was lost.", "ops",
+        graph("Delivered and dropped", "Changes and messages delivered to clients, dropped messages and closed feeds.", "ops",
               {"changes": rate("flashkv_watch_changes_total"), "messages": rate("flashkv_pubsub_delivered_total"),
                "messages dropped": rate("flashkv_pubsub_dropped_total"),
-               "feeds cut off": rate("flashkv_watches_compacted_total")}),
+               "feeds closed": rate("flashkv_watches_compacted_total")}),
     ],
 ]
 
 
 def variable(name: str, label: str, query: str, **more: Any) -> Json:
-    # refresh 2: whenever the range of time changes. sort 1: by the alphabet.
+    # refresh 2: whenever the time range changes. sort 1: alphabetically.
     fixed = {"type": "query", "datasource": SOURCE, "refresh": 2, "sort": 1}
     return {"name": name, "label": label, "query": query, **fixed, **more}
 
@@ -315,7 +316,7 @@ def dashboard() -> Json:
     return {
         "uid": "flashkv",
         "title": "FlashKV",
-        "description": "From top to bottom: whether the cluster serves, what clients get, and why.",
+        "description": "Cluster health, client traffic, latency, replication, disks and memory.",
         "tags": ["flashkv"],
         "schemaVersion": 39,
         "editable": True,
@@ -328,15 +329,16 @@ def dashboard() -> Json:
     }
 
 
-# ---- the page of the alerts ----------------------------------------------------------------------------------------
+# ---- the alerts reference ------------------------------------------------------------------------------------------
 
 HEAD = """# Alerts
 
-What each alert of [`alerts.yml`](../deploy/monitoring/alerts.yml) means, and what to do. Each
-alert carries its paragraph as the annotation `action`. `deploy/monitoring/generate.py` makes this
-page from the rules. [monitoring.md](monitoring.md#alerts) says how to load them.
+This page lists the Prometheus alerts in [`alerts.yml`](../../deploy/monitoring/alerts.yml) and how
+to respond to each. Every alert carries the same instructions in its `action` annotation. See
+[Monitoring](../operating/monitoring.md) for how to load the rules. `deploy/monitoring/generate.py`
+generates this page.
 
-| alert | severity | after | meaning |
+| Alert | Severity | Fires after | Meaning |
 | --- | --- | --- | --- |
 """
 
@@ -347,14 +349,14 @@ def page(rules: list[Json]) -> str:
         name, notes = rule["alert"], rule["annotations"]
         after = rule["for"].replace("m", " min").replace("h", " h")
         table += f"| [{name}](#{name.lower()}) | {rule['labels']['severity']} | {after} | {notes['summary']} |\n"
-        action = re.sub(r"docs/(\w+\.md)", r"[\1](\1)", notes["action"])
+        action = re.sub(r"docs/(\w+/(\w+\.md))", r"[\2](../\1)", notes["action"])
         text = textwrap.fill(f"**{notes['summary']}** {action}", 100, break_on_hyphens=False)
         sections += f"\n## {name}\n\n{text}\n"
     return HEAD + table + sections
 
 
 def files(groups: list[Json]) -> dict[pathlib.Path, str]:
-    """What is made, from the groups of alerts.yml."""
+    """Returns the contents of each generated file, given the groups of alerts.yml."""
     return {
         FOLDER / "dashboard.json": json.dumps(dashboard(), indent=1) + "\n",
         FOLDER.parents[1] / "docs" / "reference" / "alerts.md": page([rule for group in groups for rule in group["rules"]]),

@@ -1,4 +1,4 @@
-# Prometheus for the nodes of deploy/docker-compose.yml, and a pattern for your own: see docs/operating/monitoring.md.
+# Prometheus configuration for deploy/docker-compose.yml, and a template for your own. See docs/operating/monitoring.md.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s
@@ -9,7 +9,7 @@ scrape_configs:
   - job_name: flashkv
     static_configs:
       - targets: ["node1:8379", "node2:8379", "node3:8379"]
-        # The alerts and the dashboard tell clusters apart by it.
+        # The alerts and the dashboard identify a cluster by this label.
         labels: { flashkv_cluster: flashkv }
     relabel_configs:
       - source_labels: [__address__]

@@ -1,4 +1,4 @@
-/* counters.h - what a node counts of its clients, and how fast that grows. */
+/* counters.h - a node's client traffic counters and their rates. */
 #ifndef KV_MONITORING_COUNTERS_H
 #define KV_MONITORING_COUNTERS_H
 
@@ -12,10 +12,10 @@ struct core_stats {
         preparsed_total;
 };
 
-/* How fast some counters grow: means since the look before, a second ago or more. */
+/* Mean rates since the previous sample, which is at least a second old. */
 struct core_rates {
     uint64_t at_ms;
-    uint64_t commands, bytes_in, bytes_out; /* the counters then */
+    uint64_t commands, bytes_in, bytes_out; /* counter values at at_ms */
     uint64_t commands_s, bytes_in_s, bytes_out_s;
 };
 

@@ -1,4 +1,4 @@
-/* doctor.c - what lasts becomes a finding; those of all members become one list. */
+/* doctor.c - turns persistent observations into findings and merges the findings of all members. */
 #include "node/monitoring/doctor_inner.h"
 
 #include <stdarg.h>
@@ -9,8 +9,8 @@
 
 #define FLAG_STOPS 1u
 #define LOOK_MS 1000u
-#define TOLD_MS 5000u /* for so long that holds which a member has said */
-#define JUMP_MS 2000u /* clocks that differ by less are taken for the same */
+#define TOLD_MS 5000u /* how long a member's report stays valid */
+#define JUMP_MS 2000u /* smaller clock differences are ignored */
 
 static const struct kind {
     const char *code;
@@ -83,7 +83,7 @@ static struct doctor_case *add_case(struct core *core, const struct doctor_sight
     doctor->cases = mem_resize(doctor->cases, (doctor->case_count + 1) * sizeof *doctor->cases);
     struct doctor_case *one = &doctor->cases[doctor->case_count++];
     *one = (struct doctor_case){.kind = sight->kind, .missed_count = 1};
-    /* Before the monotonic clock began it wraps, and back again when it becomes a time of day. */
+    /* May wrap below the start of the monotonic clock; the conversion to wall time wraps it back. */
     one->finding.since_ms = core->now_ms - sight->age_ms;
     finding_copy(one->finding.code, FINDING_CODE_SIZE, slice_text(kinds[sight->kind].code));
     finding_copy(one->finding.member, sizeof one->finding.member,
@@ -96,7 +96,7 @@ void doctor_see(struct core *core, struct doctor_sight sight, const char *format
     char what[FINDING_TEXT_SIZE];
     struct doctor_case *one = case_of(core, sight.kind, sight.member);
     if (one == NULL) one = add_case(core, &sight);
-    const bool is_again = one->missed_count == 0; /* in this look */
+    const bool is_again = one->missed_count == 0; /* already seen in this check */
     if (is_again && sight.severity <= one->finding.severity) return;
     one->missed_count = 0;
     const bool is_milder = is_open(one) && sight.severity < one->finding.severity;
@@ -148,7 +148,7 @@ static void log_begin(struct core *core, const struct finding *finding)
                    finding->code, subject_of(finding), severity, finding->what);
 }
 
-/* The code of the finding that has taken its place; NULL: it is over. */
+/* Returns the code of the finding that superseded @one, or NULL if the problem has ended. */
 static const char *successor_of(const struct core *core, const struct doctor_case *one)
 {
     static const enum doctor_kind steps[][2] = {
@@ -197,7 +197,7 @@ static void end_cases(struct core *core)
     doctor->case_count = kept;
 }
 
-/* What only follows from another finding is not logged, as it is not shown. */
+/* Suppressed findings are not logged. */
 static void log_cases(struct core *core)
 {
     struct doctor *doctor = core->doctor;
@@ -226,7 +226,7 @@ static void shift(struct findings *findings, uint64_t by_ms)
     }
 }
 
-/* When the wall clock is set, findings stay as old as they are. */
+/* Preserves the age of findings when the wall clock jumps. */
 static void follow_clock(struct core *core)
 {
     struct doctor *doctor = core->doctor;
@@ -266,7 +266,7 @@ static void merge(struct core *core)
         if (!doctor_is_told(core, place)) continue;
         for (uint32_t i = 0; i < theirs->count; i++) findings_add(&all, &theirs->list[i]);
     }
-    /* It is the same finding, whoever tells it now. */
+    /* A finding keeps its start time even if another member now reports it. */
     for (uint32_t i = 0; i < all.count; i++) {
         struct finding *finding = &all.list[i];
         const struct finding *before = findings_find(&doctor->unsettled, finding->code,
@@ -338,7 +338,8 @@ enum err doctor_hear(struct core *core, uint32_t place, struct slice part)
     return OK;
 }
 
-/* Not when the frame comes: the core's clocks are then those of the last turn, which may be long ago. */
+/* Timestamps received reports. This cannot be done on receipt, when the core's clocks are those of the previous
+ * event loop iteration and may be stale. */
 static void date_parts(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
@@ -359,7 +360,7 @@ void doctor_look(struct core *core)
     follow_clock(core);
     date_parts(core);
     if (has_state) doctor_watch_leader(core);
-    if (core->stage != CORE_RUNNING) return; /* Who goes loses the others, and that is no news. */
+    if (core->stage != CORE_RUNNING) return; /* A stopping node is expected to lose its peers. */
     if (doctor->looked_ms != 0 && core->now_ms < doctor->looked_ms + LOOK_MS) return;
     if (!has_state && !repair_records_active(&core->shard)) return;
     doctor->passed_ms = doctor->looked_ms != 0 ? core->now_ms - doctor->looked_ms : LOOK_MS;

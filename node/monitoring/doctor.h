@@ -1,14 +1,18 @@
-/* doctor.h - what is wrong with this node and its cluster, as findings (finding.h, docs/operating/troubleshooting.md).
+/* doctor.h - health checks of this node and its cluster. The results are findings (finding.h,
+ * docs/operating/troubleshooting.md).
  *
- * Once a second a node looks at itself, and at the others as far as it sees them. What it finds travels in its vitals,
- * so that each node knows the findings of all that it hears. A finding begins when its cause has lasted for a while and
- * ends when that has been gone for a while; each is a line in the log of the node that made it.
+ * Once per second, a node checks itself and what it can observe of the other members. It sends its findings in its
+ * vitals, so each node has the findings of all members that it can reach. A finding opens after its cause has
+ * persisted for a number of checks and closes after the cause has been absent for a number of checks (doctor.def).
+ * The node that created the finding logs both transitions.
  *
- * The doctor's part of the vitals:
+ * The doctor's field in the vitals:
  *
- *   0 u64 the sender's wall clock   8 u32 size and bytes of its version   then a u8 count of the members that it hears,
- *   each: u64 id, u64 ms by which that one's clock is ahead of the sender's at least   then its findings
- *   then u8 flags: 1, the sender stops as it was told to */
+ *   0 u64 sender's wall clock   8 u32 size and bytes of the sender's version
+ *   u8 count of the members that the sender can reach, and for each:
+ *      u64 id, u64 lower bound in ms of how far that member's clock is ahead of the sender's
+ *   the sender's findings
+ *   u8 flags: 1 = the sender is shutting down on request */
 #ifndef KV_MONITORING_DOCTOR_H
 #define KV_MONITORING_DOCTOR_H
 
@@ -30,19 +34,20 @@ const char *doctor_code(enum doctor_kind kind);
 
 struct doctor *doctor_create(void);
 void doctor_destroy(struct doctor *doctor);
-/* In each tick, also while the log is repaired. It does its work once a second. */
+/* Call on every tick, including during log repair. Runs the checks once per second. */
 void doctor_look(struct core *core);
-/* Of the whole cluster, the worst first; times by this node's wall clock. Valid until the next look. */
+/* Returns the cluster's findings, most severe first, with times on this node's wall clock. Valid until the next
+ * check. */
 const struct findings *doctor_findings(const struct core *core);
-/* The same in no order, and with those that only follow from another one. */
+/* Like doctor_findings(), but unsorted and including the findings that result from another one. */
 const struct findings *doctor_unsettled(const struct core *core);
 
-/* A script has been running for more than a second, or @is_ended by a limit. */
+/* Records that a script has run for more than a second, or that a limit aborted it (@is_ended). */
 void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_ended);
 
-/* Appends this node's part of its vitals. */
+/* Appends the doctor's field to this node's vitals. */
 void doctor_tell(const struct core *core, struct buf *out);
-/* Takes that of the peer at @place. ERR_CORRUPT: it is none. */
+/* Stores the doctor's field received from the peer at @place. Returns ERR_CORRUPT if it is malformed. */
 enum err doctor_hear(struct core *core, uint32_t place, struct slice part);
 
 #endif

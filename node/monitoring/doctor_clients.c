@@ -1,21 +1,22 @@
-/* doctor_clients.c - a node looks at its clients: how many there are, and whether one takes all of it. */
+/* doctor_clients.c - health checks of this node's clients: connection count, and a single client that floods the
+ * node. */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
 
-#define FEW_CLIENTS 500u /* room for fewer is too little, whoever comes */
+#define FEW_CLIENTS 500u /* a lower client limit is a warning regardless of load */
 #define MANY_PERCENT 90u
 #define MANY_HELD_PERCENT 80u
-#define FLOOD_RATE 5000u /* commands in a second */
+#define FLOOD_RATE 5000u /* commands per second */
 #define FLOOD_PERCENT 80u
-#define OTHERS_RATE 10u /* fewer commands are those of monitors */
+#define OTHERS_RATE 10u /* a lower rate is assumed to be monitoring traffic */
 #define BUSY_PERCENT 80u
 #define WAIT_US 50000u
 #define CLIENT_TEXT_SIZE 240u
 
-/* The sessions of one program: they have host, name and user in common. */
+/* The sessions of one client application, identified by the same host, name and user. */
 struct client {
     const struct session *session; /* one of them; NULL: none */
     uint64_t weight, session_count;
@@ -39,7 +40,8 @@ static bool is_same(const struct session *a, const struct session *b)
            memcmp(a->address, b->address, (size_t)host_size(a)) == 0;
 }
 
-/* The commands of @session since the last look, or 1 without @counts. Sessions come in the order of their ids. */
+/* Returns the commands that @session sent since the last check, or 1 if @counts is NULL. The caller must visit
+ * sessions in id order. */
 static uint64_t weight_of(const struct session *session, const struct buf *counts, uint64_t *at)
 {
     if (counts == NULL) return 1;
@@ -51,7 +53,8 @@ static uint64_t weight_of(const struct session *session, const struct buf *count
     return session->command_count > before ? session->command_count - before : 0;
 }
 
-/* The client with more than half of all weight, if there is one; else any. This is Boyer and Moore's vote. */
+/* Returns the client with more than half of the total weight, or an arbitrary client if there is none (Boyer-Moore
+ * majority vote). */
 static struct client heaviest(struct core *core, const struct buf *counts)
 {
     struct client client = {0};
@@ -85,7 +88,7 @@ static const char *client_text(const struct client *client, char text[CLIENT_TEX
     (void)snprintf(text, CLIENT_TEXT_SIZE, "%.*s (%s%.64s, %s%.64s)",
                    is_one ? (int)strlen(session->address) : host_size(session), session->address,
                    session->name != NULL ? "name " : "no name", name_of(session),
-                   session->user != NULL ? "user " : "not logged in",
+                   session->user != NULL ? "user " : "not authenticated",
                    session->user != NULL ? session->user->name : "");
     return text;
 }
@@ -96,11 +99,10 @@ static void look_at_connections(struct core *core)
     const bool lacks_files = max < core->config->max_connections;
     struct doctor_sight sight = {
         lacks_files ? DOCTOR_FEW_FILES : DOCTOR_CONNECTIONS, FINDING_WARNING,
-        .advice = lacks_files
-                      ? "Raise the limit of open files (`ulimit -n`, LimitNOFILE of systemd, "
-                        "ulimits of a container), and start this node again."
-                      : "See in `CLIENT LIST` who keeps connections open, or allow more: "
-                        "`CONFIG SET max-connections N`."};
+        .advice = lacks_files ? "Raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, "
+                                "ulimits in a container) and restart this node."
+                              : "Use `CLIENT LIST` to find clients that keep connections open, or "
+                                "raise the limit: `CONFIG SET max-connections N`."};
     char text[CLIENT_TEXT_SIZE];
     char who[CLIENT_TEXT_SIZE + 48] = "";
     const uint64_t percent = doctor_held_ms(core, sight.kind, NULL) > 0 ? MANY_HELD_PERCENT
@@ -109,25 +111,26 @@ static void look_at_connections(struct core *core)
         const struct client client = heaviest(core, NULL);
         const bool is_full = core->session_count >= max;
         if (client.session_count * 2 > core->session_count) {
-            (void)snprintf(who, sizeof who, " Of them %" PRIu64 " are from %s.",
+            (void)snprintf(who, sizeof who, " %" PRIu64 " of them are from %s.",
                            client.session_count, client_text(&client, text));
         }
         if (is_full) sight.severity = FINDING_CRITICAL;
         if (is_full && !lacks_files) sight.advice = finding_advice_crowded;
-        doctor_see(core, sight, "It has %" PRIu64 " of the %" PRIu64 " clients that %s allows%s.%s",
-                   core->session_count, max,
-                   lacks_files ? "its limit of open files" : "max-connections",
-                   is_full ? ", and refuses more" : "", who);
+        doctor_see(
+            core, sight,
+            "The node has %" PRIu64 " of the %" PRIu64 " client connections that %s allows%s.%s",
+            core->session_count, max, lacks_files ? "its open file limit" : "max-connections",
+            is_full ? ", and rejects new ones" : "", who);
     } else if (lacks_files) {
         if (max >= FEW_CLIENTS) sight.severity = FINDING_NOTE;
         doctor_see(core, sight,
-                   "It may open so few files that it takes only %" PRIu64
-                   " clients, not the %" PRIu64 " of max-connections.",
+                   "The open file limit allows only %" PRIu64 " clients instead of the %" PRIu64
+                   " set by max-connections.",
                    max, core->config->max_connections);
     }
 }
 
-/* Since the last look the node had no time to spare, or requests waited long. */
+/* Returns true if the main thread was saturated or requests were slow since the last check. */
 static bool note_strain(struct core *core)
 {
     struct doctor *doctor = core->doctor;
@@ -144,7 +147,7 @@ static bool note_strain(struct core *core)
     return is_busy || is_slow;
 }
 
-/* @commands came from its own clients. Those of other nodes, who have sent @forwarded, wait as well. */
+/* @commands came from this node's clients and @forwarded from clients of other nodes. A flood delays both. */
 static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, bool is_strained)
 {
     const struct doctor *doctor = core->doctor;
@@ -156,21 +159,21 @@ static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, 
     const uint64_t others_s = (commands - client.weight + forwarded) * 1000 / doctor->passed_ms;
     const bool does_harm = is_strained && others_s >= OTHERS_RATE;
     (void)snprintf(advice, sizeof advice,
-                   "If that is not meant, stop that program. On this node, `CLIENT LIST` shows its "
-                   "connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
+                   "If this load is unintended, stop the client. On this node, `CLIENT LIST` shows "
+                   "its connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
                    client.session->id, client.session_count == 1 ? "it" : "one");
     doctor_see(core,
                (struct doctor_sight){DOCTOR_FLOOD, does_harm ? FINDING_WARNING : FINDING_NOTE,
                                      .advice = advice},
-               "The client at %s sends it %" PRIu64 " commands a second over %" PRIu64
-               " connection%s, %" PRIu64 " %% of what its clients send.%s",
+               "The client at %s sends %" PRIu64 " commands per second over %" PRIu64
+               " connection%s, %" PRIu64 " %% of this node's client commands.%s",
                client_text(&client, text), client.weight * 1000 / doctor->passed_ms,
                client.session_count, client.session_count == 1 ? "" : "s",
                client.weight * 100 / commands,
-               does_harm ? " The node has no time to spare, and other clients wait." : "");
+               does_harm ? " The node is overloaded, and other clients wait." : "");
 }
 
-/* CONFIG RESETSTAT begins at zero. */
+/* Handles counters that CONFIG RESETSTAT has reset to zero. */
 static uint64_t growth(uint64_t now, uint64_t *before)
 {
     const uint64_t more = now >= *before ? now - *before : now;
@@ -178,7 +181,7 @@ static uint64_t growth(uint64_t now, uint64_t *before)
     return more;
 }
 
-/* Sessions are walked only while much is going on. */
+/* Scans the sessions only while the command rate is high. */
 static void look_at_flood(struct core *core)
 {
     struct doctor *doctor = core->doctor;

@@ -1,4 +1,4 @@
-/* doctor_cluster.c - a node looks at the others, and at what they are together. */
+/* doctor_cluster.c - health checks of the other members and of the cluster as a whole. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -12,8 +12,8 @@
 #define ELECTIONS 3u
 #define APART_MS 2000u
 #define APART_HELD_MS 1000u
-#define EVEN_MS 600000u      /* members are replaced in less */
-#define UPGRADE_MS 86400000u /* and upgraded */
+#define EVEN_MS 600000u      /* a member replacement should finish within this time */
+#define UPGRADE_MS 86400000u /* an upgrade should finish within this time */
 
 static bool is_voter(const struct peer *peer)
 {
@@ -28,11 +28,11 @@ static bool is_linked(const struct core *core, const struct peer *peer)
 static uint64_t last_word_ms(const struct core *core, uint32_t place)
 {
     const uint64_t told_ms = core->doctor->peers[place].told_ms;
-    const uint64_t heard_ms = core->peers.list[place].heard_ms; /* Vitals do not count there. */
+    const uint64_t heard_ms = core->peers.list[place].heard_ms; /* not updated by vitals */
     return told_ms > heard_ms ? told_ms : heard_ms;
 }
 
-/* A process that hangs keeps its connections. One that sends no vitals speaks to the leader only. */
+/* A hung process keeps its connections open. A member that sends no vitals talks only to the leader. */
 static bool is_silent(const struct core *core, uint32_t place)
 {
     const uint64_t beats_ms = SILENT_BEATS * (uint64_t)core->config->heartbeat_ms;
@@ -63,7 +63,7 @@ void doctor_look_members(struct core *core)
     }
 }
 
-/* A leader that hands over is heard until the next one is there: only an election after a silence counts. */
+/* Counts only elections that follow a silent leader. During a leadership transfer the old leader keeps responding. */
 void doctor_watch_leader(struct core *core)
 {
     struct doctor *doctor = core->doctor;
@@ -80,14 +80,14 @@ void doctor_watch_leader(struct core *core)
     doctor->led_ms = peer != NULL ? peer->heard_ms : core->now_ms;
 }
 
-/* ---- who is missing ------------------------------------------------------------------------------------- */
+/* ---- unreachable members ------------------------------------------------------------------------------- */
 
 static const char *why_missing(const struct core *core, uint32_t place)
 {
     const struct peer *peer = &core->peers.list[place];
     const char *why = core->outage.members[place].why;
-    if (is_linked(core, peer)) return "it is connected and silent, as a process that hangs is";
-    if (peer->is_connected) return "it takes connections, and makes none";
+    if (is_linked(core, peer)) return "it is connected but not responding; the process may be hung";
+    if (peer->is_connected) return "it accepts connections but does not connect back";
     return why[0] != 0 ? why : "no answer so far";
 }
 
@@ -101,7 +101,7 @@ static const struct doctor_heard *heard_by(const struct core *core, uint32_t pla
     return NULL;
 }
 
-/* The name of a member that has the one at @place in reach; NULL: none has, or can tell. */
+/* Returns the name of a member that can reach the peer at @place, or NULL if none is known to. */
 static const char *witness_of(const struct core *core, uint32_t place)
 {
     const struct peer *peer = &core->peers.list[place];
@@ -125,33 +125,34 @@ static void see_missing(struct core *core, uint32_t place, uint32_t spare)
     char advice[FINDING_TEXT_SIZE];
     if (witness != NULL) {
         (void)snprintf(advice, sizeof advice,
-                       "Look at the network and the firewalls between the two: each must reach the "
-                       "other's peer address (%.200s, %.200s).",
+                       "Check the network and firewalls between the two members. Each must be able "
+                       "to reach the other's peer address (%.200s, %.200s).",
                        core->peers.self.peer_address, peer->identity.peer_address);
-        /* Both ends see it, and name the same one. */
+        /* Both ends detect the broken link and must attribute it to the same member. */
         doctor_see(core,
                    (struct doctor_sight){DOCTOR_LINK_DOWN, FINDING_WARNING,
                                          strcmp(self, name) > 0 ? self : name, age_ms, advice},
-                   "%s and %s do not reach each other, though %s reaches both (%s).", self, name,
+                   "%s and %s cannot reach each other, but %s reaches both (%s).", self, name,
                    witness, why_missing(core, place));
         return;
     }
     (void)snprintf(advice, sizeof advice,
-                   "If it does not run, read the end of its log and start it. If it runs, look at "
-                   "its machine and at the network to %.200s.",
+                   "If the node is down, check the end of its log and start it. If it is running, "
+                   "check its host and the network path to %.200s.",
                    peer->identity.peer_address);
-    if (leader_in_reach(core)) { /* Members change only with a leader. */
+    if (leader_in_reach(core)) { /* Membership changes need a leader. */
         const size_t size = strlen(advice);
         (void)snprintf(advice + size, sizeof advice - size,
                        " If its disk is lost: `kvctl member replace %s`.", name);
     }
     const bool is_awaited = !is_voter(peer) && !seen->was_heard; /* Added, and not started yet. */
-    doctor_see(core,
-               (struct doctor_sight){DOCTOR_UNREACHABLE,
-                                     is_awaited ? FINDING_NOTE : FINDING_WARNING, name, age_ms,
-                                     advice},
-               "%s does not reach it: %s.%s", self, why_missing(core, place),
-               is_voter(peer) && spare == 0 ? " If one more voter fails, nothing is served." : "");
+    doctor_see(
+        core,
+        (struct doctor_sight){DOCTOR_UNREACHABLE, is_awaited ? FINDING_NOTE : FINDING_WARNING, name,
+                              age_ms, advice},
+        "%s cannot reach this member: %s.%s", self, why_missing(core, place),
+        is_voter(peer) && spare == 0 ? " If one more voter fails, the cluster loses its quorum."
+                                     : "");
 }
 
 /* A member that a working cluster rejects cannot report that itself: nobody talks to it, and without the cluster's
@@ -171,8 +172,8 @@ static void see_rejected(struct core *core, uint32_t place)
         doctor_see(core, sight, "It is refused by %s: %s.", core->identity.name, reason + 3);
     } else if (strstr(reason, "cluster-token") != NULL) {
         doctor_see(core, sight,
-                   "The node at its address belongs to another cluster, or has another "
-                   "cluster-token, than %s and the leader.",
+                   "The node at this member's address belongs to another cluster, or its "
+                   "cluster-token differs from that of %s and the leader.",
                    core->identity.name);
     }
 }
@@ -189,12 +190,12 @@ static void see_no_majority(struct core *core, uint32_t count, uint32_t needed)
     buf_u8(&missing, 0);
     doctor_see(
         core,
-        (struct doctor_sight){
-            DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
-            .advice =
-                "Start the missing members, or mend the network to them. `kvctl "
-                "doctor` asks each one. If they are lost for good: docs/operating/backup.md."},
-        "%s serves nothing: it reaches %u of %u voters, and %u are needed. Missing: %s.",
+        (struct doctor_sight){DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
+                              .advice = "Start the missing members, or restore the network "
+                                        "connection to them. `kvctl doctor` checks each one. If "
+                                        "they are permanently lost, see docs/operating/backup.md."},
+        "%s has no quorum and cannot serve requests: it reaches %u of %u voters and needs %u. "
+        "Missing: %s.",
         core->identity.name, count, peers_voters(&core->peers), needed, (const char *)missing.data);
     buf_close(&missing);
 }
@@ -215,28 +216,29 @@ static void look_at_reach(struct core *core)
         see_rejected(core, i);
         see_missing(core, i, count > needed ? count - needed : 0);
     }
-    if (is_refused || leader_in_reach(core)) return; /* Who is refused has said so. */
+    if (is_refused || leader_in_reach(core)) return; /* A refused node already reports that. */
     if (count < needed) {
         see_no_majority(core, count, needed);
         return;
     }
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_NO_LEADER, FINDING_CRITICAL, "",
-                   .advice = "See to the other findings first: a member does not vote while its "
-                             "disk hangs or it has lost data. Else read the logs of the members."},
-               "%s serves nothing: it has no leader, though it reaches %u of %u voters.",
-               core->identity.name, count, peers_voters(&core->peers));
+    doctor_see(
+        core,
+        (struct doctor_sight){
+            DOCTOR_NO_LEADER, FINDING_CRITICAL, "",
+            .advice = "Resolve the other findings first: a member does not vote while its disk "
+                      "hangs or after it has lost data. Otherwise check the members' logs."},
+        "%s has no leader and cannot serve requests, although it reaches %u of %u voters.",
+        core->identity.name, count, peers_voters(&core->peers));
 }
 
-/* ---- who comes and goes, or stays behind ---------------------------------------------------------------- */
+/* ---- flapping, elections and lag ----------------------------------------------------------------------- */
 
 static void look_at_returns(struct core *core)
 {
     struct doctor_sight sight = {
         DOCTOR_FLAPS, FINDING_WARNING,
-        .advice = "See in its log whether it starts again and again, and why it ends. If it runs "
-                  "all the time, look at its network and at the load of its machine."};
+        .advice = "Check the member's log for repeated restarts and their cause. If it has not "
+                  "restarted, check its network and the load on its host."};
     const bool is_own_held = doctor_held_ms(core, DOCTOR_FLAPS, NULL) > 0;
     uint64_t ages_ms[PEERS_MAX] = {0};
     uint32_t count = 0;
@@ -247,14 +249,15 @@ static void look_at_returns(struct core *core)
                                        core->now_ms);
         count += ages_ms[i] > 0;
     }
-    /* When all others come and go, it is this node that does. */
+    /* If all other members appear to flap, this node is the one that flaps. */
     const bool is_own = count > 1 && count == peers_others(&core->peers);
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if (ages_ms[i] == 0) continue;
         sight.member = is_own ? NULL : core->peers.list[i].identity.name;
         sight.age_ms = ages_ms[i];
         doctor_see(core, sight,
-                   "It comes and goes: it was lost and back at least %u times within %u minutes.",
+                   "The member is flapping: it disconnected and reconnected at least %u times "
+                   "within %u minutes.",
                    RETURNS, DOCTOR_WINDOW_MS / 60000);
     }
 }
@@ -268,10 +271,10 @@ static void look_at_elections(struct core *core)
     doctor_see(core,
                (struct doctor_sight){
                    DOCTOR_ELECTIONS, FINDING_WARNING, "", age_ms,
-                   "See in the logs of those that led what held them up: disk, processor or "
-                   "network. If that cannot be helped, raise election-timeout on all members."},
-               "A leader fell silent and was replaced at least %u times within %u minutes. Each "
-               "time clients wait, and some writes end UNCERTAIN.",
+                   "Check the logs of the former leaders for disk, CPU or network stalls. If you "
+                   "cannot remove the cause, raise election-timeout on all members."},
+               "An unresponsive leader was replaced at least %u times within %u minutes. During "
+               "each election clients wait, and some writes return UNCERTAIN.",
                ELECTIONS, DOCTOR_WINDOW_MS / 60000);
 }
 
@@ -287,11 +290,12 @@ static void see_lag(struct core *core, uint32_t place, uint64_t match)
         (struct doctor_sight){
             DOCTOR_LAGS, is_voter(peer) ? FINDING_WARNING : FINDING_NOTE, peer->identity.name,
             (uint64_t)looks * 1000,
-            "After a start it catches up by itself: watch LAG in `kvctl status`, and stop no "
-            "other member meanwhile. Else look at its disk, its processor and its network."},
-        "It is %" PRIu64 " entries and more than %u s behind the leader, and %s.",
+            "A restarted member catches up automatically: watch LAG in `kvctl status`, and do not "
+            "stop another member until then. Otherwise check its disk, CPU and network."},
+        "The member is %" PRIu64 " entries and more than %u s behind the leader, and %s.",
         replica_committed(core->shard.replica) - match, looks,
-        match > doctor->peers[place].match ? "goes on" : "has taken none in the last second");
+        match > doctor->peers[place].match ? "is making progress"
+                                           : "made no progress in the last second");
 }
 
 static void look_at_lag(struct core *core)
@@ -308,7 +312,7 @@ static void look_at_lag(struct core *core)
     doctor->committed[0] = replica_committed(core->shard.replica);
 }
 
-/* ---- what they are together ----------------------------------------------------------------------------- */
+/* ---- membership, versions and clocks ------------------------------------------------------------------- */
 
 static void look_at_addresses(struct core *core)
 {
@@ -318,19 +322,19 @@ static void look_at_addresses(struct core *core)
         const char *name = peer->identity.name;
         const char *address = peer->identity.peer_address;
         if (!peer->is_connected || strcmp(address, peer->listed_address) == 0) continue;
-        (void)snprintf(
-            advice, sizeof advice,
-            "If it is to stay there: `kvctl member address %s %.200s`. Correct --cluster "
-            "wherever it has the other address.",
-            name, address);
+        (void)snprintf(advice, sizeof advice,
+                       "If the new address is permanent, run `kvctl member address %s %.200s`. "
+                       "Update --cluster wherever it lists the old address.",
+                       name, address);
         doctor_see(core, (struct doctor_sight){DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice},
-                   "It is at %.200s, and %s has it listed at %.200s. A member that starts may not "
-                   "find it.",
+                   "The member is at %.200s, but %s has it listed at %.200s. A restarting member "
+                   "may not find it.",
                    address, core->identity.name, peer->listed_address);
     }
 }
 
-/* True: a voter is to come. Only the leader tells of it: the rows of another one may be out of date. */
+/* Returns true if a voter is expected to join. Only the leader reports expected members, because a follower's rows
+ * may be stale. */
 static bool look_at_expected(struct core *core)
 {
     struct member_intent rows[MEMBER_INTENT_MAX];
@@ -344,17 +348,17 @@ static bool look_at_expected(struct core *core)
         if (!shard_ready(&core->shard)) continue;
         const bool is_missed = row->replaces != 0 ||
                                doctor_held_ms(core, DOCTOR_EXPECTED, row->name) > EVEN_MS;
-        (void)snprintf(advice, sizeof advice,
-                       "Start it with --join and an empty data directory "
-                       "(docs/operating/membership.md). If it "
-                       "is not to come: `kvctl member remove %.64s`.",
-                       row->name);
-        doctor_see(
-            core,
-            (struct doctor_sight){DOCTOR_EXPECTED, is_missed ? FINDING_WARNING : FINDING_NOTE,
-                                  row->name, 0, advice},
-            "It is expected at %s, and has not come.%s", row->address,
-            row->replaces != 0 ? " Until then the cluster has one member less than it had." : "");
+        (void)snprintf(
+            advice, sizeof advice,
+            "Start the node with --join and an empty data directory "
+            "(docs/operating/membership.md). To cancel, run `kvctl member remove %.64s`.",
+            row->name);
+        doctor_see(core,
+                   (struct doctor_sight){DOCTOR_EXPECTED,
+                                         is_missed ? FINDING_WARNING : FINDING_NOTE, row->name, 0,
+                                         advice},
+                   "The member is expected at %s but has not joined.%s", row->address,
+                   row->replaces != 0 ? " Until it joins, the cluster is one member short." : "");
     }
     return is_voter_expected;
 }
@@ -381,7 +385,7 @@ static void look_at_versions(struct core *core)
         const char *version = core->doctor->peers[i].version;
         if (!peer_exists(peer) || !peer->is_known) continue;
         if (peer->level < core->peers.self_level) {
-            version = "an older one";
+            version = "an older version";
         } else if (!doctor_is_told(core, i) || strcmp(version, KV_VERSION) == 0) {
             continue;
         }
@@ -392,20 +396,19 @@ static void look_at_versions(struct core *core)
     doctor_see(core,
                (struct doctor_sight){DOCTOR_VERSIONS, has_lasted ? FINDING_WARNING : FINDING_NOTE,
                                      "",
-                                     .advice = "Finish the upgrade, one member at a time. Use what "
-                                               "is new only then."},
-               "Its members run different versions: %s %s%.*s.", core->identity.name, KV_VERSION,
+                                     .advice = "Finish the upgrade, one member at a time. Do not "
+                                               "use new features until it is complete."},
+               "The members run different versions: %s %s%.*s.", core->identity.name, KV_VERSION,
                (int)others.size, (const char *)others.data);
     buf_close(&others);
 }
 
-/* The clock that differs from most others is the wrong one. Of two, one member speaks for both. */
+/* A clock that differs from most others is reported as wrong. With two members, only one reports the skew. */
 static void look_at_clock(struct core *core)
 {
-    const struct doctor_sight sight = {
-        DOCTOR_CLOCK, FINDING_WARNING,
-        .advice = "See which clock is wrong (`timedatectl`, `chronyc tracking`), and let NTP keep "
-                  "it right."};
+    const struct doctor_sight sight = {DOCTOR_CLOCK, FINDING_WARNING,
+                                       .advice = "Find the wrong clock (`timedatectl`, `chronyc "
+                                                 "tracking`) and synchronize it with NTP."};
     const uint64_t bound_ms = doctor_held_ms(core, DOCTOR_CLOCK, NULL) > 0 ? APART_HELD_MS
                                                                            : APART_MS;
     uint32_t count = 0;
@@ -425,7 +428,8 @@ static void look_at_clock(struct core *core)
         apart_ms = is_behind ? behind_ms : own->ahead_ms;
         other = core->peers.list[i].identity.name;
     }
-    if (count == 0 && core->skew.since_ms != 0) { /* Older members tell no clock; their log does. */
+    /* Older members send no clock in vitals; use the skew seen in the log. */
+    if (count == 0 && core->skew.since_ms != 0) {
         is_behind = core->skew.is_behind;
         apart_ms = core->skew.apart_ms;
         other = "the leader";
@@ -433,8 +437,8 @@ static void look_at_clock(struct core *core)
         return;
     }
     doctor_see(core, sight,
-               "Its clock is %s %s that of %s. While a wrong clock leads, keys that were given a "
-               "time of day (EXAT, EXPIREAT) end too early or too late.",
+               "The member's clock is %s %s that of %s. While the leader's clock is wrong, keys "
+               "with an absolute expiry time (EXAT, EXPIREAT) expire too early or too late.",
                finding_time_text(apart_ms + 500, time), is_behind ? "behind" : "ahead of",
                apart_count > 1 ? "the others" : other);
 }

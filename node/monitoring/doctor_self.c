@@ -1,4 +1,4 @@
-/* doctor_self.c - a node looks at its disk, its data, its certificates and its listeners. */
+/* doctor_self.c - health checks of this node's disk, data, certificates and listeners. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -7,11 +7,11 @@
 #include "node/setup/exposure.h"
 #include "storage/store_disk.h"
 
-#define FREE_SEGMENTS 8u /* less free space than so many is little, */
-#define FREE_SHARE 5u    /* and so is less than this part of the data */
+#define FREE_SEGMENTS 8u /* free space is low below this many segments */
+#define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
 #define NO_ROOM_MS 120000u
 #define SLOW_US 100000u
-#define SLOW_LOOKS 5 /* of the last eight that saw a write */
+#define SLOW_LOOKS 5 /* slow checks needed among the last eight that saw a write */
 #define SLOW_KEPT_MS 60000u
 #define STALLS 3u
 #define DAMAGE_KEPT_MS 86400000u
@@ -22,8 +22,9 @@
 static void look_at_space(struct core *core)
 {
     static const char advice[] =
-        "Free space on its file system, or make that larger. Remove no file of the data directory. "
-        "`kvctl disk` shows garbage. Lower `retention` (`CONFIG SET`), then run `kvctl compact`.";
+        "Free up space on the file system or enlarge it. Do not delete files in the data "
+        "directory. `kvctl disk` shows reclaimable space. Lower `retention` (`CONFIG SET`), then "
+        "run `kvctl compact`.";
     struct store *store = core->shard.store;
     char free_text[FINDING_SIZE_TEXT];
     char data_text[FINDING_SIZE_TEXT];
@@ -31,16 +32,18 @@ static void look_at_space(struct core *core)
     const uint64_t data_size = store_stats(store).disk_size;
     (void)finding_size_text(data_size, data_text);
     if (store_nospace(store)) {
-        doctor_see(core,
-                   (struct doctor_sight){DOCTOR_DISK_FULL, FINDING_CRITICAL,
-                                         .advice = finding_advice_disk_full},
-                   "Its disk has no space left; its data takes %s. %s", data_text,
-                   shard_ready(&core->shard) && replica_nospace(core->shard.replica)
-                       ? "It leads, and refuses writes other than deletes with NOSPACE."
-                       : "It falls behind. When that is so for a majority, writes are refused.");
+        doctor_see(
+            core,
+            (struct doctor_sight){DOCTOR_DISK_FULL, FINDING_CRITICAL,
+                                  .advice = finding_advice_disk_full},
+            "The disk is full; the data takes %s. %s", data_text,
+            shard_ready(&core->shard) && replica_nospace(core->shard.replica)
+                ? "This member is the leader and rejects writes other than deletes with NOSPACE."
+                : "This member is falling behind. If the disks of a majority are full, writes are "
+                  "rejected.");
         return;
     }
-    /* A disk that hangs would keep the whole node waiting for the answer. */
+    /* Querying a hung disk for free space would block the main thread. */
     if (core->shard.stalled_ms > 0) return;
     if (core->disk->space(core->disk->context, &free_size) != OK) return;
     uint64_t little = FREE_SEGMENTS * core->config->segment_size;
@@ -50,18 +53,18 @@ static void look_at_space(struct core *core)
                              core->now_ms < core->shard.no_room_ms + NO_ROOM_MS &&
                              replica_stats(core->shard.replica).install_refusal == ERR_NOSPACE;
     if (free_size >= little && !has_refused) return;
-    doctor_see(core,
-               (struct doctor_sight){DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, .advice = advice},
-               "Its disk has only %s free; its data takes %s.%s",
-               finding_size_text(free_size, free_text), data_text,
-               has_refused ? " It needs the leader's whole state, and has no room for that." : "");
+    doctor_see(
+        core, (struct doctor_sight){DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, .advice = advice},
+        "The disk has only %s free; the data takes %s.%s", finding_size_text(free_size, free_text),
+        data_text,
+        has_refused ? " The member needs a snapshot from the leader and has no space for it." : "");
 }
 
 static void note_writes(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct latency *writes = store_write_latency(core->shard.store);
-    /* A store that is opened again counts anew. */
+    /* The counters restart when the store is reopened. */
     if (writes->count > doctor->write_count && writes->sum_us >= doctor->write_us) {
         const uint64_t mean_us = (writes->sum_us - doctor->write_us) /
                                  (writes->count - doctor->write_count);
@@ -84,32 +87,34 @@ static void look_at_speed(struct core *core)
     struct doctor_sight sight = {
         DOCTOR_DISK_SLOW, FINDING_WARNING,
         .advice = leads && peers_other_voters(&core->peers) > 0
-                      ? "Let another member lead: `kvctl leader transfer NAME`. Then look at the "
-                        "disk and at what else uses it: `iostat -x 1`, `dmesg`."
-                      : "Look at the disk and at what else uses it: `iostat -x 1`, `dmesg`."};
+                      ? "Transfer leadership: `kvctl leader transfer NAME`. Then check the disk "
+                        "and other processes that use it: `iostat -x 1`, `dmesg`."
+                      : "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`."};
     note_writes(core);
     if (core->shard.stalled_ms > 0) {
-        doctor_see(core,
-                   (struct doctor_sight){DOCTOR_DISK_HANGS, FINDING_CRITICAL,
-                                         .age_ms = core->shard.stalled_ms,
-                                         .advice = "Look at the disk (`dmesg`), and for a snapshot "
-                                                   "that freezes its volume."},
-                   "Its disk has been at one write for %" PRIu64 " s. Meanwhile it neither leads "
-                   "nor votes, and after %u s it ends.",
-                   core->shard.stalled_ms / 1000, REPLICA_STALL_FATAL_MS / 1000);
+        doctor_see(
+            core,
+            (struct doctor_sight){
+                DOCTOR_DISK_HANGS, FINDING_CRITICAL, .age_ms = core->shard.stalled_ms,
+                .advice = "Check the disk (`dmesg`), and whether a volume snapshot has frozen it."},
+            "A disk write has been pending for %" PRIu64
+            " s. Until it completes, the member neither leads nor votes. After %u s the process "
+            "exits.",
+            core->shard.stalled_ms / 1000, REPLICA_STALL_FATAL_MS / 1000);
     }
     const bool is_held = doctor_held_ms(core, DOCTOR_DISK_SLOW, NULL) > 0;
     const int slow_count = __builtin_popcount(doctor->slow_looks);
     const uint64_t stalls_ms = doctor_repeats_ms(&doctor->stalls, STALLS, is_held, core->now_ms);
     if (slow_count >= (is_held ? 2 : SLOW_LOOKS)) {
         sight.age_ms = (uint64_t)slow_count * 1000;
-        doctor_see(core, sight, "Its disk is slow: a write with its sync takes %" PRIu64 " ms. %s",
+        doctor_see(core, sight, "The disk is slow: a write with fsync takes %" PRIu64 " ms. %s",
                    doctor->slow_us / 1000,
-                   leads ? "It leads, so each write of a client waits that long."
-                         : "Clients feel that when it leads, or when another member fails.");
+                   leads ? "This member is the leader, so every client write waits that long."
+                         : "Clients are affected if this member becomes the leader or another "
+                           "member fails.");
     } else if (stalls_ms > 0) {
         sight.age_ms = stalls_ms;
-        doctor_see(core, sight, "Its disk stands still for more than a second again and again.");
+        doctor_see(core, sight, "The disk repeatedly stalls for more than a second.");
     }
 }
 
@@ -123,78 +128,78 @@ static void look_at_damage(struct core *core)
                    (struct doctor_sight){
                        DOCTOR_QUARANTINED, FINDING_WARNING,
                        .age_ms = core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
-                       .advice = "Keep the other members running: it ends by itself. Then look at "
-                                 "its disk (`dmesg`, `smartctl`)."},
-                   "It has lost data (%s: %s) and takes its state from the others; it has come to "
-                   "index %" PRIu64 ". Meanwhile it does not vote.",
+                       .advice = "Keep the other members running; the quarantine ends "
+                                 "automatically. Then check the disk (`dmesg`, `smartctl`)."},
+                   "The member has lost data (%s: %s) and is resyncing from the others; it has "
+                   "reached index %" PRIu64 ". It does not vote until it has caught up.",
                    quarantine->fault.file, quarantine->fault.what,
                    store_applied_index(core->shard.store));
     } else if (damage->count > 0 && peers_others(&core->peers) == 0) {
         doctor_see(
             core,
             (struct doctor_sight){DOCTOR_DAMAGED, FINDING_CRITICAL, .advice = finding_advice_lost},
-            "It cannot read parts of its files (ranges: %u, the first in file %08u). No "
-            "other member has a copy: the values that lie there are lost.",
+            "Data files are corrupt or unreadable (ranges: %u, the first in file %08u). No other "
+            "member has a copy, so the values in these ranges are lost.",
             damage->count, damage->spots[0].file);
     } else if (damage->count > 0) {
         doctor_see(core,
                    (struct doctor_sight){
                        DOCTOR_DAMAGED, FINDING_WARNING,
-                       .advice = "It repairs them with what the other members have; `kvctl "
-                                 "compact` hurries that. Look at its disk (`dmesg`, `smartctl`)."},
-                   "It cannot read parts of its files (ranges: %u, the first in file %08u).",
+                       .advice = "The member repairs them from the other members; `kvctl compact` "
+                                 "speeds this up. Check the disk (`dmesg`, `smartctl`)."},
+                   "Data files are corrupt or unreadable (ranges: %u, the first in file %08u).",
                    damage->count, damage->spots[0].file);
     }
 }
 
-/* Most damage is mended between two looks, and the disk is no better for that. */
+/* Most corruption is repaired between two checks, but it still indicates a failing disk. */
 static void look_at_past_damage(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct damage *damage = store_damage(core->shard.store);
     const bool is_damaged = damage->count > 0 || loss_quarantined(&core->shard);
-    /* A store that is opened again counts anew. */
+    /* The counters restart when the store is reopened. */
     if (is_damaged || damage->found_count > doctor->damage_count) doctor->damaged_ms = core->now_ms;
     doctor->damage_count = damage->found_count;
     if (is_damaged || doctor->damaged_ms == 0) return;
     if (core->now_ms - doctor->damaged_ms >= DAMAGE_KEPT_MS) return;
-    doctor_see(
-        core,
-        (struct doctor_sight){DOCTOR_WAS_DAMAGED, FINDING_NOTE,
-                              .advice = "Its log names the files. Look at its disk (`dmesg`, "
-                                        "`smartctl`), and change it if that comes again."},
-        "It has found damage in its files within the last day, and has none now. A disk "
-        "that has changed data once may do so again.");
+    doctor_see(core,
+               (struct doctor_sight){
+                   DOCTOR_WAS_DAMAGED, FINDING_NOTE,
+                   .advice = "The member's log names the files. Check the disk (`dmesg`, "
+                             "`smartctl`), and replace it if corruption recurs."},
+               "The member found corruption in its files within the last day; none remains. A disk "
+               "that has corrupted data once may do so again.");
 }
 
 static void see_repair(struct core *core)
 {
     const struct repair_records *repair = &core->integrity.records;
     doctor_see(core,
-               (struct doctor_sight){DOCTOR_REPAIRING, FINDING_CRITICAL,
-                                     .age_ms = core->now_ms - repair->since_ms,
-                                     .advice = "Start the members that are down: one of them may "
-                                               "have what it lacks. Then look at its disk."},
-               "Its log is damaged (%s: %s), and it asks the others for the records. Meanwhile it "
-               "serves nobody and does not vote.",
+               (struct doctor_sight){
+                   DOCTOR_REPAIRING, FINDING_CRITICAL, .age_ms = core->now_ms - repair->since_ms,
+                   .advice = "Start the members that are down: one of them may have the missing "
+                             "records. Then check this member's disk."},
+               "The Raft log is corrupt (%s: %s), and the member is fetching the records from the "
+               "others. Until then it does not serve clients or vote.",
                repair->fault.file, repair->fault.what);
 }
 
-/* Only the leader's limit refuses anything, and all members have the same keys: it is the cluster's finding. */
+/* Reported for the cluster: only the leader's limit rejects writes, and all members hold the same keys. */
 static void look_at_index(struct core *core)
 {
     const uint64_t max = core->config->max_index_memory;
     struct doctor_sight sight = {
         DOCTOR_INDEX_FULL, FINDING_CRITICAL, "",
-        .advice = "Delete keys, or raise the limit on each member if its machine has the memory: "
-                  "`CONFIG SET max-index-memory SIZE`, and the same in its options."};
+        .advice = "Delete keys, or raise the limit on each member if its host has enough memory: "
+                  "run `CONFIG SET max-index-memory SIZE` and update its configuration."};
     char text[FINDING_SIZE_TEXT];
     if (max == 0 || replica_role(core->shard.replica) != REPLICA_LEADER) return;
     (void)finding_size_text(max, text);
     if (shard_keys_full(&core->shard)) {
         doctor_see(core, sight,
-                   "The index of keys takes all of max-index-memory (%s). Writes that may add keys "
-                   "are refused with OOM.",
+                   "The key index has reached max-index-memory (%s). Writes that may add keys are "
+                   "rejected with OOM.",
                    text);
         return;
     }
@@ -204,8 +209,8 @@ static void look_at_index(struct core *core)
                                                                       : INDEX_PERCENT;
     if (!store_keys_full(core->shard.store, max - max / 100 * (100 - percent))) return;
     doctor_see(core, sight,
-               "The index of keys takes more than %" PRIu64 " %% of max-index-memory (%s). At the "
-               "limit, writes that may add keys are refused.",
+               "The key index uses more than %" PRIu64
+               " %% of max-index-memory (%s). At the limit, writes that may add keys are rejected.",
                percent, text);
 }
 
@@ -231,18 +236,19 @@ static void look_at_tls(struct core *core)
             doctor_see(core,
                        (struct doctor_sight){
                            DOCTOR_CERTIFICATE, is_imminent ? FINDING_CRITICAL : FINDING_WARNING,
-                           .advice = "Put new files in the place of the old ones: the node takes "
-                                     "them without a restart (docs/operating/security.md)."},
-                       "%s. From its end on, %s cannot connect.", core->tls.sides[i].ending,
+                           .advice = "Replace the files with renewed ones. The node reloads them "
+                                     "without a restart (docs/operating/security.md)."},
+                       "%s. After expiry, %s cannot connect.", core->tls.sides[i].ending,
                        i == CORE_SIDE_PEERS ? "members" : "clients");
         }
         if (core->tls.sides[i].stale[0] != 0) {
-            doctor_see(core,
-                       (struct doctor_sight){
-                           DOCTOR_TLS_FILES, FINDING_WARNING,
-                           .advice = "Put the files right before this node is restarted: it would "
-                                     "not start with them."},
-                       "Its files for TLS cannot be used: %s.", core->tls.sides[i].stale);
+            doctor_see(
+                core,
+                (struct doctor_sight){
+                    DOCTOR_TLS_FILES, FINDING_WARNING,
+                    .advice =
+                        "Fix the files before you restart this node: it cannot start with them."},
+                "The TLS files cannot be used: %s.", core->tls.sides[i].stale);
         }
     }
 }
@@ -253,22 +259,25 @@ static void look_at_listeners(struct core *core)
     const struct config *config = core->config;
     struct doctor_sight sight = {
         DOCTOR_INSECURE, FINDING_WARNING,
-        .advice = "docs/operating/security.md has the steps to TLS and users."};
+        .advice = "See docs/operating/security.md to enable TLS and authentication."};
     char text[ERR_MESSAGE_SIZE];
     if (login_warning(core, text)) doctor_see(core, sight, "%s.", text);
     if (exposure_warning(config, users_are_open(&core->users), text)) {
         const size_t skipped = strncmp(text, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
-        if (config->insecure && !config->is_excepted) sight.severity = FINDING_NOTE; /* Meant. */
-        doctor_see(core, sight, "It is not protected: %s.", text + skipped);
+        /* intentional */
+        if (config->insecure && !config->is_excepted) sight.severity = FINDING_NOTE;
+        doctor_see(core, sight, "The node is not protected: %s.", text + skipped);
     }
     sight.severity = FINDING_NOTE;
     if (config->allow_plain_peers && config->peer_cert_file[0] != 0) {
-        sight.advice = "Turn allow-plain-peers off when all members speak TLS.";
-        doctor_see(core, sight, "It has a certificate, and still takes members without TLS.");
+        sight.advice = "Turn allow-plain-peers off once all members use TLS.";
+        doctor_see(core, sight,
+                   "The node has a certificate but still accepts members without TLS.");
     }
     if (config->allow_plain_clients && config->tls_cert_file[0] != 0) {
-        sight.advice = "Turn allow-plain-clients off when all clients speak TLS.";
-        doctor_see(core, sight, "It has a certificate, and still takes clients without TLS.");
+        sight.advice = "Turn allow-plain-clients off once all clients use TLS.";
+        doctor_see(core, sight,
+                   "The node has a certificate but still accepts clients without TLS.");
     }
 }
 

@@ -1,6 +1,7 @@
-/* doctor_waits.c - a node looks at what keeps its clients waiting again and again: stalls, and scripts.
+/* doctor_waits.c - health checks for recurring causes of client latency: stalls and slow scripts.
  *
- * Each has a bit for each of the last looks, the newest one lowest: whether it happened then. */
+ * Each cause has a bitmap with one bit per recent check, the newest in the lowest bit. A set bit means that the
+ * cause occurred at that check. */
 #include <stdio.h>
 
 #include "node/core_inner.h"
@@ -8,11 +9,13 @@
 #include "node/monitoring/stalls.h"
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
-#define LATELY ((UINT64_C(1) << 20) - 1) /* What has begun holds while it was seen in these. */
+/* an open finding stays open while one of these bits is set */
+#define LATELY ((UINT64_C(1) << 20) - 1)
 #define STALLS 5u
-#define SCRIPT_LOOKS 8u /* more than one script takes that runs into the usual limit */
+#define SCRIPT_LOOKS 8u /* more checks than one script spans under the default time limit */
 
-/* For how long it has come again and again, at least 1; 0: it has not. What is over is forgotten. */
+/* Returns how long the cause has been recurring (at least 1), or 0 if it is not. Clears @looks once the cause has
+ * ended. */
 static uint64_t repeats_ms(const struct core *core, enum doctor_kind kind, uint64_t *looks,
                            uint32_t count)
 {
@@ -43,17 +46,15 @@ static void look_at_scripts(struct core *core)
     doctor_see(core,
                (struct doctor_sight){
                    DOCTOR_SCRIPTS, FINDING_WARNING, NULL, age_ms,
-                   "Stop that client, or mend its script, which the log of this member names. "
-                   "`SCRIPT KILL` ends those that run now. A lower script-time-limit shortens the "
-                   "waits."},
-               "Scripts keep %s, and commands that change their keys wait meanwhile. The last one "
-               "is the command %s.",
-               doctor->has_ended_script ? "running into their limits"
-                                        : "running for more than a second",
+                   "Stop the client or fix its script; this member's log names the script. `SCRIPT "
+                   "KILL` aborts running scripts. A lower script-time-limit shortens the waits."},
+               "Scripts repeatedly %s, which blocks writes to their keys. The most recent was the "
+               "command %s.",
+               doctor->has_ended_script ? "hit their limits" : "run for more than a second",
                doctor->script);
 }
 
-/* Another finding of this node says it better. */
+/* Returns true if a more specific finding of this node already covers @cause. */
 static bool is_explained(const struct core *core, enum stall_cause cause)
 {
     if (cause == STALL_COMMAND) return doctor_held_ms(core, DOCTOR_SCRIPTS, NULL) > 0;
@@ -64,20 +65,20 @@ static bool is_explained(const struct core *core, enum stall_cause cause)
 static void look_at_stalls(struct core *core)
 {
     static const char *const advices[STALL_NO_LEADER] = {
-        [STALL_PROCESSOR] = "Look at the load of its machine, at swapping, at a container's limit "
-                            "of processor time, and at pauses of a virtual machine.",
-        [STALL_COMMAND] = "`SLOWLOG GET` on this member has the arguments. Let that client ask for "
-                          "less at once.",
-        [STALL_WORK] = "Look for large values, and at `SLOWLOG GET` on this member.",
-        [STALL_DISK] = "Look at the disk and at what else uses it: `iostat -x 1`, `dmesg`.",
-        [STALL_MAJORITY] = "Read the logs of the late members, and look at the network to them."};
+        [STALL_PROCESSOR] = "Check the host for CPU load, swapping, container CPU limits and "
+                            "virtual machine pauses.",
+        [STALL_COMMAND] = "`SLOWLOG GET` on this member shows the arguments. Split that client's "
+                          "requests into smaller ones.",
+        [STALL_WORK] = "Check for large values, and run `SLOWLOG GET` on this member.",
+        [STALL_DISK] = "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.",
+        [STALL_MAJORITY] = "Check the logs of the late members and the network to them."};
     struct doctor *doctor = core->doctor;
     const struct stalls_past *past = &core->stalls->past;
     const uint64_t news = past->count - doctor->held_count;
     char advice[FINDING_TEXT_SIZE];
     doctor->held_count = past->count;
     doctor->held_looks <<= 1;
-    /* Each takes a bit of its own, also when one line of the log tells of many. */
+    /* Each stall sets its own bit, even if one log line covers several stalls. */
     for (uint64_t i = 0; i < news && i < STALLS; i++) doctor->held_looks |= doctor->held_looks + 1;
     if (is_explained(core, past->cause)) doctor->held_looks = 0;
     const uint64_t age_ms = repeats_ms(core, DOCTOR_STALLS, &doctor->held_looks, STALLS);
@@ -86,12 +87,13 @@ static void look_at_stalls(struct core *core)
     const bool is_machine = past->cause == STALL_PROCESSOR || past->cause == STALL_DISK;
     (void)snprintf(advice, sizeof advice, "%s%s", advices[past->cause],
                    leads && is_machine && peers_other_voters(&core->peers) > 0
-                       ? " Meanwhile let another member lead: `kvctl leader transfer NAME`."
+                       ? " Until then, transfer leadership: `kvctl leader transfer NAME`."
                        : "");
     doctor_see(
         core, (struct doctor_sight){DOCTOR_STALLS, FINDING_WARNING, NULL, age_ms, advice},
-        "It was held up at least %u times within a minute, and %s. The last time %s.", STALLS,
-        leads ? "it leads: clients of all members feel that" : "its clients feel that", past->text);
+        "The member stalled at least %u times within a minute, which delays %s. Last stall: %s.",
+        STALLS, leads ? "the clients of all members because it is the leader" : "its clients",
+        past->text);
 }
 
 void doctor_look_waits(struct core *core)

@@ -21,7 +21,7 @@ static void drop(struct events *events, uint32_t at)
     memmove(&events->list[at], &events->list[at + 1], (events->count - at) * sizeof(struct event));
 }
 
-static void make_room(struct events *events)
+static void evict_one(struct events *events)
 {
     uint32_t counts[EVENT_KINDS] = {0};
     uint32_t most = 0;
@@ -33,7 +33,7 @@ static void make_room(struct events *events)
     drop(events, at);
 }
 
-/* Behind all that are not later. */
+/* Returns the position after all events that are not later than @event. */
 static uint32_t place_of(const struct events *events, const struct event *event)
 {
     uint32_t at = events->count;
@@ -41,7 +41,8 @@ static uint32_t place_of(const struct events *events, const struct event *event)
     return at;
 }
 
-/* Only its neighbours in time count: a link that is lost, back and lost again within seconds was lost twice. */
+/* Compares only with the adjacent events of the same topic: a link that goes down, up and down within seconds went
+ * down twice. */
 static bool is_seen_by_another(const struct events *events, const struct event *event)
 {
     const struct event *before = NULL;
@@ -62,13 +63,13 @@ void events_take(struct events *events, const struct event *event)
 {
     for (uint32_t i = 0; i < events->count; i++) {
         if (events->list[i].id != event->id) continue;
-        /* Who starts learns only then of the leader that the others have had for long. */
+        /* Keep the earlier time: a node that has just started reports a long-standing leader as new. */
         if (events->list[i].at_ms - event->at_ms < 1000) return;
         drop(events, i);
         break;
     }
     if (is_seen_by_another(events, event)) return;
-    if (events->count == EVENTS_MAX) make_room(events);
+    if (events->count == EVENTS_MAX) evict_one(events);
     const uint32_t at = place_of(events, event);
     memmove(&events->list[at + 1], &events->list[at], (events->count - at) * sizeof *event);
     events->list[at] = *event;

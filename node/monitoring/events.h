@@ -1,8 +1,8 @@
-/* events.h - what happened in the cluster lately, for people: in memory, and the same on all nodes as far as they
- * reach each other. A node's own events travel in its vitals (vitals.h).
+/* events.h - an in-memory list of recent cluster events for operators. Each node sends its own events in its vitals
+ * (vitals.h), so nodes that can reach each other have the same list.
  *
- * They travel with their age, not with a time of day, so that their order is right among clocks that differ. When
- * there is no more room, the oldest one of the kind that there is most of goes. */
+ * An event is sent with its age instead of a timestamp, so clock skew does not affect the order. When the list is
+ * full, the oldest event of the most frequent kind is evicted. */
 #ifndef KV_MONITORING_EVENTS_H
 #define KV_MONITORING_EVENTS_H
 
@@ -13,11 +13,11 @@
 
 #define EVENTS_MAX 100u
 #define EVENTS_TEXT_SIZE 240u
-#define EVENTS_SAME_MS 10000 /* nodes that see the same thing do so within this time */
+#define EVENTS_SAME_MS 10000 /* reports of one change within this time are duplicates */
 
 struct core;
 
-/* The numbers are those of the frame. */
+/* These values are part of the wire format. */
 enum event_kind {
     EVENT_LEADER,
     EVENT_MEMBER,
@@ -31,15 +31,16 @@ enum event_kind {
 };
 
 struct event {
-    uint64_t id; /* the same wherever it goes */
-    /* Of what several nodes may see: whose state has changed, and to which. 0: only one node sees it. */
+    uint64_t id; /* identical on all nodes */
+    /* Deduplicate changes that several nodes observe: topic identifies what changed, and state is its new state. A
+     * topic of 0 means that only one node observes the event. */
     uint64_t topic, state;
-    int64_t at_ms;    /* monotonic; it may be before this machine started */
+    int64_t at_ms;    /* monotonic; negative if before this host booted */
     uint64_t wall_ms; /* by this node's clock */
-    uint64_t number;  /* this node's own ones count from 1; 0: it was told */
+    uint64_t number;  /* sequence number of a local event, from 1; 0: received from a peer */
     enum event_kind kind;
-    char member[NAME_SIZE_MAX + 1]; /* whom it is about */
-    char text[EVENTS_TEXT_SIZE];    /* without that name: "leads in term 4" */
+    char member[NAME_SIZE_MAX + 1]; /* the affected member */
+    char text[EVENTS_TEXT_SIZE];    /* follows the name: "leads in term 4" */
 };
 
 struct events {
@@ -48,12 +49,12 @@ struct events {
     uint64_t own_count;
 };
 
-/* Something has happened to this node just now. A long text is cut. */
+/* Records an event about this node at the current time. Long texts are truncated. */
 void events_add(struct core *core, enum event_kind kind, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* This node has seen @event just now: it gets its times and number, and an id unless it has one. */
+/* Records @event as observed now. Sets its times and number, and its id if that is 0. */
 void events_see(struct core *core, struct event *event);
-/* Lists @event unless that is done: by its id, or since its topic came to the same state at about that time. */
+/* Inserts @event unless it is a duplicate: same id, or same topic and state at about the same time. */
 void events_take(struct events *events, const struct event *event);
 const char *events_kind_name(enum event_kind kind);
 

@@ -5,10 +5,10 @@
 
 #include "storage/base/mem.h"
 
-/* Where a cause is found, what follows from it is left out. */
+/* When a cause is reported, the findings that result from it are suppressed. */
 static const struct consequence {
     const char *cause, *effect;
-    bool is_anywhere; /* also of another member, or of the cluster */
+    bool is_anywhere; /* also suppresses the effect on other members and the cluster */
 } consequences[] = {
     {"disk_full", "disk_nearly_full", false},    {"disk_full", "disk_slow", false},
     {"disk_full", "member_lags", false},         {"disk_hangs", "disk_slow", false},
@@ -70,53 +70,57 @@ const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT])
 }
 
 const char finding_advice_crowded[] =
-    "A full node refuses you, too. The page on its HTTP port names a client that has most "
-    "connections, and `ss -tnp` on its machine lists them: stop who keeps too many. Or raise "
-    "max-connections in its file of options (--config), and send it SIGHUP. Its limit of open "
-    "files must allow that many.";
+    "A node at its connection limit also rejects your connection. The web UI on its HTTP port "
+    "names a client that holds most connections, and `ss -tnp` on its host lists them all. Stop "
+    "that client, or raise max-connections in the configuration file (--config) and send the node "
+    "SIGHUP. The open file limit must allow that many connections.";
 const char finding_advice_disk_full[] =
-    "Free space on its file system, or make that larger. Do not restart it before: it would wait "
-    "for space, and answer nothing. Remove no file of the data directory. `kvctl disk` shows "
-    "garbage. The newest log is kept whole, deleted data included, up to the option retention: "
-    "lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
-const char finding_advice_lost[] = "Write or delete the keys whose reading fails, or restore a "
-                                   "backup (docs/operating/backup.md). Look at "
-                                   "its disk (`dmesg`, `smartctl`).";
+    "Free up space on the file system or enlarge it. Do not restart the node first: it would wait "
+    "for space and not respond. Do not delete files in the data directory. `kvctl disk` shows "
+    "reclaimable space. The most recent log, including deleted data, is kept up to the retention "
+    "option: lower it (`CONFIG SET retention` on that node), then run `kvctl compact`.";
+const char finding_advice_lost[] =
+    "Overwrite or delete the keys that cannot be read, or restore a backup "
+    "(docs/operating/backup.md). Check the disk (`dmesg`, `smartctl`).";
 
 const char *finding_even_text(uint32_t voters, char text[FINDING_TEXT_SIZE])
 {
-    if (voters == 2) return "It has 2 voters and needs both: when one fails, nothing is served.";
+    if (voters == 2)
+        return "The cluster has 2 voters and needs both: if one fails, the quorum is lost.";
     (void)snprintf(text, FINDING_TEXT_SIZE,
-                   "It has %u voters and bears the loss of %u. So would %u voters. A network that "
-                   "splits them in halves stops it.",
+                   "The cluster has %u voters and tolerates the loss of %u, the same as with %u "
+                   "voters. An even network partition leaves neither side with a quorum.",
                    voters, voters / 2 - 1, voters - 1);
     return text;
 }
 
-/* The reasons are those of raft/handshake.c, of which other releases send the words only. */
+/* Matches the reason texts of raft/handshake.c, because other releases send only the text. kvctl rewrites the advice
+ * from "`kvctl member replace" on, so that command must come last. */
 const char *finding_refusal_advice(const char *name, const char *refusal,
                                    char text[FINDING_TEXT_SIZE])
 {
     if (strstr(refusal, "cluster-token") != NULL) {
-        (void)snprintf(text, FINDING_TEXT_SIZE,
-                       "Compare its --cluster and --cluster-token with those of the others' first "
-                       "start: a mistyped address counts. If %s is new, stop it, move away the "
-                       "directory that it has just made, and start it with their line, mistake "
-                       "included. Then correct --cluster on all, and restart one after the other "
-                       "(docs/operating/troubleshooting.md, \"A new member is refused\").",
-                       name);
+        (void)snprintf(
+            text, FINDING_TEXT_SIZE,
+            "Compare the node's --cluster and --cluster-token with the values that the other "
+            "members were first started with; even a mistyped address matters. If %s is new, stop "
+            "it, move its new data directory away, and start it with the others' values, including "
+            "any typo. Then correct --cluster on all members and restart them one at a time "
+            "(docs/operating/troubleshooting.md, \"A new member is refused\").",
+            name);
     } else if (strstr(refusal, "no member that we know") != NULL) {
-        (void)snprintf(text, FINDING_TEXT_SIZE,
-                       "If `kvctl member list` shows %s, keep it as it is: the members that refuse "
-                       "it have lost their data or lag behind. Otherwise it was removed: stop it.",
-                       name);
+        (void)snprintf(
+            text, FINDING_TEXT_SIZE,
+            "If `kvctl member list` shows %s, keep it as it is: the members that refuse it have "
+            "lost their data or lag behind. Otherwise it was removed from the cluster: stop it.",
+            name);
     } else if (strstr(refusal, "too old") != NULL) {
-        (void)snprintf(text, FINDING_TEXT_SIZE, "Start %s with the program that the others run.",
-                       name);
+        (void)snprintf(text, FINDING_TEXT_SIZE,
+                       "Start %s with the version that the other members run.", name);
     } else {
         (void)snprintf(text, FINDING_TEXT_SIZE,
-                       "Start it with the options, the program and the data directory that it had "
-                       "last. If that directory is lost: `kvctl member replace %s`.",
+                       "Start the node with the options, version and data directory that it last "
+                       "used. If that directory is lost: `kvctl member replace %s`.",
                        name);
     }
     return text;
@@ -198,7 +202,7 @@ static bool follows(const struct findings *findings, const struct finding *findi
 
 void findings_settle(struct findings *findings)
 {
-    /* All are judged before one goes: what follows from a consequence follows from its cause. */
+    /* Evaluate all findings before removing any, so that suppression is transitive. */
     bool goes[FINDINGS_MAX] = {false};
     for (uint32_t i = 0; i < findings->count; i++) goes[i] = follows(findings, &findings->list[i]);
     for (uint32_t i = findings->count; i > 0; i--) {

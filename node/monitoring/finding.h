@@ -1,11 +1,11 @@
-/* finding.h - something that is wrong, in words for an operator, and lists of that. doctor.h makes them; kvctl merges
- * those of all members with the same functions.
+/* finding.h - findings (problems described for an operator) and lists of findings. Nodes create findings (doctor.h);
+ * kvctl merges the lists of all members with the same functions.
  *
- * Between nodes a list is a u8 count, then for each finding:
+ * Wire format of a list: a u8 count, then for each finding:
  *
  *   0 u8 severity   1 u64 since_ms   9 code, member, what, advice: each a u32 size and its bytes
  *
- * Texts are printable ASCII. They may hold quotes, backslashes and brackets: JSON and HTML must escape them. */
+ * Texts are printable ASCII. They may contain quotes, backslashes and brackets, so JSON and HTML must escape them. */
 #ifndef KV_MONITORING_FINDING_H
 #define KV_MONITORING_FINDING_H
 
@@ -18,60 +18,61 @@
 
 #define FINDING_CODE_SIZE 32u
 #define FINDING_TEXT_SIZE 640u
-#define FINDINGS_MAX 64u /* of a list: beyond that the mildest give way */
+#define FINDINGS_MAX 64u /* per list; beyond that the least severe are dropped */
 
 enum finding_severity {
-    FINDING_NOTE,     /* Good to know; nothing needs to be done now. */
-    FINDING_WARNING,  /* Clients are served, but not for sure or not well. */
-    FINDING_CRITICAL, /* Clients are refused, or a member cannot do its work. */
+    FINDING_NOTE,     /* Informational; no action is needed now. */
+    FINDING_WARNING,  /* Clients are served, but service is degraded or at risk. */
+    FINDING_CRITICAL, /* Clients are rejected, or a member cannot operate. */
     FINDING_SEVERITIES,
 };
 
-/* Code and member say which finding it is: a list has one of each. */
+/* The pair (code, member) identifies a finding and is unique within a list. */
 struct finding {
-    char code
-        [FINDING_CODE_SIZE]; /* a stable word of docs/operating/troubleshooting.md; newer members may know more */
+    /* Stable identifier, listed in docs/operating/troubleshooting.md. Newer members may send unknown codes. */
+    char code[FINDING_CODE_SIZE];
     enum finding_severity severity;
-    char member[NAME_SIZE_MAX + 1]; /* whom it is about; empty: the cluster */
+    char member[NAME_SIZE_MAX + 1]; /* the affected member; empty: the cluster */
     uint64_t since_ms;              /* wall clock; 0: not known */
-    char what[FINDING_TEXT_SIZE];   /* sentences, to be shown beside the member's name */
+    char what[FINDING_TEXT_SIZE];   /* description, shown next to the member's name */
     char advice[FINDING_TEXT_SIZE];
 };
 
-/* All zero is an empty list. */
+/* A zeroed struct is an empty list. */
 struct findings {
     struct finding *list;
     uint32_t count, capacity;
 };
 
 const char *finding_severity_name(enum finding_severity severity); /* note, warning, critical */
-/* Copies what fits of @text into @size bytes at @to, with '?' for all that is not printable ASCII. */
+/* Copies @text into the @size bytes at @to, truncating it and replacing non-printable bytes with '?'. */
 void finding_copy(char *to, uint64_t size, struct slice text);
-/* For texts: "1.5 MiB"; "40 s", "12 min". They give @text. */
+/* Format a size ("1.5 MiB") or a duration ("40 s", "12 min") into @text and return @text. */
 #define FINDING_SIZE_TEXT 32u
 const char *finding_size_text(uint64_t size, char text[FINDING_SIZE_TEXT]);
 const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT]);
 
-/* What both a node and kvctl say. */
+/* Texts shared by the node and kvctl. */
 extern const char finding_advice_crowded[], finding_advice_disk_full[], finding_advice_lost[];
 const char *finding_even_text(uint32_t voters, char text[FINDING_TEXT_SIZE]);
-/* For the member @name, of which @refusal is the health. */
+/* Returns advice for the refused member @name, given the reason text @refusal. */
 const char *finding_refusal_advice(const char *name, const char *refusal,
                                    char text[FINDING_TEXT_SIZE]);
 
 void findings_close(struct findings *findings);
-/* NULL: there is none. Valid until the list changes. */
+/* Returns NULL if there is no such finding. The pointer is valid until the list changes. */
 struct finding *findings_find(const struct findings *findings, const char *code,
                               const char *member);
-/* Copies it. Of two with one code and member the worse one stays, else the first, with the earlier time. */
+/* Adds a copy of @finding. Of two with the same code and member, the list keeps the more severe one (on a tie, the
+ * existing one) with the earlier start time. */
 void findings_add(struct findings *findings, const struct finding *finding);
 void findings_remove(struct findings *findings, uint32_t at);
-/* Drops those that only follow from another one, and sorts: the worst first, then the oldest. */
+/* Removes findings that result from another finding, and sorts the rest by severity, then oldest first. */
 void findings_settle(struct findings *findings);
 uint32_t findings_count(const struct findings *findings, enum finding_severity severity);
 
 void findings_encode(const struct findings *findings, struct buf *out);
-/* Replaces what @findings had. ERR_CORRUPT: it is no list; @findings is empty then. */
+/* Replaces the contents of @findings. Returns ERR_CORRUPT and leaves the list empty if the input is malformed. */
 enum err findings_decode(struct findings *findings, struct reader *reader);
 
 #endif

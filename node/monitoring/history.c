@@ -34,7 +34,7 @@ void history_add(struct history *history, const struct history_point *now)
     history->looks++;
     history->commands += now->values[HISTORY_COMMANDS];
     history->errors += now->values[HISTORY_ERRORS];
-    /* Upwards, or a single error would not be seen. */
+    /* Round up so that a single error is visible. */
     values[HISTORY_COMMANDS] = (history->commands + history->looks - 1) / history->looks;
     values[HISTORY_ERRORS] = (history->errors + history->looks - 1) / history->looks;
     values[HISTORY_DISK] = now->values[HISTORY_DISK];

@@ -10,7 +10,7 @@ static int protocol_of(const struct json *json)
     return json->form == JSON_AS_RESP3 ? 3 : 2;
 }
 
-/* Bytes of the character beyond ASCII at @at, by table 3-7 of the Unicode standard; 0: it is none. */
+/* Returns the length of the multi-byte UTF-8 sequence at @at (Unicode table 3-7), or 0 if it is invalid. */
 static uint32_t character_size(const uint8_t *at)
 {
     if (at[0] < 0xc2 || at[0] > 0xf4) return 0;
@@ -36,7 +36,8 @@ static void put_string(struct buf *out, const char *text)
         } else if (*at < ' ' || *at == 0x7f || *at == '<') {
             buf_printf(out, "\\u%04x", *at);
         } else if (*at == 0xc2 && at[1] < 0xa0) {
-            buf_printf(out, "\\u%04x", at[1]); /* A terminal takes these for commands, too. */
+            /* Terminals interpret these as control characters too. */
+            buf_printf(out, "\\u%04x", at[1]);
         } else {
             buf_append(out, at, size);
         }
@@ -45,7 +46,7 @@ static void put_string(struct buf *out, const char *text)
     buf_u8(out, '"');
 }
 
-/* What stands before a value. */
+/* Writes the prefix of a value. */
 static void announce(struct json *json, const char *name)
 {
     if (json->depth == 0) return;
@@ -89,7 +90,7 @@ void json_end(struct json *json)
         if (json->depth == 0) buf_u8(out, '\n');
         return;
     }
-    /* The count is known only now: it is written behind the elements, and moved before them. */
+    /* The count is known only now, so append it and move it in front of the elements. */
     uint8_t head[32];
     const uint64_t end = out->size;
     if (level->is_map) {

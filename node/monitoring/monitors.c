@@ -8,9 +8,10 @@
 #include "storage/base/mem.h"
 
 #define WANT_MS 500u
-#define PIECE_SIZE (128u * KIB) /* of lines in a frame, and one more line */
-#define SIZE_PER_COMMAND 512u   /* of lines, that cost as much as a small command */
-#define AHEAD_US 1000000u       /* of the turn's time, beyond which the wall clock was set back */
+#define PIECE_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
+#define SIZE_PER_COMMAND 512u   /* bytes of lines that cost as much as a small command */
+/* a larger offset from the iteration's time means that the wall clock was set back */
+#define AHEAD_US 1000000u
 #define LONGEST_SIZE (MONITORS_LINE_SIZE + KIB)
 
 STATIC_CHECK(PIECE_SIZE + LONGEST_SIZE + KIB <= PEER_WHOLE_SIZE_MAX,
@@ -76,7 +77,7 @@ void monitors_move(struct monitors_lines *to, struct monitors_lines *from)
     from->lost_count = 0;
 }
 
-/* What a line begins with. The core knows the wall clock to the millisecond; the clock that measures adds the rest. */
+/* Formats a line's timestamp. The wall clock gives milliseconds; the high-resolution clock adds the rest. */
 static void stamp_now(struct core *core, char stamp[32])
 {
     struct monitors *monitors = core->monitors;
@@ -89,13 +90,13 @@ static void stamp_now(struct core *core, char stamp[32])
     (void)snprintf(stamp, 32, "+%" PRIu64 ".%06u ", us / 1000000, (unsigned)(us % 1000000));
 }
 
-/* It looks like a command of this node, so that programs can read it. */
+/* The notice is formatted as a command of this node, so that MONITOR parsers accept it. */
 static void put_lost(struct core *core, struct buf *out, uint64_t count)
 {
     char stamp[32];
     struct monitors_lines line = {0};
     stamp_now(core, stamp);
-    (void)monitors_begin(&line, 0, core->peers.self.peer_address); /* It is the first one. */
+    (void)monitors_begin(&line, 0, core->peers.self.peer_address); /* This is the first line. */
     buf_printf(out, "%s%.*s \"KV.LOST\" \"%" PRIu64 "\"\r\n", stamp, (int)line.text.size,
                (const char *)line.text.data, count);
     buf_close(&line.text);
@@ -120,7 +121,7 @@ static void tell_own(struct core *core, struct slice lines)
     push_release(core, text);
 }
 
-/* False: not now. */
+/* Returns false if the lines cannot be sent now. */
 static bool send_lines(struct core *core, struct peer *peer, bool passes_on, struct slice lines)
 {
     uint64_t start = 0;
@@ -132,7 +133,7 @@ static bool send_lines(struct core *core, struct peer *peer, bool passes_on, str
     return peer_frame_end(peer, start);
 }
 
-/* To the nodes that want them, but not back to @from. */
+/* Sends lines to the nodes with monitors, except @from. */
 static void tell_others(struct core *core, struct slice lines, uint64_t from)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
@@ -199,7 +200,7 @@ static void send_want(struct core *core, bool is_wanted)
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
         if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES) continue;
-        /* If it is lost it is said again, or runs out. */
+        /* A lost frame is resent, or the request expires. */
         (void)peer_send(&core->peers, peer, WIRE_MONITOR_WANT, slice_of(&body, 1));
     }
 }
@@ -242,7 +243,7 @@ void monitors_close(struct core *core)
     core->monitors = NULL;
 }
 
-/* Whole simple strings of RESP, and nothing that a terminal would obey. */
+/* Accepts only complete RESP simple strings without terminal control characters. */
 static bool are_lines(struct slice lines)
 {
     if (lines.size == 0 || lines.size > PIECE_SIZE + LONGEST_SIZE + KIB / 2) return false;

@@ -12,7 +12,7 @@ static const char *or_null(const char *text)
     return text[0] != 0 ? text : NULL;
 }
 
-/* What a member said may be a second old: who leads is better known here. */
+/* A member's report may be a second old, so local knowledge of the leader takes precedence. */
 static const char *role_of(const struct vitals_member *member, const struct vitals_member *leader)
 {
     const uint64_t told = member->told.numbers.role;
@@ -158,7 +158,7 @@ void overview_put_history(struct core *core, enum json_form form, struct buf *ou
                                                      "p99_us",     "disk_bytes", "memory_bytes"};
     struct json json = {.out = out, .form = form};
     const struct history *history = core->history;
-    /* A step that has only just begun has nothing yet, and is no gap. */
+    /* A step that has just started has no data yet and is not a gap. */
     const uint32_t skipped = history->count > 0 && history->looks == 0;
     const uint64_t end_ms = (history->step + 1 - skipped) * HISTORY_STEP_MS;
     json_map(&json, NULL);

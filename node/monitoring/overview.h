@@ -1,5 +1,5 @@
-/* overview.h - the whole cluster as this node knows it: /overview and KV.OVERVIEW (docs/reference/http-api.md).
- * Programs read them: fields are only added. */
+/* overview.h - this node's view of the whole cluster, for /overview and KV.OVERVIEW (docs/reference/http-api.md).
+ * The format is a public API: fields may be added but not changed or removed. */
 #ifndef KV_MONITORING_OVERVIEW_H
 #define KV_MONITORING_OVERVIEW_H
 
@@ -8,8 +8,8 @@
 struct core;
 struct session;
 
-/* Both append to @out, and need neither a leader nor a store. @session: who asks, and is told the addresses that it can
- * use; NULL: those that members advertise. */
+/* Both functions append to @out and need neither a leader nor a store. The overview lists the addresses that the
+ * requesting @session can use, or the advertised addresses if @session is NULL. */
 void overview_put(struct core *core, const struct session *session, enum json_form form,
                   struct buf *out);
 void overview_put_history(struct core *core, enum json_form form, struct buf *out);

@@ -38,12 +38,12 @@ static void draw(struct stages *stages, struct stages_picker *picker)
     picker->left = 1 + (uint32_t)(stages->random % (2 * picker->interval - 1));
 }
 
-/* Its count has run out. Returns how many this one stands for. */
+/* Call when the countdown reaches 0. Returns the weight of this sample. */
 static uint32_t pick(struct stages *stages, struct stages_picker *picker)
 {
     const uint32_t weight = picker->interval;
     picker->seen += weight;
-    /* A burst does not wait for the end of the second. */
+    /* Adapt to a burst before the second ends. */
     if (++picker->picked >= 2 * STAGES_RATE && picker->interval < INTERVAL_MAX) {
         picker->interval *= 4;
         picker->picked = STAGES_RATE;
@@ -66,7 +66,7 @@ static void forget(struct stages *stages, struct stages_request *request)
     *request = stages->followed[--stages->followed_count];
 }
 
-/* They cannot be looked up by their ids. */
+/* Sessions have no index by id. */
 static void forget_lost_proxies(struct core *core)
 {
     struct stages *stages = &core->stages;
@@ -83,7 +83,7 @@ static void forget_lost_proxies(struct core *core)
 void stages_tick(struct core *core)
 {
     struct stages *stages = &core->stages;
-    /* Not while only reads come: each of their turns would look. */
+    /* Skip under read-only load, or every iteration would do this check. */
     const uint64_t last = store_last_index(core->shard.store);
     stages->times_apply = last != stages->last_index;
     stages->last_index = last;
@@ -117,7 +117,7 @@ static uint64_t taken_count(const struct session *session)
     return session->command_count - session->returned_count;
 }
 
-/* It is the last command that @session has run. */
+/* The sampled request is the last command that @session has run. */
 static void leave_queue(struct stages *stages, struct stages_request *request,
                         struct session *session, uint64_t begun_ns, uint64_t now_ns)
 {
@@ -142,7 +142,7 @@ static bool waits_on_purpose(struct session *session)
            (session->forward_count > 0 && session_last_forward(session)->is_patient);
 }
 
-/* Its first command is being carried out over several turns. */
+/* The session's first command runs over several event loop iterations. */
 static bool is_in_slices(const struct session *session)
 {
     const struct head *head = &session->head;
@@ -201,7 +201,7 @@ void stages_served(struct core *core, struct session *session, uint64_t begun_ns
     }
 }
 
-/* True: its reply has left. */
+/* Returns true if the request's reply has been sent. */
 static bool look_at(struct core *core, struct stages_request *request,
                     const struct session *session)
 {
@@ -212,7 +212,7 @@ static bool look_at(struct core *core, struct stages_request *request,
         request->mark = session_end(session);
     }
     if (request->phase < STAGES_HELD) return false;
-    /* Errors that take the place of replies may be shorter. */
+    /* An error that replaces a reply may be shorter. */
     if (request->mark > session_end(session)) request->mark = session_end(session);
     if (request->phase == STAGES_HELD && session->released >= request->mark) {
         request->phase = STAGES_RELEASED;
@@ -254,7 +254,7 @@ void stages_proposed(struct core *core)
         .is_replicated = peers_other_voters(&core->peers) == 0};
 }
 
-/* With this node they are a majority. */
+/* Together with this node, these voters form a quorum. */
 static bool is_replicated(const struct core *core, uint64_t index)
 {
     uint32_t count = 0;
@@ -273,7 +273,7 @@ struct stages_before stages_before_log(struct core *core)
     if (applied < store_last_index(core->shard.store)) {
         return (struct stages_before){.ns = stages_now(core), .applied = applied};
     }
-    stages->entry_count = 0; /* They were cut off. */
+    stages->entry_count = 0; /* The entries were truncated. */
     return (struct stages_before){.ns = 0};
 }
 

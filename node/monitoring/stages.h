@@ -1,9 +1,9 @@
-/* stages.h - how long requests take from their arrival to their reply, and where that time goes.
+/* stages.h - measures request latency from arrival to reply, and its breakdown into stages.
  *
- * Clocks asked for each request would be felt, so some are followed: every so many reads from a socket the last
- * command that came with it, and every so many entries of the log. While little happens all are; else about
- * STAGES_RATE a second, and each stands for those that were passed over. Each has the same chance, however long the
- * ones before it take. Commands that wait because their client wants that (BLPOP, KV.LOCK, WAIT) are left out. */
+ * Reading the clock for every request would be too expensive, so requests are sampled ("followed"): the last command
+ * of every nth socket read, and every nth log entry. Under light load everything is sampled. Otherwise about
+ * STAGES_RATE samples are taken per second, each weighted by the number that it represents. The chance of being
+ * sampled does not depend on the latency of earlier requests. Blocking commands (BLPOP, KV.LOCK, WAIT) are excluded. */
 #ifndef KV_MONITORING_STAGES_H
 #define KV_MONITORING_STAGES_H
 
@@ -14,45 +14,45 @@
 #include "storage/store.h"
 
 #define STAGES_RATE 50u
-#define STAGES_FOLLOWED_MAX 32u /* at a time, of each kind */
+#define STAGES_FOLLOWED_MAX 32u /* concurrent samples of each kind */
 
 struct core;
 struct session;
 
 enum stages_stage {
-    STAGE_QUEUE,     /* a request has come and waits for its turn, or for a leader */
-    STAGE_EVALUATE,  /* it is carried out, with those that its client sent along */
-    STAGE_LOG_WRITE, /* a group of entries is written; the store times all, */
-    STAGE_SYNC,      /* and so are their syncs */
-    STAGE_REPLICATE, /* an entry is proposed, until enough other voters have it on their disks */
-    STAGE_COMMIT,    /* an entry is proposed, until it is committed and on this disk */
-    STAGE_APPLY,     /* what is committed goes into the keydir */
-    STAGE_REPLY,     /* a reply may leave, until the socket has taken it */
+    STAGE_QUEUE,     /* a request waits to be executed, or for a leader */
+    STAGE_EVALUATE,  /* the request is executed, with the rest of its pipeline */
+    STAGE_LOG_WRITE, /* a group of entries is written; the store times every write */
+    STAGE_SYNC,      /* the log is fsynced; the store times every fsync */
+    STAGE_REPLICATE, /* from proposal until enough other voters have persisted the entry */
+    STAGE_COMMIT,    /* from proposal until the entry is committed and on this disk */
+    STAGE_APPLY,     /* committed entries are applied to the keydir */
+    STAGE_REPLY,     /* from the release of a reply until the socket accepts it */
     STAGE_COUNT,
 };
 
 enum stages_kind { STAGES_READ, STAGES_WRITE, STAGES_KINDS };
 
-/* Picks one of so many, at random so that it keeps step with no pattern of a client. */
+/* Chooses samples at random intervals, to avoid aliasing with a client's request pattern. */
 struct stages_picker {
-    uint32_t left;     /* until the next one */
-    uint32_t interval; /* on average */
-    uint32_t picked;   /* in this second, */
-    uint64_t seen;     /* which stand for so many */
+    uint32_t left;     /* countdown to the next sample */
+    uint32_t interval; /* mean distance between samples */
+    uint32_t picked;   /* samples taken in the current second */
+    uint64_t seen;     /* total weight of the current second's samples */
 };
 
 enum stages_phase { STAGES_QUEUED, STAGES_FORWARDED, STAGES_HELD, STAGES_RELEASED };
 
 struct stages_request {
     uint64_t session_id;
-    uint32_t weight; /* how many it stands for */
+    uint32_t weight; /* number of requests that this sample represents */
     enum stages_phase phase;
     enum stages_kind kind;
     uint64_t arrived_ns;
-    uint64_t phase_ns; /* QUEUED: when its first slice began, 0: none did. RELEASED: since when. */
-    bool is_proxy;     /* Only its evaluation is timed: the rest is known where its client is. */
-    /* QUEUED: bytes of input that came behind it. FORWARDED: its number among the commands of the session. Then: where
-     * its reply ends in the output. */
+    uint64_t phase_ns; /* QUEUED: start of the first slice, or 0. RELEASED: time of the release. */
+    bool is_proxy;     /* Only evaluation is timed; the client's node times the rest. */
+    /* QUEUED: bytes of input after the request. FORWARDED: the request's number among the session's commands. Later
+     * phases: the output offset at which the reply ends. */
     uint64_t mark;
 };
 
@@ -64,42 +64,42 @@ struct stages_entry {
 
 struct stages {
     struct latency of[STAGE_COUNT];
-    struct latency requests[STAGES_KINDS]; /* of this node's own clients, as a whole */
+    struct latency requests[STAGES_KINDS]; /* total latency for this node's own clients */
     struct stages_picker reads, entries;
-    bool times_apply;     /* the next time that entries are applied */
-    uint64_t batch_count; /* of the shard, at the last look, */
-    uint64_t last_index;  /* and of its log, at the last tick */
+    bool times_apply;     /* Time the next apply. */
+    uint64_t batch_count; /* the shard's batch count when last checked */
+    uint64_t last_index;  /* last log index at the last tick */
     struct stages_request followed[STAGES_FOLLOWED_MAX];
     struct stages_entry followed_entries[STAGES_FOLLOWED_MAX];
     uint32_t followed_count, entry_count;
     uint64_t term;      /* of followed_entries */
-    uint64_t second_ms; /* when this second ends */
+    uint64_t second_ms; /* end of the current second */
     uint64_t random;
 };
 
 void stages_init(struct stages *stages, uint64_t seed);
 /* CONFIG RESETSTAT. */
 void stages_reset(struct stages *stages);
-/* Now and then. */
+/* Call periodically. */
 void stages_tick(struct core *core);
-/* The clock that measures; without one of the host's, the time of the turn. */
+/* Returns the host's high-resolution clock or, without one, the time of this event loop iteration. */
 uint64_t stages_now(const struct core *core);
 
 /* ---- requests ---------------------------------------------------------------------------------------------- */
 
-/* @size bytes have come: when reads.left has been counted down to 0, and always while the session is_followed. */
+/* Records the arrival of @size bytes. Call when reads.left reaches 0, and on every read while session->is_followed. */
 void stages_arrived(struct core *core, struct session *session, uint64_t size);
-/* Such a session had its turn, or a proxy for which reads.left has been counted down to 0. */
+/* Call after serving a sampled session, or a proxy session for which reads.left has reached 0. */
 void stages_served(struct core *core, struct session *session, uint64_t begun_ns, bool has_run);
-/* Before replies are given to the sockets, and after it, while followed_count is not 0. */
+/* Call before and after writing replies to the sockets, while followed_count is not 0. */
 void stages_look(struct core *core);
 
 /* ---- entries ----------------------------------------------------------------------------------------------- */
 
-/* The shard's batch_count has changed. */
+/* Call when the shard's batch_count has changed. */
 void stages_proposed(struct core *core);
 
-/* True: the next two are to be called around the turn of the replica. */
+/* Returns true if stages_before_log() and stages_after_log() must be called around the replica's turn. */
 static inline bool stages_watch_log(const struct stages *stages, const struct store *store)
 {
     return stages->entry_count > 0 ||
@@ -112,7 +112,7 @@ struct stages_before {
 struct stages_before stages_before_log(struct core *core);
 void stages_after_log(struct core *core, const struct stages_before *before);
 
-/* ---- insight ----------------------------------------------------------------------------------------------- */
+/* ---- results ----------------------------------------------------------------------------------------------- */
 
 const char *stages_name(enum stages_stage stage);
 const struct latency *stages_of(const struct core *core, enum stages_stage stage);

@@ -7,7 +7,7 @@
 #include "node/monitoring/events.h"
 #include "storage/base/mem.h"
 
-#define UNDER_WAY_MS 200u /* What has lasted so long may become a sign: the line waits for it. */
+#define UNDER_WAY_MS 200u /* a wait this long may become a symptom, so the log line is deferred */
 #define TIME_SIZE 32u
 
 struct stalls *stalls_create(void)
@@ -27,9 +27,9 @@ const char *stalls_name(enum stall_cause cause)
     return names[cause];
 }
 
-/* ---- signs ----------------------------------------------------------------------------------------------------- */
+/* ---- symptoms -------------------------------------------------------------------------------------------- */
 
-/* True: it is the longest of its kind in this stall. */
+/* Records a symptom. Returns true if it is the longest of its kind in this stall. */
 static bool add_sign(struct core *core, enum stall_cause cause, uint64_t ms)
 {
     struct stalls *stalls = core->stalls;
@@ -37,7 +37,7 @@ static bool add_sign(struct core *core, enum stall_cause cause, uint64_t ms)
     if (threshold_ms == 0 || ms < threshold_ms) return false;
     stalls->is_open = true;
     stalls->sign_counts[cause]++;
-    stalls->last_ms = 0; /* The next look knows the time: the turn's own may be long ago. */
+    stalls->last_ms = 0; /* Set by the next tick: this iteration's clock may be stale. */
     if (ms <= stalls->signs_ms[cause]) return false;
     stalls->signs_ms[cause] = ms;
     return true;
@@ -45,7 +45,7 @@ static bool add_sign(struct core *core, enum stall_cause cause, uint64_t ms)
 
 void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms)
 {
-    (void)add_sign(core, cause, ms); /* There is no more to say of these. */
+    (void)add_sign(core, cause, ms); /* These causes have no details. */
 }
 
 void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command)
@@ -89,7 +89,7 @@ static void end_wait(struct core *core)
     buf_close(&names);
 }
 
-/* One entry or read round at a time is followed until a majority has answered it. */
+/* Tracks one entry or read round at a time until a quorum has acknowledged it. */
 static void watch_majority(struct core *core)
 {
     struct stalls *stalls = core->stalls;
@@ -117,7 +117,7 @@ static void watch_majority(struct core *core)
     if (stalls->wait_ms != 0) stalls->wait_places = late_places(core);
 }
 
-/* A leader that hangs is the leader until an election: what counts is when it was heard. */
+/* A hung leader stays the leader until an election, so measure the time since its last message. */
 static void watch_leader(struct core *core)
 {
     struct stalls *stalls = core->stalls;
@@ -135,7 +135,7 @@ static void watch_leader(struct core *core)
     stalls->led_ms = led_ms;
 }
 
-/* ---- the line -------------------------------------------------------------------------------------------------- */
+/* ---- logging --------------------------------------------------------------------------------------------- */
 
 static const char *time_text(uint64_t ms, char text[TIME_SIZE])
 {
@@ -151,24 +151,24 @@ static const char *time_text(uint64_t ms, char text[TIME_SIZE])
 
 static void put_cause(const struct stalls *stalls, enum stall_cause cause, struct buf *text)
 {
-    char room[TIME_SIZE];
-    const char *took = time_text(stalls->signs_ms[cause], room);
+    char scratch[TIME_SIZE];
+    const char *took = time_text(stalls->signs_ms[cause], scratch);
     switch (cause) {
     case STALL_PROCESSOR:
-        buf_printf(text, "the process got no processor or was stopped for %s", took);
+        buf_printf(text, "the process got no CPU time or was stopped for %s", took);
         break;
     case STALL_COMMAND:
         buf_printf(text, "the command %s of client %s", stalls->command, stalls->client);
         if (stalls->client_name[0] != 0) buf_printf(text, " (%s)", stalls->client_name);
         if (stalls->trace[0] != 0) buf_printf(text, " in trace %.32s", stalls->trace + 3);
-        buf_printf(text, " worked for %s", took);
+        buf_printf(text, " ran for %s", took);
         break;
-    case STALL_WORK: buf_printf(text, "one turn of the loop worked for %s", took); break;
-    case STALL_DISK: buf_printf(text, "the disk took %s for a sync", took); break;
+    case STALL_WORK: buf_printf(text, "one event loop iteration ran for %s", took); break;
+    case STALL_DISK: buf_printf(text, "the disk took %s for an fsync", took); break;
     case STALL_MAJORITY:
-        buf_printf(text, "no majority answered for %s (late: %s)", took, stalls->late);
+        buf_printf(text, "no quorum responded for %s (late: %s)", took, stalls->late);
         break;
-    default: buf_printf(text, "no leader was heard for %s", took);
+    default: buf_printf(text, "no contact with a leader for %s", took);
     }
 }
 
@@ -183,11 +183,11 @@ static enum stall_cause cause_of(const struct stalls *stalls)
     return (enum stall_cause)cause;
 }
 
-static void say(struct core *core)
+static void log_stall(struct core *core)
 {
     struct stalls *stalls = core->stalls;
     const enum stall_cause cause = cause_of(stalls);
-    /* Without a leader commands wait so long and then fail; all else may cost the leader its office. */
+    /* Without a leader, commands fail after the park timeout. Any other stall may trigger an election. */
     const bool is_parked = cause == STALL_NO_LEADER;
     const uint64_t limit_ms = is_parked ? core->config->park_ms : core->config->election_timeout_ms;
     struct net_field fields[9] = {
@@ -195,7 +195,7 @@ static void say(struct core *core)
         {.name = "duration_ms", .number = stalls->signs_ms[cause]},
         {.name = "limit", .text = is_parked ? "park" : "election-timeout"},
         {.name = "limit_ms", .number = limit_ms}};
-    char room[TIME_SIZE];
+    char scratch[TIME_SIZE];
     struct buf text = {0};
     if (cause == STALL_MAJORITY)
         fields[4] = (struct net_field){.name = "late", .text = stalls->late};
@@ -213,14 +213,15 @@ static void say(struct core *core)
                        (const char *)text.data);
     }
     buf_printf(&text,
-               is_parked ? ", commands wait %s for one (park)" : ", the election timeout is %s",
-               time_text(limit_ms, room));
+               is_parked ? ", commands wait up to %s for a leader (park)"
+                         : ", the election timeout is %s",
+               time_text(limit_ms, scratch));
     buf_u8(&text, 0);
     logger_metrics(core, CONFIG_WARN, "stall", fields, "stall: %s", (const char *)text.data);
-    /* Events reach whoever may look at the cluster, which is not who may see its clients. */
+    /* Omit the client: a user who may read events is not necessarily allowed to list clients. */
     if (cause == STALL_COMMAND) {
-        events_add(core, EVENT_STALL, "stalled: the command %s worked for %s", stalls->command,
-                   time_text(stalls->signs_ms[cause], room));
+        events_add(core, EVENT_STALL, "stalled: the command %s ran for %s", stalls->command,
+                   time_text(stalls->signs_ms[cause], scratch));
     } else {
         events_add(core, EVENT_STALL, "stalled: %s", (const char *)text.data);
     }
@@ -253,5 +254,5 @@ void stalls_tick(struct core *core)
     if (stalls->last_ms == 0 || is_under_way(core)) stalls->last_ms = core->now_ms;
     if (core->now_ms >= stalls->last_ms + STALLS_CALM_MS ||
         core->now_ms >= stalls->first_ms + STALLS_AGE_MS)
-        say(core);
+        log_stall(core);
 }

@@ -1,8 +1,9 @@
-/* stalls.h - one line in the log for each time that this node was held up for stall-threshold or longer.
+/* stalls.h - logs one line for each stall of this node that lasts stall-threshold or longer.
  *
- * A stall shows in several ways: while the process is stopped its sync is slow, the majority late and the leader
- * silent. So signs are gathered until all has been calm for a moment. The cause is the first of enum stall_cause whose
- * sign lasted at least half as long as the longest one: those before explain those behind them. */
+ * One stall has several symptoms ("signs"): while the process is paused, its fsync appears slow, the quorum late and
+ * the leader silent. Symptoms are therefore collected until none has occurred for STALLS_CALM_MS. The reported cause
+ * is the first in enum stall_cause whose symptom lasted at least half as long as the longest symptom, because
+ * earlier causes explain later ones. */
 #ifndef KV_MONITORING_STALLS_H
 #define KV_MONITORING_STALLS_H
 
@@ -12,43 +13,43 @@
 #include "node/session/traceparent.h"
 
 #define STALLS_CALM_MS 500u
-#define STALLS_AGE_MS 10000u /* Trouble that goes on gets a line after so long. */
+#define STALLS_AGE_MS 10000u /* An ongoing stall is logged after this time. */
 
 struct core;
 
 enum stall_cause {
-    STALL_PROCESSOR, /* the process got none, or was stopped */
+    STALL_PROCESSOR, /* the process got no CPU time or was stopped */
     STALL_COMMAND,
-    STALL_WORK, /* a turn of the loop, without one command that explains it */
+    STALL_WORK, /* a long event loop iteration that no single command explains */
     STALL_DISK,
     STALL_MAJORITY,
     STALL_NO_LEADER,
     STALL_CAUSES,
 };
 
-/* For the doctor: the stalls that have their line, but for a missing leader, which is another node's stall. */
+/* Summary of the logged stalls, for the doctor. Excludes STALL_NO_LEADER, which is another node's stall. */
 struct stalls_past {
-    uint64_t count;         /* of the signs of their causes: one line may stand for many */
-    enum stall_cause cause; /* of the last one, */
-    char text[320];         /* and what its line says of that */
+    uint64_t count;         /* symptoms counted; one log line may cover several */
+    enum stall_cause cause; /* cause of the last stall */
+    char text[320];         /* description of the last stall */
 };
 
 struct stalls {
     uint64_t counts[STALL_CAUSES];
     struct stalls_past past;
-    /* The stall that has no line yet. */
-    uint64_t signs_ms[STALL_CAUSES]; /* The longest of each; 0: there was none. */
+    /* The current stall, not yet logged. */
+    uint64_t signs_ms[STALL_CAUSES]; /* longest symptom per cause; 0: none */
     uint32_t sign_counts[STALL_CAUSES];
-    uint64_t first_ms, last_ms; /* When a look found the first, and the last; 0: none yet. */
-    bool
-        is_open; /* There is a sign: stalls_tick() has to be called, even if nothing else happens. */
+    uint64_t first_ms, last_ms; /* ticks that saw the first and last symptom; 0: none yet */
+    /* A symptom is pending, so stalls_tick() must be called even if the node is idle. */
+    bool is_open;
     char command[32], client[64], client_name[64], trace[TRACEPARENT_SIZE + 1];
-    char late[256]; /* members, by name */
-    /* What the leader is seen to wait for: an entry, a read round, or both. */
-    uint64_t wait_ms; /* since when; 0: for nothing */
+    char late[256]; /* names of the late members */
+    /* The entry, read round or both for which this node, as leader, awaits a quorum. */
+    uint64_t wait_ms; /* start of the wait; 0: not waiting */
     uint64_t wait_term, wait_index, wait_read;
-    uint32_t wait_places; /* A bit for each peer that had not answered at the last look. */
-    uint64_t led_ms;      /* When a leader was heard last; 0: never. */
+    uint32_t wait_places; /* a bit per peer that had not responded at the last tick */
+    uint64_t led_ms;      /* last contact with a leader; 0: never */
     bool is_leading;
 };
 
@@ -56,14 +57,14 @@ struct stalls *stalls_create(void);
 void stalls_destroy(struct stalls *stalls);
 const char *stalls_name(enum stall_cause cause);
 
-/* Something has just ended that took @ms. */
+/* Records a delay of @ms that has just ended. */
 void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms);
-/* The same of a command. */
+/* Like stalls_note(), for a slow command. */
 struct stalls_command {
     const char *name, *client, *client_name, *trace;
 };
 void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command);
-/* Looks at majority and leader, and writes the line when it is time. */
+/* Measures quorum and leader delays, and logs the stall when it is due. */
 void stalls_tick(struct core *core);
 
 #endif

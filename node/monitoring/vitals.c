@@ -7,7 +7,7 @@
 #include "storage/base/mem.h"
 
 #define ASK_AGAIN_MS 5000u
-#define STEPS_APART 2u /* histories that began together differ by less */
+#define STEPS_APART 2u /* histories that started together differ by fewer steps */
 
 void vitals_open(struct core *core)
 {
@@ -52,7 +52,7 @@ const struct vitals_member *vitals_leader(struct core *core)
         const struct vitals_numbers *numbers = &member->told.numbers;
         if (member->id == 0 || member->state == VITALS_UNREACHABLE) continue;
         if (replica != NULL && member->id == replica_leader(replica)) return member;
-        /* While its log is repaired a node knows only what the others say. */
+        /* During log repair, a node has only the other members' reports. */
         if (replica != NULL || member->state != VITALS_UP || numbers->role != VITALS_LEADER)
             continue;
         if (leader == NULL || numbers->term > leader->told.numbers.term) leader = member;
@@ -102,7 +102,7 @@ static bool understands(const struct core *core, const struct peer *peer)
            core->peers.self_level >= WIRE_LEVEL_TYPES;
 }
 
-/* The place of the peer whose history is to be asked for, since it goes further back; VITALS_SELF: none. */
+/* Returns the peer to request a longer history from, or VITALS_SELF if there is none. */
 static uint32_t oldest_witness(const struct core *core)
 {
     const struct vitals *vitals = core->vitals;
@@ -112,14 +112,14 @@ static uint32_t oldest_witness(const struct core *core)
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const uint64_t steps = or_zero(vitals->members[i].told.numbers.history_steps);
         if (vitals->members[i].state != VITALS_UP || steps <= most) continue;
-        if (most >= HISTORY_POINTS && place == VITALS_SELF) break; /* There is no room for more. */
+        if (most >= HISTORY_POINTS && place == VITALS_SELF) break; /* The history is full. */
         most = steps;
         place = i;
     }
     return place;
 }
 
-/* To all if @is_due, else to those who have got nothing on their connection yet. */
+/* Sends to all peers if @is_due, otherwise only on new connections and to request a history. */
 static void send_vitals(struct core *core, bool is_due)
 {
     struct vitals *vitals = core->vitals;
@@ -130,7 +130,7 @@ static void send_vitals(struct core *core, bool is_due)
         struct vitals_sent *sent = &vitals->sent[i];
         const bool is_new = sent->link_count != peer->link_count;
         if (!understands(core, peer) || !(is_due || is_new || i == witness)) continue;
-        /* They must never be what fills the queue to a peer that takes nothing. */
+        /* Vitals must not fill the send queue of a peer that is not reading. */
         if (peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) continue;
         body.size = 0;
         const struct vitals_extras extras = {.event_number = is_new ? 0 : sent->event_number,
@@ -153,7 +153,7 @@ static void send_history(struct core *core, struct peer *peer)
     if (sent->history_ms != 0 && core->now_ms < sent->history_ms + VITALS_EVERY_MS) return;
     sent->history_ms = core->now_ms;
     vitals_encode_history(core, &body);
-    (void)peer_send(&core->peers, peer, WIRE_HISTORY, buf_slice(&body)); /* It asks again. */
+    (void)peer_send(&core->peers, peer, WIRE_HISTORY, buf_slice(&body)); /* The peer retries. */
     buf_close(&body);
 }
 

@@ -1,15 +1,15 @@
-/* vitals_frame.c - the bodies of VITALS and HISTORY; docs/internals/peer-protocol.md has their fields. A body is read
- * twice: to see whether it is sound, then to take it. */
+/* vitals_frame.c - the bodies of VITALS and HISTORY frames (docs/internals/peer-protocol.md). A body is parsed
+ * twice: first to validate it, then to apply it. */
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
 
-#define NUMBER_MAX ((uint64_t)1 << 53) /* what JavaScript can count; sums of these fit */
-#define COUNT_MAX ((uint64_t)1 << 32)  /* of a bucket in one frame */
+#define NUMBER_MAX ((uint64_t)1 << 53) /* exact in JavaScript; sums cannot overflow */
+#define COUNT_MAX ((uint64_t)1 << 32)  /* per bucket and frame */
 #define AGE_MS_MAX ((uint64_t)1 << 40)
-#define UPTIME_VAGUE_MS 2000 /* An uptime is in whole seconds, and may be one old. */
+#define UPTIME_VAGUE_MS 2000 /* Uptime is in whole seconds and may be a second old. */
 #define NUMBER_COUNT (sizeof(struct vitals_numbers) / sizeof(uint64_t))
 
 enum field {
@@ -122,7 +122,7 @@ struct reading {
     struct vitals_member *from; /* NULL: the frame is a HISTORY */
     bool takes;
     bool wants_history;
-    struct slice doctor; /* its part; empty: there is none */
+    struct slice doctor; /* the doctor's field; empty if absent */
 };
 
 static uint64_t left_of(const struct reader *reader)
@@ -136,7 +136,7 @@ static uint64_t read_number(struct reader *reader)
     return number <= NUMBER_MAX ? number : VITALS_UNKNOWN;
 }
 
-/* What does not fit is cut off. */
+/* Truncates text that does not fit. */
 static void copy_text(char *text, uint64_t size, struct slice bytes)
 {
     if (bytes.size < size) size = bytes.size + 1;
@@ -185,7 +185,7 @@ static void read_lag(const struct reading *reading, struct reader *field)
     }
 }
 
-/* By how much the frame is older than the core's clock says: it may have waited while this process stood still. */
+/* Returns the age of the frame, which may have been queued while this process was paused. */
 static int64_t waited_ms(const struct reading *reading)
 {
     const struct vitals *vitals = reading->core->vitals;
@@ -225,7 +225,7 @@ static void read_points(const struct reading *reading, struct reader *field)
         field->bad = true;
     }
     if (!reading->takes || step_ms != HISTORY_STEP_MS) return;
-    /* Its steps begin at other moments than ours: each goes to the one that it overlaps most. */
+    /* The sender's steps are not aligned with ours. Each maps to the local step that it overlaps most. */
     const int64_t earlier_ms = (int64_t)into_ms - (int64_t)(reading->core->now_ms % step_ms);
     for (int64_t back = earlier_ms * 2 / step_ms; left_of(field) > 0; back++) {
         struct history_point point;

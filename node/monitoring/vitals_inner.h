@@ -1,70 +1,71 @@
-/* vitals_inner.h - what the sources of vitals.h share. */
+/* vitals_inner.h - internals shared by the sources that implement vitals.h. */
 #ifndef KV_MONITORING_VITALS_INNER_H
 #define KV_MONITORING_VITALS_INNER_H
 
 #include "node/monitoring/vitals.h"
 
-#define VITALS_SELF PEERS_MAX /* the place of this node; those of the others are as in peers */
+#define VITALS_SELF PEERS_MAX /* this node's slot; peers are indexed like core->peers */
 
 /* What this node has sent to one peer. */
 struct vitals_sent {
-    uint32_t link_count;   /* of the connection that got it */
-    uint64_t event_number; /* its own events up to this one */
-    uint64_t history_ms;   /* when it got the history last; 0: never */
+    uint32_t link_count;   /* identifies the connection used */
+    uint64_t event_number; /* number of the last local event sent */
+    uint64_t history_ms;   /* when the history was last sent; 0: never */
 };
 
-/* Counters at the look before. */
+/* Counter values at the previous sample. */
 struct vitals_before {
-    uint64_t at_ms; /* 0: there was none */
+    uint64_t at_ms; /* 0: no previous sample */
     uint64_t commands, forwarded, reads, writes, errors, cpu_us, polled_us;
     struct latency requests[2], syncs;
 };
 
-/* What vitals_watch() saw last: a difference is an event. */
+/* The state that vitals_watch() saw last. Each change produces an event. */
 struct vitals_seen {
     uint64_t leader_term;
     uint64_t installed, repaired;
     bool is_started, is_repairing, is_quarantined, is_installing, is_full, is_damaged;
 };
 
-/* When a peer started, by our monotonic clock and to a second. With its uptime that dates its frames. */
+/* A peer's start time on this node's monotonic clock, accurate to a second. Adding the uptime in a frame gives the
+ * time at which the frame was sent. */
 struct vitals_start {
-    uint64_t id; /* of that start; 0: not known */
+    uint64_t id; /* the peer's start id; 0: unknown */
     int64_t at_ms;
 };
 
 struct vitals {
     struct vitals_member members[VITALS_MEMBERS_MAX];
-    char names[VITALS_MEMBERS_MAX][NAME_SIZE_MAX + 1]; /* for when a member is gone */
+    char names[VITALS_MEMBERS_MAX][NAME_SIZE_MAX + 1]; /* kept to name a removed member */
     struct vitals_sent sent[PEERS_MAX];
     struct vitals_start starts[VITALS_MEMBERS_MAX];
     struct vitals_before before;
     struct vitals_seen seen;
-    struct histogram second; /* the requests between the last two looks */
+    struct histogram second; /* request latency between the last two samples */
     struct histogram_window syncs;
-    uint64_t look_ms;  /* the next one */
-    uint64_t tick_ms;  /* the last one */
-    uint64_t awake_ms; /* since when ticks come without a pause */
-    uint64_t lags_ms;  /* when a leader told of lags last */
-    uint64_t asked_ms; /* when a peer was asked for its history last; 0: never */
+    uint64_t look_ms;  /* time of the next sample */
+    uint64_t tick_ms;  /* time of the last tick */
+    uint64_t awake_ms; /* start of the current run of ticks without a pause */
+    uint64_t lags_ms;  /* when a leader last reported lag */
+    uint64_t asked_ms; /* when a peer's history was last requested; 0: never */
 };
 
-/* vitals_look.c: what this node tells of itself, and vitals->second. */
+/* vitals_look.c: samples this node's vitals and fills vitals->second. */
 void vitals_look(struct core *core);
-void vitals_forget(struct vitals_told *told); /* All is unknown. */
+void vitals_forget(struct vitals_told *told); /* Marks every value as unknown. */
 
-/* vitals_watch.c: members follow the peers and their connections; what has changed, there or here, becomes events. */
+/* vitals_watch.c: updates the members from the peers and their connections, and records changes as events. */
 void vitals_watch(struct core *core);
 
-/* vitals_frame.c: the bodies. */
+/* vitals_frame.c: encodes and decodes frame bodies. */
 struct vitals_extras {
-    uint64_t event_number; /* own events behind this one go along, */
-    bool has_requests;     /* and vitals->second, which must count only once */
+    uint64_t event_number; /* include the local events after this number */
+    bool has_requests;     /* include vitals->second, which must be counted only once */
     bool wants_history;
 };
 void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *body);
 void vitals_encode_history(const struct core *core, struct buf *body);
-/* ERR_CORRUPT: nothing of it was taken. */
+/* On ERR_CORRUPT nothing from @body has been applied. */
 enum err vitals_decode(struct core *core, struct vitals_member *from, struct slice body,
                        bool *wants_history);
 enum err vitals_decode_history(struct core *core, struct slice body);

@@ -1,4 +1,4 @@
-/* vitals_look.c - what this node says of itself. */
+/* vitals_look.c - samples this node's own vitals. */
 #include <stdio.h>
 
 #include "node/core_inner.h"
@@ -49,7 +49,7 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
     }
 }
 
-/* Unless it leads, a node's health takes all that are connected for in reach. Vitals show who of them is silent. */
+/* On a follower, the health text counts every connected member as reachable. Corrects the count using vitals. */
 static void recount_health(const struct core *core, char health[VITALS_HEALTH_SIZE])
 {
     struct buf names = {0};
@@ -74,7 +74,7 @@ static void recount_health(const struct core *core, char health[VITALS_HEALTH_SI
     buf_close(&names);
 }
 
-/* By how much a counter has grown; CONFIG RESETSTAT, and a shard that is opened again, begin at zero. */
+/* Returns the increase of a counter, which CONFIG RESETSTAT or reopening the shard may have reset to zero. */
 static uint64_t growth(uint64_t now, uint64_t *before)
 {
     const uint64_t more = now >= *before ? now - *before : now;
@@ -99,7 +99,7 @@ static void look_at_rates(struct core *core, const struct net_process *process,
     struct histogram syncs = {.counts = {0}};
     if (passed_ms < RATES_MS_MIN) return;
     before->at_ms = core->now_ms;
-    /* What was forwarded to this node counts where its client is. */
+    /* Forwarded commands count on the client's node. */
     const uint64_t all = growth(core->stats.commands_total, &before->commands);
     const uint64_t forwarded = growth(core->stats.forwarded_in_total, &before->forwarded);
     const uint64_t commands = all > forwarded ? all - forwarded : 0;
@@ -168,7 +168,7 @@ static void look_at_disk(const struct disk *disk, struct vitals_numbers *numbers
     }
 }
 
-/* A listener on all addresses is found at the host where its clients are sent. */
+/* A listener on a wildcard address is advertised with the host of the client address. */
 static void look_at_http(const struct core *core, struct vitals_told *told)
 {
     const struct config *config = core->config;

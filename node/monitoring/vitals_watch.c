@@ -1,4 +1,4 @@
-/* vitals_watch.c - notices what changes, among the members and at this node, and makes events of it. */
+/* vitals_watch.c - detects state changes of the members and of this node, and records them as events. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -10,7 +10,7 @@
 #include "storage/base/hash.h"
 #include "storage/store_disk.h"
 
-#define PAUSE_MS 2000u /* between two ticks: this process stood still, and could hear nobody */
+#define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */
 
 static bool leads(const struct core *core)
 {
@@ -26,8 +26,8 @@ static struct event event_about(const struct core *core, enum event_kind kind, u
 
 /* ---- members -------------------------------------------------------------------------------------------- */
 
-/* Only the leader tells of it: who catches up goes through changes of long ago. */
-static void tell_membership(struct core *core, uint32_t place, const char *text)
+/* Only the leader reports membership changes, because a node that catches up replays old ones. */
+static void report_membership(struct core *core, uint32_t place, const char *text)
 {
     struct event event = event_about(core, EVENT_MEMBER, place);
     if (!leads(core) || !core->vitals->seen.is_started) return;
@@ -42,7 +42,7 @@ static void follow_place(struct core *core, uint32_t place, const struct peer_id
     struct vitals_member *member = &vitals->members[place];
     const bool is_voter = (votes & PEER_VOTES_NEWEST) != 0;
     const bool is_other = member->id != identity->node_id;
-    if (is_other && member->id != 0) tell_membership(core, place, "is no member any more");
+    if (is_other && member->id != 0) report_membership(core, place, "is no longer a member");
     memcpy(vitals->names[place], identity->name, sizeof identity->name);
     if (is_other) {
         *member = (struct vitals_member){.id = identity->node_id,
@@ -55,10 +55,10 @@ static void follow_place(struct core *core, uint32_t place, const struct peer_id
         vitals_forget(&member->told);
         if (place != VITALS_SELF) vitals->sent[place] = (struct vitals_sent){.link_count = 0};
         if (member->id != 0) {
-            tell_membership(core, place, is_voter ? "joins as a voter" : "joins as a learner");
+            report_membership(core, place, is_voter ? "joins as a voter" : "joins as a learner");
         }
     } else if (member->is_voter != is_voter) {
-        tell_membership(core, place, is_voter ? "becomes a voter" : "gives up its vote");
+        report_membership(core, place, is_voter ? "becomes a voter" : "is no longer a voter");
     }
     member->is_voter = is_voter;
 }
@@ -69,7 +69,7 @@ static enum vitals_state state_of(const struct core *core, uint32_t place)
     const struct vitals_member *member = &core->vitals->members[place];
     if (!peer->is_connected || !peering_linked(core, member->id)) return VITALS_UNREACHABLE;
     if (peer->level < WIRE_LEVEL_TYPES || core->peers.self_level < WIRE_LEVEL_TYPES) {
-        /* Whether such a one hangs only its leader can tell, and does so to the others with a finding. */
+        /* Only the leader can detect that such an old member hangs. It reports that as a finding. */
         if (!leads(core)) {
             const struct finding *missed = findings_find(
                 doctor_unsettled(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
@@ -84,24 +84,24 @@ static enum vitals_state state_of(const struct core *core, uint32_t place)
                                 core->now_ms < member->heard_ms + VITALS_SILENT_MS;
         return has_spoken ? VITALS_UP : VITALS_UNREACHABLE;
     }
-    /* Vitals wait behind whatever else it sends. */
+    /* Vitals queue behind the peer's other frames, so any frame counts. */
     uint64_t since_ms = peer->heard_ms > member->heard_ms ? peer->heard_ms : member->heard_ms;
     if (core->vitals->awake_ms > since_ms) since_ms = core->vitals->awake_ms;
     return core->now_ms < since_ms + VITALS_SILENT_MS ? VITALS_UP : VITALS_UNREACHABLE;
 }
 
-static void tell_link(struct core *core, uint32_t place, bool is_back)
+static void report_link(struct core *core, uint32_t place, bool is_back)
 {
     struct event event = event_about(core, EVENT_LINK, place);
-    if (core->stage != CORE_RUNNING) return; /* It is this node that goes. */
+    if (core->stage != CORE_RUNNING) return; /* This node is the one that is leaving. */
     event.topic = core->vitals->members[place].id;
     event.state = is_back;
-    (void)snprintf(event.text, sizeof event.text, "is %s, as %s sees it",
-                   is_back ? "in reach again" : "out of reach", core->peers.self.name);
+    (void)snprintf(event.text, sizeof event.text, "is %s from %s",
+                   is_back ? "reachable again" : "unreachable", core->peers.self.name);
     events_see(core, &event);
 }
 
-/* Only frames count that came while this process ran: those have not waited. */
+/* Uses only frames that arrived while this process was running, since earlier ones may have been delayed. */
 static void watch_start(struct core *core, uint32_t place)
 {
     struct vitals *vitals = core->vitals;
@@ -122,11 +122,11 @@ static void watch_link(struct core *core, uint32_t place)
     member->round_trip_us = state == VITALS_UP && round_trip_us != 0 ? round_trip_us
                                                                      : VITALS_UNKNOWN;
     if (state == member->state) return;
-    /* Its health counts who is in reach. */
+    /* The health text includes the number of reachable members. */
     if (core->outage.state == OUTAGE_LEADER) core->vitals->look_ms = core->now_ms;
     if (is_reached != (member->state != VITALS_UNREACHABLE)) {
         member->state_ms = core->now_ms;
-        if (member->was_reached) tell_link(core, place, is_reached);
+        if (member->was_reached) report_link(core, place, is_reached);
     }
     if (state != VITALS_UP) member->requests = (struct histogram_window){.next = 0};
     if (state == VITALS_OLD) {
@@ -137,7 +137,7 @@ static void watch_link(struct core *core, uint32_t place)
     member->state = state;
 }
 
-/* Each node tells of it, under one id: the leader itself may be of a release that tells nothing. */
+/* Every node reports a new leader under the same event id, because the leader may run a release without events. */
 static void watch_leader(struct core *core)
 {
     struct vitals *vitals = core->vitals;
@@ -151,7 +151,7 @@ static void watch_leader(struct core *core)
     const uint64_t term = replica_term(core->shard.replica);
     if (term == vitals->seen.leader_term) return;
     vitals->seen.leader_term = term;
-    vitals->look_ms = core->now_ms; /* What all have said of their roles and health is void. */
+    vitals->look_ms = core->now_ms; /* The reported roles and health are now stale. */
     struct event event = event_about(core, EVENT_LEADER, (uint32_t)(leader - vitals->members));
     event.id = hash64_seeded("leader", 6, term);
     (void)snprintf(event.text, sizeof event.text, "leads in term %" PRIu64, term);
@@ -173,21 +173,21 @@ static void watch_repairs(struct core *core)
     const struct shard *shard = &core->shard;
     if (has_changed(&seen->is_repairing, repair_records_active(shard))) {
         events_add(core, EVENT_REPAIR, "%s",
-                   seen->is_repairing ? "repairs its log with records of the others"
-                                      : "has ended the repair of its log");
+                   seen->is_repairing ? "is repairing its log from the other members"
+                                      : "has finished repairing its log");
     }
     if (shard->store == NULL || shard->replica == NULL) return;
     if (has_changed(&seen->is_quarantined, loss_quarantined(shard))) {
         events_add(core, EVENT_REPAIR, "%s",
-                   seen->is_quarantined ? "has lost data, and takes the state of the others"
-                                        : "has all again that it had lost");
+                   seen->is_quarantined ? "has lost data and is resyncing from the other members"
+                                        : "has recovered the lost data");
     }
     const struct damage *damage = store_damage(shard->store);
     if (has_changed(&seen->is_damaged, damage->count > 0) && seen->is_damaged) {
-        events_add(core, EVENT_REPAIR, "has found damage in file %08u", damage->spots[0].file);
+        events_add(core, EVENT_REPAIR, "has found corruption in file %08u", damage->spots[0].file);
     }
     if (damage->repaired_count > seen->repaired) {
-        events_add(core, EVENT_REPAIR, "has repaired damage in its files");
+        events_add(core, EVENT_REPAIR, "has repaired corruption in its files");
     }
     seen->repaired = damage->repaired_count;
 }
@@ -203,7 +203,7 @@ static void watch_self(struct core *core)
     if (shard->store == NULL || shard->replica == NULL) return;
     if (has_changed(&seen->is_installing, replica_installing(shard->replica)) &&
         seen->is_installing) {
-        events_add(core, EVENT_SNAPSHOT, "is far behind, and receives a snapshot");
+        events_add(core, EVENT_SNAPSHOT, "is far behind and is receiving a snapshot");
     }
     const uint64_t installed = shard_stats(shard).snapshots_installed;
     if (installed > seen->installed) {
@@ -213,7 +213,7 @@ static void watch_self(struct core *core)
     seen->installed = installed;
     if (has_changed(&seen->is_full, store_nospace(shard->store))) {
         events_add(core, EVENT_DISK, "%s",
-                   seen->is_full ? "has a full disk" : "has room on its disk again");
+                   seen->is_full ? "has a full disk" : "has free disk space again");
     }
 }
 

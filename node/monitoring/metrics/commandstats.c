@@ -9,10 +9,10 @@
 #include "storage/base/mem.h"
 
 #define UNIT_SHIFT 6u      /* the first buckets are 64 ns wide; then 4 to each doubling */
-#define DOUBT_NS 500000u   /* Longer ones may have waited for a processor: that is taken off. */
-#define SAMPLES_FIRST 128u /* Of each kind the first calls are all timed. */
+#define DOUBT_NS 500000u   /* Longer calls may have been descheduled; that time is subtracted. */
+#define SAMPLES_FIRST 128u /* The first calls of each command are all timed. */
 #define RATES_MS 1000u
-#define PART_FAILED 0x8000u /* in meter.parts, which has 16 bits for each */
+#define PART_FAILED 0x8000u /* flag in the 16-bit items of commandstats.parts */
 
 /* ---- rows ------------------------------------------------------------------------------------------------- */
 
@@ -64,8 +64,8 @@ void commandstats_close(struct commandstats *commandstats)
     buf_close(&commandstats->parts);
 }
 
-/* That of the subcommand, if it has any, or row_count: there is no such one. What stands for EXEC and PUBLISH between
- * nodes counts as these. */
+/* Returns the row of the command or its subcommand, or row_count for an unknown subcommand. The internal forms of
+ * EXEC and PUBLISH count as those commands. */
 static uint32_t place_of(const struct commandstats *commandstats, const struct command *command,
                          const struct slice *args, uint32_t count)
 {
@@ -171,7 +171,7 @@ void commandstats_tick(struct core *core)
 
 /* ---- a command is over -------------------------------------------------------------------------------------- */
 
-/* True: the command was answered with an error. */
+/* Returns true if the command replied with an error. */
 static bool count_errors(struct core *core, const struct session *session, uint64_t end)
 {
     struct commandstats *commandstats = &core->commandstats;
@@ -193,7 +193,7 @@ static void count_parts(struct commandstats *commandstats)
         const uint16_t part = get_u16(commandstats->parts.data + i);
         struct commandstats_row *row = &commandstats->rows[part & ~PART_FAILED];
         row->calls++;
-        row->told++; /* Its time is that of the whole. */
+        row->told++; /* Its time is included in the enclosing command. */
         row->failed += (part & PART_FAILED) != 0;
     }
 }
@@ -232,13 +232,13 @@ void commandstats_end(struct core *core, struct session *session,
     if (!call->is_done) {
         const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
                                session->head.query != NULL;
-        if (is_sliced || call->begun_ns != 0) session->work_ns += ns + 1; /* not 0 any more */
+        if (is_sliced || call->begun_ns != 0) session->work_ns += ns + 1; /* + 1 keeps it nonzero */
         return;
     }
     const uint64_t work_ns = session->work_ns + ns;
     const bool is_exact = session->work_ns != 0 || call->count > COMMANDSTATS_QUICK_ARGS ||
                           call->size > COMMANDSTATS_QUICK_SIZE;
-    /* Not 0: the next one is timed, as the node of its client wants. */
+    /* A nonzero value times the next command, as the threshold of the client's node requires. */
     session->work_ns = session_is_proxy(session) && session->origin_slow_us < COMMANDSTATS_ALL_US;
     const bool has_failed = count_errors(core, session, call->end);
     if (command == NULL) return;

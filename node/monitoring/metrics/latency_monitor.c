@@ -9,20 +9,22 @@ static const struct {
     const char *name;
     const char *advice;
 } kinds[SPIKE_KINDS] = {
-    [SPIKE_BLOCKED] = {"blocked", "The node got no processor, or a call of the system did not "
-                                  "return: look at what else runs on the machine, at swapping and "
-                                  "at the disk."},
+    [SPIKE_BLOCKED] = {"blocked", "The node got no CPU time or was blocked in a system call: check "
+                                  "for other processes on the host, swapping and a slow disk."},
     [SPIKE_COMMAND] = {"command",
-                       "SLOWLOG GET tells which commands it were: ask for less at once."},
-    [SPIKE_DISK_SYNC] = {"disk-sync", "The disk took long to write the log: look at what else uses "
-                                      "it; kvctl leader transfer moves writes to another node. If "
-                                      "blocked took as long, it was the process that stood still."},
-    [SPIKE_FAST_COMMAND] = {"fast-command", "SLOWLOG GET tells which commands it were: their "
-                                            "values are large, or they name many keys."},
-    [SPIKE_NO_LEADER] = {"no-leader", "Clients waited for an election: look for nodes that "
-                                      "stopped and at the network between them."},
-    [SPIKE_TURN] = {"turn", "All clients of this node waited meanwhile: look for slow commands and "
-                            "large values."},
+                       "SLOWLOG GET lists the commands: split them into smaller requests."},
+    [SPIKE_DISK_SYNC] = {"disk-sync",
+                         "Log writes were slow: check for other processes that use the disk; kvctl "
+                         "leader transfer moves writes to another node. If the blocked event "
+                         "lasted as long, the process was paused instead."},
+    [SPIKE_FAST_COMMAND] = {"fast-command",
+                            "SLOWLOG GET lists the commands: they have large values or many keys."},
+    [SPIKE_NO_LEADER] =
+        {"no-leader",
+         "Clients waited for an election: check for stopped nodes and network problems."},
+    [SPIKE_TURN] =
+        {"turn",
+         "All clients of this node were delayed: check for slow commands and large values."},
 };
 
 const char *latency_monitor_name(enum spike_kind kind)
@@ -64,13 +66,14 @@ void latency_monitor_turn(struct core *core)
 {
     struct latency_monitor *latency_monitor = &core->latency_monitor;
     const struct latency *writes = store_write_latency(core->shard.store);
-    if (writes->count != latency_monitor->write_count) { /* One write is under way at a time. */
+    /* Only one log write is in progress at a time. */
+    if (writes->count != latency_monitor->write_count) {
         latency_monitor->write_count = writes->count;
         latency_monitor_add(core, SPIKE_DISK_SYNC, writes->last_us / 1000);
         if (writes->last_us >= 1000) stalls_note(core, STALL_DISK, writes->last_us / 1000);
     }
     if (!leader_in_reach(core)) {
-        /* At a start there was none before, either. */
+        /* The wait for the first leader after startup is not counted. */
         if (latency_monitor->was_led && latency_monitor->leaderless_ms == 0)
             latency_monitor->leaderless_ms = core->now_ms;
         return;

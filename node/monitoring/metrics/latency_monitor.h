@@ -1,5 +1,5 @@
-/* latency_monitor.h - what took long lately, as LATENCY tells it: for each kind of event the last times that it took
- * latency-monitor-threshold or longer, the longest one of each second. */
+/* latency_monitor.h - latency spikes for the LATENCY command. For each event kind, the monitor keeps the latest
+ * samples that reached latency-monitor-threshold, at most one (the longest) per second. */
 #ifndef KV_MONITORING_METRICS_LATENCY_MONITOR_H
 #define KV_MONITORING_METRICS_LATENCY_MONITOR_H
 
@@ -11,12 +11,12 @@
 struct core;
 
 enum spike_kind {
-    SPIKE_BLOCKED, /* the loop stood still: it waited for a call of the system, or got no processor */
-    SPIKE_COMMAND,      /* a command's own work, */
-    SPIKE_DISK_SYNC,    /* a write of the log with its sync */
-    SPIKE_FAST_COMMAND, /* the same of one that is fast by its nature (COMMAND INFO) */
-    SPIKE_NO_LEADER,    /* no leader was in reach */
-    SPIKE_TURN,         /* processor time of a turn of the loop: all clients waited */
+    SPIKE_BLOCKED,      /* the event loop was blocked in a system call or got no CPU time */
+    SPIKE_COMMAND,      /* execution time of a command */
+    SPIKE_DISK_SYNC,    /* a log write, including fsync */
+    SPIKE_FAST_COMMAND, /* execution time of a command flagged fast (COMMAND INFO) */
+    SPIKE_NO_LEADER,    /* no leader was reachable */
+    SPIKE_TURN,         /* CPU time of an event loop iteration, which delays all clients */
     SPIKE_KINDS,
 };
 
@@ -27,25 +27,25 @@ struct spike {
 
 struct spike_series {
     struct spike samples[LATENCY_MONITOR_SAMPLES]; /* a ring */
-    uint32_t count;                                /* of those that are filled */
+    uint32_t count;                                /* samples in use */
     uint32_t next;
     uint64_t max_ms;
 };
 
 struct latency_monitor {
     struct spike_series series[SPIKE_KINDS];
-    uint64_t write_count;   /* of the log, at the last look */
-    uint64_t leaderless_ms; /* since when no leader is in reach; 0: one is */
-    bool was_led;           /* one was since the start */
+    uint64_t write_count;   /* log writes when last checked */
+    uint64_t leaderless_ms; /* when the leader became unreachable; 0: it is reachable */
+    bool was_led;           /* A leader has been reachable since startup. */
 };
 
 const char *latency_monitor_name(enum spike_kind kind);
-/* What can be done about it: a sentence. */
+/* Returns advice for operators about spikes of @kind. */
 const char *latency_monitor_advice(enum spike_kind kind);
 void latency_monitor_add(struct core *core, enum spike_kind kind, uint64_t ms);
-/* Once a turn: what the disk and the cluster did. */
+/* Records disk and leader spikes. Call once per event loop iteration. */
 void latency_monitor_turn(struct core *core);
-/* The sample @at of @series, 0 is the oldest. */
+/* Returns sample @at of @series, where 0 is the oldest. */
 const struct spike *latency_monitor_at(const struct spike_series *series, uint32_t at);
 
 #endif

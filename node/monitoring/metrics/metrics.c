@@ -1,11 +1,11 @@
-/* metrics.c - tells figures as INFO and as Prometheus want them. */
+/* metrics.c - formats metrics for INFO and for Prometheus. */
 #include "node/monitoring/metrics/metrics.h"
 
 #include <inttypes.h>
 
 #include "node/core_inner.h"
 
-/* @value as decimal text, the last @fraction digits behind a point. */
+/* Appends @value in decimal, with the last @fraction digits after the decimal point. */
 static void put_number(struct buf *out, uint64_t value, uint32_t fraction)
 {
     char text[32];
@@ -17,7 +17,7 @@ static void put_number(struct buf *out, uint64_t value, uint32_t fraction)
     buf_append(out, text + at, sizeof text - at);
 }
 
-/* @in_seconds: a time as metrics have it. */
+/* @in_seconds: convert times to seconds, as /metrics requires. */
 static void put_in_unit(const struct metric *row, uint64_t value, bool in_seconds, struct buf *out)
 {
     if (row->unit == UNIT_HUNDREDTHS) {
@@ -31,7 +31,7 @@ static void put_in_unit(const struct metric *row, uint64_t value, bool in_second
     }
 }
 
-/* False: it is not known. */
+/* Returns false if the value is unknown. */
 static bool put_value(struct metrics *metrics, const struct metric *row, bool in_seconds,
                       struct buf *out)
 {
@@ -88,21 +88,21 @@ static void put_head(struct buf *out, const char *prefix, const char *name, cons
     buf_printf(out, "# HELP %s%s %s\n# TYPE %s%s %s\n", prefix, name, help, prefix, name, type);
 }
 
-/* Bounds are text to Prometheus: those that were released keep their six digits. */
+/* Prometheus compares bucket bounds as text, so released bounds keep their six digits. */
 static void put_seconds(struct buf *out, uint64_t ns)
 {
     const bool is_fine = ns % 1000 != 0;
     put_number(out, is_fine ? ns : ns / 1000, is_fine ? 9 : 6);
 }
 
-/* The name of a line and its labels, but for the closing brace. True: there is an open one. */
+/* Appends a sample's name and labels without the closing brace. Returns true if a brace is open. */
 static bool put_name(const struct metric *row, const char *suffix, const char *value,
                      struct buf *out)
 {
     buf_printf(out, "%s%s%s", prefix_of(row), row->metric, suffix);
     if (row->label == NULL) return false;
     buf_printf(out, "{%s=\"", row->label);
-    for (const char *at = value; *at != 0; at++) { /* Another node may have told it. */
+    for (const char *at = value; *at != 0; at++) { /* The label value may come from another node. */
         const bool is_plain = *at >= ' ' && *at <= '~' && *at != '"' && *at != '\\';
         buf_u8(out, is_plain ? (uint8_t)*at : '?');
     }
@@ -132,7 +132,7 @@ static void put_histogram(const struct metric *row, const struct metric_series *
     buf_printf(out, "%" PRIu64 "\n", series->value);
 }
 
-/* False: there is none. */
+/* Returns false if there is no value. */
 static bool put_all_series(struct core *core, const struct metric *row, struct buf *out)
 {
     const uint64_t start = out->size;
@@ -172,7 +172,7 @@ static void put_metric(struct metrics *metrics, const struct metric *row, struct
     if (!is_known) out->size = start;
     if (row->old_metric == NULL || !metrics->core->config->metrics_old_names) return;
     put_head(out, "flashkv_", row->old_metric,
-             "An older name of the metric before, in another unit.", "gauge");
+             "Old name of the preceding metric, in a different unit.", "gauge");
     buf_printf(out, "flashkv_%s ", row->old_metric);
     (void)put_value(metrics, row, false, out);
     buf_text(out, "\n");

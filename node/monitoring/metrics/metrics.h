@@ -1,8 +1,8 @@
-/* metrics.h - what this node counts and measures. Each figure is one row of metrics_table.c, and INFO, /metrics and
- * docs/reference/metrics.md are made of these rows. A new one that is a field of the core, or of a struct below, is a
- * row and nothing else. One that must be worked out gets a field below, and a line in metrics_collect.c.
+/* metrics.h - this node's metrics. Each metric is one row in metrics_table.c, from which INFO, /metrics and
+ * docs/reference/metrics.md are generated. To expose a field of struct core or of a struct below, add a row. For a
+ * computed value, also add a field below and fill it in metrics_collect.c.
  *
- * Programs and dashboards read them: a name keeps its meaning and its unit for good, and none is taken away. */
+ * Metric names are a public API. A name never changes its meaning or unit and is never removed. */
 #ifndef KV_MONITORING_METRICS_METRICS_H
 #define KV_MONITORING_METRICS_METRICS_H
 
@@ -19,20 +19,20 @@ enum metric_type {
     METRIC_COUNTER, /* since the start, or CONFIG RESETSTAT */
     METRIC_HISTOGRAM,
     METRIC_TEXT,
-    METRIC_LIST, /* lines of its own in INFO, one for each member */
+    METRIC_LIST, /* several lines in INFO, one per item */
 };
 
-/* What the value counts. Metrics tell times in seconds, INFO as the name there says. */
+/* Unit of the stored value. /metrics converts times to seconds; INFO uses the unit in the field name. */
 enum metric_unit {
     UNIT_ONE,
     UNIT_BYTES,
     UNIT_MS,
     UNIT_US,
     UNIT_SECONDS,    /* kept in microseconds */
-    UNIT_HUNDREDTHS, /* told as 1.62 */
+    UNIT_HUNDREDTHS, /* 162 is printed as 1.62 */
 };
 
-/* Where values come from. What costs something is looked at once, and only if a row that is told wants it. */
+/* Sources of values. A source is collected at most once per request, and only if a requested row needs it. */
 enum metric_part {
     METRIC_OF_CORE, /* struct core; the others are parts of struct metrics */
     METRIC_OF_NODE,
@@ -43,18 +43,18 @@ enum metric_part {
     METRIC_OF_HANDLES,
 };
 
-/* What type in C the value has. */
+/* C type of the value. */
 enum metric_value { VALUE_U64, VALUE_U32, VALUE_BOOL, VALUE_TEXT, VALUE_LATENCY };
 
-/* Leaves a number out; NULL does the same for a text. */
+/* A number with this value is omitted, as is a NULL text. */
 #define METRIC_UNKNOWN UINT64_MAX
 
 #define METRIC_BUCKETS_MAX LATENCY_BUCKETS
 
-/* One of the values of a row with a label. */
+/* One series of a labelled metric. */
 struct metric_series {
-    const char *name; /* the value of the label; NULL: this one is left out */
-    uint64_t value;   /* of a histogram: the count */
+    const char *name; /* label value; NULL omits this series */
+    uint64_t value;   /* for a histogram, the sample count */
     uint64_t sum_ns;
     uint32_t bucket_count;
     struct {
@@ -66,20 +66,20 @@ struct metric_series {
 struct metric {
     enum metric_type type;
     enum metric_unit unit;
-    const char *info;       /* its name in INFO; NULL: only a metric */
-    const char *metric;     /* its name behind "flashkv_"; NULL: only in INFO */
-    const char *old_metric; /* an older name for it, in @unit instead of seconds; it stays */
-    const char *help;       /* a sentence, for HELP and the page */
-    const char *act;        /* when to do something, and what; NULL: never for this one alone */
-    bool is_standard;       /* the metric is one that all programs have: without "flashkv_" */
-    bool needs_no_store;    /* also told while the log is repaired, when there is no store */
-    /* Where the value is: a field of a part, */
+    const char *info;       /* INFO field name; NULL: only in /metrics */
+    const char *metric;     /* name without "flashkv_"; NULL: only in INFO */
+    const char *old_metric; /* legacy name, reported in @unit instead of seconds */
+    const char *help;       /* description for HELP and the reference page */
+    const char *act;        /* when and how to act, without the final period; may be NULL */
+    bool is_standard;       /* a standard process metric, without the "flashkv_" prefix */
+    bool needs_no_store;    /* also reported during log repair, when there is no store */
+    /* The value comes from a field (part, value and offset), or from text, list or series. */
     enum metric_part part;
     enum metric_value value;
     uint32_t offset;
-    const char *text;                                 /* always this, */
-    void (*list)(struct core *core, struct buf *out); /* in lines that this writes, */
-    /* or, of a metric, one for each value of a label. @series is all zero. False: @at is past the last one. */
+    const char *text;                                 /* a constant value */
+    void (*list)(struct core *core, struct buf *out); /* writes the lines of a METRIC_LIST */
+    /* For a labelled metric, series() fills the zeroed @series number @at, or returns false if @at is past the end. */
     const char *label;
     bool (*series)(struct core *core, uint32_t at, struct metric_series *series);
 };
@@ -88,11 +88,11 @@ struct metrics_section {
     const char *title;
     const struct metric *rows;
     uint32_t count;
-    bool is_extra; /* INFO tells it only when it is asked for it, or for all */
+    bool is_extra; /* INFO includes the section only by name or with "all" */
 };
 const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end */
 
-/* What this node knows of itself without asking anybody. */
+/* Values computed from this node's local state. */
 struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
@@ -113,17 +113,17 @@ struct metrics_node {
     struct latency log_writes;
     uint32_t refused_by, voters, members, members_in_reach, level;
     char refusal_text[400];
-    /* What it would be among servers of Redis; the last five are known of a replica only. */
+    /* Redis replication fields. All but redis_role and followers are set only for a replica. */
     const char *redis_role, *master_host, *master_link, *read_only;
     uint64_t followers, master_port, replica_offset;
     char host[ADDRESS_SIZE_MAX + 1];
 };
 
-/* One look at a node: all zero but for the first two. */
+/* The values collected for one request. Initialize core and session, and zero the other fields. */
 struct metrics {
     struct core *core;
-    const struct session *session; /* whose INFO it is; NULL: nobody's */
-    uint32_t looked;               /* parts that are filled in, a bit for each */
+    const struct session *session; /* the client that sent INFO, or NULL */
+    uint32_t looked;               /* a bit per enum metric_part already collected */
     struct metrics_node node;
     struct {
         struct store_stats stats;
@@ -145,14 +145,14 @@ struct metrics {
     } handles;
 };
 
-/* Where the value of @row is, which has no constant text. */
+/* Returns a pointer to the value of @row, which must not be a constant. */
 const void *metrics_collect(struct metrics *metrics, const struct metric *row);
 void metrics_histogram(const struct latency *latency, struct metric_series *series);
-/* The lines of a section of INFO, title included. */
+/* Appends one INFO section, including its title. */
 void metrics_info(struct metrics *metrics, const struct metrics_section *section, struct buf *out);
-/* /metrics in the text format of Prometheus. */
+/* Appends the body of /metrics in the Prometheus text format. */
 void metrics_prometheus(struct core *core, struct buf *out);
-/* The whole of docs/reference/metrics.md; in metrics_page.c. */
+/* Appends the contents of docs/reference/metrics.md (metrics_page.c). */
 void metrics_page(struct buf *out);
 
 #endif

@@ -1,4 +1,4 @@
-/* metrics_collect.c - the values of figures that are not simply fields of the core. */
+/* metrics_collect.c - computes the metrics that are not plain fields of struct core. */
 #include <stdio.h>
 
 #include "node/clients/push.h"
@@ -12,7 +12,7 @@
 #include "storage/store_disk.h"
 #include "storage/store_ship.h"
 
-/* A standalone client may write to any node: each one is a master to it. */
+/* A standalone client may write to any node, so every node reports itself as a master. */
 static void look_at_roles(struct core *core, bool is_tls, struct metrics_node *node)
 {
     const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));

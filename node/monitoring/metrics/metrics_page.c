@@ -1,28 +1,30 @@
-/* metrics_page.c - docs/reference/metrics.md, out of the table of figures. */
+/* metrics_page.c - generates docs/reference/metrics.md from the metrics table. */
 #include "node/monitoring/metrics/metrics.h"
 
 static void put_start(struct buf *out)
 {
-    buf_text(
-        out,
-        "# Figures\n\n"
-        "What a node counts and measures. `INFO` tells it to clients, `/metrics` on the listener "
-        "`http` to\n"
-        "Prometheus. `kvnode --figures` makes this page from the table that both are made of.\n\n"
-        "- Each node tells its own figures. The keys are the same on all nodes.\n"
-        "- A *counter* says how often something happened since the start of the node. A *gauge* "
-        "says how\n"
-        "  things are at the moment. `CONFIG RESETSTAT` sets most counters under [Stats](#stats) "
-        "to zero.\n"
-        "- Metrics tell times in seconds. In `INFO` the name or the kind says the unit.\n"
-        "- A name keeps its meaning, and none is taken away. Where a metric has two names, use the "
-        "first.\n"
-        "  With `metrics-old-names = no` the second one is left out, and `promtool check metrics` "
-        "is silent.\n"
-        "- A word in braces is a label: the metric has a line for each of its values.\n"
-        "- *Act when* says from which value on there is something to do.\n\n"
-        "`INFO` alone leaves out `commandstats` and `latencystats`. `INFO all` tells everything,\n"
-        "`INFO stats raft` those two sections.\n\n");
+    buf_text(out, "# Metrics\n\n"
+                  "A node reports its metrics through the `INFO` command and, in Prometheus "
+                  "format, at `/metrics` on\n"
+                  "the `http` listener. See [Monitoring](../operating/monitoring.md) for setup and "
+                  "[Alerts](alerts.md)\n"
+                  "for the alerting rules. `kvnode --figures` generates this page.\n\n"
+                  "- Each node reports its own metrics. Every node stores all keys, so do not sum "
+                  "key counts.\n"
+                  "- A *counter* is a total since the node started. A *gauge* is a current value. "
+                  "`CONFIG RESETSTAT`\n"
+                  "  resets most counters under [Stats](#stats).\n"
+                  "- `/metrics` reports times in seconds. For `INFO`, the field name or the type "
+                  "column gives the unit.\n"
+                  "- Names are stable: they keep their meaning and are never removed. If a metric "
+                  "has two names, use\n"
+                  "  the first. `metrics-old-names = no` omits the second, so that `promtool check "
+                  "metrics` passes.\n"
+                  "- A word in braces is a label. The metric has one series per label value.\n"
+                  "- *Action* describes when a value needs attention and what to do.\n\n"
+                  "`INFO` without arguments omits `commandstats` and `latencystats`. `INFO all` "
+                  "returns every section,\n"
+                  "and `INFO stats raft` returns only the named sections.\n\n");
 }
 
 static void put_name(struct buf *out, const char *before, const char *name)
@@ -45,7 +47,7 @@ static void put_row(struct buf *out, const struct metric *row)
     if (row->old_metric != NULL) buf_text(out, ", ");
     put_name(out, "flashkv_", row->old_metric);
     buf_printf(out, " | %s%s | %s", types[row->type], units[row->unit], row->help);
-    if (row->act != NULL) buf_printf(out, " *Act when* %s.", row->act);
+    if (row->act != NULL) buf_printf(out, " *Action:* %s.", row->act);
     buf_text(out, " |\n");
 }
 
@@ -55,7 +57,8 @@ void metrics_page(struct buf *out)
     put_start(out);
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
         buf_printf(
-            out, "%s## %s\n\n| `INFO` | `/metrics` | kind | meaning |\n| --- | --- | --- | --- |\n",
+            out,
+            "%s## %s\n\n| `INFO` | `/metrics` | Type | Description |\n| --- | --- | --- | --- |\n",
             at > 0 ? "\n" : "", section->title);
         for (uint32_t i = 0; i < section->count; i++) put_row(out, &section->rows[i]);
     }

@@ -10,8 +10,8 @@
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 
-#define FAMILY_BUCKET_FIRST 11u /* of the meter: it ends at 1,024 ns, */
-#define FAMILY_BUCKET_STEP 8u   /* and so many further at four times that */
+#define FAMILY_BUCKET_FIRST 11u /* the commandstats bucket that ends at 1,024 ns */
+#define FAMILY_BUCKET_STEP 8u   /* buckets per factor of four */
 #define FAMILY_BUCKETS 11u
 
 bool metrics_of_requests(struct core *core, uint32_t at, struct metric_series *series)
@@ -43,7 +43,7 @@ struct family_sum {
     uint64_t counts[COMMANDSTATS_BUCKETS];
 };
 
-/* Calls that no timed one stands for yet are left out: their bucket may change, and a counter never falls. */
+/* Omits calls since the last sample: their bucket may still change, and a counter must never decrease. */
 static void add_row(struct family_sum *sum, const struct commandstats_row *row)
 {
     sum->calls += row->calls + row->rejected;
@@ -53,7 +53,7 @@ static void add_row(struct family_sum *sum, const struct commandstats_row *row)
         sum->counts[i] += row->counts[i];
 }
 
-/* False: there is no such family. */
+/* Returns false if there is no such family. */
 static bool sum_family(const struct commandstats *commandstats, uint32_t at, struct family_sum *sum,
                        struct metric_series *series)
 {
@@ -107,7 +107,7 @@ bool metrics_of_family_times(struct core *core, uint32_t at, struct metric_serie
 
 /* ---- members -------------------------------------------------------------------------------------------------- */
 
-/* NULL past the last place. The series gets its name if there is a member at that place, and it @is_told. */
+/* Returns NULL past the last slot. Names the series only if the slot holds a member and @is_told is set. */
 static const struct peer *member_at(const struct core *core, uint32_t at, bool is_told,
                                     struct metric_series *series)
 {

@@ -1,4 +1,5 @@
-/* metrics_series.h - the values of rows that have a label: each is a figure.series of metrics.h. */
+/* metrics_series.h - the values of labelled metrics. Each function is a series callback of struct metric
+ * (metrics.h). */
 #ifndef KV_MONITORING_METRICS_METRICS_SERIES_H
 #define KV_MONITORING_METRICS_METRICS_SERIES_H
 

@@ -10,7 +10,7 @@
 #include "storage/base/mem.h"
 
 #define BODY_SIZE_MAX (8u * KIB)
-#define BEHIND_SIZE (2u * MIB) /* waits for a node: it is sent no entries */
+#define BEHIND_SIZE (2u * MIB) /* peer backlog above which no entries are sent */
 
 void slowlog_init(struct slowlog *slowlog)
 {
@@ -29,7 +29,7 @@ void slowlog_cut(struct slowlog *slowlog, uint64_t count)
     }
 }
 
-/* How much of @text fits: text stays text, so no character of UTF-8 is cut in two. */
+/* Returns how much of @text fits without splitting a UTF-8 character. */
 static uint64_t shown_size(struct slice text)
 {
     uint64_t size = SLOWLOG_ARG_SIZE_MAX;
@@ -78,7 +78,7 @@ static void put_rest(struct core *core, struct buf *body, const struct session *
     buf_sized(body, slice_text(more));
 }
 
-/* What stands for EXEC between nodes is told as EXEC and the names of its commands. */
+/* The internal form of EXEC is logged as EXEC followed by the names of its commands. */
 static void put_call(struct core *core, struct buf *body, const struct session *session,
                      const struct commandstats_call *call, uint64_t us)
 {
@@ -143,7 +143,7 @@ void slowlog_note(struct core *core, const struct session *session,
     struct peer *peer = is_slow_there ? peers_find(&core->peers, session->origin_node) : NULL;
     if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BEHIND_SIZE) {
         (void)peer_send(&core->peers, peer, WIRE_SLOW,
-                        buf_slice(&body)); /* Else that log lacks it. */
+                        buf_slice(&body)); /* On failure, that node's slow log misses the entry. */
     }
     buf_close(&body);
 }

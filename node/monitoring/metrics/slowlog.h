@@ -1,11 +1,12 @@
-/* slowlog.h - slow commands, as SLOWLOG GET tells them: the newest slowlog-max-len of those that took longer than
- * slowlog-log-slower-than. Of each at most 32 arguments are kept, of each argument 128 bytes.
+/* slowlog.h - the slow log (SLOWLOG GET): the latest slowlog-max-len commands that took longer than
+ * slowlog-log-slower-than. An entry keeps at most 32 arguments and 128 bytes per argument.
  *
- * A node has those that it carried out, and those of its own clients that the leader did. The leader learns who the
- * client is, and what its node takes for slow, behind the login (node/users/login.h), and sends the entry back:
+ * A node logs the commands that it executed, and the commands of its own clients that the leader executed. The
+ * client's node appends its threshold and the client's identity to the login frame (node/users/login.h), and the
+ * leader sends slow entries back:
  *
  *   FORWARD_LOGIN  ...  u64 slowlog-log-slower-than   u32 size, the client's name   u32 size, its traceparent
- *                       u8 1: that is for transactions alone
+ *                       u8 1: the traceparent applies only to transactions
  *   SLOW           u64 microseconds   u32 count   {u32 size, bytes}: address, name, traceparent, count arguments */
 #ifndef KV_MONITORING_METRICS_SLOWLOG_H
 #define KV_MONITORING_METRICS_SLOWLOG_H
@@ -30,11 +31,11 @@ struct slowlog_entry {
     struct list all;
     uint64_t id;
     uint64_t wall_s;
-    char node[NAME_SIZE_MAX + 1]; /* that carried it out */
-    struct buf body;              /* as that of SLOW */
+    char node[NAME_SIZE_MAX + 1]; /* the node that executed the command */
+    struct buf body;              /* encoded like the body of a SLOW frame */
 };
 
-/* What a body says; it borrows from that. */
+/* A decoded body. The slices point into the body. */
 struct slowlog_facts {
     uint64_t us;
     struct slice address, name, trace;
@@ -49,16 +50,16 @@ struct slowlog {
 };
 
 void slowlog_init(struct slowlog *slowlog);
-/* Forgets all entries but the newest @count. */
+/* Removes all but the newest @count entries. */
 void slowlog_cut(struct slowlog *slowlog, uint64_t count);
-/* A command was carried out here, and took @us. */
+/* Records a command that this node executed in @us microseconds. */
 void slowlog_note(struct core *core, const struct session *session,
                   const struct commandstats_call *call, uint64_t us);
-/* A SLOW. ERR_CORRUPT: nonsense. */
+/* Handles a SLOW frame. Returns ERR_CORRUPT if it is malformed. */
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
-/* False: nonsense. */
+/* Returns false if @body is malformed. */
 bool slowlog_read(struct slice body, struct slowlog_facts *facts);
-/* Of the client; that of its node, if that is of a release that does not tell. */
+/* Returns the client's address, or its node's address if that node runs a release that does not send the former. */
 const char *slowlog_address(struct core *core, const struct session *session);
 
 #endif

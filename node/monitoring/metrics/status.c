@@ -18,7 +18,7 @@ static const char *role_of(const struct core *core)
     return (core->peers.self_votes & PEER_VOTES_NEWEST) != 0 ? "follower" : "learner";
 }
 
-/* An empty @text is none. It may hold a path, and ends in JSON and HTML. */
+/* Ignores an empty @text. Sanitizes the text, which may contain a path and is embedded in JSON and HTML. */
 static void warn(struct status *status, const char *text)
 {
     if (text[0] == 0 || status->warning_count == STATUS_WARNINGS_MAX) return;
@@ -41,10 +41,10 @@ static void add_warnings(const struct core *core, struct status *status)
         warn(status, core->tls.sides[i].stale);
     }
     if (config->allow_plain_clients && config->tls_cert_file[0] != 0) {
-        warn(status, "allow-plain-clients is on: turn it off when all clients speak TLS");
+        warn(status, "allow-plain-clients is on: turn it off once all clients use TLS");
     }
     if (config->allow_plain_peers && config->peer_cert_file[0] != 0) {
-        warn(status, "allow-plain-peers is on: turn it off when all nodes speak TLS");
+        warn(status, "allow-plain-peers is on: turn it off once all nodes use TLS");
     }
 }
 
@@ -159,6 +159,7 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         status_json(core, &status, body);
         return 200;
     }
-    buf_text(body, "there is / /healthz /readyz /metrics /status /overview /overview/history\n");
+    buf_text(body, "not found; available paths: / /healthz /readyz /metrics /status /overview "
+                   "/overview/history\n");
     return 404;
 }

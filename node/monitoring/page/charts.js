@@ -9,14 +9,14 @@ const CHARTS = [
   { title: "Throughput", format: count, axis: (value) => `${brief(value)}/s`, least: 2,
     lines: [["commands_s", "commands/s"], ["errors_s", "errors/s"]] },
   { title: "Latency", format: micros, least: 100, lines: [["p99_us", "p99"], ["p50_us", "p50"]] },
-  { title: "Disk", format: bytes, least: 1024, isBinary: true, lines: [["disk_bytes", "on the member with most"]] },
-  { title: "Memory", format: bytes, least: 1024, isBinary: true, lines: [["memory_bytes", "on the member with most"]] },
+  { title: "Disk", format: bytes, least: 1024, isBinary: true, lines: [["disk_bytes", "highest member"]] },
+  { title: "Memory", format: bytes, least: 1024, isBinary: true, lines: [["memory_bytes", "highest member"]] },
 ];
 const MARGIN = { left: 58, right: 6, top: 8, bottom: 22 };
 
 let history = null;
 let spanMs = 0;
-let marks = []; // times of changes of leader
+let marks = []; // times of leader changes
 let cursorMs = null; // a time, so that the cursor stays on its point while the chart moves on
 
 // Points are counted in steps back from the newest, which is 0. The time of a point is when its step begins.
@@ -38,7 +38,7 @@ function ticksUpTo(peak, isBinary, countMax) {
   return Array.from({ length: Math.ceil(peak / step) + 1 }, (_, at) => at * step);
 }
 
-// The points between two gaps each.
+// Splits the values into runs of points between gaps.
 function runsOf(values, { x, y }) {
   const runs = [[]];
   values.forEach((value, back) => {
@@ -103,14 +103,14 @@ function drawCursor(chart) {
   });
   setText(chart.when, back === null ? "" : `at ${clock(timeAt(back))}`);
   chart.layers[1].replaceChildren(...parts);
-  // A screen reader says each change of a slider that has the focus: there only keys change it.
+  // A screen reader announces every change of a focused slider, so only key presses update it.
   if (document.activeElement !== chart.plot) describe(chart, newest(chart), true);
 }
 
 function describe(chart, back, withPeak) {
   const values = chart.lines.map(([field, name]) => {
     const value = valueAt(field, back);
-    return `${name} ${isKnown(value) ? chart.format(value) : "not known"}`;
+    return `${name} ${isKnown(value) ? chart.format(value) : "unknown"}`;
   });
   let text = `${clock(timeAt(back))}: ${values.join(", ")}`;
   const all = withPeak ? valuesOf(chart.lines[0][0]) : [];
@@ -160,7 +160,7 @@ function create(kind) {
   plot.addEventListener("keydown", (event) => onKey(chart, event));
   plot.addEventListener("pointerdown", (event) => onPointer(chart, event));
   plot.addEventListener("pointermove", (event) => onPointer(chart, event));
-  // A finger leaves when it is lifted, which is when its owner can read.
+  // Keep the cursor after a touch ends, so that the user can read the values.
   plot.addEventListener("pointerleave", (event) => event.pointerType === "touch" || moveCursor(null));
   plot.addEventListener("blur", () => moveCursor(null));
   new ResizeObserver(() => history && draw(chart)).observe(plot);

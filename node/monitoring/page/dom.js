@@ -1,5 +1,5 @@
-// Changing the document in place. What is the same is not touched, so focus, selection and the place of a screen
-// reader survive an update. Text only ever becomes text nodes.
+// In-place DOM updates. Unchanged nodes are not touched, so focus, selection and the screen reader's position
+// survive an update. Text is only ever inserted as text nodes.
 
 export const byId = (id) => document.getElementById(id);
 export const copyOf = (id) => byId(id).content.firstElementChild.cloneNode(true);
@@ -8,7 +8,7 @@ export function setText(element, text) {
   if (element.textContent !== text) element.textContent = text;
 }
 
-// As setText(), but what stands in `backticks` is shown as a command.
+// Like setText(), but renders text in `backticks` as code.
 export function setProse(element, text) {
   const parts = text.split(/`([^`]+)`/);
   if (element.textContent === parts.join("")) return;

@@ -1,4 +1,4 @@
-// The table of members, and the addresses of their pages.
+// The members table, and links to each member's web UI.
 
 import { byId, html, setAttribute, setLevel, setList, setText, svg } from "./dom.js";
 import { brief, bytes, count, duration, isKnown, micros, percent, plural, UNKNOWN } from "./units.js";
@@ -7,7 +7,7 @@ import { isIll } from "./verdict.js";
 const isLoopback = (host) => /^(localhost|127\.[\d.]+|\[::1\])$/.test(host);
 const hostOf = (address) => /^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.exec(address ?? "")?.[1];
 
-// null: it is this very page, or there is no address that would lead this browser to that member.
+// Returns the URL of a member's web UI, or null if it is this page or the browser cannot reach the address.
 export function pageOf(member, overview) {
   const host = hostOf(member.http);
   const own = overview.members.find((other) => other.name === overview.node);
@@ -21,16 +21,16 @@ const having = (value, text) => (isKnown(value) ? text : "");
 
 function stateOf(member) {
   if (member.state === "unreachable") {
-    return { level: "critical", main: "Unreachable", sub: having(member.heard_ms, `figures ${duration(member.heard_ms)} old`) };
+    return { level: "critical", main: "Unreachable", sub: having(member.heard_ms, `data ${duration(member.heard_ms)} old`) };
   }
-  if (member.state === "old") return { level: "note", main: "Connected", sub: "older release, no figures" };
-  if (isIll(member)) return { level: "warning", main: "In trouble", sub: member.health };
+  if (member.state === "old") return { level: "note", main: "Connected", sub: "older release, no metrics" };
+  if (isIll(member)) return { level: "warning", main: "Unhealthy", sub: member.health };
   return { level: "ok", main: "Up", sub: having(member.uptime_s, `for ${duration(member.uptime_s * 1000)}`) };
 }
 
 function roleOf(member) {
   const isKnownRole = member.state !== "unreachable" && member.role !== "unknown";
-  return { main: isKnownRole ? capital(member.role) : UNKNOWN, sub: member.voter ? "voter" : "no vote" };
+  return { main: isKnownRole ? capital(member.role) : UNKNOWN, sub: member.voter ? "voter" : "non-voter" };
 }
 
 function lagOf({ lag_entries: entries, lag_ms: ms }) {

@@ -1,4 +1,4 @@
-// Asks the node that served the page for its overview, over and over, and shows it.
+// Polls /overview on the node that served the web UI, and renders the result.
 
 import { showCharts } from "./charts.js";
 import { byId, copyOf, html, isSelected, setAttribute, setLevel, setList, setProse, setText } from "./dom.js";
@@ -8,27 +8,27 @@ import { verdictOf, verdictOfFailure } from "./verdict.js";
 
 const EVERY_MS = 1000;
 const TIMEOUT_MS = 4000; // a node that hangs keeps its connections open
-const NONSENSE = { status: 200, text: "something else than an overview" };
+const NONSENSE = { status: 200, text: "not a valid overview" };
 const SEVERITIES = { note: "Note", warning: "Warning", critical: "Critical" };
 
-let overview = null; // the newest that came,
-let overviewAt = 0; // and when, by this machine's clock
+let overview = null; // the latest overview received
+let overviewAt = 0; // when the overview arrived, on the browser's clock
 let history = null;
 let historyAt = 0;
-let isHistoryLate = false; // the newest question for it failed
-let failure = null; // of the newest question for the overview
+let isHistoryLate = false; // the latest history request failed
+let failure = null; // failure of the latest overview request
 let isPaused = false;
-let round = null; // the AbortController of the questions under way
+let round = null; // the AbortController of the requests in flight
 let timer = 0;
 let spoken = { verdict: "", findings: new Set() };
 
-// ---- showing -------------------------------------------------------------------------------------------------------
+// ---- rendering -----------------------------------------------------------------------------------------------------
 
 const keyOfFinding = (finding) => `${finding.severity} ${finding.code} ${finding.member}`;
 const spanMs = () => Number(document.querySelector("#range :checked").value);
 
 function showFinding(item, finding) {
-  if (isSelected(item)) return; // Somebody is copying it, and its figures change each second.
+  if (isSelected(item)) return; // Keep the user's selection: the numbers in the text change every second.
   const level = Object.hasOwn(SEVERITIES, finding.severity) ? finding.severity : "note";
   setLevel(item, level);
   setText(item.querySelector(".severity b"), SEVERITIES[level]);
@@ -45,7 +45,7 @@ function showEvent(item, event) {
   setText(item.querySelector("b"), event.member);
 }
 
-function showFigures() {
+function showOverview() {
   const { cluster, total, findings, events } = overview;
   for (const id of ["totals", "roster", "past", "hint"]) byId(id).hidden = false;
   setText(byId("cluster"), cluster);
@@ -68,7 +68,7 @@ function showOthers(isWanted) {
   });
 }
 
-// Only what is new: another verdict, another leader, a finding that was not there.
+// Announces only changes to screen readers: a new verdict, leader or finding.
 function speak(headline, isLive) {
   const verdict = isLive && overview.leader ? `${headline}. ${overview.leader} leads.` : `${headline}.`;
   const findings = overview?.findings.filter((finding) => finding.severity !== "note") ?? [];
@@ -84,15 +84,15 @@ function currentVerdict(isLive) {
   if (failure && (!isPaused || failure.status === 401)) return verdictOfFailure(failure, overview?.node);
   if (isPaused) return { level: "unknown", headline: "Paused", detail: "Nothing on this page changes until you resume." };
   // At first, and when a tab was hidden or the machine slept.
-  return { level: "unknown", headline: "Asking the node", detail: "Its answer has not come yet.", isPassing: true };
+  return { level: "unknown", headline: "Loading", detail: "Waiting for the node to respond.", isPassing: true };
 }
 
 function showAges(isLive) {
-  const old = (time, at) => `Old figures: from ${clock(time)}, ${duration(Date.now() - at)} ago`;
+  const old = (time, at) => `Stale data: from ${clock(time)}, ${duration(Date.now() - at)} ago`;
   const age = isPaused ? `Paused at ${clock(overview.time_ms)}` : old(overview.time_ms, overviewAt);
   for (const label of document.querySelectorAll(".age")) {
     const isLate = label.id === "history-age" && isHistoryLate;
-    const late = history ? old(history.end_ms - history.step_ms, historyAt) : "The node gives no history";
+    const late = history ? old(history.end_ms - history.step_ms, historyAt) : "History unavailable";
     setText(label, !isLive ? age : isLate ? late : "");
   }
   setText(byId("source"), `${isLive ? "Live" : "Last heard"} from ${overview.node} · ${clock(overview.time_ms)}`);
@@ -109,19 +109,19 @@ function showState() {
   document.body.classList.toggle("live", isLive);
   if (overview) showAges(isLive);
   setText(byId("pause"), isPaused ? "Resume" : "Pause");
-  // A hidden tab asks nothing, so its title must promise nothing.
+  // A hidden tab does not poll, so its title must not show a status.
   const title = [!document.hidden && verdict.headline, overview?.cluster, "FlashKV"].filter(Boolean).join(" · ");
   if (document.title !== title) document.title = title;
   if (!verdict.isPassing) speak(verdict.headline, isLive);
 }
 
-// ---- asking --------------------------------------------------------------------------------------------------------
+// ---- polling -------------------------------------------------------------------------------------------------------
 
 // { value }, or a failure: { status, text }, with status 0 when no answer came.
 async function get(path, controller) {
   const limit = setTimeout(() => controller.abort(), TIMEOUT_MS);
   try {
-    // Relative, for proxies with a prefix. Not to the whole address: fetch() refuses one with a password in it.
+    // Relative, for proxies with a prefix. The base omits credentials, which fetch() rejects.
     const url = new URL(path, location.origin + location.pathname);
     const response = await fetch(url, { signal: controller.signal, cache: "no-store" });
     const text = await response.text();
@@ -139,17 +139,17 @@ function takeOverview(answer) {
   const { value } = answer;
   const isGood = value?.total && [value.members, value.findings, value.events].every(Array.isArray);
   failure = isGood ? null : "status" in answer ? answer : NONSENSE;
-  // Each further question would open the browser's dialog for the password again.
+  // Each further request would reopen the browser's password dialog.
   if (failure?.status === 401) isPaused = true;
   if (failure) return;
   [overview, overviewAt] = [value, Date.now()];
-  showFigures();
+  showOverview();
 }
 
 function takeHistory({ value }) {
   isHistoryLate = !(value?.step_ms > 0 && Array.isArray(value.memory_bytes));
   if (isHistoryLate) return;
-  // An hour that has only begun would be a sliver at the edge.
+  // Start with the short range if there is no older data.
   const short = document.querySelector("#range input");
   if (!history && !value.memory_bytes.slice(0, -short.value / value.step_ms).some(isKnown)) short.checked = true;
   [history, historyAt] = [value, Date.now()];

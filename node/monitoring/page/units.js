@@ -1,4 +1,4 @@
-// Figures as people read them. An unknown one (null) is a dash, never a zero.
+// Formats numbers for display. An unknown value (null) is shown as a dash, never as zero.
 
 export const UNKNOWN = "–";
 export const isKnown = Number.isFinite;
@@ -27,10 +27,10 @@ export const duration = known((ms) => {
   return `${Math.floor(seconds / 86400)} days`;
 });
 
-// Times of day are those of the browser's zone.
+// Times are shown in the browser's time zone.
 export const clock = (ms) => new Date(ms).toTimeString().slice(0, 8);
 
-// With its day, unless that is the day of now.
+// Includes the date unless it is today.
 export function moment(ms, now) {
   const date = new Date(ms);
   if (date.toDateString() === new Date(now).toDateString()) return clock(ms);

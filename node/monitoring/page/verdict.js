@@ -1,4 +1,4 @@
-// What the top of the page says: a level, a headline that is read in a second, and a sentence.
+// The status summary at the top of the web UI: a severity level, a short headline and a detail sentence.
 
 import { plural } from "./units.js";
 
@@ -7,15 +7,15 @@ export const isIll = (member) => member.state === "up" && Boolean(member.health)
 
 export function verdictOf({ node, leader, term, members, findings }) {
   const gone = members.filter(isGone);
-  const reach = `${members.length - gone.length} of ${plural(members.length, "member")} in reach`;
+  const reach = `${members.length - gone.length} of ${plural(members.length, "member")} reachable`;
   const health = members.find((member) => member.name === node)?.health ?? "";
   if (health.startsWith("repairing")) {
-    const detail = `It serves nothing until that is done. Its health: ${health}`;
+    const detail = `It cannot serve requests until the repair is complete. Health: ${health}`;
     return { level: "critical", headline: `${node} is repairing its log`, detail, isDoubtful: true };
   }
-  // The others may have a leader all the same: this node may be the one that is cut off.
+  // The other members may still have a leader if this node is the one that is partitioned.
   if (!leader || gone.some((member) => member.name === leader)) {
-    const detail = `${reach}. ${node} hears no leader, so it serves no reads or writes.`;
+    const detail = `${reach}. ${node} cannot reach a leader, so it cannot serve reads or writes.`;
     return { level: "critical", headline: "No leader", detail, isDoubtful: true };
   }
   const detail = `${reach}, ${leader} leads in term ${term}.`;
@@ -32,11 +32,11 @@ export function verdictOf({ node, leader, term, members, findings }) {
   return { level: "ok", headline: "Healthy", detail };
 }
 
-// failure: { status, text } of an answer that was no overview; status 0: there was none.
+// failure: { status, text } of a response that was not an overview. Status 0 means no response.
 export function verdictOfFailure({ status, text }, node = "This node") {
-  const again = "The page keeps asking.";
+  const again = "Retrying.";
   const say = (level, headline, detail) => ({ level, headline, detail, isDoubtful: true });
-  if (status === 0) return say("critical", `${node} does not answer`, `The others may well be serving. ${again}`);
-  if (status === 401) return say("unknown", "A password is needed", "Reload the page to enter it.");
-  return say("critical", `${node} gives no overview`, `${again} The answer is HTTP ${status}${text ? `: ${text}` : "."}`);
+  if (status === 0) return say("critical", `${node} is not responding`, `Other members may still be serving. ${again}`);
+  if (status === 401) return say("unknown", "Password required", "Reload the page to enter it.");
+  return say("critical", `${node} returned no overview`, `${again} The response was HTTP ${status}${text ? `: ${text}` : "."}`);
 }
