@@ -169,7 +169,8 @@ static void see_rejected(struct core *core, uint32_t place)
     const struct doctor_sight sight = {DOCTOR_REFUSED, FINDING_CRITICAL, name, 0,
                                        finding_refusal_advice(name, reason, advice)};
     if (strstr(why, ours) != NULL) {
-        doctor_see(core, sight, "It is refused by %s: %s.", core->identity.name, reason + 3);
+        doctor_see(core, sight, "The member is refused by %s: %s.", core->identity.name,
+                   reason + 3);
     } else if (strstr(reason, "cluster-token") != NULL) {
         doctor_see(core, sight,
                    "The node at this member's address belongs to another cluster, or its "

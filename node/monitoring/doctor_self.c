@@ -224,7 +224,7 @@ static void look_at_refusal(struct core *core)
         core,
         (struct doctor_sight){DOCTOR_REFUSED, FINDING_CRITICAL,
                               .advice = finding_refusal_advice(core->identity.name, text, advice)},
-        "It is %s.", text);
+        "The member is %s.", text);
 }
 
 static void look_at_tls(struct core *core)

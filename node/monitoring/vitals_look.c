@@ -66,10 +66,10 @@ static void recount_health(const struct core *core, char health[VITALS_HEALTH_SI
         }
     }
     if (count < outage_in_reach(core, &needed)) {
-        (void)snprintf(health, VITALS_HEALTH_SIZE,
-                       NO_LEADER "%u of %u nodes answer, %u voters are needed; no word from %.*s",
-                       count, peers_others(&core->peers) + 1, needed, (int)names.size,
-                       (const char *)names.data);
+        (void)snprintf(
+            health, VITALS_HEALTH_SIZE,
+            NO_LEADER "%u of %u nodes reachable, %u voters needed; no response from %.*s", count,
+            peers_others(&core->peers) + 1, needed, (int)names.size, (const char *)names.data);
     }
     buf_close(&names);
 }
