@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""generate.py - writes dashboard.json from the panels below, and docs/reference/alerts.md from alerts.yml. Needs PyYAML."""
+"""generate.py - writes dashboard.json from the panels below and docs/reference/alerts.md from alerts.yml.
+
+Needs PyYAML."""
 
 import importlib
 import json
@@ -248,7 +250,8 @@ ROWS["Disks and compaction"] = [
               {NODE: rate("flashkv_bytes_written_total", "instance")}),
     ],
     [
-        graph("Data files", "Maximum over the selected nodes. Garbage should not stay above the live data size.", "bytes",
+        graph("Data files",
+              "Maximum over the selected nodes. Garbage should not stay above the live data size.", "bytes",
               {"all files": "max(flashkv_disk_bytes{N})", "live": "max(flashkv_live_bytes{N})",
                "garbage": "max(flashkv_garbage_bytes{N})"}),
         graph("Compaction", "Bytes read, written and reclaimed by compaction, limited by `compaction-rate`.", "binBps",
@@ -268,9 +271,11 @@ ROWS["Memory"] = [
         graph("Memory by owner", "Allocated memory by purpose, summed over the selected nodes.", "bytes",
               {"{{owner}}": "sum by (owner) (flashkv_owner_memory_bytes{N})"}, stacked=True),
         graph("Process memory", "Resident memory.", "bytes", {NODE: "process_resident_memory_bytes{N}"}),
-        graph("Key index", "Index memory as a fraction of `max-index-memory`. At 100%, new keys are rejected.", "percentunit",
+        graph("Key index",
+              "Index memory as a fraction of `max-index-memory`. At 100%, new keys are rejected.", "percentunit",
               {NODE: "flashkv_index_memory_bytes{N} / (flashkv_index_memory_max_bytes{N} > 0)"}, empty="no limit"),
-        graph("Keys", "Keys in all databases. Every up-to-date node stores all keys.", "short", {NODE: "flashkv_keys{N}"}),
+        graph("Keys",
+              "Keys in all databases. Every up-to-date node stores all keys.", "short", {NODE: "flashkv_keys{N}"}),
     ],
 ]
 
@@ -278,9 +283,11 @@ ROWS["Change feeds and Pub/Sub"] = [
     [
         graph("Change feeds", "Change feeds (`KV.WATCH`) and Pub/Sub subscriptions.", "short",
               {"feeds": "sum(flashkv_watches{N})", "subscriptions": "sum(flashkv_pubsub_subscriptions{N})"}),
-        graph("Change feed lag", "Entries that the slowest feed is behind. A feed closes if it falls behind `retention`.",
+        graph("Change feed lag",
+              "Entries that the slowest feed is behind. A feed closes if it falls behind `retention`.",
               "short", {NODE: "flashkv_watch_lag_entries{N}"}),
-        graph("Delivered and dropped", "Changes and messages delivered to clients, dropped messages and closed feeds.", "ops",
+        graph("Delivered and dropped",
+              "Changes and messages delivered to clients, dropped messages and closed feeds.", "ops",
               {"changes": rate("flashkv_watch_changes_total"), "messages": rate("flashkv_pubsub_delivered_total"),
                "messages dropped": rate("flashkv_pubsub_dropped_total"),
                "feeds closed": rate("flashkv_watches_compacted_total")}),
@@ -359,7 +366,7 @@ def files(groups: list[Json]) -> dict[pathlib.Path, str]:
     """Returns the contents of each generated file, given the groups of alerts.yml."""
     return {
         FOLDER / "dashboard.json": json.dumps(dashboard(), indent=1) + "\n",
-        FOLDER.parents[1] / "docs" / "reference" / "alerts.md": page([rule for group in groups for rule in group["rules"]]),
+        FOLDER.parents[1] / "docs/reference/alerts.md": page([rule for group in groups for rule in group["rules"]]),
     }
 
 
