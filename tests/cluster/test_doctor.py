@@ -215,7 +215,7 @@ class Disks(Case):
             faults = faultio.Faults(node)
             node.start(environment=faults.environment).wait_serving()
             faults.delay(200)
-            wait_until("the node finds it", lambda: node.call("INCR", "n") and "with its sync takes" in node.log(), 60)
+            wait_until("the node finds it", lambda: node.call("INCR", "n") and "with fsync takes" in node.log(), 60)
             self.assertRegex(self.finds(cluster, "disk_slow", node)["what"], r"takes \d{3,} ms")
 
     def test_a_member_with_damage_of_each_kind(self):

@@ -147,7 +147,7 @@ class Stalls(unittest.TestCase):
                     node.resume()
 
                 line = self.cause(node, "disk", sync_slowly)
-                self.assertRegex(line["message"], r"^stall: the disk took [\d.]+ s for a sync, the election timeout is 1 s$")
+                self.assertRegex(line["message"], r"^stall: the disk took [\d.]+ s for an fsync, the election timeout is 1 s$")
                 self.assertEqual(("warn", "election-timeout", 1000), (line["level"], line["limit"], line["limit_ms"]))
                 self.assertIn("was stopped for", self.cause(node, "processor", stop)["message"])
 

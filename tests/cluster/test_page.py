@@ -181,7 +181,7 @@ class Live(Checks):
         with Cluster() as cluster, Load(cluster.nodes), Tab(browser) as tab:
             own = cluster.followers()[0]
             tab.open(address(own))
-            tab.wait_text("#detail", "3 of 3 members in reach")
+            tab.wait_text("#detail", "3 of 3 members reachable")
             tab.run(LISTEN)
             tab.wait("it shows the load", lambda: tab.text("[data-total=commands_s]") not in ("0", "–"))
             tab.wait("it draws the load", lambda: tab.run("document.querySelector('.plot .line')?.getAttribute('d')"))
@@ -208,7 +208,7 @@ class Live(Checks):
             picture(tab, "phone", "light", 360, 780, 1.5)
 
             killed.start()
-            tab.wait_text("#detail", "3 of 3 members in reach")
+            tab.wait_text("#detail", "3 of 3 members reachable")
             if PICTURES:
                 time.sleep(50)
                 tab.wait_text("#headline", "Healthy")
@@ -218,8 +218,8 @@ class Live(Checks):
             for stop, go_on in [(own.pause, own.resume)] * harness.LONG + [(own.kill, own.start)]:
                 stop()
                 tab.wait("it says that its node is gone, and leads to the others", lambda: (
-                    tab.text("#headline") == f"{own.name} does not answer" and links(tab) == others and
-                    "Old figures" in tab.text("#roster .age")))
+                    tab.text("#headline") == f"{own.name} is not responding" and links(tab) == others and
+                    "Stale data" in tab.text("#roster .age")))
                 go_on()
                 tab.wait("it is live again", lambda: tab.text("#source").startswith("Live") and not tab.text("#roster .age"))
             self.assertTrue(tab.run("'said' in window"), "the page was loaded again")
@@ -256,7 +256,7 @@ class Live(Checks):
             # The authority is that of this test, which the browser does not know.
             tab.call("Security.setIgnoreCertificateErrors", ignore=True)
             tab.open(address(node, "https").replace("://", "://me:sesame@"))
-            tab.wait_text("#detail", "1 of 1 member in reach, node1 leads")
+            tab.wait_text("#detail", "1 of 1 member reachable, node1 leads")
             wait_rounds(tab, 1)
             self.expect_clean(tab, (address(node, "https"), "https://me:sesame@127.0.0.1:"))
 
@@ -363,7 +363,7 @@ class Shown(Checks):
         self.assertEqual(0, tab.run("document.querySelectorAll('#planted, main img, #members a[href]').length"))
         self.assertEqual([], [text for source, text in tab.complaints() if source != "network"])
         self.expect_legible(tab)
-        for answer, text in ((502, "HTTP 502"), ([], "something else")):
+        for answer, text in ((502, "HTTP 502"), ([], "not a valid overview")):
             self.proxy.answers["/overview"] = answer
             tab.wait_text("#detail", text)
         self.expect_legible(tab)

@@ -134,7 +134,7 @@ class Top(unittest.TestCase):
                               rf"from (?!{old.name})node\d$")
                 self.assertIn(" did not answer: now asking node", terminal.output)
                 terminal.resize(160, 200)
-                terminal.wait(r"RTT .*VERSION", rf"{old.name}: is out of reach", r"node\d: leads in term",
+                terminal.wait(r"RTT .*VERSION", rf"{old.name}: is unreachable", r"node\d: leads in term",
                               r"^BUSIEST COMMANDS.*\n(.*\n)*info +\d")
 
                 # It finds the last node past one that hangs, and that tells its state without a leader.

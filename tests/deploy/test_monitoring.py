@@ -246,13 +246,13 @@ class RealNodes(unittest.TestCase):
         with harness.Cluster(max_index_memory="1gb", **harness.SMALL) as cluster, Prometheus(cluster) as prometheus:
             prometheus.wait_for("Roles", lambda roles: sorted(roles.values()) == [2, 2, 3])
             prometheus.wait_for("Cluster", lambda shown: shown == {"state": 1})
-            prometheus.wait_for("Nodes out", lambda shown: shown == {"out": 0})
+            prometheus.wait_for("Nodes unavailable", lambda shown: shown == {"out": 0})
             self.each_panel_shows_something(cluster, prometheus)
             self.each_metric_exists(prometheus)
 
             cluster.nodes[2].kill()
             prometheus.wait_for("Alerts", lambda shown: shown.get("FlashKVNodeDown") == 1)
-            prometheus.wait_for("Nodes out", lambda shown: shown == {"out": 1})
+            prometheus.wait_for("Nodes unavailable", lambda shown: shown == {"out": 1})
             prometheus.wait_for("Roles", lambda roles: roles.get("node3") == 0)
 
             cluster.nodes[1].kill()

@@ -163,7 +163,7 @@ TEST(doctor, a_member_that_hangs_is_one_finding_with_one_time_and_two_lines)
     trio.members[2].is_frozen = true;
     run_writing(&trio, 0, 10000);
     EXPECT_FOUND(core, "member_unreachable:c");
-    EXPECT_SAYS(core, "silent");
+    EXPECT_SAYS(core, "not responding");
     EXPECT_ADVISES(core, "`kvctl member replace c`");
     const uint64_t since_ms = worst(core)->since_ms;
     EXPECT_TRUE(since_ms + 1100 >= begin_ms && since_ms <= begin_ms + 100);
@@ -367,7 +367,7 @@ TEST(doctor, a_disk_fills_and_that_its_member_lags_is_not_told_as_well)
     for (int i = 0; i < 100; i++) (void)ask(&trio, 0, command, 40);
     run_writing(&trio, 0, 10000);
     EXPECT_ALL_FOUND(&trio, "disk_full:c");
-    EXPECT_ADVISES(trio.members[0].core, "Do not restart it");
+    EXPECT_ADVISES(trio.members[0].core, "Do not restart the node");
     EXPECT_ADVISES(trio.members[0].core, "CONFIG SET retention");
     EXPECT_TRUE(strstr(logged(), "disk_nearly_full of c has become disk_full after") != NULL);
     trio.members[2].net.log = fixture_log;
@@ -442,7 +442,7 @@ TEST(doctor, stalls_that_keep_coming_are_told_with_cause_and_client)
         pass(&fixture, 4);
     }
     EXPECT_FOUND(fixture.core, "frequent_stalls:alone");
-    EXPECT_SAYS(fixture.core, "sort of client 10.0.0.7:4711 (shop) worked for 900 ms");
+    EXPECT_SAYS(fixture.core, "sort of client 10.0.0.7:4711 (shop) ran for 900 ms");
     pass(&fixture, 20);
     for (int i = 0; i < 6; i++) { /* too rare */
         core_note_blocked(fixture.core, 700, false);
@@ -456,7 +456,7 @@ TEST(doctor, stalls_that_keep_coming_are_told_with_cause_and_client)
     }
     EXPECT_EQ(fixture.core->stalls->counts[STALL_PROCESSOR], 6 + 1);
     EXPECT_FOUND(fixture.core, "frequent_stalls:alone");
-    EXPECT_SAYS(fixture.core, "no processor or was stopped for 700 ms");
+    EXPECT_SAYS(fixture.core, "no CPU time or was stopped for 700 ms");
     fixture_close(&fixture);
 }
 
@@ -472,7 +472,7 @@ TEST(doctor, scripts_that_keep_running_into_their_limit_are_told_with_their_clie
         EXPECT_TRUE(strstr(fixture_got(&fixture, 0), "script-time-limit") != NULL);
     }
     EXPECT_FOUND(fixture.core, "slow_scripts:alone");
-    EXPECT_SAYS(fixture.core, "running into their limits");
+    EXPECT_SAYS(fixture.core, "hit their limits");
     EXPECT_SAYS(fixture.core, "eval of client 127.0.0.1:");
     EXPECT_SAYS(fixture.core, "(shop)");
     pass(&fixture, 22);
@@ -522,7 +522,7 @@ TEST(doctor, who_has_most_of_too_many_connections_is_named)
     pass(&fixture, 3);
     EXPECT_FOUND(fixture.core, "many_connections:alone");
     EXPECT_EQ(worst(fixture.core)->severity, FINDING_CRITICAL);
-    EXPECT_SAYS(fixture.core, "7 are from 127.0.0.1 (name leak, user default)");
+    EXPECT_SAYS(fixture.core, "7 of them are from 127.0.0.1 (name leak, user default)");
     EXPECT_ADVISES(fixture.core, "SIGHUP");
     core_client_closed(fixture.core, fixture.clients[7].session);
     pass(&fixture, 10);

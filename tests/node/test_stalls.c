@@ -49,8 +49,7 @@ TEST(stalls, a_majority_that_answers_a_write_or_a_read_late)
         EXPECT_TEXT(trio_ask(&trio, 0, commands[i], 190), "");
         trio.members[1].is_frozen = trio.members[2].is_frozen = false;
         trio_run(&trio, 3000);
-        expect_one_line("majority: stall: no majority answered for ",
-                        " (late: b, c), the election");
+        expect_one_line("majority: stall: no quorum responded for ", " (late: b, c), the election");
         trio_close(&trio);
     }
 }
@@ -63,7 +62,7 @@ TEST(stalls, a_leader_that_hangs_is_missed_from_its_last_word_on)
     trio.members[0].is_frozen = true;
     for (int i = 0; i < 200 && !shard_ready(&trio.members[1].core->shard); i++) trio_run(&trio, 50);
     trio_run(&trio, 1500);
-    expect_one_line("no_leader: stall: no leader was heard for ", " for one (park)");
+    expect_one_line("no_leader: stall: no contact with a leader for ", " for a leader (park)");
     EXPECT_EQ(trio.members[2].core->stalls->counts[STALL_NO_LEADER], 1);
     trio_close(&trio);
 }
@@ -92,7 +91,7 @@ TEST(stalls, a_slow_command_is_named_with_its_client_and_explains_its_turn)
     core_note_busy(trio.members[0].core, 1300000);
     trio_run(&trio, 1000);
     expect_one_line("command: stall: the command sort of client 127.0.0.1:1 (shop) in trace "
-                    "4bf92f3577b34da6a3ce929d0e0e4736 worked for 1.2 s, the election timeout is ",
+                    "4bf92f3577b34da6a3ce929d0e0e4736 ran for 1.2 s, the election timeout is ",
                     "");
     trio_close(&trio);
 }
@@ -119,10 +118,11 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
     core_note_blocked(f.core, 5000, false);
     fixture_run(&f, 1000);
     EXPECT_TEXT(
-        said, "processor: stall: the process got no processor or was stopped for 2 s, the election "
-              "timeout is 1 s\n"
-              "disk: stall: the disk took 3 s for a sync, the election timeout is 1 s\n"
-              "work: stall: one turn of the loop worked for 700 ms, the election timeout is 1 s\n");
+        said,
+        "processor: stall: the process got no CPU time or was stopped for 2 s, the election "
+        "timeout is 1 s\n"
+        "disk: stall: the disk took 3 s for an fsync, the election timeout is 1 s\n"
+        "work: stall: one event loop iteration ran for 700 ms, the election timeout is 1 s\n");
     EXPECT_EQ(core_http(f.core, "/metrics", &page, &type), 200);
     EXPECT_EQ(core_http(f.core, "/overview", &page, &type), 200);
     buf_u8(&page, 0);

@@ -82,7 +82,7 @@ TEST(vitals, each_node_knows_all_and_lists_once_what_all_have_seen_whatever_thei
         EXPECT_LT(0, seen(&trio, at, 0)->lag_entries);
         EXPECT_EQ(count_events(core, "a", "starts"), 1);
         EXPECT_EQ(count_events(core, "a", "leads"), 1);
-        EXPECT_EQ(count_events(core, "a", "out of reach"), 1);
+        EXPECT_EQ(count_events(core, "a", "is unreachable"), 1);
         EXPECT_EQ(count_events(core, "b", "leads"), 1);
     }
     trio_close(&trio);
@@ -100,8 +100,8 @@ TEST(vitals, who_hangs_is_unreachable_and_does_not_blame_the_others_when_it_wake
     trio_run(&trio, 2200);
     for (int at = 0; at < NODES; at++) {
         EXPECT_EQ(seen(&trio, at, 2)->state, VITALS_UP);
-        EXPECT_EQ(count_events(core_of(&trio, at), "c", "out of reach"), 1);
-        EXPECT_EQ(count_events(core_of(&trio, at), "c", "in reach again"), 1);
+        EXPECT_EQ(count_events(core_of(&trio, at), "c", "is unreachable"), 1);
+        EXPECT_EQ(count_events(core_of(&trio, at), "c", "is reachable again"), 1);
         EXPECT_EQ(count_events(core_of(&trio, at), "a", "reach"), 0);
     }
     trio_close(&trio);
@@ -115,16 +115,17 @@ TEST(vitals, when_two_hang_health_counts_who_answers_and_they_date_what_they_hav
     const int64_t begin_ms = (int64_t)trio.now_ms;
     trio.members[0].is_frozen = trio.members[1].is_frozen = true;
     trio_run(&trio, 15000);
-    EXPECT_HAS(page(core_of(&trio, 2), "/overview"),
-               "no leader is known: 1 of 3 nodes answer, 2 voters are needed; no word from a, b");
+    EXPECT_HAS(
+        page(core_of(&trio, 2), "/overview"),
+        "no leader is known: 1 of 3 nodes reachable, 2 voters needed; no response from a, b");
     trio.members[0].is_frozen = trio.members[1].is_frozen = false;
     trio_run(&trio, 2200);
     for (int at = 0; at < NODES; at++) {
         const struct events *events = core_of(&trio, at)->events;
-        EXPECT_EQ(count_events(core_of(&trio, at), "a", "out of reach"), 1);
-        EXPECT_EQ(count_events(core_of(&trio, at), "b", "out of reach"), 1);
+        EXPECT_EQ(count_events(core_of(&trio, at), "a", "is unreachable"), 1);
+        EXPECT_EQ(count_events(core_of(&trio, at), "b", "is unreachable"), 1);
         for (uint32_t i = 0; i < events->count; i++) {
-            if (strstr(events->list[i].text, "out of reach") == NULL) continue;
+            if (strstr(events->list[i].text, "is unreachable") == NULL) continue;
             EXPECT_TRUE(llabs(events->list[i].at_ms - begin_ms - VITALS_SILENT_MS) <= 2000);
         }
     }
@@ -227,7 +228,7 @@ TEST(vitals, the_leader_tells_of_members_that_come_and_go_and_a_place_forgets_it
     EXPECT_EQ(vitals_members(f.core, members), 1);
     EXPECT_EQ(count_events(f.core, "late", "joins as a learner"), 1);
     EXPECT_EQ(count_events(f.core, "late", "becomes a voter"), 1);
-    EXPECT_EQ(count_events(f.core, "late", "no member any more"), 1);
+    EXPECT_EQ(count_events(f.core, "late", "no longer a member"), 1);
     fixture_close(&f);
 }
 

@@ -193,7 +193,7 @@ TEST(repair, f07_one_node_is_repaired_while_the_others_lead)
         struct sim_node *node = &sim->nodes[patient];
         EXPECT_TRUE(core_repairing(node->core));
         EXPECT_TRUE(says(node, "/status", "repairing: shard-0000/0"));
-        EXPECT_TRUE(says(node, "/overview", "repairs its log"));
+        EXPECT_TRUE(says(node, "/overview", "is repairing its log"));
         EXPECT_TRUE(sim_run_until_true(sim, 8000, is_whole));
         EXPECT_EQ(sim->counts.repairs, 1);
         scenario_end(sim);
