@@ -653,7 +653,8 @@ static const struct metric security[] = {
     {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
              CORE(passwords.hash_count), .help = "Passwords hashed with Argon2id.")},
     {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
-           CORE(logins.stranger_count), .help = "Connections that still have to authenticate.")},
+           CORE(logins.unauthenticated_count),
+           .help = "Connections that still have to authenticate.")},
     {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
              CORE(logins.closed_count),
              .help =
