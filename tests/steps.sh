@@ -170,23 +170,11 @@ check_python() {
 
 product=('storage/*.c' 'raft/*.c' 'node/*.c' 'client/*.c')
 
-# A commit of which the analyser has seen every file. Move it on when check_lint takes long.
-analysed=e24bc8a
-
-# check_lint [deep]: every file gets the quick checks. The analyser, which takes five times as long, looks at the sources
-# that have changed since $analysed, and follows each function for 50,000 steps. Deep: at all, and as far as it can.
+# check_lint [deep]: runs clang-tidy, including the static analyzer, on every product source. The analyzer follows each
+# function for 50,000 steps; `deep` uses clang's own limit, which takes four times as long.
 check_lint() {
-    local all changed status=0
-    all=$(git ls-files --cached --others --exclude-standard -- "${product[@]}" | sort)
     [ "${1:-}" = deep ] || depth=50000
-    if [ "${1:-}" = deep ] || ! changed=$(git diff --name-only --diff-filter=d "$analysed" -- "${product[@]}" 2>/dev/null); then
-        lint build/clang "$all"
-        return
-    fi
-    changed=$({ echo "$changed" && git ls-files --others --exclude-standard -- "${product[@]}"; } | grep . | sort)
-    [ -z "$changed" ] || lint build/clang "$changed" || status=1
-    lint build/clang "$(comm -23 <(echo "$all") <(echo "$changed"))" '--checks=-clang-analyzer-*' || status=1
-    return $status
+    lint build/clang "$(git ls-files --cached --others --exclude-standard -- "${product[@]}")"
 }
 
 # Tests that the first release did not have. The analyser is left out, since it takes cmocka's assertions for calls that
