@@ -11,13 +11,14 @@ RUN cmake --preset release -DKV_TESTS=OFF \
 
 FROM scratch
 COPY --from=build /image/ /
-# A new volume takes over whose the folder is.
+# A new volume inherits the owner of this directory.
 COPY --from=build --chown=7379:7379 /volume/ /
 USER 7379:7379
 WORKDIR /data
 VOLUME /data
-# Each option of docs/reference/options.md is a variable. Inside a container loopback reaches nobody: listen everywhere, and publish
-# only the ports that are wanted. So a new node needs certificates and users, or KVNODE_INSECURE=yes.
+# Each option in docs/reference/options.md has an environment variable. A container's loopback is unreachable from
+# outside, so the node listens on all interfaces; publish only the ports that you need. A new node therefore requires
+# certificates and users, or KVNODE_INSECURE=yes.
 ENV PATH=/usr/bin \
     LANG=C.UTF-8 \
     KVNODE_DATA=/data \

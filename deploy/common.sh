@@ -1,4 +1,4 @@
-# common.sh - what deploy/up and deploy/down share: where a cluster's files are, and which processes are its nodes.
+# common.sh - helpers for deploy/up and deploy/down that locate a cluster's files and processes.
 # shellcheck shell=bash
 
 program=${0##*/}
@@ -15,15 +15,15 @@ set_dir() {
     '') die '--dir needs a directory' ;;
     *$'\n'*) die '--dir must be one line' ;;
     esac
-    # One spelling for one directory: the running nodes are recognised by it.
+    # The path must be canonical, because running nodes are identified by it.
     dir=$(realpath -m -- "$1")
     [ "$dir" != / ] || die '--dir must not be the root directory'
 }
 
-# One deploy/up or deploy/down at a time works in $dir: the lock ends with this process.
+# Allows one deploy/up or deploy/down at a time in $dir. The lock is released when this process exits.
 lock_dir() {
     exec 9>"$dir/.lock"
-    flock -n 9 || die "another deploy/up or deploy/down is at work in $dir"
+    flock -n 9 || die "another deploy/up or deploy/down is running in $dir"
 }
 
 # Prints the recorded value of $1 in $dir/cluster.conf, nothing when there is none.
@@ -32,8 +32,8 @@ recorded() {
     sed -n "s/^$1 = //p" "$dir/cluster.conf" | head -n 1
 }
 
-# Sets $pid to the running process of node number $1, or returns false. A recorded number alone proves nothing: the
-# process that has it now must be a kvnode that was started with this node's file.
+# Sets $pid to the process ID of node number $1, or returns false. Process IDs are reused, so the process must also be a
+# kvnode that was started with this node's file.
 find_pid() {
     local conf=$dir/node$1/kvnode.conf words
     pid=''
@@ -42,7 +42,7 @@ find_pid() {
     case "$pid" in '' | *[!0-9]*) return 1 ;; esac
     [ -r "/proc/$pid/cmdline" ] || return 1
     mapfile -d '' -t words <"/proc/$pid/cmdline" 2>/dev/null || return 1
-    # A process that is ending has no words any more.
+    # An exiting process has an empty command line.
     [ "${#words[@]}" -gt 2 ] && [ "${words[0]##*/}" = kvnode ] || return 1
     [ "${words[1]}" = --config ] && [ "${words[2]}" = "$conf" ]
 }

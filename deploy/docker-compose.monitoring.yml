@@ -1,4 +1,4 @@
-# Prometheus and Grafana beside the three nodes:
+# Prometheus and Grafana for the three nodes:
 #   docker compose -f deploy/docker-compose.yml -f deploy/docker-compose.monitoring.yml up --build --wait
 # Grafana is at http://127.0.0.1:3000 and shows the dashboard to everybody on this machine; Prometheus at
 # http://127.0.0.1:9090, with the alerts at /alerts.

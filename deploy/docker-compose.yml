@@ -1,12 +1,12 @@
 # Three nodes in containers: docker compose -f deploy/docker-compose.yml up --build --wait
 #
-# Clients reach them from this machine at 127.0.0.1:7001 to 7003, Redis Cluster clients at 127.0.0.1:7301 to 7303, and from
-# containers of this network at node1:6379 to node3:6379, and 6380. docs/operating/install.md says more.
+# From this machine, clients connect to 127.0.0.1:7001 to 7003, and Redis Cluster clients to 127.0.0.1:7301 to 7303.
+# Containers on this network use node1:6379 to node3:6379, or port 6380. See docs/operating/install.md.
 name: flashkv
 
 x-node: &node
   image: flashkv
-  # Also after the machine or the engine was started again, which on-failure does not do.
+  # Unlike on-failure, this also restarts the nodes after a restart of the machine or the engine.
   restart: unless-stopped
   stop_grace_period: 15s
   read_only: true
@@ -14,20 +14,20 @@ x-node: &node
   security_opt: ["no-new-privileges:true"]
 
 x-environment: &environment
-  # For trying: no TLS and no passwords. The ports are published on this machine's loopback only.
+  # For evaluation only: no TLS and no passwords. The ports are published only on this machine's loopback.
   KVNODE_INSECURE: "yes"
   KVNODE_CLUSTER: node1=node1:7379,node2=node2:7379,node3=node3:7379
   # With FLASHKV_JOIN=1 a node with an empty volume joins the running cluster. A node with data ignores it.
   KVNODE_JOIN: ${FLASHKV_JOIN:+node1:6379,node2:6379,node3:6379}
   KVNODE_CLUSTER_CLIENT: 0.0.0.0:6380
-  # What nodes say of their addresses is for this machine, but for clients within containers, which the engine gives these
-  # addresses.
+  # The advertised addresses work only on the host. Clients in containers connect from these networks and get the nodes'
+  # internal addresses instead.
   KVNODE_INTERNAL_CLIENTS: 127.0.0.0/8,${FLASHKV_NETWORK:-10.79.0}.128/25
 
 services:
   node1:
     <<: *node
-    # One service builds the image for all.
+    # This service builds the image for all three.
     build:
       context: ..
       dockerfile: deploy/Dockerfile
@@ -69,8 +69,8 @@ volumes:
 networks:
   default:
     ipam:
-      # FLASHKV_NETWORK=10.80.0 chooses another network, where this one is taken. Containers get the upper half of it; who
-      # comes through a published port has the gateway's address, in the lower half.
+      # If this subnet is in use, choose another with FLASHKV_NETWORK=10.80.0. Containers get addresses in its upper
+      # half. Connections through a published port come from the gateway's address, in the lower half.
       config:
         - subnet: ${FLASHKV_NETWORK:-10.79.0}.0/24
           ip_range: ${FLASHKV_NETWORK:-10.79.0}.128/25

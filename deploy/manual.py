@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""manual.py - makes a program's manual page out of what it says on --help, so that the two cannot differ.
+"""manual.py - generates a program's manual page from its --help output, so that the two cannot differ.
 
     deploy/manual.py --section N --summary TEXT --version VERSION --see TEXT --output FILE PROGRAM
 """
@@ -15,13 +15,13 @@ COLUMN = re.compile(r"^(.*?\S)(?:\s{2,})(\S.*)$")
 
 
 def roff(text):
-    """Text as it is: no byte of it is a request or an escape."""
+    """Escapes text so that roff prints it literally."""
     text = text.replace("\\", "\\e").replace("-", "\\-")
     return "\\&" + text if text.startswith((".", "'")) else text
 
 
 class Page:
-    """The lines of a page so far, and what the last of them was."""
+    """A manual page under construction: its lines, and the state of the current item."""
 
     def __init__(self):
         self.lines = []
@@ -52,11 +52,11 @@ class Page:
         self.add(roff(text))
         self.is_described = True
 
-    def head_goes_on(self, text):
+    def continue_head(self, text):
         self.lines[-1] = self.lines[-1][:-len("\\fR")] + " " + roff(text) + "\\fR"
 
     def body(self, lines):
-        """What follows the usage."""
+        """Adds the lines that follow the usage."""
         for at, line in enumerate(lines):
             following = lines[at + 1] if at + 1 < len(lines) else ""
             item = ITEM.match(line)
@@ -67,7 +67,7 @@ class Page:
                 self.item(*(columns.groups() if columns else (item.group(1), "")))
             elif line.startswith(" ") and self.is_item:
                 if not self.is_described and len(line) - len(line.lstrip()) < 20:
-                    self.head_goes_on(line.strip())
+                    self.continue_head(line.strip())
                 else:
                     self.describe(line.strip())
             elif ITEM.match(following):
@@ -80,10 +80,10 @@ class Page:
 
 
 def make(name, options, text):
-    """The page of the program @name, whose --help is @text."""
+    """Returns the page of the program @name, whose --help output is @text."""
     page = Page()
     lines = text.rstrip("\n").split("\n")
-    # A first line that names the program again says nothing new.
+    # Skip any lines before the usage: they only repeat the program's name.
     first = next(at for at, line in enumerate(lines) if line.lower().startswith("usage:"))
     page.add(f'.TH {name.upper()} {options.section} "" "FlashKV {options.version}" "FlashKV"', ".SH NAME",
              f"{name} \\- {roff(options.summary)}", ".SH SYNOPSIS", ".nf")

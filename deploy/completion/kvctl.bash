@@ -1,4 +1,4 @@
-# Completion of kvctl for bash, with the package bash-completion: kvctl itself says what may come next.
+# Completion of kvctl for bash, with the package bash-completion: kvctl supplies the candidates.
 # Without a package: source this file in ~/.bashrc.
 _kvctl() {
     # shellcheck disable=SC2034 # _init_completion sets all four.
@@ -8,5 +8,5 @@ _kvctl() {
     mapfile -t COMPREPLY < <("$1" complete -- "${words[@]:1:cword}" 2>/dev/null)
     __ltrim_colon_completions "$cur"
 }
-# Where kvctl has no answer a file may stand.
+# Fall back to file names if kvctl has no candidates.
 complete -o default -F _kvctl kvctl

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: flashkv
-description: A replicated key-value cluster that answers Redis clients and fails over by itself
+description: A replicated key-value cluster for Redis clients, with automatic failover
 type: application
 version: 0.3.0
 appVersion: 0.3.0

@@ -1,53 +1,53 @@
-# The image of deploy/Dockerfile, where your nodes find it.
+# The image built from deploy/Dockerfile. Your Kubernetes nodes must be able to pull it.
 image:
   repository: flashkv
   tag: "" # the chart's appVersion
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Members of the cluster. `helm upgrade` with another number lets members join, or go.
+# Number of cluster members. `helm upgrade` with a different number adds or removes members.
 replicas: 3
-# How many began the cluster. The same as replicas when it is installed; never change it afterwards.
+# Number of initial members. It must equal replicas at installation; never change it afterwards.
 firstMembers: 3
 
 rollout:
-  # A pod that is deleted while another one is down keeps running for up to this long, until that one is back.
+  # A pod that is deleted while another pod is down keeps running until that pod is back, for at most this long.
   waitSeconds: 3600
-  # `helm upgrade` refuses to restart pods while one is down. The refusal names the number that overrides it, once.
+  # `helm upgrade` refuses to restart pods while one is down. Its error gives the number that overrides the check once.
   forceRevision: 0
 
-# Names of secrets. docs/operating/install.md has the commands that make them.
+# Names of secrets. docs/operating/install.md has the commands that create them.
 tls:
   # For clients and HTTP: tls.crt, tls.key and ca.crt, valid for RELEASE.NAMESPACE.svc and *.RELEASE-nodes.NAMESPACE.svc.
   secret: ""
-  # Between the nodes: peer-ca.crt, and POD-peer.crt and POD-peer.key for each pod.
+  # For peer connections: peer-ca.crt, and POD-peer.crt and POD-peer.key for each pod.
   peerSecret: ""
 users:
-  # Its key `password` is that of `admin`.
+  # The key `password` of this secret holds the password of the user named in `admin`.
   secret: ""
-  # Another key of that secret, with a file of users (the option aclfile). It must have `admin` and `default`.
+  # A key of the same secret that holds an ACL file (the option aclfile). It must define the `admin` user and `default`.
   file: ""
-  # As whom pods join, jobs change members, and kvctl runs in a pod. Without `file` it is `default`.
+  # The user for joining pods, membership jobs and kvctl inside a pod. Without `file` it must be `default`.
   admin: default
-# true: any of the three secrets may be missing. Whoever reaches a port without them owns the data.
+# true makes the three secrets optional. Without them, anyone who can reach a port has full access to the data.
 insecure: false
 
 storage:
   size: 10Gi
-  className: "" # the default class. It must keep what was synced: no file system in memory or on the network
-# Without a limit for cpu a busy node polls with a whole processor; the option `busy-poll: 0` ends that.
+  className: "" # the default class. It must honour fsync: no in-memory or network file system
+# Without a CPU limit, a busy node uses a whole CPU for polling. The option `busy-poll: 0` disables polling.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }
 
-# Options of kvnode, as in docs/reference/options.md. A change restarts one node after the other.
+# kvnode options, as in docs/reference/options.md. A change triggers a rolling restart.
 options: {}
 #  retention: 1gb
-# Options whose values are in secrets.
+# kvnode options whose values come from secrets.
 secretOptions: {}
 #  cluster-token: { name: my-secret, key: token }
 #  http-password: { name: my-secret, key: metrics }
-# Secrets whose files the nodes see, such as revocation lists: name of the secret and folder.
+# Secrets to mount in the pods, such as revocation lists: secret name and directory.
 secretFiles: {}
 #  revoked: /etc/revoked
 
@@ -55,14 +55,14 @@ service:
   type: ClusterIP
   annotations: {}
 
-# Only who is named here reaches the ports for clients. Entries are those of `from` in a NetworkPolicy;
-# these are all pods of the namespace.
+# Only these sources can reach the client ports. Entries have the format of `from` in a NetworkPolicy. The default
+# allows all pods in the namespace.
 networkPolicy:
   enabled: true
   clients:
     - podSelector: {}
 
-# required: never two members on one machine; preferred: if it can be helped.
+# required: never schedule two members on one machine. preferred: avoid it where possible.
 antiAffinity: required
 nodeSelector: {}
 tolerations: []
@@ -77,4 +77,4 @@ monitoring:
   podMonitor: false
   rules: "" # --set-file monitoring.rules=deploy/monitoring/alerts.yml
   dashboard: "" # --set-file monitoring.dashboard=deploy/monitoring/dashboard.json
-  labels: {} # by which your Prometheus chooses PodMonitors and PrometheusRules
+  labels: {} # the labels by which your Prometheus selects PodMonitors and PrometheusRules

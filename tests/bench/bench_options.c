@@ -1,4 +1,4 @@
-/* The command line of kvbench, and what is said when it makes no sense. */
+/* Parses and validates the command line of kvbench. */
 #include <arpa/inet.h>
 #include <errno.h>
 #include <getopt.h>
@@ -12,91 +12,84 @@
 
 #include "tests/bench/bench.h"
 
-/* In parts, since C promises no longer strings than 4095 bytes. */
+/* Split into parts, because C guarantees string literals of only 4095 bytes. */
 static const char *const usage[] = {
     "Usage: kvbench [OPTION...]\n"
-    "Loads a server and prints throughput and latencies. Each connection sends the next requests\n"
-    "when the ones before are answered, unless --rate is given. Only successful requests count.\n"
+    "Sends load to a server and prints throughput and latency. Without --rate, each connection\n"
+    "waits for its replies before it sends more. Only successful requests are counted.\n"
     "\n"
-    "What is loaded\n"
+    "Target\n"
     "  --protocol resp|etcd       Redis protocol (default), or etcd's v3 API\n"
-    "  --address HOST:PORT[,...]  servers that the connections take in turn (default\n"
-    "                             127.0.0.1:6379)\n"
-    "  --allow-remote             other machines too; without it only this machine's loopback\n"
-    "TLS and users, for the Redis protocol\n"
-    "  --tls                      speak TLS; each of the next four says so, too\n"
-    "  --cacert FILE              the authorities to trust (default: the system's)\n"
-    "  --cert FILE                a client certificate\n"
-    "  --key FILE                 its key\n"
-    "  --sni NAME                 the name in the servers' certificates (default: their host)\n"
-    "  --user NAME                log in as this user, before measuring\n"
-    "  --pass-file FILE           a file that holds the password\n"
-    "  --pass PASSWORD            the password; ps shows it until kvbench has started\n",
+    "  --address HOST:PORT[,...]  servers, assigned to connections round-robin\n"
+    "                             (default 127.0.0.1:6379)\n"
+    "  --allow-remote             allow addresses other than loopback\n"
+    "TLS and authentication (Redis protocol only)\n"
+    "  --tls                      use TLS; implied by each of the next four options\n"
+    "  --cacert FILE              CAs to trust (default: the system's)\n"
+    "  --cert FILE                client certificate\n"
+    "  --key FILE                 private key of the client certificate\n"
+    "  --sni NAME                 name in the servers' certificates (default: their host)\n"
+    "  --user NAME                authenticate as this user before measuring\n"
+    "  --pass-file FILE           read the password from this file\n"
+    "  --pass PASSWORD            password; visible in ps until kvbench has started\n",
 
-    "With what\n"
+    "Workload\n"
     "  --operation NAME           set (default), get, mix of both, scan, ping (Redis only);\n"
-    "                             fill: sets every key once, which reads need first;\n"
+    "                             fill: sets every key once; run it before reads;\n"
     "                             ycsb-a: 50% reads, 50% updates; ycsb-b: 95% reads, 5% updates;\n"
     "                             ycsb-c: reads; ycsb-d: 95% reads of new keys, 5% inserts;\n"
     "                             ycsb-e: 95% scans, 5% inserts;\n"
     "                             ycsb-f: 50% reads, 50% read-modify-writes.\n"
-    "                             Reads are linearizable where the server offers it\n"
-    "  --read-percent N           gets among the requests of mix (default 90)\n"
-    "  --keys N                   how many: key:000000000000 and so on (default 100000)\n"
-    "  --first-key N              the number of the first of them (default 0)\n"
-    "  --distribution NAME        how keys are chosen: uniform (default); zipfian: a few are hot\n"
-    "                             (default of ycsb); latest: the highest are (default of ycsb-d)\n"
-    "  --value-size BYTES         of the values set and expected (default 256, at most 8 MiB)\n"
-    "  --random-percent N         of the bytes of a value, the others repeat: how well they\n"
-    "                             compress (default 100)\n"
-    "  --ttl TIME                 Redis: strings that are written expire after so long\n"
-    "  --type NAME                Redis: what a key holds, and so what set, get and scan send:\n"
-    "                             string (default): SET, GET, 1 to 100 keys in a row;\n"
+    "                             Reads are linearizable if the server supports it\n"
+    "  --read-percent N           percentage of reads in mix (default 90)\n"
+    "  --keys N                   number of keys, named like key:000000000000 (default 100000)\n"
+    "  --first-key N              number of the first key (default 0)\n"
+    "  --distribution NAME        of keys: uniform (default); zipfian: a few keys are hot\n"
+    "                             (default for ycsb); latest: the highest keys are hot (ycsb-d)\n"
+    "  --value-size BYTES         value size to write and expect (default 256, at most 8 MiB)\n"
+    "  --random-percent N         percentage of random bytes in a value; the rest repeat and are\n"
+    "                             compressible (default 100)\n"
+    "  --ttl TIME                 Redis: TTL of written strings\n"
+    "  --type NAME                Redis: data type, and its commands for set, get and scan:\n"
+    "                             string (default): SET, GET, 1 to 100 consecutive keys;\n"
     "                             hash: HSET, HGET, HGETALL; list: LPUSH, RPOP, LRANGE;\n"
     "                             set: SADD, SISMEMBER, SMEMBERS; zset: ZADD, ZSCORE, ZRANGE;\n"
-    "                             stream: XADD, XREVRANGE, XRANGE. ycsb takes string or hash\n"
-    "  --elements N               of each key that is no string (default 10)\n"
-    "  --scan auto|range|mget     Redis: strings in a row are read by KV.RANGE or by MGET\n"
-    "                             (default auto: KV.RANGE if the server has it)\n"
-    "  --seed N                   for the choice of keys and values (default 1)\n",
+    "                             stream: XADD, XREVRANGE, XRANGE. ycsb supports string and hash\n"
+    "  --elements N               elements per key, for types other than string (default 10)\n"
+    "  --scan auto|range|mget     Redis: read consecutive strings with KV.RANGE or MGET\n"
+    "                             (default auto: KV.RANGE if the server supports it)\n"
+    "  --seed N                   random seed for keys and values (default 1)\n",
 
-    "How hard\n"
-    "  --connections N            clients (default 50, at most 10000)\n"
-    "  --threads N                that share the connections (default 1, at most 64)\n"
-    "  --pipeline N               requests that a client has outstanding (default 1, at most "
-    "4096);\n"
-    "                             it sends so many, waits for all replies, sends again\n"
-    "  --window                   send a next request for every reply instead\n"
-    "  --rate N                   so many requests a second are due in all, answered or not. "
-    "Their\n"
-    "                             latency counts from then, also while all pipelines are full\n"
-    "  --burst N                  with --rate: so many are due together (default 1)\n"
-    "  --drop                     with --rate: what finds its pipeline full is dropped and "
-    "counted\n"
-    "  --channels N               etcd: HTTP/2 connections that the clients share at most "
-    "(default\n"
-    "                             8); their requests are independent, as with --window\n"
-    "For how long\n"
-    "  --requests N               so many (default 100000; for fill, all keys)\n"
-    "  --seconds TIME             so long, instead of --requests or whichever ends first (at most "
-    "1h)\n"
-    "  --warmup TIME              load the server so long before measuring (default 0)\n"
-    "  --timeout TIME             end the whole run after this time (default 120, or a minute "
-    "more\n"
-    "                             than --warmup and --seconds take; at most 2h)\n",
+    "Concurrency and rate\n"
+    "  --connections N            number of clients (default 50, at most 10000)\n"
+    "  --threads N                threads that share the connections (default 1, at most 64)\n"
+    "  --pipeline N               outstanding requests per client (default 1, at most 4096);\n"
+    "                             a client sends a batch and waits for all of its replies\n"
+    "  --window                   send a new request after each reply instead of in batches\n"
+    "  --rate N                   open loop: total requests per second. Latency counts from the\n"
+    "                             scheduled send time, even while all pipelines are full\n"
+    "  --burst N                  with --rate: requests scheduled together (default 1)\n"
+    "  --drop                     with --rate: drop and count requests whose pipeline is full\n"
+    "  --channels N               etcd: maximum HTTP/2 connections shared by the clients\n"
+    "                             (default 8); requests are independent, as with --window\n"
+    "Duration\n"
+    "  --requests N               number of requests (default 100000; for fill, all keys)\n"
+    "  --seconds TIME             run for this long (at most 1h); with --requests, stop at\n"
+    "                             whichever limit is reached first\n"
+    "  --warmup TIME              send load for this long before measuring (default 0)\n"
+    "  --timeout TIME             time limit of the whole run (default 120, or --warmup plus\n"
+    "                             --seconds plus a minute if that is longer; at most 2h)\n",
 
     "Output\n"
-    "  --format text|csv|json     (default text)\n"
-    "  --interval TIME            a timeline: rate, p50, p99 and the longest wait of each "
-    "interval\n"
-    "                             (10ms or more), printed at the end; in CSV instead of the "
-    "totals\n"
-    "  --no-header                CSV without the names of the columns\n"
-    "  --label TEXT               given back in the output\n"
+    "  --format text|csv|json     output format (default text)\n"
+    "  --interval TIME            end with a timeline: rate, p50, p99 and longest wait per\n"
+    "                             interval (10ms or more); in CSV it replaces the totals\n"
+    "  --no-header                omit the CSV header\n"
+    "  --label TEXT               label to include in the output\n"
     "  --help, --version\n"
     "\n"
-    "N may be 10k or 2m, by thousands. BYTES may be 16kb or 1MiB, by 1024. TIME is seconds, or\n"
-    "100ms, 10m, 1h.\n"
+    "N accepts decimal suffixes (10k, 2m) and BYTES binary ones (16kb, 1MiB). TIME is in seconds,\n"
+    "or has a unit: 100ms, 10m, 1h.\n"
     "\n"
     "Examples\n"
     "  kvbench --address 127.0.0.1:7001 --operation fill\n"
@@ -117,12 +110,12 @@ void bench_die(const char *format, ...)
 {
     va_list arguments;
     va_start(arguments, format);
-    flockfile(stderr); /* Of several threads that fail, one says why. */
+    flockfile(stderr); /* If several threads fail, only one reports its error. */
     fputs("kvbench: ", stderr);
     vfprintf(stderr, format, arguments);
     fputc('\n', stderr);
     va_end(arguments);
-    _exit(2); /* exit() would take OpenSSL apart under the other threads. */
+    _exit(2); /* exit() would clean up OpenSSL while other threads use it. */
 }
 
 uint32_t bench_options_sockets(const struct bench_options *options)
@@ -211,7 +204,7 @@ static uint32_t choice(const char *option, const char *text, const char *const *
 static void parse_target(struct bench_options *options, const char *text, size_t size)
 {
     char copy[300];
-    static const char allowed[] = "HOST:PORT, or up to 16 of them with commas between";
+    static const char allowed[] = "HOST:PORT, or a comma-separated list of up to 16";
     if (size == 0 || size >= sizeof copy) bad("address", text, allowed);
     memcpy(copy, text, size);
     copy[size] = '\0';
@@ -398,37 +391,36 @@ static void set_secure(struct bench_options *options, enum flag flag, char *valu
     }
 }
 
-/* Options that would be without effect are refused: a result must not seem to be what it is not. */
+/* Rejects options that would have no effect, because the result would be misleading. */
 static void finish_work(struct bench_options *options, const bool *given)
 {
     const bool is_ycsb = options->operation >= BENCH_YCSB_A;
     const bool is_etcd = options->protocol == BENCH_ETCD;
-    if (is_etcd && options->type != BENCH_STRINGS) bench_die("etcd has strings only: no --type");
-    if (is_etcd && given[TTL]) bench_die("--ttl is for --protocol resp");
+    if (is_etcd && options->type != BENCH_STRINGS) bench_die("etcd supports only --type string");
+    if (is_etcd && given[TTL]) bench_die("--ttl requires --protocol resp");
     if (is_etcd && options->scan == BENCH_SCAN_MGET)
         bench_die("etcd has no MGET: it scans by range");
-    if (is_ycsb && options->type > BENCH_HASHES)
-        bench_die("the records of ycsb are of --type string or hash");
+    if (is_ycsb && options->type > BENCH_HASHES) bench_die("ycsb requires --type string or hash");
     if (is_ycsb && given[READ_PERCENT])
-        bench_die("--read-percent is for mix: ycsb has its own shares");
-    if (options->type != BENCH_STRINGS && given[TTL]) bench_die("--ttl is for --type string");
+        bench_die("--read-percent is for mix: ycsb workloads have fixed ratios");
+    if (options->type != BENCH_STRINGS && given[TTL]) bench_die("--ttl requires --type string");
     if (options->type == BENCH_STRINGS && given[ELEMENTS]) {
         bench_die("--elements needs a --type other than string");
     }
     if (given[SCAN] && !bench_options_scans_strings(options)) {
-        bench_die("--scan is for --operation scan or ycsb-e, with --type string");
+        bench_die("--scan requires --operation scan or ycsb-e, with --type string");
     }
     if (options->operation == BENCH_FILL && given[DISTRIBUTION]) {
-        bench_die("fill sets every key once: --distribution does not go with it");
+        bench_die("fill sets every key once: --distribution is not allowed");
     }
     if (options->rate == 0 && (given[BURST] || given[DROP]))
         bench_die("--burst and --drop need --rate");
     if (options->operation == BENCH_FILL && options->drop) {
-        bench_die("fill sets every key once: --drop does not go with it");
+        bench_die("fill sets every key once: --drop is not allowed");
     }
     if (options->threads > bench_options_sockets(options)) {
-        bench_die("--threads %u: each needs one of the --connections%s", options->threads,
-                  is_etcd ? ", and one of the --channels" : "");
+        bench_die("--threads %u: must not exceed --connections%s", options->threads,
+                  is_etcd ? " or --channels" : "");
     }
     if (options->type == BENCH_STRINGS) options->elements = 1;
     if (is_ycsb && !given[DISTRIBUTION]) {
@@ -446,24 +438,25 @@ static void finish(struct bench_options *options, const bool *given)
         bench_die("etcd has no ping");
     }
     if (fill && (options->requests > 0 || options->seconds > 0 || options->warmup_s > 0)) {
-        bench_die("fill sets every key once: --requests, --seconds and --warmup do not go with it");
+        bench_die("fill sets every key once: --requests, --seconds and --warmup are not allowed");
     }
     if ((options->has_tls || options->has_login) && options->protocol == BENCH_ETCD) {
-        bench_die("TLS and users are for --protocol resp");
+        bench_die("TLS and authentication require --protocol resp");
     }
     if (options->key_file != NULL && options->cert_file == NULL) bench_die("--key needs --cert");
     if (options->password[0] != 0 && options->password_file != NULL) {
-        bench_die("--pass and --pass-file exclude each other");
+        bench_die("--pass and --pass-file are mutually exclusive");
     }
     if (fill) options->requests = (uint64_t)options->keys * options->elements;
     if (!given[TIMEOUT] && options->seconds > 0) {
         options->timeout_s = fmax(options->timeout_s, options->warmup_s + options->seconds + 60);
     }
     if (options->requests == 0 && options->seconds <= 0) options->requests = 100000;
-    if (options->warmup_s >= options->timeout_s) bench_die("--warmup leaves no time of --timeout");
+    if (options->warmup_s >= options->timeout_s)
+        bench_die("--warmup must be shorter than --timeout");
     for (uint32_t i = 0; i < options->target_count; i++) {
         if (!options->allow_remote && !is_loopback(options->targets[i].host)) {
-            bench_die("%s is not this machine's loopback: --allow-remote permits it",
+            bench_die("%s is not a loopback address: use --allow-remote to permit it",
                       options->targets[i].host);
         }
     }

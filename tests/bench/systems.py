@@ -82,7 +82,7 @@ def version_of(command, pattern):
 
 
 def describe_machine(directory, systems):
-    model = "unknown processor"
+    model = "unknown CPU"
     with open("/proc/cpuinfo", encoding="utf-8", errors="replace") as file:
         found = re.search(r"^model name\s*: (.*)$", file.read(), re.M)
         if found:
@@ -91,12 +91,12 @@ def describe_machine(directory, systems):
         memory = int(re.search(r"MemTotal:\s+(\d+)", file.read()).group(1)) / 1024 / 1024
     kind = subprocess.run(["df", "--output=fstype", directory], capture_output=True, text=True, check=False)
     versions = ", ".join(f"{system.name} {system.version()}" for system in systems)
-    return (f"{os.cpu_count()} processors ({model}), {memory:.0f} GiB, Linux {platform.release().split('-')[0]}, "
+    return (f"{os.cpu_count()} CPUs ({model}), {memory:.0f} GiB, Linux {platform.release().split('-')[0]}, "
             f"{(kind.stdout.split() or ['unknown'])[-1]} file system; {versions}; {time.strftime('%Y-%m-%d')}")
 
 
 def cpu_ticks():
-    """Busy and all ticks of all processors so far."""
+    """Busy and all ticks of all CPUs so far."""
     with open("/proc/stat", encoding="ascii") as file:
         words = [int(word) for word in file.readline().split()[1:9]]
     return sum(words) - words[3] - words[4], sum(words)
@@ -145,7 +145,7 @@ class System:
     def check_alive(self):
         for name, process in self.processes:
             if process.poll() is not None:
-                raise Failed(f"{self.name}: {name} ended with code {process.returncode}\n{self.last_lines(name)}")
+                raise Failed(f"{self.name}: {name} exited with code {process.returncode}\n{self.last_lines(name)}")
 
     def last_lines(self, name, count=8):
         try:
@@ -155,7 +155,7 @@ class System:
             return ""
 
     def cpu_seconds(self):
-        """Processor time of every process so far, in the order in which they were started."""
+        """CPU time of every process so far, in the order in which they were started."""
         times = []
         for _, process in self.processes:
             try:
@@ -297,7 +297,7 @@ class Redis(System):
     def start(self, more=()):
         self.port = self.take_ports(1)[0]
         os.makedirs(self.directory)
-        # No rewrite of the append-only file in the background: that would take processor time from Redis here.
+        # No rewrite of the append-only file in the background: that would take CPU time from Redis here.
         self.spawn("redis", [
             "redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--dir", self.directory,
             "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", *more])

@@ -17,7 +17,7 @@ image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 {{- end }}
 
-{{- /* What all pods have: the profile `restricted` takes them. */ -}}
+{{- /* Settings for all pods. They satisfy the `restricted` Pod Security profile. */ -}}
 {{- define "flashkv.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -51,7 +51,7 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{- /* Where the scripts of files/ find the cluster, and how kvctl gets in. With --reuse-values `tls` and `users` may be
+{{- /* The cluster's addresses for the scripts in files/, and kvctl's credentials. With --reuse-values `tls` and `users` may be
 missing: hence the parentheses. */ -}}
 {{- define "flashkv.environment" -}}
 - name: FLASHKV_PODS

@@ -21,7 +21,7 @@ credentials, which need not work with the running cluster. Rollbacks render noth
 {{- if or (not $isReady) (dig "metadata" "deletionTimestamp" "" $pod) }}{{ $down = append $down $name }}{{ end }}
 {{- end }}
 {{- if $down }}
-{{- fail (printf "this upgrade restarts the pods, and %s %s not ready: stopping another pod could lose the quorum. Nothing was changed. Retry when all pods are ready, or use `helm rollback`. If this upgrade is the fix, add --set rollout.forceRevision=%d and then delete the pods that are down (docs/operating/install.md, \"Rolling updates\")" (join ", " $down) (len $down | eq 1 | ternary "is" "are") $release.Revision) }}
+{{- fail (printf "this upgrade restarts the pods, and %s %s not ready: stopping another pod could lose the quorum. Nothing was changed. Retry when all pods are ready, or use `helm rollback`. If this upgrade is the fix, add --set rollout.forceRevision=%d and then delete the pods that are down (docs/operating/upgrading.md, \"Kubernetes rolling updates\")" (join ", " $down) (len $down | eq 1 | ternary "is" "are") $release.Revision) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- /* Before the number of pods changes the members do. From which number a rollback will come is not known now. */ -}}
+{{- /* Membership changes before the number of pods does. The size that a rollback starts from is unknown at render time. */ -}}
 {{- $before := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
 {{- $when := "pre-rollback" }}
 {{- if or (not $before) (ne (int $before.spec.replicas) (int .Values.replicas)) }}

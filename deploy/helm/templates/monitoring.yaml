@@ -8,7 +8,7 @@
 {{- fail "monitoring.podMonitor: Prometheus takes the password from a secret: use secretOptions.http-password, not options" }}
 {{- end }}
 {{- if not (or $password $certificate .Values.insecure) }}
-{{- fail "monitoring.podMonitor: the nodes tell their metrics only for a password: name it in secretOptions.http-password" }}
+{{- fail "monitoring.podMonitor: the nodes require a password for metrics: set secretOptions.http-password" }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1
@@ -49,9 +49,9 @@ spec:
 {{- with $monitoring.rules }}
 {{- $groups := (fromYaml .).groups }}
 {{- if not $groups }}
-{{- fail "monitoring.rules is the text of a file of rules: --set-file monitoring.rules=deploy/monitoring/alerts.yml" }}
+{{- fail "monitoring.rules must be the contents of a rules file: --set-file monitoring.rules=deploy/monitoring/alerts.yml" }}
 {{- end }}
-{{- /* Each release has the rules for its own nodes only, or two releases would tell everything twice. */}}
+{{- /* Each release has the rules for its own nodes only, or two releases would fire every alert twice. */}}
 {{- $own := printf `label_replace(vector(1), "flashkv_cluster", %q, "", "")` $cluster }}
 {{- range $groups }}
 {{- range .rules }}
@@ -73,10 +73,10 @@ spec:
 {{- end }}
 {{- with $monitoring.dashboard }}
 {{- if not (fromJson .).panels }}
-{{- fail "monitoring.dashboard is the text of a dashboard: --set-file monitoring.dashboard=deploy/monitoring/dashboard.json" }}
+{{- fail "monitoring.dashboard must be the contents of a dashboard file: --set-file monitoring.dashboard=deploy/monitoring/dashboard.json" }}
 {{- end }}
 ---
-# The sidecar of Grafana's chart loads what has this label.
+# The sidecar of Grafana's chart loads ConfigMaps with this label.
 apiVersion: v1
 kind: ConfigMap
 metadata:

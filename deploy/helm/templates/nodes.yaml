@@ -1,20 +1,20 @@
 {{- if gt (len .Release.Name) 50 }}
-{{- fail "the name of the release may have 50 characters: those of the nodes begin with it" }}
+{{- fail "the release name must not exceed 50 characters: it is the prefix of the node names" }}
 {{- end }}
 {{- if and .Release.IsInstall (ne (int .Values.replicas) (int .Values.firstMembers)) }}
-{{- fail "replicas and firstMembers are the same number at the installation: all nodes begin the cluster together" }}
+{{- fail "replicas and firstMembers must be equal at installation: all nodes bootstrap the cluster together" }}
 {{- end }}
 {{- define "flashkv.podTemplate" }}
 {{- $reserved := list "name" "data" "client" "cluster-client" "peer" "http" "cluster" "join" "advertise-client" "advertise-cluster-client" "advertise-peer" "insecure" }}
 {{- $secrets := dict "tls" (.Values.tls).secret "peers" (.Values.tls).peerSecret "users" (.Values.users).secret }}
 {{- if not (or .Values.insecure (and $secrets.tls $secrets.peers $secrets.users)) }}
-{{- fail "name the secrets tls.secret, tls.peerSecret and users.secret (docs/operating/install.md), or --set insecure=true to run without TLS or passwords" }}
+{{- fail "set tls.secret, tls.peerSecret and users.secret (docs/operating/install.md), or --set insecure=true to run without TLS or passwords" }}
 {{- end }}
 {{- if and (.Values.users).file (not $secrets.users) }}
-{{- fail "users.file is a key of users.secret: name that secret" }}
+{{- fail "users.file is a key of users.secret: set users.secret" }}
 {{- end }}
 {{- if and (ne ((.Values.users).admin | default "default") "default") (not (.Values.users).file) }}
-{{- fail "users.admin is a user of users.file: name that key of the secret" }}
+{{- fail "users.admin must be a user in users.file: set users.file" }}
 {{- end }}
 {{- /* The options that follow from those values. files/start adds the password. */}}
 {{- $own := dict }}
@@ -92,7 +92,7 @@
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.name
-            # A folder of its own: the root of a volume may have lost+found.
+            # A subdirectory, because the root of a volume may have lost+found.
             - name: KVNODE_DATA
               value: /data/node
             - name: KVNODE_CLUSTER_CLIENT
@@ -131,7 +131,7 @@
             - { name: cluster-client, containerPort: 6380 }
             - { name: peer, containerPort: 7379 }
             - { name: http, containerPort: 8379 }
-          # A node that waits to be let in, or reads many keys, may take long. Nobody restarts it for that within an hour.
+          # Allow an hour for startup: a node may be waiting to join, or loading many keys.
           startupProbe:
             httpGet: { path: /healthz, port: http, scheme: {{ $scheme }} }
             periodSeconds: 2
@@ -190,7 +190,7 @@ metadata:
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ .Release.Name }}-nodes
-  # None serves before a majority is there. With this policy a rolling update ignores unready pods with lower ordinals:
+  # No pod is ready before a quorum is up. With this policy a rolling update ignores unready pods with lower ordinals:
   # _rollout.tpl and files/stop make up for that.
   podManagementPolicy: Parallel
   minReadySeconds: 5
@@ -210,7 +210,7 @@ spec:
           requests:
             storage: {{ .Values.storage.size }}
 ---
-# Machines are emptied one after the other.
+# Drain one machine at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

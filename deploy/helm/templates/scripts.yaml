@@ -1,4 +1,4 @@
-# No checksum of it in the pods: another number of replicas must not restart them.
+# The pods carry no checksum of this ConfigMap: a change of replicas must not restart them.
 apiVersion: v1
 kind: ConfigMap
 metadata:

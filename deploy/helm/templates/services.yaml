@@ -1,4 +1,4 @@
-# For clients: any node that serves takes any command.
+# For clients: any ready node accepts any command.
 apiVersion: v1
 kind: Service
 metadata:

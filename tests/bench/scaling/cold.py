@@ -78,8 +78,8 @@ def tell(figures, report):
                 f"{device_share(beside) * VALUE_SIZE / 1024:.1f}"] if beside != ALONE else [""] * 4
 
     report.say(f"The node has {figures['keys']:,} keys in {size_text(figures['disk_bytes'])} of files.")
-    report.table(["hot reads beside", "p50 ms", "p99 ms", "p99.9 ms", "stolen", "other reads/s", "their p50 ms",
-                  "their p99 ms", "KiB from the disk for each"],
+    report.table(["concurrent load", "p50 ms", "p99 ms", "p99.9 ms", "stolen", "other reads/s", "their p50 ms",
+                  "their p99 ms", "disk KiB per read"],
                  [[beside, *(ms(middle(some, field)) for field in ("p50_ms", "p99_ms", "p999_ms")),
                    f"{middle(some, 'stolen'):.0%}", *other_cells(beside)]
                   for beside, some in runs.items()])
@@ -88,11 +88,11 @@ def tell(figures, report):
                 share >= COLD_SHARE_MIN)
     for beside in (PACED, FEW, MANY):
         times = ratio(runs[beside], runs[ALONE], "p99_ms")
-        report.goal(f"beside {beside} p99 of hot reads is at most {GOAL_TIMES} times that alone", f"{times:.2f}",
+        report.goal(f"with {beside}, p99 of hot reads is at most {GOAL_TIMES} times the baseline", f"{times:.2f}",
                     times <= GOAL_TIMES)
     fields = {1: "p50_ms", 2: "p99_ms", 3: "p999_ms"}
-    report.plot("Latency of hot reads, alone and beside others", [
+    report.plot("Latency of hot reads, alone and with concurrent load", [
         Panel(Axis("percentile", ticks={1: "p50", 2: "p99", 3: "p99.9"}), Axis("latency of hot reads, ms", is_log=True),
-              [Line("alone" if beside == ALONE else f"beside {beside}",
+              [Line("alone" if beside == ALONE else f"with {beside}",
                     [(place, middle(some, field)) for place, field in fields.items()])
                for beside, some in runs.items()])])

@@ -65,7 +65,7 @@ def measure(run, figures):
 def tell(figures, report):
     runs, most = figures["runs"], figures["most"]
     counts = distinct(runs, "connections")
-    report.table(["request", "connections", "requests/s", f"of that with {counts[0]:,}", "p50 ms", "p99 ms"], [
+    report.table(["request", "connections", "requests/s", f"relative to {counts[0]:,}", "p50 ms", "p99 ms"], [
         [operation.upper(), f"{count:,}", f"{middle(some, 'rate'):,.0f}",
          f"{ratio(some, pick(runs, operation=operation, connections=counts[0]), 'rate'):.2f}",
          ms(middle(some, "p50_ms")), ms(middle(some, "p99_ms"))]
@@ -77,7 +77,7 @@ def tell(figures, report):
                  [["idle" if state == "idle" else f"sending {state.upper()}", *(f"{kib:.1f}" for kib in both)]
                   for state, both in each.items()])
     worst = max(max(both) for both in each.values())
-    report.goal(f"at most {GOAL_KIB} KiB for a connection", f"{worst:.1f} KiB", worst <= GOAL_KIB)
+    report.goal(f"at most {GOAL_KIB} KiB per connection", f"{worst:.1f} KiB", worst <= GOAL_KIB)
     across = Axis("connections", is_log=True, ticks={count: f"{count:,}" for count in counts})
 
     def lines(field):
@@ -85,5 +85,5 @@ def tell(figures, report):
                                          for count in counts]) for operation in ("get", "set")]
 
     report.plot("Rate and latency by the number of connections",
-                [Panel(across, Axis("requests a second"), lines("rate")),
+                [Panel(across, Axis("requests per second"), lines("rate")),
                  Panel(across, Axis("latency p99, ms", is_log=True), lines("p99_ms"))])

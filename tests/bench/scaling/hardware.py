@@ -42,7 +42,7 @@ def drain(sock):
 
 
 def stolen_ticks() -> tuple[int, int]:
-    """Ticks so far in which the host of a virtual machine withheld a processor that had work, and all ticks."""
+    """Ticks so far in which the host of a virtual machine withheld a CPU that had work, and all ticks."""
     with open("/proc/stat", encoding="ascii") as file:
         ticks = [int(word) for word in file.readline().split()[1:9]]
     return ticks[7], sum(ticks)

@@ -69,26 +69,26 @@ def tell(figures, report):
     def cell(operation, count, field, form):
         return f"{middle(runs(operation, count), field):{form}} ({against(operation, count, field):.2f})"
 
-    report.table(["keys", "index, bytes a key", "GET/s", "µs a GET", "SET/s", "µs a SET",
-                  "MiB from the disk in a run of GET"], [
+    report.table(["keys", "index, bytes per key", "GET/s", "µs per GET", "SET/s", "µs per SET",
+                  "disk reads per GET run, MiB"], [
         [f"{count:,}", f"{index[count]:.1f}", *(cell(operation, count, field, form) for operation in OPERATIONS
                                                for field, form in (("rate", ",.0f"), ("server_cpu_us", ".2f"))),
          f"{middle(runs('get', count), 'device_bytes') / 2**20:.0f}"]
         for count in counts], texts=())
-    report.goal(f"at most {GOAL_INDEX_BYTES} bytes of index a key, with {counts[-1]:,} keys",
+    report.goal(f"at most {GOAL_INDEX_BYTES} index bytes per key, with {counts[-1]:,} keys",
                 f"{index[counts[-1]]:.1f}", index[counts[-1]] <= GOAL_INDEX_BYTES)
     for operation in OPERATIONS:
         worst, count = max((against(operation, count, "server_cpu_us"), count) for count in counts[1:])
-        report.goal(f"a {operation.upper()} costs at most {GOAL_FLAT} times that with {counts[0]:,} keys",
+        report.goal(f"a {operation.upper()} costs at most {GOAL_FLAT} times as much as with {counts[0]:,} keys",
                     f"{worst:.2f} with {count:,} keys", worst <= GOAL_FLAT)
     count = counts[COUNTS.index(GET_COUNT)]
     share = against("get", count, "rate")
-    report.goal(f"with {count:,} keys at least {GOAL_GET} of the rate of GET", f"{share:.2f}", share >= GOAL_GET)
+    report.goal(f"with {count:,} keys at least {GOAL_GET} of the GET rate", f"{share:.2f}", share >= GOAL_GET)
     across = Axis("keys", is_log=True, ticks={count: short(count) for count in counts})
-    report.plot("Rate and processor time by the number of keys", [
-        Panel(across, Axis("requests a second"),
+    report.plot("Rate and CPU time by the number of keys", [
+        Panel(across, Axis("requests per second"),
               [Line(operation.upper(), [(count, middle(runs(operation, count), "rate")) for count in counts])
                for operation in OPERATIONS]),
-        Panel(across, Axis(f"processor time, times that with {short(counts[0])} keys"),
+        Panel(across, Axis(f"CPU time, relative to {short(counts[0])} keys"),
               [Line(operation.upper(), [(count, against(operation, count, "server_cpu_us")) for count in counts])
                for operation in OPERATIONS], goal=GOAL_FLAT)])

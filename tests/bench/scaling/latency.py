@@ -63,10 +63,10 @@ def tell(figures, report):
         ours, theirs = (times(runs(operation, name, GOAL_SHARE)) for name in NAMES)
         # A queue that grows has a p99 of twice its p50.
         is_kept = not lagging(runs(operation, NAMES[0], GOAL_SHARE))
-        report.goal(f"at half of the peak p99 of {operation.upper()} is at most {GOAL_TIMES} × p50",
+        report.goal(f"at half of the peak rate, p99 of {operation.upper()} is at most {GOAL_TIMES} × p50",
                     f"{ours:.1f} (Redis: {theirs:.1f})" + ("" if is_kept else "; the rate was not kept"),
                     ours <= GOAL_TIMES and is_kept)
-        panels.append(Panel(Axis("requests a second"), Axis(f"latency of {operation.upper()}, ms", is_log=True), [
+        panels.append(Panel(Axis("requests per second"), Axis(f"latency of {operation.upper()}, ms", is_log=True), [
             Line(f"{name} {percentile}" if percentile == "p50" else percentile,
                  [(middle(some, "rate"), middle(some, f"{percentile}_ms"))
                   for share in SHARES if (some := runs(operation, name, share))],

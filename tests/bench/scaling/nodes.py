@@ -28,14 +28,14 @@ def tell(figures, report):
     def runs(point, count):
         return pick(figures["runs"], operation=point[0], connections=point[1], pipeline=point[2], nodes=count)
 
-    report.table(["request", "clients × pipeline", "nodes", "requests/s", "of three nodes", "p50 ms", "p99 ms",
-                  "leader, µs a request"], [
+    report.table(["request", "clients × pipeline", "nodes", "requests/s", "relative to 3 nodes", "p50 ms", "p99 ms",
+                  "leader, µs per request"], [
         [point[0].upper(), f"{point[1]} × {point[2]}", count, f"{middle(some, 'rate'):,.0f}",
          f"{ratio(some, runs(point, 3), 'rate'):.2f}", ms(middle(some, "p50_ms")), ms(middle(some, "p99_ms")),
          f"{middle(some, 'server_cpu_us'):.2f}"]
         for point in POINTS for count in COUNTS if (some := runs(point, count))], texts=(0, 1))
     repeats = sum(run["repeats"] for run in figures["runs"])
-    report.goal("five and seven nodes carry full load without a failed request", f"{repeats} loads had one",
+    report.goal("five and seven nodes sustain full load without a failed request", f"{repeats} loads had one",
                 not repeats)
 
     def panel(title, pipeline, field):
@@ -44,5 +44,5 @@ def tell(figures, report):
                       for point in POINTS if point[2] == pipeline])
 
     report.plot("Rate and latency by the number of nodes",
-                [panel("requests a second, 50 clients × 16", 16, "rate"),
+                [panel("requests per second, 50 clients × 16", 16, "rate"),
                  panel("latency p50 of one client, ms", 1, "p50_ms")])

@@ -136,7 +136,7 @@ def growth(first, last, field):
 
 
 def meanwhile(figures, begin, end):
-    """What the nodes were at and how busy the processors were, by the samples around these times."""
+    """The background work and the CPU utilization, from the samples around these times."""
     samples = figures["samples"]
     first = ([one for one in samples if one["time"] <= begin] or samples[:1])[-1]
     last = ([one for one in samples if one["time"] >= end] or samples[-1:])[0]
@@ -172,10 +172,10 @@ def tell_pauses(figures, report, pauses):
         stood = machine_ms(figures, (begin, end, wait))
         rows.append([f"{begin:.1f} to {end:.1f}", ms(wait), "not known" if stood is None else f"{stood:.0f}", told,
                      *meanwhile(figures, zero + begin, zero + end)])
-    report.say(f"Pauses above {GOAL_MS} ms: {len(pauses):,}. The nodes tell of "
+    report.say(f"Pauses above {GOAL_MS} ms: {len(pauses):,}. Reported causes: "
                + ", ".join(f"{cause} in {count:,}" for cause, count in counts.most_common()) + ". The longest ones:")
-    report.table(["seconds", "longest wait, ms", "the machine stood, ms", "the nodes tell of", "meanwhile",
-                  "processors busy"], rows[:PAUSES_SHOWN], texts=(3, 4))
+    report.table(["seconds", "longest wait, ms", "VM paused, ms", "reported causes", "background work",
+                  "CPUs busy"], rows[:PAUSES_SHOWN], texts=(3, 4))
 
 
 def tell(figures, report):
@@ -199,7 +199,7 @@ def tell(figures, report):
         tell_pauses(figures, report, pauses)
     took = [f"{one['end'] - one['begin']:.0f} s" if one["end"] else "longer than the run"
             for one in figures["snapshots"]]
-    report.say(f"From joining until it had caught up, a learner took {' and '.join(took)}.")
+    report.say(f"Time for a learner to join and catch up: {' and '.join(took)}.")
     installed = sum(one["installed"] for one in figures["snapshots"])
     report.goal("all nodes seal and compact, keys expire, and a snapshot is installed",
                 f"at least {min(grown['seals']):,} seals and {min(grown['compaction_jobs']):,} compactions; "
@@ -210,7 +210,7 @@ def tell(figures, report):
     report.goal(f"no pause above {GOAL_MS} ms", f"{len(pauses):,}; the longest wait is {ms(longest)} ms", not pauses)
     if pauses and figures.get("stops"):
         own = [pause for pause in pauses if pause[2] - machine_ms(figures, pause) > GOAL_MS]
-        report.goal(f"no pause above {GOAL_MS} ms beside the time that the machine stood", f"{len(own):,}", not own)
+        report.goal(f"no pause above {GOAL_MS} ms excluding VM pauses", f"{len(own):,}", not own)
 
     step = math.ceil(len(timeline) / POINTS_SHOWN)
     # What is left at the end may be too short to have a rate.
@@ -223,6 +223,6 @@ def tell(figures, report):
              for one in figures["snapshots"] if one["begin"] - zero < end]
     each = f"in each {step * INTERVAL_S:g} s"
     report.plot("Rate and longest wait over time",
-                [Panel(Axis("seconds"), Axis("requests a second"), [Line(each, rates)], spans=spans)],
+                [Panel(Axis("seconds"), Axis("requests per second"), [Line(each, rates)], spans=spans)],
                 [Panel(Axis("seconds"), Axis("longest wait, ms", is_log=True), [Line(each, waits, colour=1)],
                        goal=GOAL_MS, spans=spans)])

@@ -37,8 +37,8 @@ def tell(figures, report):
     # A value that is set crosses loopback once for each node.
     limits = {"get": [{"round": one["round"], "mib": one["loopback"]} for one in given],
               "set": [{"round": one["round"], "mib": min(one["disk"], one["loopback"] / NODES)} for one in given]}
-    report.say(f"The disk gives each of {NODES} writers {middle(given, 'disk'):,.0f} MiB/s. "
-               f"Loopback gives {middle(given, 'loopback'):,.0f} MiB/s.")
+    report.say(f"Disk bandwidth for each of {NODES} writers: {middle(given, 'disk'):,.0f} MiB/s. "
+               f"Loopback bandwidth: {middle(given, 'loopback'):,.0f} MiB/s.")
     rows, panels = [], []
     for operation, limit in limits.items():
         runs = {size: pick(figures["runs"], operation=operation, value_size=size) for size, _, _ in POINTS}
@@ -50,11 +50,11 @@ def tell(figures, report):
             if size >= GOAL_FROM_SIZE:
                 report.goal(f"{operation.upper()} of {size_text(size)} reaches {GOAL_SHARE} of the limit",
                             f"{share:.2f}", share >= GOAL_SHARE)
-        panels.append(Panel(Axis("size of a value", is_log=True, ticks={size: size_text(size) for size in runs}),
-                            Axis(f"{operation.upper()}, MiB a second"),
+        panels.append(Panel(Axis("value size", is_log=True, ticks={size: size_text(size) for size in runs}),
+                            Axis(f"{operation.upper()}, MiB per second"),
                             [Line("FlashKV", [(size, middle(some, "mib")) for size, some in runs.items()]),
                              Line("loopback" if operation == "get" else "disk or loopback",
                                   [(size, middle(limit, "mib")) for size in runs], is_dashed=True)]))
     report.table(["request", "value", "clients × pipeline", "requests/s", "MiB/s", "of the limit", "p50 ms", "p99 ms"],
                  rows, texts=(0, 1, 2))
-    report.plot("Bytes a second by the size of values", panels)
+    report.plot("Throughput by value size", panels)
