@@ -143,7 +143,7 @@ const char *input_value(struct slice text, struct slice *value)
 {
     *value = input_trim(text);
     if (input_is_curly(*value, false)) {
-        return "its quotes are those of a word processor; write \" or '";
+        return "it contains typographic quotes; write \" or '";
     }
     if (!is_quoted(*value)) return NULL;
     const uint64_t end = quote_end(*value);

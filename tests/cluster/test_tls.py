@@ -415,8 +415,8 @@ class Files(unittest.TestCase):
         certs.run("a")
         self.assertRegex(certs.openssl("x509 -in a.crt -noout -text"), "DNS:kv.example.*IP Address:10.0.0.1")
         self.assertIn("URI:flashkv:member:blue:a", certs.openssl("x509 -in a-peer.crt -noout -text"))
-        for words, why in (("ca", "could replace"), ("../a", "no name"), ("a=h:1", "without a port"),
-                           ("a --days 0", "--days takes"), ("--revoke b", "no file"), ("--revoke ca", "an authority")):
+        for words, why in (("ca", "could overwrite"), ("../a", "not a valid name"), ("a=h:1", "without a port"),
+                           ("a --days 0", "--days must be"), ("--revoke b", "no file"), ("--revoke ca", "a CA certificate")):
             done = certs.attempt(*words.split())
             self.assertEqual(done.returncode, 1)
             self.assertIn(why, done.stderr)

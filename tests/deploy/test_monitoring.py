@@ -348,7 +348,7 @@ class Chart(unittest.TestCase):
 
     def test_what_cannot_work_is_refused(self):
         for settings, words in (
-            (self.SECRETS, "name it in secretOptions.http-password"),
+            (self.SECRETS, "set secretOptions.http-password"),
             (self.SECRETS + ",options.http-password=a", "not options"),
             ("insecure=true,monitoring.rules=alerts.yml", "--set-file monitoring.rules"),
             ("insecure=true,monitoring.dashboard=dashboard.json", "--set-file monitoring.dashboard"),

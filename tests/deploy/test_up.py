@@ -76,7 +76,7 @@ class Up(unittest.TestCase):
 
     def test_first_ten_minutes(self):
         done = self.up(*self.ports)
-        for word in ("node1", "node2", "node3", "leader", "Try:", "page is at http://127.0.0.1:"):
+        for word in ("node1", "node2", "node3", "leader", "Try:", "web UI is at http://127.0.0.1:"):
             self.assertIn(word, done.stdout)
         for number in (1, 2, 3):
             for name in ("kvnode.conf", "kvnode.log", "kvnode.pid", "data"):
@@ -174,7 +174,7 @@ class Up(unittest.TestCase):
             done = self.up(*self.ports, ok=False)
         self.assertEqual(1, done.returncode)
         self.assertIn("in use", done.stderr)
-        self.assertIn("node1 ended", done.stderr)
+        self.assertIn("node1 exited", done.stderr)
         self.assertLess(time.monotonic() - begin, 15)
 
     def test_port_in_use_names_the_option_that_moves_it(self):
@@ -229,7 +229,7 @@ class Up(unittest.TestCase):
     def test_adding_that_fails_midway_ends_and_leaves_nothing_behind(self):
         self.up("--nodes", "1", *self.ports)
         done = self.up("--nodes", "2", "--", "--frobnicate", ok=False)
-        self.assertIn("node2 ended", done.stderr)
+        self.assertIn("node2 exited", done.stderr)
         self.assertIn("removing node2", self.up().stdout)
         self.assertEqual(1, len(self.call(1, "KV.MEMBER", "LIST")))
         self.down("--wipe")

@@ -313,8 +313,8 @@ TEST(config, file_lines_comments_and_errors)
                          "path; put the path in quotes"},
         {"data = \"/a", "line 1: data: '\"/a' is not allowed: its quote is not closed; expected a "
                         "path of at most 1023 bytes"},
-        {"data = \xe2\x80\x9c/a\xe2\x80\x9d", "line 1: data: '\?\?\?/a\?\?\?' is not allowed: its "
-                                              "quotes are those of a word processor; write "
+        {"data = \xe2\x80\x9c/a\xe2\x80\x9d", "line 1: data: '\?\?\?/a\?\?\?' is not allowed: it "
+                                              "contains typographic quotes; write "
                                               "\" or '; expected a path of at most 1023 bytes"},
         {"NAME = a\nname = b\n", "line 2: name was set on line 1 already"},
         {"= 5", "line 1: unknown option ''; kvnode --help lists all"},
