@@ -1,5 +1,5 @@
 /* ship.h - the files of a base from a peer that has them to one that needs them, in checksummed
- * pieces.
+ * pieces. This is the snapshot transfer of Raft's InstallSnapshot.
  *
  *   WANT   0 u64 file id    8 u64 offset   16 u32 size, u32 zero
  *   CHUNK  0 u64 file id    8 u64 offset   16 u64 checksum of the data (XXH3-64)   24 data

@@ -1,4 +1,4 @@
-/* log.h - the replicated log of one replica: append, flush, cut, read.
+/* log.h - the replicated log of one replica, which is its write-ahead log (WAL): append, flush, cut, read.
  *
  * Appended records gather in the image of a group (segment.h). log_flush() writes one image with one sync; while it
  * is under way the next one gathers. An entry is durable when its group is. Conflicting entries are cut by a

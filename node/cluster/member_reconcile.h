@@ -1,4 +1,5 @@
 /* member_reconcile.h - changes the membership to match the intents (member_intent.h), one step at a time.
+ * Each step is a single-server Raft configuration change, like etcd's ConfChange.
  *
  * Commands write intents to the log. The leader examines them a few times per second, asks member_check.h whether
  * the next step is safe, and submits that step. An intent therefore survives a leader change, and every step can be

@@ -194,7 +194,8 @@ const struct row config_rows[] = {
          "milliseconds after which an idle client is disconnected; 0: never", "0 to 86400000",
          .max = 86400000),
     LIVE(handshake_timeout_ms, KIND_MS, "handshake-timeout", "10000",
-         "milliseconds allowed for a peer handshake, and for the rest of a partly received command",
+         "milliseconds allowed for a peer handshake, for a client to authenticate, and for the "
+         "rest of a partly received command",
          "100 to 600000", .min = 100, .max = 600000),
     LIVE(
         tracking_keys_max, KIND_COUNT, "tracking-table-max-keys", "1000000",
