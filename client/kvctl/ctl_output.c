@@ -12,38 +12,20 @@
 
 #include "client/kvctl/ctl_access.h"
 #include "node/types/score.h"
+#include "storage/base/json.h"
+#include "storage/base/utf8.h"
 
 #define LINE_WIDTH 80u
 
 /* ---- text ------------------------------------------------------------------------------------ */
-
-/* Bytes of the UTF-8 character at the start of @size bytes, 0 when there is none. Overlong forms, surrogates and
- * what lies above U+10FFFF are none. */
-static size_t utf8_size(const uint8_t *at, size_t size)
-{
-    uint32_t code = at[0];
-    size_t count = 1;
-    if (code < 0x80) return 1;
-    if (code >= 0xc2 && code <= 0xdf) count = 2;
-    if (code >= 0xe0 && code <= 0xef) count = 3;
-    if (code >= 0xf0 && code <= 0xf4) count = 4;
-    if (count == 1 || count > size) return 0;
-    code &= 0x7fu >> count;
-    for (size_t i = 1; i < count; i++) {
-        if ((at[i] & 0xc0) != 0x80) return 0;
-        code = code << 6 | (at[i] & 0x3fu);
-    }
-    if (count == 3 && (code < 0x800 || (code >= 0xd800 && code <= 0xdfff))) return 0;
-    if (count == 4 && (code < 0x10000 || code > 0x10ffff)) return 0;
-    return count;
-}
 
 static bool is_utf8(struct kv_bytes bytes)
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.size;
     while (left > 0) {
-        const size_t size = utf8_size(at, left);
+        uint32_t point = 0;
+        const size_t size = utf8_decode(at, left, &point);
         if (size == 0) return false;
         at += size;
         left -= size;
@@ -51,20 +33,15 @@ static bool is_utf8(struct kv_bytes bytes)
     return true;
 }
 
-/* A byte that a terminal might take for a command. U+0080 to U+009F are such, too, in two bytes. */
-static bool is_control(const uint8_t *at, size_t size)
-{
-    return at[0] < ' ' || at[0] == 127 || (size == 2 && at[0] == 0xc2 && at[1] < 0xa0);
-}
-
 static bool is_readable(struct kv_bytes bytes, bool one_line)
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.size;
     while (left > 0) {
-        const size_t size = utf8_size(at, left);
+        uint32_t point = 0;
+        const size_t size = utf8_decode(at, left, &point);
         if (size == 0) return false;
-        if (is_control(at, size) && (one_line || (*at != '\n' && *at != '\t'))) return false;
+        if (utf8_is_control(point) && (one_line || (*at != '\n' && *at != '\t'))) return false;
         at += size;
         left -= size;
     }
@@ -76,7 +53,8 @@ static void put_escaped(struct kv_bytes bytes)
     const uint8_t *at = bytes.data;
     size_t left = bytes.size;
     while (left > 0) {
-        const size_t size = utf8_size(at, left);
+        uint32_t point = 0;
+        const size_t size = utf8_decode(at, left, &point);
         if (*at == '\\') {
             (void)fputs("\\\\", stdout);
         } else if (*at == '\n') {
@@ -87,7 +65,7 @@ static void put_escaped(struct kv_bytes bytes)
             (void)fputs("\\r", stdout);
         } else if (size == 0) {
             (void)printf("\\x%02x", *at);
-        } else if (is_control(at, size)) {
+        } else if (utf8_is_control(point)) {
             for (size_t i = 0; i < size; i++) (void)printf("\\x%02x", at[i]);
         } else {
             (void)fwrite(at, 1, size, stdout);
@@ -107,16 +85,14 @@ void ctl_put_text(struct kv_bytes bytes, bool one_line)
 }
 
 /* Of a valid UTF-8 character. The output is UTF-8 whatever the user's locale, so that is not consulted. */
-static size_t character_width(const uint8_t *at, size_t size)
+static size_t character_width(uint32_t point)
 {
     static locale_t utf8;
-    if (size == 1) return 1;
+    if (point < 0x80) return 1;
     if (utf8 == (locale_t)0) utf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0);
     if (utf8 == (locale_t)0) return 1;
-    uint32_t code = at[0] & (0x7fu >> size);
-    for (size_t i = 1; i < size; i++) code = code << 6 | (at[i] & 0x3fu);
     const locale_t before = uselocale(utf8);
-    const int width = wcwidth((wchar_t)code);
+    const int width = wcwidth((wchar_t)point);
     (void)uselocale(before);
     return width >= 0 ? (size_t)width : 1;
 }
@@ -127,14 +103,15 @@ size_t ctl_text_width(struct kv_bytes bytes)
     const uint8_t *at = bytes.data;
     size_t width = 0;
     for (size_t left = bytes.size; left > 0;) {
-        const size_t size = utf8_size(at, left);
+        uint32_t point = 0;
+        const size_t size = utf8_decode(at, left, &point);
         const size_t step = size > 0 ? size : 1;
         if (is_escaped && (*at == '\\' || *at == '\n' || *at == '\t' || *at == '\r')) {
             width += 2;
-        } else if (size == 0 || is_control(at, size)) {
+        } else if (size == 0 || utf8_is_control(point)) {
             width += 4 * step;
         } else {
-            width += character_width(at, size);
+            width += character_width(point);
         }
         at += step;
         left -= step;
@@ -253,26 +230,20 @@ void ctl_progress_end(struct ctl_progress *progress)
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-static void put_json_string(FILE *file, struct kv_bytes bytes)
+static struct buf pending;
+static struct json writer = {.out = &pending, .style = JSON_STYLE_CLI};
+
+/* Callers also print to stdout directly, so no output stays pending between calls. */
+static void print_pending(void)
 {
-    const uint8_t *at = bytes.data;
-    (void)fputc('"', file);
-    for (size_t i = 0; i < bytes.size; i++) {
-        switch (at[i]) {
-        case '"':
-        case '\\': (void)fprintf(file, "\\%c", at[i]); break;
-        case '\n': (void)fputs("\\n", file); break;
-        case '\t': (void)fputs("\\t", file); break;
-        case '\r': (void)fputs("\\r", file); break;
-        default:
-            if (at[i] < ' ' || at[i] == 127) {
-                (void)fprintf(file, "\\u%04x", at[i]);
-            } else {
-                (void)fputc(at[i], file);
-            }
-        }
-    }
-    (void)fputc('"', file);
+    (void)fwrite(pending.data, 1, pending.size, stdout);
+    pending.size = 0;
+}
+
+static void put_raw(const char *name, const char *encoded)
+{
+    json_raw(&writer, name, encoded);
+    print_pending();
 }
 
 static void put_base64(struct kv_bytes bytes)
@@ -291,51 +262,42 @@ static void put_base64(struct kv_bytes bytes)
     }
 }
 
-static bool comma;  /* a field or an object was written before, on this level */
-static int objects; /* that are open */
-
-static void put_name(const char *name)
-{
-    (void)printf("%s\"%s\":", comma ? "," : "", name);
-    comma = true;
-}
-
 void ctl_json_begin(void)
 {
-    (void)fputs(comma ? ",{" : "{", stdout);
-    comma = false;
-    objects++;
+    json_map(&writer, NULL);
+    print_pending();
 }
 
 void ctl_json_end(void)
 {
-    (void)fputc('}', stdout);
-    objects--;
-    comma = objects > 0; /* The next one outside of any stands on a line of its own. */
+    json_end(&writer);
+    if (writer.depth == 0) pending.size--; /* The caller writes the newline. */
+    print_pending();
 }
 
 void ctl_json_bytes(const char *name, struct kv_bytes bytes)
 {
     if (is_utf8(bytes)) {
-        put_name(name);
-        put_json_string(stdout, bytes);
+        json_bytes(&writer, name, slice_of(bytes.data, bytes.size));
+        print_pending();
         return;
     }
-    (void)printf("%s\"%s_base64\":\"", comma ? "," : "", name);
+    char key[64];
+    (void)snprintf(key, sizeof key, "%s_base64", name);
+    put_raw(key, "\"");
     put_base64(bytes);
     (void)fputc('"', stdout);
-    comma = true;
 }
 
 void ctl_json_text(const char *name, const char *text)
 {
-    put_name(name);
-    put_json_string(stdout, kv_text(text));
+    json_text(&writer, name, text);
+    print_pending();
 }
 
 void ctl_json_uint(const char *name, uint64_t number)
 {
-    put_name(name);
+    put_raw(name, "");
     (void)printf("%" PRIu64, number);
 }
 
@@ -346,14 +308,12 @@ void ctl_json_decimal(const char *name, const char *text)
     const bool has_part = text[whole] == '.' &&
                           strspn(text + whole + 1, "0123456789") == size - whole - 1;
     const bool is_plain = whole > 0 && (whole == 1 || text[0] != '0');
-    put_name(name);
-    (void)fputs(is_plain && (whole == size || (has_part && size > whole + 1)) ? text : "null",
-                stdout);
+    put_raw(name, is_plain && (whole == size || (has_part && size > whole + 1)) ? text : "null");
 }
 
 void ctl_json_int(const char *name, int64_t number)
 {
-    put_name(name);
+    put_raw(name, "");
     (void)printf("%" PRId64, number);
 }
 
@@ -361,40 +321,35 @@ void ctl_json_double(const char *name, double number)
 {
     char text[SCORE_TEXT_SIZE + 1] = "nan";
     if (!isnan(number)) text[score_text(number, text)] = 0;
-    put_name(name);
+    put_raw(name, "");
     (void)printf(isfinite(number) ? "%s" : "\"%s\"", text);
 }
 
 void ctl_json_true(const char *name)
 {
-    put_name(name);
-    (void)fputs("true", stdout);
+    put_raw(name, "true");
 }
 
 void ctl_json_bool(const char *name, bool value)
 {
-    put_name(name);
-    (void)fputs(value ? "true" : "false", stdout);
+    json_bool(&writer, name, value);
+    print_pending();
 }
 
 void ctl_json_list_begin(const char *name)
 {
-    put_name(name);
-    (void)fputc('[', stdout);
-    comma = false;
+    json_list(&writer, name);
+    print_pending();
 }
 
 void ctl_json_item(const char *text)
 {
-    if (comma) (void)fputc(',', stdout);
-    put_json_string(stdout, kv_text(text));
-    comma = true;
+    ctl_json_text(NULL, text);
 }
 
 void ctl_json_list_end(void)
 {
-    (void)fputc(']', stdout);
-    comma = true;
+    ctl_json_end();
 }
 
 /* ---- errors ---------------------------------------------------------------------------------- */
@@ -423,9 +378,10 @@ static void say(const struct ctl *ctl, const char *head, char *message, const ch
         if ((unsigned char)*at > 127) *at = '?';
     }
     if (ctl->json) {
-        (void)fputs(head, stderr);
-        put_json_string(stderr, kv_text(message));
-        (void)fputs(tail, stderr);
+        struct buf text = {0};
+        json_text(&(struct json){.out = &text, .style = JSON_STYLE_CLI}, NULL, message);
+        (void)fprintf(stderr, "%s%.*s%s", head, (int)text.size, (const char *)text.data, tail);
+        buf_close(&text);
     } else {
         (void)fprintf(stderr, "kvctl: %s\n", message);
     }

@@ -3,8 +3,9 @@
 
 #include <stdlib.h>
 
-#include "node/monitoring/json.h"
+#include "storage/base/json.h"
 
+#define NESTING_MAX 4u /* deeper maps and lists are printed as null */
 #define COPY(to, map, name) ctl_top_copy(to, sizeof(to), ctl_field_text(map, name))
 
 void ctl_top_copy(char *to, size_t size, const char *text)
@@ -179,7 +180,7 @@ void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const ch
 /* True: it is a map or a list, whose items have to follow. */
 static bool put_value(struct json *json, const char *name, const struct kv_reply *value)
 {
-    const bool has_room = json->depth < JSON_DEPTH_MAX;
+    const bool has_room = json->depth < NESTING_MAX;
     if (value->type == KV_MAP && has_room) {
         json_map(json, name);
         return true;
@@ -201,7 +202,7 @@ static bool put_value(struct json *json, const char *name, const struct kv_reply
 void ctl_top_json(const struct kv_reply *reply, struct buf *out)
 {
     struct json json = {.out = out, .form = JSON_AS_TEXT};
-    const struct kv_reply *open[JSON_DEPTH_MAX] = {reply};
+    const struct kv_reply *open[NESTING_MAX] = {reply};
     if (!put_value(&json, NULL, reply)) buf_u8(out, '\n');
     while (json.depth > 0) {
         const struct kv_reply *whole = open[json.depth - 1];

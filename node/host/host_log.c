@@ -14,13 +14,17 @@
 #include "node/host/host_stderr.h"
 #include "node/net.h"
 #include "storage/base/check.h"
+#include "storage/base/json.h"
 #include "storage/base/limits.h"
+#include "storage/base/utf8.h"
 
 #define OUTPUT_SIZE 4096u /* PIPE_BUF */
 #define END_SIZE 8u       /* of it, kept for what closes a line */
 #define FIELD_SIZE 96u    /* what a field takes without its text */
 #define EVENTS_MAX 256u   /* more than there are */
 #define EARN_MS 1000u
+
+STATIC_CHECK(JSON_ESCAPE_SIZE <= 6 + END_SIZE, "put_escaped() leaves room for json_escape()");
 
 struct output {
     char text[OUTPUT_SIZE];
@@ -56,35 +60,25 @@ __attribute__((format(printf, 2, 3))) static void put(struct output *out, const 
     out->size += strlen(out->text + out->size);
 }
 
-/* Bytes of the character of UTF-8 at @at, which is no ASCII; 0: it is none, or one that controls terminals. */
-static size_t character_size(const unsigned char *at)
-{
-    static const uint32_t least[] = {0, 0, 0xa0, 0x800, 0x10000};
-    if (at[0] < 0xc2 || at[0] > 0xf4) return 0;
-    const size_t size = at[0] >= 0xf0 ? 4 : at[0] >= 0xe0 ? 3 : 2;
-    uint32_t point = at[0] & (0x7fu >> size);
-    for (size_t i = 1; i < size; i++) {
-        if ((at[i] & 0xc0) != 0x80) return 0;
-        point = point << 6 | (at[i] & 0x3fu);
-    }
-    const bool is_surrogate = point >= 0xd800 && point <= 0xdfff;
-    return point < least[size] || point > 0x10ffff || is_surrogate ? 0 : size;
-}
-
 /* As much of @text as fits. Control bytes never reach a terminal, and what is no UTF-8 is spelled out. */
 static void put_escaped(struct output *out, const char *text, bool json)
 {
-    const unsigned char *at = (const unsigned char *)text;
-    while (*at != 0 && out->size + 6 < OUTPUT_SIZE - END_SIZE) {
-        const size_t size = *at < 0x80 ? 1 : character_size(at);
-        if (size == 0) {
-            put(out, json ? "\\\\x%02x" : "\\x%02x", (unsigned)*at++);
-        } else if (*at < 0x20 || *at == 0x7f) {
-            put(out, json ? "\\u%04x" : "\\x%02x", (unsigned)*at++);
-        } else {
-            if (json && (*at == '"' || *at == '\\')) out->text[out->size++] = '\\';
-            for (size_t i = 0; i < size; i++) out->text[out->size++] = (char)*at++;
+    struct slice rest = slice_text(text);
+    while (rest.size > 0 && out->size + 6 < OUTPUT_SIZE - END_SIZE) {
+        if (json) {
+            out->size += json_escape(JSON_STYLE_LOG, &rest, out->text + out->size);
+            continue;
         }
+        uint32_t point = 0;
+        uint32_t size = utf8_decode(rest.data, rest.size, &point);
+        if (size == 0 || utf8_is_control(point)) {
+            put(out, "\\x%02x", *rest.data);
+            size = 1;
+        } else {
+            memcpy(out->text + out->size, rest.data, size);
+            out->size += size;
+        }
+        rest = slice_of(rest.data + size, rest.size - size);
     }
 }
 

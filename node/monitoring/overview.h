@@ -3,7 +3,7 @@
 #ifndef KV_MONITORING_OVERVIEW_H
 #define KV_MONITORING_OVERVIEW_H
 
-#include "node/monitoring/json.h"
+#include "storage/base/json.h"
 
 struct core;
 struct session;

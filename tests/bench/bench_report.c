@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "storage/base/utf8.h"
 #include "tests/bench/bench.h"
 
 static const char *const kind_names[] = {"write", "read",   "ping",
@@ -77,15 +78,9 @@ static void summarize(struct summary *sum, const struct bench_run *run)
 /* The bytes of the character of UTF-8 that @text begins with; 0 when it is none, or a control character. */
 static uint32_t character_size(const uint8_t *text)
 {
-    static const uint32_t smallest[] = {0, 0, 0xa0, 0x800, 0x10000};
-    if (text[0] < 0xc0) return text[0] >= ' ' && text[0] < 127 ? 1 : 0;
-    const uint32_t size = text[0] >= 0xf0 ? 4 : text[0] >= 0xe0 ? 3 : 2;
-    uint32_t code = text[0] & (0xffu >> size);
-    for (uint32_t i = 1; i < size; i++) {
-        if ((text[i] & 0xc0) != 0x80) return 0;
-        code = code << 6 | (text[i] & 0x3fu);
-    }
-    return code >= smallest[size] && code <= 0x10ffff && code >> 11 != 0x1b ? size : 0;
+    uint32_t point = 0;
+    const uint32_t size = utf8_decode(text, strnlen((const char *)text, 4), &point);
+    return utf8_is_control(point) ? 0 : size;
 }
 
 /* Whether a spreadsheet could evaluate the cell, even in quotes. Some skip leading spaces first. */
