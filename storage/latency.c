@@ -1,26 +1,9 @@
 #include "storage/latency.h"
 
-#include "storage/base/check.h"
-
-static const uint64_t bounds_us[LATENCY_BUCKETS] = {
-    10,    25,    50,    100,    250,    500,    1000,    2500,    5000,
-    10000, 25000, 50000, 100000, 250000, 500000, 1000000, 2500000, 5000000,
-};
-
-/* The bucket of 2^n microseconds: a search for a longer time begins there. */
-static const uint8_t firsts[] = {0, 0, 0,  0,  1,  2,  3,  4,  5,  6,  7,  7,
-                                 8, 9, 10, 11, 12, 13, 14, 15, 16, 16, 17, 18};
-
-uint64_t latency_bound_us(uint32_t bucket)
-{
-    CHECK(bucket < LATENCY_BUCKETS);
-    return bounds_us[bucket];
-}
-
 uint64_t latency_above(const struct latency *latency, uint64_t bound_us)
 {
     uint64_t count = latency->count;
-    for (uint32_t i = 0; i < LATENCY_BUCKETS && bounds_us[i] <= bound_us; i++) {
+    for (uint32_t i = 0; i < LATENCY_BUCKETS && histogram_coarse.bounds[i] <= bound_us; i++) {
         count -= latency->counts[i];
     }
     return count;
@@ -33,12 +16,26 @@ void latency_add(struct latency *latency, uint64_t us)
 
 void latency_add_many(struct latency *latency, uint64_t us, uint64_t count)
 {
-    const uint32_t power = 63u - (uint32_t)__builtin_clzll(us | 1);
-    uint32_t bucket = power < sizeof firsts ? firsts[power] : LATENCY_BUCKETS;
-    while (bucket < LATENCY_BUCKETS && us > bounds_us[bucket]) bucket++;
+    const uint32_t bucket = histogram_bucket(&histogram_coarse, us);
     if (bucket < LATENCY_BUCKETS) latency->counts[bucket] += count;
     latency->count += count;
     latency->sum_us += us * count;
     latency->last_us = us;
     if (us > latency->max_us) latency->max_us = us;
+}
+
+void latency_take(struct histogram *histogram, const struct latency *now, struct latency *before)
+{
+    for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
+        if (now->counts[i] < before->counts[i]) *before = (struct latency){.count = 0};
+    }
+    uint64_t bounded = 0;
+    for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
+        histogram->counts[i] += now->counts[i] - before->counts[i];
+        bounded += now->counts[i] - before->counts[i];
+    }
+    if (now->count > before->count + bounded) {
+        histogram->counts[LATENCY_BUCKETS] += now->count - before->count - bounded;
+    }
+    *before = *now;
 }

@@ -1,13 +1,14 @@
 /* latency.h - how long something took, as a histogram.
  *
- * The buckets are those of latency_bound_us(); what took longer than the last bound is counted in
- * the total only. */
+ * The buckets are those of histogram_coarse. A duration above the last finite bound counts only in the total. */
 #ifndef KV_STORAGE_LATENCY_H
 #define KV_STORAGE_LATENCY_H
 
 #include <stdint.h>
 
-#define LATENCY_BUCKETS 18u
+#include "storage/base/histogram.h"
+
+#define LATENCY_BUCKETS (HISTOGRAM_BUCKETS - 1u)
 
 struct latency {
     uint64_t counts[LATENCY_BUCKETS]; /* not cumulative */
@@ -17,12 +18,12 @@ struct latency {
     uint64_t last_us;
 };
 
-/* The upper bound of a bucket, itself included. */
-uint64_t latency_bound_us(uint32_t bucket);
 /* How many took longer than @bound_us, which is one of the bounds. */
 uint64_t latency_above(const struct latency *latency, uint64_t bound_us);
 void latency_add(struct latency *latency, uint64_t us);
 /* One that was timed stands for @count. */
 void latency_add_many(struct latency *latency, uint64_t us, uint64_t count);
+/* Adds the difference between @now and @before, then copies @now to @before. After a reset, counts from zero. */
+void latency_take(struct histogram *histogram, const struct latency *now, struct latency *before);
 
 #endif

@@ -5,7 +5,7 @@
 
 #include <stdint.h>
 
-#include "node/monitoring/histogram.h"
+#include "storage/base/histogram.h"
 
 #define HISTORY_STEP_MS 5000u
 #define HISTORY_POINTS 720u

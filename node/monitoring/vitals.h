@@ -9,9 +9,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "node/monitoring/histogram.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
+#include "storage/base/histogram.h"
 #include "storage/base/limits.h"
 
 #define VITALS_UNKNOWN UINT64_MAX /* any number below may be this */

@@ -64,7 +64,7 @@ static void put_requests(const struct histogram *requests, struct buf *body)
     const uint64_t start = begin_field(body, FIELD_REQUESTS);
     for (uint32_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
         if (requests->counts[i] == 0) continue;
-        buf_u64(body, histogram_bound_us(i));
+        buf_u64(body, histogram_coarse.bounds[i]);
         buf_u64(body, requests->counts[i]);
     }
     end_field(body, start);
@@ -163,7 +163,7 @@ static void read_requests(const struct reading *reading, struct reader *field)
         const uint64_t count = reader_u64(field);
         if (count > COUNT_MAX - total) field->bad = true;
         total += count;
-        histogram_note(&requests, bound_us, count);
+        requests.counts[histogram_bucket(&histogram_coarse, bound_us)] += count;
     }
     if (!reading->takes) return;
     histogram_push(&reading->from->requests, &requests);

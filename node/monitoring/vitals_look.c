@@ -114,12 +114,12 @@ static void look_at_rates(struct core *core, const struct net_process *process,
 
     STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
     for (uint32_t i = 0; i < STAGES_KINDS; i++) {
-        histogram_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
+        latency_take(&vitals->second, &core->stages.requests[i], &before->requests[i]);
     }
     histogram_scale(&vitals->second, commands);
     histogram_push(&self->requests, &vitals->second);
     if (core->shard.store != NULL)
-        histogram_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
+        latency_take(&syncs, stages_of(core, STAGE_SYNC), &before->syncs);
     histogram_push(&vitals->syncs, &syncs);
     syncs = (struct histogram){.counts = {0}};
     histogram_add_window(&syncs, &vitals->syncs);

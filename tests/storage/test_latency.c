@@ -7,15 +7,15 @@ TEST(latency, each_time_is_counted_in_the_first_bucket_that_takes_it)
     struct latency latency = {0};
     uint64_t counted = 0;
     for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
-        if (i > 0) EXPECT_TRUE(latency_bound_us(i) > latency_bound_us(i - 1));
-        latency_add(&latency, latency_bound_us(i));
+        if (i > 0) EXPECT_TRUE(histogram_coarse.bounds[i] > histogram_coarse.bounds[i - 1]);
+        latency_add(&latency, histogram_coarse.bounds[i]);
         EXPECT_EQ(latency.counts[i], 1);
     }
     latency_add(&latency, 0);
     EXPECT_EQ(latency.counts[0], 2);
-    latency_add(&latency, latency_bound_us(0) + 1);
+    latency_add(&latency, histogram_coarse.bounds[0] + 1);
     EXPECT_EQ(latency.counts[1], 2);
-    const uint64_t last = latency_bound_us(LATENCY_BUCKETS - 1);
+    const uint64_t last = histogram_coarse.bounds[LATENCY_BUCKETS - 1];
     latency_add(&latency, last + 1);
     for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) counted += latency.counts[i];
     EXPECT_EQ(counted, LATENCY_BUCKETS + 2);

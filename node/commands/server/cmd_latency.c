@@ -39,22 +39,12 @@ void cmd_latency_errors(struct core *core, struct buf *out)
     }
 }
 
-static uint64_t timed_count(const struct commandstats_row *row)
-{
-    uint64_t count = 0;
-    for (uint32_t i = 0; i < COMMANDSTATS_BUCKETS; i++) count += commandstats_count_at(row, i);
-    return count;
-}
-
 /* The duration that so many thousandths of the calls do not exceed. */
-static uint64_t percentile_ns(const struct commandstats_row *row, uint64_t count,
-                              uint64_t thousandths)
+static uint64_t percentile_ns(const uint64_t *counts, uint32_t thousandths)
 {
-    const uint64_t rank = (count * thousandths + 999) / 1000;
-    uint64_t below = 0;
-    uint32_t at = 0;
-    while (at < COMMANDSTATS_BUCKETS - 1 && (below += commandstats_count_at(row, at)) < rank) at++;
-    return commandstats_bound_ns(at);
+    return histogram_fine
+               .bounds[histogram_quantile(&histogram_fine, counts, thousandths, 1000, NULL)] +
+           1;
 }
 
 void cmd_latency_percentiles(struct core *core, struct buf *out)
@@ -63,11 +53,11 @@ void cmd_latency_percentiles(struct core *core, struct buf *out)
     char room[48];
     const char *name = NULL;
     for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
-        const uint64_t count = timed_count(&commandstats->rows[i]);
-        if (count == 0) continue;
-        const uint64_t half = percentile_ns(&commandstats->rows[i], count, 500);
-        const uint64_t most = percentile_ns(&commandstats->rows[i], count, 990);
-        const uint64_t nearly_all = percentile_ns(&commandstats->rows[i], count, 999);
+        uint64_t counts[HISTOGRAM_FINE_BUCKETS];
+        if (commandstats_counts(&commandstats->rows[i], counts) == 0) continue;
+        const uint64_t half = percentile_ns(counts, 500);
+        const uint64_t most = percentile_ns(counts, 990);
+        const uint64_t nearly_all = percentile_ns(counts, 999);
         buf_printf(out,
                    "latency_percentiles_usec_%s:p50=%" PRIu64 ".%03u,p99=%" PRIu64
                    ".%03u,p99.9=%" PRIu64 ".%03u\r\n",
@@ -93,16 +83,16 @@ static bool is_asked(const struct eval *eval, const char *name)
 }
 
 /* Counts of all that took at most 1, 2, 4 ... µs, where they grow: powers of two of 1024 ns, as in Redis. */
-static void put_histogram(struct eval *eval, const struct commandstats_row *row, uint64_t count)
+static void put_histogram(struct eval *eval, const uint64_t *counts, uint64_t count)
 {
     struct buf pairs = {0};
     uint64_t bound_ns = 1024;
     uint64_t below = 0;
     uint64_t told = 0;
     uint64_t steps = 0;
-    for (uint32_t i = 0; i < COMMANDSTATS_BUCKETS; i++) {
-        below += commandstats_count_at(row, i);
-        if (commandstats_bound_ns(i) < bound_ns) continue;
+    for (uint32_t i = 0; i < HISTOGRAM_FINE_BUCKETS; i++) {
+        below += counts[i];
+        if (histogram_fine.bounds[i] + 1 < bound_ns) continue;
         if (below > told) {
             resp_put_int(&pairs, (int64_t)(bound_ns / 1000));
             resp_put_int(&pairs, (int64_t)below);
@@ -129,10 +119,11 @@ void cmd_latency_histogram(struct eval *eval)
     uint64_t shown = 0;
     eval->out = &rows;
     for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
-        const uint64_t count = timed_count(&commandstats->rows[i]);
+        uint64_t counts[HISTOGRAM_FINE_BUCKETS];
+        const uint64_t count = commandstats_counts(&commandstats->rows[i], counts);
         if (count == 0 || !is_asked(eval, name)) continue;
         resp_put_text(&rows, name);
-        put_histogram(eval, &commandstats->rows[i], count);
+        put_histogram(eval, counts, count);
         shown++;
     }
     eval->out = out;

@@ -8,7 +8,6 @@
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
 
-#define UNIT_SHIFT 6u      /* the first buckets are 64 ns wide; then 4 to each doubling */
 #define DOUBT_NS 500000u   /* Longer calls may have been descheduled; that time is subtracted. */
 #define SAMPLES_FIRST 128u /* The first calls of each command are all timed. */
 #define RATES_MS 1000u
@@ -92,25 +91,13 @@ const char *commandstats_name(const struct commandstats *commandstats, uint32_t 
 
 /* ---- durations ------------------------------------------------------------------------------------------------ */
 
-static uint32_t bucket_of(uint64_t ns)
-{
-    const uint64_t units = ns >> UNIT_SHIFT;
-    if (units < 4) return (uint32_t)units;
-    const uint32_t top = 63u - (uint32_t)__builtin_clzll(units);
-    const uint32_t at = (top - 1) * 4 + (uint32_t)(units >> (top - 2) & 3);
-    return at < COMMANDSTATS_BUCKETS ? at : COMMANDSTATS_BUCKETS - 1;
-}
-
-uint64_t commandstats_bound_ns(uint32_t at)
-{
-    if (at < 4) return (at + 1ull) << UNIT_SHIFT;
-    return (5ull + at % 4) << (at / 4 - 1) << UNIT_SHIFT;
-}
-
-uint64_t commandstats_count_at(const struct commandstats_row *row, uint32_t at)
+uint64_t commandstats_counts(const struct commandstats_row *row,
+                             uint64_t counts[HISTOGRAM_FINE_BUCKETS])
 {
     if (row->counts == NULL) return 0;
-    return row->counts[at] + (bucket_of(row->last_ns) == at ? row->calls - row->told : 0);
+    memcpy(counts, row->counts, HISTOGRAM_FINE_BUCKETS * sizeof *counts);
+    counts[histogram_bucket(&histogram_fine, row->last_ns)] += row->calls - row->told;
+    return histogram_total(&histogram_fine, counts);
 }
 
 uint64_t commandstats_sum_ns(const struct commandstats_row *row)
@@ -201,11 +188,11 @@ static void count_parts(struct commandstats *commandstats)
 static void note_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
 {
     const uint64_t weight = is_exact ? 1 : row->calls - row->told;
-    if (row->counts == NULL) row->counts = mem_zero(COMMANDSTATS_BUCKETS * sizeof *row->counts);
+    if (row->counts == NULL) row->counts = mem_zero(HISTOGRAM_FINE_BUCKETS * sizeof *row->counts);
     if (!is_exact || row->last_ns == 0) row->last_ns = ns;
     row->told += weight;
     row->sum_ns += ns * weight;
-    row->counts[bucket_of(ns)] += weight;
+    row->counts[histogram_bucket(&histogram_fine, ns)] += weight;
 }
 
 static void rearm(const struct core *core, struct commandstats_row *row)

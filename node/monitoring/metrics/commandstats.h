@@ -17,12 +17,12 @@
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/session/session.h"
 #include "node/shard/traits.h"
+#include "storage/base/histogram.h"
 
 #define COMMANDSTATS_INTERVAL 64u      /* one in this many calls of a fast command is timed */
 #define COMMANDSTATS_ALL_US 1000u      /* fast commands are assumed to take less than this */
 #define COMMANDSTATS_QUICK_ARGS 64u    /* a call with more arguments is always timed */
 #define COMMANDSTATS_QUICK_SIZE 65536u /* a call with more bytes is always timed */
-#define COMMANDSTATS_BUCKETS 128u
 
 struct core;
 
@@ -32,7 +32,7 @@ struct commandstats_row {
     uint64_t failed;   /* executed calls that returned an error */
     uint64_t rejected; /* calls rejected before execution */
     uint64_t sum_ns, last_ns;
-    uint64_t *counts; /* histogram, see commandstats_bound_ns(); NULL: no call was timed */
+    uint64_t *counts; /* buckets of histogram_fine; NULL: no call was timed */
     uint32_t left;    /* calls until one is timed */
     bool is_slow;     /* The command may be slow with any arguments and is always timed. */
 };
@@ -112,10 +112,10 @@ void commandstats_tick(struct core *core);
 
 /* "get", "config|get"; NULL past the end. */
 const char *commandstats_name(const struct commandstats *commandstats, uint32_t at, char name[48]);
-/* Returns the exclusive upper bound of bucket @at. */
-uint64_t commandstats_bound_ns(uint32_t at);
-/* Returns the count of bucket @at. Calls since the last sample are attributed to that sample's bucket. */
-uint64_t commandstats_count_at(const struct commandstats_row *row, uint32_t at);
+/* Copies the histogram to @counts and returns its total, or returns 0 if no call was timed. Calls since the last sample
+ * are attributed to that sample's bucket. */
+uint64_t commandstats_counts(const struct commandstats_row *row,
+                             uint64_t counts[HISTOGRAM_FINE_BUCKETS]);
 uint64_t commandstats_sum_ns(const struct commandstats_row *row);
 
 #endif

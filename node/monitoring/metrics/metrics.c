@@ -72,7 +72,7 @@ void metrics_histogram(const struct latency *latency, struct metric_series *seri
     series->sum_ns = latency->sum_us * 1000;
     series->bucket_count = LATENCY_BUCKETS;
     for (uint32_t i = 0; i < LATENCY_BUCKETS; i++) {
-        series->buckets[i].bound_ns = latency_bound_us(i) * 1000;
+        series->buckets[i].bound_ns = histogram_coarse.bounds[i] * 1000;
         series->buckets[i].count = latency->counts[i];
     }
 }

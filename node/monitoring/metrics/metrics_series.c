@@ -40,7 +40,7 @@ static const char *const families[] = {
 
 struct family_sum {
     uint64_t calls, errors, sum_ns;
-    uint64_t counts[COMMANDSTATS_BUCKETS];
+    uint64_t counts[HISTOGRAM_FINE_BUCKETS];
 };
 
 /* Omits calls since the last sample: their bucket may still change, and a counter must never decrease. */
@@ -49,7 +49,7 @@ static void add_row(struct family_sum *sum, const struct commandstats_row *row)
     sum->calls += row->calls + row->rejected;
     sum->errors += row->failed + row->rejected;
     sum->sum_ns += row->sum_ns;
-    for (uint32_t i = 0; row->counts != NULL && i < COMMANDSTATS_BUCKETS; i++)
+    for (uint32_t i = 0; row->counts != NULL && i < HISTOGRAM_FINE_BUCKETS; i++)
         sum->counts[i] += row->counts[i];
 }
 
@@ -95,11 +95,11 @@ bool metrics_of_family_times(struct core *core, uint32_t at, struct metric_serie
     if (sum.calls == 0) series->name = NULL;
     series->sum_ns = sum.sum_ns;
     series->bucket_count = FAMILY_BUCKETS;
-    for (uint32_t i = 0, bucket = 0; i < COMMANDSTATS_BUCKETS; i++) {
+    for (uint32_t i = 0, bucket = 0; i < HISTOGRAM_FINE_BUCKETS; i++) {
         series->value += sum.counts[i];
         if (bucket == FAMILY_BUCKETS) continue;
         series->buckets[bucket].count += sum.counts[i];
-        series->buckets[bucket].bound_ns = commandstats_bound_ns(i);
+        series->buckets[bucket].bound_ns = histogram_fine.bounds[i] + 1;
         if (i == FAMILY_BUCKET_FIRST + bucket * FAMILY_BUCKET_STEP) bucket++;
     }
     return true;
