@@ -10,6 +10,7 @@
 
 void pubsub_init(struct pubsub *pubsub, uint32_t events)
 {
+    pubsub->channels = hashtable_of(pubsub->buckets, PUBSUB_BUCKETS);
     list_init(&pubsub->queue);
     pubsub->events = events;
 }
@@ -22,21 +23,13 @@ void pubsub_close(struct core *core)
 
 /* ---- who listens ------------------------------------------------------------------------------------------- */
 
-static struct channel **bucket_of(struct pubsub *pubsub, struct slice name)
-{
-    return &pubsub->buckets[hash64(name.data, name.size) % PUBSUB_BUCKETS];
-}
-
 struct channel *pubsub_find(const struct pubsub *pubsub, struct slice name, bool is_pattern)
 {
-    struct channel *channel = pubsub->buckets[hash64(name.data, name.size) % PUBSUB_BUCKETS];
-    while (channel != NULL) {
-        if (channel->is_pattern == is_pattern && slice_equal(buf_slice(&channel->name), name)) {
-            break;
-        }
-        channel = channel->next;
+    const uint64_t hash = hash64(name.data, name.size);
+    HASHTABLE_EACH(struct channel, one, &pubsub->channels, hash, link) {
+        if (one->is_pattern == is_pattern && slice_equal(buf_slice(&one->name), name)) return one;
     }
-    return channel;
+    return NULL;
 }
 
 /* What every channel that @pattern matches begins with. */
@@ -50,13 +43,11 @@ static struct slice beginning_of(struct slice pattern)
 static struct channel *make(struct pubsub *pubsub, struct slice name, bool is_pattern)
 {
     struct channel *channel = mem_zero(sizeof *channel);
-    struct channel **bucket = bucket_of(pubsub, name);
     list_init(&channel->subscribers);
     channel->is_pattern = is_pattern;
     (void)buf_reserve(&channel->name, name.size + 1); /* Also the empty name is one. */
     buf_append(&channel->name, name.data, name.size);
-    channel->next = *bucket;
-    *bucket = channel;
+    hashtable_link(&pubsub->channels, &channel->link, hash64(name.data, name.size));
     if (is_pattern) spans_add_prefix(&pubsub->patterns, &channel->span, beginning_of(name));
     *(is_pattern ? &pubsub->pattern_count : &pubsub->channel_count) += 1;
     return channel;
@@ -64,9 +55,7 @@ static struct channel *make(struct pubsub *pubsub, struct slice name, bool is_pa
 
 static void drop(struct pubsub *pubsub, struct channel *channel)
 {
-    struct channel **at = bucket_of(pubsub, buf_slice(&channel->name));
-    while (*at != channel) at = &(*at)->next;
-    *at = channel->next;
+    hashtable_unlink(&pubsub->channels, &channel->link);
     pubsub_pass_channel(pubsub, channel);
     if (channel->is_pattern) spans_remove(&pubsub->patterns, &channel->span);
     *(channel->is_pattern ? &pubsub->pattern_count : &pubsub->channel_count) -= 1;
@@ -198,8 +187,9 @@ bool pubsub_list(const struct core *core, const struct user *user, const struct 
     uint64_t steps = 0;
     *count = 0;
     for (uint32_t i = 0; i < PUBSUB_BUCKETS && steps <= LIST_STEPS_MAX; i++) {
-        const struct channel *channel = core->pubsub.buckets[i];
-        for (; channel != NULL && steps <= LIST_STEPS_MAX; channel = channel->next) {
+        const struct hashtable_node *at = core->pubsub.buckets[i];
+        for (; at != NULL && steps <= LIST_STEPS_MAX; at = at->next) {
+            const struct channel *channel = LIST_ITEM(at, struct channel, link);
             if (channel->is_pattern || !user_sees_channel(user, buf_slice(&channel->name), false))
                 continue;
             if (pattern != NULL &&

@@ -16,6 +16,7 @@
 #include "node/clients/push.h"
 #include "node/clients/span.h"
 #include "raft/wire.h"
+#include "storage/base/hashtable.h"
 #include "storage/store_past.h"
 
 #define PUBSUB_BUCKETS 4096u
@@ -24,8 +25,9 @@ struct channel;
 struct session;
 
 struct pubsub {
-    struct channel *buckets[PUBSUB_BUCKETS]; /* by name; chains */
-    struct spans patterns;                   /* struct channel, by span */
+    struct hashtable channels; /* by name; its fixed size determines the order of pubsub_list() */
+    struct hashtable_node *buckets[PUBSUB_BUCKETS];
+    struct spans patterns; /* struct channel, by span */
     uint32_t channel_count;
     uint32_t pattern_count; /* different ones */
     uint64_t subscription_count;

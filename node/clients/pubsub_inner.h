@@ -6,8 +6,8 @@
 
 /* A channel or a pattern that somebody listens to. */
 struct channel {
-    struct channel *next; /* Chain of its bucket. */
-    struct span span;     /* A pattern: in pubsub.patterns, channels that begin as it does. */
+    struct hashtable_node link;
+    struct span span; /* A pattern: in pubsub.patterns, channels that begin as it does. */
     struct list subscribers;
     uint32_t count;
     bool is_pattern;

@@ -13,6 +13,7 @@
 #define KV_CLIENTS_TRACKING_H
 
 #include "node/clients/span.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
 #include "storage/base/list.h"
 
@@ -69,20 +70,11 @@ struct tracking_prefix {
     uint64_t key_count;
 };
 
-/* A chained hash table that grows by one bucket at a time (linear hashing), so it never stalls the event loop. All
- * zero: empty. */
-struct tracking_table {
-    struct tracking_link **buckets;
-    uint64_t round; /* A power of two. Buckets below `used - round` are already split. */
-    uint64_t used;
-    uint64_t count;
-};
-
 struct tracking {
     struct list trackers; /* The active trackers. */
     struct list busy;
     uint64_t client_count, prefix_count, serial;
-    struct tracking_table keys, reads;
+    struct hashtable keys, reads;
     struct list ages; /* struct tracking_key, least recently read first */
     uint64_t size;    /* Bytes used by both tables. */
     struct spans prefixes;

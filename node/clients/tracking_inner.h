@@ -4,14 +4,9 @@
 
 #include "node/clients/tracking.h"
 
-struct tracking_link {
-    struct tracking_link *next;
-    uint64_t hash;
-};
-
 /* A tracked key. It exists as long as it has reads. */
 struct tracking_key {
-    struct tracking_link link;
+    struct hashtable_node link;
     struct list age;
     struct list reads;
     uint32_t size;
@@ -20,7 +15,7 @@ struct tracking_key {
 
 /* One record per key and tracker. */
 struct tracking_read {
-    struct tracking_link link;
+    struct hashtable_node link;
     struct list of_key;
     struct list of_tracker;
     struct tracking_key *key;

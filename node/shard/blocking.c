@@ -7,14 +7,13 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define TABLE_SIZE 65536u
 #define DRY_COUNT 4u
 #define PASSES_PER_COMMAND 32u        /* over readers, that cost as much as a small command */
 #define ONCE_DATABASE SPACE_DATABASES /* of lines that are for no key: join_repetitions() */
 
 /* The clients that wait for one key. Never empty. */
 struct blocking_line {
-    struct blocking_line *next;
+    struct hashtable_node link;
     struct list state;              /* In blocking.quiet or blocking.signalled. */
     struct list for_list, for_zset; /* struct blocking_place, in the order of their arrival */
     struct list for_stream, due;    /* The same: those that the round has passed, and the others. */
@@ -44,7 +43,6 @@ void blocking_init(struct blocking *blocking)
 void blocking_close(struct blocking *blocking)
 {
     CHECK(blocking->place_count == 0);
-    mem_free((void *)blocking->table);
 }
 
 /* ---- lines ---------------------------------------------------------------------------------------------- */
@@ -54,15 +52,18 @@ static struct slice key_of(const struct blocking_line *line)
     return slice_of(line->key, line->key_size);
 }
 
-/* What points at the line, or would. */
-static struct blocking_line **find(struct core *core, uint32_t database, struct slice key)
+static uint64_t hash_of(const struct core *core, uint32_t database, struct slice key)
 {
-    const uint64_t hash = hash64_seeded(key.data, key.size, core->seed + database);
-    struct blocking_line **at = &core->blocking.table[hash % TABLE_SIZE];
-    while (*at != NULL && ((*at)->database != database || !slice_equal(key_of(*at), key))) {
-        at = &(*at)->next;
+    return hash64_seeded(key.data, key.size, core->seed + database);
+}
+
+static struct blocking_line *find(struct core *core, uint32_t database, struct slice key)
+{
+    const uint64_t hash = hash_of(core, database, key);
+    HASHTABLE_EACH(struct blocking_line, line, &core->blocking.lines, hash, link) {
+        if (line->database == database && slice_equal(key_of(line), key)) return line;
     }
-    return at;
+    return NULL;
 }
 
 static void set_signal(struct blocking *blocking, struct blocking_line *line, bool is_signalled)
@@ -99,7 +100,7 @@ void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
     if (core->blocking.place_count == 0) return;
     uint32_t name = database;
     while (stored_of(shard, name) != database) name = stored_of(shard, name); /* A permutation. */
-    struct blocking_line *line = *find(core, name, key);
+    struct blocking_line *line = find(core, name, key);
     if (line != NULL) begin_round(&core->blocking, line);
 }
 
@@ -114,10 +115,10 @@ static void join(struct blocked *blocked, uint32_t database, struct slice key, e
                  uint64_t group)
 {
     struct blocking *blocking = &blocked->core->blocking;
-    struct blocking_line **at = find(blocked->core, database, key);
-    struct blocking_line *line = *at;
+    struct blocking_line *line = find(blocked->core, database, key);
     if (line == NULL) {
-        line = *at = mem_zero(sizeof *line + key.size);
+        line = mem_zero(sizeof *line + key.size);
+        hashtable_insert(&blocking->lines, &line->link, hash_of(blocked->core, database, key));
         line->database = database;
         line->key_size = (uint32_t)key.size;
         memcpy(line->key, key.data, key.size);
@@ -159,7 +160,7 @@ static void leave(struct blocking_place *place)
     if (place->group != 0 && --line->grouped_count == 0) core->blocking.grouped_count--;
     if (list_empty(&line->for_list) && list_empty(&line->for_zset) &&
         list_empty(&line->for_stream) && list_empty(&line->due)) {
-        *find(core, line->database, key_of(line)) = line->next;
+        hashtable_remove(&core->blocking.lines, &line->link);
         list_remove(&line->state);
         core->blocking.key_count -= line->database != ONCE_DATABASE;
         mem_free(line);
@@ -251,10 +252,6 @@ static void line_up(struct eval *eval, const struct blocking_request *wish)
     struct blocking *blocking = &eval->core->blocking;
     if (blocking->place_count + count >= BLOCKING_PLACES_MAX) {
         task_fail(eval, "TRYAGAIN clients are blocked on too many keys: nothing was changed");
-    }
-    if (blocking->table == NULL) {
-        blocking->table = (struct blocking_line **)mem_zero(TABLE_SIZE *
-                                                            sizeof(struct blocking_line *));
     }
     blocked->places = mem_alloc((count + 1) * sizeof *blocked->places);
     for (uint32_t i = 0; i < count; i++)

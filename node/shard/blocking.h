@@ -11,6 +11,7 @@
 #define KV_SHARD_BLOCKING_H
 
 #include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/list.h"
 #include "storage/space.h"
 
@@ -24,11 +25,10 @@ struct session;
 struct shard;
 
 struct blocking {
-    /* Hash chains by database and key; NULL until a client first blocks. */
-    struct blocking_line **table;
-    struct list quiet;     /* Queues that are not signalled. */
-    struct list signalled; /* Queues whose key may have elements. */
-    struct list lined_up;  /* Each struct blocked that has queue places, in arrival order. */
+    struct hashtable lines; /* Queues by database and key. */
+    struct list quiet;      /* Queues that are not signalled. */
+    struct list signalled;  /* Queues whose key may have elements. */
+    struct list lined_up;   /* Each struct blocked that has queue places, in arrival order. */
     uint64_t place_count;
     /* Number of key queues, and of those in which a consumer group waits. */
     uint64_t key_count, grouped_count;

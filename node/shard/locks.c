@@ -7,22 +7,17 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-static struct list *bucket_of(struct locks *locks, struct slice name)
-{
-    return &locks->buckets[hash64(name.data, name.size) % LOCKS_BUCKETS];
-}
-
 void locks_init(struct locks *locks)
 {
     *locks = (struct locks){.deadline_ms = UINT64_MAX};
     list_init(&locks->all);
-    for (uint32_t i = 0; i < LOCKS_BUCKETS; i++) list_init(&locks->buckets[i]);
 }
 
 /* The first that waits for @name; NULL: nobody does. */
-static struct lock_wait *first_of(struct list *bucket, uint8_t database, struct slice name)
+static struct lock_wait *first_of(const struct locks *locks, uint8_t database, struct slice name)
 {
-    LIST_EACH(struct lock_wait, wait, bucket, bucket) {
+    const uint64_t hash = hash64(name.data, name.size);
+    HASHTABLE_EACH(struct lock_wait, wait, &locks->firsts, hash, link) {
         if (wait->database == database && slice_equal(buf_slice(&wait->name), name)) return wait;
     }
     return NULL;
@@ -31,7 +26,7 @@ static struct lock_wait *first_of(struct list *bucket, uint8_t database, struct 
 bool locks_waited(const struct eval *eval, struct slice name)
 {
     struct locks *locks = &eval->core->locks;
-    return locks->count > 0 && first_of(bucket_of(locks, name), eval->selected, name) != NULL;
+    return locks->count > 0 && first_of(locks, eval->selected, name) != NULL;
 }
 
 bool locks_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
@@ -41,16 +36,19 @@ bool locks_wait(const struct eval *eval, struct slice name, uint64_t until_ms)
     struct lock_wait *wait = session->head.lock;
     if (wait == NULL) {
         if (locks->count >= LOCKS_WAITS_MAX) return false;
-        struct list *bucket = bucket_of(locks, name);
+        struct lock_wait *first = first_of(locks, eval->selected, name);
         wait = mem_zero(sizeof *wait);
         wait->locks = locks;
         wait->session = session;
         wait->until_ms = until_ms;
         wait->database = eval->selected;
-        wait->is_first = first_of(bucket, wait->database, name) == NULL;
+        wait->is_first = first == NULL;
         buf_append(&wait->name, name.data, name.size);
         list_append(&locks->all, &wait->all);
-        list_append(bucket, &wait->bucket);
+        list_init(&wait->queue);
+        if (first != NULL) list_append(&first->queue, &wait->queue);
+        if (first == NULL)
+            hashtable_insert(&locks->firsts, &wait->link, hash64(name.data, name.size));
         locks->count++;
         if (until_ms < locks->deadline_ms) locks->deadline_ms = until_ms;
         session->head.lock = wait;
@@ -69,18 +67,19 @@ bool locks_sleeps(const struct session *session)
 void locks_leave(struct lock_wait *wait)
 {
     struct locks *locks = wait->locks;
-    struct list *bucket = bucket_of(locks, buf_slice(&wait->name));
+    struct lock_wait *next = LIST_NEXT(struct lock_wait, &wait->queue, &wait->queue, queue);
     list_remove(&wait->all);
-    list_remove(&wait->bucket);
+    list_remove(&wait->queue);
     CHECK(locks->count > 0);
     locks->count--;
     if (wait->is_first) {
-        struct lock_wait *next = first_of(bucket, wait->database, buf_slice(&wait->name));
         if (next != NULL) {
+            hashtable_insert(&locks->firsts, &next->link, wait->link.hash);
             next->is_first = true;
             next->since = 0; /* It has not looked at the key as the first. */
             locks->change_count = 0;
         }
+        hashtable_remove(&locks->firsts, &wait->link);
     }
     buf_close(&wait->name);
     mem_free(wait);

@@ -10,18 +10,18 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/list.h"
 
 #define LOCKS_WAITS_MAX 4096u /* clients that wait at a time */
-#define LOCKS_BUCKETS 256u
 
 struct core;
 struct eval;
 struct session;
 
 struct locks {
-    struct list all;                    /* struct lock_wait, in the order of their arrival */
-    struct list buckets[LOCKS_BUCKETS]; /* the same, by hash of the key */
+    struct list all;         /* struct lock_wait, in the order of their arrival */
+    struct hashtable firsts; /* the first that waits for each key, by hash of the key */
     uint32_t count;
     uint64_t change_count; /* of the batches, when the waits were last looked at */
     uint64_t deadline_ms;  /* Not before then has one of them waited long enough. */
@@ -29,7 +29,8 @@ struct locks {
 
 struct lock_wait {
     struct list all;
-    struct list bucket;
+    struct list queue;          /* ring of the waits for this key, in the order of their arrival */
+    struct hashtable_node link; /* in locks.firsts while is_first */
     struct locks *locks;
     struct session *session;
     struct buf name;

@@ -10,11 +10,9 @@
 
 /* Those of one task. */
 struct collections {
-    struct collection *
-        *table; /* Those that were opened, by key: SORT opens one for each element. */
-    uint64_t table_size;
+    struct hashtable open; /* Opened collections by key: SORT opens one for each element. */
     uint64_t open_count;
-    struct collection *only_chain;
+    struct hashtable_node *only_chain;
     struct list listed;
 };
 
@@ -146,35 +144,30 @@ static struct collections *collections_of(struct eval *eval)
     struct task *task = eval->task;
     if (task->collections != NULL) return task->collections;
     struct collections *all = task_alloc(eval, sizeof *all);
-    *all = (struct collections){.table = &all->only_chain, .table_size = 1};
+    *all = (struct collections){.open = hashtable_of(&all->only_chain, 1)};
     list_init(&all->listed);
     task->finish = finish;
     return task->collections = all;
 }
 
-static struct collection **chain_of(const struct collections *all, struct slice key)
+/* Most tasks open a few collections, whose keys are not worth hashing. */
+static uint64_t hash_of(const struct collections *all, struct slice key)
 {
-    return &all->table[all->table_size == 1 ? 0 : hash64(key.data, key.size) % all->table_size];
+    return all->open.used == 1 ? 0 : hash64(key.data, key.size);
 }
 
-static void link_open(struct collections *all, struct collection *collection)
-{
-    struct collection **chain = chain_of(all, collection->key);
-    collection->next_open = *chain;
-    *chain = collection;
-}
-
+/* The buckets are task memory, since a task can end at any point. */
 static void grow_table(struct eval *eval, struct collections *all)
 {
-    const struct collections before = *all;
-    all->table_size *= CHAIN_COUNT;
-    all->table = task_alloc(eval, all->table_size * sizeof(struct collection *));
-    memset(all->table, 0, all->table_size * sizeof(struct collection *));
-    for (uint64_t i = 0; i < before.table_size; i++) {
+    const struct hashtable before = all->open;
+    const uint64_t size = before.used * CHAIN_COUNT * sizeof(void *);
+    all->open = hashtable_of(memset(task_alloc(eval, size), 0, size), before.used * CHAIN_COUNT);
+    for (uint64_t i = 0; i < before.used; i++) {
         task_work(eval, CHAIN_COUNT);
-        for (struct collection *at = before.table[i], *next = NULL; at != NULL; at = next) {
-            next = at->next_open;
-            link_open(all, at);
+        for (struct hashtable_node *at = before.buckets[i], *next = NULL; at != NULL; at = next) {
+            next = at->next;
+            hashtable_link(&all->open, at,
+                           hash_of(all, LIST_ITEM(at, struct collection, link)->key));
         }
     }
 }
@@ -250,7 +243,8 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
 {
     struct collections *all = collections_of(eval);
     task_work(eval, 2);
-    for (struct collection *at = *chain_of(all, key); at != NULL; at = at->next_open) {
+    const uint64_t hash = hash_of(all, key);
+    HASHTABLE_EACH(struct collection, at, &all->open, hash, link) {
         if (at->type == type && slice_equal(at->key, key)) return at;
     }
     struct collection *collection = make(eval, key, type);
@@ -268,8 +262,8 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
     }
     if ((eval->command->flags & CMD_WRITE) == 0)
         eval_note_read(eval, collection_exists(collection));
-    link_open(all, collection);
-    if (++all->open_count > CHAIN_COUNT * all->table_size) grow_table(eval, all);
+    hashtable_link(&all->open, &collection->link, hash_of(all, key));
+    if (++all->open_count > CHAIN_COUNT * all->open.used) grow_table(eval, all);
     return collection;
 }
 

@@ -16,6 +16,7 @@
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 #include "node/types/collection.h"
+#include "storage/base/hashtable.h"
 
 #define COLLECTION_UNKNOWN_TEXT                                                                    \
     "ERR the collection stored at this key is corrupt: compare the nodes with kvctl check"
@@ -32,9 +33,10 @@ struct collection {
     enum key_type type;
     uint8_t database;
     bool is_changed;
-    bool is_created; /* Created rather than opened. */
-    bool replaces;   /* The key's current value has different elements than this collection. */
-    bool is_fresh;   /* This task assigned the id. */
+    bool is_created;   /* Created rather than opened. */
+    bool replaces;     /* The key's current value has different elements than this collection. */
+    bool is_fresh;     /* This task assigned the id. */
+    uint32_t capacity; /* Capacity of `elements`. */
     uint64_t expiry_ms;
     /* The metadata to write. It has a delta only if this task created one. */
     struct metadata metadata;
@@ -42,12 +44,11 @@ struct collection {
     uint64_t flight;  /* Once this batch is applied, all elements are applied. */
     /* For embedded collections. */
     struct element *elements;
-    uint32_t capacity;
     uint64_t size; /* Encoded size of the elements. */
 
     struct collection_room got;
-    struct collection *next_open;
-    struct list listed; /* Link in the list of collections to write when the task ends. */
+    struct hashtable_node link; /* Link in the table of open collections. */
+    struct list listed;         /* Link in the list of collections to write when the task ends. */
 };
 
 static inline bool collection_has_subkeys(const struct collection *collection)
