@@ -12,12 +12,11 @@
 #define SPARE_BUFFER_MAX (4u * MIB)
 
 struct batch_node {
-    uint64_t hash;
+    struct hashtable_node link; /* Must be first: see node_of(). */
+    struct hashtable_node **at; /* What points to it, in the bucket or the node before it. */
     struct batch *batch;
-    uint64_t offset;         /* Of the effect in the batch's record. */
-    struct batch_node *next; /* In the bucket, or in the free list. */
-    struct batch_node **at;  /* What points to it, in the bucket or the node before it. */
-    struct batch_node *batch_next;
+    uint64_t offset;               /* Of the effect in the batch's record. */
+    struct batch_node *batch_next; /* In its batch, or in the free list. */
     /* Who has the key's value: the node itself, or, when it changes the expiry alone, an older one, which is gone once
      * its batch is retired. NULL: the keydir. */
     const struct batch_node *value;
@@ -70,19 +69,16 @@ static void batch_free(struct batches *batches, struct batch *batch)
 
 void batches_init(struct batches *batches)
 {
-    *batches = (struct batches){.bucket_count = BUCKET_COUNT_MIN};
+    *batches = (struct batches){0};
     list_init(&batches->flying);
-    batches->buckets = mem_zero(BUCKET_COUNT_MIN * sizeof(struct batch_node *));
+    batches->view = hashtable_of(mem_zero(BUCKET_COUNT_MIN * sizeof(void *)), BUCKET_COUNT_MIN);
     batches->touched = mem_zero(BATCH_TOUCHED_COUNT * sizeof(uint64_t));
     batches->open = batch_create(batches, 1);
 }
 
-static void bucket_unlink(struct batches *batches, struct batch_node *node)
+static struct batch_node *node_of(struct hashtable_node *link)
 {
-    /* Without a search: thousands of changes of one key may be in flight, and the oldest is the last of its bucket. */
-    *node->at = node->next;
-    if (node->next != NULL) node->next->at = node->at;
-    batches->node_count--;
+    return (struct batch_node *)link;
 }
 
 /* The first node of @batch leaves the view. */
@@ -90,10 +86,13 @@ static void release_node(struct batches *batches, struct batch *batch)
 {
     struct batch_node *node = batch->nodes;
     batch->nodes = node->batch_next;
-    bucket_unlink(batches, node);
+    /* Without a search: thousands of changes of one key may be in flight, and the oldest is the last of its bucket. */
+    *node->at = node->link.next;
+    if (node->link.next != NULL) node_of(node->link.next)->at = node->at;
+    batches->node_count--;
     batches->reserved_count -= node->is_reserved;
     batches->wall_count -= node->is_walled;
-    node->next = batches->free_nodes;
+    node->batch_next = batches->free_nodes;
     batches->free_nodes = node;
 }
 
@@ -114,11 +113,11 @@ void batches_close(struct batches *batches)
         mem_free(batches->spare);
     }
     while (batches->free_nodes != NULL) {
-        struct batch_node *next = batches->free_nodes->next;
+        struct batch_node *next = batches->free_nodes->batch_next;
         mem_free(batches->free_nodes);
         batches->free_nodes = next;
     }
-    mem_free(batches->buckets);
+    mem_free(batches->view.buckets);
     mem_free(batches->touched);
     buf_close(&batches->flush_undos);
     *batches = (struct batches){0};
@@ -145,11 +144,11 @@ static uint64_t hash_of(uint16_t space, struct slice key)
 static const struct batch_node *newest(const struct batches *batches, uint16_t space,
                                        struct slice key, uint64_t hash, struct effect *effect)
 {
-    const struct batch_node *node = batches->buckets[hash & (batches->bucket_count - 1)];
+    const struct batch_node *node = node_of(batches->view.buckets[hash & batches->view.mask]);
     const struct batch_flush *flush = &batches->flushes[space_database(space)];
     /* Newest first: behind one that is older than the FLUSH there are only such. */
-    for (; node != NULL && node->change > flush->change; node = node->next) {
-        if (node->hash != hash) continue;
+    for (; node != NULL && node->change > flush->change; node = node_of(node->link.next)) {
+        if (node->link.hash != hash) continue;
         *effect = node_effect(node);
         if (slice_equal_short(effect->key, key)) return node;
     }
@@ -185,24 +184,13 @@ struct batch_hit batches_find(const struct batches *batches, uint16_t space, str
 
 static COLD void buckets_grow(struct batches *batches)
 {
-    const uint32_t count = batches->bucket_count * 2;
-    struct batch_node **buckets = mem_zero(count * sizeof *buckets);
-    for (uint32_t i = 0; i < batches->bucket_count; i++) {
-        /* Two passes keep the order within a chain: newest first. */
-        struct batch_node **low = &buckets[i];
-        struct batch_node **high = &buckets[i + batches->bucket_count];
-        for (struct batch_node *node = batches->buckets[i]; node != NULL; node = node->next) {
-            struct batch_node ***tail = (node->hash & batches->bucket_count) != 0 ? &high : &low;
-            **tail = node;
-            node->at = *tail;
-            *tail = &node->next;
-        }
-        *low = NULL;
-        *high = NULL;
+    struct hashtable *view = &batches->view;
+    /* The table doubles at once, so that the hot path finds a bucket with the mask alone. The buckets may move. */
+    for (uint64_t left = view->used; left > 0; left--) hashtable_split(view);
+    for (uint64_t i = 0; i < view->used; i++) {
+        for (struct hashtable_node **at = &view->buckets[i]; *at != NULL; at = &(*at)->next)
+            node_of(*at)->at = at;
     }
-    mem_free(batches->buckets);
-    batches->buckets = buckets;
-    batches->bucket_count = count;
 }
 
 static uint64_t *touched_at(const struct batches *batches, uint64_t hash)
@@ -215,7 +203,7 @@ static NOINLINE void find_value(const struct batches *batches, struct batch_node
                                 const struct effect *effect)
 {
     struct effect older;
-    const struct batch_node *before = newest(batches, effect->space, effect->key, node->hash,
+    const struct batch_node *before = newest(batches, effect->space, effect->key, node->link.hash,
                                              &older);
     node->value = before != NULL ? before->value : NULL;
     node->value_number = before != NULL ? before->value_number : 0;
@@ -234,19 +222,18 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     struct batch *batch = batches->open;
     struct batch_node *node = batches->free_nodes;
     if (node != NULL) {
-        batches->free_nodes = node->next;
+        batches->free_nodes = node->batch_next;
     } else {
         node = mem_alloc(sizeof *node);
     }
-    if (batches->node_count >= batches->bucket_count) buckets_grow(batches);
+    if (batches->node_count > (uint32_t)batches->view.mask) buckets_grow(batches);
     const uint64_t hash = hash_of(effect->space, effect->key);
-    struct batch_node **bucket = &batches->buckets[hash & (batches->bucket_count - 1)];
+    struct hashtable_node **bucket = &batches->view.buckets[hash & batches->view.mask];
     uint64_t *touched = touched_at(batches, hash);
-    *node = (struct batch_node){.hash = hash,
+    *node = (struct batch_node){.link = {.next = *bucket, .hash = hash},
+                                .at = bucket,
                                 .batch = batch,
                                 .offset = offset,
-                                .next = *bucket,
-                                .at = bucket,
                                 .batch_next = batch->nodes,
                                 .value = node,
                                 .value_number = batch->number,
@@ -261,8 +248,8 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     batches->reserved_count += node->is_reserved;
     batches->wall_count += node->is_walled;
     if (effect->kind == EFFECT_EXPIRE_AT) find_value(batches, node, effect);
-    if (node->next != NULL) node->next->at = &node->next;
-    *bucket = node;
+    if (node->link.next != NULL) node_of(node->link.next)->at = &node->link.next;
+    *bucket = &node->link;
     if (!space_has_elements(effect->space)) *touched = node->change; /* Nobody watches those. */
     batches->spaces |= 1u << effect->space;
     batch->nodes = node;
@@ -345,7 +332,7 @@ void batches_rollback(struct batches *batches, const struct batches_mark *mark)
     CHECK(mark->size <= batch->record.size);
     /* Newest first, so that what a key's place held before the first of them is there again. */
     while (batch->nodes != NULL && batch->nodes->offset >= mark->size) {
-        *touched_at(batches, batch->nodes->hash) = batch->nodes->touched_before;
+        *touched_at(batches, batch->nodes->link.hash) = batch->nodes->touched_before;
         release_node(batches, batch);
     }
     batch->record.size = mark->size;
@@ -385,7 +372,8 @@ static void each_of(const struct batches *batches, const struct batch *batch, ui
     for (const struct batch_node *node = batch->nodes; node != NULL; node = node->batch_next) {
         struct effect later;
         const struct effect effect = node_effect(node);
-        if (effect.space == space && newest(batches, space, effect.key, node->hash, &later) == node)
+        if (effect.space == space &&
+            newest(batches, space, effect.key, node->link.hash, &later) == node)
             visit(context, effect.key);
     }
 }

@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/list.h"
 #include "storage/effect.h"
 #include "storage/record.h"
@@ -45,9 +46,7 @@ struct batches {
     uint64_t flying_size;    /* Bytes of their records. */
     uint64_t retired_number; /* All batches up to it are applied. */
     struct batch *spare;     /* One retired batch, kept for its buffer. */
-    /* The view: a chained hash table, newest effect of a key first. */
-    struct batch_node **buckets;
-    uint32_t bucket_count; /* A power of two. */
+    struct hashtable view;   /* The effects in flight, the newest of a key first. */
     uint32_t node_count;
     uint32_t reserved_count; /* Of them, changes of the server's own keys (storage/reserved.h), */
     uint32_t wall_count;     /* and such that let a key expire by the wall clock. */
