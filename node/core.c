@@ -211,6 +211,8 @@ void core_destroy(struct core *core)
         login_close(core, proxy);
         session_destroy(proxy);
     }
+    mem_free(core->session_table.buckets);
+    mem_free(core->proxy_table.buckets);
     while (!list_empty(&core->links)) {
         core_link_free(core, LIST_ITEM(core->links.next, struct core_link, all));
     }

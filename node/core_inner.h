@@ -53,7 +53,6 @@
 /* A big reply counts as this much of it, since others pass it on the way. Memory has a bound of its own. */
 #define CORE_REPLY_SHARE_SIZE (1u * MIB)
 #define CORE_REPLIES_SIZE_MAX (2u * FORWARD_REPLY_SIZE_MAX)
-#define CORE_TABLE_SIZE 4096u /* chains of the session and proxy tables */
 
 /* What commands and messages may do in one turn beside the usual, in units of some 250 ns (core.turn_work): then each
  * session runs one command, messages wait, and the next turn comes. */
@@ -130,8 +129,7 @@ struct core {
     int64_t query_left;   /* what they may still cost in this turn (node/clients/query.h), */
     struct query *pages[QUERY_PAGES_MAX]; /* and pages of ranges that may be gone on with; NULL */
     uint64_t next_session_id;
-    struct session *session_table[CORE_TABLE_SIZE]; /* by id; chains by table_next */
-    struct session *proxy_table[CORE_TABLE_SIZE];   /* by origin node and session */
+    struct hashtable session_table, proxy_table; /* by id; by origin node and session */
     uint64_t proxy_load[PEERS_MAX];   /* Bytes of replies on their way to each peer's clients. */
     uint64_t proxy_size[PEERS_MAX];   /* The same, big replies counted in full. */
     uint64_t proxy_unread[PEERS_MAX]; /* Those and what is not taken, of who leaves much. */

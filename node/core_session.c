@@ -42,9 +42,7 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
     (void)snprintf(session->address, sizeof session->address, "%s", address);
     session->is_internal = advertise_is_internal(core, address);
     list_append(&core->sessions, &session->all);
-    struct session **chain = &core->session_table[session->id % CORE_TABLE_SIZE];
-    session->table_next = *chain;
-    *chain = session;
+    hashtable_insert(&core->session_table, &session->link, session->id);
     core->session_count++;
     core->stats.connections_total++;
     login_open(core, session);

@@ -14,18 +14,17 @@ STATIC_CHECK(FORWARD_FRAME_SIZE_MAX + REPLIES_COUNT_MAX * REPLY_HEAD_SIZE + 1024
                  PEER_WHOLE_SIZE_MAX,
              "but for single big ones, requests and replies travel in whole frames");
 
-static struct session **chain_of(struct core *core, uint64_t node, uint64_t session)
+static uint64_t hash_of(uint64_t node, uint64_t session)
 {
-    return &core->proxy_table[(node * 31 + session) % CORE_TABLE_SIZE];
+    return node * 31 + session;
 }
 
 static struct session *find(struct core *core, uint64_t node, uint64_t id)
 {
-    struct session *proxy = *chain_of(core, node, id);
-    while (proxy != NULL && (proxy->origin_node != node || proxy->origin_session != id)) {
-        proxy = proxy->table_next;
+    HASHTABLE_EACH(struct session, proxy, &core->proxy_table, hash_of(node, id), link) {
+        if (proxy->origin_node == node && proxy->origin_session == id) return proxy;
     }
-    return proxy;
+    return NULL;
 }
 
 static void drop(struct core *core, struct session *proxy)
@@ -34,9 +33,7 @@ static void drop(struct core *core, struct session *proxy)
     if (peer != NULL && fragment_token(peer_lane(peer, WIRE_FORWARD_REPLY)) == proxy->id) {
         peer_lane_drop(&core->peers, peer, WIRE_FORWARD_REPLY); /* no origin waits for the reply */
     }
-    struct session **at = chain_of(core, proxy->origin_node, proxy->origin_session);
-    while (*at != proxy) at = &(*at)->table_next;
-    *at = proxy->table_next;
+    hashtable_remove(&core->proxy_table, &proxy->link);
     core->proxy_count--;
     login_close(core, proxy);
     session_destroy(proxy);
@@ -52,13 +49,11 @@ void proxy_drop_all(struct core *core, uint64_t node)
 static struct session *make(struct core *core, uint64_t node, uint64_t id, uint32_t epoch)
 {
     struct session *proxy = session_create(core->next_session_id++, NULL, core->now_ms);
-    struct session **chain = chain_of(core, node, id);
     proxy->origin_node = node;
     proxy->origin_session = id;
     proxy->origin_epoch = epoch;
     proxy->origin_slow_us = UINT64_MAX;
-    proxy->table_next = *chain;
-    *chain = proxy;
+    hashtable_insert(&core->proxy_table, &proxy->link, hash_of(node, id));
     list_append(&core->proxies, &proxy->all);
     core->proxy_count++;
     login_open(core, proxy);

@@ -20,8 +20,8 @@
 #include "node/session/session_forward.h"
 #include "node/session/output_limit.h"
 #include "storage/base/bytes.h"
+#include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
-#include "storage/base/list.h"
 
 struct core;
 struct session;
@@ -57,7 +57,7 @@ struct session {
     struct list waiting;        /* In core.waiting while waits is not empty, or core.forwarding. */
     struct list hog;            /* In core.hogs while it holds much of what clients sent. */
     struct unread unread;       /* What its client has not taken. */
-    struct session *table_next; /* Chain of core.session_table or core.proxy_table. */
+    struct hashtable_node link; /* In core.session_table or core.proxy_table. */
     uint64_t id;
     void *connection;                           /* The host's; NULL for a proxy. */
     char address[64];                           /* Of the client, as text. */

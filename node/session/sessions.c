@@ -22,9 +22,8 @@ void sessions_mark_waiting(struct core *core, struct session *session)
 
 struct session *sessions_find(struct core *core, uint64_t id)
 {
-    struct session *session = core->session_table[id % CORE_TABLE_SIZE];
-    while (session != NULL && session->id != id) session = session->table_next;
-    return session;
+    HASHTABLE_EACH(struct session, session, &core->session_table, id, link) return session;
+    return NULL;
 }
 
 uint64_t sessions_max(const struct core *core)

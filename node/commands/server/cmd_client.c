@@ -93,9 +93,7 @@ void cmd_client_setinfo(struct eval *eval)
 
 void cmd_client_gone(struct core *core, struct session *session)
 {
-    struct session **at = &core->session_table[session->id % CORE_TABLE_SIZE];
-    while (*at != session) at = &(*at)->table_next;
-    *at = session->table_next;
+    hashtable_remove(&core->session_table, &session->link);
     core->session_count--;
     core->request_size -= session->request_counted;
     core->backlog_size -= session->backlog_size;
