@@ -13,9 +13,6 @@
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
-#define ARGS_PER_COMMAND 2u    /* arguments that cost as much as a small command, */
-#define SIZE_PER_COMMAND 1024u /* and bytes of a request or a reply */
-#define APPLIED_COMMANDS_MAX (CORE_TURN_SERVED_MAX / 4 * 3)
 #define INPUT_PAUSE_SIZE                                                                           \
     (256u * KIB) /* unread input at which reading stops while the session waits */
 #define UNAUTHENTICATED_SIZE                                                                       \
@@ -194,7 +191,7 @@ static COLD void break_off(struct core *core, struct session *session)
 /* After a command: the turn has done enough, or others wait for what it wrote. */
 static bool gives_way(const struct core *core)
 {
-    return core->turn_work >= CORE_TURN_WORK_MAX || core->turn_served >= CORE_TURN_SERVED_MAX ||
+    return budget_pubsub_is_spent(&core->shard.budget) || budget_is_spent(&core->shard.budget) ||
            !list_empty(&core->blocking.signalled);
 }
 
@@ -255,8 +252,9 @@ static bool run_session(struct core *core, struct session *session, const struct
         add_load(core, session, session_end(session) - end);
         session->command_count++;
         core->stats.commands_total++;
-        core->turn_served += 1 + parser->arg_count / ARGS_PER_COMMAND +
-                             (size + session_end(session) - end) / SIZE_PER_COMMAND;
+        budget_charge(&core->shard.budget,
+                      1 + parser->arg_count / BUDGET_ARGS_PER_COMMAND +
+                          (size + session_end(session) - end) / BUDGET_BYTES_PER_COMMAND);
         session_consume(session, size);
         resp_parser_next(parser);
         if (result == CORE_EXEC) succeed(core, session);
@@ -348,8 +346,8 @@ static uint32_t share_of_each(const struct list *work)
 {
     uint32_t count = 1;
     const struct list *at = work->next->next;
-    for (; at != work && count < CORE_TURN_SERVED_MAX / TURN_COMMANDS_MIN; at = at->next) count++;
-    const uint32_t share = CORE_TURN_SERVED_MAX / count;
+    for (; at != work && count < BUDGET_COMMANDS / TURN_COMMANDS_MIN; at = at->next) count++;
+    const uint32_t share = BUDGET_COMMANDS / count;
     return share < TURN_COMMANDS_MAX ? share : TURN_COMMANDS_MAX;
 }
 
@@ -410,7 +408,7 @@ static void serve_share(struct core *core, struct session *session, const struct
 {
     const uint64_t end = session->command_count + share;
     bool has_more = true;
-    while (has_more && session->command_count < end && core->turn_served < CORE_TURN_SERVED_MAX) {
+    while (has_more && session->command_count < end && !budget_is_spent(&core->shard.budget)) {
         has_more = serve(core, session, work, (uint32_t)(end - session->command_count));
         if (list_empty(&core->blocking.signalled)) return;
         serve_blocked(core, work);
@@ -429,13 +427,11 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
     struct list work;
     take_ready(core, &work);
     core->guessed_count = WARM_MAX;
-    /* A leader that has just applied much evaluates less: the parts of a turn add up. */
-    const uint64_t applied = core->shard.retired_effects / 2;
-    core->turn_served = applied < APPLIED_COMMANDS_MAX ? applied : APPLIED_COMMANDS_MAX;
+    budget_begin_commands(&core->shard.budget, core->shard.retired_effects);
     if (core->proxy_count > 0) measure_loads(core);
     if (is_signalled) serve_blocked(core, &work);
     const uint32_t share = share_of_each(&work);
-    while (!list_empty(&work) && core->turn_served < CORE_TURN_SERVED_MAX) {
+    while (!list_empty(&work) && !budget_is_spent(&core->shard.budget)) {
         serve_share(core, LIST_ITEM(work.next, struct session, ready), &work, share);
     }
     put_off(core, &work);

@@ -24,7 +24,6 @@
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
-#define STEPS_PER_COMMAND 256u /* of patterns, that cost as much as a small command */
 
 /* What a client sent. */
 struct ask {
@@ -235,7 +234,7 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
         if (size > max || (size > PREPARE_ABOVE && is_one && i != rules.value_arg)) return true;
     }
     if (prepare_values(&session->head.prepare, &rules, ask->args, ask->count,
-                       &shard->prepare_left)) {
+                       &shard->budget.prepare_left)) {
         return true;
     }
     core->more = true;
@@ -486,7 +485,7 @@ static enum core_result dispatch(struct core *core, struct session *session, con
         uint64_t steps = 0;
         const struct access_verdict verdict = access_check(&core->catalog, session->user, command,
                                                            ask->args, ask->count, &steps);
-        core->turn_served += steps / STEPS_PER_COMMAND;
+        budget_charge(&core->shard.budget, steps / BUDGET_STEPS_PER_COMMAND);
         if (verdict.reason != DENIAL_NONE) return deny(core, session, ask, verdict);
     }
     if (core->pause.until_ms != 0 && cmd_pause_holds(core, session, command, ask->args, ask->count))

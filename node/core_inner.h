@@ -126,7 +126,6 @@ struct core {
     uint64_t txn_size;     /* bytes that transactions hold which are not carried out yet */
     uint64_t session_count, proxy_count;
     uint32_t query_count; /* commands that are carried out in slices, */
-    int64_t query_left;   /* what they may still cost in this turn (node/clients/query.h), */
     struct query *pages[QUERY_PAGES_MAX]; /* and pages of ranges that may be gone on with; NULL */
     uint64_t next_session_id;
     struct hashtable session_table, proxy_table; /* by id; by origin node and session */
@@ -138,8 +137,6 @@ struct core {
     uint64_t forward_losses;          /* Times that a connection to another node broke. */
     struct warm_guesses guesses;      /* Of the keys of the next commands, */
     uint32_t guessed_count;           /* of which so many were run. */
-    uint64_t turn_work;   /* What commands did in this turn that costs more than they look like. */
-    uint64_t turn_served; /* Commands run in this turn, those that take long as several. */
     bool more;            /* A session has more to do than one turn allows. */
     uint64_t non_member_log_ms;            /* When a refused stranger was last logged, */
     struct core_said non_member_said;      /* and what; */

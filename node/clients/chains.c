@@ -1,12 +1,11 @@
 #include "node/clients/chains.h"
 
+#include "node/shard/budget.h"
 #include "storage/metadata.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/effect.h"
-
-#define LINKS_PER_UNIT 8
 
 /* Links are numbered from 1, in the order of the effects. */
 struct chain_link {
@@ -70,7 +69,7 @@ static enum err fill(struct chains_entry *entry, struct slice payload, int64_t *
     effect_walk_open(&walk, payload);
     if (walk.count > BATCH_EFFECTS_MAX) return ERR_CORRUPT;
     /* With nothing left, readers that push each other's entries out would tell one row for each filling. */
-    const int64_t units = walk.count / LINKS_PER_UNIT;
+    const int64_t units = walk.count / BUDGET_LINKS_PER_QUERY_UNIT;
     *budget -= units < *budget / 2 ? units : *budget / 2;
     mem_free(entry->links);
     entry->links = mem_alloc((walk.count + 1ull) * sizeof *entry->links);

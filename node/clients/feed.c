@@ -5,8 +5,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define CONCERNED_PER_UNIT 16 /* feeds that are noted to be concerned, as one effect told */
-
 STATIC_CHECK(FEED_PROGRESS_MAX_MS >> FEED_MARKS == 0, "each interval has its list");
 
 void feeds_init(struct feeds *feeds)
@@ -233,7 +231,7 @@ static enum err look_at(struct core *core, const struct record *record, int64_t 
                           (effect.flags & EFFECT_FLAG_JOINED) == 0;
         if (feeds->is_whole || --*budget < 0) return ERR_MORE;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
-        *budget -= concern_all(core, &effect, revision) / CONCERNED_PER_UNIT;
+        *budget -= concern_all(core, &effect, revision) / BUDGET_FEEDS_PER_FEED_UNIT;
         feeds->seen = revision;
     }
 }

@@ -8,7 +8,6 @@
 #define WAY_STEPS_MAX                                                                              \
     64u /* changes of the expiry between a value and what became of it that are read one by one */
 #define ROW_ITEMS 6u
-#define STEPS_PER_UNIT 16 /* effects that are passed over on the way to one, as one that is told */
 
 /* ---- what it holds ------------------------------------------------------------------------------------------- */
 
@@ -257,7 +256,7 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
             err = places_effect(&core->feeds.places, index, record.payload, (uint32_t)(at & 0xffff),
                                 &before, &steps);
         }
-        *budget -= 1 + (int64_t)(steps / STEPS_PER_UNIT);
+        *budget -= 1 + (int64_t)(steps / BUDGET_SKIPS_PER_FEED_UNIT);
         if (err != OK) return err;
         if (before.kind == EFFECT_PUT && effect_type(&before) == KEY_STRING) {
             return unpacking_value(core, &feed->previous, &before, at, value, budget);

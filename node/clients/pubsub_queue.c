@@ -12,8 +12,7 @@
 #include "storage/base/mem.h"
 
 #define HEAD_SIZE 8u
-#define STEPS_PER_DELIVERY 256u /* of comparing a pattern, which take about as long */
-#define TURN_WORK_MIN 512u      /* deliveries in a turn however much it has done already */
+#define TURN_WORK_MIN 512u /* deliveries in a turn however much it has done already */
 
 struct message {
     struct list all; /* In pubsub.queue; alone: it is told at once. */
@@ -128,7 +127,7 @@ static bool deliver(struct core *core, struct message *message, int64_t *left)
         if (one->push->session->closing || one->serial > message->serial) continue;
         uint64_t steps = 0;
         const bool is_told = is_for(message, one->push->session, &steps);
-        *left -= (int64_t)(steps / STEPS_PER_DELIVERY);
+        *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
         if (!is_told) continue;
         tell_one(core, one->push, message);
         *left -= (int64_t)(message->text.size / KIB);
@@ -157,14 +156,9 @@ static bool tell_some(struct core *core, struct message *message, int64_t *left)
         if (glob_match_counting(buf_slice(&pattern->name), message->channel, &steps)) {
             tell_channel(pubsub, pattern);
         }
-        *left -= (int64_t)(steps / STEPS_PER_DELIVERY);
-        steps %= STEPS_PER_DELIVERY;
+        *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
+        steps %= BUDGET_STEPS_PER_UNIT;
     }
-}
-
-static int64_t work_left(const struct core *core)
-{
-    return (int64_t)CORE_TURN_WORK_MAX - (int64_t)core->turn_work;
 }
 
 static void append(struct pubsub *pubsub, const struct message *message)
@@ -207,10 +201,10 @@ static bool tell(struct core *core, struct message *message)
     message->number = ++pubsub->last_number;
     message->serial = pubsub->serial;
     if (list_empty(&pubsub->queue)) {
-        int64_t left = work_left(core);
+        int64_t left = budget_pubsub_left(&core->shard.budget);
         const int64_t given = left;
         const bool is_told = tell_some(core, message, &left);
-        core->turn_work += (uint64_t)(given - left);
+        budget_charge_pubsub(&core->shard.budget, (uint64_t)(given - left));
         if (is_told) return true;
     }
     append(pubsub, message);
@@ -249,7 +243,7 @@ static void take_outbox(struct core *core)
     while (!pubsub_is_full(core) && outbox_take(&shard->outbox, shard->retired_seen,
                                                 shard->confirmed_seen, &channel, &text)) {
         (void)pubsub_publish(core, NULL, channel, text, &count); /* In its time. */
-        if (work_left(core) > 0) continue;
+        if (budget_pubsub_left(&core->shard.budget) > 0) continue;
         core->more = true;
         return;
     }
@@ -259,7 +253,7 @@ void pubsub_work(struct core *core)
 {
     struct pubsub *pubsub = &core->pubsub;
     if (core->shard.outbox.sealed > 0) take_outbox(core);
-    int64_t left = work_left(core);
+    int64_t left = budget_pubsub_left(&core->shard.budget);
     if (list_empty(&pubsub->queue)) return;
     if (left < TURN_WORK_MIN) left = TURN_WORK_MIN;
     const int64_t given = left;
@@ -269,7 +263,7 @@ void pubsub_work(struct core *core)
         answer(core, message);
         forget(core, message);
     }
-    core->turn_work += (uint64_t)(given - left);
+    budget_charge_pubsub(&core->shard.budget, (uint64_t)(given - left));
     core->more = true; /* The rest, or who waited for an answer. */
 }
 
@@ -325,7 +319,7 @@ bool pubsub_publish(struct core *core, struct session *session, struct slice cha
         .channel = channel, .text = text, .session = session != NULL ? session->id : 0};
     CHECK(channel.size + text.size <= PUBLISH_SIZE_MAX);
     core->pubsub.published++;
-    core->turn_work += 1 + text.size / KIB;
+    budget_charge_pubsub(&core->shard.budget, 1 + text.size / KIB);
     send_to_others(core, channel, text);
     const bool is_told = tell(core, &message);
     *count = message.count;

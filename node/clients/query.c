@@ -15,7 +15,6 @@
     (512u *                                                                                        \
      KIB) /* bytes that wait for the client at which a query pauses, unless it has more room */
 #define LOOK_AHEAD_MAX 256u /* elements whose values are asked for at once */
-#define GLOB_UNIT 256u      /* steps of comparing a key with a pattern that count as a key */
 #define RESTARTS_MAX 5u
 
 bool query_is_client_full(const struct session *session)
@@ -429,7 +428,7 @@ static enum err put_element(struct query *query, struct eval *eval,
         uint64_t steps = 0;
         const bool fits = (query->is_every || glob_match_counting(pattern, info.key, &steps)) &&
                           user_sees_key(eval->session->user, info.key, &steps);
-        *budget -= (int64_t)(steps / GLOB_UNIT);
+        *budget -= (int64_t)(steps / BUDGET_STEPS_PER_QUERY_UNIT);
         if (!fits) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;
         if (!query->options.count_only) resp_put_bulk(&query->gathered, info.key);
@@ -692,14 +691,14 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
         session_add_wait(session, (struct session_wait){0});
         return true;
     }
-    shard->value_left = UINT64_MAX; /* It has a budget of its own. */
-    int64_t budget = QUERY_TURN_UNITS / core->query_count;
+    shard->budget.value_left = UINT64_MAX; /* It has a budget of its own. */
+    int64_t budget = BUDGET_QUERY_UNITS / core->query_count;
     if (budget < QUERY_SLICE_MIN) budget = QUERY_SLICE_MIN;
-    if (budget > core->query_left) budget = core->query_left;
+    if (budget > shard->budget.query_left) budget = shard->budget.query_left;
     const int64_t given = budget;
     const uint64_t before = session_end(session);
     const enum query_result result = slice(query, &eval, &budget);
-    core->query_left -= given - budget;
+    shard->budget.query_left -= given - budget;
     if (session_end(session) != before || result == QUERY_DONE) {
         session_add_wait(session, (struct session_wait){0});
     }

@@ -28,9 +28,7 @@ struct session;
 struct shard;
 struct query;
 
-/* What the walks of all connections may cost in one turn: one for each key, effect or KiB that is looked at or sent. */
-#define QUERY_TURN_UNITS 3000
-#define QUERY_SLICE_MIN 100 /* of it, for one connection at least */
+#define QUERY_SLICE_MIN 100 /* Smallest share of BUDGET_QUERY_UNITS for one connection. */
 
 #define QUERY_PAGES_MAX 8u
 #define QUERY_PAGE_MS 5000u

@@ -8,8 +8,6 @@
 /* Work is counted in units of what it takes to look at an effect. */
 #define TURN_UNITS 8192
 #define MESSAGE_UNITS 2
-#define SIZE_PER_UNIT 512u
-#define STEPS_PER_UNIT 128u       /* of a user's patterns */
 #define DUE_SIZE_MAX (256u * KIB) /* Beyond it a client is to drop everything instead. */
 
 void tracking_init(struct tracking *tracking)
@@ -121,7 +119,8 @@ void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
 static void send_to(struct core *core, struct session *session, struct buf *message)
 {
     struct push_text *text = push_make(core, buf_slice(message));
-    core->tracking.left -= MESSAGE_UNITS + (int64_t)(message->size / SIZE_PER_UNIT);
+    core->tracking.left -= MESSAGE_UNITS +
+                           (int64_t)(message->size / BUDGET_BYTES_PER_TRACKING_UNIT);
     if (!session->closing) push_tell(core, push_of(session), text);
     push_release(core, text);
     buf_close(message);
@@ -244,7 +243,8 @@ static void gather(struct tracking *tracking, struct tracking_prefix *prefix, st
 {
     uint64_t steps = 0;
     const bool is_seen = user_sees_key(prefix->tracker->session->user, key, &steps);
-    tracking->left -= 1 + (int64_t)(steps / STEPS_PER_UNIT + key.size / SIZE_PER_UNIT);
+    tracking->left -= 1 + (int64_t)(steps / BUDGET_STEPS_PER_TRACKING_UNIT +
+                                    key.size / BUDGET_BYTES_PER_TRACKING_UNIT);
     if (!is_seen) return;
     if (prefix->key_count++ == 0) list_append(&tracking->gathering, &prefix->gathering);
     resp_put_bulk(&prefix->keys, key);

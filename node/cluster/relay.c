@@ -142,7 +142,7 @@ void relay_ask(struct core *core, struct session *session, uint64_t node, const 
     forward->is_write = true;
     forward->is_patient = true;
     forward->is_mute = session->mute != SESSION_REPLIES;
-    core->turn_served += count;
+    budget_charge(&core->shard.budget, count);
     if (blocking_is_cancelled(blocked)) recall(blocked);
 }
 

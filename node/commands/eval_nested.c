@@ -138,11 +138,11 @@ void eval_error_overflow(struct eval *eval)
                    "and elements of each command separately: nothing was executed; split it, or "
                    "send a pipeline without MULTI",
                    COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
-    if (eval->shard->work_left < 0) {
+    if (budget_work_is_exceeded(&eval->shard->budget)) {
         (void)snprintf(text, sizeof text,
                        "TOOBIG a transaction may read about %d elements, or run scripts for as "
                        "long: nothing was executed; run this outside a transaction",
-                       TASK_WHOLE_UNITS);
+                       BUDGET_TRANSACTION_UNITS);
     }
     eval->overflows = false;
     eval_error(eval, text);

@@ -9,7 +9,6 @@
 
 #define WANT_MS 500u
 #define PIECE_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
-#define SIZE_PER_COMMAND 512u   /* bytes of lines that cost as much as a small command */
 /* a larger offset from the iteration's time means that the wall clock was set back */
 #define AHEAD_US 1000000u
 #define LONGEST_SIZE (MONITORS_LINE_SIZE + KIB)
@@ -116,7 +115,7 @@ static void tell_own(struct core *core, struct slice lines)
     struct push_text *text = push_make(core, lines);
     LIST_EACH(struct push, push, &core->monitors->clients, monitor) {
         if (!push->is_over) push_tell(core, push, text);
-        core->turn_served += lines.size / SIZE_PER_COMMAND;
+        budget_charge(&core->shard.budget, lines.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
     }
     push_release(core, text);
 }
@@ -177,7 +176,7 @@ void monitors_show(struct core *core, struct monitors_lines *lines)
     }
     if (lines->lost_count > 0) put_lost(core, &out, lines->lost_count);
     if (out.size > 0) tell_all(core, buf_slice(&out));
-    core->turn_served += lines->text.size / SIZE_PER_COMMAND;
+    budget_charge(&core->shard.budget, lines->text.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
     buf_close(&out);
     buf_close(&lines->text);
     lines->lost_count = 0;

@@ -32,7 +32,7 @@ void cmd_fcall(struct eval *eval)
 static struct libraries begin_loading(struct eval *eval)
 {
     const struct libraries libraries = libraries_read(eval);
-    if (eval->whole == NULL) eval->shard->work_left = TASK_WHOLE_UNITS;
+    if (eval->whole == NULL) eval->shard->budget.work_left = BUDGET_TRANSACTION_UNITS;
     return libraries;
 }
 

@@ -33,8 +33,9 @@ bool cmd_script_flush_fits(struct eval *eval, const char *error)
 
 bool cmd_script_text_fits(struct eval *eval, uint64_t size)
 {
-    eval->core->turn_served += size / 256; /* for its SHA-1 */
-    if (eval->whole != NULL) eval->shard->work_left -= (int64_t)(size / 64);
+    const uint64_t units = size / BUDGET_SHA1_BYTES_PER_UNIT;
+    budget_charge(&eval->shard->budget, units / BUDGET_UNITS_PER_COMMAND);
+    if (eval->whole != NULL) budget_charge_work(&eval->shard->budget, units);
     if (size <= SCRIPTS_TEXT_SIZE_MAX) return true;
     return eval_errorf(eval,
                        "TOOBIG a script or library must not exceed %u bytes, got %" PRIu64
@@ -117,7 +118,7 @@ void cmd_evalsha(struct eval *eval)
 /* False: an error was replied, or eval.overflows. */
 static bool load(struct eval *eval, const char *sha, struct slice text)
 {
-    if (eval->whole == NULL) eval->shard->work_left = TASK_WHOLE_UNITS;
+    if (eval->whole == NULL) eval->shard->budget.work_left = BUDGET_TRANSACTION_UNITS;
     if (!eval_script_load(eval, sha, text, NULL)) return false;
     /* Whoever has it can still delete keys with it. */
     const char *refusal = replica_nospace(eval->shard->replica)

@@ -15,8 +15,7 @@
 #include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 
-#define AT_ONCE_UNITS (2 * TASK_SLICE_UNITS)
-#define UNITS_PER_COMMAND 4 /* that cost as much as a small command */
+#define AT_ONCE_UNITS (2 * BUDGET_SLICE_UNITS)
 #define TELL_MS 1000u
 #define FETCHES_MAX 4u /* each of which restarted the script */
 
@@ -99,7 +98,7 @@ static void refuse(struct eval *eval, const struct eval_script_run *run, enum sc
     } else if (end == SCRIPT_TOO_LONG) {
         eval_error(eval, "TOOBIG the reply of the script would be longer than output-limit: "
                          "nothing was changed");
-    } else if (run->write_set == NULL && eval->shard->work_left < 0) {
+    } else if (run->write_set == NULL && budget_work_is_exceeded(&eval->shard->budget)) {
         eval_error(eval, "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may run for about "
                          "100 ms: nothing was changed");
     } else {
@@ -158,7 +157,7 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
     if (rests(eval)) return false;
     const enum script_end end = compile(machine_of(eval->shard), &run, sha, text, outline,
                                         eval->out);
-    eval->core->turn_served += (run.units + text.size / 16) / UNITS_PER_COMMAND;
+    budget_charge(&eval->shard->budget, (run.units + text.size / 16) / BUDGET_UNITS_PER_COMMAND);
     if (eval->task != NULL && eval->whole != NULL) eval->task->units -= (int64_t)run.units;
     note_error(eval, &run, begin);
     if (end == SCRIPT_STOPPED && eval->whole == NULL && !eval->waits) {
@@ -238,7 +237,7 @@ static bool turns_long(struct eval *eval)
     struct head *head = &eval->session->head;
     const bool is_long = eval->waits
                              ? fetch_waits(head->fetch) && ++head->task.fetches > FETCHES_MAX
-                             : eval->shard->work_left < 0;
+                             : budget_work_is_exceeded(&eval->shard->budget);
     if (!is_long) return false;
     head->task.is_long = true;
     head->task.kill_count = eval->shard->jobs.kill_count;
@@ -260,9 +259,9 @@ static void run_at_once(struct eval *eval, const struct eval_script *script)
     eval_mark(eval, &mark);
     enum script_end end = SCRIPT_DONE;
     if (have_compiled(eval, script)) {
-        if (!run.is_unsliced) shard->work_left = AT_ONCE_UNITS;
+        if (!run.is_unsliced) shard->budget.work_left = AT_ONCE_UNITS;
         end = execute(shard->machine, eval, &run, script);
-        eval->core->turn_served += run.units / UNITS_PER_COMMAND;
+        budget_charge(&eval->shard->budget, run.units / BUDGET_UNITS_PER_COMMAND);
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {
             eval->waits = is_alone;
             run.refusal = "TRYAGAIN the script publish queue is full: nothing was changed";
@@ -277,7 +276,7 @@ static void run_at_once(struct eval *eval, const struct eval_script *script)
         eval_rollback(eval, &mark);
         eval->out->size = begin;
         const bool comes_again = (may_turn_long && turns_long(eval)) || eval->waits;
-        if (!comes_again && shard->work_left < 0)
+        if (!comes_again && budget_work_is_exceeded(&shard->budget))
             tell_limit(eval, "that cannot be time-sliced took too long");
         /* A transaction that has too much is undone as a whole. */
         if (!comes_again && (is_alone || !eval->overflows)) refuse(eval, &run, end);

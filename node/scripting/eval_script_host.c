@@ -16,9 +16,7 @@
 #include "node/shard/task_run.h"
 
 #define CALL_UNITS 4u
-#define SLOW_CALL_UNITS 256u /* of one about the node, such as INFO */
-#define SIZE_PER_UNIT 512u
-#define STEPS_PER_UNIT 256u
+#define SLOW_CALL_UNITS 256u       /* of one about the node, such as INFO */
 #define COUNT_STEPS_MAX (1u * MIB) /* of comparing channels with patterns */
 #define TIMED_NS 500000u
 #define UNIT_NS 250u
@@ -39,12 +37,12 @@ static bool work(struct eval_script_run *run, uint64_t units)
         task_work(run->write_set->job, units);
         return true;
     }
-    shard->work_left -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
-    if (run->is_unsliced && shard->work_left < TASK_WHOLE_UNITS - HEAVY_UNITS) {
+    budget_charge_work(&shard->budget, units < INT32_MAX ? units : INT32_MAX);
+    if (run->is_unsliced && shard->budget.work_left < BUDGET_TRANSACTION_UNITS - HEAVY_UNITS) {
         if (shard->rest_ms == 0) shard->heavy_ms = run->whole->core->now_ms;
         if (shard->rest_ms != 0) run->whole->waits = run->whole->session->head.task.is_heavy = true;
     }
-    if (shard->work_left < 0 && !run->whole->waits) run->whole->overflows = true;
+    if (budget_work_is_exceeded(&shard->budget) && !run->whole->waits) run->whole->overflows = true;
     return !run->whole->overflows && !run->whole->waits;
 }
 
@@ -156,7 +154,8 @@ static void publish(struct eval_script_run *run, struct eval *part)
         run->refusal = "TOOBIG a script may publish at most 4 MiB: nothing was changed";
     resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->args[1], COUNT_STEPS_MAX,
                                                       &run->steps));
-    (void)work(run, (run->steps - steps) / STEPS_PER_UNIT); /* The call ends with more of that. */
+    /* The call ends with more of that. */
+    (void)work(run, (run->steps - steps) / BUDGET_STEPS_PER_UNIT);
 }
 
 static void run_local(struct eval_script_run *run, struct eval *part)
@@ -228,7 +227,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
     uint64_t size = run->reply.size;
     for (uint32_t i = 0; i < count; i++) size += args[i].size;
     *reply = buf_slice(&run->reply);
-    return work(run, units + size / SIZE_PER_UNIT + steps / STEPS_PER_UNIT);
+    return work(run, units + size / BUDGET_CALL_BYTES_PER_UNIT + steps / BUDGET_STEPS_PER_UNIT);
 }
 
 static const char *check(void *context, const struct slice *args, uint32_t count, bool *is_allowed)
@@ -244,7 +243,8 @@ static const char *check(void *context, const struct slice *args, uint32_t count
                   access_check(&eval->core->catalog, eval->session->user, command, args, count,
                                &steps)
                           .reason == DENIAL_NONE;
-    (void)work(context, steps / STEPS_PER_UNIT); /* If that was too much, the next work says so. */
+    /* If that was too much, the next work says so. */
+    (void)work(context, steps / BUDGET_STEPS_PER_UNIT);
     return NULL;
 }
 
@@ -269,7 +269,7 @@ static void write_lines(const struct eval_script_run *run)
         const struct slice text = reader_sized(&reader);
         logger_write(core, level, "script_says", "script log: %.*s", (int)text.size,
                      (const char *)text.data);
-        core->turn_served += 8;
+        budget_charge(&core->shard.budget, 8);
     }
     if (run->line_count > LINES_MAX)
         logger_write(core, CONFIG_WARN, "script_lines_left_out",

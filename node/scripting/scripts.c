@@ -9,7 +9,6 @@
 #include "storage/base/sha1.h"
 
 #define TICKET_SIZE (SHA1_TEXT_SIZE + 4)
-#define TICKETS_PER_COMMAND 4u /* to compare that many costs as much as a small command */
 #define SORT_INTERVAL_MS 100u
 #define REPORT_INTERVAL_MS 1000u /* of one script, while no other is added */
 /* A report is a VITALS frame with this one field, which releases without it skip. */
@@ -285,7 +284,7 @@ static void bring_victim_forward(struct eval *eval, enum scripts_queue which,
     struct ticket victim = first;
     /* Those from there on were added after the victim's last use. */
     for (uint64_t number = queue->first + 1; number < victim.used_end; number++) {
-        eval->core->turn_served += number % TICKETS_PER_COMMAND == 0;
+        budget_charge(&eval->shard->budget, number % BUDGET_TICKETS_PER_COMMAND == 0);
         if (read_ticket(eval->core, which, queue, number, &next) &&
             compare_tickets(&next, &victim) < 0)
             victim = next;
@@ -331,7 +330,7 @@ void scripts_flush(struct eval *eval)
     scripts_close(&eval->core->scripts);
     for (enum scripts_queue which = 0; which < SCRIPTS_QUEUES; which++) {
         struct queue queue = read_queue(eval, which);
-        eval->core->turn_served += queue.end - queue.first;
+        budget_charge(&eval->shard->budget, queue.end - queue.first);
         while (queue.first < queue.end) drop_first(eval, which, &queue);
         drop(eval, key_of(&key, which, 0, (struct slice){0}));
     }

@@ -21,8 +21,7 @@
 #define GC_TASKS_MAX 3u /* for one key: its garbage, and two timers */
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
-#define FLUSH_WALK_KEYS 500u         /* A flush counts as a look at so many keys. */
-#define DIGEST_SIZE_MAX (256u * MIB) /* of a transaction: some 40 ms */
+#define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
 #define REDIS_STRING_SIZE_MAX (512u * MIB)
 #define EXPIRED_EFFECTS_MAX 24576u /* Expired keys that reads may still delete in one batch. */
 
@@ -203,15 +202,6 @@ struct moment eval_now(const struct eval *eval)
 
 /* ---- values ------------------------------------------------------------------------------------------ */
 
-/* @size bytes were read or unpacked in this turn. A transaction may do that again and again, and reply next to nothing:
- * there is a bound. */
-static void count_read(struct eval *eval, uint64_t size)
-{
-    uint64_t *left = &eval->shard->value_left;
-    eval->core->turn_served += size / (4 * KIB);
-    *left = size < *left ? *left - size : 0;
-}
-
 /* False in any case: what a command does that did not get a value. */
 static NOINLINE bool no_value(struct eval *eval, enum err err)
 {
@@ -225,7 +215,7 @@ static NOINLINE bool no_value(struct eval *eval, enum err err)
                   "damaged; see the node's log");
     }
     return eval_error(
-        eval, eval->shard->value_left == 0
+        eval, eval->shard->budget.value_left == 0
                   ? "TOOBIG the values to read exceed output-limit: read fewer at once"
                   : "TOOBIG the reply would be longer than output-limit: request less at once");
 }
@@ -245,11 +235,11 @@ static NOINLINE enum err unpack(struct eval *eval, const struct keydir_entry *en
 {
     struct shard *shard = eval->shard;
     if (compress_raw_size(*value) > FETCH_UNPACK_NOW_MAX) return fetch(eval, entry, value);
-    if (shard->value_left == 0) return ERR_TOO_BIG;
+    if (shard->budget.value_left == 0) return ERR_TOO_BIG;
     shard->unpacked.size = 0;
     const enum err err = compress_unpack(*value, &shard->unpacked);
     *value = buf_slice(&shard->unpacked);
-    count_read(eval, value->size);
+    budget_charge_read(&shard->budget, value->size);
     return err;
 }
 
@@ -260,10 +250,10 @@ static enum err entry_value(struct eval *eval, const struct keydir_entry *entry,
     struct shard *shard = eval->shard;
     const struct fetch *fetched = eval->session->head.fetch;
     if (fetched != NULL && fetch_has(&shard->fetches, fetched, entry, value)) return OK;
-    if (shard->value_left == 0) return ERR_TOO_BIG;
+    if (shard->budget.value_left == 0) return ERR_TOO_BIG;
     const enum err err = store_value_now(shard->store, entry, value);
     if (err != OK) return err == ERR_AGAIN ? fetch(eval, entry, value) : err;
-    count_read(eval, value->size);
+    budget_charge_read(&shard->budget, value->size);
     if (is_packed) return unpack(eval, entry, value);
     /* In memory; but it is fetched into memory of its own, which becomes the reply. */
     return value->size > FETCH_COPY_NOW_MAX ? fetch(eval, entry, value) : OK;
@@ -496,7 +486,7 @@ static struct slice stored_form(struct eval *eval, struct slice value, bool *is_
     /* A large value that is not an argument was put together in this turn: that is enough work for it. */
     if (above == 0 || value.size <= above || value.size > PREPARE_ABOVE) return value;
     shard->packed.size = 0;
-    shard->pack_left -= value.size < shard->pack_left ? value.size : shard->pack_left;
+    budget_drain(&shard->budget.pack_left, value.size);
     *is_packed = compress_pack(value, &shard->packed);
     return *is_packed ? buf_slice(&shard->packed) : value;
 }
@@ -631,8 +621,8 @@ bool eval_flush(struct eval *eval, uint32_t databases)
     const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
     /* In a transaction the first one may always; each looks at all keys that stay. */
     const uint64_t walk = FLUSH_WALK_KEYS + keys;
-    if (!eval_may_walk(eval, walk < EVAL_WALK_KEYS_MAX ? walk : EVAL_WALK_KEYS_MAX)) return false;
-    eval->core->turn_served += walk / 2;
+    if (!eval_may_walk(eval, walk < BUDGET_WALK_KEYS ? walk : BUDGET_WALK_KEYS)) return false;
+    budget_charge(&eval->shard->budget, walk / BUDGET_EFFECTS_PER_COMMAND);
     const bool ok = !has_reserved || eval_reserved_gather(eval, &kept);
     if (ok) {
         SPACES_EACH(space, SPACES_OF_KEYS) {
@@ -687,7 +677,7 @@ bool eval_names_fit(struct eval *eval, uint32_t first)
         return eval_errorf(eval, "TOOBIG at most %u names or patterns, of %u bytes together",
                            NAMES_COUNT_MAX, (unsigned)NAMES_SIZE_MAX);
     }
-    eval->core->turn_served += size; /* Each byte is compared with hundreds of names. */
+    budget_charge(&eval->shard->budget, size); /* Each byte is compared with hundreds of names. */
     return true;
 }
 
@@ -710,37 +700,29 @@ void eval_mark(struct eval *eval, struct eval_mark *mark)
 {
     *mark = eval_here(eval);
     if (eval->root != NULL) return;
-    eval->shard->work_left = TASK_WHOLE_UNITS;
     eval->root = mark;
-    eval->shard->walk_left = EVAL_WALK_KEYS_MAX;
-    eval->shard->digest_left = DIGEST_SIZE_MAX;
+    budget_begin_transaction(&eval->shard->budget);
 }
 
 bool eval_may_walk(struct eval *eval, uint64_t keys)
 {
-    uint64_t *left = &eval->shard->walk_left;
-    if (eval->is_scripted) eval->shard->work_left -= (int64_t)keys;
-    if (eval->whole == NULL || eval->is_scripted) return true;
-    if (keys <= *left) {
-        *left -= keys;
+    struct budget *budget = &eval->shard->budget;
+    if (eval->is_scripted) budget_charge_work(budget, keys);
+    if (eval->whole == NULL || eval->is_scripted || budget_take(&budget->walk_left, keys))
         return true;
-    }
     return eval_errorf(
         eval,
         "TOOBIG a transaction may scan at most %u keys: run this command outside the transaction",
-        EVAL_WALK_KEYS_MAX);
+        BUDGET_WALK_KEYS);
 }
 
 bool eval_may_digest(struct eval *eval, uint64_t size)
 {
-    uint64_t *left = &eval->shard->digest_left;
-    eval->core->turn_served += size / (4 * KIB);
-    if (eval->is_scripted) eval->shard->work_left -= (int64_t)(size / KIB);
-    if (eval->whole == NULL || eval->is_scripted) return true;
-    if (size <= *left) {
-        *left -= size;
+    struct budget *budget = &eval->shard->budget;
+    budget_charge(budget, size / BUDGET_VALUE_BYTES_PER_COMMAND);
+    if (eval->is_scripted) budget_charge_work(budget, size / BUDGET_DIGEST_BYTES_PER_UNIT);
+    if (eval->whole == NULL || eval->is_scripted || budget_take(&budget->digest_left, size))
         return true;
-    }
     return eval_error(eval, "TOOBIG a transaction may hash at most 256 MiB for digests: run this "
                             "command outside the transaction");
 }

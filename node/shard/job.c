@@ -96,7 +96,7 @@ static bool run_slice(struct job *job)
             (batches->node_count > FLYING_EFFECTS_MAX || batches->flying_size > FLYING_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
-        job->task.units = TASK_SLICE_UNITS / shard->jobs.count;
+        job->task.units = BUDGET_SLICE_UNITS / shard->jobs.count;
         shard->jobs.running = job;
         const bool has_ended = fiber_resume(job->fiber);
         shard->jobs.running = NULL;

@@ -70,7 +70,8 @@ static void walk_flying(struct flying *flying)
     struct shard *shard = eval->shard;
     if (!sees_flight(eval)) return;
     batches_each(&shard->batches, space_of_keys(eval->database), meet, flying);
-    *(eval->task != NULL ? &eval->task->units : &shard->work_left) -= shard->batches.node_count;
+    int64_t *left = eval->task != NULL ? &eval->task->units : &shard->budget.work_left;
+    *left -= shard->batches.node_count;
 }
 
 void keys_in_flight_new_keys(struct eval *eval,

@@ -15,7 +15,6 @@
 
 #define PREPARE_ABOVE (1u * MIB)      /* smaller values are packed and copied when they are put */
 #define PREPARE_BUILD_SIZE (4u * MIB) /* as stored: a larger one is laid out */
-#define PREPARE_SLICE_SIZE (2u * MIB) /* packed in one turn, for all sessions together */
 
 struct prepare; /* The large values of one command. */
 

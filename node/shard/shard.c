@@ -13,7 +13,6 @@
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"
 
-#define PACK_TURN_SIZE (4u * MIB) /* values packed in one turn, beside those that are prepared */
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
 #define VALUE_SPARE_SIZE                                                                           \
@@ -202,8 +201,7 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     rest(shard, now_ms);
     shard->retired_effects = 0;
     follow_role(shard, now_ms, wall_ms);
-    shard->pack_left = PACK_TURN_SIZE;
-    shard->prepare_left = PREPARE_SLICE_SIZE;
+    budget_begin_iteration(&shard->budget);
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
@@ -219,7 +217,7 @@ bool shard_ready(const struct shard *shard)
 bool shard_is_full(const struct shard *shard)
 {
     const struct batches *batches = &shard->batches;
-    if (batches_open_size(batches) >= BATCH_SIZE_SOFT || shard->pack_left == 0) return true;
+    if (batches_open_size(batches) >= BATCH_SIZE_SOFT || shard->budget.pack_left == 0) return true;
     if (batches->open->effect_count >= SHARD_BATCH_EFFECTS_SOFT) return true;
     return batches->flying_size + batches_open_size(batches) >= shard->config->max_inflight_size;
 }
@@ -379,7 +377,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     if (!jobs->is_hit) return;
     jobs->is_hit = false;
     head->dropped_count = jobs->dropped_count + 1;
-    eval->core->turn_served += eval->count / 2;
+    budget_charge(&eval->shard->budget, eval->count / BUDGET_ARGS_PER_COMMAND);
     eval_rollback(eval, &mark);
     eval->waits = true;
 }
@@ -452,7 +450,7 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     eval.is_applied = (command->flags & CMD_APPLIED) != 0;
     if (shard->swap_number > batches->retired_number) databases_select(&eval, eval.selected);
     const uint64_t begin = session->out.size;
-    shard->value_left = shard_value_size_max(shard);
+    shard->budget.value_left = shard_value_size_max(shard);
     if (!run(&eval, shard_admits(&eval), begin)) return false;
     if (session_is_proxy(session) && session->out.size - begin > FORWARD_REPLY_SIZE_MAX) {
         CHECK(!eval.wrote); /* What a write answers is at most one value. */
@@ -484,7 +482,7 @@ NOINLINE bool shard_evaluate_local(struct shard *shard, struct session *session,
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
     if (is_indexed) eval.gone = store_moment(shard->store);
-    shard->value_left = shard_value_size_max(shard);
+    shard->budget.value_left = shard_value_size_max(shard);
     const uint64_t begin = session->out.size;
     if (!run(&eval, keys_fit(&eval), begin)) return false;
     shard->read_count++;

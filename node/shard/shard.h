@@ -11,6 +11,7 @@
 
 #include "node/setup/config.h"
 #include "node/shard/batch.h"
+#include "node/shard/budget.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
 #include "node/shard/commit_delay.h"
@@ -58,15 +59,10 @@ struct shard {
     struct script_machine *machine; /* For scripts that end at once; NULL: none came yet. */
     struct buf element_key;         /* That a task has in hand. */
     uint64_t error_offset;          /* Where the error that was replied last begins. */
-    char failure[320];     /* The last error of a part that was the server's doing (eval.h). */
-    struct buf packed;     /* The value that was packed last, */
-    struct buf unpacked;   /* and the one that was unpacked last. */
-    uint64_t digest_left;  /* Bytes of which it may still make digests. */
-    uint64_t value_left;   /* Bytes of values that the command may still read or unpack. */
-    uint64_t walk_left;    /* Keys that the transaction being evaluated may still look at. */
-    int64_t work_left;     /* Units that its tasks may still take (task.h). */
-    uint64_t pack_left;    /* Bytes of values that may still be packed in this turn, */
-    uint64_t prepare_left; /* and of those that sessions prepare. */
+    char failure[320];   /* The last error of a part that was the server's doing (eval.h). */
+    struct buf packed;   /* The value that was packed last, */
+    struct buf unpacked; /* and the one that was unpacked last. */
+    struct budget budget;
 
     bool was_ready; /* Evaluated commands in term. */
     uint64_t term;

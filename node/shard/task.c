@@ -8,7 +8,6 @@
 #define MEMORY_MAX (1024u * MIB)
 #define ROOM_SIZE 3072u          /* on the stack: most tasks allocate nothing else */
 #define UNPAUSED_UNITS_MAX 24576 /* beyond its slice, once it has changed something */
-#define UNITS_PER_COMMAND 4      /* that cost as much as a small command */
 #define EFFECT_UNITS 4
 #define COPY_STEP_SIZE (256u * KIB)
 #define FETCHES_MAX 4u /* each of which restarted the task; a job resumes instead */
@@ -102,7 +101,7 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
 {
     struct shard *shard = eval->shard;
     uint64_t room[ROOM_SIZE / sizeof(uint64_t)];
-    const int64_t units = eval->whole != NULL ? shard->work_left : TASK_SLICE_UNITS;
+    const int64_t units = eval->whole != NULL ? shard->budget.work_left : BUDGET_SLICE_UNITS;
     struct task task = {.function = function,
                         .arena = {.room = (uint8_t *)room, .room_size = sizeof room},
                         .mark = eval_here(eval),
@@ -112,11 +111,11 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
     const enum task_end end = task_attempt(eval);
     eval->task = NULL;
     arena_close(&task.arena, &shard->jobs.litter);
-    if (eval->whole != NULL) shard->work_left = task.units;
+    if (eval->whole != NULL) shard->budget.work_left = task.units;
     if (eval->write_set != NULL) return end;
     /* What it asked for last may be work that it never did. */
-    eval->core->turn_served += (uint64_t)((end == TASK_LONG ? units : units - task.units) /
-                                          UNITS_PER_COMMAND);
+    budget_charge(&eval->shard->budget, (uint64_t)((end == TASK_LONG ? units : units - task.units) /
+                                                   BUDGET_UNITS_PER_COMMAND));
     return end;
 }
 

@@ -7,9 +7,7 @@
 #include "node/util/arena.h"
 #include "node/shard/task.h"
 
-#define TASK_SLICE_UNITS 4096   /* Work per event loop iteration. */
-#define TASK_WHOLE_UNITS 500000 /* Work of all commands in a transaction. */
-#define TASK_EFFECTS_MAX 4096u  /* A larger change uses a shadow collection. */
+#define TASK_EFFECTS_MAX 4096u /* A larger change uses a shadow collection. */
 
 enum task_end {
     TASK_DONE,

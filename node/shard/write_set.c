@@ -66,15 +66,15 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     const uint64_t begin = part->out->size;
     write_set->is_stale = false;
     write_set_set_time(write_set, part);
-    shard->work_left = whole->units;
-    shard->value_left = shard_value_size_max(shard);
+    shard->budget.work_left = whole->units;
+    shard->budget.value_left = shard_value_size_max(shard);
     change_places(write_set);
     const struct eval_mark mark = eval_here(part);
     function(part);
     const bool is_done = counts(write_set) && !part->waits;
     if (!is_done) eval_rollback(part, &mark);
     change_places(write_set);
-    whole->units = shard->work_left;
+    whole->units = shard->budget.work_left;
     part->session->head.applied_batch = 0; /* It was a number among its own batches. */
     if (!is_done) part->out->size = begin;
     return is_done;
@@ -98,7 +98,7 @@ void write_set_run(struct eval *part, void (*function)(struct eval *part))
 void write_set_pause(struct eval *part)
 {
     struct write_set *write_set = part->write_set;
-    const uint64_t value_left = part->shard->value_left;
+    const uint64_t value_left = part->shard->budget.value_left;
     if (!counts(write_set)) task_exit(part, TASK_WAITS); /* What it has seen may change. */
     write_set->part = part->task;
     change_places(write_set);
@@ -107,7 +107,7 @@ void write_set_pause(struct eval *part)
     write_set->part = NULL;
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
-    part->shard->value_left = value_left;
+    part->shard->budget.value_left = value_left;
 }
 
 /* The job itself, as it looks at what all share. Nothing ends its task there: the part has to be undone first. */
@@ -256,6 +256,6 @@ void write_set_commit(struct write_set *write_set)
         if (!space_has_elements(effect.space))
             blocking_signal(shard, space_database(effect.space), effect.key);
     }
-    job->core->turn_served += own->effect_count / 2;
+    budget_charge(&job->shard->budget, own->effect_count / BUDGET_EFFECTS_PER_COMMAND);
     job->batch = shard->batches.open->number;
 }

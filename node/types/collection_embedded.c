@@ -1,8 +1,6 @@
 /* collection_embedded.c - the elements of a small collection, as an array in their order. */
 #include "node/types/collection_inner.h"
 
-#define ELEMENTS_PER_UNIT 16u
-
 static void reserve(struct collection *collection, uint64_t capacity, uint64_t count)
 {
     struct element *elements = task_alloc(collection->eval, capacity * sizeof *elements);
@@ -22,7 +20,7 @@ void collection_embedded_read(struct collection *collection)
         if (!metadata_element_read(collection->type, &rest, &collection->elements[i]))
             task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
     }
-    eval->task->units -= (int64_t)(count / ELEMENTS_PER_UNIT);
+    eval->task->units -= (int64_t)(count / BUDGET_ELEMENTS_PER_UNIT);
 }
 
 uint64_t collection_embedded_find(const struct collection *collection, struct slice name)

@@ -4,7 +4,6 @@
 #include "storage/base/limits.h"
 
 #define RUN_SIZE (256u * KIB) /* of keys and values, after which a run ends */
-#define COLD_UNITS 3          /* for a value that is not in the keydir */
 
 struct collection_raw_walk {
     struct collection *collection;
@@ -192,7 +191,7 @@ static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entr
                            : view_find(eval->shard, collection_space(collection),
                                        keydir_info(entry).key, false);
     if (!item.exists) collection_raw_fail(collection);
-    if (!item.has_value) eval->task->units -= COLD_UNITS;
+    if (!item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
     if (!eval_any_value(eval, &item, &pair->value)) return false;
     pair->value = collection_keep(eval, &walk->room, pair->value);
     return true;

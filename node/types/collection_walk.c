@@ -3,7 +3,6 @@
 #include "storage/base/limits.h"
 
 #define RUN_SIZE (256u * KIB) /* of names and values, after which a run ends */
-#define COLD_UNITS 3          /* for a value that is not in the keydir */
 
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run)
@@ -53,7 +52,7 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
                                            : view_find(eval->shard, collection_space(collection),
                                                        key, collection_is_applied(collection));
         if (!item.exists) task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
-        if (wants_value && !item.has_value) eval->task->units -= COLD_UNITS;
+        if (wants_value && !item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
         if (wants_value && !eval_any_value(eval, &item, &value)) return false;
         expiry_ms = item.expiry_ms;
     }

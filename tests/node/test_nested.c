@@ -23,7 +23,7 @@ static void begin(struct world *w)
     w->out.size = 0;
     w->eval = eval_begin(shard, fixture_client(&w->f, 0)->session, command, NULL, 0);
     w->eval.out = &w->out;
-    shard->value_left = UINT64_MAX;
+    shard->budget.value_left = UINT64_MAX;
     eval_mark(&w->eval, &w->mark);
 }
 

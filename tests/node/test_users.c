@@ -312,7 +312,7 @@ static const char *keys_across(struct fixture *f, const char *change)
     struct buf request = {0};
     fixture_open_sized(f, MIB);
     buf_text(&request, "MSET a 1 z 1");
-    for (uint32_t i = 0; i < 20 * QUERY_TURN_UNITS; i++) {
+    for (uint32_t i = 0; i < 20 * BUDGET_QUERY_UNITS; i++) {
         buf_printf(&request, "%s k%u 1", i % 1000 == 0 ? "\r\nMSET" : "", i);
     }
     buf_text(&request, "\r\n");

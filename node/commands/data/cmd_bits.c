@@ -7,7 +7,6 @@
 
 #define PIECE_SIZE (256u * KIB) /* looked at without a pause */
 #define PIECE_BITS (8u * PIECE_SIZE)
-#define UNIT_SIZE KIB /* of task_work(): they are looked at by words */
 
 static uint64_t smaller(uint64_t a, uint64_t b)
 {
@@ -104,7 +103,7 @@ static struct stretch stretch_of(struct eval *eval, struct slice value, struct r
 
 static void pass_to(struct eval *eval, struct stretch *stretch, uint64_t place)
 {
-    task_work(eval, (place - stretch->first) / 8 / UNIT_SIZE);
+    task_work(eval, (place - stretch->first) / 8 / BUDGET_BITMAP_BYTES_PER_UNIT);
     stretch->first = place;
 }
 
@@ -189,7 +188,7 @@ static void combine(struct eval *eval, enum bitmap_op op, struct buf *result, st
         const uint64_t missing = at + piece.size - smaller(at + piece.size, result->size);
         memset(buf_extend(result, missing), 0, missing);
         bitmap_combine(op, result->data + at, piece);
-        task_work(eval, piece.size / UNIT_SIZE);
+        task_work(eval, piece.size / BUDGET_BITMAP_BYTES_PER_UNIT);
     }
 }
 

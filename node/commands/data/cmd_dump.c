@@ -6,12 +6,11 @@
 #include "node/types/collection.h"
 
 #define DUMP_SIZE_MAX (VALUE_SIZE_MAX + MIB)
-#define UNIT_SIZE 128u /* bytes that are summed or unpacked in a unit of work */
 #define FREQUENCY_MAX 255
 
 static void work(void *eval, uint64_t size)
 {
-    task_work(eval, 1 + size / UNIT_SIZE);
+    task_work(eval, 1 + size / BUDGET_RDB_BYTES_PER_UNIT);
 }
 
 /* ---- DUMP ----------------------------------------------------------------------------------------------- */

@@ -8,7 +8,6 @@
 #include "node/types/score.h"
 
 #define SCAN_COUNT_DEFAULT 10u
-#define GLOB_STEPS_PER_UNIT 256u
 #define BULK_SIZE_MIN 6u /* of an empty string in a reply */
 
 uint64_t cmd_elements_count(struct eval *eval, uint32_t at, int64_t min, const char *error)
@@ -147,7 +146,7 @@ static uint64_t scan_step(struct eval *eval, struct collection *collection, stru
             put_element(eval, found, &element, scan->show);
             count++;
         }
-        task_work(eval, steps / GLOB_STEPS_PER_UNIT);
+        task_work(eval, steps / BUDGET_STEPS_PER_UNIT);
     }
     return count;
 }

@@ -18,10 +18,6 @@
 #define SCAN_STEPS_MAX (512u * KIB) /* of comparing keys with its pattern, likewise */
 #define KEYS_STEP 100000u
 #define KEYS_STEPS_MAX (4u * MIB) /* in a transaction, which has one turn for all of it */
-#define STEPS_PER_COMMAND 256u    /* that cost as much as a small command, */
-#define VISITS_PER_COMMAND 8u     /* and keys that are looked at */
-#define STEPS_PER_KEY 512u
-#define STEPS_PER_UNIT 256u /* of a task's work */
 #define CURSOR_BITS 48u
 #define RANDOM_TRIES 100u
 #define KEYS_TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
@@ -194,16 +190,16 @@ static void visit(void *context, const struct keydir_entry *entry)
 /* A walk that finds nothing has a short reply, and has taken its share of the turn all the same. */
 static void count_work(const struct found *found)
 {
-    found->eval->core->turn_served += found->visited / VISITS_PER_COMMAND +
-                                      found->steps / STEPS_PER_COMMAND;
+    struct budget *budget = &found->eval->shard->budget;
+    budget_charge(budget, found->visited / BUDGET_KEYS_PER_COMMAND +
+                              found->steps / BUDGET_STEPS_PER_COMMAND);
     if (found->eval->is_scripted) {
-        found->eval->shard->work_left -= (int64_t)(found->steps / STEPS_PER_UNIT);
+        budget_charge_work(budget, found->steps / BUDGET_STEPS_PER_UNIT);
         return;
     }
     /* In a transaction, keys that take long to compare count as several. */
-    uint64_t *left = &found->eval->shard->walk_left;
-    const uint64_t keys = found->steps / STEPS_PER_KEY;
-    if (found->eval->whole != NULL && keys > found->visited) *left -= keys < *left ? keys : *left;
+    const uint64_t keys = found->steps / BUDGET_STEPS_PER_KEY;
+    if (found->eval->whole != NULL && keys > found->visited) budget_drain(&budget->walk_left, keys);
 }
 
 static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
@@ -273,7 +269,7 @@ void cmd_scan(struct eval *eval)
 static uint64_t scan_some(struct found *found, uint64_t cursor)
 {
     cursor = keydir_scan(eval_keys(found->eval), cursor, SCAN_STEP, visit, found);
-    task_work(found->eval, 1 + found->visited + found->steps / STEPS_PER_UNIT);
+    task_work(found->eval, 1 + found->visited + found->steps / BUDGET_STEPS_PER_UNIT);
     found->visited = found->steps = 0;
     return cursor;
 }

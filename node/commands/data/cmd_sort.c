@@ -7,8 +7,6 @@
 #include "node/types/score.h"
 #include "storage/reserved.h"
 
-#define UNIT_SIZE 256u /* bytes that are a unit of task_work() */
-
 /* What BY and GET name for an element: the key @front element @back, or a field of it. */
 struct pattern {
     bool is_element; /* # */
@@ -53,7 +51,7 @@ static struct slice between(const uint8_t *from, const uint8_t *to)
 
 static struct pattern read_pattern(struct eval *eval, struct slice text)
 {
-    task_work(eval, 1 + text.size / UNIT_SIZE);
+    task_work(eval, 1 + text.size / BUDGET_BYTES_PER_UNIT);
     /* Redis looks for the signs only before the first zero byte. */
     const uint8_t *zero = text.data + strnlen((const char *)text.data, text.size);
     const uint8_t *end = text.data + text.size;
@@ -134,7 +132,7 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     struct eval *eval = sort->eval;
     struct element field;
     const uint64_t size = pattern->front.size + element.size + pattern->back.size;
-    task_work(eval, 1 + size / UNIT_SIZE);
+    task_work(eval, 1 + size / BUDGET_BYTES_PER_UNIT);
     *value = element;
     if (pattern->is_element) return true;
     if (!pattern->has_star || size == 0 || size > KEY_SIZE_MAX) return false;

@@ -139,7 +139,7 @@ void cmd_publish_all(struct eval *eval)
     if (!eval->session->exec.is_done) return;
     for (; 2 * *next + 2 < eval->count; *next += 1) {
         const struct slice *message = eval->args + 1 + 2 * *next;
-        if (pubsub_is_full(eval->core) || eval->core->turn_work >= CORE_TURN_WORK_MAX) {
+        if (pubsub_is_full(eval->core) || budget_pubsub_is_spent(&eval->shard->budget)) {
             eval->core->more = true;
             eval->is_later = true;
             return;

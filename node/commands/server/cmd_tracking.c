@@ -188,7 +188,7 @@ static bool prefixes_fit(struct eval *eval, const struct tracker *tracker, const
             if (!are_apart(eval, wish->prefixes[i], wish->prefixes[j], "another provided"))
                 return false;
         }
-        eval->core->turn_served += 1 + wish->prefix_count / 16;
+        budget_charge(&eval->shard->budget, 1 + wish->prefix_count / 16);
     }
     return true;
 }
