@@ -32,11 +32,4 @@ static inline bool space_has_elements(uint16_t space)
 /* Stored in three bits of an effect's flags. For every type except strings, the value is metadata (metadata.h). */
 enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
 
-/* The name that TYPE returns. */
-static inline const char *space_type_name(enum key_type type)
-{
-    static const char *const names[KEY_TYPES] = {"string", "list", "set", "zset", "hash", "stream"};
-    return names[type];
-}
-
 #endif

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl.h"
+#include "node/types/type.h"
 #include "raft/guard.h"
 #include "storage/base/hash.h"
 #include "storage/compress.h"
@@ -76,7 +77,7 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     const bool has_value = change->kind == EFFECT_PUT && change->value.data != NULL;
     put_key(dump, change);
     if (type != KEY_STRING)
-        ctl_dump_text(dump, "type", type < KEY_TYPES ? space_type_name(type) : "?");
+        ctl_dump_text(dump, "type", type < KEY_TYPES ? type_table[type].name : "?");
     ctl_dump_number(dump, "revision", change->revision);
     if (change->kind == EFFECT_PUT) ctl_dump_number(dump, "bytes", change->value_size);
     if (change->kind == EFFECT_PUT && change->space == 0) {

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "node/types/score.h"
+#include "node/types/type.h"
 #include "storage/reserved.h"
 
 #define PIECE_COUNT 512u /* elements of one command */
@@ -142,16 +143,16 @@ static void put_whole(struct ctl_import *import, const struct rdb_entry *entry, 
 static void add_words(struct buf *words, enum key_type type, const struct element *element)
 {
     char score[SCORE_TEXT_SIZE];
-    if (type == KEY_ZSET) buf_sized(words, slice_of(score, score_text(element->score, score)));
-    if (type != KEY_LIST) buf_sized(words, element->name);
-    if (type == KEY_LIST || type == KEY_HASH) buf_sized(words, element->value);
+    if (type_table[type].has_score)
+        buf_sized(words, slice_of(score, score_text(element->score, score)));
+    if (type_table[type].has_name) buf_sized(words, element->name);
+    if (type_table[type].has_value) buf_sized(words, element->value);
 }
 
 static void send_piece(struct ctl_import *import, enum key_type type, struct buf *words)
 {
-    static const char *const names[KEY_TYPES] = {
-        [KEY_LIST] = "RPUSH", [KEY_SET] = "SADD", [KEY_ZSET] = "ZADD", [KEY_HASH] = "HSET"};
-    struct kv_bytes args[2 + 2 * PIECE_COUNT] = {kv_text(names[type]), kv_text(import->partial)};
+    struct kv_bytes args[2 + 2 * PIECE_COUNT] = {kv_text(type_table[type].add_command),
+                                                 kv_text(import->partial)};
     struct reader reader = reader_of(buf_slice(words));
     size_t count = 2;
     while (reader.at != reader.end) args[count++] = ctl_bytes(reader_sized(&reader));

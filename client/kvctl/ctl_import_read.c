@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "node/types/score.h"
+#include "node/types/type.h"
 
 #define PAGE_SIZE (512u * KIB) /* Half of the smallest output-limit. */
 #define PAGE_COUNT_FIRST 16u
@@ -156,10 +157,11 @@ static void add_scanned(struct reading *reading, enum key_type type, const struc
         add_fields(reading, items->count / 2);
         return;
     }
-    for (size_t i = 0; i < items->count; i += type == KEY_ZSET ? 2 : 1) {
+    for (size_t i = 0; i < items->count; i += type_table[type].has_score ? 2 : 1) {
         struct element member = {.name = text_of(&items->items[i])};
         /* A score that does not parse makes the digest differ. */
-        if (type == KEY_ZSET) (void)score_parse(text_of(item_of(items, i + 1)), &member.score);
+        if (type_table[type].has_score)
+            (void)score_parse(text_of(item_of(items, i + 1)), &member.score);
         ctl_digest_add(reading->digest, type, &member, 0);
     }
 }
@@ -304,19 +306,15 @@ void ctl_digest_read(struct ctl_digest *digest, struct ctl_import *import, struc
     *digest = (struct ctl_digest){.horizon_ms = digest->horizon_ms,
                                   .expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0};
     args[0] = kv_text("TYPE");
-    const struct slice type = text_of(request(&reading, args, 2, false));
-    if (slice_equal_fold(type, "string")) {
+    const enum key_type type = type_find(text_of(request(&reading, args, 2, false)));
+    if (type == KEY_STRING) {
         read_string(&reading);
-    } else if (slice_equal_fold(type, "list")) {
+    } else if (type == KEY_LIST) {
         read_list(&reading);
-    } else if (slice_equal_fold(type, "set")) {
-        read_scan(&reading, KEY_SET, "SSCAN");
-    } else if (slice_equal_fold(type, "zset")) {
-        read_scan(&reading, KEY_ZSET, "ZSCAN");
-    } else if (slice_equal_fold(type, "hash")) {
-        read_scan(&reading, KEY_HASH, "HSCAN");
-    } else if (slice_equal_fold(type, "stream")) {
+    } else if (type == KEY_STREAM) {
         read_stream(&reading);
+    } else if (type != KEY_TYPES) {
+        read_scan(&reading, type, type_table[type].scan_command);
     }
     buf_close(&reading.scratch);
 }

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_import_digest.h"
+#include "node/types/type.h"
 #include "storage/base/mem.h"
 
 #define NAME_OVERHEAD_SIZE 80u
@@ -121,14 +122,6 @@ static void judge(struct batch *batch, struct slice key, const char *why)
     }
 }
 
-static bool is_stored(struct slice type)
-{
-    for (enum key_type i = 0; i < KEY_TYPES; i++) {
-        if (slice_equal_fold(type, space_type_name(i))) return true;
-    }
-    return false;
-}
-
 static enum fate fate_of(struct batch *batch, struct row *row, struct slice type)
 {
     const struct slice key = row->key;
@@ -139,7 +132,7 @@ static enum fate fate_of(struct batch *batch, struct row *row, struct slice type
     if (slice_equal_fold(type, "none")) {
         judge(batch, key, NULL);
         row->is_absent = unfit == NULL;
-    } else if (unfit == NULL && is_stored(type)) {
+    } else if (unfit == NULL && type_find(type) != KEY_TYPES) {
         if (slice_equal_fold(type, "stream"))
             (void)ctl_names_add(&batch->live->streams, batch->database, key);
         return batch->mode == CTL_LIVE_PRUNE ? FATE_NONE : FATE_COPY;

@@ -3,6 +3,7 @@
 #include "client/resp/resp.h"
 #include "node/clients/chains.h"
 #include "node/core_inner.h"
+#include "node/types/type.h"
 
 #define OFFSET_SIZE 4u
 
@@ -22,7 +23,7 @@ enum err change_begin(struct core *core, struct change *change, struct slice pay
     struct metadata metadata;
     enum err err = OK;
     if (!contents_decode(change->to.type, value, &metadata)) return ERR_CORRUPT;
-    resp_put_text(out, space_type_name(change->to.type));
+    resp_put_text(out, type_table[change->to.type].name);
     resp_put_int(out, (int64_t)metadata.count);
     put_events(out, &metadata);
     if ((metadata.flags & METADATA_SUBKEYS) == 0) {

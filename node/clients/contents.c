@@ -4,6 +4,7 @@
 
 #include "client/resp/resp.h"
 #include "node/types/score.h"
+#include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/moment.h"
 
@@ -15,7 +16,7 @@ void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl
     resp_put_null(to->out, to->protocol); /* No program may take it for an empty string. */
     resp_put_int(to->out, (int64_t)revision);
     resp_put_int(to->out, ttl_ms);
-    resp_put_text(to->out, space_type_name(to->type));
+    resp_put_text(to->out, type_table[to->type].name);
 }
 
 static void put_position(struct buf *out, struct slice position)
@@ -68,7 +69,7 @@ void contents_put_element(const struct contents *to, const struct element *eleme
         resp_put_null(to->out, to->protocol);
     } else if (to->type == KEY_STREAM) {
         put_fields(to->out, element->value);
-    } else if (to->type == KEY_ZSET) {
+    } else if (type_table[to->type].has_score) {
         /* Text in any protocol, and one zero: the keys that give the order have no other. */
         score_reply(to->out, element->score == 0 ? 0 : element->score, 2);
     } else {
@@ -110,6 +111,6 @@ void contents_put_row(struct buf *out, const struct keydir_info *info,
     resp_put_bulk(out, info->key);
     resp_put_text(out, ""); /* Programs that know only strings go on to the next row. */
     resp_put_int(out, (int64_t)info->revision);
-    resp_put_text(out, space_type_name(info->type));
+    resp_put_text(out, type_table[info->type].name);
     resp_put_int(out, (int64_t)metadata->count);
 }

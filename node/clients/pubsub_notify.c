@@ -2,6 +2,7 @@
 #include "node/clients/pubsub.h"
 #include "node/core_inner.h"
 #include "node/setup/config.h"
+#include "node/types/type.h"
 #include "storage/metadata.h"
 #include "storage/effect.h"
 
@@ -45,15 +46,11 @@ static bool is_of_key(uint8_t event)
 
 static void tell_event(struct core *core, uint8_t event, const struct effect *effect)
 {
-    static const uint32_t classes[KEY_TYPES] = {[KEY_LIST] = CONFIG_EVENT_LIST,
-                                                [KEY_SET] = CONFIG_EVENT_SET,
-                                                [KEY_ZSET] = CONFIG_EVENT_ZSET,
-                                                [KEY_HASH] = CONFIG_EVENT_HASH,
-                                                [KEY_STREAM] = CONFIG_EVENT_STREAM};
     const char *name = metadata_event_name(event);
     if (name == NULL) return;
-    tell(core, is_of_key(event) ? CONFIG_EVENT_GENERIC : classes[effect_type(effect)], name,
-         effect);
+    tell(core,
+         is_of_key(event) ? CONFIG_EVENT_GENERIC : type_table[effect_type(effect)].event_class,
+         name, effect);
 }
 
 static void tell_put(struct core *core, const struct effect *effect)

@@ -2,6 +2,7 @@
  * changes that the delta held at that revision (storage/element.h). A merged delta is empty. */
 #include "node/clients/query_inner.h"
 #include "node/core_inner.h"
+#include "node/types/type.h"
 
 /* The walk through the collection, or through its stage. */
 struct side {
@@ -28,11 +29,6 @@ void query_subkeys_note(struct query *query, const struct keydir_info *info,
                             : revision_of(index - 1, BATCH_EFFECTS_MAX);
 }
 
-static bool has_values(const struct query *query)
-{
-    return query->subkeys.to.type != KEY_SET && query->subkeys.to.type != KEY_ZSET;
-}
-
 static struct store_past *open_side(struct query *query, bool is_stage)
 {
     struct query_subkeys *subkeys = &query->subkeys;
@@ -41,7 +37,7 @@ static struct store_past *open_side(struct query *query, bool is_stage)
     return store_past_open(query->core->shard.store, space_of_elements(query->database),
                            subkeys->revision, element_prefix(&subkeys->from[is_stage], id, section),
                            element_prefix(&subkeys->end[is_stage], id, (uint8_t)(section + 1)),
-                           false, is_stage || has_values(query));
+                           false, is_stage || type_table[query->subkeys.to.type].has_value);
 }
 
 bool query_subkeys_open(struct query *query)
@@ -56,7 +52,8 @@ bool query_subkeys_open(struct query *query)
     }
     /* The count in the metadata includes fields that have expired and are not deleted yet. */
     query->stage = QUERY_COUNT;
-    if (query->subkeys.to.type == KEY_HASH && (metadata->dues[0] != 0 || metadata->dues[1] != 0))
+    if (type_table[query->subkeys.to.type].has_expiry &&
+        (metadata->dues[0] != 0 || metadata->dues[1] != 0))
         return true;
     query->count = metadata->count;
     query_begin_sending(query);
@@ -77,7 +74,9 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
     const struct keydir_info info = keydir_info(entry);
     struct slice value = {0};
     struct element element;
-    const enum err err = has_values(query) ? eval_entry_try(eval, entry, &value) : OK;
+    const enum err err = type_table[query->subkeys.to.type].has_value
+                             ? eval_entry_try(eval, entry, &value)
+                             : OK;
     if (err != OK) return err;
     const bool is_staged = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
                                   ELEMENT_ID_SIZE) != 0;

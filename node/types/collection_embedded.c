@@ -1,5 +1,6 @@
 /* collection_embedded.c - the elements of a small collection, as an array in their order. */
 #include "node/types/collection_inner.h"
+#include "node/types/type.h"
 
 static void reserve(struct collection *collection, uint64_t capacity, uint64_t count)
 {
@@ -52,7 +53,7 @@ uint64_t collection_embedded_place(const struct collection *collection,
 {
     uint64_t rank = 0;
     if (collection->type == KEY_SET) return place_in_set(collection, element->name);
-    if (collection->type != KEY_ZSET) return collection->metadata.count;
+    if (!type_table[collection->type].has_score) return collection->metadata.count;
     for (; rank < collection->metadata.count; rank++) {
         const struct element *other = &collection->elements[rank];
         if (other->score > element->score) break;

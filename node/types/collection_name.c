@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/types/collection_inner.h"
+#include "node/types/type.h"
 
 static const uint64_t absent = 0; /* as a previous revision */
 
@@ -20,7 +21,7 @@ static struct item find(const struct collection *collection, struct slice name,
     (void)element_key_name(&shard->element_key, &collection->metadata.id, shard->storage_id, name);
     const struct item item = collection_subkeys_find(collection, has_kind);
     element->expiry_ms = item.expiry_ms;
-    if (collection->type == KEY_ZSET && item.exists) {
+    if (type_table[collection->type].has_score && item.exists) {
         if (item.value.size != sizeof element->score + *has_kind)
             task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
         memcpy(&element->score, item.value.data + *has_kind, sizeof element->score);
@@ -47,7 +48,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
     struct eval *eval = collection->eval;
     struct slice value;
     bool has_kind = false;
-    if (collection->type != KEY_HASH || !collection_has_subkeys(collection))
+    if (!type_table[collection->type].has_expiry || !collection_has_subkeys(collection))
         return collection_has(collection, name, element);
     count_work(collection, name);
     for (;; task_await(eval)) {
@@ -65,7 +66,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
 /* Builds the secondary key of @element, by score or by expiry. False if it has none. */
 static bool second_key(const struct collection *collection, const struct element *element)
 {
-    const bool by_score = collection->type == KEY_ZSET;
+    const bool by_score = type_table[collection->type].has_score;
     if (!by_score && element->expiry_ms == 0) return false;
     (void)element_key(&collection->eval->shard->element_key, &collection->metadata.id,
                       by_score ? ELEMENT_SCORE : ELEMENT_DUE,
@@ -84,9 +85,10 @@ bool collection_name_put(struct collection *collection, const struct element *el
     if (stays && collection->type != KEY_HASH) return false;
 
     collection_change(collection);
-    collection_subkeys_put(
-        collection, collection->type == KEY_ZSET ? slice_of(&score, sizeof score) : element->value,
-        element->expiry_ms, &item.previous);
+    collection_subkeys_put(collection,
+                           type_table[collection->type].has_score ? slice_of(&score, sizeof score)
+                                                                  : element->value,
+                           element->expiry_ms, &item.previous);
     if (stays) return false;
     if (item.exists && second_key(collection, &old)) collection_subkeys_delete(collection, NULL);
     if (second_key(collection, element))
@@ -116,7 +118,7 @@ bool collection_put(struct collection *collection, const struct element *element
 {
     /* It may come from a collection of another type. */
     struct element own = {.name = element->name};
-    if (collection->type == KEY_ZSET) own.score = element->score;
+    if (type_table[collection->type].has_score) own.score = element->score;
     if (collection->type == KEY_HASH) {
         collection_check_value(collection, element->value);
         own.value = element->value;

@@ -1,5 +1,6 @@
 /* collection_walk.c - reading elements by rank. */
 #include "node/types/collection_inner.h"
+#include "node/types/type.h"
 #include "storage/base/limits.h"
 
 #define RUN_SIZE (256u * KIB) /* of names and values, after which a run ends */
@@ -42,12 +43,13 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
 {
     const struct collection *collection = walk->collection;
     struct eval *eval = collection->eval;
-    const bool wants_value = collection->type == KEY_ZSET
+    const bool wants_value = type_table[collection->type].has_score
                                  ? walk->section == ELEMENT_NAME
-                                 : collection->type != KEY_SET && (walk->flags & WALK_NAMES) == 0;
+                                 : type_table[collection->type].has_value &&
+                                       (walk->flags & WALK_NAMES) == 0;
     struct slice value = {0};
     uint64_t expiry_ms = 0;
-    if (wants_value || collection->type == KEY_HASH) {
+    if (wants_value || type_table[collection->type].has_expiry) {
         struct item item = applied != NULL ? view_item(applied)
                                            : view_find(eval->shard, collection_space(collection),
                                                        key, collection_is_applied(collection));

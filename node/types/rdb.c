@@ -3,6 +3,7 @@
 #include <math.h>
 
 #include "node/types/score.h"
+#include "node/types/type.h"
 
 #define POLYNOMIAL UINT64_C(0x95AC9329AC4BC9B5) /* Jones', reflected */
 #define VERSION_PLAIN 6u                        /* Redis 2.6 */
@@ -116,23 +117,21 @@ static void put_score(struct buf *out, double score)
 
 void rdb_write_begin(const struct rdb_writer *writer, uint64_t count)
 {
-    static const uint8_t codes[KEY_TYPES] = {
-        [KEY_STRING] = 0, [KEY_LIST] = 1, [KEY_SET] = 2, [KEY_ZSET] = 3, [KEY_HASH] = 4};
-    buf_u8(writer->out, writer->due_ms != 0 ? CODE_EXPIRING : codes[writer->type]);
+    buf_u8(writer->out, writer->due_ms != 0 ? CODE_EXPIRING : type_table[writer->type].rdb_code);
     if (writer->due_ms != 0) buf_u64(writer->out, writer->due_ms);
     if (writer->type != KEY_STRING) rdb_put_length(writer->out, count);
 }
 
 void rdb_write(const struct rdb_writer *writer, const struct element *element)
 {
-    const enum key_type type = writer->type;
+    const struct type *type = &type_table[writer->type];
     const uint64_t expiry_ms = element->expiry_ms;
     if (writer->due_ms != 0) {
         rdb_put_length(writer->out, expiry_ms != 0 ? expiry_ms - writer->due_ms + 1 : 0);
     }
-    if (type != KEY_STRING && type != KEY_LIST) rdb_put_string(writer, element->name);
-    if (type != KEY_SET && type != KEY_ZSET) rdb_put_string(writer, element->value);
-    if (type == KEY_ZSET) put_score(writer->out, element->score);
+    if (type->has_name) rdb_put_string(writer, element->name);
+    if (type->has_value) rdb_put_string(writer, element->value);
+    if (type->has_score) put_score(writer->out, element->score);
 }
 
 void rdb_write_end(const struct rdb_writer *writer)

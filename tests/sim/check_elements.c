@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "node/types/type.h"
 #include "storage/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
@@ -133,7 +134,7 @@ static void check_database(struct sim *sim, struct store *store, uint32_t databa
         struct slice value;
         if (store_value(store, entry, &value) != OK || !is_sound(sim, &census, value, &owned)) {
             sim_fail(sim, "the elements of %s %.*s in database %u are not what its anchor says",
-                     space_type_name(info.type), (int)info.key.size, info.key.data, database);
+                     type_table[info.type].name, (int)info.key.size, info.key.data, database);
         }
         buf_close(&census.key);
     }

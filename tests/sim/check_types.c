@@ -1,4 +1,5 @@
 /* check_types.c - holds the history of each family against the model of its type. See sim_types.h. */
+#include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -96,7 +97,7 @@ static void check_family(struct sim *sim, uint32_t number)
     const enum check_verdict verdict = check_linear_model(judge->checks, judge->count, step, judge);
     if (verdict != CHECK_LINEAR) {
         const uint32_t suspect = suspect_of(judge);
-        sim_fail(sim, "the history of %s family %u %s, at op %u: %s", space_type_name(family->type),
+        sim_fail(sim, "the history of %s family %u %s, at op %u: %s", type_table[family->type].name,
                  number,
                  verdict == CHECK_UNDECIDED ? "could not be decided" : "is not linearizable",
                  suspect, judge->ops[suspect].parts[0].command.verb->form);

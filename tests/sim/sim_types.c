@@ -1,6 +1,7 @@
 #include "tests/sim/sim_types.h"
 
 #include "node/shard/databases.h"
+#include "node/types/type.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
@@ -52,7 +53,7 @@ static uint32_t family_new(struct sim *sim)
     /* No one command fills a stream. */
     family->type = (enum key_type)between(sim, KEY_LIST,
                                           family->size == LARGE_SIZE ? KEY_HASH : KEY_STREAM);
-    sim_note(sim, "family %u: %s of %d", types->family_count, space_type_name(family->type),
+    sim_note(sim, "family %u: %s of %d", types->family_count, type_table[family->type].name,
              family->size);
     return types->family_count++;
 }

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 
 #include "node/types/collection.h"
+#include "node/types/type.h"
 
 #define DUMP_SIZE_MAX (VALUE_SIZE_MAX + MIB)
 #define FREQUENCY_MAX 255
@@ -46,7 +47,7 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
     const struct moment now = eval->now;
     struct element element;
     if (count == 0) return false;
-    if (writer->type == KEY_HASH) writer->due_ms = first_due(collection, now);
+    if (type_table[writer->type].has_expiry) writer->due_ms = first_due(collection, now);
     rdb_write_begin(writer, count);
     struct collection_walk *walk = collection_walk(collection, 0, count, 0);
     while (collection_next(walk, &element)) {
@@ -184,7 +185,7 @@ static void restore_collection(struct eval *eval, struct rdb_reader *reader, uin
     while (next(eval, reader, &element)) {
         if (element.expiry_ms != 0) element.expiry_ms = eval_expiry_at(eval, element.expiry_ms);
         if (eval_is_past(eval, element.expiry_ms)) continue;
-        if (reader->type == KEY_LIST) {
+        if (!type_table[reader->type].has_name) {
             collection_insert(collection, collection_count(collection), element.value);
         } else if (!collection_put(collection, &element)) {
             task_fail(eval, DUMP_BAD_FORMAT);

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "node/types/type.h"
 #include "node/util/glob.h"
 #include "node/shard/shard.h"
 #include "node/types/names.h"
@@ -42,8 +43,8 @@ static void put_element(struct eval *eval, struct buf *out, const struct element
 /* All that an element of @type has. */
 static uint32_t show_of(enum key_type type)
 {
-    if (type == KEY_SET) return SHOW_NAME;
-    return SHOW_NAME | (type == KEY_HASH ? SHOW_VALUE : SHOW_SCORE);
+    return SHOW_NAME | (type_table[type].has_value ? SHOW_VALUE : 0) |
+           (type_table[type].has_score ? SHOW_SCORE : 0);
 }
 
 static uint32_t walk_flags(uint32_t show)
@@ -123,7 +124,7 @@ static bool read_scan_options(struct eval *eval, enum key_type type, struct scan
         } else if (slice_equal_fold(word, "match") && has_next) {
             if (!eval_pattern_fits(eval, eval->args[++at])) return false;
             scan->pattern = glob_is_every(eval->args[at]) ? NULL : &eval->args[at];
-        } else if (slice_equal_fold(word, "novalues") && type == KEY_HASH) {
+        } else if (slice_equal_fold(word, "novalues") && type_table[type].has_value) {
             scan->show = SHOW_NAME;
         } else {
             return eval_syntax_error(eval);
@@ -227,7 +228,7 @@ static bool read_random_options(struct eval *eval, enum key_type type, int64_t *
                            -INT64_MAX, INT64_MAX);
     }
     if (eval->count == 3) return true;
-    const char *option = type == KEY_HASH ? "withvalues" : "withscores";
+    const char *option = type_table[type].has_value ? "withvalues" : "withscores";
     if (eval->count > 4 || !slice_equal_fold(eval->args[3], option)) return eval_syntax_error(eval);
     if (imaxabs(*count) > INT64_MAX / 2) return eval_error(eval, "ERR value is out of range");
     *show = show_of(type) | (eval->protocol == 3 ? SHOW_PAIR : 0);

@@ -4,6 +4,7 @@
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
 #include "node/types/collection.h"
+#include "node/types/type.h"
 
 void cmd_del(struct eval *eval)
 {
@@ -67,7 +68,7 @@ void cmd_exists(struct eval *eval)
 void cmd_type(struct eval *eval)
 {
     const struct item item = eval_find(eval, eval->args[1]);
-    resp_put_simple(eval->out, item.exists ? space_type_name(item.type) : "none");
+    resp_put_simple(eval->out, item.exists ? type_table[item.type].name : "none");
 }
 
 /* ---- under another name --------------------------------------------------------------------------------- */

@@ -6,6 +6,7 @@
 #include "node/shard/keys_in_flight.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
+#include "node/types/type.h"
 #include "node/util/glob.h"
 #include "node/shard/shard.h"
 #include "node/shard/task.h"
@@ -161,7 +162,7 @@ static void take(void *context, struct slice key, enum key_type type)
 {
     struct found *found = context;
     if (found->no_pattern) return;
-    if (found->type != NULL && !slice_equal_fold(*found->type, space_type_name(type))) return;
+    if (found->type != NULL && !slice_equal_fold(*found->type, type_table[type].name)) return;
     if (found->steps > found->steps_max) return; /* Whoever walks ends or refuses it. */
     if (!user_sees_key(found->eval->session->user, key, &found->steps)) return;
     if (found->pattern.size > 0 && !glob_match_counting(found->pattern, key, &found->steps)) return;

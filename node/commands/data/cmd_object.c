@@ -2,6 +2,7 @@
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
 #include "node/types/collection.h"
+#include "node/types/type.h"
 
 #define SAMPLE_COUNT 16u
 #define INT_SIZE_MAX 20u      /* the longest text of an integer */
@@ -38,16 +39,11 @@ static bool has_integers_only(struct collection *set)
 /* Redis' names of its compact forms stand for embedded, the others for subkeys. */
 static void encoding_of_collection(struct eval *eval)
 {
-    static const char *const subkeys[KEY_TYPES] = {[KEY_LIST] = "quicklist",
-                                                   [KEY_SET] = "hashtable",
-                                                   [KEY_ZSET] = "skiplist",
-                                                   [KEY_HASH] = "hashtable",
-                                                   [KEY_STREAM] = "stream"};
     eval->hits = 0; /* Opening counts it again. */
     const enum key_type type = collection_type(eval, eval->args[2]);
     struct collection *collection = collection_open(eval, eval->args[2], type);
     if (!collection_is_embedded(collection)) {
-        resp_put_text(eval->out, subkeys[type]);
+        resp_put_text(eval->out, type_table[type].encoding);
     } else {
         resp_put_text(eval->out,
                       type == KEY_SET && has_integers_only(collection) ? "intset" : "listpack");

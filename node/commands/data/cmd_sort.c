@@ -5,6 +5,7 @@
 #include "node/core_inner.h"
 #include "node/types/collection.h"
 #include "node/types/score.h"
+#include "node/types/type.h"
 #include "storage/reserved.h"
 
 /* What BY and GET name for an element: the key @front element @back, or a field of it. */
@@ -167,7 +168,7 @@ static struct row *load(struct eval *eval, struct collection *source, enum key_t
                                                    is_reverse ? WALK_REVERSE : 0);
     for (uint64_t i = 0; collection_next(walk, &element); i++) {
         rows[i] = (struct row){
-            .element = task_copy(eval, type == KEY_LIST ? element.value : element.name),
+            .element = task_copy(eval, type_table[type].has_name ? element.name : element.value),
             .text = {0}};
     }
     return rows;
