@@ -584,7 +584,6 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
         return;
     }
     shard_begin(shard, now_ms, wall_ms);
-    core->query_left = QUERY_TURN_UNITS;
     latency_monitor_turn(core);
     if (shard->lost) lose_leadership(core);
     core_access_turn(core);
@@ -602,8 +601,8 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     integrity_turn(shard, now_ms);
     release_replies(core);
     tell_clients(core);
-    core->turn_work = 0; /* What other nodes publish from now on counts for the next one. */
-    flush_peers(core);   /* They work on it while hundreds of clients are written to. */
+    shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
+    flush_peers(core);              /* They work on it while hundreds of clients are written to. */
     if (core->stages.followed_count > 0) stages_look(core);
     core_flush_clients(core);
     if (core->stages.followed_count > 0) stages_look(core);

@@ -8,7 +8,6 @@
 #include "storage/base/mem.h"
 
 #define DRY_COUNT 4u
-#define PASSES_PER_COMMAND 32u        /* over readers, that cost as much as a small command */
 #define ONCE_DATABASE SPACE_DATABASES /* of lines that are for no key: join_repetitions() */
 
 /* The clients that wait for one key. Never empty. */
@@ -304,7 +303,7 @@ void blocking_wait(struct eval *eval, const struct blocking_request *wish)
     blocked->has_waited = true;
     blocked->is_asleep = true;
     if (blocking_is_cancelled(blocked)) wake(blocked);
-    eval->core->turn_served += wish->key_count;
+    budget_charge(&eval->shard->budget, wish->key_count);
     eval->waits = true;
     task_abort(eval);
 }
@@ -382,7 +381,7 @@ static struct blocked *next_reader(struct core *core, struct blocking_line *line
         const uint64_t group = place->group;
         list_remove(&place->in_line);
         list_append(&line->for_stream, &place->in_line);
-        core->turn_served += passed % PASSES_PER_COMMAND == 0;
+        budget_charge(&core->shard.budget, passed % BUDGET_READERS_PER_COMMAND == 0);
         if (!place->blocked->is_asleep) continue;
         if (group == 0 ? type == KEY_STREAM : line->dry[group / 2 % DRY_COUNT] != group)
             return place->blocked;
@@ -395,7 +394,9 @@ struct session *blocking_next(struct core *core)
     struct blocking *blocking = &core->blocking;
     if (!blocking_is_due(core)) return NULL;
     LIST_EACH(struct blocking_line, line, &blocking->signalled, state) {
-        if (core->turn_served++ >= CORE_TURN_SERVED_MAX) break;
+        const bool is_spent = budget_is_spent(&core->shard.budget);
+        budget_charge(&core->shard.budget, 1);
+        if (is_spent) break;
         const enum key_type type = type_of(&core->shard, line);
         struct blocked *first = next_reader(core, line, type);
         if (first == NULL && type == KEY_LIST) first = first_of(&line->for_list);

@@ -3,6 +3,7 @@
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/types/collection_inner.h"
+#include "node/types/type.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 
@@ -82,13 +83,14 @@ static void write_metadata(struct collection *collection)
 {
     struct eval *eval = collection->eval;
     const struct metadata *metadata = &collection->metadata;
-    const bool is_hash = collection->type == KEY_HASH;
+    const bool has_expiry = type_table[collection->type].has_expiry;
     const bool is_gone = !collection_exists(collection);
     const uint16_t space = space_of_keys(collection->database);
     const struct item before = view_find(eval->shard, space, collection->key, false);
     if (is_gone && !before.exists) return;
     if (is_gone && !element_id_is_none(&metadata->delta)) collection_clear(collection);
-    if (is_hash && !is_gone && (metadata->dues[0] | metadata->dues[1]) != 0) find_dues(collection);
+    if (has_expiry && !is_gone && (metadata->dues[0] | metadata->dues[1]) != 0)
+        find_dues(collection);
 
     struct effect effect = {.kind = is_gone ? EFFECT_DELETE : EFFECT_PUT,
                             .flags = EFFECT_FLAGS_OF(collection->type),
@@ -102,14 +104,13 @@ static void write_metadata(struct collection *collection)
         effect.expiry_ms = 0; /* An empty result is a plain delete. */
     eval_add(eval, effect, collection->replaces && before.type != KEY_STRING);
     if (eval->overflows) task_abort(eval);
-    if (is_hash) {
+    if (has_expiry) {
         gc_retime(eval->shard, collection->database, collection->key,
                   collection->replaces ? NULL : collection->dues, is_gone ? NULL : metadata->dues);
     }
     if (!is_gone && eval->job != NULL) keep_shadows(collection);
-    if (collection->type == KEY_STREAM
-            ? metadata->events[0] != EVENT_XGROUP_CREATECONSUMER
-            : !is_gone && (collection->type == KEY_LIST || collection->type == KEY_ZSET))
+    if (collection->type == KEY_STREAM ? metadata->events[0] != EVENT_XGROUP_CREATECONSUMER
+                                       : !is_gone && type_table[collection->type].has_blocking_pop)
         blocking_signal(eval->shard, collection->database, collection->key);
 }
 
@@ -224,7 +225,7 @@ static bool has_expired_fields(const struct collection *collection)
 {
     const uint64_t *dues = collection->metadata.dues;
     const struct moment gone = collection->eval->gone;
-    return collection->type == KEY_HASH &&
+    return type_table[collection->type].has_expiry &&
            (moment_passed(gone, dues[0]) || moment_passed(gone, dues[1]));
 }
 
