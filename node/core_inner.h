@@ -27,7 +27,7 @@
 #include "node/monitoring/metrics/latency_monitor.h"
 #include "node/core.h"
 #include "node/core_face.h"
-#include "node/monitoring/counters.h"
+#include "node/util/counters.h"
 #include "node/monitoring/stages.h"
 #include "node/setup/identity.h"
 #include "node/setup/roster.h"

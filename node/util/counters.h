@@ -1,6 +1,6 @@
 /* counters.h - a node's client traffic counters and their rates. */
-#ifndef KV_MONITORING_COUNTERS_H
-#define KV_MONITORING_COUNTERS_H
+#ifndef KV_UTIL_COUNTERS_H
+#define KV_UTIL_COUNTERS_H
 
 #include <stdint.h>
 
