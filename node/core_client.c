@@ -6,9 +6,9 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/output_stall.h"
 #include "node/session/buffers.h"
 #include "node/shard/warm.h"
-#include "node/output_stall.h"
 #include "storage/base/mem.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */

@@ -2,11 +2,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/cluster/member_intent.h"
 #include "node/cluster/forward.h"
+#include "node/cluster/member_intent.h"
 #include "node/cluster/proxy.h"
-#include "node/monitoring/metrics/status.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/status.h"
 #include "node/monitoring/monitors.h"
 #include "node/monitoring/vitals.h"
 #include "raft/handshake.h"

@@ -1,8 +1,8 @@
 /* core_session.c - clients come, take their replies and go. What they ask: core_client.c. */
 #include <stdio.h>
 
-#include "node/clients/push.h"
 #include "node/clients/advertise.h"
+#include "node/clients/push.h"
 #include "node/cluster/forward.h"
 #include "node/commands/barrier.h"
 #include "node/commands/server/cmd_face.h"

@@ -20,8 +20,8 @@
 #include "storage/damage.h"
 #include "storage/disk.h"
 #include "storage/index/keydir.h"
-#include "storage/record.h"
 #include "storage/index/spaces.h"
+#include "storage/record.h"
 #include "storage/value_repair.h"
 #include "storage/witness.h"
 

@@ -20,6 +20,8 @@ HEADER_LINES_EXCEPTIONS = {"client/kv.h": 380, "client/kv_async.h": 320}
 FUNCTION_LINES_MAX = 70
 COLUMNS_MAX = 100
 COMMENT_COLUMNS_MAX = 120
+# Sources under node/ that include node/core_inner.h. Lower it when one stops doing so.
+CORE_INNER_INCLUDERS_MAX = 92
 
 CODE = ("storage", "raft", "node", "client", "tests")
 PRODUCT = ("storage", "raft", "node", "client")
@@ -147,6 +149,7 @@ class Tidy:
 
     def run(self):
         paths = self.files()
+        core_inner_includers = 0
         for path in paths:
             full = os.path.join(self.root, path)
             try:
@@ -161,6 +164,12 @@ class Tidy:
             self.documents.add(path, text)
             if path.endswith((".c", ".h")) and path.split("/")[0] in CODE:
                 self.check_code(path, text)
+            if path.startswith("node/") and '#include "node/core_inner.h"' in text:
+                core_inner_includers += 1
+        if core_inner_includers > CORE_INNER_INCLUDERS_MAX:
+            self.problem("node/core_inner.h", 1, "includers",
+                         f"{core_inner_includers} sources include it, at most {CORE_INNER_INCLUDERS_MAX} may: "
+                         "use node/util/context.h")
         self.check_cycles()
         self.check_calls()
         self.documents.check(paths)
@@ -445,6 +454,12 @@ def self_test():
         else:
             print(f"not found: {rule} planted in {path}; found {found}")
             failed += 1
+    includers = {f"node/core_{i}.c": '#include "node/core_inner.h"\n' for i in range(CORE_INNER_INCLUDERS_MAX + 1)}
+    if any(": includers: " in problem for problem in check_planted(includers)):
+        passed += 1
+    else:
+        print("not found: too many sources include node/core_inner.h")
+        failed += 1
     print(f"{passed} passed, {failed} failed")
     return 1 if failed else 0
 

@@ -2,11 +2,12 @@
 
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/session/session.h"
+#include "node/util/context.h"
 
 bool advertise_is_internal(const struct core *core, const char *address)
 {
-    return config_networks_have(core->config->internal_clients, address);
+    return config_networks_have(context_config(core)->internal_clients, address);
 }
 
 struct advertise advertise_of(const struct session *session, bool is_cluster)
@@ -20,7 +21,8 @@ bool advertise_find(const struct core *core, struct advertise advertise,
 {
     struct config_address peer;
     const struct config_address *own = config_listener_address(
-        core->config, config_listener_for(core->config, advertise.is_cluster, advertise.is_tls));
+        context_config(core),
+        config_listener_for(context_config(core), advertise.is_cluster, advertise.is_tls));
     const char *advertised = peer_client_address(member, advertise.is_cluster, advertise.is_tls);
     if (!config_parse_address(advertised, address)) return false;
     if (!advertise.is_internal || own->host[0] == 0) return true;

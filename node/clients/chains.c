@@ -1,11 +1,11 @@
 #include "node/clients/chains.h"
 
 #include "node/shard/budget.h"
-#include "storage/metadata.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/effect.h"
+#include "storage/metadata.h"
 
 /* Links are numbered from 1, in the order of the effects. */
 struct chain_link {

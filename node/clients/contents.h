@@ -9,8 +9,8 @@
 #ifndef KV_CLIENTS_CONTENTS_H
 #define KV_CLIENTS_CONTENTS_H
 
-#include "storage/metadata.h"
 #include "storage/index/keydir.h"
+#include "storage/metadata.h"
 
 /* The output buffer and format for the elements of one collection. */
 struct contents {

@@ -3,8 +3,8 @@
 #include "node/core_inner.h"
 #include "node/setup/config.h"
 #include "node/types/type.h"
-#include "storage/metadata.h"
 #include "storage/effect.h"
+#include "storage/metadata.h"
 
 #define TURN_EFFECTS_MAX 2000 /* looked at in one turn */
 

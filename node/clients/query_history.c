@@ -2,7 +2,7 @@
 #include <inttypes.h>
 
 #include "node/clients/query_inner.h"
-#include "node/core_inner.h"
+#include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/compress.h"

@@ -1,8 +1,9 @@
 /* query_subkeys.c - KV.GET of a collection stored as subkeys. Returns the elements at one revision, overlaid with the
  * changes that the delta held at that revision (storage/element.h). A merged delta is empty. */
 #include "node/clients/query_inner.h"
-#include "node/core_inner.h"
+#include "node/shard/shard.h"
 #include "node/types/type.h"
+#include "node/util/context.h"
 
 /* The walk through the collection, or through its stage. */
 struct side {
@@ -34,7 +35,7 @@ static struct store_past *open_side(struct query *query, bool is_stage)
     struct query_subkeys *subkeys = &query->subkeys;
     const struct element_id *id = is_stage ? &subkeys->metadata.delta : &subkeys->metadata.id;
     const uint8_t section = element_section_of(subkeys->to.type);
-    return store_past_open(query->core->shard.store, space_of_elements(query->database),
+    return store_past_open(context_shard(query->core)->store, space_of_elements(query->database),
                            subkeys->revision, element_prefix(&subkeys->from[is_stage], id, section),
                            element_prefix(&subkeys->end[is_stage], id, (uint8_t)(section + 1)),
                            false, is_stage || type_table[query->subkeys.to.type].has_value);

@@ -1,12 +1,14 @@
 #include "node/clients/unpacking.h"
 
-#include "node/core_inner.h"
+#include "node/shard/fetch.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 enum err unpacking_value(struct core *core, struct unpacking *unpacking,
                          const struct effect *effect, uint64_t revision, struct slice *value,
                          int64_t *budget)
 {
-    struct shard *shard = &core->shard;
+    struct shard *shard = context_shard(core);
     struct compress_undo *undo = &unpacking->undo;
     *value = effect->value;
     if ((effect->flags & EFFECT_FLAG_LZ4) == 0) return OK;

@@ -3,7 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/integrity.h"
+#include "node/shard/job.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "raft/replica.h"
 
 #define ASK_SIZE 24u
@@ -254,7 +258,7 @@ static NOINLINE void judge(struct shard *shard, uint64_t now_ms)
         logger_write(
             shard->core, CONFIG_ERROR, "states_differ",
             "STATES DIFFER: %s has state hash %016" PRIx64 " at index %" PRIu64 ", %s %016" PRIx64,
-            peers_name(&shard->core->peers, one->node_id), one->hash, round->index,
+            peers_name(context_peers(shard->core), one->node_id), one->hash, round->index,
             round->has_majority ? "the majority" : "this node, without a quorum,", expected);
     }
     if (!is_hash) return;

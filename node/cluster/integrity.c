@@ -3,7 +3,8 @@
 #include <stdio.h>
 
 #include "node/cluster/follow.h"
-#include "node/core_inner.h"
+#include "node/shard/shard.h"
+#include "node/util/logger.h"
 
 #define REREAD_MS 60000u /* minimum interval between reopens for an unreadable log */
 

@@ -3,7 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/integrity.h"
+#include "node/cluster/peering.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "raft/replica.h"
 #include "storage/ballot.h"
 #include "storage/base/check.h"
@@ -80,7 +84,7 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
     const uint32_t earlier = quarantine->stage != QUARANTINE_NONE ? quarantine->aside : 0;
     *quarantine = (struct quarantine){.stage = QUARANTINE_EMPTYING,
                                       .incarnation = shard->peers->self.incarnation,
-                                      .since_ms = shard->core->wall_ms,
+                                      .since_ms = context_wall_ms(shard->core),
                                       .fault = *fault};
     loss->is_lifted = false;
     loss->entered_count++;
@@ -127,7 +131,7 @@ enum err loss_open_store(struct shard *shard, bool may_quarantine, char *message
     if (!vote_is_sound(shard)) return err;
     const bool is_start = !loss->is_running && loss->quarantine.stage == QUARANTINE_NONE;
     if (is_start && fault.kind == DAMAGE_LOG &&
-        repair_records_begin(shard, &fault, shard->core->now_ms)) {
+        repair_records_begin(shard, &fault, context_now_ms(shard->core))) {
         message[0] = 0;
         return ERR_AGAIN;
     }
@@ -366,7 +370,7 @@ void loss_describe(const struct shard *shard, char *text, uint64_t size)
     const struct quarantine *quarantine = &shard->integrity->loss.quarantine;
     const struct damage *damage = store_damage(shard->store);
     const uint64_t since_ms = quarantine->since_ms;
-    const uint64_t wall_ms = shard->core->wall_ms;
+    const uint64_t wall_ms = context_wall_ms(shard->core);
     text[0] = 0;
     if (loss_quarantined(shard)) {
         (void)snprintf(text, size,

@@ -1,6 +1,8 @@
 #include "node/cluster/member_intent.h"
 
-#include "node/core_inner.h"
+#include "node/setup/identity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 #include "storage/reserved.h"
 
 #define FAMILY RESERVED_PREFIX "member:"
@@ -48,7 +50,7 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     row->replaces = reader_u64(&reader);
     row->removed_ms = reader_u64(&reader);
     row->revision = info.revision;
-    return cluster_id == core->identity.cluster_id && decode_key(info.key, row);
+    return cluster_id == context_identity(core)->cluster_id && decode_key(info.key, row);
 }
 
 static bool is_family(struct slice key)
@@ -60,8 +62,8 @@ uint32_t member_intent_list(const struct core *core, struct member_intent rows[M
 {
     struct keydir_cursor cursor;
     uint32_t count = 0;
-    if (core->shard.store == NULL) return 0;
-    const struct keydir_entry *entry = keydir_seek(store_keys(core->shard.store),
+    if (context_shard(core)->store == NULL) return 0;
+    const struct keydir_entry *entry = keydir_seek(store_keys(context_shard(core)->store),
                                                    slice_of(FAMILY, FAMILY_SIZE), &cursor);
     for (; entry != NULL && count < MEMBER_INTENT_MAX; entry = keydir_next(&cursor)) {
         if (!is_family(keydir_info(entry).key)) break;
@@ -74,10 +76,10 @@ bool member_intent_find(const struct core *core, uint64_t id, struct member_inte
 {
     struct keydir_cursor cursor;
     uint8_t first[FAMILY_SIZE + ID_SIZE];
-    if (core->shard.store == NULL) return false;
+    if (context_shard(core)->store == NULL) return false;
     memcpy(first, FAMILY, FAMILY_SIZE);
     put_u64(first + FAMILY_SIZE, id);
-    const struct keydir_entry *entry = keydir_seek(store_keys(core->shard.store),
+    const struct keydir_entry *entry = keydir_seek(store_keys(context_shard(core)->store),
                                                    slice_of(first, sizeof first), &cursor);
     for (; entry != NULL; entry = keydir_next(&cursor)) {
         const struct slice key = keydir_info(entry).key;
@@ -103,7 +105,7 @@ void member_intent_encode(const struct core *core, const struct member_intent *r
     buf_u8(value, (uint8_t)row->state);
     buf_u8(value, row->shall_vote ? 1 : 0);
     buf_u8(value, row->level);
-    buf_u64(value, core->identity.cluster_id);
+    buf_u64(value, context_identity(core)->cluster_id);
     buf_u64(value, row->directory_id);
     buf_u64(value, row->replaces);
     buf_u64(value, row->removed_ms);
@@ -115,7 +117,7 @@ void member_intent_put(struct core *core, const struct member_intent *row)
     struct buf key = {0};
     struct buf value = {0};
     member_intent_encode(core, row, &key, &value);
-    shard_put_own(&core->shard, buf_slice(&key), buf_slice(&value));
+    shard_put_own(context_shard(core), buf_slice(&key), buf_slice(&value));
     buf_close(&key);
     buf_close(&value);
 }
@@ -124,6 +126,6 @@ void member_intent_drop(struct core *core, const struct member_intent *row)
 {
     struct buf key = {0};
     encode_key(row, &key);
-    shard_drop_own(&core->shard, buf_slice(&key));
+    shard_drop_own(context_shard(core), buf_slice(&key));
     buf_close(&key);
 }

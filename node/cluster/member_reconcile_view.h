@@ -3,8 +3,8 @@
 #ifndef KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 #define KV_CLUSTER_MEMBER_RECONCILE_VIEW_H
 
-#include "node/cluster/member_intent.h"
 #include "node/cluster/member_check.h"
+#include "node/cluster/member_intent.h"
 
 struct member_reconcile_view {
     struct guard_configuration members;    /* the newest configuration */

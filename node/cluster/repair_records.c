@@ -3,7 +3,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/integrity.h"
+#include "node/cluster/loss.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "node/util/logger.h"
 #include "storage/base/check.h"
 
 #define RETRY_MS 1000u    /* before the same node is asked for the same again */
@@ -335,7 +339,7 @@ void repair_records_describe(const struct shard *shard, char *text, uint64_t siz
                    "repairing: %s: offset %" PRIu64 ": %s; for %" PRIu64
                    " s; groups left: %u; the records %" PRIu64 " to %" PRIu64 " are requested%s",
                    repair->fault.file, repair->fault.offset, repair->fault.what,
-                   (shard->core->now_ms - repair->since_ms) / 1000, spot.groups_left,
+                   (context_now_ms(shard->core) - repair->since_ms) / 1000, spot.groups_left,
                    spot.first_index, spot.last_index,
                    repair->is_hopeless_said
                        ? "; no member has them, and a quorum of the members has corrupt logs"

@@ -1,6 +1,9 @@
 #include "node/cluster/repair_values.h"
 
-#include "node/core_inner.h"
+#include "node/cluster/integrity.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "raft/peer.h"
 #include "storage/base/check.h"
 #include "storage/compress.h"
 
@@ -242,7 +245,7 @@ uint64_t repair_values_deadline(const struct shard *shard)
 {
     const struct repair_values *repair = &shard->integrity->values;
     if (repair->ask_count > 0 && (!repair->is_reading || repair->read.is_done)) {
-        return shard->core->now_ms + (repair->is_held ? HELD_MS : 1);
+        return context_now_ms(shard->core) + (repair->is_held ? HELD_MS : 1);
     }
     return UINT64_MAX;
 }

@@ -3,10 +3,10 @@
 #include <stdio.h>
 
 #include "node/commands/barrier.h"
-#include "node/commands/server/cmd_face.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
+#include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"

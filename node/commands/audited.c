@@ -1,10 +1,13 @@
 #include "node/commands/audited.h"
 
-#include "node/commands/server/cmd_acl.h"
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
-#include "node/core_inner.h"
+#include "node/commands/server/cmd_acl.h"
+#include "node/net.h"
+#include "node/session/session.h"
 #include "node/users/audit_log.h"
+#include "node/users/rules.h"
+#include "node/util/context.h"
 #include "storage/base/mem.h"
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
@@ -114,7 +117,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
 void audited_note(struct core *core, const struct session *session, const struct slice *args,
                   uint32_t count, struct slice reply)
 {
-    const char *event = core->net->audit_log != NULL ? event_of(args, count) : NULL;
+    const char *event = context_net(core)->audit_log != NULL ? event_of(args, count) : NULL;
     struct slice outcome = slice_text(reply.size == 0 ? "forwarded" : "ok");
     if (event == NULL || slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {

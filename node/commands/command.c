@@ -4,8 +4,8 @@
 #include <stddef.h>
 #include <stdlib.h>
 
-#include "node/commands/server/cmd_acl.h"
 #include "node/commands/manual.h"
+#include "node/commands/server/cmd_acl.h"
 #include "node/commands/txn.h"
 
 #define COMMAND(name, function, ...) void function(struct eval *eval);

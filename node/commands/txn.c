@@ -4,11 +4,11 @@
 
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
-#include "node/commands/server/cmd_monitor.h"
-#include "node/commands/server/cmd_push.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
 #include "node/commands/getkeys.h"
+#include "node/commands/server/cmd_monitor.h"
+#include "node/commands/server/cmd_push.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 #include "storage/base/check.h"

@@ -8,10 +8,10 @@
 #include <unistd.h>
 
 #include "node/commands/catalog.h"
+#include "node/host/host_audit_log.h"
 #include "node/host/host_hash.h"
 #include "node/host/host_log.h"
 #include "node/host/host_options.h"
-#include "node/host/host_audit_log.h"
 #include "node/setup/exposure.h"
 #include "node/setup/identity.h"
 #include "node/users/audit_log.h"

@@ -13,9 +13,9 @@
 
 #include "node/host/host_folder.h"
 #include "node/host/host_log.h"
+#include "node/host/host_parallel.h"
 #include "node/host/host_read.h"
 #include "node/host/host_reclaim.h"
-#include "node/host/host_parallel.h"
 #include "node/host/host_tsan.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"

@@ -8,9 +8,9 @@
 
 #include <uv.h>
 
-#include "node/host/host_tls_accept.h"
 #include "node/host/host_listen.h"
 #include "node/host/host_socket.h"
+#include "node/host/host_tls_accept.h"
 #include "storage/base/bytes.h"
 #include "storage/base/list.h"
 

@@ -13,8 +13,8 @@
 #ifndef KV_HOST_HOST_IO_THREADS_H
 #define KV_HOST_HOST_IO_THREADS_H
 
-#include "node/host/host_net.h"
 #include "node/host/host_io_thread.h"
+#include "node/host/host_net.h"
 
 #define HOST_IO_THREADS_WINDOW_SIZE (1u * MIB)
 #define HOST_IO_THREADS_LENT_SIZE (16u * MIB)

@@ -6,8 +6,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "node/monitoring/metrics/metrics.h"
 #include "node/commands/manual.h"
+#include "node/monitoring/metrics/metrics.h"
 #include "node/version.h"
 
 #define FILE_SIZE_MAX (256u * KIB)

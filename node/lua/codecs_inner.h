@@ -4,8 +4,8 @@
 
 #include <lauxlib.h>
 
-#include "node/lua/sandbox.h"
 #include "node/lua/codecs.h"
+#include "node/lua/sandbox.h"
 
 #define CODECS_BYTES_PER_UNIT 256u /* Bytes copied per unit of work. */
 #define CODECS_STEPS_PER_CHARGE 32u

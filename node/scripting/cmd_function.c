@@ -3,10 +3,11 @@
 #include "node/scripting/eval_script.h"
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
-#include "node/core_inner.h"
-#include "node/util/glob.h"
+#include "node/shard/job.h"
+#include "node/shard/shard.h"
 #include "node/shard/task_run.h"
 #include "node/types/rdb_function.h"
+#include "node/util/glob.h"
 
 #define ENGINE "LUA"
 #define TEXT(slice) (int)((slice).size < 128 ? (slice).size : 128), (const char *)(slice).data

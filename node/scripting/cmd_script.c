@@ -6,8 +6,9 @@
 #include "node/scripting/eval_script.h"
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
-#include "node/core_inner.h"
+#include "node/shard/shard.h"
 #include "node/shard/task_run.h"
+#include "raft/replica.h"
 
 bool cmd_script_arguments(struct eval *eval, int64_t key_count, struct script_call *call)
 {

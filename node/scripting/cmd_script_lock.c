@@ -2,8 +2,8 @@
  *
  * They are known by the SHA-1 of their text, and what each of them does is done natively, which is faster. */
 #include "node/commands/access.h"
-#include "node/scripting/cmd_script.h"
 #include "node/commands/server/cmd_tracking.h"
+#include "node/scripting/cmd_script.h"
 #include "node/shard/shard.h"
 #include "storage/base/limits.h"
 

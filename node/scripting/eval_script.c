@@ -5,15 +5,15 @@
 
 #include "client/resp/slot.h"
 #include "node/commands/command.h"
+#include "node/core_inner.h"
+#include "node/monitoring/doctor.h"
+#include "node/monitoring/metrics/slowlog.h"
+#include "node/monitoring/stalls.h"
 #include "node/scripting/eval_script_inner.h"
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
-#include "node/monitoring/metrics/slowlog.h"
-#include "node/core_inner.h"
-#include "node/monitoring/doctor.h"
-#include "node/monitoring/stalls.h"
-#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
+#include "node/shard/write_set.h"
 
 #define AT_ONCE_UNITS (2 * BUDGET_SLICE_UNITS)
 #define TELL_MS 1000u

@@ -1,19 +1,19 @@
 /* eval_script_host.c - redis.call() and the other callbacks of a script. See eval_script.h. */
 #include "client/resp/slot.h"
 #include "node/commands/access.h"
+#include "node/commands/command.h"
+#include "node/commands/eval_nested.h"
+#include "node/commands/getkeys.h"
+#include "node/commands/manual.h"
 #include "node/commands/server/cmd_monitor.h"
 #include "node/commands/server/cmd_push.h"
 #include "node/commands/server/cmd_tracking.h"
-#include "node/commands/command.h"
-#include "node/commands/eval_nested.h"
-#include "node/scripting/eval_script_inner.h"
-#include "node/commands/getkeys.h"
-#include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
+#include "node/scripting/eval_script_inner.h"
 #include "node/shard/databases.h"
-#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
+#include "node/shard/write_set.h"
 
 #define CALL_UNITS 4u
 #define SLOW_CALL_UNITS 256u       /* of one about the node, such as INFO */

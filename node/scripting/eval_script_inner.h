@@ -5,8 +5,8 @@
 #ifndef KV_SCRIPTING_EVAL_SCRIPT_INNER_H
 #define KV_SCRIPTING_EVAL_SCRIPT_INNER_H
 
-#include "node/scripting/eval_script.h"
 #include "node/monitoring/monitors.h"
+#include "node/scripting/eval_script.h"
 
 #define EVAL_SCRIPT_NO_SLOT UINT32_MAX
 

@@ -1,9 +1,10 @@
 #include "node/scripting/libraries.h"
 
 #include "node/scripting/scripts.h"
-#include "node/core_inner.h"
 #include "node/shard/eval_reserved.h"
+#include "node/shard/shard.h"
 #include "node/shard/task_run.h"
+#include "raft/replica.h"
 
 #define LIST_KEY RESERVED_PREFIX "libraries"
 #define CODE_KEY RESERVED_PREFIX "code:"

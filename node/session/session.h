@@ -16,9 +16,9 @@
 
 #include "client/resp/resp.h"
 #include "node/session/head.h"
+#include "node/session/output_limit.h"
 #include "node/session/preparse.h"
 #include "node/session/session_forward.h"
-#include "node/session/output_limit.h"
 #include "storage/base/bytes.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"

@@ -2,7 +2,8 @@
 
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/shard/shard.h"
+#include "storage/base/bytes.h"
 
 #define LEVEL_KEY "\0kv\0level" /* see storage/reserved.h; its value: decimal digits */
 

@@ -1,7 +1,8 @@
 #include "node/shard/databases.h"
 
-#include "node/core_inner.h"
+#include "node/core.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/shard.h"
 
 uint8_t databases_stored(const struct shard *shard, uint32_t name)
 {

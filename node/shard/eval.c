@@ -3,14 +3,13 @@
 
 #include <inttypes.h>
 
-#include "node/core_inner.h"
 #include "node/shard/blocking.h"
-#include "node/shard/eval_reserved.h"
 #include "node/shard/cluster_version.h"
-#include "node/shard/write_set.h"
+#include "node/shard/eval_reserved.h"
 #include "node/shard/shard.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
+#include "node/shard/write_set.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/compress.h"

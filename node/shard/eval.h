@@ -9,8 +9,8 @@
 #include <stdint.h>
 
 #include "client/resp/resp.h"
-#include "node/shard/batch.h"
 #include "node/session/session.h"
+#include "node/shard/batch.h"
 #include "node/shard/traits.h"
 #include "storage/index/keydir.h"
 

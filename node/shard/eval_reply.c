@@ -2,8 +2,9 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/errors.h"
 
 #define ERROR_SIZE_MAX (CONFIG_MESSAGE_SIZE + 256u)
 

@@ -1,6 +1,7 @@
 #include "node/shard/expiry.h"
 
-#include "node/core_inner.h"
+#include "node/shard/batch.h"
+#include "node/shard/shard.h"
 #include "storage/offsets.h"
 
 #define SWEEP_INTERVAL_MS 100u

@@ -1,8 +1,9 @@
 #include "node/shard/gc.h"
 
-#include "node/core_inner.h"
 #include "node/shard/blocking.h"
 #include "node/shard/view.h"
+#include "node/util/context.h"
+#include "node/util/counters.h"
 #include "storage/base/limits.h"
 #include "storage/store_value.h"
 
@@ -313,7 +314,7 @@ static void collect_garbage(struct gc_slice *work)
         work->has_garbage_left |= !has_room(work);
         if (!has_room(work)) break;
         delete_applied(work, &gc_tasks.info);
-        work->shard->core->stats.reclaimed_total++;
+        context_stats(work->shard->core)->reclaimed_total++;
     }
     work->reclaimed_count += work->shard->batches.open->effect_count - before;
     keydir_destroy(targets);
@@ -420,7 +421,7 @@ NOINLINE void gc_turn(struct shard *shard, uint64_t now_ms)
     }
     if (shard->batches.open->effect_count > before) gc->batch = shard->batches.open->number;
     gc->has_gc_tasks = work.has_gc_tasks;
-    if (gc->stalls_writes) shard->core->more = true; /* The stall may end here. */
+    if (gc->stalls_writes) context_wake(shard->core); /* The stall may end here. */
     count_debt(gc, &work);
     if (work.has_merged || gc->debt > 0) gc->next_ms = now_ms;
     if (!work.has_gc_tasks) gc->seen_index = store_applied_index(shard->store);

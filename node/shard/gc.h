@@ -6,9 +6,9 @@
 #ifndef KV_SHARD_GC_H
 #define KV_SHARD_GC_H
 
-#include "storage/metadata.h"
 #include "storage/effect.h"
 #include "storage/index/keydir.h"
+#include "storage/metadata.h"
 
 #define GC_FIELDS_MAX 256u /* Fields of one hash deleted at a time. */
 

@@ -1,9 +1,10 @@
 #include "node/shard/job.h"
 
-#include "node/core_inner.h"
-#include "node/util/fiber.h"
 #include "node/shard/job_inner.h"
 #include "node/shard/view.h"
+#include "node/util/context.h"
+#include "node/util/counters.h"
+#include "node/util/fiber.h"
 #include "storage/base/mem.h"
 
 #define FLYING_EFFECTS_MAX 2048u /* beyond which it waits for its own to be applied, */
@@ -33,8 +34,8 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
         .task = {.function = job_function, .uses_delta = eval->session->head.task.is_large},
         .fiber = fiber_create(job_main, job),
         .function = function,
-        .begun_ms = eval->core->now_ms,
-        .ran_ms = eval->core->now_ms};
+        .begun_ms = context_now_ms(eval->core),
+        .ran_ms = context_now_ms(eval->core)};
     job_isolation_open(job);
     job->eval.waits = false;
     job->eval.is_applied = false; /* What is in flight will be applied while it pauses. */
@@ -61,9 +62,9 @@ void job_drop(struct job *job)
     jobs->dropped_count++;
     if (job->task.end != TASK_HELD) {
         jobs->ended_count++;
-        jobs->open_turn = shard->core->stats.turns_total + 2;
+        jobs->open_turn = context_stats(shard->core)->turns_total + 2;
     }
-    shard->core->more = true;
+    context_wake(shard->core);
     /* The garbage collector would miss the in-flight elements of an abandoned shadow collection. */
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
@@ -78,8 +79,8 @@ static bool may_begin(const struct eval *eval)
     const struct jobs *jobs = &eval->shard->jobs;
     if (jobs->count == JOBS_MAX || jobs->ended_count < eval->session->head.task.ended_count)
         return false;
-    eval->core->more = true;
-    return eval->core->stats.turns_total >= jobs->open_turn;
+    context_wake(eval->core);
+    return context_stats(eval->core)->turns_total >= jobs->open_turn;
 }
 
 /* True: it has ended, as task.end says. */
@@ -87,7 +88,7 @@ static bool run_slice(struct job *job)
 {
     struct shard *shard = job->eval.shard;
     const struct batches *batches = &shard->batches;
-    const uint64_t now_ms = shard->core->now_ms;
+    const uint64_t now_ms = context_now_ms(shard->core);
     if (job->wanted_all != job->held_all) job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
     job_validate(job);
@@ -156,13 +157,13 @@ const struct eval *job_eval(const struct job *job)
 
 uint64_t job_age_ms(const struct job *job)
 {
-    return job->eval.core->now_ms - job->begun_ms;
+    return context_now_ms(job->eval.core) - job->begun_ms;
 }
 
 void job_pause(struct job *job, bool is_idle)
 {
     CHECK(!job->eval.wrote);
-    if (!is_idle) job->eval.core->more = true;
+    if (!is_idle) context_wake(job->eval.core);
     fiber_pause(job->fiber);
 }
 
@@ -199,7 +200,7 @@ void jobs_turn(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
     for (uint32_t i = jobs->count; i-- > 0;) {
-        if (!shard_ready(shard) || shard->core->now_ms - jobs->list[i]->ran_ms > STALLED_MS)
+        if (!shard_ready(shard) || context_now_ms(shard->core) - jobs->list[i]->ran_ms > STALLED_MS)
             job_drop(jobs->list[i]);
     }
     if (jobs->litter != NULL) arena_free_some(&jobs->litter);

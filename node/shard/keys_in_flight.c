@@ -1,8 +1,8 @@
 #include "node/shard/keys_in_flight.h"
 
-#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
+#include "node/shard/write_set.h"
 
 static bool sees_flight(const struct eval *eval)
 {

@@ -4,9 +4,9 @@
 
 #include "node/core_inner.h"
 #include "node/lua/script.h"
+#include "node/shard/cluster_version.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "node/shard/cluster_version.h"
 #include "node/shard/task_run.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"

@@ -1,9 +1,9 @@
 #include "node/shard/task.h"
 
-#include "node/core_inner.h"
-#include "node/shard/write_set.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
+#include "node/shard/write_set.h"
+#include "node/util/context.h"
 
 #define MEMORY_MAX (1024u * MIB)
 #define ROOM_SIZE 3072u          /* on the stack: most tasks allocate nothing else */
@@ -136,7 +136,7 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
     head->is_long = true;
     head->is_large = end == TASK_LARGE;
     eval->waits = true;
-    eval->core->more = true;
+    context_wake(eval->core);
 }
 
 /* ---- work ------------------------------------------------------------------------------------------------ */

@@ -4,8 +4,8 @@
 
 #include <setjmp.h>
 
-#include "node/util/arena.h"
 #include "node/shard/task.h"
+#include "node/util/arena.h"
 
 #define TASK_EFFECTS_MAX 4096u /* A larger change uses a shadow collection. */
 

@@ -4,8 +4,8 @@
 
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
-#include "storage/metadata.h"
 #include "storage/base/check.h"
+#include "storage/metadata.h"
 
 /* Returns the item of an applied key. @entry may be NULL. */
 static inline struct item view_item(const struct keydir_entry *entry)

@@ -1,6 +1,6 @@
 #include "node/shard/write_set.h"
 
-#include "node/core_inner.h"
+#include "node/shard/blocking.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 

@@ -2,7 +2,7 @@
 
 #include <sodium.h>
 
-#include "node/core_inner.h"
+#include "node/net.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 

@@ -14,8 +14,8 @@
 #ifndef KV_USERS_USERS_H
 #define KV_USERS_USERS_H
 
-#include "node/setup/identity.h"
 #include "node/session/head.h"
+#include "node/setup/identity.h"
 #include "node/users/rules.h"
 #include "storage/disk.h"
 

@@ -7,14 +7,14 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
+#include "storage/effect.h"
 #include "storage/index/btree.h"
 #include "storage/index/due.h"
-#include "storage/effect.h"
 #include "storage/index/hashdir.h"
 #include "storage/index/keydir_entry.h"
 #include "storage/index/keysort.h"
-#include "storage/reserved.h"
 #include "storage/index/slab.h"
+#include "storage/reserved.h"
 
 /* An update leaves at most this much of an allocation unused before it makes a smaller one. */
 #define SLACK_MAX 4u

@@ -1,7 +1,7 @@
 /* fuzz_anchor.c - any bytes as the anchor of a collection, and as the key of an element: what is read of an anchor is
  * written the same, and a name lies within its key. */
-#include "storage/metadata.h"
 #include "storage/base/check.h"
+#include "storage/metadata.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

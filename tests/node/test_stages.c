@@ -1,7 +1,7 @@
 /* Tests of stages.c and of the metrics with labels: a delay that is caused shows where it is. */
 #include "node/commands/command.h"
-#include "node/monitoring/metrics/metrics.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/stages.h"
 #include "tests/node/trio.h"
 

@@ -1,7 +1,7 @@
 /* cmd_dump_stream.c - DUMP and RESTORE of streams (node/types/rdb_stream.h). */
 #include "node/commands/data/cmd_dump.h"
-#include "node/types/stream_groups.h"
 #include "node/types/rdb_stream.h"
+#include "node/types/stream_groups.h"
 
 /* ---- DUMP ----------------------------------------------------------------------------------------------- */
 

@@ -2,11 +2,11 @@
 
 #include <inttypes.h>
 
-#include "node/types/type.h"
-#include "node/util/glob.h"
 #include "node/shard/shard.h"
 #include "node/types/names.h"
 #include "node/types/score.h"
+#include "node/types/type.h"
+#include "node/util/glob.h"
 
 #define SCAN_COUNT_DEFAULT 10u
 #define BULK_SIZE_MIN 6u /* of an empty string in a reply */

@@ -1,15 +1,16 @@
 /* cmd_keyspace.c - commands that look at all keys: evaluated on the applied state alone (CMD_APPLIED), but for those
  * that a script calls (node/shard/keys_in_flight.h). */
 #include "node/commands/flushes.h"
-#include "node/core_inner.h"
+#include "node/core.h"
 #include "node/shard/blocking.h"
-#include "node/shard/keys_in_flight.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "node/types/type.h"
-#include "node/util/glob.h"
+#include "node/shard/keys_in_flight.h"
 #include "node/shard/shard.h"
 #include "node/shard/task.h"
+#include "node/types/type.h"
+#include "node/users/user.h"
+#include "node/util/glob.h"
 #include "storage/base/limits.h"
 #include "storage/reserved.h"
 

@@ -2,11 +2,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/clients/contents.h"
 #include "node/clients/advertise.h"
+#include "node/clients/contents.h"
 #include "node/commands/eval_nested.h"
-#include "node/monitoring/metrics/status.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/status.h"
 #include "node/monitoring/overview.h"
 #include "node/shard/eval.h"
 #include "node/types/collection.h"

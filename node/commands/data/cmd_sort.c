@@ -2,7 +2,7 @@
 #include <math.h>
 
 #include "node/commands/access.h"
-#include "node/core_inner.h"
+#include "node/core.h"
 #include "node/types/collection.h"
 #include "node/types/score.h"
 #include "node/types/type.h"

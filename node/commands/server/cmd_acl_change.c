@@ -4,8 +4,8 @@
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
-#include "node/shard/eval.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/eval.h"
 #include "storage/base/mem.h"
 
 #define NAMES_MAX 1024u                    /* of one DELUSER */

@@ -10,8 +10,8 @@
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
-#include "node/users/throttle.h"
 #include "node/users/audit_log.h"
+#include "node/users/throttle.h"
 #include "storage/base/hash.h"
 
 #define PATIENCE_MS 3000u

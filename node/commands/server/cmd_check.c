@@ -2,8 +2,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/audit.h"
+#include "node/cluster/integrity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 static const char *result_of(const struct audit_round *round)
 {
@@ -32,7 +35,7 @@ static void put_node(struct eval *eval, const struct audit_round *round,
     char hash[20] = "";
     if (one->is_known) (void)snprintf(hash, sizeof hash, "%016" PRIx64, one->hash);
     resp_put_array(eval->out, 4);
-    resp_put_text(eval->out, peers_name(&eval->core->peers, one->node_id));
+    resp_put_text(eval->out, peers_name(context_peers(eval->core), one->node_id));
     resp_put_text(eval->out, result_of_node(round, one));
     resp_put_text(eval->out, hash);
     resp_put_text(eval->out, recounts[one->recount]);
@@ -49,7 +52,7 @@ void cmd_kv_check(struct eval *eval)
         eval_error(eval, "ERR syntax error: KV.CHECK [START]");
         return;
     }
-    if (eval->count == 2) (void)audit_begin(shard, true, eval->core->now_ms);
+    if (eval->count == 2) (void)audit_begin(shard, true, context_now_ms(eval->core));
     eval->promises_nothing = true;
     resp_put_map(eval->out, 4, eval->protocol);
     resp_put_text(eval->out, "round");

@@ -6,8 +6,8 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
-#include "node/shard/eval.h"
 #include "node/session/traceparent.h"
+#include "node/shard/eval.h"
 #include "storage/base/mem.h"
 
 #define FLAGS_SIZE 12u

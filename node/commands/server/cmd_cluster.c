@@ -4,10 +4,14 @@
 #include <stdio.h>
 
 #include "client/resp/slot.h"
+#include "node/cluster/leader.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
-#include "node/core_inner.h"
+#include "node/core.h"
+#include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
 
 struct topology {
     struct cmd_node nodes[PEERS_MAX + 1]; /* the leader first */
@@ -17,21 +21,23 @@ struct topology {
 void cmd_node_id(const struct core *core, uint64_t node_id, char *text)
 {
     (void)snprintf(text, CMD_NODE_ID_SIZE, "%016" PRIx64 "%016" PRIx64 "%08x",
-                   core->identity.cluster_id, node_id, 0u);
+                   context_identity(core)->cluster_id, node_id, 0u);
 }
 
 bool cmd_node_at(const struct core *core, uint32_t at, struct advertise advertise,
                  struct cmd_node *node)
 {
     struct config_address address;
-    const struct peer *peer = at > 0 ? &core->peers.list[at - 1] : NULL;
-    const struct peer_identity *identity = peer != NULL ? &peer->identity : &core->peers.self;
+    const struct peer *peer = at > 0 ? &context_peers(core)->list[at - 1] : NULL;
+    const struct peer_identity *identity = peer != NULL ? &peer->identity
+                                                        : &context_peers(core)->self;
     if (peer != NULL && !peer->is_known) return false;
     if (!advertise_find(core, advertise, identity, &address)) return false;
     *node = (struct cmd_node){.identity = identity,
                               .port = address.port,
                               .is_up = peer == NULL || peer->is_connected,
-                              .leads = identity->node_id == replica_leader(core->shard.replica)};
+                              .leads = identity->node_id ==
+                                       replica_leader(context_shard(core)->replica)};
     (void)snprintf(node->host, sizeof node->host, "%s", address.host);
     cmd_node_id(core, identity->node_id, node->id);
     return true;
@@ -42,7 +48,7 @@ static struct topology look(const struct eval *eval)
 {
     const struct core *core = eval->core;
     struct topology topology = {0};
-    for (uint32_t i = 0; i <= core->peers.count; i++) {
+    for (uint32_t i = 0; i <= context_peers(core)->count; i++) {
         struct cmd_node *node = &topology.nodes[topology.count];
         if (!cmd_node_at(core, i, advertise_of(eval->session, true), node)) continue;
         if (node->leads) {
@@ -107,7 +113,7 @@ static void describe_node(struct eval *eval, const struct topology *topology, ui
 {
     const struct cmd_node *node = &topology->nodes[at];
     buf_printf(text, "%s %s:%u@%u %s%s %s 0 0 %" PRIu64 " %s%s", node->id, node->host, node->port,
-               node->port, node->identity == &eval->core->peers.self ? "myself," : "",
+               node->port, node->identity == &context_peers(eval->core)->self ? "myself," : "",
                node->leads ? "master" : "slave", node->leads ? "-" : topology->nodes[0].id,
                replica_term(eval->shard->replica), node->is_up ? "connected" : "disconnected",
                node->leads ? " 0-16383" : "");
@@ -174,14 +180,15 @@ void cmd_cluster_keyslot(struct eval *eval)
 void cmd_cluster_myid(struct eval *eval)
 {
     char id[CMD_NODE_ID_SIZE];
-    cmd_node_id(eval->core, eval->core->identity.node_id, id);
+    cmd_node_id(eval->core, context_identity(eval->core)->node_id, id);
     resp_put_text(eval->out, id);
 }
 
 void cmd_cluster_myshardid(struct eval *eval)
 {
     char id[CMD_NODE_ID_SIZE];
-    (void)snprintf(id, sizeof id, "%016" PRIx64 "%024x", eval->core->identity.cluster_id, 0u);
+    (void)snprintf(id, sizeof id, "%016" PRIx64 "%024x", context_identity(eval->core)->cluster_id,
+                   0u);
     resp_put_text(eval->out, id);
 }
 

@@ -7,9 +7,9 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/session/traceparent.h"
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
-#include "node/session/traceparent.h"
 #include "node/version.h"
 
 void cmd_ping(struct eval *eval)

@@ -1,7 +1,8 @@
 /* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
-#include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
+#include "node/setup/identity.h"
 #include "node/shard/eval.h"
+#include "node/util/context.h"
 
 static void put_finding(struct eval *eval, const struct finding *finding)
 {
@@ -19,8 +20,8 @@ void cmd_kv_doctor(struct eval *eval)
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unsettled(eval->core);
     resp_put_map(eval->out, 4, eval->protocol);
-    eval_field(eval, "node", eval->core->identity.name);
-    eval_field_int(eval, "time_ms", eval->core->wall_ms);
+    eval_field(eval, "node", context_identity(eval->core)->name);
+    eval_field_int(eval, "time_ms", context_wall_ms(eval->core));
     resp_put_text(eval->out, "findings");
     resp_put_array(eval->out, findings->count);
     for (uint32_t i = 0; i < findings->count; i++) put_finding(eval, &findings->list[i]);

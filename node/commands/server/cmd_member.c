@@ -7,11 +7,11 @@
 #include <time.h>
 
 #include "node/cluster/member_reconcile_view.h"
-#include "node/monitoring/metrics/status.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/status.h"
 #include "node/setup/admission.h"
-#include "node/shard/eval.h"
 #include "node/shard/cluster_version.h"
+#include "node/shard/eval.h"
 #include "raft/guard.h"
 
 #define DAY_SIZE 11u

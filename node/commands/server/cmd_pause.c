@@ -1,11 +1,11 @@
 #include "node/commands/server/cmd_pause.h"
 
-#include "node/scripting/cmd_script.h"
 #include "node/commands/cmd_txn.h"
 #include "node/commands/manual.h"
 #include "node/commands/txn.h"
 #include "node/commands/within.h"
 #include "node/core_inner.h"
+#include "node/scripting/cmd_script.h"
 
 /* So that an operator can log in and end a pause of everything. */
 #define OF_LOGIN "auth hello quit reset"

@@ -1,9 +1,11 @@
 /* cmd_tracking.c - CLIENT TRACKING, CACHING, GETREDIR and TRACKINGINFO. */
 #include "node/commands/server/cmd_tracking.h"
 
+#include "node/clients/tracking.h"
 #include "node/commands/txn.h"
 #include "node/commands/within.h"
-#include "node/core_inner.h"
+#include "node/session/sessions.h"
+#include "node/shard/shard.h"
 
 #define SHOWN_SIZE 64u /* of a prefix in an error */
 

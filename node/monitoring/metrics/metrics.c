@@ -3,7 +3,9 @@
 
 #include <inttypes.h>
 
-#include "node/core_inner.h"
+#include "node/cluster/repair_records.h"
+#include "node/setup/config.h"
+#include "node/util/context.h"
 
 /* Appends @value in decimal, with the last @fraction digits after the decimal point. */
 static void put_number(struct buf *out, uint64_t value, uint32_t fraction)
@@ -170,7 +172,7 @@ static void put_metric(struct metrics *metrics, const struct metric *row, struct
     const bool is_known = put_value(metrics, row, true, out);
     buf_text(out, "\n");
     if (!is_known) out->size = start;
-    if (row->old_metric == NULL || !metrics->core->config->metrics_old_names) return;
+    if (row->old_metric == NULL || !context_config(metrics->core)->metrics_old_names) return;
     put_head(out, "flashkv_", row->old_metric,
              "Old name of the preceding metric, in a different unit.", "gauge");
     buf_printf(out, "flashkv_%s ", row->old_metric);
@@ -182,7 +184,7 @@ void metrics_prometheus(struct core *core, struct buf *out)
 {
     struct metrics metrics = {.core = core};
     const struct metrics_section *section = NULL;
-    const bool has_store = !repair_records_active(&core->shard);
+    const bool has_store = !repair_records_active(context_shard(core));
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
         for (uint32_t i = 0; i < section->count; i++) {
             const struct metric *row = &section->rows[i];

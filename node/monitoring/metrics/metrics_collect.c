@@ -2,10 +2,10 @@
 #include <stdio.h>
 
 #include "node/clients/push.h"
-#include "node/monitoring/metrics/metrics.h"
-#include "node/scripting/scripts.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
+#include "node/monitoring/metrics/metrics.h"
+#include "node/scripting/scripts.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
 #include "storage/base/mem.h"

@@ -3,10 +3,10 @@
 #include <stddef.h>
 
 #include "node/commands/server/cmd_latency.h"
+#include "node/core_inner.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/metrics/status.h"
-#include "node/core_inner.h"
 #include "node/shard/databases.h"
 #include "node/version.h"
 

@@ -3,10 +3,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/monitoring/metrics/metrics.h"
 #include "node/core_inner.h"
-#include "node/monitoring/page.h"
+#include "node/monitoring/metrics/metrics.h"
 #include "node/monitoring/overview.h"
+#include "node/monitoring/page.h"
 #include "node/monitoring/vitals.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
