@@ -205,7 +205,7 @@ class Refused(unittest.TestCase):
         most = int(node.call("CONFIG", "GET", "maxclients")[1])
         self.assertLess(most, 400)
         self.assertEqual(b"10000", node.call("CONFIG", "GET", "max-connections")[1])
-        with self.assertRaisesRegex(harness.ReplyError, f"take {most} connections"):
+        with self.assertRaisesRegex(harness.ReplyError, f"allows {most} connections"):
             node.call("CONFIG", "SET", "maxclients", "10001")
 
     def test_help_and_version(self):
