@@ -97,25 +97,26 @@ void outage_describe(const struct core *core, struct buf *text)
     }
 }
 
-void outage_json(const struct core *core, struct buf *text)
+void outage_json(const struct core *core, struct json *json)
 {
     uint32_t needed = 0;
-    const char *comma = "";
-    const uint32_t count = outage_in_reach(core, &needed);
-    buf_printf(text,
-               ",\"members\":%" PRIu32 ",\"in_reach\":%" PRIu32 ",\"needed\":%" PRIu32
-               ",\"missing\":[",
-               peers_others(&core->peers) + 1, count, needed);
+    json_number(json, "members", peers_others(&core->peers) + 1);
+    json_number(json, "in_reach", outage_in_reach(core, &needed));
+    json_number(json, "needed", needed);
+    json_list(json, "missing");
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if (!is_missing(core, i)) continue;
-        buf_printf(text, "%s{\"name\":\"%s\",\"peer\":\"%s\",\"seconds\":%" PRIu64 ",\"why\":\"",
-                   comma, core->peers.list[i].identity.name,
-                   core->peers.list[i].identity.peer_address, missing_s(core, i));
-        put_why(core, i, text);
-        buf_text(text, "\"}");
-        comma = ",";
+        struct buf why = {0};
+        put_why(core, i, &why);
+        json_map(json, NULL);
+        json_text(json, "name", core->peers.list[i].identity.name);
+        json_text(json, "peer", core->peers.list[i].identity.peer_address);
+        json_number(json, "seconds", missing_s(core, i));
+        json_bytes(json, "why", buf_slice(&why));
+        json_end(json);
+        buf_close(&why);
     }
-    buf_text(text, "]");
+    json_end(json);
 }
 
 /* ---- scheduling ----------------------------------------------------------------------------------------- */

@@ -11,7 +11,7 @@
 #include <stdint.h>
 
 #include "node/cluster/log_backoff.h"
-#include "storage/base/bytes.h"
+#include "storage/base/json.h"
 #include "storage/base/limits.h"
 
 #define OUTAGE_WHY_SIZE 256u
@@ -47,7 +47,7 @@ uint64_t outage_deadline(const struct core *core);
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed);
 /* Appends "1 of 3 nodes reachable, 2 needed", then the name, duration and cause for each unreachable member. */
 void outage_describe(const struct core *core, struct buf *text);
-/* Appends the same information as JSON object fields, each preceded by a comma. */
-void outage_json(const struct core *core, struct buf *text);
+/* Adds the same information to the open map of @json. */
+void outage_json(const struct core *core, struct json *json);
 
 #endif

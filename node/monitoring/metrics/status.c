@@ -10,7 +10,6 @@
 #include "node/monitoring/vitals.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
-#include "node/version.h"
 
 static const char *role_of(const struct core *core)
 {
@@ -83,23 +82,32 @@ void status_of(struct core *core, struct status *status)
 
 static void status_json(const struct core *core, const struct status *status, struct buf *body)
 {
-    buf_printf(body,
-               "{\"name\":\"%s\",\"id\":\"%s\",\"role\":\"%s\",\"leader\":\"%s\",\"term\":%" PRIu64
-               ",\"committed\":%" PRIu64 ",\"applied\":%" PRIu64 ",\"last\":%" PRIu64
-               ",\"keys\":%" PRIu64 ",\"disk_bytes\":%" PRIu64
-               ",\"version\":\"%s\",\"health\":\"%s\",\"client\":\"%s\",\"peer\":\"%s\","
-               "\"cluster\":\"%s\",\"level\":%u",
-               status->name, status->id, status->role, status->leader, status->term,
-               status->committed, status->applied, status->last, status->keys, status->disk_size,
-               status->version, status->health, status->client, status->peer, status->cluster,
-               status->level);
-    buf_printf(body, ",\"tls_client\":\"%s\",\"warnings\":[", core->peers.self.tls_client_address);
+    struct json json = {.out = body};
+    json_map(&json, NULL);
+    json_text(&json, "name", status->name);
+    json_text(&json, "id", status->id);
+    json_text(&json, "role", status->role);
+    json_text(&json, "leader", status->leader);
+    json_number(&json, "term", status->term);
+    json_number(&json, "committed", status->committed);
+    json_number(&json, "applied", status->applied);
+    json_number(&json, "last", status->last);
+    json_number(&json, "keys", status->keys);
+    json_number(&json, "disk_bytes", status->disk_size);
+    json_text(&json, "version", status->version);
+    json_text(&json, "health", status->health);
+    json_text(&json, "client", status->client);
+    json_text(&json, "peer", status->peer);
+    json_text(&json, "cluster", status->cluster);
+    json_number(&json, "level", status->level);
+    json_text(&json, "tls_client", core->peers.self.tls_client_address);
+    json_list(&json, "warnings");
     for (uint32_t i = 0; i < status->warning_count; i++) {
-        buf_printf(body, "%s\"%s\"", i > 0 ? "," : "", status->warnings[i]);
+        json_text(&json, NULL, status->warnings[i]);
     }
-    buf_text(body, "]");
-    outage_json(core, body);
-    buf_text(body, "}\n");
+    json_end(&json);
+    outage_json(core, &json);
+    json_end(&json);
 }
 
 void status_deny_client(const struct core *core, const char *whose, struct buf *out)
