@@ -1,4 +1,7 @@
-/* leader.h - finds the leader and reports whether it is reachable. */
+/* leader.h - finds the leader and reports whether it is reachable.
+ *
+ * Elections are libraft's, driven by raft/replica.h. PreVote is on, and so is CheckQuorum: a leader that hears from no
+ * quorum for an election timeout steps down. replica_transfer() transfers leadership with TimeoutNow. */
 #ifndef KV_CLUSTER_LEADER_H
 #define KV_CLUSTER_LEADER_H
 

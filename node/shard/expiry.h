@@ -1,7 +1,8 @@
 /* expiry.h - key expiration on the leader: deletes expired keys and records the time in the log.
  *
  * A key that has expired at shard.now (storage/moment.h) is immediately invisible to all commands. Active expiry
- * then deletes it, in bounded batches. Followers and later leaders need two things from the log:
+ * (activeExpireCycle in Redis) then deletes it, in bounded batches. Followers and later leaders need two things from
+ * the log:
  *
  *   - the wall clock offset (OFFSETS_KEY), whenever it changes. A clock that steps back could revive expired keys,
  *     so they are deleted first, in the same entry at the latest.

@@ -1,4 +1,7 @@
-/* cmd_zset.c - commands on single members of sorted sets. */
+/* cmd_zset.c - commands on single members of sorted sets.
+ *
+ * Where Redis uses a skiplist, a large sorted set is stored as subkeys in the B+-tree of the keydir
+ * (node/types/collection.h). */
 #include "node/commands/data/cmd_zset.h"
 
 #include <math.h>

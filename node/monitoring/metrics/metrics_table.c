@@ -118,7 +118,7 @@ static const struct metric server[] = {
 static const struct metric clients[] = {
     {GAUGE(.info = "connected_clients", .metric = "connections", CORE(session_count),
            .help = "Open client connections.",
-           .act = "Keep it below `maxclients`, where new connections are rejected")},
+           .act = "Keep it below `maxclients`; at that limit, new connections are rejected")},
     {GAUGE(.info = "cluster_connections", CORE(link_count),
            .help = "Incoming connections from other nodes.")},
     {GAUGE(.info = "maxclients", NODE(clients_max),
@@ -153,8 +153,8 @@ static const struct metric memory[] = {
            .act = "If it stays at 1,000 or more, look for an application that embeds data in "
                   "script text")},
     {GAUGE(.info = "lazyfree_pending_objects", NODE(trash),
-           .help = "Large collections that no key refers to: their elements are being deleted, or "
-                   "written by a long command.")},
+           .help = "Large collections not attached to a key, because they are being deleted or a "
+                   "time-sliced command is still building them.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
            .help = "Resident memory of the process, excluding cached file pages.",
            .act = "If it approaches the host's memory, lower `max-index-memory`")},
@@ -367,8 +367,8 @@ static const struct metric stats[] = {
              .help = "Messages dropped between two nodes because one was too slow.",
              .act = "If it increases, publish less or use `KV.WATCH`, which does not drop events")},
     {COUNTER(.info = "notifications_missed", CORE(pubsub.missed),
-             .help = "Log entries that produced no keyspace notifications because they were only "
-                     "on disk.")},
+             .help = "Log entries that produced no keyspace notifications because they were no "
+                     "longer in memory.")},
     {GAUGE(.info = "tracking_total_keys", .metric = "tracking_keys", CORE(tracking.keys.count),
            .help = "Keys tracked for client-side caching.")},
     {GAUGE(.info = "tracking_total_items", CORE(tracking.reads.count),
@@ -436,8 +436,7 @@ static const struct metric stats[] = {
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands executed on this node that modified no keys.")},
     {GAUGE(.info = "short_of_processors", NODE(is_short),
-           .help =
-               "1 for a minute after the node was starved of CPU for 20 ms within one second.")},
+           .help = "1 if, in the last minute, the node waited 20 ms for a CPU within one second.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
              .help = "Log entries delayed by a millisecond to batch more writes, because the node "
                      "was short of CPU.")},
@@ -549,8 +548,8 @@ static const struct metric raft[] = {
                "If below `flashkv_members` for a minute, check `/status` for the missing member")},
     {GAUGE(.info = "raft_level", .metric = "level", NODE(level),
            .help =
-               "Cluster version: the feature level that all members supported when a feature first "
-               "required it. From 2 on, nodes that support only a lower level are rejected.")},
+               "Cluster version. It rises when a newer feature is first used and all members "
+               "support it. From level 2 on, nodes that support only a lower level are rejected.")},
     {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, CORE(skew.apart_ms),
            .help = "Clock skew between this host and the leader's.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},
