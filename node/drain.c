@@ -1,7 +1,6 @@
 #include "node/drain.h"
 
 #include "node/commands/barrier.h"
-#include "node/commands/command.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"

@@ -1,7 +1,6 @@
 #include "storage/store_partitions.h"
 
 #include "storage/base/check.h"
-#include "storage/base/mem.h"
 #include "storage/hint_build.h"
 
 #define EFFECT_USUAL 256u /* bytes, for a guess how many there are */

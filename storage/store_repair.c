@@ -1,5 +1,4 @@
 /* Effects that compaction wants to keep and cannot read. */
-#include "storage/base/check.h"
 #include "storage/compress.h"
 #include "storage/store_inner.h"
 #include "storage/table.h"

@@ -10,7 +10,6 @@
 #include "storage/backup.h"
 #include "storage/ballot.h"
 #include "storage/base/hash.h"
-#include "storage/effect.h"
 #include "storage/expected.h"
 #include "storage/hint.h"
 #include "storage/manifest.h"

@@ -3,7 +3,6 @@
 
 #include "node/clients/query_inner.h"
 #include "node/shard/shard.h"
-#include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/compress.h"
 

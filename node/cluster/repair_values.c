@@ -4,7 +4,6 @@
 #include "node/shard/shard.h"
 #include "node/util/context.h"
 #include "raft/peer.h"
-#include "storage/base/check.h"
 #include "storage/compress.h"
 
 #define RETRY_MS 1000u

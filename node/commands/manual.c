@@ -1,7 +1,5 @@
 #include "node/commands/manual.h"
 
-#include "node/shard/eval.h"
-
 #define LOCAL "Local: served by the receiving node, about itself or this connection."
 #define MAP "Local: served by the receiving node, once it knows a leader."
 #define READ "Linearizable read: sees every write that was acknowledged before it began."

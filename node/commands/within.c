@@ -2,9 +2,7 @@
 
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
-#include "node/commands/txn.h"
 #include "node/shard/eval.h"
-#include "storage/base/limits.h"
 
 void within_init(struct within *within, const struct command *command, const struct slice *args,
                  uint32_t count)

@@ -8,7 +8,6 @@
 #include "client/kv.h"
 #include "node/cluster/log_backoff.h"
 #include "node/host/host_disk.h"
-#include "node/host/host_folder.h"
 #include "node/host/host_log.h"
 #include "node/setup/admission.h"
 #include "node/setup/exposure.h"

@@ -4,8 +4,6 @@
 #include "node/core_inner.h"
 #include "node/monitoring/history.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/version.h"
-#include "storage/store_disk.h"
 
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */

@@ -6,9 +6,7 @@
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/vitals_inner.h"
-#include "node/version.h"
 #include "storage/base/hash.h"
-#include "storage/store_disk.h"
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */
 

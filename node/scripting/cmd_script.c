@@ -7,7 +7,6 @@
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
 #include "node/shard/shard.h"
-#include "node/shard/task_run.h"
 #include "raft/replica.h"
 
 bool cmd_script_arguments(struct eval *eval, int64_t key_count, struct script_call *call)

@@ -5,7 +5,6 @@
 #include "node/commands/server/cmd_tracking.h"
 #include "node/scripting/cmd_script.h"
 #include "node/shard/shard.h"
-#include "storage/base/limits.h"
 
 /* What the scripts do; "own" is a key whose value is the first argument. */
 enum op {

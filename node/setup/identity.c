@@ -5,9 +5,7 @@
 
 #include "node/setup/roster.h"
 #include "node/setup/sealed.h"
-#include "storage/base/check.h"
 #include "storage/base/hash.h"
-#include "storage/base/mem.h"
 
 #define IDENTITY_MAGIC 0x79746E6564496B76u /* "vkIdenty" */
 #define PEERS_MAGIC 0x7372656570566Bu

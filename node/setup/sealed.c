@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 
-#include "node/setup/config.h"
 #include "storage/base/hash.h"
 
 #define HEADER_SIZE 16u

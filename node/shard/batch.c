@@ -6,7 +6,6 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/moment.h"
-#include "storage/reserved.h"
 
 #define BUCKET_COUNT_MIN 1024u
 #define SPARE_BUFFER_MAX (4u * MIB)

@@ -9,15 +9,6 @@ uint8_t databases_stored(const struct shard *shard, uint32_t name)
     return store_databases(shard->store)[name];
 }
 
-uint8_t databases_name(const struct shard *shard, uint32_t stored)
-{
-    const uint8_t *table = store_databases(shard->store);
-    uint8_t name = 0;
-    CHECK(stored < SPACE_DATABASES);
-    while (table[name] != stored) name++;
-    return name;
-}
-
 /* Borrowed until the next effect. */
 static const uint8_t *table_of(struct eval *eval)
 {

@@ -12,9 +12,8 @@
     "ERR collections and databases other than 0 require that all members run a version that "      \
     "supports them and have connected since upgrading: see kvctl status"
 
-/* These two use the applied mapping. */
+/* Uses the applied mapping. */
 uint8_t databases_stored(const struct shard *shard, uint32_t name);
-uint8_t databases_name(const struct shard *shard, uint32_t stored);
 /* Returns the stored number as @eval sees it. The reply waits for any SWAPDB in flight. */
 uint8_t databases_resolve(struct eval *eval, uint32_t name);
 /* Switches @eval to the database @name. */

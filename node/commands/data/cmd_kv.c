@@ -4,13 +4,11 @@
 
 #include "node/clients/advertise.h"
 #include "node/clients/contents.h"
-#include "node/commands/eval_nested.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/monitoring/overview.h"
 #include "node/shard/eval.h"
 #include "node/types/collection.h"
-#include "storage/base/check.h"
 
 /* ---- keys --------------------------------------------------------------------------------------------------- */
 

@@ -2,7 +2,6 @@
 #include "node/commands/data/cmd_stream.h"
 #include "node/shard/blocking.h"
 #include "node/shard/shard.h"
-#include "storage/store_disk.h"
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define ONLY_TEXT " option is only supported by XREADGROUP. You called XREAD instead."

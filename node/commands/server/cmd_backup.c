@@ -4,7 +4,6 @@
 
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
-#include "storage/base/check.h"
 
 /* The newest entry that the leader has applied. As a linearizable read: everything that was acknowledged before this
  * command came is in the log up to there. */

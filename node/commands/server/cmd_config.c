@@ -6,7 +6,6 @@
 #include "node/commands/manual.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_config.h"
-#include "node/commands/server/cmd_latency.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/monitoring/stalls.h"

@@ -6,7 +6,6 @@
 #include "node/lua/script.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/stalls.h"
-#include "node/version.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 
