@@ -1,4 +1,6 @@
-/* spaces.h - the keydirs of all spaces (space.h). A keydir is created on first use and never moves. */
+/* spaces.h - the keydirs of all spaces (space.h). A keydir is created on first use and never moves.
+ *
+ * Each keydir's hash table grows by incremental rehashing (hashdir.h). */
 #ifndef KV_INDEX_SPACES_H
 #define KV_INDEX_SPACES_H
 
