@@ -21,7 +21,7 @@ class Application(threading.Thread):
     def __init__(self, nodes, at=0):
         super().__init__(daemon=True)
         self.nodes, self.at = nodes, at
-        self.client, self.process = None, None
+        self.client, self.process, self.program = None, None, None
         self.stopped = threading.Event()
         self.turns = 0
         self.problem = None
@@ -31,7 +31,7 @@ class Application(threading.Thread):
         deadline = time.monotonic() + 10 * harness.SLOW
         while True:
             node = self.nodes[self.at % len(self.nodes)]
-            self.process = node.process
+            self.process, self.program = node.process, node.bin
             try:
                 self.client = node.client(10)
                 return
@@ -60,6 +60,11 @@ class Application(threading.Thread):
                     self.client.close()
                     self.client = None
                     self.at += 1
+                except harness.ReplyError as error:
+                    if not harness.is_rejection_of_0_1(self.program, error):
+                        raise
+                    self.client.close()
+                    self.client = None
                 self.stopped.wait(self.PAUSE)
         except (AssertionError, harness.ReplyError, OSError) as error:
             node = self.nodes[self.at % len(self.nodes)]
@@ -234,7 +239,7 @@ class Applications:
     def raise_problems(self):
         problems = [application.problem for application in self.all if application.problem]
         if problems:
-            raise RuntimeError("applications saw what they must not see:\n  " + "\n  ".join(problems))
+            raise RuntimeError("applications failed: " + "\n  ".join(problems))
 
     def wait_turns(self, more=2):
         """Until each of them has done so much more: nobody is left out."""

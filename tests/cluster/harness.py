@@ -32,6 +32,7 @@ SMALL = {"segment_size": "256kb", "max_value": "64kb", "retention": "1mb"}
 EXIT_CLEAN, EXIT_CONFIG, EXIT_DATA, EXIT_DISK = 0, 1, 2, 3
 
 # Refusals that are made before a write is proposed: it did not happen and will not.
+RELEASE_0_1 = os.path.join(TOP, "build/release-before/bin")  # built by tests/steps.sh
 REFUSED = ("CLUSTERDOWN", "TRYAGAIN", "LOADING", "MOVED", "NOSPACE", "OOM", "TOOBIG", "READONLY")
 
 # What a log must never hold.
@@ -53,6 +54,14 @@ class Lost(Exception):
 
 class Unsent(Exception):
     """The connection could not be made: nothing happened."""
+
+
+def is_rejection_of_0_1(program, error):
+    """Whether a node of release 0.1 rejected a request, unexecuted, in one of two cases that later releases handle: a
+    connection that arrives while the node exits, and a read that waits for a quorum check during a leadership transfer.
+    `program` is the node's `bin` when the connection was opened."""
+    return program == RELEASE_0_1 and str(error).startswith(
+        ("ERR the server is stopping", "CLUSTERDOWN leadership was lost before"))
 
 
 class Client:

@@ -249,7 +249,7 @@ class Load:
             assert not thread.is_alive(), "a client hangs"
         self.threads = []
         if self.errors:
-            raise AssertionError("clients were told what must not be told:\n  " + "\n  ".join(self.errors[:10]))
+            raise AssertionError("clients received unexpected replies: " + "\n  ".join(self.errors[:10]))
 
     def count(self, outcome="ok", since=0):
         return sum(op.outcome == outcome for op in self.operations[since:])
@@ -271,6 +271,7 @@ class Load:
             node = self.nodes[at % len(self.nodes)]
             try:
                 if client is None:
+                    program = node.bin
                     client = harness.Client(node.client_port, self.timeout, node.host)
             except harness.Unsent:
                 at += moves
@@ -299,7 +300,11 @@ class Load:
                 self._answered(op, reply)
             except harness.ReplyError as error:
                 op.note = str(error)
-                if error.code in harness.REFUSED:
+                if harness.is_rejection_of_0_1(program, error):
+                    op.outcome, op.note = "fail", f"release 0.1: {error}"
+                    client.close()
+                    client = None
+                elif error.code in harness.REFUSED:
                     op.outcome = "fail"
                 elif error.code != "UNCERTAIN":
                     op.outcome = "fail"

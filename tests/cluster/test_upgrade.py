@@ -19,7 +19,7 @@ from test_backup import contents
 from test_catchup import INSTALLED, make_leader
 from test_damage import sealed
 
-BEFORE = os.path.join(TOP, "build/release-before/bin")
+BEFORE = harness.RELEASE_0_1
 RELEASE_0_2 = os.path.join(TOP, "build/release-0.2/bin")
 TODAY = None  # the programs under test
 
@@ -77,7 +77,7 @@ class InUse(unittest.TestCase):
     def expect_all_was_well(self, cluster, load, applications):
         load.stop()
         applications.check()
-        closed = ("closed by the server", "[Errno 104]", "[Errno 32]")
+        closed = ("closed by the server", "[Errno 104]", "[Errno 32]", "release 0.1: ")
         troubled = [op for op in load.operations if op.outcome != "ok" and not op.note.startswith(closed)]
         self.assertEqual([], troubled[:5])
         load.check(cluster.nodes)
