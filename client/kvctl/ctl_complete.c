@@ -5,6 +5,7 @@
 #include <strings.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 
 #define ANSWER_TIMEOUT_MS 300
 #define CONNECT_TIMEOUT_MS 1000 /* A password is hashed at the first node, and at the leader. */
@@ -62,11 +63,10 @@ static void offer_members(struct ctl *ctl, struct ctl_offers *offers, const char
 
 static void offer_users(struct ctl *ctl, struct ctl_offers *offers, const char *text)
 {
-    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("USERS")};
     const struct kv_reply *names = NULL;
     if (!is_connected(ctl)) return;
     kv_next_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
-    if (kv_command(ctl->kv, KV_READ, words, 2, &names) != KV_OK) return;
+    if (ctl_query(ctl->kv, "ACL", "USERS", &names) != KV_OK) return;
     for (size_t i = 0; i < names->count; i++) {
         if (names->items[i].type == KV_STRING) offer(offers, text, names->items[i].data);
     }

@@ -1,11 +1,14 @@
 /* kvctl doctor: prints the findings as text or JSON. */
 #include "client/kvctl/ctl_doctor.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "client/kvctl/ctl_util.h"
 
 #define INDENT "    "
 #define WIDTH_MIN 30u
@@ -31,34 +34,16 @@ static size_t width_of_terminal(void)
     return width > WIDTH_MAX ? WIDTH_MAX : (size_t)width;
 }
 
-/* Wraps @text, starting at @column. A `command` stays on one line if it fits. */
-static void put_words(const char *text, size_t column, size_t width)
+/* Wraps @text to the terminal's width, starting at @column. */
+static void put_words(const char *text, size_t column)
 {
-    const size_t indent = sizeof INDENT - 1;
-    for (bool is_first = true; *text != 0; is_first = false) {
-        const char *quote = text[0] == '`' || (text[0] == '(' && text[1] == '`')
-                                ? strchr(strchr(text, '`') + 1, '`')
-                                : NULL;
-        size_t size = quote != NULL ? (size_t)(quote - text) + strcspn(quote, " ") : SIZE_MAX;
-        if (size > width - indent) size = strcspn(text, " ");
-        if (column > indent && column + !is_first + size > width) {
-            (void)fputs("\n" INDENT, stdout);
-            column = indent;
-        } else if (!is_first) {
-            (void)fputc(' ', stdout);
-            column++;
-        }
-        (void)fwrite(text, 1, size, stdout);
-        column += size;
-        text += size + strspn(text + size, " ");
-    }
-    (void)fputc('\n', stdout);
+    ctl_put_words(text, column, sizeof INDENT - 1, width_of_terminal(), false);
 }
 
 static bool says_the_same(const struct finding *a, const struct finding *b)
 {
-    return a->severity == b->severity && strcmp(a->code, b->code) == 0 &&
-           strcmp(a->what, b->what) == 0 && strcmp(a->advice, b->advice) == 0;
+    return a->severity == b->severity && streq(a->code, b->code) && streq(a->what, b->what) &&
+           streq(a->advice, b->advice);
 }
 
 static void put_since(struct buf *line, uint64_t since_ms)
@@ -81,7 +66,6 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     static const char *const colours[FINDING_SEVERITIES] = {"1", "1;33", "1;31"};
     const struct finding *finding = &findings->list[at];
     const char *label = labels[finding->severity];
-    const size_t width = width_of_terminal();
     struct buf line = {0};
     for (uint32_t i = 0; i < findings->count; i++) {
         const char *member = findings->list[i].member;
@@ -97,12 +81,12 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     } else {
         (void)printf("\n%s ", label);
     }
-    put_words((const char *)line.data, strlen(label) + 1, width);
+    put_words((const char *)line.data, strlen(label) + 1);
     buf_close(&line);
     (void)fputs(INDENT, stdout);
-    put_words(finding->what, sizeof INDENT - 1, width);
+    put_words(finding->what, sizeof INDENT - 1);
     (void)fputs(INDENT "To do: ", stdout);
-    put_words(finding->advice, sizeof INDENT "To do: " - 1, width);
+    put_words(finding->advice, sizeof INDENT "To do: " - 1);
     return true;
 }
 
@@ -119,8 +103,7 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
     (void)snprintf(line, sizeof line, "cluster %s, leader %s, %u of %u members answer",
                    doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : nobody, answers,
                    doctor->member_count);
-    put_words(doctor->member_count > 0 ? line : "no member could be queried", 0,
-              width_of_terminal());
+    put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }
@@ -188,7 +171,6 @@ static enum ctl_exit exit_of(const struct ctl_doctor *doctor)
 
 enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
 {
-    const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
     struct ctl_doctor *doctor = calloc(1, sizeof *doctor);
     const int64_t begin_ms = ctl_now_ms();
     (void)args;
@@ -197,7 +179,7 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
     if (exit == CTL_DONE) {
         if (ctl_now_ms() - begin_ms >= STALE_MS) ctl_doctor_ask_again(doctor);
         while (!ctl_doctor_judge(doctor) && ctl_now_ms() - begin_ms < ELECTION_MS) {
-            (void)nanosleep(&pause, NULL);
+            (void)poll(NULL, 0, PAUSE_MS);
             ctl_doctor_ask_again(doctor);
         }
         if (ctl->json) {

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 
 #define TIMEOUT_MS 3000
 #define KNOCK_US 500000
@@ -66,13 +67,6 @@ static void note_failure(struct ctl_doctor_visit *visit, enum kv_err err)
         visit->outcome = CTL_DOCTOR_SILENT;
     }
     COPY(visit->why, why);
-}
-
-static enum kv_err ask(struct ctl_doctor_visit *visit, const char *command,
-                       const struct kv_reply **reply)
-{
-    const struct kv_bytes args[] = {kv_text(command)};
-    return kv_command(visit->kv, KV_READ, args, 1, reply);
 }
 
 static size_t count_of(const struct kv_reply *list)
@@ -152,13 +146,13 @@ static enum kv_err examine(struct ctl_doctor_visit *visit)
         err = kv_connect(&visit->options, &visit->kv);
         if (err == KV_OK) err = kv_stay(visit->kv, visit->address);
     }
-    if (err == KV_OK) err = ask(visit, "KV.STATUS", &reply);
+    if (err == KV_OK) err = ctl_query(visit->kv, "KV.STATUS", NULL, &reply);
     if (err != KV_OK) return err;
     read_status(visit, reply);
-    err = ask(visit, "KV.MEMBERS", &reply);
+    err = ctl_query(visit->kv, "KV.MEMBERS", NULL, &reply);
     if (err != KV_OK) return err;
     read_members(visit, reply);
-    err = ask(visit, "KV.DOCTOR", &reply);
+    err = ctl_query(visit->kv, "KV.DOCTOR", NULL, &reply);
     visit->has_findings = err == KV_OK;
     visit->is_forbidden = err == KV_ERR_FAILED && strstr(kv_message(visit->kv), "NOPERM") != NULL;
     if (err == KV_OK) read_findings(visit, reply, "findings");

@@ -6,44 +6,36 @@
 #include <stdio.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 #include "node/cluster/peering.h"
 
 #define SEE_LOG "Read its log, and see docs/operating/troubleshooting.md."
 #define REFUSED_BY "refused by "
+#define SEE_DOWN                                                                                   \
+    "If the node is not running, read the end of its log and start it. Otherwise check its host "  \
+    "and network."
 #define SEE_SILENT                                                                                 \
     "First read the end of its log: a node that is starting, or waiting for disk space, "          \
     "does not answer either. Otherwise check whether the process is stopped, swapping or blocked " \
-    "on "                                                                                          \
-    "disk I/O: `ps -o stat,wchan -C kvnode`. Kill and restart it only if you find no cause."
-
-struct sight {
-    const char *code;
-    enum finding_severity severity;
-    const char *member, *advice;
-    uint64_t since_ms;
-};
-
-static bool is(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
+    "on disk I/O: `ps -o stat,wchan -C kvnode`. Kill and restart it only if you find no cause."
 
 static bool begins(const char *text, const char *head)
 {
     return strncmp(text, head, strlen(head)) == 0;
 }
 
-__attribute__((format(printf, 3, 4))) static void see(struct ctl_doctor *doctor, struct sight sight,
-                                                      const char *format, ...)
+__attribute__((format(printf, 7, 8))) static void
+report(struct ctl_doctor *doctor, const char *code, enum finding_severity severity,
+       const char *member, const char *advice, uint64_t since_ms, const char *format, ...)
 {
-    struct finding finding = {.severity = sight.severity, .since_ms = sight.since_ms};
+    struct finding finding = {.severity = severity, .since_ms = since_ms};
     va_list arguments;
     va_start(arguments, format);
     (void)vsnprintf(finding.what, sizeof finding.what, format, arguments);
     va_end(arguments);
-    finding_copy(finding.code, sizeof finding.code, slice_text(sight.code));
-    finding_copy(finding.member, sizeof finding.member, slice_text(sight.member));
-    finding_copy(finding.advice, sizeof finding.advice, slice_text(sight.advice));
+    finding_copy(finding.code, sizeof finding.code, slice_text(code));
+    finding_copy(finding.member, sizeof finding.member, slice_text(member));
+    finding_copy(finding.advice, sizeof finding.advice, slice_text(advice));
     findings_add(&doctor->findings, &finding);
 }
 
@@ -83,8 +75,8 @@ static void find_leader(struct ctl_doctor *doctor)
         const struct ctl_doctor_visit *answer = doctor->members[i].answer;
         for (uint32_t k = 0; answer != NULL && k < doctor->member_count; k++) {
             const struct ctl_doctor_member *named = &doctor->members[k];
-            if (!is(named->row.name, answer->leader) || answer->term < term) continue;
-            if (named->answer != NULL ? !is(named->answer->role, "leader") : !is_there(named))
+            if (!streq(named->row.name, answer->leader) || answer->term < term) continue;
+            if (named->answer != NULL ? !streq(named->answer->role, "leader") : !is_there(named))
                 continue;
             doctor->leader = named->row.name;
             term = answer->term;
@@ -106,7 +98,7 @@ static void gather(struct ctl_doctor *doctor, bool is_own)
         if (answer == NULL || (!is_own && is_cut_off(doctor, answer))) continue;
         for (uint32_t k = 0; k < answer->findings.count; k++) {
             const struct finding *finding = &answer->findings.list[k];
-            if (is(finding->member, answer->name) == is_own)
+            if (streq(finding->member, answer->name) == is_own)
                 findings_add(&doctor->findings, finding);
         }
     }
@@ -138,24 +130,21 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     size_t at = 0;
     while (!begins(answer->health, healths[at].head)) at++;
     if (healths[at].code != NULL) {
-        const char *member = is(healths[at].code, "index_full") ? "" : answer->name;
-        struct sight sight = {healths[at].code, healths[at].severity, member, healths[at].advice,
-                              0};
-        const bool is_lost = is(sight.code, "damaged") && doctor->member_count == 1;
-        if (is_lost)
-            sight = (struct sight){"damaged", FINDING_CRITICAL, member, finding_advice_lost, 0};
-        see(doctor, sight, "%s reports its health as: %s.%s", answer->name, answer->health,
-            is_lost ? " No other member has a copy: the affected values are lost." : "");
+        const char *member = streq(healths[at].code, "index_full") ? "" : answer->name;
+        const bool is_lost = streq(healths[at].code, "damaged") && doctor->member_count == 1;
+        report(doctor, healths[at].code, is_lost ? FINDING_CRITICAL : healths[at].severity, member,
+               is_lost ? finding_advice_lost : healths[at].advice, 0,
+               "%s reports its health as: %s.%s", answer->name, answer->health,
+               is_lost ? " No other member has a copy: the affected values are lost." : "");
     }
     if (answer->warning[0] != 0) {
-        see(doctor, (struct sight){"unhealthy", FINDING_WARNING, answer->name, SEE_LOG, 0},
-            "It warns: %s.", answer->warning);
+        report(doctor, "unhealthy", FINDING_WARNING, answer->name, SEE_LOG, 0, "It warns: %s.",
+               answer->warning);
     }
     if (answer->is_forbidden) {
-        see(doctor,
-            (struct sight){"not_examined", FINDING_NOTE, answer->name,
-                           "Run doctor as a user with +kv.doctor or +@admin.", 0},
-            "This user may not run KV.DOCTOR, so only the node's health was checked.");
+        report(doctor, "not_examined", FINDING_NOTE, answer->name,
+               "Run doctor as a user with +kv.doctor or +@admin.", 0,
+               "This user may not run KV.DOCTOR, so only the node's health was checked.");
     }
 }
 
@@ -189,9 +178,8 @@ static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_vi
     for (uint32_t i = 0; i < answer->row_count; i++) {
         const char *name = answer->rows[i].name;
         if (!is_refused_by(answer, name)) continue;
-        see(doctor,
-            (struct sight){"refused", FINDING_CRITICAL, name,
-                           finding_refusal_advice(name, "", advice), 0},
+        report(
+            doctor, "refused", FINDING_CRITICAL, name, finding_refusal_advice(name, "", advice), 0,
             "It refuses %s, which the other members accept: it runs with the wrong data directory "
             "or options.",
             answer->name);
@@ -205,10 +193,9 @@ static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     if (!answer->has_findings) judge_health(doctor, answer);
     /* The node's own finding appears only after some seconds. */
     if (begins(answer->health, "refused") && !blame_minority(doctor, answer)) {
-        see(doctor,
-            (struct sight){"refused", FINDING_CRITICAL, answer->name,
-                           finding_refusal_advice(answer->name, answer->health, advice), 0},
-            "It is %s.", answer->health);
+        report(doctor, "refused", FINDING_CRITICAL, answer->name,
+               finding_refusal_advice(answer->name, answer->health, advice), 0, "It is %s.",
+               answer->health);
     }
     if (doctor->leader[0] == 0) return;
     /* A node that has a leader is back, and the other members will notice shortly. */
@@ -216,14 +203,13 @@ static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     if (!is_cut_off(doctor, answer)) return;
     const struct finding *lack = lack_of(&answer->findings);
     if (since_ms == 0 && lack != NULL) since_ms = lack->since_ms;
-    see(doctor,
-        (struct sight){"member_cut_off", FINDING_WARNING, answer->name,
-                       "Check the network and the firewalls between the peer addresses of the "
-                       "members (`kvctl member list`).",
-                       since_ms},
-        "The node is running but cannot reach the leader %s, so it cannot serve its clients. It "
-        "reports: %s.",
-        doctor->leader, answer->health);
+    report(doctor, "member_cut_off", FINDING_WARNING, answer->name,
+           "Check the network and the firewalls between the peer addresses of the "
+           "members (`kvctl member list`).",
+           since_ms,
+           "The node is running but cannot reach the leader %s, so it cannot serve its clients. It "
+           "reports: %s.",
+           doctor->leader, answer->health);
 }
 
 static bool hears_findings(const struct ctl_doctor *doctor)
@@ -239,35 +225,27 @@ static void judge_absence(struct ctl_doctor *doctor, const struct ctl_doctor_mem
                           const char *why)
 {
     const char *name = member->row.name;
-    char advice[FINDING_TEXT_SIZE];
+    char advice[FINDING_TEXT_SIZE] = SEE_DOWN;
     const struct finding *missed = findings_find(&doctor->findings, "member_unreachable", name);
     if (member->row.is_connected && missed == NULL) {
         const bool is_heard = hears_findings(doctor);
-        see(doctor,
-            (struct sight){"not_examined", is_heard ? FINDING_NOTE : FINDING_WARNING, name,
-                           "If clients connect from this host, check the node's option "
-                           "advertise-client and the firewall.",
-                           0},
-            "Other members are connected to it%s, but kvctl cannot reach it: %s.",
-            is_heard ? " and relay its findings" : "", why);
+        report(doctor, "not_examined", is_heard ? FINDING_NOTE : FINDING_WARNING, name,
+               "If clients connect from this host, check the node's option "
+               "advertise-client and the firewall.",
+               0, "Other members are connected to it%s, but kvctl cannot reach it: %s.",
+               is_heard ? " and relay its findings" : "", why);
         return;
     }
     /* The members know more about a node that kvctl could not query, and about an expected learner. */
     const bool is_told = missed != NULL &&
                          (member->attempt == NULL || missed->severity == FINDING_NOTE);
     if (is_told && doctor->leader[0] != 0) return;
-    (void)snprintf(advice, sizeof advice,
-                   "If the node is not running, read the end of its log and start it. Otherwise "
-                   "check its host and network.");
-    if (doctor->leader[0] != 0) { /* Members change only with a leader. */
-        const size_t size = strlen(advice);
-        (void)snprintf(advice + size, sizeof advice - size,
-                       " If its disk is lost: `kvctl member replace %s`.", name);
-    }
-    see(doctor,
-        (struct sight){"member_down", FINDING_WARNING, name, advice,
-                       take(doctor, "member_unreachable", name)},
-        "Neither kvctl nor the other members can reach it: %s.", why);
+    if (doctor->leader[0] != 0) /* Membership changes need a leader. */
+        (void)snprintf(advice, sizeof advice,
+                       SEE_DOWN " If its disk is lost: `kvctl member replace %s`.", name);
+    report(doctor, "member_down", FINDING_WARNING, name, advice,
+           take(doctor, "member_unreachable", name),
+           "Neither kvctl nor the other members can reach it: %s.", why);
 }
 
 /* The name of a node that @name refuses; NULL: there is none. */
@@ -291,10 +269,8 @@ static bool judge_rejected(struct ctl_doctor *doctor, const char *name)
     const char *refusal = strstr(missed->what, text);
     const char *reason = refusal != NULL ? strstr(refusal, "): ") : NULL;
     if (reason == NULL) return false;
-    see(doctor,
-        (struct sight){"refused", FINDING_CRITICAL, name,
-                       finding_refusal_advice(name, reason, text), missed->since_ms},
-        "It rejects kvctl, and the other members refuse it: %s", reason + 3);
+    report(doctor, "refused", FINDING_CRITICAL, name, finding_refusal_advice(name, reason, text),
+           missed->since_ms, "It rejects kvctl, and the other members refuse it: %s", reason + 3);
     (void)take(doctor, "member_unreachable", name);
     return true;
 }
@@ -302,15 +278,14 @@ static bool judge_rejected(struct ctl_doctor *doctor, const char *name)
 static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_member *member)
 {
     const struct ctl_doctor_visit *attempt = member->attempt;
-    struct sight sight = {.severity = FINDING_CRITICAL, .member = member->row.name};
+    const char *name = member->row.name;
     char text[FINDING_TEXT_SIZE];
-    const char *refused = refused_by(doctor, sight.member);
+    const char *refused = refused_by(doctor, name);
     if (attempt == NULL && refused != NULL && doctor->leader[0] == 0) {
         doctor->is_outside = true;
-        (void)take(doctor, "member_unreachable", sight.member);
-        see(doctor,
-            (struct sight){"not_examined", FINDING_WARNING, sight.member,
-                           "Add its client address to --nodes.", 0},
+        (void)take(doctor, "member_unreachable", name);
+        report(
+            doctor, "not_examined", FINDING_WARNING, name, "Add its client address to --nodes.", 0,
             "It refused a connection from %s, and may still be serving. kvctl has no address for "
             "it.",
             refused);
@@ -329,35 +304,31 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
     case CTL_DOCTOR_ABSENT:
     case CTL_DOCTOR_INVALID: judge_absence(doctor, member, attempt->why); break;
     case CTL_DOCTOR_SILENT:
-        sight = (struct sight){"member_hangs", FINDING_WARNING, sight.member, SEE_SILENT,
-                               take(doctor, "member_unreachable", sight.member)};
-        see(doctor, sight,
-            "Its host accepts connections at %s, but the node gives no answer within %" PRId64
-            " ms.",
-            attempt->address, attempt->options.timeout_ms);
+        report(doctor, "member_hangs", FINDING_WARNING, name, SEE_SILENT,
+               take(doctor, "member_unreachable", name),
+               "Its host accepts connections at %s, but the node gives no answer within %" PRId64
+               " ms.",
+               attempt->address, attempt->options.timeout_ms);
         break;
     case CTL_DOCTOR_LOADING:
-        sight.code = "repairing";
-        sight.advice = "Start the members that are down: one of them may have the missing entries.";
-        see(doctor, sight, "Its log is corrupt, and it serves no clients: %s.", attempt->why);
+        report(doctor, "repairing", FINDING_CRITICAL, name,
+               "Start the members that are down: one of them may have the missing entries.", 0,
+               "Its log is corrupt, and it serves no clients: %s.", attempt->why);
         break;
     case CTL_DOCTOR_CROWDED:
-        if (findings_find(&doctor->findings, "few_files", sight.member) != NULL) {
-            sight.code = "few_files";
-        } else {
-            sight.code = "many_connections";
-        }
-        sight.advice = finding_advice_crowded;
-        see(doctor, sight, "The node has reached its client limit and rejects new connections.");
+        report(doctor,
+               findings_find(&doctor->findings, "few_files", name) != NULL ? "few_files"
+                                                                           : "many_connections",
+               FINDING_CRITICAL, name, finding_advice_crowded, 0,
+               "The node has reached its client limit and rejects new connections.");
         break;
     case CTL_DOCTOR_DENIED:
-        if (judge_rejected(doctor, sight.member)) break;
-        sight = (struct sight){"not_examined", FINDING_WARNING, sight.member,
-                               "Clients may be rejected too: compare its users and its certificate "
-                               "with those of the other members.",
-                               0};
-        see(doctor, sight, "The node is running but rejects kvctl: %s%s.", attempt->why,
-            ctl_access_hint(attempt->why));
+        if (judge_rejected(doctor, name)) break;
+        report(doctor, "not_examined", FINDING_WARNING, name,
+               "Clients may be rejected too: compare its users and its certificate "
+               "with those of the other members.",
+               0, "The node is running but rejects kvctl: %s%s.", attempt->why,
+               ctl_access_hint(attempt->why));
         break;
     }
 }
@@ -384,8 +355,8 @@ static void see_down(struct ctl_doctor *doctor, const struct buf *whys)
         is_any_silent   ? " For each one that hangs: " SEE_SILENT
         : is_any_absent ? ""
                         : " Read their logs.");
-    see(doctor, (struct sight){"cluster_down", FINDING_CRITICAL, "", advice, 0},
-        "No node answers: %.*s.", (int)whys->size, (const char *)whys->data);
+    report(doctor, "cluster_down", FINDING_CRITICAL, "", advice, 0, "No node answers: %.*s.",
+           (int)whys->size, (const char *)whys->data);
 }
 
 static void judge_nobody(struct ctl_doctor *doctor)
@@ -394,12 +365,9 @@ static void judge_nobody(struct ctl_doctor *doctor)
     for (uint32_t i = 0; i < doctor->visit_count; i++) {
         const struct ctl_doctor_visit *visit = &doctor->visits[i];
         if (visit->outcome == CTL_DOCTOR_DENIED) {
-            see(doctor,
-                (struct sight){
-                    "not_examined", FINDING_CRITICAL, "",
-                    "Give kvctl the TLS options and credentials that clients use: `kvctl --help`.",
-                    0},
-                "No node accepts kvctl: %s%s.", visit->why, ctl_access_hint(visit->why));
+            report(doctor, "not_examined", FINDING_CRITICAL, "",
+                   "Give kvctl the TLS options and credentials that clients use: `kvctl --help`.",
+                   0, "No node accepts kvctl: %s%s.", visit->why, ctl_access_hint(visit->why));
             buf_close(&whys);
             return;
         }
@@ -416,10 +384,9 @@ static void judge_nobody(struct ctl_doctor *doctor)
         }
     }
     if (count_visits(doctor, CTL_DOCTOR_CROWDED) > 0) {
-        see(doctor,
-            (struct sight){"many_connections", FINDING_CRITICAL, "", finding_advice_crowded, 0},
-            "New clients are refused, and so is kvctl: %.*s.", (int)whys.size,
-            (const char *)whys.data);
+        report(doctor, "many_connections", FINDING_CRITICAL, "", finding_advice_crowded, 0,
+               "New clients are refused, and so is kvctl: %.*s.", (int)whys.size,
+               (const char *)whys.data);
     } else {
         see_down(doctor, &whys);
     }
@@ -498,14 +465,12 @@ static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
     if (there < needed) {
         const uint64_t since_ms = take(doctor, "no_majority", "");
         plan_recovery(doctor, needed);
-        see(doctor,
-            (struct sight){"no_majority", FINDING_CRITICAL, "",
-                           doctor->recovery[0] != 0 ? doctor->recovery
-                                                    : "Bring back the missing members. If they are "
-                                                      "permanently lost: docs/operating/backup.md.",
-                           since_ms},
-            "No quorum: of %u voters %u %s up, and %u are needed.", voters, there,
-            there == 1 ? "is" : "are", needed);
+        report(doctor, "no_majority", FINDING_CRITICAL, "",
+               doctor->recovery[0] != 0 ? doctor->recovery
+                                        : "Bring back the missing members. If they are "
+                                          "permanently lost: docs/operating/backup.md.",
+               since_ms, "No quorum: of %u voters %u %s up, and %u are needed.", voters, there,
+               there == 1 ? "is" : "are", needed);
         return true;
     }
     if (split != NULL) {
@@ -516,13 +481,11 @@ static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
         return false;
     }
     if (lack_of(&doctor->findings) != NULL) return true;
-    see(doctor,
-        (struct sight){"no_leader", FINDING_CRITICAL, "",
-                       "Resolve the other findings first. Otherwise check the network between the "
-                       "members, and read their logs.",
-                       0},
-        "The cluster is unavailable: there is no leader, although %u of %u voters are up.", there,
-        voters);
+    report(doctor, "no_leader", FINDING_CRITICAL, "",
+           "Resolve the other findings first. Otherwise check the network between the "
+           "members, and read their logs.",
+           0, "The cluster is unavailable: there is no leader, although %u of %u voters are up.",
+           there, voters);
     return false;
 }
 
@@ -539,24 +502,23 @@ static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
         if (answer == NULL) continue;
         buf_printf(&versions, "%s%s %s", first != NULL ? ", " : "", answer->name, answer->version);
         if (first == NULL) first = answer->version;
-        differ |= !is(first, answer->version);
+        differ |= !streq(first, answer->version);
     }
     if (differ) {
         const struct finding *told = findings_find(&doctor->findings, "versions_apart", "");
-        struct sight sight = {
-            "versions_apart", told != NULL ? told->severity : FINDING_NOTE, "",
-            "Finish the upgrade, one member at a time, before you use new features.", 0};
-        sight.since_ms = take(doctor, sight.code, "");
-        see(doctor, sight, "The members run different versions: %.*s.", (int)versions.size,
-            (const char *)versions.data);
+        const enum finding_severity severity = told != NULL ? told->severity : FINDING_NOTE;
+        report(doctor, "versions_apart", severity, "",
+               "Finish the upgrade, one member at a time, before you use new features.",
+               take(doctor, "versions_apart", ""), "The members run different versions: %.*s.",
+               (int)versions.size, (const char *)versions.data);
     }
     buf_close(&versions);
     if (voters == 0 || voters % 2 != 0) return;
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
-        if (is(doctor->findings.list[i].code, "member_expected")) return;
+        if (streq(doctor->findings.list[i].code, "member_expected")) return;
     }
-    see(doctor, (struct sight){"even_voters", FINDING_NOTE, "", "Add a member, or remove one.", 0},
-        "%s", finding_even_text(voters, text));
+    report(doctor, "even_voters", FINDING_NOTE, "", "Add a member, or remove one.", 0, "%s",
+           finding_even_text(voters, text));
 }
 
 bool ctl_doctor_judge(struct ctl_doctor *doctor)

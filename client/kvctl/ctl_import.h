@@ -101,8 +101,9 @@ bool ctl_import_enter(struct ctl_import *import, uint64_t target);
 bool ctl_import_check(struct ctl_import *import, enum kv_err err);
 /* Queues a write whose key is its first argument. */
 void ctl_import_queue(struct ctl_import *import, const struct kv_bytes *args, size_t count);
-/* Queues a write that makes too many changes for KV.ONCE. A leader change may make it fail. */
-void ctl_import_queue_long(struct ctl_import *import, const struct kv_bytes *args, size_t count);
+/* The same. A write that @is_long makes too many changes for KV.ONCE, so a leader change may make it fail. */
+void ctl_import_queue_write(struct ctl_import *import, const struct kv_bytes *args, size_t count,
+                            bool is_long);
 void ctl_import_delete(struct ctl_import *import, struct kv_bytes key);
 bool ctl_import_flush(struct ctl_import *import); /* false: the import has failed */
 /* Executes one command after the queued ones. Returns a nil reply on failure. */

@@ -126,7 +126,7 @@ void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry
                                     ctl_bytes(buf_slice(payload)),
                                     kv_text("REPLACE"),
                                     kv_text("ABSTTL")};
-    (count > ONCE_COUNT_MAX ? ctl_import_queue_long : ctl_import_queue)(import, args, 6);
+    ctl_import_queue_write(import, args, 6, count > ONCE_COUNT_MAX);
 }
 
 static void put_whole(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count)

@@ -68,8 +68,8 @@ bool ctl_import_enter(struct ctl_import *import, uint64_t target)
     return ctl_import_use(import, target);
 }
 
-static void queue(struct ctl_import *import, const struct kv_bytes *args, size_t count,
-                  bool is_long)
+void ctl_import_queue_write(struct ctl_import *import, const struct kv_bytes *args, size_t count,
+                            bool is_long)
 {
     uint64_t size = 0;
     if (import->exit != CTL_DONE) return;
@@ -89,12 +89,7 @@ static void queue(struct ctl_import *import, const struct kv_bytes *args, size_t
 
 void ctl_import_queue(struct ctl_import *import, const struct kv_bytes *args, size_t count)
 {
-    queue(import, args, count, false);
-}
-
-void ctl_import_queue_long(struct ctl_import *import, const struct kv_bytes *args, size_t count)
-{
-    queue(import, args, count, true);
+    ctl_import_queue_write(import, args, count, false);
 }
 
 void ctl_import_delete(struct ctl_import *import, struct kv_bytes key)

@@ -150,7 +150,6 @@ static void compare_streams(struct ctl_live *live)
     const uint64_t same_count = live->import->same_count;
     ctl_names_add_all(&streams, &live->streams);
     ctl_live_visit(live, &streams, CTL_LIVE_COMPARE);
-    ctl_names_close(&streams);
     live->import->same_count = same_count; /* They were counted when they were met. */
 }
 
@@ -296,7 +295,8 @@ static void run(struct ctl_live *live)
     for (bool has_gap = import->is_resumed; ctl_live_is_well(live); has_gap = true) {
         ctl_names_close(&live->changed);
         if (live->listens) ctl_live_listen(live);
-        ctl_live_mark(live);
+        /* Earlier events are not gaps, because a walk follows. */
+        live->counters = ctl_live_read_counters(live);
         if (has_gap && ctl_live_is_well(live)) ctl_import_save(import);
         ctl_live_copy_libraries(live);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);

@@ -80,10 +80,10 @@ struct ctl_live {
 
 /* Opens live.data. The connection fails if the server cannot be imported. */
 void ctl_live_connect(struct ctl_live *live);
-/* Sets the baseline for gap detection. Earlier events are not gaps, because a walk follows. */
-void ctl_live_mark(struct ctl_live *live);
-/* Repeats the checks made when connecting, and looks for a gap and for writes since the last call or mark. Returns true
- * if the server has counted changes in any database. */
+/* Queries the counters from which gaps and writes are detected. */
+struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live);
+/* Repeats the checks made when connecting, and looks for a gap and for writes since live.counters was read.
+ * Returns true if the server has counted changes in any database. */
 bool ctl_live_inspect(struct ctl_live *live);
 /* Like ctl_import_wants(), for a key or database seen on the server. */
 bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key);

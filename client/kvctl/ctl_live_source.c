@@ -176,7 +176,7 @@ bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key)
     return is_wanted;
 }
 
-static struct ctl_live_counters ask_counters(struct ctl_live *live)
+struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live)
 {
     struct slice info = ask_info(live);
     struct ctl_live_counters counters = {
@@ -200,11 +200,6 @@ static struct ctl_live_counters ask_counters(struct ctl_live *live)
     return counters;
 }
 
-void ctl_live_mark(struct ctl_live *live)
-{
-    live->counters = ask_counters(live);
-}
-
 void ctl_live_note_write(struct ctl_live *live)
 {
     live->write_count++;
@@ -214,7 +209,7 @@ void ctl_live_note_write(struct ctl_live *live)
 bool ctl_live_inspect(struct ctl_live *live)
 {
     const struct ctl_live_counters before = live->counters;
-    const struct ctl_live_counters now = ask_counters(live);
+    const struct ctl_live_counters now = ctl_live_read_counters(live);
     check_slots(live);
     if (!ctl_live_is_well(live)) return false;
     live->counters = now;

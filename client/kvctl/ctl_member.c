@@ -4,12 +4,13 @@
  * reply therefore only means that the change was accepted; the member list shows when it is complete. */
 #include "client/kvctl/ctl_access.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <strings.h>
-#include <time.h>
 
 #include "client/kvctl/ctl_doctor.h"
 #include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 
 #define LOOK_MS 200     /* polling interval for the member list */
@@ -34,11 +35,6 @@ struct members {
     struct member list[MEMBERS_MAX];
     size_t count;
 };
-
-static bool is(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
 
 /* ---- the list ---------------------------------------------------------------------------------- */
 
@@ -76,19 +72,17 @@ static bool read_members(const struct kv_reply *reply, struct members *members)
 /* Fetches the leader's member list, including expected members. */
 static enum kv_err look(struct ctl *ctl, int64_t timeout_ms, struct members *members)
 {
-    const struct kv_bytes args[] = {kv_text("KV.MEMBER"), kv_text("LIST")};
     const struct kv_reply *reply = NULL;
     kv_next_timeout(ctl->kv, timeout_ms);
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 2, &reply);
+    const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBER", "LIST", &reply);
     return err == KV_OK && !read_members(reply, members) ? KV_ERR_FAILED : err;
 }
 
 /* The connected node's own copy, which may be stale. */
 static enum ctl_exit look_here(struct ctl *ctl, struct members *members)
 {
-    const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
     const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, &reply);
+    const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBERS", NULL, &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (read_members(reply, members)) return CTL_DONE;
     return ctl_complain(ctl, CTL_REFUSED, "failed", "malformed reply to KV.MEMBERS");
@@ -98,7 +92,7 @@ static void put_json(const struct members *members, bool is_expected)
 {
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        if (is(member->role, "expected") != is_expected) continue;
+        if (streq(member->role, "expected") != is_expected) continue;
         ctl_json_begin();
         ctl_json_text("name", member->name);
         ctl_json_text("id", member->id);
@@ -136,7 +130,7 @@ static void put_members_text(const struct ctl *ctl, const struct members *member
     ctl_table_head(&table, names, sizeof names / sizeof names[0]);
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        const bool leads = leader[0] != 0 && is(leader, member->name);
+        const bool leads = leader[0] != 0 && streq(leader, member->name);
         ctl_table_row(&table);
         ctl_table_cell(&table, 0, leads ? CTL_GREEN : CTL_PLAIN, "%s", member->name);
         ctl_table_cell(&table, 1, CTL_PLAIN, "%s", member->id);
@@ -205,7 +199,7 @@ static const struct member *find_name(const struct members *members, const char 
     const struct member *found = NULL;
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
-        if (is(member->name, name)) return member;
+        if (streq(member->name, name)) return member;
         if (found == NULL && strcasecmp(member->name, name) == 0) found = member;
     }
     return found;
@@ -214,7 +208,7 @@ static const struct member *find_name(const struct members *members, const char 
 static const struct member *find_id(const struct members *members, const char *id)
 {
     for (size_t i = 0; i < members->count; i++) {
-        if (is(members->list[i].id, id)) return &members->list[i];
+        if (streq(members->list[i].id, id)) return &members->list[i];
     }
     return NULL;
 }
@@ -225,7 +219,7 @@ static const struct member *find_new(const struct members *members, const struct
     for (size_t i = 0; i < members->count; i++) {
         const struct member *member = &members->list[i];
         if (strcasecmp(member->name, change->name) != 0) continue;
-        if (!is(member->id, change->before.id)) return member;
+        if (!streq(member->id, change->before.id)) return member;
     }
     return NULL;
 }
@@ -233,7 +227,7 @@ static const struct member *find_new(const struct members *members, const struct
 /* Returns the member that the change affects, or NULL. */
 static const struct member *subject(const struct members *members, const struct change *change)
 {
-    const bool comes = is(change->verb, "ADD") || is(change->verb, "REPLACE");
+    const bool comes = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
     return comes && !change->is_removal ? find_new(members, change)
                                         : find_id(members, change->before.id);
 }
@@ -241,10 +235,10 @@ static const struct member *subject(const struct members *members, const struct 
 static bool is_done(const struct members *members, const struct change *change)
 {
     const struct member *member = subject(members, change);
-    if (is(change->verb, "REMOVE") || change->is_removal) return member == NULL;
+    if (streq(change->verb, "REMOVE") || change->is_removal) return member == NULL;
     if (member == NULL) return false;
-    if (is(change->verb, "ADDRESS")) return is(member->peer, change->address);
-    return is(member->role, "voter") || (change->is_learner && is(member->role, "learner"));
+    if (streq(change->verb, "ADDRESS")) return streq(member->peer, change->address);
+    return streq(member->role, "voter") || (change->is_learner && streq(member->role, "learner"));
 }
 
 /* Splits "REFUSED busy node3 is being removed: …" into its code and its text. Returns NULL for any other message. */
@@ -287,17 +281,16 @@ static enum ctl_exit complain_refused(const struct ctl *ctl)
 static enum ctl_exit complain_leaderless(struct ctl *ctl)
 {
     static struct members members;
-    const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
     const struct kv_reply *reply = NULL;
     char away[SENTENCE_SIZE] = "";
     size_t size = 0;
     const enum ctl_exit exit = complain_refused(ctl);
     if (exit != CTL_DONE) return exit;
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, &reply);
+    const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBERS", NULL, &reply);
     if (err != KV_OK || !read_members(reply, &members)) members.count = 0;
     for (size_t i = 0; i < members.count && size < sizeof away; i++) {
         const struct member *member = &members.list[i];
-        if (!is(member->role, "voter") || member->is_connected) continue;
+        if (!streq(member->role, "voter") || member->is_connected) continue;
         size += (size_t)snprintf(away + size, sizeof away - size, "%s%s", size > 0 ? ", " : "",
                                  member->name);
     }
@@ -315,7 +308,7 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
     const char *message = kv_message(ctl->kv);
     const char *sentence = err == KV_ERR_FAILED ? read_refusal(message, code) : NULL;
     if (sentence != NULL) {
-        return ctl_complain(ctl, is(code, "no_leader") ? CTL_NO_ANSWER : CTL_REFUSED, code, "%s",
+        return ctl_complain(ctl, streq(code, "no_leader") ? CTL_NO_ANSWER : CTL_REFUSED, code, "%s",
                             sentence);
     }
     if (err == KV_ERR_FAILED && strstr(message, "unknown command") != NULL) {
@@ -327,18 +320,12 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
     return ctl_failed(ctl, err);
 }
 
-static void rest(void)
-{
-    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
-    (void)nanosleep(&pause, NULL);
-}
-
 /* Whether the error is transient: the leader may have just been elected, or be about to finish another change. */
 static bool ends_by_itself(const struct ctl *ctl, enum kv_err err)
 {
     char code[CODE_SIZE];
     if (err != KV_ERR_FAILED || read_refusal(kv_message(ctl->kv), code) == NULL) return false;
-    return is(code, "busy") || is(code, "no_leader");
+    return streq(code, "busy") || streq(code, "no_leader");
 }
 
 static enum ctl_exit submit(struct ctl *ctl, struct change *change)
@@ -349,11 +336,11 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
     const int64_t patience_ms = ctl->timeout_ms < BUSY_MS ? ctl->timeout_ms : BUSY_MS;
     const int64_t until_ms = ctl_now_ms() + patience_ms;
     if (change->address[0] != 0) args[count++] = kv_text(change->address);
-    if (change->is_learner && is(change->verb, "ADD")) args[count++] = kv_text("LEARNER");
+    if (change->is_learner && streq(change->verb, "ADD")) args[count++] = kv_text("LEARNER");
     if (change->is_dry) args[count++] = kv_text("DRYRUN");
     enum kv_err err = kv_command(ctl->kv, KV_WRITE, args, count, &reply);
     while (ends_by_itself(ctl, err) && ctl_now_ms() < until_ms) {
-        rest();
+        (void)poll(NULL, 0, LOOK_MS);
         err = kv_command(ctl->kv, KV_WRITE, args, count, &reply);
     }
     if (err != KV_OK) return fail(ctl, err);
@@ -395,7 +382,7 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
                                 "shows its progress",
                                 note);
         }
-        rest();
+        (void)poll(NULL, 0, LOOK_MS);
     }
     ctl_progress_end(&progress);
     return CTL_DONE;
@@ -407,7 +394,7 @@ static enum ctl_exit await_removal(struct ctl *ctl, const struct change *change,
                                    struct members *members)
 {
     struct change removal = *change;
-    if (!is(change->verb, "REPLACE") || change->before.id[0] == 0) return CTL_DONE;
+    if (!streq(change->verb, "REPLACE") || change->before.id[0] == 0) return CTL_DONE;
     removal.is_removal = true;
     removal.open = "is still listed with its old id";
     removal.until_ms = ctl_now_ms() + wait_ms;
@@ -452,12 +439,12 @@ static void put_done(const struct change *change, const struct members *members)
 {
     const struct member *member = subject(members, change);
     size_t voters = 0;
-    for (size_t i = 0; i < members->count; i++) voters += is(members->list[i].role, "voter");
-    if (is(change->verb, "ADDRESS")) {
+    for (size_t i = 0; i < members->count; i++) voters += streq(members->list[i].role, "voter");
+    if (streq(change->verb, "ADDRESS")) {
         (void)printf("the other members now connect to %s at %s\n", change->name, change->address);
         return;
     }
-    if (is(change->before.role, "expected") && member == NULL) {
+    if (streq(change->before.role, "expected") && member == NULL) {
         (void)printf("%s\n", change->text);
         return;
     }
@@ -466,7 +453,7 @@ static void put_done(const struct change *change, const struct members *members)
                      change->name, change->before.is_connected ? "now" : "if it starts again,");
     } else {
         (void)printf("%s %s\n", change->name,
-                     is(member->role, "voter") ? "votes" : "follows as a learner");
+                     streq(member->role, "voter") ? "votes" : "follows as a learner");
     }
     if (voters != 2) return;
     (void)puts("there are two voters: if either stops, the cluster is unavailable until it is "
@@ -487,7 +474,7 @@ static const char *trim(const struct kv_bytes *word, char *out, size_t room)
 static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct change *change)
 {
     static struct members members;
-    const bool comes = is(change->verb, "ADD") || is(change->verb, "REPLACE");
+    const bool comes = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
     const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHANGE_MS;
     change->name = trim(&args->words[0], change->typed_name, sizeof change->typed_name);
     change->address = args->count > 1 ? trim(&args->words[1], change->typed_address,
@@ -503,13 +490,13 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
     if (before != NULL) {
         change->before = *before;
         /* As it is written, unless that is being corrected. */
-        const bool is_added_again = is(change->verb, "ADD") && is(before->role, "expected");
+        const bool is_added_again = streq(change->verb, "ADD") && streq(before->role, "expected");
         if (!is_added_again) change->name = change->before.name;
     }
     /* A node that is already expected is not the one being removed. */
-    if (comes && is(change->before.role, "expected")) change->before.id[0] = 0;
+    if (comes && streq(change->before.role, "expected")) change->before.id[0] = 0;
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
-                         (is(change->verb, "REPLACE") && is(change->before.role, "learner"));
+                         (streq(change->verb, "REPLACE") && streq(change->before.role, "learner"));
     enum ctl_exit exit = submit(ctl, change);
     if (exit == CTL_DONE && !change->is_dry) exit = await_removal(ctl, change, wait_ms, &members);
     if (exit != CTL_DONE) return exit;

@@ -11,6 +11,7 @@
 #include <wchar.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 #include "node/types/score.h"
 #include "storage/base/json.h"
 #include "storage/base/utf8.h"
@@ -119,14 +120,24 @@ size_t ctl_text_width(struct kv_bytes bytes)
     return width;
 }
 
-void ctl_put_wrapped(const char *text, size_t column, size_t indent)
+/* Returns the size of the next word, or of the group of words that stays on one line. */
+static size_t word_size(const char *text, size_t size_max, bool is_usage)
 {
-    bool is_first = true;
-    while (*text != 0) {
-        /* [--rev R] stays together. */
+    if (is_usage) {
         const size_t group = text[0] == '[' ? strcspn(text, "]") : 0;
-        const size_t size = group + strcspn(text + group, " ");
-        if (!is_first && column + 1 + size > LINE_WIDTH) {
+        return group + strcspn(text + group, " ");
+    }
+    const char *open = text + (text[0] == '(');
+    const char *quote = *open == '`' ? strchr(open + 1, '`') : NULL;
+    const size_t size = quote != NULL ? (size_t)(quote - text) + strcspn(quote, " ") : SIZE_MAX;
+    return size <= size_max ? size : strcspn(text, " ");
+}
+
+void ctl_put_words(const char *text, size_t column, size_t indent, size_t width, bool is_usage)
+{
+    for (bool is_first = true; *text != 0; is_first = false) {
+        const size_t size = word_size(text, width - indent, is_usage);
+        if (column > indent && column + !is_first + size > width) {
             (void)printf("\n%*s", (int)indent, "");
             column = indent;
         } else if (!is_first) {
@@ -136,9 +147,13 @@ void ctl_put_wrapped(const char *text, size_t column, size_t indent)
         (void)fwrite(text, 1, size, stdout);
         column += size;
         text += size + strspn(text + size, " ");
-        is_first = false;
     }
     (void)fputc('\n', stdout);
+}
+
+void ctl_put_wrapped(const char *text, size_t column, size_t indent)
+{
+    ctl_put_words(text, column, indent, LINE_WIDTH, true);
 }
 
 const char *ctl_size_text(uint64_t bytes, char text[CTL_SIZE_TEXT])

@@ -1,29 +1,23 @@
 #include "client/kvctl/ctl_sync.h"
 
+#include <poll.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 
 #define POLL_MS 10
 #define MEMBER_TIMEOUT_MS 1000 /* for connecting to one member, and for each of its replies */
 
-static enum kv_err ask(struct kv *kv, const char *command, const struct kv_reply **reply)
-{
-    const struct kv_bytes args[] = {kv_text(command)};
-    return kv_command(kv, KV_READ, args, 1, reply);
-}
-
 /* *@is_applied is false when the node answers, but still lags at @until_ms. */
 static enum kv_err await_applied(struct kv *kv, uint64_t index, int64_t until_ms, bool *is_applied)
 {
-    const struct timespec pause = {.tv_nsec = POLL_MS * 1000000L};
     for (;;) {
         const struct kv_reply *status = NULL;
-        const enum kv_err err = ask(kv, "KV.STATUS", &status);
+        const enum kv_err err = ctl_query(kv, "KV.STATUS", NULL, &status);
         *is_applied = err == KV_OK && ctl_field_number(status, "applied") >= index;
         if (err != KV_OK || *is_applied || ctl_now_ms() >= until_ms) return err;
-        (void)nanosleep(&pause, NULL);
+        (void)poll(NULL, 0, POLL_MS);
     }
 }
 
@@ -36,7 +30,7 @@ enum kv_err ctl_sync_barrier(struct ctl *ctl)
     const char *name = NULL;
     const char *client = NULL;
     bool is_applied = false;
-    enum kv_err err = ask(ctl->kv, "KV.INDEX", &reply);
+    enum kv_err err = ctl_query(ctl->kv, "KV.INDEX", NULL, &reply);
     if (err != KV_OK && err != KV_ERR_FAILED) return err;
     /* The user commands also work with Redis, which has no quorum to ask. */
     if (err != KV_OK && strstr(kv_message(ctl->kv), "unknown command") != NULL) return KV_OK;
@@ -64,10 +58,9 @@ enum ctl_exit ctl_sync_complain_stale(const struct ctl *ctl, enum kv_err err, co
 
 void ctl_sync_open(struct ctl *ctl, struct ctl_sync *sync)
 {
-    const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
     const struct kv_reply *rows = NULL;
     sync->count = 0;
-    if (kv_command(ctl->kv, KV_READ, args, 1, &rows) != KV_OK || rows->count < 2) return;
+    if (ctl_query(ctl->kv, "KV.MEMBERS", NULL, &rows) != KV_OK || rows->count < 2) return;
     for (size_t i = 0; i < rows->count && sync->count <= PEERS_MAX; i++) {
         const struct kv_reply *row = rows->items[i].items;
         if (rows->items[i].type != KV_ARRAY || rows->items[i].count < 6) continue;
@@ -81,7 +74,8 @@ void ctl_sync_open(struct ctl *ctl, struct ctl_sync *sync)
         (void)snprintf(member->name, sizeof member->name, "%s", row[0].data);
         enum kv_err err = kv_connect(&options, &member->kv);
         if (err == KV_OK) err = kv_stay(member->kv, row[3].data);
-        if (err == KV_OK) err = ask(member->kv, "KV.STATUS", &status); /* Authenticates now. */
+        if (err == KV_OK)
+            err = ctl_query(member->kv, "KV.STATUS", NULL, &status); /* Authenticates now. */
         if (err == KV_OK) {
             sync->count++;
         } else {
@@ -98,7 +92,7 @@ void ctl_sync_wait(const struct ctl *ctl, struct ctl_sync *sync)
     uint64_t committed = 0;
     for (size_t i = 0; i < sync->count; i++) {
         const struct kv_reply *status = NULL;
-        answers[i] = ask(sync->members[i].kv, "KV.STATUS", &status) == KV_OK;
+        answers[i] = ctl_query(sync->members[i].kv, "KV.STATUS", NULL, &status) == KV_OK;
         const uint64_t own = answers[i] ? ctl_field_number(status, "committed") : 0;
         if (own > committed) committed = own;
     }

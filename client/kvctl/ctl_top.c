@@ -1,11 +1,12 @@
 /* kvctl top: polls one node for the cluster overview, and fails over to another node. */
 #include "client/kvctl/ctl_top.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <time.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 
@@ -81,13 +82,6 @@ static void turn_to_next(struct top *top)
 
 /* ---- asking ---------------------------------------------------------------------------------- */
 
-static enum kv_err ask(struct kv *kv, const char *word, const char *second,
-                       const struct kv_reply **reply)
-{
-    const struct kv_bytes args[] = {kv_text(word), kv_text(second != NULL ? second : "")};
-    return kv_command(kv, KV_READ, args, second != NULL ? 2 : 1, reply);
-}
-
 static void explain(struct top *top, enum kv_err err)
 {
     const char *message = kv_message(top->ctl->kv);
@@ -109,7 +103,7 @@ static enum kv_err ask_overview(struct top *top, int64_t patience_ms)
     const struct kv_reply *reply = NULL;
     if (top->asked[0] == 0 || top->failures > 0) turn_to_next(top);
     kv_set_timeout(kv, top->ctl->has_timeout ? top->ctl->timeout_ms : patience_ms);
-    const enum kv_err err = ask(kv, "KV.OVERVIEW", NULL, &reply);
+    const enum kv_err err = ctl_query(kv, "KV.OVERVIEW", NULL, &reply);
     if (err != KV_OK || !ctl_top_take_overview(view, reply)) {
         explain(top, err);
         if (top->failures++ == 0) top->is_rejected = err == KV_ERR_FAILED;
@@ -126,7 +120,7 @@ static enum kv_err ask_overview(struct top *top, int64_t patience_ms)
         top->json.size = 0;
         ctl_top_json(reply, &top->json);
     } else if (top->answer_ms >= top->history_ms &&
-               ask(kv, "KV.OVERVIEW", "HISTORY", &reply) == KV_OK) {
+               ctl_query(kv, "KV.OVERVIEW", "HISTORY", &reply) == KV_OK) {
         ctl_top_take_history(view, reply);
         top->history_ms = top->answer_ms + HISTORY_MS;
     }
@@ -190,7 +184,7 @@ static void ask_commands(struct top *top)
         if (err == KV_OK) err = kv_stay(top->leader, address);
     }
     if (err == KV_OK)
-        err = ask(is_asked ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
+        err = ctl_query(is_asked ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
     if (err == KV_OK && reply->type == KV_STRING) {
         ctl_top_take_commands(view, view->leader, reply->data, ctl_now_ms());
         return;
@@ -258,8 +252,6 @@ static void show_live(struct top *top, int64_t interval_ms)
 /* @interval_ms 0: once. */
 static enum ctl_exit print(struct top *top, int64_t interval_ms)
 {
-    const struct timespec pause = {.tv_sec = interval_ms / 1000,
-                                   .tv_nsec = interval_ms % 1000 * 1000000};
     for (;;) {
         struct buf lines = {0};
         if (!top->ctl->json) ctl_top_draw(&top->view, ctl_top_room(top->ctl, false), &lines);
@@ -269,7 +261,7 @@ static enum ctl_exit print(struct top *top, int64_t interval_ms)
         buf_close(&lines);
         const enum ctl_exit written = ctl_flush(top->ctl, CTL_DONE);
         if (written != CTL_DONE || interval_ms == 0) return written;
-        (void)nanosleep(&pause, NULL);
+        (void)poll(NULL, 0, (int)interval_ms);
         const enum ctl_exit exit = ask_any(top);
         if (exit != CTL_DONE) return exit;
     }

@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <time.h>
 
+#include "client/kvctl/ctl_util.h"
+
 #define NUMBER_SIZE 24u
 #define NAME_WIDTH_MAX 24u
 #define ROLE_WIDTH 9u
@@ -147,11 +149,6 @@ static const char *clock_of(uint64_t time_ms, uint64_t now_ms, char text[NUMBER_
     return size > 0 ? text : "-";
 }
 
-static bool is(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
-
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
 static void draw_head(struct pen *pen, const struct ctl_top_view *view)
@@ -161,9 +158,9 @@ static void draw_head(struct pen *pen, const struct ctl_top_view *view)
     const char *word = "up";
     size_t reached = 0;
     for (size_t i = 0; i < view->member_count; i++) {
-        reached += !is(view->members[i].state, "unreachable");
+        reached += !streq(view->members[i].state, "unreachable");
         /* The node may be hung even so. */
-        if (is(view->members[i].state, "old")) word = "connected";
+        if (streq(view->members[i].state, "old")) word = "connected";
     }
     (void)snprintf(up, sizeof up, "%zu of %zu", reached, view->member_count);
     put(pen, BOLD, "%.*s", (int)(pen->room.columns / 4), view->cluster);
@@ -229,7 +226,7 @@ static int rank_that_fits(size_t width)
 
 static bool is_unwell(const struct ctl_top_member *member)
 {
-    return is(member->state, "up") && member->health[0] != 0 && !is(member->health, "ok");
+    return streq(member->state, "up") && member->health[0] != 0 && !streq(member->health, "ok");
 }
 
 static void draw_member(struct pen *pen, const struct ctl_top_member *member, int name_width,
@@ -240,14 +237,14 @@ static void draw_member(struct pen *pen, const struct ctl_top_member *member, in
     /* Names of one cluster mostly differ at their ends. */
     put(pen, is_unwell(member) ? YELLOW : PLAIN, "%s%-*s ", cut > 0 ? "~" : "",
         name_width - (cut > 0), member->name + (cut > 0 ? cut + 1 : 0));
-    if (is(member->state, "unreachable")) {
+    if (streq(member->state, "unreachable")) {
         put(pen, RED, "unreachable for %s", text_of(member->state_ms / 1000, SECONDS, text));
         end_line(pen);
         return;
     }
-    put(pen, is(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
+    put(pen, streq(member->role, "leader") ? GREEN : PLAIN, "%-*.*s", ROLE_WIDTH, ROLE_WIDTH,
         member->role);
-    if (is(member->state, "old")) {
+    if (streq(member->state, "old")) {
         put(pen, YELLOW, " connected; its version reports no metrics or health");
         end_line(pen);
         return;
@@ -353,9 +350,9 @@ static void draw_charts(struct pen *pen, const struct ctl_top_view *view, size_t
 
 static void draw_finding(struct pen *pen, const struct ctl_top_note *finding, size_t lines)
 {
-    const char *style = is(finding->kind, "critical")  ? RED
-                        : is(finding->kind, "warning") ? YELLOW
-                                                       : PLAIN;
+    const char *style = streq(finding->kind, "critical")  ? RED
+                        : streq(finding->kind, "warning") ? YELLOW
+                                                          : PLAIN;
     put(pen, style, "%-8s ", finding->kind);
     if (finding->member[0] != 0) put(pen, PLAIN, "%s: ", finding->member);
     put_wrapped(pen, PLAIN, finding->text, 9, lines);

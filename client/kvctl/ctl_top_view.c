@@ -181,22 +181,17 @@ void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const ch
 static bool put_value(struct json *json, const char *name, const struct kv_reply *value)
 {
     const bool has_room = json->depth < NESTING_MAX;
-    if (value->type == KV_MAP && has_room) {
-        json_map(json, name);
-        return true;
-    }
-    if (value->type == KV_ARRAY && has_room) {
-        json_list(json, name);
-        return true;
-    }
-    if (value->type == KV_BOOL) {
+    const bool opens = has_room && (value->type == KV_MAP || value->type == KV_ARRAY);
+    if (opens) {
+        (value->type == KV_MAP ? json_map : json_list)(json, name);
+    } else if (value->type == KV_BOOL) {
         json_bool(json, name, value->integer != 0);
     } else if (value->type == KV_STRING) {
         json_text(json, name, value->data);
     } else {
         json_number(json, name, number_of(value));
     }
-    return false;
+    return opens;
 }
 
 void ctl_top_json(const struct kv_reply *reply, struct buf *out)

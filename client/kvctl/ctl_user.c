@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/bytes.h"
 
 /* ---- the list -------------------------------------------------------------------------------- */
@@ -96,11 +97,10 @@ static void put_list_text(const struct kv_reply *lines)
 
 enum ctl_exit ctl_user_list(struct ctl *ctl, const struct ctl_args *args)
 {
-    const struct kv_bytes words[] = {kv_text("ACL"), kv_text("LIST")};
     const struct kv_reply *lines = NULL;
     (void)args;
     const enum kv_err barrier = ctl_sync_barrier(ctl);
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, words, 2, &lines);
+    const enum kv_err err = ctl_query(ctl->kv, "ACL", "LIST", &lines);
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (ctl->json) {
         put_list_json(lines, barrier != KV_OK);
