@@ -26,7 +26,7 @@ static const struct {
 static const char *values[SETTING_COUNT]; /* NULL: not given */
 static char password[CTL_PASSWORD_SIZE];  /* typed at the prompt or read from a pipe */
 static bool has_tls;
-static bool is_settled;
+static bool is_resolved;
 
 static size_t find(const char *name)
 {
@@ -67,7 +67,7 @@ enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char
 }
 
 /* Environment files often quote their values. A password is used verbatim. */
-static const char *of_environment(size_t at)
+static const char *from_environment(size_t at)
 {
     static char texts[SETTING_COUNT][PATH_MAX];
     struct slice value;
@@ -85,36 +85,36 @@ static enum ctl_exit read_pipe(const struct ctl *ctl)
     const char *path = values[PASS_FILE];
     if (stat(path, &file) != 0 || S_ISREG(file.st_mode)) return CTL_DONE;
     const int fd = open(path, O_RDONLY | O_CLOEXEC | O_NOCTTY);
-    const char *wrong = fd < 0 ? strerror(errno) : ctl_secret_read(fd, password);
+    const char *error = fd < 0 ? strerror(errno) : ctl_secret_read(fd, password);
     if (fd >= 0) (void)close(fd);
-    if (wrong == NULL && password[0] == 0) wrong = "it is empty";
-    if (wrong != NULL) {
-        return ctl_complain(ctl, CTL_USAGE, "invalid", "the password file %s: %s", path, wrong);
+    if (error == NULL && password[0] == 0) error = "it is empty";
+    if (error != NULL) {
+        return ctl_complain(ctl, CTL_USAGE, "invalid", "the password file %s: %s", path, error);
     }
     values[PASS] = password;
     values[PASS_FILE] = NULL;
     return CTL_DONE;
 }
 
-enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_ask)
+enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_prompt)
 {
     /* Either password option overrides both environment variables. */
     const size_t count = values[PASS] != NULL || values[PASS_FILE] != NULL ? PASS : SETTING_COUNT;
-    if (is_settled) return CTL_DONE;
-    is_settled = true;
+    if (is_resolved) return CTL_DONE;
+    is_resolved = true;
     for (size_t i = 0; i < count; i++) {
-        if (values[i] == NULL) values[i] = of_environment(i);
+        if (values[i] == NULL) values[i] = from_environment(i);
     }
     if (values[TLS] != NULL && !input_flag(slice_text(values[TLS]), &has_tls)) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "KVCTL_TLS takes yes or no");
     }
     if (values[PASS] != NULL) return CTL_DONE;
     if (values[PASS_FILE] != NULL) return read_pipe(ctl);
-    if (!may_ask || values[USER] == NULL || isatty(STDIN_FILENO) != 1) return CTL_DONE;
-    const char *wrong = ctl_secret_ask("Your password: ", password);
+    if (!may_prompt || values[USER] == NULL || isatty(STDIN_FILENO) != 1) return CTL_DONE;
+    const char *error = ctl_secret_ask("Your password: ", password);
     values[PASS] = password;
-    return wrong == NULL ? CTL_DONE
-                         : ctl_complain(ctl, CTL_USAGE, "usage", "the password: %s", wrong);
+    return error == NULL ? CTL_DONE
+                         : ctl_complain(ctl, CTL_USAGE, "usage", "the password: %s", error);
 }
 
 bool ctl_access_is_used(void)

@@ -14,9 +14,9 @@ bool ctl_access_is_option(const char *name);
 bool ctl_access_takes_value(const char *name);
 /* Records one of these options and borrows @value. Prints any error. */
 enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char *value);
-/* Applies the environment; call before the first connection. With @may_ask, prompts on the terminal for a missing
+/* Applies the environment; call before the first connection. With @may_prompt, prompts on the terminal for a missing
  * password. Only the first call has an effect. Prints any error. */
-enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_ask);
+enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_prompt);
 bool ctl_access_is_used(void); /* whether TLS or a user is configured */
 struct kv_options ctl_access_options(const struct ctl *ctl, const char *nodes);
 /* Like kv_connect(), with ctl_access_options(). */

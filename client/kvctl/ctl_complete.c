@@ -7,20 +7,20 @@
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_util.h"
 
-#define ANSWER_TIMEOUT_MS 300
+#define REPLY_TIMEOUT_MS 300
 #define CONNECT_TIMEOUT_MS 1000 /* A password is hashed at the first node, and at the leader. */
 
-static void offer(struct ctl_offers *offers, const char *text, const char *candidate)
+static void add_candidate(struct ctl_offers *candidates, const char *text, const char *candidate)
 {
-    if (offers->count == CTL_OFFERS_MAX || strncmp(text, candidate, strlen(text)) != 0) return;
-    for (size_t i = 0; i < offers->count; i++) {
-        if (strcmp(offers->texts[i], candidate) == 0) return;
+    if (candidates->count == CTL_OFFERS_MAX || strncmp(text, candidate, strlen(text)) != 0) return;
+    for (size_t i = 0; i < candidates->count; i++) {
+        if (strcmp(candidates->texts[i], candidate) == 0) return;
     }
     char *copy = strdup(candidate);
-    if (copy != NULL) offers->texts[offers->count++] = copy;
+    if (copy != NULL) candidates->texts[candidates->count++] = copy;
 }
 
-/* ---- what the cluster knows ------------------------------------------------------------------ */
+/* ---- candidates from the cluster ------------------------------------------------------------- */
 
 /* Tab completion must not prompt for a password. */
 static bool is_connected(struct ctl *ctl)
@@ -28,15 +28,15 @@ static bool is_connected(struct ctl *ctl)
     return ctl_access_settle(ctl, false) == CTL_DONE && ctl_connect(ctl) == CTL_DONE;
 }
 
-/* Keys that begin with @text; those that would need quotes are left out. */
-static void offer_keys(struct ctl *ctl, struct ctl_offers *offers, const char *text)
+/* Adds the keys that start with @text, except those that would need quotes. */
+static void complete_keys(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
 {
     const struct kv_scan_options options = {
         .prefix = kv_text(text), .limit = CTL_OFFERS_MAX, .keys_only = 1};
     struct kv_scan *scan = NULL;
     struct kv_entry entry;
     if (!is_connected(ctl)) return;
-    kv_set_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
+    kv_set_timeout(ctl->kv, REPLY_TIMEOUT_MS);
     enum kv_err err = kv_scan_open(ctl->kv, &options, &scan);
     while (err == KV_OK && (err = kv_scan_next(scan, &entry)) == KV_OK) {
         bool plain = entry.key_size > 0;
@@ -44,45 +44,48 @@ static void offer_keys(struct ctl *ctl, struct ctl_offers *offers, const char *t
             const char byte = entry.key[i];
             plain = plain && byte > ' ' && byte < 127 && byte != '"' && byte != '\'';
         }
-        if (plain) offer(offers, text, entry.key);
+        if (plain) add_candidate(candidates, text, entry.key);
     }
     kv_scan_close(scan);
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }
 
-static void offer_members(struct ctl *ctl, struct ctl_offers *offers, const char *text)
+static void complete_members(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
 {
     struct kv_cluster cluster;
     if (!is_connected(ctl)) return;
-    kv_set_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
+    kv_set_timeout(ctl->kv, REPLY_TIMEOUT_MS);
     if (kv_members(ctl->kv, &cluster) == KV_OK) {
-        for (size_t i = 0; i < cluster.node_count; i++) offer(offers, text, cluster.nodes[i].name);
+        for (size_t i = 0; i < cluster.node_count; i++)
+            add_candidate(candidates, text, cluster.nodes[i].name);
     }
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }
 
-static void offer_users(struct ctl *ctl, struct ctl_offers *offers, const char *text)
+static void complete_users(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
 {
     const struct kv_reply *names = NULL;
     if (!is_connected(ctl)) return;
-    kv_next_timeout(ctl->kv, ANSWER_TIMEOUT_MS);
+    kv_next_timeout(ctl->kv, REPLY_TIMEOUT_MS);
     if (ctl_query(ctl->kv, "ACL", "USERS", &names) != KV_OK) return;
     for (size_t i = 0; i < names->count; i++) {
-        if (names->items[i].type == KV_STRING) offer(offers, text, names->items[i].data);
+        if (names->items[i].type == KV_STRING)
+            add_candidate(candidates, text, names->items[i].data);
     }
 }
 
-/* ---- what the tables say --------------------------------------------------------------------- */
+/* ---- candidates from the command table ------------------------------------------------------- */
 
-static void offer_names(const struct ctl *ctl, struct ctl_offers *offers, const char *text)
+static void complete_commands(const struct ctl *ctl, struct ctl_offers *candidates,
+                              const char *text)
 {
     for (size_t i = 0; ctl_command_at(i) != NULL; i++) {
         const struct ctl_command *command = ctl_command_at(i);
         if (command->run == ctl_complete || (ctl->in_shell && command->run == ctl_shell)) continue;
-        offer(offers, text, command->name);
+        add_candidate(candidates, text, command->name);
     }
-    if (ctl->in_shell) offer(offers, text, "select");
-    if (ctl->in_shell) offer(offers, text, "exit");
+    if (ctl->in_shell) add_candidate(candidates, text, "select");
+    if (ctl->in_shell) add_candidate(candidates, text, "exit");
 }
 
 static bool takes_member(const struct ctl_command *command, const char *second)
@@ -100,67 +103,70 @@ static bool takes_user(const struct ctl_command *command, const char *second)
                               command->run == ctl_user_remove);
 }
 
-/* Second and later words of the command @name. */
-static void offer_arguments(struct ctl *ctl, struct ctl_offers *offers, const char *text,
-                            const char *name, const char *second)
+/* Completes the second and later words of the command @name. */
+static void complete_arguments(struct ctl *ctl, struct ctl_offers *candidates, const char *text,
+                               const char *name, const char *second)
 {
     for (size_t i = 0; ctl_command_at(i) != NULL; i++) {
         const struct ctl_command *command = ctl_command_at(i);
         if (strcasecmp(command->name, name) != 0) continue;
-        if (command->second != NULL && second[0] == 0) offer(offers, text, command->second);
+        if (command->second != NULL && second[0] == 0)
+            add_candidate(candidates, text, command->second);
         if (command->second != NULL && second[0] != 0 && strcasecmp(command->second, second) != 0) {
             continue;
         }
         for (unsigned option = 0; option < CTL_OPTION_COUNT; option++) {
             if (text[0] == '-' && (command->options >> option & 1) != 0) {
-                offer(offers, text, ctl_option_name((enum ctl_option)option));
+                add_candidate(candidates, text, ctl_option_name((enum ctl_option)option));
             }
         }
-        if (text[0] != '-' && strncmp(command->usage, "KEY", 3) == 0) offer_keys(ctl, offers, text);
-        if (text[0] != '-' && takes_member(command, second)) offer_members(ctl, offers, text);
-        if (text[0] != '-' && takes_user(command, second)) offer_users(ctl, offers, text);
+        if (text[0] != '-' && strncmp(command->usage, "KEY", 3) == 0)
+            complete_keys(ctl, candidates, text);
+        if (text[0] != '-' && takes_member(command, second))
+            complete_members(ctl, candidates, text);
+        if (text[0] != '-' && takes_user(command, second)) complete_users(ctl, candidates, text);
     }
-    if (strcasecmp(name, "help") == 0) offer_names(ctl, offers, text);
+    if (strcasecmp(name, "help") == 0) complete_commands(ctl, candidates, text);
 }
 
-void ctl_offer(struct ctl *ctl, struct ctl_offers *offers, const char *text, const char *name,
+void ctl_offer(struct ctl *ctl, struct ctl_offers *candidates, const char *text, const char *name,
                const char *second)
 {
     if (name[0] != 0) {
-        offer_arguments(ctl, offers, text, name, second);
+        complete_arguments(ctl, candidates, text, name, second);
     } else {
-        offer_names(ctl, offers, text);
+        complete_commands(ctl, candidates, text);
     }
 }
 
 /* ---- command lines of other shells ----------------------------------------------------------- */
 
-static void offer_globals(struct ctl_offers *offers, const char *text)
+static void complete_globals(struct ctl_offers *candidates, const char *text)
 {
     static const char *const globals[] = {"--nodes",   "--db",   "-o",
                                           "--timeout", "--help", "--version"};
     for (size_t i = 0; text[0] == '-' && i < sizeof globals / sizeof globals[0]; i++) {
-        offer(offers, text, globals[i]);
+        add_candidate(candidates, text, globals[i]);
     }
     for (size_t i = 0; text[0] == '-' && ctl_access_option_at(i) != NULL; i++) {
-        offer(offers, text, ctl_access_option_at(i));
+        add_candidate(candidates, text, ctl_access_option_at(i));
     }
 }
 
 /* Completes the value of an option. File names are left to the shell, which offers them if kvctl prints nothing. */
-static void offer_value(struct ctl *ctl, struct ctl_offers *offers, const char *text,
-                        const char *option)
+static void complete_value(struct ctl *ctl, struct ctl_offers *candidates, const char *text,
+                           const char *option)
 {
     if (strcmp(option, "-o") == 0 || strcasecmp(option, "--output") == 0) {
-        offer(offers, text, "text");
-        offer(offers, text, "json");
+        add_candidate(candidates, text, "text");
+        add_candidate(candidates, text, "json");
     } else if (strcasecmp(option, "--node") == 0) {
-        offer_members(ctl, offers, text);
+        complete_members(ctl, candidates, text);
     }
 }
 
 /* Applies a connection option of the command line. An invalid one is reported when the line is executed. */
-static void note_option(struct ctl *ctl, const char *word, const char *value)
+static void apply_option(struct ctl *ctl, const char *word, const char *value)
 {
     char name[32];
     const size_t size = strcspn(word, "=");
@@ -174,33 +180,33 @@ static void note_option(struct ctl *ctl, const char *word, const char *value)
 
 enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct ctl_offers offers = {0};
+    struct ctl_offers candidates = {0};
     const char *names[2] = {"", ""};
-    const char *option = NULL; /* whose value comes next */
+    const char *option = NULL; /* the option whose value comes next */
     size_t count = 0;
     const char *text = args->count > 0 ? args->words[args->count - 1].data : "";
     ctl->timeout_ms = CONNECT_TIMEOUT_MS;
     for (size_t i = 0; i + 1 < args->count; i++) {
         const char *word = args->words[i].data;
         if (option != NULL) {
-            note_option(ctl, option, word);
+            apply_option(ctl, option, word);
             option = NULL;
         } else if (word[0] == '-') {
             option = ctl_takes_value(word) ? word : NULL;
-            if (option == NULL) note_option(ctl, word, "");
+            if (option == NULL) apply_option(ctl, word, "");
         } else if (count < 2) {
             names[count++] = word;
         }
     }
     if (option != NULL) {
-        offer_value(ctl, &offers, text, option);
+        complete_value(ctl, &candidates, text, option);
     } else {
-        ctl_offer(ctl, &offers, text, names[0], names[1]);
-        offer_globals(&offers, text);
+        ctl_offer(ctl, &candidates, text, names[0], names[1]);
+        complete_globals(&candidates, text);
     }
-    for (size_t i = 0; i < offers.count; i++) {
-        (void)puts(offers.texts[i]);
-        free(offers.texts[i]);
+    for (size_t i = 0; i < candidates.count; i++) {
+        (void)puts(candidates.texts[i]);
+        free(candidates.texts[i]);
     }
     return CTL_DONE;
 }

@@ -15,7 +15,7 @@ struct ctl_offers {
 };
 
 /* Adds the completions of @text. @name is the command and @second its next word; each is "" if not typed yet. */
-void ctl_offer(struct ctl *ctl, struct ctl_offers *offers, const char *text, const char *name,
+void ctl_offer(struct ctl *ctl, struct ctl_offers *candidates, const char *text, const char *name,
                const char *second);
 
 /* The `complete` command. Its words are a command line without "kvctl". Prints one completion per line. */

@@ -12,7 +12,7 @@
 
 #define INDENT "    "
 #define WIDTH_MIN 30u
-#define WIDTH_USUAL 80u
+#define WIDTH_DEFAULT 80u
 #define WIDTH_MAX 100u
 /* Replies that are this old after waiting for unresponsive members are requested again. */
 #define STALE_MS 1000
@@ -21,14 +21,14 @@
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
-static size_t width_of_terminal(void)
+static size_t terminal_width(void)
 {
     struct winsize size = {0};
     const char *columns = getenv("COLUMNS");
-    int64_t width = WIDTH_USUAL;
+    int64_t width = WIDTH_DEFAULT;
     if (columns == NULL || !ctl_number(kv_text(columns), 1, INT32_MAX, &width)) {
         width = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col
-                                                                                : WIDTH_USUAL;
+                                                                                : WIDTH_DEFAULT;
     }
     if (width < WIDTH_MIN) return WIDTH_MIN;
     return width > WIDTH_MAX ? WIDTH_MAX : (size_t)width;
@@ -37,10 +37,10 @@ static size_t width_of_terminal(void)
 /* Wraps @text to the terminal's width, starting at @column. */
 static void put_words(const char *text, size_t column)
 {
-    ctl_put_words(text, column, sizeof INDENT - 1, width_of_terminal(), false);
+    ctl_put_words(text, column, sizeof INDENT - 1, terminal_width(), false);
 }
 
-static bool says_the_same(const struct finding *a, const struct finding *b)
+static bool is_same_finding(const struct finding *a, const struct finding *b)
 {
     return a->severity == b->severity && streq(a->code, b->code) && streq(a->what, b->what) &&
            streq(a->advice, b->advice);
@@ -69,7 +69,7 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     struct buf line = {0};
     for (uint32_t i = 0; i < findings->count; i++) {
         const char *member = findings->list[i].member;
-        if (!says_the_same(&findings->list[i], finding)) continue;
+        if (!is_same_finding(&findings->list[i], finding)) continue;
         if (i < at) return false;
         buf_printf(&line, "%s%s", i > at ? ", " : "", member[0] != 0 ? member : "the cluster");
     }
@@ -95,21 +95,22 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
     static const char *const words[FINDING_SEVERITIES][2] = {
         {"note", "notes"}, {"warning", "warnings"}, {"critical", "critical"}};
     uint32_t counts[FINDING_SEVERITIES] = {0};
-    const char *nobody = doctor->is_outside ? "unknown" : "none";
-    uint32_t answers = 0;
+    const char *no_leader = doctor->is_outside ? "unknown" : "none";
+    uint32_t reply_count = 0;
     char line[2 * CTL_DOCTOR_NAME_SIZE + 80];
     for (uint32_t i = 0; i < doctor->member_count; i++)
-        answers += doctor->members[i].answer != NULL;
+        reply_count += doctor->members[i].answer != NULL;
     (void)snprintf(line, sizeof line, "cluster %s, leader %s, %u of %u members answer",
-                   doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : nobody, answers,
-                   doctor->member_count);
+                   doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : no_leader,
+                   reply_count, doctor->member_count);
     put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }
-    const bool is_well = counts[FINDING_WARNING] + counts[FINDING_CRITICAL] == 0;
-    const char *comma = is_well ? "; " : "";
-    (void)printf("%s%s", doctor->findings.count > 0 ? "\n" : "", is_well ? "nothing is wrong" : "");
+    const bool is_healthy = counts[FINDING_WARNING] + counts[FINDING_CRITICAL] == 0;
+    const char *comma = is_healthy ? "; " : "";
+    (void)printf("%s%s", doctor->findings.count > 0 ? "\n" : "",
+                 is_healthy ? "nothing is wrong" : "");
     for (int severity = FINDING_CRITICAL; severity >= FINDING_NOTE; severity--) {
         if (counts[severity] == 0) continue;
         (void)printf("%s%u %s", comma, counts[severity], words[severity][counts[severity] > 1]);

@@ -13,60 +13,60 @@
 #include "client/kvctl/ctl_util.h"
 
 #define TIMEOUT_MS 3000
-#define KNOCK_US 500000
-#define APART_MS 2000
+#define PROBE_TIMEOUT_US 500000
+#define CLOCK_SKEW_MS 2000
 
 #define COPY(to, text) finding_copy(to, sizeof(to), slice_text(text))
 
 /* ---- one address ----------------------------------------------------------------------------- */
 
 /* The kernel accepts connections for a hung process, but a host that is down accepts none. */
-static bool takes_connections(const char *address)
+static bool accepts_connections(const char *address)
 {
     const struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
-    const struct timeval patience = {.tv_usec = KNOCK_US};
+    const struct timeval timeout = {.tv_usec = PROBE_TIMEOUT_US};
     const char *port = strrchr(address, ':');
     const int bracket = address[0] == '[';
     struct addrinfo *found = NULL;
     char host[CTL_DOCTOR_ADDRESS_SIZE];
-    bool is_taken = false;
+    bool is_accepted = false;
     if (port == NULL) return false;
     (void)snprintf(host, sizeof host, "%.*s", (int)(port - address) - 2 * bracket,
                    address + bracket);
     if (getaddrinfo(host, port + 1, &hints, &found) != 0) return false;
-    for (const struct addrinfo *at = found; at != NULL && !is_taken; at = at->ai_next) {
+    for (const struct addrinfo *at = found; at != NULL && !is_accepted; at = at->ai_next) {
         const int fd = socket(at->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
         if (fd < 0) continue;
-        is_taken = setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &patience, sizeof patience) == 0 &&
-                   connect(fd, at->ai_addr, at->ai_addrlen) == 0;
+        is_accepted = setsockopt(fd, SOL_SOCKET, SO_SNDTIMEO, &timeout, sizeof timeout) == 0 &&
+                      connect(fd, at->ai_addr, at->ai_addrlen) == 0;
         (void)close(fd);
     }
     freeaddrinfo(found);
-    return is_taken;
+    return is_accepted;
 }
 
-static void note_failure(struct ctl_doctor_visit *visit, enum kv_err err)
+static void classify_failure(struct ctl_doctor_visit *probe, enum kv_err err)
 {
-    static const char of_all[] = "no node can be reached; ";
-    const char *why = visit->kv != NULL ? kv_message(visit->kv) : "no memory";
-    char text[sizeof visit->why];
-    if (strncmp(why, of_all, sizeof of_all - 1) == 0) why += sizeof of_all - 1;
-    visit->outcome = CTL_DOCTOR_ABSENT;
+    static const char prefix[] = "no node can be reached; ";
+    const char *why = probe->kv != NULL ? kv_message(probe->kv) : "no memory";
+    char text[sizeof probe->why];
+    if (strncmp(why, prefix, sizeof prefix - 1) == 0) why += sizeof prefix - 1;
+    probe->outcome = CTL_DOCTOR_ABSENT;
     if (err == KV_ERR_INVALID) {
-        visit->outcome = CTL_DOCTOR_INVALID;
+        probe->outcome = CTL_DOCTOR_INVALID;
     } else if (strstr(why, "LOADING ") != NULL) {
-        visit->outcome = CTL_DOCTOR_LOADING;
+        probe->outcome = CTL_DOCTOR_LOADING;
     } else if (strstr(why, "max number of clients") != NULL) {
-        visit->outcome = CTL_DOCTOR_CROWDED;
+        probe->outcome = CTL_DOCTOR_CROWDED;
     } else if (strstr(why, "ERR unknown command") != NULL) {
-        (void)snprintf(text, sizeof text, "%s: the server is not a FlashKV node", visit->address);
+        (void)snprintf(text, sizeof text, "%s: the server is not a FlashKV node", probe->address);
         why = text;
     } else if (err == KV_ERR_FAILED || ctl_access_hint(why)[0] != 0) {
-        visit->outcome = CTL_DOCTOR_DENIED;
-    } else if (strstr(why, "no answer") != NULL && takes_connections(visit->address)) {
-        visit->outcome = CTL_DOCTOR_SILENT;
+        probe->outcome = CTL_DOCTOR_DENIED;
+    } else if (strstr(why, "no answer") != NULL && accepts_connections(probe->address)) {
+        probe->outcome = CTL_DOCTOR_SILENT;
     }
-    COPY(visit->why, why);
+    COPY(probe->why, why);
 }
 
 static size_t count_of(const struct kv_reply *list)
@@ -79,30 +79,30 @@ static const char *text_of(const struct kv_reply *reply)
     return reply->type == KV_STRING ? reply->data : "";
 }
 
-static void read_status(struct ctl_doctor_visit *visit, const struct kv_reply *status)
+static void read_status(struct ctl_doctor_visit *probe, const struct kv_reply *status)
 {
     const struct kv_reply *warnings = ctl_field(status, "warnings");
-    COPY(visit->name, ctl_field_text(status, "name"));
-    COPY(visit->cluster, ctl_field_text(status, "cluster"));
-    COPY(visit->leader, ctl_field_text(status, "leader"));
-    COPY(visit->role, ctl_field_text(status, "role"));
-    COPY(visit->version, ctl_field_text(status, "version"));
-    COPY(visit->health, ctl_field_text(status, "health"));
-    visit->term = ctl_field_number(status, "term");
-    visit->warning[0] = 0;
-    for (size_t i = 0; i < count_of(warnings) && visit->warning[0] == 0; i++) {
+    COPY(probe->name, ctl_field_text(status, "name"));
+    COPY(probe->cluster, ctl_field_text(status, "cluster"));
+    COPY(probe->leader, ctl_field_text(status, "leader"));
+    COPY(probe->role, ctl_field_text(status, "role"));
+    COPY(probe->version, ctl_field_text(status, "version"));
+    COPY(probe->health, ctl_field_text(status, "health"));
+    probe->term = ctl_field_number(status, "term");
+    probe->warning[0] = 0;
+    for (size_t i = 0; i < count_of(warnings) && probe->warning[0] == 0; i++) {
         const char *warning = text_of(&warnings->items[i]);
-        if (strstr(warning, "--insecure allows") == NULL) COPY(visit->warning, warning);
+        if (strstr(warning, "--insecure allows") == NULL) COPY(probe->warning, warning);
     }
 }
 
-static void read_members(struct ctl_doctor_visit *visit, const struct kv_reply *members)
+static void read_members(struct ctl_doctor_visit *probe, const struct kv_reply *members)
 {
-    visit->row_count = 0;
-    for (size_t i = 0; i < count_of(members) && visit->row_count < CTL_DOCTOR_MEMBERS_MAX; i++) {
+    probe->row_count = 0;
+    for (size_t i = 0; i < count_of(members) && probe->row_count < CTL_DOCTOR_MEMBERS_MAX; i++) {
         const struct kv_reply *fields = members->items[i].items;
         if (count_of(&members->items[i]) < 6) continue;
-        struct ctl_doctor_row *row = &visit->rows[visit->row_count++];
+        struct ctl_doctor_row *row = &probe->rows[probe->row_count++];
         COPY(row->name, text_of(&fields[0]));
         if (row->name[0] == 0) COPY(row->name, text_of(&fields[1]));
         COPY(row->client, text_of(&fields[3]));
@@ -111,14 +111,14 @@ static void read_members(struct ctl_doctor_visit *visit, const struct kv_reply *
     }
 }
 
-static void read_findings(struct ctl_doctor_visit *visit, const struct kv_reply *reply,
+static void read_findings(struct ctl_doctor_visit *probe, const struct kv_reply *reply,
                           const char *field)
 {
     const struct kv_reply *list = ctl_field(reply, field);
-    const uint64_t there_ms = ctl_field_number(reply, "time_ms");
-    const uint64_t here_ms = (uint64_t)ctl_wall_ms();
-    const bool is_apart = (here_ms > there_ms ? here_ms - there_ms : there_ms - here_ms) >=
-                          APART_MS;
+    const uint64_t remote_ms = ctl_field_number(reply, "time_ms");
+    const uint64_t local_ms = (uint64_t)ctl_wall_ms();
+    const bool is_skewed = (local_ms > remote_ms ? local_ms - remote_ms : remote_ms - local_ms) >=
+                           CLOCK_SKEW_MS;
     for (size_t i = 0; i < count_of(list); i++) {
         const struct kv_reply *fields = &list->items[i];
         const char *severity = ctl_field_text(fields, "severity");
@@ -127,84 +127,84 @@ static void read_findings(struct ctl_doctor_visit *visit, const struct kv_reply 
                strcmp(severity, finding_severity_name(finding.severity)) != 0) {
             finding.severity++;
         }
-        if (is_apart && finding.since_ms != 0) finding.since_ms += here_ms - there_ms;
-        if (finding.since_ms > here_ms + APART_MS) finding.since_ms = 0;
+        if (is_skewed && finding.since_ms != 0) finding.since_ms += local_ms - remote_ms;
+        if (finding.since_ms > local_ms + CLOCK_SKEW_MS) finding.since_ms = 0;
         COPY(finding.code, ctl_field_text(fields, "code"));
         COPY(finding.member, ctl_field_text(fields, "member"));
         COPY(finding.what, ctl_field_text(fields, "what"));
         COPY(finding.advice, ctl_field_text(fields, "advice"));
-        findings_add(&visit->findings, &finding);
+        findings_add(&probe->findings, &finding);
     }
 }
 
-static enum kv_err examine(struct ctl_doctor_visit *visit)
+static enum kv_err query_node(struct ctl_doctor_visit *probe)
 {
     const struct kv_reply *reply = NULL;
     enum kv_err err = KV_OK;
-    visit->findings.count = 0;
-    if (visit->kv == NULL) {
-        err = kv_connect(&visit->options, &visit->kv);
-        if (err == KV_OK) err = kv_stay(visit->kv, visit->address);
+    probe->findings.count = 0;
+    if (probe->kv == NULL) {
+        err = kv_connect(&probe->options, &probe->kv);
+        if (err == KV_OK) err = kv_stay(probe->kv, probe->address);
     }
-    if (err == KV_OK) err = ctl_query(visit->kv, "KV.STATUS", NULL, &reply);
+    if (err == KV_OK) err = ctl_query(probe->kv, "KV.STATUS", NULL, &reply);
     if (err != KV_OK) return err;
-    read_status(visit, reply);
-    err = ctl_query(visit->kv, "KV.MEMBERS", NULL, &reply);
+    read_status(probe, reply);
+    err = ctl_query(probe->kv, "KV.MEMBERS", NULL, &reply);
     if (err != KV_OK) return err;
-    read_members(visit, reply);
-    err = ctl_query(visit->kv, "KV.DOCTOR", NULL, &reply);
-    visit->has_findings = err == KV_OK;
-    visit->is_forbidden = err == KV_ERR_FAILED && strstr(kv_message(visit->kv), "NOPERM") != NULL;
-    if (err == KV_OK) read_findings(visit, reply, "findings");
-    if (err == KV_OK) read_findings(visit, reply, "consequences");
+    read_members(probe, reply);
+    err = ctl_query(probe->kv, "KV.DOCTOR", NULL, &reply);
+    probe->has_findings = err == KV_OK;
+    probe->is_forbidden = err == KV_ERR_FAILED && strstr(kv_message(probe->kv), "NOPERM") != NULL;
+    if (err == KV_OK) read_findings(probe, reply, "findings");
+    if (err == KV_OK) read_findings(probe, reply, "consequences");
     return err == KV_ERR_FAILED ? KV_OK : err; /* Release 0.1 does not have this command. */
 }
 
-static void *pay_visit(void *context)
+static void *run_probe(void *context)
 {
-    struct ctl_doctor_visit *visit = context;
-    const enum kv_err err = examine(visit);
-    visit->outcome = CTL_DOCTOR_ANSWERED;
-    if (err != KV_OK) note_failure(visit, err);
+    struct ctl_doctor_visit *probe = context;
+    const enum kv_err err = query_node(probe);
+    probe->outcome = CTL_DOCTOR_ANSWERED;
+    if (err != KV_OK) classify_failure(probe, err);
     return NULL;
 }
 
-/* ---- all of them ----------------------------------------------------------------------------- */
+/* ---- all addresses --------------------------------------------------------------------------- */
 
 /* Queries the addresses from @first on that are new or have answered before. */
-static void pay_visits(struct ctl_doctor *doctor, uint32_t first)
+static void run_probes(struct ctl_doctor *doctor, uint32_t first)
 {
     pthread_t threads[sizeof doctor->visits / sizeof doctor->visits[0]];
     uint32_t count = 0;
     for (uint32_t i = first; i < doctor->visit_count; i++) {
-        struct ctl_doctor_visit *visit = &doctor->visits[i];
-        if (visit->why[0] != 0) continue;
-        if (pthread_create(&threads[count], NULL, pay_visit, visit) == 0) {
+        struct ctl_doctor_visit *probe = &doctor->visits[i];
+        if (probe->why[0] != 0) continue;
+        if (pthread_create(&threads[count], NULL, run_probe, probe) == 0) {
             count++;
         } else {
-            (void)pay_visit(visit);
+            (void)run_probe(probe);
         }
     }
     for (uint32_t i = 0; i < count; i++) (void)pthread_join(threads[i], NULL);
 }
 
-static const struct ctl_doctor_visit *plan_visit(const struct ctl *ctl, struct ctl_doctor *doctor,
-                                                 struct slice address)
+static const struct ctl_doctor_visit *add_probe(const struct ctl *ctl, struct ctl_doctor *doctor,
+                                                struct slice address)
 {
-    struct ctl_doctor_visit *visit = &doctor->visits[doctor->visit_count];
-    finding_copy(visit->address, sizeof visit->address, address);
+    struct ctl_doctor_visit *probe = &doctor->visits[doctor->visit_count];
+    finding_copy(probe->address, sizeof probe->address, address);
     for (uint32_t i = 0; i < doctor->visit_count; i++) {
-        if (strcmp(doctor->visits[i].address, visit->address) == 0) return &doctor->visits[i];
+        if (strcmp(doctor->visits[i].address, probe->address) == 0) return &doctor->visits[i];
     }
-    visit->options = ctl_access_options(ctl, visit->address);
-    visit->options.database = 0;
-    if (!ctl->has_timeout) visit->options.timeout_ms = TIMEOUT_MS;
-    visit->options.connect_timeout_ms = visit->options.timeout_ms;
+    probe->options = ctl_access_options(ctl, probe->address);
+    probe->options.database = 0;
+    if (!ctl->has_timeout) probe->options.timeout_ms = TIMEOUT_MS;
+    probe->options.connect_timeout_ms = probe->options.timeout_ms;
     doctor->visit_count++;
-    return visit;
+    return probe;
 }
 
-static enum ctl_exit visit_given(const struct ctl *ctl, struct ctl_doctor *doctor)
+static enum ctl_exit probe_given(const struct ctl *ctl, struct ctl_doctor *doctor)
 {
     const char *nodes = ctl_nodes(ctl);
     for (nodes += strspn(nodes, ", "); *nodes != 0; nodes += strspn(nodes, ", ")) {
@@ -213,12 +213,12 @@ static enum ctl_exit visit_given(const struct ctl *ctl, struct ctl_doctor *docto
             return ctl_complain(ctl, CTL_USAGE, "usage", "--nodes takes at most %u addresses",
                                 CTL_DOCTOR_GIVEN_MAX);
         }
-        (void)plan_visit(ctl, doctor, slice_of(nodes, size));
+        (void)add_probe(ctl, doctor, slice_of(nodes, size));
         nodes += size;
     }
     if (doctor->visit_count == 0)
         return ctl_complain(ctl, CTL_USAGE, "usage", "--nodes needs an address, HOST:PORT");
-    pay_visits(doctor, 0);
+    run_probes(doctor, 0);
     for (uint32_t i = 0; i < doctor->visit_count; i++) {
         if (doctor->visits[i].outcome != CTL_DOCTOR_INVALID) continue;
         return ctl_complain(ctl, CTL_USAGE, kv_err_name(KV_ERR_INVALID), "%s",
@@ -227,9 +227,9 @@ static enum ctl_exit visit_given(const struct ctl *ctl, struct ctl_doctor *docto
     return CTL_DONE;
 }
 
-static bool is_of_cluster(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *visit)
+static bool is_in_cluster(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *probe)
 {
-    return visit->outcome == CTL_DOCTOR_ANSWERED && strcmp(visit->cluster, doctor->cluster) == 0;
+    return probe->outcome == CTL_DOCTOR_ANSWERED && strcmp(probe->cluster, doctor->cluster) == 0;
 }
 
 /* The first node that answers determines the cluster. The node with the highest term determines the members. */
@@ -237,11 +237,11 @@ static void list_members(struct ctl_doctor *doctor)
 {
     const struct ctl_doctor_visit *best = NULL;
     for (uint32_t i = 0; i < doctor->visit_count; i++) {
-        const struct ctl_doctor_visit *visit = &doctor->visits[i];
-        if (visit->outcome != CTL_DOCTOR_ANSWERED || visit->row_count == 0) continue;
-        if (best == NULL) doctor->cluster = visit->cluster;
-        if (best == NULL || (is_of_cluster(doctor, visit) && visit->term > best->term))
-            best = visit;
+        const struct ctl_doctor_visit *probe = &doctor->visits[i];
+        if (probe->outcome != CTL_DOCTOR_ANSWERED || probe->row_count == 0) continue;
+        if (best == NULL) doctor->cluster = probe->cluster;
+        if (best == NULL || (is_in_cluster(doctor, probe) && probe->term > best->term))
+            best = probe;
     }
     if (best == NULL) return;
     for (uint32_t i = 0; i < best->row_count; i++) doctor->members[i].row = best->rows[i];
@@ -249,20 +249,20 @@ static void list_members(struct ctl_doctor *doctor)
 }
 
 /* Matches replies to members, and adds what the other nodes report about members that did not answer. */
-static void match_answers(struct ctl_doctor *doctor)
+static void match_replies(struct ctl_doctor *doctor)
 {
     for (uint32_t m = 0; m < doctor->member_count; m++) {
         struct ctl_doctor_member *member = &doctor->members[m];
         member->answer = NULL;
         member->row.is_connected = false;
         for (uint32_t i = 0; i < doctor->visit_count; i++) {
-            const struct ctl_doctor_visit *visit = &doctor->visits[i];
-            if (!is_of_cluster(doctor, visit)) continue;
-            if (strcmp(visit->name, member->row.name) == 0) member->answer = visit;
-            for (uint32_t r = 0; r < visit->row_count; r++) {
-                if (strcmp(visit->rows[r].name, member->row.name) != 0) continue;
-                member->row.is_connected |= visit->rows[r].is_connected;
-                if (member->row.client[0] == 0) COPY(member->row.client, visit->rows[r].client);
+            const struct ctl_doctor_visit *probe = &doctor->visits[i];
+            if (!is_in_cluster(doctor, probe)) continue;
+            if (strcmp(probe->name, member->row.name) == 0) member->answer = probe;
+            for (uint32_t r = 0; r < probe->row_count; r++) {
+                if (strcmp(probe->rows[r].name, member->row.name) != 0) continue;
+                member->row.is_connected |= probe->rows[r].is_connected;
+                if (member->row.client[0] == 0) COPY(member->row.client, probe->rows[r].client);
             }
         }
         if (member->answer != NULL) member->attempt = member->answer;
@@ -273,27 +273,27 @@ enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor)
 {
     doctor->cluster = "";
     enum ctl_exit exit = ctl_access_settle(ctl, true);
-    if (exit == CTL_DONE) exit = visit_given(ctl, doctor);
+    if (exit == CTL_DONE) exit = probe_given(ctl, doctor);
     if (exit != CTL_DONE) return exit;
     list_members(doctor);
-    /* A queried node may know further addresses. Each member adds at most one visit. */
+    /* A queried node may know further addresses. Each member adds at most one probe. */
     for (uint32_t first = 0; first < doctor->visit_count;) {
         first = doctor->visit_count;
-        match_answers(doctor);
+        match_replies(doctor);
         for (uint32_t i = 0; i < doctor->member_count; i++) {
             struct ctl_doctor_member *member = &doctor->members[i];
             if (member->attempt != NULL || member->row.client[0] == 0) continue;
-            member->attempt = plan_visit(ctl, doctor, slice_text(member->row.client));
+            member->attempt = add_probe(ctl, doctor, slice_text(member->row.client));
         }
-        pay_visits(doctor, first);
+        run_probes(doctor, first);
     }
     return CTL_DONE;
 }
 
 void ctl_doctor_ask_again(struct ctl_doctor *doctor)
 {
-    pay_visits(doctor, 0);
-    match_answers(doctor);
+    run_probes(doctor, 0);
+    match_replies(doctor);
 }
 
 void ctl_doctor_close(struct ctl_doctor *doctor)

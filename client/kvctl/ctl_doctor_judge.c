@@ -19,9 +19,9 @@
     "does not answer either. Otherwise check whether the process is stopped, swapping or blocked " \
     "on disk I/O: `ps -o stat,wchan -C kvnode`. Kill and restart it only if you find no cause."
 
-static bool begins(const char *text, const char *head)
+static bool starts_with(const char *text, const char *prefix)
 {
-    return strncmp(text, head, strlen(head)) == 0;
+    return strncmp(text, prefix, strlen(prefix)) == 0;
 }
 
 __attribute__((format(printf, 7, 8))) static void
@@ -40,7 +40,7 @@ report(struct ctl_doctor *doctor, const char *code, enum finding_severity severi
 }
 
 /* Removes a finding that kvctl supersedes. Returns its start time, or 0 if there was no such finding. */
-static uint64_t take(struct ctl_doctor *doctor, const char *code, const char *member)
+static uint64_t remove_finding(struct ctl_doctor *doctor, const char *code, const char *member)
 {
     const struct finding *finding = findings_find(&doctor->findings, code, member);
     if (finding == NULL) return 0;
@@ -50,14 +50,14 @@ static uint64_t take(struct ctl_doctor *doctor, const char *code, const char *me
 }
 
 /* Returns a node's finding that it has no leader, or NULL. */
-static const struct finding *lack_of(const struct findings *findings)
+static const struct finding *find_leaderless(const struct findings *findings)
 {
     const struct finding *finding = findings_find(findings, "no_majority", "");
     return finding != NULL ? finding : findings_find(findings, "no_leader", "");
 }
 
 /* Whether the member appears to be up. */
-static bool is_there(const struct ctl_doctor_member *member)
+static bool is_up(const struct ctl_doctor_member *member)
 {
     if (member->answer != NULL) return true;
     return member->row.is_connected &&
@@ -76,7 +76,7 @@ static void find_leader(struct ctl_doctor *doctor)
         for (uint32_t k = 0; answer != NULL && k < doctor->member_count; k++) {
             const struct ctl_doctor_member *named = &doctor->members[k];
             if (!streq(named->row.name, answer->leader) || answer->term < term) continue;
-            if (named->answer != NULL ? !streq(named->answer->role, "leader") : !is_there(named))
+            if (named->answer != NULL ? !streq(named->answer->role, "leader") : !is_up(named))
                 continue;
             doctor->leader = named->row.name;
             term = answer->term;
@@ -84,18 +84,18 @@ static void find_leader(struct ctl_doctor *doctor)
     }
 }
 
-static bool is_cut_off(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static bool is_partitioned(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     return doctor->leader[0] != 0 && answer->leader[0] == 0;
 }
 
 /* A member's findings about itself are the most recent, so they come first. A partitioned member's findings about other
  * members are ignored. */
-static void gather(struct ctl_doctor *doctor, bool is_own)
+static void merge_findings(struct ctl_doctor *doctor, bool is_own)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_visit *answer = doctor->members[i].answer;
-        if (answer == NULL || (!is_own && is_cut_off(doctor, answer))) continue;
+        if (answer == NULL || (!is_own && is_partitioned(doctor, answer))) continue;
         for (uint32_t k = 0; k < answer->findings.count; k++) {
             const struct finding *finding = &answer->findings.list[k];
             if (streq(finding->member, answer->name) == is_own)
@@ -106,10 +106,10 @@ static void gather(struct ctl_doctor *doctor, bool is_own)
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static void diagnose_health(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     static const struct {
-        const char *head, *code; /* NULL: healthy, or reported by another finding */
+        const char *prefix, *code; /* NULL: healthy, or reported by another finding */
         enum finding_severity severity;
         const char *advice;
     } healths[] = {
@@ -128,7 +128,7 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
         {"", "unhealthy", FINDING_WARNING, SEE_LOG},
     };
     size_t at = 0;
-    while (!begins(answer->health, healths[at].head)) at++;
+    while (!starts_with(answer->health, healths[at].prefix)) at++;
     if (healths[at].code != NULL) {
         const char *member = streq(healths[at].code, "index_full") ? "" : answer->name;
         const bool is_lost = streq(healths[at].code, "damaged") && doctor->member_count == 1;
@@ -148,21 +148,21 @@ static void judge_health(struct ctl_doctor *doctor, const struct ctl_doctor_visi
     }
 }
 
-/* Whether its health is "refused by a, b: why", with @name among them. */
+/* Whether the node's health text is "refused by a, b: reason" and lists @name. */
 static bool is_refused_by(const struct ctl_doctor_visit *answer, const char *name)
 {
-    if (!begins(answer->health, REFUSED_BY)) return false;
+    if (!starts_with(answer->health, REFUSED_BY)) return false;
     const char *at = answer->health + strlen(REFUSED_BY);
     for (; *at != 0 && *at != ':'; at += strspn(at, ", ")) {
         const size_t size = strcspn(at, ",:");
-        if (size == strlen(name) && begins(at, name)) return true;
+        if (size == strlen(name) && starts_with(at, name)) return true;
         at += size;
     }
     return false;
 }
 
-/* A node of release 0.2 blames itself for any refusal. If it only disagrees with a minority, that minority is at fault,
- * as in peering_is_refused_by(). True: so it is. */
+/* A node of release 0.2 blames itself for any refusal. If the node disagrees only with a minority, that minority is at
+ * fault, as in peering_is_refused_by(). Returns true in that case. */
 static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     char advice[FINDING_TEXT_SIZE];
@@ -174,7 +174,7 @@ static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_vi
     }
     if (refusing == 0 || agreeing <= refusing || !peering_is_disagreement(answer->health))
         return false;
-    (void)take(doctor, "refused", answer->name);
+    (void)remove_finding(doctor, "refused", answer->name);
     for (uint32_t i = 0; i < answer->row_count; i++) {
         const char *name = answer->rows[i].name;
         if (!is_refused_by(answer, name)) continue;
@@ -187,22 +187,22 @@ static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_vi
     return true;
 }
 
-static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static void diagnose_reply(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
 {
     char advice[FINDING_TEXT_SIZE];
-    if (!answer->has_findings) judge_health(doctor, answer);
+    if (!answer->has_findings) diagnose_health(doctor, answer);
     /* The node's own finding appears only after some seconds. */
-    if (begins(answer->health, "refused") && !blame_minority(doctor, answer)) {
+    if (starts_with(answer->health, "refused") && !blame_minority(doctor, answer)) {
         report(doctor, "refused", FINDING_CRITICAL, answer->name,
                finding_refusal_advice(answer->name, answer->health, advice), 0, "It is %s.",
                answer->health);
     }
     if (doctor->leader[0] == 0) return;
     /* A node that has a leader is back, and the other members will notice shortly. */
-    uint64_t since_ms = take(doctor, "member_unreachable", answer->name);
-    if (!is_cut_off(doctor, answer)) return;
-    const struct finding *lack = lack_of(&answer->findings);
-    if (since_ms == 0 && lack != NULL) since_ms = lack->since_ms;
+    uint64_t since_ms = remove_finding(doctor, "member_unreachable", answer->name);
+    if (!is_partitioned(doctor, answer)) return;
+    const struct finding *leaderless = find_leaderless(&answer->findings);
+    if (since_ms == 0 && leaderless != NULL) since_ms = leaderless->since_ms;
     report(doctor, "member_cut_off", FINDING_WARNING, answer->name,
            "Check the network and the firewalls between the peer addresses of the "
            "members (`kvctl member list`).",
@@ -212,7 +212,7 @@ static void judge_answer(struct ctl_doctor *doctor, const struct ctl_doctor_visi
            doctor->leader, answer->health);
 }
 
-static bool hears_findings(const struct ctl_doctor *doctor)
+static bool has_doctor_reply(const struct ctl_doctor *doctor)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_visit *answer = doctor->members[i].answer;
@@ -221,34 +221,35 @@ static bool hears_findings(const struct ctl_doctor *doctor)
     return false;
 }
 
-static void judge_absence(struct ctl_doctor *doctor, const struct ctl_doctor_member *member,
-                          const char *why)
+static void diagnose_unreachable(struct ctl_doctor *doctor, const struct ctl_doctor_member *member,
+                                 const char *why)
 {
     const char *name = member->row.name;
     char advice[FINDING_TEXT_SIZE] = SEE_DOWN;
-    const struct finding *missed = findings_find(&doctor->findings, "member_unreachable", name);
-    if (member->row.is_connected && missed == NULL) {
-        const bool is_heard = hears_findings(doctor);
-        report(doctor, "not_examined", is_heard ? FINDING_NOTE : FINDING_WARNING, name,
+    const struct finding *unreachable = findings_find(&doctor->findings, "member_unreachable",
+                                                      name);
+    if (member->row.is_connected && unreachable == NULL) {
+        const bool is_relayed = has_doctor_reply(doctor);
+        report(doctor, "not_examined", is_relayed ? FINDING_NOTE : FINDING_WARNING, name,
                "If clients connect from this host, check the node's option "
                "advertise-client and the firewall.",
                0, "Other members are connected to it%s, but kvctl cannot reach it: %s.",
-               is_heard ? " and relay its findings" : "", why);
+               is_relayed ? " and relay its findings" : "", why);
         return;
     }
     /* The members know more about a node that kvctl could not query, and about an expected learner. */
-    const bool is_told = missed != NULL &&
-                         (member->attempt == NULL || missed->severity == FINDING_NOTE);
-    if (is_told && doctor->leader[0] != 0) return;
+    const bool is_reported = unreachable != NULL &&
+                             (member->attempt == NULL || unreachable->severity == FINDING_NOTE);
+    if (is_reported && doctor->leader[0] != 0) return;
     if (doctor->leader[0] != 0) /* Membership changes need a leader. */
         (void)snprintf(advice, sizeof advice,
                        SEE_DOWN " If its disk is lost: `kvctl member replace %s`.", name);
     report(doctor, "member_down", FINDING_WARNING, name, advice,
-           take(doctor, "member_unreachable", name),
+           remove_finding(doctor, "member_unreachable", name),
            "Neither kvctl nor the other members can reach it: %s.", why);
 }
 
-/* The name of a node that @name refuses; NULL: there is none. */
+/* Returns the name of a node that @name refuses, or NULL. */
 static const char *refused_by(const struct ctl_doctor *doctor, const char *name)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
@@ -258,24 +259,26 @@ static const char *refused_by(const struct ctl_doctor *doctor, const char *name)
     return NULL;
 }
 
-/* Without a leader no member reports a node as refused, and one that has lost its users rejects kvctl. The reason why
- * the others do not reach it still shows the refusal. True: it does. */
-static bool judge_rejected(struct ctl_doctor *doctor, const char *name)
+/* Without a leader no member reports a node as refused, and a node that has lost its users rejects kvctl. The
+ * member_unreachable finding may still show the refusal. Returns true if it does. */
+static bool diagnose_rejected(struct ctl_doctor *doctor, const char *name)
 {
     char text[FINDING_TEXT_SIZE];
-    const struct finding *missed = findings_find(&doctor->findings, "member_unreachable", name);
-    if (missed == NULL || doctor->leader[0] != 0) return false;
+    const struct finding *unreachable = findings_find(&doctor->findings, "member_unreachable",
+                                                      name);
+    if (unreachable == NULL || doctor->leader[0] != 0) return false;
     (void)snprintf(text, sizeof text, " refuses %s (", name);
-    const char *refusal = strstr(missed->what, text);
+    const char *refusal = strstr(unreachable->what, text);
     const char *reason = refusal != NULL ? strstr(refusal, "): ") : NULL;
     if (reason == NULL) return false;
     report(doctor, "refused", FINDING_CRITICAL, name, finding_refusal_advice(name, reason, text),
-           missed->since_ms, "It rejects kvctl, and the other members refuse it: %s", reason + 3);
-    (void)take(doctor, "member_unreachable", name);
+           unreachable->since_ms, "It rejects kvctl, and the other members refuse it: %s",
+           reason + 3);
+    (void)remove_finding(doctor, "member_unreachable", name);
     return true;
 }
 
-static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_member *member)
+static void diagnose_no_reply(struct ctl_doctor *doctor, const struct ctl_doctor_member *member)
 {
     const struct ctl_doctor_visit *attempt = member->attempt;
     const char *name = member->row.name;
@@ -283,7 +286,7 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
     const char *refused = refused_by(doctor, name);
     if (attempt == NULL && refused != NULL && doctor->leader[0] == 0) {
         doctor->is_outside = true;
-        (void)take(doctor, "member_unreachable", name);
+        (void)remove_finding(doctor, "member_unreachable", name);
         report(
             doctor, "not_examined", FINDING_WARNING, name, "Add its client address to --nodes.", 0,
             "It refused a connection from %s, and may still be serving. kvctl has no address for "
@@ -292,20 +295,21 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
         return;
     }
     if (attempt == NULL) {
-        judge_absence(doctor, member, "no responding member has seen it since that member started");
+        diagnose_unreachable(doctor, member,
+                             "no responding member has seen it since that member started");
         return;
     }
     switch (attempt->outcome) {
     case CTL_DOCTOR_ANSWERED:
         (void)snprintf(text, sizeof text, "%s belongs to %s of the cluster %s", attempt->address,
                        attempt->name, attempt->cluster);
-        judge_absence(doctor, member, text);
+        diagnose_unreachable(doctor, member, text);
         break;
     case CTL_DOCTOR_ABSENT:
-    case CTL_DOCTOR_INVALID: judge_absence(doctor, member, attempt->why); break;
+    case CTL_DOCTOR_INVALID: diagnose_unreachable(doctor, member, attempt->why); break;
     case CTL_DOCTOR_SILENT:
         report(doctor, "member_hangs", FINDING_WARNING, name, SEE_SILENT,
-               take(doctor, "member_unreachable", name),
+               remove_finding(doctor, "member_unreachable", name),
                "Its host accepts connections at %s, but the node gives no answer within %" PRId64
                " ms.",
                attempt->address, attempt->options.timeout_ms);
@@ -323,7 +327,7 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
                "The node has reached its client limit and rejects new connections.");
         break;
     case CTL_DOCTOR_DENIED:
-        if (judge_rejected(doctor, name)) break;
+        if (diagnose_rejected(doctor, name)) break;
         report(doctor, "not_examined", FINDING_WARNING, name,
                "Clients may be rejected too: compare its users and its certificate "
                "with those of the other members.",
@@ -335,7 +339,7 @@ static void judge_no_answer(struct ctl_doctor *doctor, const struct ctl_doctor_m
 
 /* ---- the cluster ----------------------------------------------------------------------------- */
 
-static uint32_t count_visits(const struct ctl_doctor *doctor, enum ctl_doctor_outcome outcome)
+static uint32_t count_probes(const struct ctl_doctor *doctor, enum ctl_doctor_outcome outcome)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < doctor->visit_count; i++)
@@ -343,10 +347,10 @@ static uint32_t count_visits(const struct ctl_doctor *doctor, enum ctl_doctor_ou
     return count;
 }
 
-static void see_down(struct ctl_doctor *doctor, const struct buf *whys)
+static void report_cluster_down(struct ctl_doctor *doctor, const struct buf *reasons)
 {
-    const bool is_any_absent = count_visits(doctor, CTL_DOCTOR_ABSENT) > 0;
-    const bool is_any_silent = count_visits(doctor, CTL_DOCTOR_SILENT) > 0;
+    const bool is_any_absent = count_probes(doctor, CTL_DOCTOR_ABSENT) > 0;
+    const bool is_any_silent = count_probes(doctor, CTL_DOCTOR_SILENT) > 0;
     char advice[FINDING_TEXT_SIZE];
     (void)snprintf(
         advice, sizeof advice,
@@ -356,44 +360,45 @@ static void see_down(struct ctl_doctor *doctor, const struct buf *whys)
         : is_any_absent ? ""
                         : " Read their logs.");
     report(doctor, "cluster_down", FINDING_CRITICAL, "", advice, 0, "No node answers: %.*s.",
-           (int)whys->size, (const char *)whys->data);
+           (int)reasons->size, (const char *)reasons->data);
 }
 
-static void judge_nobody(struct ctl_doctor *doctor)
+static void diagnose_no_members(struct ctl_doctor *doctor)
 {
-    struct buf whys = {0};
+    struct buf reasons = {0};
     for (uint32_t i = 0; i < doctor->visit_count; i++) {
-        const struct ctl_doctor_visit *visit = &doctor->visits[i];
-        if (visit->outcome == CTL_DOCTOR_DENIED) {
+        const struct ctl_doctor_visit *probe = &doctor->visits[i];
+        if (probe->outcome == CTL_DOCTOR_DENIED) {
             report(doctor, "not_examined", FINDING_CRITICAL, "",
                    "Give kvctl the TLS options and credentials that clients use: `kvctl --help`.",
-                   0, "No node accepts kvctl: %s%s.", visit->why, ctl_access_hint(visit->why));
-            buf_close(&whys);
+                   0, "No node accepts kvctl: %s%s.", probe->why, ctl_access_hint(probe->why));
+            buf_close(&reasons);
             return;
         }
-        buf_text(&whys, i > 0 ? "; " : "");
-        if (visit->outcome == CTL_DOCTOR_SILENT) {
-            buf_printf(&whys, "%s: accepts connections but hangs: no answer within %" PRId64 " ms",
-                       visit->address, visit->options.timeout_ms);
-        } else if (visit->outcome == CTL_DOCTOR_CROWDED) {
-            buf_printf(&whys, "%s: running, but at its client limit", visit->address);
-        } else if (visit->outcome == CTL_DOCTOR_ANSWERED) {
-            buf_printf(&whys, "%s: knows no members yet", visit->address);
+        buf_text(&reasons, i > 0 ? "; " : "");
+        if (probe->outcome == CTL_DOCTOR_SILENT) {
+            buf_printf(&reasons,
+                       "%s: accepts connections but hangs: no answer within %" PRId64 " ms",
+                       probe->address, probe->options.timeout_ms);
+        } else if (probe->outcome == CTL_DOCTOR_CROWDED) {
+            buf_printf(&reasons, "%s: running, but at its client limit", probe->address);
+        } else if (probe->outcome == CTL_DOCTOR_ANSWERED) {
+            buf_printf(&reasons, "%s: knows no members yet", probe->address);
         } else {
-            buf_text(&whys, visit->why);
+            buf_text(&reasons, probe->why);
         }
     }
-    if (count_visits(doctor, CTL_DOCTOR_CROWDED) > 0) {
+    if (count_probes(doctor, CTL_DOCTOR_CROWDED) > 0) {
         report(doctor, "many_connections", FINDING_CRITICAL, "", finding_advice_crowded, 0,
-               "New clients are refused, and so is kvctl: %.*s.", (int)whys.size,
-               (const char *)whys.data);
+               "New clients are refused, and so is kvctl: %.*s.", (int)reasons.size,
+               (const char *)reasons.data);
     } else {
-        see_down(doctor, &whys);
+        report_cluster_down(doctor, &reasons);
     }
-    buf_close(&whys);
+    buf_close(&reasons);
 }
 
-/* The finding that @member is refused, so that its vote does not count; NULL: there is none. A member that is merely
+/* Returns the finding that @member is refused, so that its vote does not count, or NULL. A member that is merely
  * unknown to a node without data is not at fault. */
 static struct finding *refusal_of(const struct ctl_doctor *doctor,
                                   const struct ctl_doctor_member *member)
@@ -403,7 +408,7 @@ static struct finding *refusal_of(const struct ctl_doctor *doctor,
                                                                                       : NULL;
 }
 
-/* There is no quorum. Replacing a member needs one, so the voters that are down come first. */
+/* Plans the recovery from a lost quorum. Replacing a member needs a quorum, so the voters that are down come first. */
 static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
 {
     struct buf down = {0};
@@ -413,8 +418,7 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
         const struct ctl_doctor_member *member = &doctor->members[i];
         if (!member->row.is_voter || refusal_of(doctor, member) != NULL) continue;
         intact++;
-        if (!is_there(member))
-            buf_printf(&down, "%s%s", down.size > 0 ? ", " : "", member->row.name);
+        if (!is_up(member)) buf_printf(&down, "%s%s", down.size > 0 ? ", " : "", member->row.name);
     }
     buf_u8(&down, 0);
     if (intact >= needed)
@@ -425,12 +429,12 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
         if (refusal == NULL) continue;
         const char *name = refusal->member;
         char *command = strstr(refusal->advice, "`kvctl member replace");
-        const size_t room = command != NULL
-                                ? sizeof refusal->advice - (size_t)(command - refusal->advice)
-                                : 0;
+        const size_t capacity = command != NULL
+                                    ? sizeof refusal->advice - (size_t)(command - refusal->advice)
+                                    : 0;
         if (command != NULL && intact >= needed) {
             (void)snprintf(
-                command, room,
+                command, capacity,
                 "first start %s, then run `kvctl member replace %s`, which needs a quorum.",
                 (const char *)down.data, name);
             buf_printf(&steps, "Then, if %s has lost its data: `kvctl member replace %s`. ", name,
@@ -438,7 +442,7 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
             continue;
         }
         if (command != NULL)
-            (void)snprintf(command, room,
+            (void)snprintf(command, capacity,
                            "too few voters are left to replace it; see docs/operating/backup.md.");
         buf_printf(&steps, "%s runs, but is refused and cannot vote. ", name);
     }
@@ -453,45 +457,45 @@ static void plan_recovery(struct ctl_doctor *doctor, uint32_t needed)
 }
 
 /* Returns true if an election in progress does not explain the missing leader. */
-static bool judge_leaderless(struct ctl_doctor *doctor, uint32_t voters)
+static bool diagnose_leaderless(struct ctl_doctor *doctor, uint32_t voters)
 {
-    uint32_t there = 0;
+    uint32_t up_count = 0;
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_member *member = &doctor->members[i];
-        there += member->row.is_voter && is_there(member) && refusal_of(doctor, member) == NULL;
+        up_count += member->row.is_voter && is_up(member) && refusal_of(doctor, member) == NULL;
     }
     const uint32_t needed = voters / 2 + 1;
     struct finding *split = findings_find(&doctor->findings, "no_majority", "");
-    if (there < needed) {
-        const uint64_t since_ms = take(doctor, "no_majority", "");
+    if (up_count < needed) {
+        const uint64_t since_ms = remove_finding(doctor, "no_majority", "");
         plan_recovery(doctor, needed);
         report(doctor, "no_majority", FINDING_CRITICAL, "",
                doctor->recovery[0] != 0 ? doctor->recovery
                                         : "Bring back the missing members. If they are "
                                           "permanently lost: docs/operating/backup.md.",
-               since_ms, "No quorum: of %u voters %u %s up, and %u are needed.", voters, there,
-               there == 1 ? "is" : "are", needed);
+               since_ms, "No quorum: of %u voters %u %s up, and %u are needed.", voters, up_count,
+               up_count == 1 ? "is" : "are", needed);
         return true;
     }
     if (split != NULL) {
         (void)snprintf(split->advice, sizeof split->advice,
                        "%u voters are running but cannot reach each other. Check the network and "
                        "the firewalls between their peer addresses.",
-                       there);
+                       up_count);
         return false;
     }
-    if (lack_of(&doctor->findings) != NULL) return true;
+    if (find_leaderless(&doctor->findings) != NULL) return true;
     report(doctor, "no_leader", FINDING_CRITICAL, "",
            "Resolve the other findings first. Otherwise check the network between the "
            "members, and read their logs.",
            0, "The cluster is unavailable: there is no leader, although %u of %u voters are up.",
-           there, voters);
+           up_count, voters);
     return false;
 }
 
 /* Reports mixed versions and an even number of voters. Older members do not report these, and newer ones only after
  * some seconds. */
-static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
+static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
 {
     struct buf versions = {0};
     char text[FINDING_TEXT_SIZE];
@@ -505,12 +509,13 @@ static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
         differ |= !streq(first, answer->version);
     }
     if (differ) {
-        const struct finding *told = findings_find(&doctor->findings, "versions_apart", "");
-        const enum finding_severity severity = told != NULL ? told->severity : FINDING_NOTE;
+        const struct finding *reported = findings_find(&doctor->findings, "versions_apart", "");
+        const enum finding_severity severity = reported != NULL ? reported->severity : FINDING_NOTE;
         report(doctor, "versions_apart", severity, "",
                "Finish the upgrade, one member at a time, before you use new features.",
-               take(doctor, "versions_apart", ""), "The members run different versions: %.*s.",
-               (int)versions.size, (const char *)versions.data);
+               remove_finding(doctor, "versions_apart", ""),
+               "The members run different versions: %.*s.", (int)versions.size,
+               (const char *)versions.data);
     }
     buf_close(&versions);
     if (voters == 0 || voters % 2 != 0) return;
@@ -524,35 +529,36 @@ static void judge_makeup(struct ctl_doctor *doctor, uint32_t voters)
 bool ctl_doctor_judge(struct ctl_doctor *doctor)
 {
     uint32_t voters = 0;
-    bool is_settled = true;
+    bool is_conclusive = true;
     doctor->findings.count = 0;
     doctor->is_outside = false;
     doctor->recovery[0] = 0;
     find_leader(doctor);
     if (doctor->member_count == 0) {
-        judge_nobody(doctor);
+        diagnose_no_members(doctor);
         return true;
     }
-    gather(doctor, true);
-    gather(doctor, false);
+    merge_findings(doctor, true);
+    merge_findings(doctor, false);
     for (uint32_t i = 0; i < doctor->member_count; i++) {
         const struct ctl_doctor_member *member = &doctor->members[i];
         voters += member->row.is_voter;
         if (member->answer == NULL) {
-            judge_no_answer(doctor, member);
+            diagnose_no_reply(doctor, member);
             continue;
         }
-        judge_answer(doctor, member->answer);
-        if (is_cut_off(doctor, member->answer) && lack_of(&member->answer->findings) == NULL)
-            is_settled = false;
+        diagnose_reply(doctor, member->answer);
+        if (is_partitioned(doctor, member->answer) &&
+            find_leaderless(&member->answer->findings) == NULL)
+            is_conclusive = false;
     }
-    judge_makeup(doctor, voters);
+    diagnose_membership(doctor, voters);
     if (doctor->leader[0] == 0 && !doctor->is_outside) {
-        is_settled = judge_leaderless(doctor, voters);
+        is_conclusive = diagnose_leaderless(doctor, voters);
     } else {
-        (void)take(doctor, "no_majority", "");
-        (void)take(doctor, "no_leader", "");
+        (void)remove_finding(doctor, "no_majority", "");
+        (void)remove_finding(doctor, "no_leader", "");
     }
     findings_settle(&doctor->findings);
-    return is_settled;
+    return is_conclusive;
 }

@@ -25,7 +25,7 @@ static void put_score(struct ctl_dump *dump, double score)
     ctl_dump_text(dump, "score", text);
 }
 
-static struct slice behind(struct slice bytes, uint64_t size)
+static struct slice skip_bytes(struct slice bytes, uint64_t size)
 {
     return slice_of(bytes.data + size, bytes.size - size);
 }
@@ -37,12 +37,12 @@ static bool put_gc_task(struct ctl_dump *dump, struct slice key)
     if (key.size >= 1 + 8 && key.data[0] == ELEMENT_TIMER) {
         ctl_dump_text(dump, "chore", "timer");
         ctl_dump_expiry(dump, "due", element_number(key.data + 1));
-        ctl_dump_bytes(dump, "key", behind(key, 1 + 8), CTL_DUMP_KEY_SHOWN);
+        ctl_dump_bytes(dump, "key", skip_bytes(key, 1 + 8), CTL_DUMP_KEY_SHOWN);
         return true;
     }
     if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] > ELEMENT_GARBAGE) return false;
     ctl_dump_text(dump, "chore", key.data[0] == ELEMENT_MERGE ? "merge" : "trash");
-    put_hex(dump, "collection", behind(key, 1));
+    put_hex(dump, "collection", skip_bytes(key, 1));
     return true;
 }
 
@@ -56,7 +56,7 @@ static void put_id(struct ctl_dump *dump, const char *name, struct stream_id id)
 static bool put_stream_key(struct ctl_dump *dump, struct slice key)
 {
     static const struct {
-        const char *name, *number; /* NULL: it has no number */
+        const char *name, *number; /* number is NULL if the key has none */
         bool has_id, has_name;
     } sections[] = {{"entry", NULL, true, false},        {"notes", NULL, false, false},
                     {"group", NULL, false, true},        {"consumer", "group", false, true},
@@ -72,7 +72,8 @@ static bool put_stream_key(struct ctl_dump *dump, struct slice key)
     if (sections[at].number != NULL)
         ctl_dump_number(dump, sections[at].number, element_number(key.data + ELEMENT_PREFIX_SIZE));
     if (sections[at].has_id) put_id(dump, "id", stream_id_at(key.data + offset));
-    if (sections[at].has_name) ctl_dump_bytes(dump, "name", behind(key, size), CTL_DUMP_KEY_SHOWN);
+    if (sections[at].has_name)
+        ctl_dump_bytes(dump, "name", skip_bytes(key, size), CTL_DUMP_KEY_SHOWN);
     return true;
 }
 
@@ -88,10 +89,10 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));
     ctl_dump_text(dump, "section", names[section]);
     if (section == ELEMENT_POSITION) {
-        put_hex(dump, "position", behind(key, ELEMENT_PREFIX_SIZE));
+        put_hex(dump, "position", skip_bytes(key, ELEMENT_PREFIX_SIZE));
         return true;
     }
-    ctl_dump_bytes(dump, "name", behind(key, name_offset), CTL_DUMP_KEY_SHOWN);
+    ctl_dump_bytes(dump, "name", skip_bytes(key, name_offset), CTL_DUMP_KEY_SHOWN);
     if (section == ELEMENT_DUE) {
         ctl_dump_expiry(dump, "due", element_number(key.data + ELEMENT_PREFIX_SIZE));
     }
@@ -144,13 +145,13 @@ void ctl_dump_metadata(struct ctl_dump *dump, uint64_t offset, enum key_type typ
 {
     struct metadata metadata;
     struct element element;
-    bool is_sound = type < KEY_TYPES && metadata_decode(value, &metadata);
-    if (is_sound) put_head(dump, &metadata);
+    bool is_valid = type < KEY_TYPES && metadata_decode(value, &metadata);
+    if (is_valid) put_head(dump, &metadata);
     ctl_dump_end(dump);
-    for (uint64_t i = 0; is_sound && (metadata.flags & METADATA_SUBKEYS) == 0 && i < metadata.count;
+    for (uint64_t i = 0; is_valid && (metadata.flags & METADATA_SUBKEYS) == 0 && i < metadata.count;
          i++) {
-        is_sound = metadata_element_read(type, &metadata.embedded, &element);
-        if (is_sound && dump->values) put_element(dump, offset, type, &element);
+        is_valid = metadata_element_read(type, &metadata.embedded, &element);
+        if (is_valid && dump->values) put_element(dump, offset, type, &element);
     }
-    if (!is_sound) ctl_dump_damage(dump, offset, value.size, "invalid collection metadata");
+    if (!is_valid) ctl_dump_damage(dump, offset, value.size, "invalid collection metadata");
 }

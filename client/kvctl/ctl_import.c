@@ -171,14 +171,15 @@ static void resume(struct ctl_import *import, const struct kv_reply *saved)
 }
 
 /* Returns the default if the user may not read the option. */
-static uint64_t ask_value_size(struct kv *kv)
+static uint64_t query_value_size_max(struct kv *kv)
 {
     const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("max-value")};
     const struct kv_reply *reply = NULL;
     uint64_t size = 0;
-    const bool is_told = kv_command(kv, KV_READ, args, 3, &reply) == KV_OK &&
-                         input_size(slice_text(ctl_field_text(reply, args[2].data)), &size) == NULL;
-    return is_told ? size : VALUE_SIZE_DEFAULT;
+    const bool is_known = kv_command(kv, KV_READ, args, 3, &reply) == KV_OK &&
+                          input_size(slice_text(ctl_field_text(reply, args[2].data)), &size) ==
+                              NULL;
+    return is_known ? size : VALUE_SIZE_DEFAULT;
 }
 
 void ctl_import_begin(struct ctl_import *import, uint64_t identity)
@@ -197,7 +198,7 @@ void ctl_import_begin(struct ctl_import *import, uint64_t identity)
                    hash64(source, sizeof source));
     (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);
     (void)snprintf(import->library_ledger, sizeof import->library_ledger, "%s:libs", import->name);
-    import->value_size_max = ask_value_size(import->place->kv);
+    import->value_size_max = query_value_size_max(import->place->kv);
     const struct kv_bytes args[] = {kv_text("GET"), kv_text(import->name)};
     const struct kv_reply *saved = ctl_import_call(import, KV_READ, args, 2);
     if (saved->type == KV_STRING) resume(import, saved);

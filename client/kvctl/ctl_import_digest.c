@@ -65,14 +65,14 @@ bool ctl_digest_add_value(struct ctl_digest *digest, struct ctl_import *import,
     return reader.status == RDB_OK;
 }
 
-static bool expires_alike(uint64_t a_ms, uint64_t b_ms, uint64_t tolerance_ms)
+static bool is_same_expiry(uint64_t a_ms, uint64_t b_ms, uint64_t tolerance_ms)
 {
     if (a_ms == 0 || b_ms == 0) return a_ms == b_ms;
     return (a_ms > b_ms ? a_ms - b_ms : b_ms - a_ms) <= tolerance_ms;
 }
 
-/* Nothing of the key is left at the horizon. */
-static bool vanishes(const struct ctl_digest *digest)
+/* Whether the whole key has expired by the horizon. */
+static bool expires_entirely(const struct ctl_digest *digest)
 {
     return digest->lasting == 0 || ctl_digest_is_expiring(digest, digest->expiry_ms);
 }
@@ -83,8 +83,9 @@ enum ctl_match ctl_digest_compare(const struct ctl_digest *source, const struct 
     CHECK(source->horizon_ms == copy->horizon_ms);
     if (source->lasting == copy->lasting &&
         (source->lacks_counters || source->counters == copy->counters) &&
-        expires_alike(source->expiry_ms, copy->expiry_ms, tolerance_ms)) {
+        is_same_expiry(source->expiry_ms, copy->expiry_ms, tolerance_ms)) {
         return source->expiring == copy->expiring ? CTL_MATCH_EQUAL : CTL_MATCH_EXPIRING;
     }
-    return vanishes(source) && vanishes(copy) ? CTL_MATCH_EXPIRING : CTL_MATCH_DIFFERENT;
+    return expires_entirely(source) && expires_entirely(copy) ? CTL_MATCH_EXPIRING
+                                                              : CTL_MATCH_DIFFERENT;
 }

@@ -26,26 +26,26 @@ struct source {
     const char *path;
     uint8_t *bytes;
     uint64_t size;
-    uint64_t read_size; /* so far, some of it several times */
+    uint64_t read_size; /* bytes read so far, including rereads */
     bool is_verified;
     struct rdb_room room; /* for keys */
     struct buf functions; /* as in rdb_file.functions */
 };
 
-static void note_read(void *context, uint64_t size)
+static void on_read(void *context, uint64_t size)
 {
     struct source *source = context;
     const uint64_t before = source->read_size;
     source->read_size += size;
     if (source->read_size / RESIDENT_SIZE == before / RESIDENT_SIZE) return;
-    (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* It is only advice. */
+    (void)madvise(source->bytes, source->size, MADV_DONTNEED); /* A failure is harmless. */
     if (source->is_verified) return;
     ctl_progress_show(&source->import->progress, source->read_size / 2, source->size);
 }
 
-/* ---- what is refused ------------------------------------------------------------------------- */
+/* ---- rejected input -------------------------------------------------------------------------- */
 
-static void refuse_aof(struct source *source, const char *what)
+static void reject_aof(struct source *source, const char *what)
 {
     ctl_import_fail(source->import, CTL_REFUSED, "file",
                     "%s: %s; kvctl does not replay append-only files, so nothing was imported. "
@@ -55,22 +55,22 @@ static void refuse_aof(struct source *source, const char *what)
                     source->path, what);
 }
 
-static void refuse_content(struct source *source, const struct rdb_file *file, uint64_t sound_size)
+static void reject_content(struct source *source, const struct rdb_file *file, uint64_t valid_size)
 {
-    if (file->is_aof) refuse_aof(source, file->wrong);
+    if (file->is_aof) reject_aof(source, file->wrong);
     ctl_import_fail(source->import, CTL_REFUSED, "file",
                     "%s: %s (read up to byte %" PRIu64 "); nothing was imported", source->path,
-                    file->wrong, sound_size);
+                    file->wrong, valid_size);
 }
 
-static void refuse_path(struct source *source, const char *wrong)
+static void reject_path(struct source *source, const char *wrong)
 {
     ctl_import_fail(source->import, CTL_USAGE, "file",
                     "%s: %s; give an RDB file, or redis://HOST:PORT", source->path, wrong);
 }
 
-/* The content does not always show it: an incremental file may be empty, and a replica may use the RDB file of a full
- * synchronization as its base. */
+/* Recognizes a part of an append-only file by its name, because the content is not conclusive: an incremental file may
+ * be empty, and a replica may use the RDB file of a full synchronization as its base. */
 static const char *aof_part_of(const char *path)
 {
     if (fnmatch("*.[0-9]*.base.rdb", basename(path), 0) == 0 ||
@@ -84,18 +84,18 @@ static const char *aof_part_of(const char *path)
     return NULL;
 }
 
-static void refuse_directory(struct source *source)
+static void reject_directory(struct source *source)
 {
     DIR *directory = opendir(source->path);
     for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
         const char *name = entry->d_name;
         if (aof_part_of(name) != NULL || fnmatch("*.aof", name, 0) == 0 ||
             strcmp(name, "appendonlydir") == 0) {
-            refuse_aof(source, "it is a directory with an append-only file");
+            reject_aof(source, "it is a directory with an append-only file");
         }
     }
     if (directory != NULL) (void)closedir(directory);
-    refuse_path(source, "it is a directory");
+    reject_path(source, "it is a directory");
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
@@ -105,10 +105,10 @@ static void map(struct source *source, int fd)
     source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
     if (source->bytes != MAP_FAILED) return;
     source->bytes = NULL;
-    refuse_path(source, source->size == 0 ? "it is empty" : strerror(errno));
+    reject_path(source, source->size == 0 ? "it is empty" : strerror(errno));
 }
 
-/* Fills @chunk, but for the end of the input, and returns how much of it. A signal ends the wait. */
+/* Fills @chunk, unless the input ends or a signal arrives first. Returns the number of bytes read. */
 static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SIZE])
 {
     uint64_t size = 0;
@@ -118,12 +118,12 @@ static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SI
         const ssize_t count = read(fd, chunk + size, CHUNK_SIZE - size);
         if (count == 0) break;
         if (count > 0) size += (uint64_t)count;
-        if (count < 0 && errno != EAGAIN && errno != EINTR) refuse_path(source, strerror(errno));
+        if (count < 0 && errno != EAGAIN && errno != EINTR) reject_path(source, strerror(errno));
     }
     return size;
 }
 
-/* False: writing failed, see errno. */
+/* Copies @fd to @out. Returns false and sets errno if a write fails. */
 static bool spool(struct source *source, int fd, FILE *out)
 {
     uint8_t chunk[CHUNK_SIZE];
@@ -132,7 +132,7 @@ static bool spool(struct source *source, int fd, FILE *out)
     for (uint64_t size; (size = read_chunk(source, fd, chunk)) > 0; source->size += size) {
         if (source->size == 0) {
             rdb_file_begin(&file, slice_of(chunk, size));
-            if (file.wrong != NULL) refuse_content(source, &file, 0);
+            if (file.wrong != NULL) reject_content(source, &file, 0);
         }
         if (fwrite(chunk, 1, size, out) != size) return false;
     }
@@ -155,7 +155,7 @@ static void map_pipe(struct source *source, int fd)
     }
     if (source->import->exit == CTL_DONE) map(source, temporary);
     if (out != NULL) {
-        (void)fclose(out); /* It was flushed, and the mapping keeps the file. */
+        (void)fclose(out); /* The data is flushed, and the mapping keeps the file. */
     } else if (temporary >= 0) {
         (void)close(temporary);
     }
@@ -169,18 +169,18 @@ static void open_source(struct source *source, const char *path)
     const int fd = is_stdin ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     source->path = is_stdin ? "standard input" : path;
     if (fd < 0 || fstat(fd, &status) != 0) {
-        refuse_path(source, strerror(errno));
+        reject_path(source, strerror(errno));
     } else if (S_ISDIR(status.st_mode)) {
-        refuse_directory(source);
+        reject_directory(source);
     } else if (aof_part_of(path) != NULL) {
-        refuse_aof(source, aof_part_of(path));
+        reject_aof(source, aof_part_of(path));
     } else if (S_ISREG(status.st_mode)) {
         source->size = (uint64_t)status.st_size;
         map(source, fd);
     } else if (S_ISFIFO(status.st_mode) || S_ISSOCK(status.st_mode)) {
         map_pipe(source, fd);
     } else {
-        refuse_path(source, "it is neither a regular file nor a pipe");
+        reject_path(source, "it is neither a regular file nor a pipe");
     }
     if (fd >= 0 && !is_stdin) (void)close(fd);
 }
@@ -198,14 +198,14 @@ static uint64_t verify(struct source *source)
     struct ctl_import *import = source->import;
     struct rdb_file file;
     struct rdb_entry entry;
-    uint64_t sound_size = 0;
+    uint64_t valid_size = 0;
     uint64_t sum = 0;
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
     file.functions = &source->functions;
     while (rdb_file_next(&file, &source->room, &entry)) {
         if (!ctl_import_goes_on(import)) return 0;
-        note_read(source, entry.key.size);
-        sound_size = offset_of(source, &file);
+        on_read(source, entry.key.size);
+        valid_size = offset_of(source, &file);
     }
     if (file.wrong == NULL) {
         const uint64_t size = offset_of(source, &file) - sizeof sum;
@@ -213,7 +213,7 @@ static uint64_t verify(struct source *source)
         if (file.checksum != 0 && file.checksum != sum) file.wrong = "its checksum is wrong";
     }
     if (file.wrong != NULL) {
-        refuse_content(source, &file, sound_size);
+        reject_content(source, &file, valid_size);
         return 0;
     }
     if (file.checksum == 0) {
@@ -257,7 +257,7 @@ static void copy(struct source *source)
     struct rdb_entry entry;
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
     while (ctl_import_goes_on(import) && rdb_file_next(&file, &source->room, &entry)) {
-        note_read(source, entry.key.size);
+        on_read(source, entry.key.size);
         if (offset_of(source, &file) <= import->bookmark.offset) continue;
         if (ctl_import_wants(import, file.database, entry.key)) {
             copy_key(import, file.database, &entry);
@@ -277,7 +277,7 @@ void ctl_import_file(struct ctl_import *import, const char *path)
     struct source source = {.import = import};
     open_source(&source, path);
     if (source.bytes == NULL) return;
-    import->room.work = note_read;
+    import->room.work = on_read;
     import->room.context = &source;
     source.room = import->room;
     source.room.name = &key;

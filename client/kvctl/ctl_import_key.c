@@ -27,10 +27,10 @@ struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE])
     return kv_text(text);
 }
 
-/* ---- looking at it --------------------------------------------------------------------------- */
+/* ---- validation ------------------------------------------------------------------------------ */
 
-struct survey {
-    const char *unfit;
+struct summary {
+    const char *error;
     enum key_type type;
     uint64_t count, size;
     struct slice groups; /* Stream only: the bytes after its head. */
@@ -56,47 +56,47 @@ bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *ite
     return true;
 }
 
-static void survey_stream(struct ctl_import *import, struct rdb_reader *reader,
-                          struct survey *survey)
+static void summarize_stream(struct ctl_import *import, struct rdb_reader *reader,
+                             struct summary *summary)
 {
     struct rdb_stream_item item;
     struct rdb_stream stream = {.reader = reader, .index = &import->bufs[3]};
-    while (survey->unfit == NULL && ctl_import_next_item(&stream, &item)) {
+    while (summary->error == NULL && ctl_import_next_item(&stream, &item)) {
         struct slice value = item.bytes;
         uint64_t count = 0;
-        survey->item_count += item.kind >= RDB_STREAM_GROUP;
+        summary->item_count += item.kind >= RDB_STREAM_GROUP;
         if (item.kind != RDB_STREAM_ENTRY) {
             if (value.size > ELEMENT_NAME_SIZE_MAX)
-                survey->unfit = "the name of a group or consumer is longer than 65500 bytes";
+                summary->error = "the name of a group or consumer is longer than 65500 bytes";
         } else if (value.size > import->value_size_max) {
-            survey->unfit = TOO_LONG;
+            summary->error = TOO_LONG;
         } else if (stream_take_count(&value, &count) && count + 8 > COMMAND_ARGS_MAX) {
-            survey->unfit = "an entry has more than 65532 fields";
+            summary->error = "an entry has more than 65532 fields";
         }
-        survey->size += item.bytes.size;
+        summary->size += item.bytes.size;
     }
-    survey->groups = stream.groups;
+    summary->groups = stream.groups;
 }
 
-static struct survey survey_of(struct ctl_import *import, const struct rdb_entry *entry)
+static struct summary summarize(struct ctl_import *import, const struct rdb_entry *entry)
 {
     struct rdb_reader reader;
     struct element element;
     rdb_read_begin(&reader, &entry->value, &import->room);
-    struct survey survey = {.type = reader.type};
-    if (reader.type == KEY_STREAM) survey_stream(import, &reader, &survey);
-    while (reader.type != KEY_STREAM && survey.unfit == NULL && next(&reader, &element)) {
-        if (element.value.size > import->value_size_max) survey.unfit = TOO_LONG;
+    struct summary summary = {.type = reader.type};
+    if (reader.type == KEY_STREAM) summarize_stream(import, &reader, &summary);
+    while (reader.type != KEY_STREAM && summary.error == NULL && next(&reader, &element)) {
+        if (element.value.size > import->value_size_max) summary.error = TOO_LONG;
         if (element.name.size > ELEMENT_NAME_SIZE_MAX) {
-            survey.unfit = "a field or member is longer than 65500 bytes";
+            summary.error = "a field or member is longer than 65500 bytes";
         }
-        survey.size += element.name.size + element.value.size;
+        summary.size += element.name.size + element.value.size;
     }
-    survey.count = reader.count;
-    if (reader.status == RDB_TOO_LONG) survey.unfit = TOO_LONG;
-    if (reader.status == RDB_FOREIGN) survey.unfit = rdb_foreign_name(&reader);
-    if (reader.status == RDB_BAD) survey.unfit = "it is malformed, or from a newer server version";
-    return survey;
+    summary.count = reader.count;
+    if (reader.status == RDB_TOO_LONG) summary.error = TOO_LONG;
+    if (reader.status == RDB_FOREIGN) summary.error = rdb_foreign_name(&reader);
+    if (reader.status == RDB_BAD) summary.error = "it is malformed, or from a newer server version";
+    return summary;
 }
 
 /* ---- in one command -------------------------------------------------------------------------- */
@@ -107,13 +107,13 @@ static void put_string(struct ctl_import *import, const struct rdb_entry *entry)
     struct rdb_reader reader;
     struct element string;
     rdb_read_begin(&reader, &entry->value, &import->room);
-    (void)next(&reader, &string); /* The survey has read it. */
+    (void)next(&reader, &string); /* summarize() has validated the value. */
     const struct kv_bytes args[] = {kv_text("SET"), ctl_bytes(entry->key), ctl_bytes(string.value),
                                     kv_text("PXAT"), ctl_digits(entry->expiry_ms, expiry)};
     ctl_import_queue(import, args, entry->expiry_ms != 0 ? 5 : 3);
 }
 
-/* Its encoding is a known one, though its version may not be. */
+/* The value's encoding is supported, although its RDB version may not be. */
 void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count)
 {
     char expiry[RDB_DIGITS_SIZE];
@@ -220,20 +220,20 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
 
 const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry)
 {
-    const struct survey survey = survey_of(import, entry);
-    if (survey.unfit != NULL || survey.count == 0) return survey.unfit;
-    if (survey.type == KEY_STRING) {
+    const struct summary summary = summarize(import, entry);
+    if (summary.error != NULL || summary.count == 0) return summary.error;
+    if (summary.type == KEY_STRING) {
         put_string(import, entry);
-    } else if (survey.count <= PIECE_COUNT && survey.size <= CTL_IMPORT_PIECE_SIZE &&
+    } else if (summary.count <= PIECE_COUNT && summary.size <= CTL_IMPORT_PIECE_SIZE &&
                entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max) {
-        put_whole(import, entry, survey.count);
-    } else if (survey.type == KEY_STREAM) {
-        ctl_import_stream(import, &entry->value, survey.groups, survey.item_count);
+        put_whole(import, entry, summary.count);
+    } else if (summary.type == KEY_STREAM) {
+        ctl_import_stream(import, &entry->value, summary.groups, summary.item_count);
         publish(import, entry);
     } else {
         put_pieces(import, entry);
     }
     import->copied_count++;
-    import->copied_size += survey.size;
+    import->copied_size += summary.size;
     return NULL;
 }

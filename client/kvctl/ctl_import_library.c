@@ -59,7 +59,7 @@ static const char *execute(struct ctl_import *import, const struct kv_bytes *arg
     return NULL;
 }
 
-/* SADD or SREM on the set of imported libraries. True: it has changed the set. */
+/* Executes SADD or SREM on the set of imported libraries. Returns true if the set changed. */
 static bool change_ledger(struct ctl_import *import, const char *command, struct slice name)
 {
     const struct kv_bytes args[] = {kv_text(command), kv_text(import->library_ledger),
@@ -67,8 +67,8 @@ static bool change_ledger(struct ctl_import *import, const char *command, struct
     return ctl_import_call(import, KV_WRITE, args, 3)->integer > 0;
 }
 
-/* Returns why it cannot be loaded, or NULL. A library of the cluster's own that it fails to replace stays out of the
- * ledger. */
+/* Returns why the library cannot be loaded, or NULL. If it fails to replace a library that was not imported, that
+ * library stays out of the ledger. */
 static const char *load(struct ctl_import *import, struct slice name, struct slice code,
                         char why[CTL_IMPORT_WHY_SIZE])
 {
@@ -85,7 +85,7 @@ static const char *load(struct ctl_import *import, struct slice name, struct sli
     return why;
 }
 
-/* Deletes the imported libraries that are among @libraries, or if not @are_listed those that are not. */
+/* Deletes the imported libraries that are in @libraries if @are_listed, and otherwise those that are not in it. */
 static void delete_imported(struct ctl_import *import, struct slice libraries, bool are_listed)
 {
     struct buf names = {0};
@@ -110,7 +110,7 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
 
 /* ---- all libraries --------------------------------------------------------------------------- */
 
-/* Those that fail are added to @failed, or reported if that is NULL. */
+/* Libraries that fail to load are added to @failed, or reported if that is NULL. */
 static void load_all(struct ctl_import *import, struct slice libraries, struct buf *failed)
 {
     char text[CTL_IMPORT_WHY_SIZE];
@@ -128,8 +128,9 @@ static void load_all(struct ctl_import *import, struct slice libraries, struct b
     }
 }
 
-/* A function that has moved between two libraries conflicts with the old version of the other one. So what fails is
- * retried after all others, and without its own old version, which must not pass for the present one either. */
+/* A function that has moved between two libraries conflicts with the old version of the other library. A failed library
+ * is therefore retried after all others. Its own old version is deleted first, so that it cannot be mistaken for the
+ * current one. */
 void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
 {
     struct buf failed = {0};

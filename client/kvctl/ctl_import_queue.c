@@ -28,7 +28,7 @@ bool ctl_import_check(struct ctl_import *import, enum kv_err err)
     return false;
 }
 
-static enum kv_err open_place(struct ctl_import *import, uint64_t target)
+static enum kv_err open_target(struct ctl_import *import, uint64_t target)
 {
     struct ctl_import_place *place = import->place;
     struct kv_cluster cluster;
@@ -55,7 +55,7 @@ bool ctl_import_use(struct ctl_import *import, uint64_t target)
     if (import->place == &import->places[target]) return true;
     if (!ctl_import_flush(import)) return false;
     import->place = &import->places[target];
-    return import->place->kv != NULL || ctl_import_check(import, open_place(import, target));
+    return import->place->kv != NULL || ctl_import_check(import, open_target(import, target));
 }
 
 bool ctl_import_enter(struct ctl_import *import, uint64_t target)
@@ -98,7 +98,7 @@ void ctl_import_delete(struct ctl_import *import, struct kv_bytes key)
     ctl_import_queue(import, args, 2);
 }
 
-static void complain_of_queue(struct ctl_import *import, enum kv_err err)
+static void report_queue_error(struct ctl_import *import, enum kv_err err)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
     struct reader keys = reader_of(buf_slice(&import->queued_keys));
@@ -115,7 +115,7 @@ bool ctl_import_flush(struct ctl_import *import)
 {
     if (import->exit != CTL_DONE || import->queued_count == 0) return import->exit == CTL_DONE;
     const enum kv_err err = kv_pipeline_execute(import->place->pipeline);
-    if (err != KV_OK) complain_of_queue(import, err);
+    if (err != KV_OK) report_queue_error(import, err);
     import->queued_count = 0;
     import->queued_size = 0;
     import->queued_keys.size = 0;

@@ -10,7 +10,7 @@
 static struct {
     struct buf text; /* lines read but not yet returned */
     uint64_t start;  /* offset of the unreturned part */
-    bool is_begun;
+    bool has_started;
     bool has_failed;   /* A read error was reported. */
     const char *wrong; /* an error that affects the whole input */
     unsigned long count;
@@ -21,15 +21,15 @@ unsigned long ctl_line_number(void)
     return input.count;
 }
 
-/* UTF-16 is never typed: all that follows is read, and decoded with the beginning. */
-static void read_wide(void)
+/* UTF-16 input is never interactive, so the rest of it is read at once and decoded together with the first line. */
+static void read_utf16(void)
 {
     struct buf bytes = input.text;
     struct slice text;
     size_t got = 1;
     while (got > 0) {
-        uint8_t *room = buf_reserve(&bytes, 4096);
-        got = fread(room, 1, 4096, stdin);
+        uint8_t *space = buf_reserve(&bytes, 4096);
+        got = fread(space, 1, 4096, stdin);
         bytes.size += got;
     }
     input.text = (struct buf){0};
@@ -38,7 +38,7 @@ static void read_wide(void)
     buf_close(&bytes);
 }
 
-/* The next piece up to a line feed. False: there is none. */
+/* Reads up to the next line feed. Returns false at the end of the input. */
 static bool read_more(void)
 {
     static char *line;
@@ -46,7 +46,7 @@ static bool read_more(void)
     const ssize_t size = getline(&line, &capacity, stdin);
     input.text.size = 0;
     input.start = 0;
-    /* A read error is no end of the input: the lines before it are an incomplete script or transaction. */
+    /* A read error must not look like the end of the input: the script or transaction is incomplete. */
     if (ferror(stdin) != 0 && !input.has_failed) {
         input.has_failed = true;
         input.wrong = "the standard input cannot be read";
@@ -54,12 +54,12 @@ static bool read_more(void)
     }
     if (size <= 0 || input.has_failed) return false;
     buf_append(&input.text, line, (uint64_t)size);
-    if (!input.is_begun && input_is_wide(buf_slice(&input.text))) read_wide();
-    input.is_begun = true;
+    if (!input.has_started && input_is_wide(buf_slice(&input.text))) read_utf16();
+    input.has_started = true;
     return true;
 }
 
-/* The size of the first line of @text. A CR ends it, too, unless it stands in quotes, where it is a byte of a value. */
+/* Returns the size of the first line of @text. A CR also ends a line, except in quotes, where it is part of a value. */
 static uint64_t line_size(struct slice text)
 {
     uint8_t quote = 0;
@@ -93,8 +93,7 @@ const char *ctl_read_line(const char **wrong)
                                        input.text.size - input.start);
     const uint64_t size = line_size(rest);
     const uint64_t begin = input.start;
-    if (size == rest.size)
-        buf_u8(&input.text, '\n'); /* The last line has no end; there is one now. */
+    if (size == rest.size) buf_u8(&input.text, '\n'); /* Terminates the last line. */
     uint8_t *line = input.text.data + begin;
     const bool is_pair = line[size] == '\r' && size + 1 < rest.size && line[size + 1] == '\n';
     input.start = begin + size + (is_pair ? 2 : 1);

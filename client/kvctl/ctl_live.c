@@ -10,19 +10,19 @@
 #define IDLE_MS 1000
 #define ROUND_MS 50 /* A key that changes constantly is copied once per round. */
 #define RETRY_MS 200
-#define FAILURES_MAX 5u        /* walks in a row that do not lead to following, or to the end */
+#define FAILURES_MAX 5u        /* consecutive walks that reach neither following nor the end */
 #define STOP_MS 5000           /* Time for writers to stop when the import is due to end. */
-#define PASSES_MAX 3u          /* of the verification */
-#define INSPECT_MS 100         /* during a pass */
+#define PASSES_MAX 3u          /* verification passes */
+#define INSPECT_MS 100         /* inspection interval during a pass */
 #define PROBED_COUNT_MAX 1024u /* databases */
 #define PAGE_COUNT "1000"
 #define CHANGED_SIZE_DUE (16u * MIB) /* A walk pauses at this size of changed keys. */
 
 /* ---- all keys -------------------------------------------------------------------------------- */
 
-static void visit_page(struct ctl_live *live, struct ctl_names *page, enum ctl_live_mode mode)
+static void process_page(struct ctl_live *live, struct ctl_names *page, enum ctl_live_mode mode)
 {
-    static const char *const doings[] = {"copying", "comparing", "looking for deleted keys"};
+    static const char *const labels[] = {"copying", "comparing", "looking for deleted keys"};
     char text[CTL_IMPORT_TEXT_SIZE];
     char size[CTL_SIZE_TEXT];
     live->walked_count += page->count;
@@ -31,7 +31,7 @@ static void visit_page(struct ctl_live *live, struct ctl_names *page, enum ctl_l
     if (live->is_verifying && ctl_now_ms() - live->inspected_ms >= INSPECT_MS)
         ctl_live_catch_up(live);
     (void)snprintf(text, sizeof text, "%s%s: %" PRIu64 " of about %" PRIu64 " keys, %s written",
-                   live->is_verifying ? "verifying, " : "", doings[mode], live->walked_count,
+                   live->is_verifying ? "verifying, " : "", labels[mode], live->walked_count,
                    live->total_count, ctl_size_text(live->import->copied_size, size));
     ctl_progress_say(&live->import->progress, text);
 }
@@ -54,7 +54,7 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
             if (!ctl_live_wants(live, database, reply[i].text)) continue;
             (void)ctl_names_add(&page, database, reply[i].text);
         }
-        visit_page(live, &page, mode);
+        process_page(live, &page, mode);
     } while (cursor != 0 && ctl_live_is_well(live));
 }
 
@@ -75,18 +75,18 @@ static void probe_databases(struct ctl_live *live, struct buf *databases)
 static void walk(struct ctl_live *live, enum ctl_live_mode mode)
 {
     const int64_t only = live->import->only_database;
-    const uint64_t usual = only < 0 ? 0 : (uint64_t)only;
+    const uint64_t first = only < 0 ? 0 : (uint64_t)only;
     struct buf databases = {0};
     ctl_redis_put(&live->data, "INFO keyspace", CTL_NO_WORD);
     struct slice info = ctl_redis_read(&live->data)->text;
     const bool is_listed = ctl_live_field(info, "\ndb").size > 0;
     live->walked_count = 0;
     live->total_count = 0;
-    buf_u64(&databases, usual);
+    buf_u64(&databases, first);
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
         const uint64_t database = ctl_live_number(line);
         if (!ctl_import_wants(live->import, database, CTL_NO_WORD)) continue;
-        if (database != usual) buf_u64(&databases, database);
+        if (database != first) buf_u64(&databases, database);
         live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
     }
     if (!is_listed && only < 0) probe_databases(live, &databases);
@@ -112,7 +112,7 @@ static void prune_database(struct ctl_live *live, uint64_t target)
             const struct kv_reply *key = &reply->items[1].items[i];
             (void)ctl_names_add(&page, database, slice_of(key->data, key->size));
         }
-        visit_page(live, &page, CTL_LIVE_PRUNE);
+        process_page(live, &page, CTL_LIVE_PRUNE);
         if (strcmp(cursor, "0") == 0) return;
     }
 }
@@ -143,17 +143,17 @@ static void prune_after_gap(struct ctl_live *live)
 
 /* ---- the changes ----------------------------------------------------------------------------- */
 
-/* Deliveries, claims and acknowledgements are not notified. To find them here saves a verification pass. */
+/* Deliveries, claims and acknowledgements produce no notification. Finding them here saves a verification pass. */
 static void compare_streams(struct ctl_live *live)
 {
     struct ctl_names streams = {0};
     const uint64_t same_count = live->import->same_count;
     ctl_names_add_all(&streams, &live->streams);
     ctl_live_visit(live, &streams, CTL_LIVE_COMPARE);
-    live->import->same_count = same_count; /* They were counted when they were met. */
+    live->import->same_count = same_count; /* The walk has already counted these keys. */
 }
 
-/* Copies what was notified before the call. */
+/* Copies the keys that were notified before the call. */
 static void run_round(struct ctl_live *live)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
@@ -182,15 +182,15 @@ static void fail_as_busy(struct ctl_live *live)
 /* Follows until the signal, if the import waits for one, and until the source is idle. */
 static void await_idle(struct ctl_live *live)
 {
-    const bool is_patient = live->listens && live->idle_ms >= 0;
-    const int64_t idle_ms = is_patient ? live->idle_ms : IDLE_MS;
+    const bool waits_forever = live->listens && live->idle_ms >= 0;
+    const int64_t idle_ms = waits_forever ? live->idle_ms : IDLE_MS;
     int64_t deadline_ms = INT64_MAX;
     while (ctl_live_is_well(live)) {
         const int64_t begin_ms = ctl_now_ms();
         const bool may_end = !live->import->ends_at_signal || ctl_import_is_signalled();
         run_round(live);
         if (may_end && begin_ms - live->written_ms >= idle_ms) return;
-        if (may_end && !is_patient && deadline_ms == INT64_MAX)
+        if (may_end && !waits_forever && deadline_ms == INT64_MAX)
             deadline_ms = ctl_now_ms() + STOP_MS;
         if (live->written_ms > deadline_ms && ctl_live_is_well(live)) fail_as_busy(live);
         (void)poll(NULL, 0, ROUND_MS);
@@ -199,7 +199,7 @@ static void await_idle(struct ctl_live *live)
 
 /* ---- the verification ------------------------------------------------------------------------ */
 
-/* One pass. True: the cluster has what the source has. */
+/* Runs one verification pass. Returns true if the cluster matches the source. */
 static bool verify(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
@@ -234,7 +234,7 @@ static bool verify(struct ctl_live *live)
     return false;
 }
 
-/* After a walk. Returns with a verified copy, a gap or a failure. */
+/* Follows changes and verifies, after a walk. Returns with a verified copy, a gap or a failure. */
 static void finish(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
@@ -248,22 +248,22 @@ static void finish(struct ctl_live *live)
         await_idle(live);
         if (live->listens) compare_streams(live);
     } while (ctl_live_is_well(live) && !verify(live));
-    /* After a signal a gap is closed all the same. */
+    /* A gap is repaired even after a signal. */
     import->ends_at_signal = import->ends_at_signal && ctl_import_is_signalled();
 }
 
 /* ---- gaps ------------------------------------------------------------------------------------ */
 
-/* NULL: neither connection has failed. */
-static const struct ctl_redis *failed_of(const struct ctl_live *live)
+/* Returns the connection that has failed, or NULL. */
+static const struct ctl_redis *failed_connection(const struct ctl_live *live)
 {
     if (live->data.state > CTL_REDIS_OPEN) return &live->data;
     return live->events.state > CTL_REDIS_OPEN ? &live->events : NULL;
 }
 
-static void give_up_if_failed(struct ctl_live *live)
+static void report_connection_error(struct ctl_live *live)
 {
-    const struct ctl_redis *failed = failed_of(live);
+    const struct ctl_redis *failed = failed_connection(live);
     if (failed == NULL) return;
     const bool is_lost = failed->state == CTL_REDIS_LOST;
     ctl_import_fail(live->import, is_lost ? CTL_NO_ANSWER : CTL_REFUSED, "source", "%s: %s%s",
@@ -275,7 +275,7 @@ static void give_up_if_failed(struct ctl_live *live)
 static void reconnect(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
-    const struct ctl_redis *failed = failed_of(live);
+    const struct ctl_redis *failed = failed_connection(live);
     const int64_t end_ms = ctl_now_ms() + import->timeout_ms;
     if (!ctl_import_goes_on(import) || (failed != NULL && failed->state != CTL_REDIS_LOST)) return;
     ctl_note(import->ctl, &import->progress, "%s: %s; comparing all keys", live->url.address,
@@ -313,17 +313,17 @@ static void run(struct ctl_live *live)
         if (failure_count == FAILURES_MAX) break;
         reconnect(live);
     }
-    if (live->gap != NULL && failed_of(live) == NULL) fail_as_busy(live);
+    if (live->gap != NULL && failed_connection(live) == NULL) fail_as_busy(live);
 }
 
 /* ---- the command line ------------------------------------------------------------------------ */
 
-static const char *take_source(struct ctl_live *live, const struct ctl_args *args)
+static const char *parse_source(struct ctl_live *live, const struct ctl_args *args)
 {
     struct ctl_redis_url *url = &live->url;
     const char *password = getenv("KVCTL_SOURCE_PASS");
-    const char *wrong = ctl_redis_url_parse(args->words[0].data, url);
-    if (wrong != NULL) return wrong;
+    const char *error = ctl_redis_url_parse(args->words[0].data, url);
+    if (error != NULL) return error;
     if (password != NULL && url->password[0] == 0) {
         (void)snprintf(url->password, sizeof url->password, "%s", password);
     }
@@ -341,16 +341,16 @@ static const char *take_source(struct ctl_live *live, const struct ctl_args *arg
     return NULL;
 }
 
-static bool take_options(struct ctl_live *live, const struct ctl_args *args)
+static bool parse_options(struct ctl_live *live, const struct ctl_args *args)
 {
     const bool has_idle = ctl_is_given(args, CTL_IDLE);
     const bool is_endless = ctl_is_given(args, CTL_FOLLOW);
-    const char *wrong = take_source(live, args);
+    const char *error = parse_source(live, args);
     live->listens = !ctl_is_given(args, CTL_NO_FOLLOW);
     live->configures = !ctl_is_given(args, CTL_NOTIFIED);
     live->idle_ms = is_endless ? -1 : IDLE_MS;
-    if (wrong != NULL) {
-        ctl_import_fail(live->import, CTL_USAGE, "usage", "the URL: %s", wrong);
+    if (error != NULL) {
+        ctl_import_fail(live->import, CTL_USAGE, "usage", "the URL: %s", error);
     } else if (has_idle + is_endless + !live->listens > 1) {
         ctl_import_fail(live->import, CTL_USAGE, "usage",
                         "--idle, --follow and --no-follow are mutually exclusive");
@@ -363,17 +363,17 @@ static bool take_options(struct ctl_live *live, const struct ctl_args *args)
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
 {
     struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
-    if (take_options(&live, args)) ctl_live_connect(&live);
+    if (parse_options(&live, args)) ctl_live_connect(&live);
     if (ctl_live_is_well(&live)) {
         ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
-        import->bookmark.skipped_count = 0; /* They are met again. */
+        import->bookmark.skipped_count = 0; /* The walk counts skipped keys again. */
         import->flushed = ctl_live_hear;
         import->context = &live;
         run(&live);
         import->flushed = NULL;
         import->context = NULL;
     }
-    give_up_if_failed(&live);
+    report_connection_error(&live);
     ctl_live_leave(&live);
     if (ctl_is_given(args, CTL_KEEP)) {
         ctl_import_save(import);

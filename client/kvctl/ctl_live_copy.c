@@ -11,20 +11,20 @@
 
 #define NAME_OVERHEAD_SIZE 80u
 /* Total size of the values requested together, which the server must buffer. */
-#define ASKED_SIZE_MAX (16u * MIB)
+#define REQUESTED_SIZE_MAX (16u * MIB)
 #define SIZE_ASSUMED (256u * KIB) /* assumed if the server does not report a size */
 #define DUMP_SIZE_MAX (4u * MIB)  /* The copy of a larger key is read in pages. */
 /* Upper bound for reading a group of keys from both sides, plus one second per MiB. */
 #define HORIZON_MS 10000u
 /* Without PEXPIRETIME an expiry is known only up to the latency of the server. */
 #define PTTL_TOLERANCE_MS 1000u
-#define NAMED_COUNT_MAX 20u /* keys that differ */
+#define NAMED_COUNT_MAX 20u /* differing keys that are reported by name */
 
 /* ---- sets of keys ---------------------------------------------------------------------------- */
 
 struct name {
     uint64_t database;
-    struct slice key; /* In a set its bytes follow. */
+    struct slice key; /* In a set, the key's bytes follow this struct. */
 };
 
 static int compare(const void *left, const void *right)
@@ -103,16 +103,16 @@ struct batch {
     uint64_t size; /* of the keys */
     struct row {
         struct slice key;
-        enum fate { FATE_NONE, FATE_COPY, FATE_DELETE, FATE_FORGET } fate;
-        bool is_absent;         /* at the source */
-        uint64_t size;          /* of the value, about */
-        int64_t expiry_ms;      /* at the source, as PEXPIRETIME gives it */
-        struct ctl_digest held; /* of what the cluster has */
+        enum action { ACTION_NONE, ACTION_COPY, ACTION_DELETE, ACTION_UNTRACK } action;
+        bool is_absent;                /* at the source */
+        uint64_t size;                 /* approximate size of the value */
+        int64_t expiry_ms;             /* at the source, as PEXPIRETIME gives it */
+        struct ctl_digest copy_digest; /* digest of the cluster's copy */
     } rows[CTL_IMPORT_BATCH_COUNT];
 };
 
 /* A key is reported once, and counted for as long as there is a reason @why it cannot be imported. */
-static void judge(struct batch *batch, struct slice key, const char *why)
+static void update_skipped(struct batch *batch, struct slice key, const char *why)
 {
     struct ctl_live *live = batch->live;
     if (why == NULL) {
@@ -122,43 +122,43 @@ static void judge(struct batch *batch, struct slice key, const char *why)
     }
 }
 
-static enum fate fate_of(struct batch *batch, struct row *row, struct slice type)
+static enum action choose_action(struct batch *batch, struct row *row, struct slice type)
 {
     const struct slice key = row->key;
     char why[CTL_IMPORT_TEXT_SIZE + 16];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = batch->live->import;
-    const char *unfit = ctl_import_unfit(ctl_import_target(import, batch->database), key);
+    const char *key_error = ctl_import_unfit(ctl_import_target(import, batch->database), key);
     if (slice_equal_fold(type, "none")) {
-        judge(batch, key, NULL);
-        row->is_absent = unfit == NULL;
-    } else if (unfit == NULL && type_find(type) != KEY_TYPES) {
+        update_skipped(batch, key, NULL);
+        row->is_absent = key_error == NULL;
+    } else if (key_error == NULL && type_find(type) != KEY_TYPES) {
         if (slice_equal_fold(type, "stream"))
             (void)ctl_names_add(&batch->live->streams, batch->database, key);
-        return batch->mode == CTL_LIVE_PRUNE ? FATE_NONE : FATE_COPY;
+        return batch->mode == CTL_LIVE_PRUNE ? ACTION_NONE : ACTION_COPY;
     } else {
         (void)snprintf(why, sizeof why, "its type is %s", ctl_import_key_text(type, text));
-        judge(batch, key, unfit != NULL ? unfit : why);
+        update_skipped(batch, key, key_error != NULL ? key_error : why);
     }
-    return unfit == NULL ? FATE_DELETE : FATE_NONE;
+    return key_error == NULL ? ACTION_DELETE : ACTION_NONE;
 }
 
-static void take_fate(struct batch *batch, struct row *row)
+static void read_action(struct batch *batch, struct row *row)
 {
     struct ctl_live *live = batch->live;
     const struct resp_node *type = ctl_redis_read(&live->data);
     if (!ctl_live_is_redirect(type)) {
         type = ctl_redis_check(&live->data, type, "TYPE");
-        if (live->data.state == CTL_REDIS_OPEN) row->fate = fate_of(batch, row, type->text);
+        if (live->data.state == CTL_REDIS_OPEN) row->action = choose_action(batch, row, type->text);
     } else if (live->forgets_moved && batch->mode == CTL_LIVE_PRUNE) {
-        row->fate = FATE_FORGET;
+        row->action = ACTION_UNTRACK;
         live->moved_count++;
     } else {
         ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, CTL_LIVE_SLOTS_MOVE);
     }
 }
 
-static void ask_fates(struct batch *batch)
+static void query_actions(struct batch *batch)
 {
     struct ctl_redis *data = &batch->live->data;
     const bool needs_sizes = batch->mode != CTL_LIVE_PRUNE;
@@ -168,21 +168,21 @@ static void ask_fates(struct batch *batch)
         if (needs_sizes) ctl_redis_put(data, "MEMORY USAGE", batch->rows[i].key);
     }
     for (struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
-        take_fate(batch, row);
+        read_action(batch, row);
         const struct resp_node *size = needs_sizes ? ctl_redis_read(data) : NULL;
         row->size = size != NULL && size->kind == RESP_INT ? (uint64_t)size->integer : SIZE_ASSUMED;
     }
 }
 
-/* The command @name, with @first unless that is NULL, for all keys of a @fate. */
-static void queue_keys(struct batch *batch, const char *name, const char *first, enum fate fate)
+/* Queues the command @name for all keys with this @action. @first precedes the keys unless it is NULL. */
+static void queue_keys(struct batch *batch, const char *name, const char *first, enum action action)
 {
     struct kv_bytes args[2 + CTL_IMPORT_BATCH_COUNT] = {kv_text(name)};
     const size_t head_count = first != NULL ? 2 : 1;
     size_t count = head_count;
     if (first != NULL) args[1] = kv_text(first);
     for (uint32_t i = 0; i < batch->count; i++) {
-        if (batch->rows[i].fate == fate) args[count++] = ctl_bytes(batch->rows[i].key);
+        if (batch->rows[i].action == action) args[count++] = ctl_bytes(batch->rows[i].key);
     }
     if (count > head_count) ctl_import_queue(batch->live->import, args, count);
 }
@@ -190,7 +190,7 @@ static void queue_keys(struct batch *batch, const char *name, const char *first,
 /* ---- comparing ------------------------------------------------------------------------------- */
 
 /* Computes a digest from the PEXPIRETIME and DUMP replies at @at. Returns false if they are unusable. */
-static bool take_dump(struct ctl_import *import, size_t at, struct ctl_digest *digest)
+static bool digest_from_dump(struct ctl_import *import, size_t at, struct ctl_digest *digest)
 {
     const struct kv_reply *reply = NULL;
     struct rdb_value value;
@@ -202,11 +202,12 @@ static bool take_dump(struct ctl_import *import, size_t at, struct ctl_digest *d
            ctl_digest_add_value(digest, import, &value);
 }
 
-/* The rows have about @size bytes. */
-static void ask_held(struct ctl_import *import, struct row *rows, uint32_t count, uint64_t size)
+/* Computes the digests of the cluster's copies of @rows, which total about @size bytes. */
+static void read_copy_digests(struct ctl_import *import, struct row *rows, uint32_t count,
+                              uint64_t size)
 {
     struct kv_pipeline *pipeline = import->place->pipeline;
-    size_t asked_count = 0;
+    size_t request_count = 0;
     if (!ctl_import_flush(import)) return;
     const uint64_t horizon_ms = (uint64_t)ctl_wall_ms() + HORIZON_MS + size / MIB * 1000;
     for (uint32_t i = 0; i < 2 * count; i++) {
@@ -214,14 +215,14 @@ static void ask_held(struct ctl_import *import, struct row *rows, uint32_t count
                                         ctl_bytes(rows[i / 2].key)};
         if (rows[i / 2].size > DUMP_SIZE_MAX) continue;
         if (!ctl_import_check(import, kv_pipeline_add(pipeline, KV_READ, args, 2))) return;
-        asked_count++;
+        request_count++;
     }
-    if (asked_count > 0) (void)kv_pipeline_execute(pipeline); /* Each result is checked below. */
+    if (request_count > 0) (void)kv_pipeline_execute(pipeline); /* Each result is checked below. */
     for (size_t i = 0, at = 0; i < count; i++) {
         const bool is_dumped = rows[i].size <= DUMP_SIZE_MAX;
-        rows[i].held = (struct ctl_digest){.horizon_ms = horizon_ms};
-        if (!is_dumped || !take_dump(import, at, &rows[i].held))
-            ctl_digest_read(&rows[i].held, import, rows[i].key);
+        rows[i].copy_digest = (struct ctl_digest){.horizon_ms = horizon_ms};
+        if (!is_dumped || !digest_from_dump(import, at, &rows[i].copy_digest))
+            ctl_digest_read(&rows[i].copy_digest, import, rows[i].key);
         at += is_dumped ? 2 : 0;
     }
 }
@@ -231,14 +232,15 @@ static enum ctl_match match_of(struct batch *batch, const struct row *row,
                                const struct rdb_entry *entry)
 {
     struct ctl_live *live = batch->live;
-    struct ctl_digest source = {.horizon_ms = row->held.horizon_ms,
+    struct ctl_digest source = {.horizon_ms = row->copy_digest.horizon_ms,
                                 .expiry_ms = entry != NULL ? entry->expiry_ms : 0};
     if (entry != NULL && !ctl_digest_add_value(&source, live->import, &entry->value))
         return CTL_MATCH_DIFFERENT;
-    return ctl_digest_compare(&source, &row->held, live->has_expiry_time ? 0 : PTTL_TOLERANCE_MS);
+    return ctl_digest_compare(&source, &row->copy_digest,
+                              live->has_expiry_time ? 0 : PTTL_TOLERANCE_MS);
 }
 
-static void note_difference(struct batch *batch, const struct row *row)
+static void report_difference(struct batch *batch, const struct row *row)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_live *live = batch->live;
@@ -258,12 +260,12 @@ static void delete_absent(struct batch *batch, const struct row *row)
     const struct kv_bytes args[] = {kv_text("SREM"), kv_text(live->import->ledger),
                                     ctl_bytes(row->key)};
     if (live->is_verifying && match_of(batch, row, NULL) == CTL_MATCH_DIFFERENT) {
-        note_difference(batch, row);
+        report_difference(batch, row);
         live->import->deleted_count++;
     }
     ctl_import_delete(live->import, ctl_bytes(row->key));
     ctl_import_queue(live->import, args, 3);
-    judge(batch, row->key, NULL);
+    update_skipped(batch, row->key, NULL);
 }
 
 /* Returns why the key cannot be imported, or NULL. */
@@ -281,12 +283,12 @@ static const char *copy_value(struct batch *batch, const struct row *row, struct
         return NULL;
     }
     const char *why = ctl_import_put(import, &entry);
-    if (why == NULL && match == CTL_MATCH_DIFFERENT) note_difference(batch, row);
+    if (why == NULL && match == CTL_MATCH_DIFFERENT) report_difference(batch, row);
     return why;
 }
 
 /* A key that changes between its two replies is notified again, or differs in the verification. */
-static void take_value(struct batch *batch, const struct row *row)
+static void read_value(struct batch *batch, const struct row *row)
 {
     struct ctl_redis *data = &batch->live->data;
     const struct resp_node *dump = ctl_redis_expect(data, "DUMP");
@@ -296,9 +298,9 @@ static void take_value(struct batch *batch, const struct row *row)
         return;
     }
     const char *why = copy_value(batch, row, dump->text);
-    /* An older copy must not pass for the present value. */
+    /* An older copy must not be mistaken for the current value. */
     if (why != NULL) ctl_import_delete(batch->live->import, ctl_bytes(row->key));
-    judge(batch, row->key, why);
+    update_skipped(batch, row->key, why);
 }
 
 /* The expiries are requested first, so that no DUMP delays a PTTL. */
@@ -308,7 +310,7 @@ static void copy_group(struct batch *batch, struct row *rows, uint32_t count, ui
     const char *command = live->has_expiry_time ? "PEXPIRETIME" : "PTTL";
     if (count == 0 || !ctl_live_is_well(live)) return;
     if (batch->mode == CTL_LIVE_COMPARE || live->is_verifying)
-        ask_held(live->import, rows, count, size);
+        read_copy_digests(live->import, rows, count, size);
     for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, command, rows[i].key);
     for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, "DUMP", rows[i].key);
     const int64_t base_ms = live->has_expiry_time ? 0 : ctl_wall_ms();
@@ -316,19 +318,19 @@ static void copy_group(struct batch *batch, struct row *rows, uint32_t count, ui
         const int64_t expiry = ctl_redis_expect(&live->data, command)->integer;
         rows[i].expiry_ms = expiry < 0 ? expiry : (int64_t)((uint64_t)base_ms + (uint64_t)expiry);
     }
-    for (uint32_t i = 0; i < count; i++) take_value(batch, &rows[i]);
+    for (uint32_t i = 0; i < count; i++) read_value(batch, &rows[i]);
 }
 
-/* Each group gathers at the front of the rows. */
+/* Copies the values in groups of limited size. Each group is compacted to the front of the rows. */
 static void copy_values(struct batch *batch)
 {
     uint32_t count = 0;
     uint64_t size = 0;
     for (uint32_t i = 0; i < batch->count; i++) {
-        if (batch->rows[i].fate != FATE_COPY) continue;
+        if (batch->rows[i].action != ACTION_COPY) continue;
         size += batch->rows[i].size;
         batch->rows[count++] = batch->rows[i];
-        if (size < ASKED_SIZE_MAX) continue;
+        if (size < REQUESTED_SIZE_MAX) continue;
         copy_group(batch, batch->rows, count, size);
         count = 0;
         size = 0;
@@ -342,7 +344,7 @@ static void count_absent(struct batch *batch)
     for (struct row *row = batch->rows; row < batch->rows + batch->count; row++) {
         if (!row->is_absent) continue;
         if (batch->live->is_verifying) {
-            row->fate = FATE_COPY;
+            row->action = ACTION_COPY;
         } else {
             batch->live->import->deleted_count++;
         }
@@ -356,13 +358,13 @@ static void run_batch(struct batch *batch)
     struct ctl_import *import = live->import;
     const uint64_t target = ctl_import_target(import, batch->database);
     if (batch->count == 0) return;
-    if (ctl_live_is_well(live)) ask_fates(batch);
+    if (ctl_live_is_well(live)) query_actions(batch);
     if (ctl_live_is_well(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
         count_absent(batch);
-        queue_keys(batch, "DEL", NULL, FATE_DELETE);
-        queue_keys(batch, "SREM", import->ledger, FATE_FORGET);
-        queue_keys(batch, "SREM", import->ledger, FATE_DELETE);
-        queue_keys(batch, "SADD", import->ledger, FATE_COPY);
+        queue_keys(batch, "DEL", NULL, ACTION_DELETE);
+        queue_keys(batch, "SREM", import->ledger, ACTION_UNTRACK);
+        queue_keys(batch, "SREM", import->ledger, ACTION_DELETE);
+        queue_keys(batch, "SADD", import->ledger, ACTION_COPY);
         copy_values(batch);
     }
     if (ctl_import_is_save_due(import)) ctl_import_save(import);
@@ -388,9 +390,9 @@ static void visit_node(const void *node, VISIT visit, void *context)
 void ctl_live_visit(struct ctl_live *live, struct ctl_names *names, enum ctl_live_mode mode)
 {
     struct batch batch = {.live = live, .mode = mode};
-    struct ctl_names taken = *names;
+    struct ctl_names pending = *names;
     *names = (struct ctl_names){0};
-    twalk_r(taken.root, visit_node, &batch);
+    twalk_r(pending.root, visit_node, &batch);
     run_batch(&batch);
-    ctl_names_close(&taken);
+    ctl_names_close(&pending);
 }

@@ -17,7 +17,7 @@ static struct slice property_of(const struct resp_node *library, const char *nam
 }
 
 /* The server has answered FUNCTION LIST with @error. INFO may still show that there is nothing to copy. */
-static void judge_refusal(struct ctl_live *live, struct slice error)
+static void handle_list_error(struct ctl_live *live, struct slice error)
 {
     char why[CTL_IMPORT_WHY_SIZE];
     char what[CTL_IMPORT_TEXT_SIZE] = "the function libraries that the source may have";
@@ -49,7 +49,7 @@ void ctl_live_copy_libraries(struct ctl_live *live)
     ctl_redis_put(&live->data, "FUNCTION LIST WITHCODE", CTL_NO_WORD);
     const struct resp_node *reply = ctl_redis_read(&live->data);
     if (reply->kind == RESP_ERROR) {
-        judge_refusal(live, reply->text);
+        handle_list_error(live, reply->text);
         return;
     }
     if (reply->kind != RESP_ARRAY) {

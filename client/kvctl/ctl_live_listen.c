@@ -8,34 +8,33 @@
 #define OPTION "notify-keyspace-events"
 /* Above this size, notifications queue up at the server, which may disconnect. */
 #define CHANGED_SIZE_MAX (128u * MIB)
-#define HEARD_COUNT_MAX 200000u /* at a time: a server may be quicker than we are */
+#define EVENT_COUNT_MAX 200000u /* per call: the server may be faster than kvctl */
 
 /* ---- the server's option --------------------------------------------------------------------- */
 
-static void refuse_config(struct ctl_live *live)
+static void fail_config(struct ctl_live *live)
 {
     ctl_redis_fail(&live->data, CTL_REDIS_REFUSED,
                    "it refuses CONFIG; set its " OPTION " to EA yourself and give --notified, or "
                    "stop its writers and give --no-follow");
 }
 
-/* Whether the server reports every change. Stores the option's value in @letters (@size bytes). */
-static bool is_notifying(struct ctl_live *live, char *letters, size_t size)
+/* Whether the server reports every change. Stores the option's value in @flags (@size bytes). */
+static bool is_notifying(struct ctl_live *live, char *flags, size_t size)
 {
     ctl_redis_put(&live->data, "CONFIG GET " OPTION, CTL_NO_WORD);
     const struct resp_node *reply = ctl_redis_read(&live->data);
-    letters[0] = 0;
+    flags[0] = 0;
     if (reply->span != 3 || reply[2].kind != RESP_BULK || reply[2].text.size >= size) {
-        refuse_config(live);
+        fail_config(live);
         return false;
     }
-    (void)snprintf(letters, size, "%.*s", (int)reply[2].text.size,
-                   (const char *)reply[2].text.data);
-    return strchr(letters, 'E') != NULL && strchr(letters, 'A') != NULL;
+    (void)snprintf(flags, size, "%.*s", (int)reply[2].text.size, (const char *)reply[2].text.data);
+    return strchr(flags, 'E') != NULL && strchr(flags, 'A') != NULL;
 }
 
 /* Saves the old value in the bookmark first, so that the next run can restore it if this one is killed. */
-static void turn_on(struct ctl_live *live)
+static void enable_notifications(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     struct ctl_bookmark *mark = &import->bookmark;
@@ -55,7 +54,7 @@ static void turn_on(struct ctl_live *live)
     if (ctl_redis_read(&live->data)->kind != RESP_ERROR) return;
     mark->has_events = false;
     ctl_import_save(import);
-    refuse_config(live);
+    fail_config(live);
 }
 
 void ctl_live_leave(struct ctl_live *live)
@@ -80,7 +79,7 @@ void ctl_live_leave(struct ctl_live *live)
 
 void ctl_live_listen(struct ctl_live *live)
 {
-    if (live->configures) turn_on(live);
+    if (live->configures) enable_notifications(live);
     if (!ctl_live_is_well(live)) return;
     ctl_redis_open(&live->events, &live->url);
     (void)ctl_redis_call(&live->events, "PSUBSCRIBE __keyevent@*", CTL_NO_WORD);
@@ -97,8 +96,8 @@ static bool is_expiry(struct ctl_live *live, struct slice event, struct slice ke
     return before != 0 && slice_equal_fold(event, "del") && before == hash64(key.data, key.size);
 }
 
-/* ["pmessage", pattern, "__keyevent@0__:set", key]. False: something else came. */
-static bool hear_one(struct ctl_live *live)
+/* Reads one notification: ["pmessage", pattern, "__keyevent@0__:set", key]. Returns false for any other reply. */
+static bool read_event(struct ctl_live *live)
 {
     const struct resp_node *message = ctl_redis_expect(&live->events, "PING");
     if (message->span != 5) return false;
@@ -106,7 +105,7 @@ static bool hear_one(struct ctl_live *live)
     const struct slice event = ctl_live_field(message[3].text, ":");
     const struct slice key = message[4].text;
     live->has_heard = true;
-    /* Our own look at a deleted key is a miss. */
+    /* The import's own lookup of a deleted key causes a keymiss event. */
     if (slice_equal_fold(event, "keymiss") || !ctl_live_wants(live, database, key)) return true;
     if (!is_expiry(live, event, key)) ctl_live_note_write(live);
     (void)ctl_names_add(&live->changed, database, key);
@@ -116,25 +115,25 @@ static bool hear_one(struct ctl_live *live)
 void ctl_live_hear(void *context)
 {
     struct ctl_live *live = context;
-    for (uint32_t i = 0; i < HEARD_COUNT_MAX && live->changed.size < CHANGED_SIZE_MAX; i++) {
-        if (!ctl_redis_has_more(&live->events) || !hear_one(live)) return;
+    for (uint32_t i = 0; i < EVENT_COUNT_MAX && live->changed.size < CHANGED_SIZE_MAX; i++) {
+        if (!ctl_redis_has_more(&live->events) || !read_event(live)) return;
     }
 }
 
 void ctl_live_catch_up(struct ctl_live *live)
 {
-    char letters[sizeof live->import->bookmark.events];
+    char flags[sizeof live->import->bookmark.events];
     const bool has_changed = ctl_live_inspect(live);
-    const bool is_owed = has_changed && !live->configures && live->streams.count == 0 &&
-                         !live->has_changed_libraries;
+    const bool expects_event = has_changed && !live->configures && live->streams.count == 0 &&
+                               !live->has_changed_libraries;
     live->inspected_ms = ctl_now_ms();
     if (!live->listens) return;
     ctl_redis_put(&live->events, "PING", CTL_NO_WORD);
-    while (hear_one(live)) continue;
-    if (live->configures && !is_notifying(live, letters, sizeof letters)) {
+    while (read_event(live)) continue;
+    if (live->configures && !is_notifying(live, flags, sizeof flags)) {
         live->gap = "its " OPTION " was changed";
     }
-    if (is_owed && !live->has_heard && ctl_live_is_well(live)) {
+    if (expects_event && !live->has_heard && ctl_live_is_well(live)) {
         ctl_redis_fail(&live->data, CTL_REDIS_REFUSED,
                        "it accepts writes but sends no notifications; set its " OPTION " to EA");
     }

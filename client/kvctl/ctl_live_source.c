@@ -33,7 +33,7 @@ struct slice ctl_live_next_database(struct slice *info)
     return line;
 }
 
-static bool has(struct slice info, const char *name, const char *value)
+static bool field_equals(struct slice info, const char *name, const char *value)
 {
     return slice_equal_fold(ctl_live_field(info, name), value);
 }
@@ -49,9 +49,9 @@ static uint64_t hash_of(struct slice info, const char *name)
     return hash64(text.data, text.size);
 }
 
-/* ---- whether it can be imported -------------------------------------------------------------- */
+/* ---- preconditions --------------------------------------------------------------------------- */
 
-static const char *objection_to_replica(const struct ctl_live *live, struct slice info)
+static const char *check_replica(const struct ctl_live *live, struct slice info)
 {
     if (live->listens && live->run_id != 0) {
         return "it has become a replica, which does not report all changes; promote it again, or "
@@ -61,8 +61,8 @@ static const char *objection_to_replica(const struct ctl_live *live, struct slic
         return "it is a replica, which does not report all changes; name the primary, or give "
                "--no-follow";
     }
-    if (has(info, "master_sync_in_progress:", "1") ||
-        has(info, "master_link_down_since_seconds:", "-1")) {
+    if (field_equals(info, "master_sync_in_progress:", "1") ||
+        field_equals(info, "master_link_down_since_seconds:", "-1")) {
         return "it is a replica that has not synchronized with its primary; wait for that, or "
                "promote it with REPLICAOF NO ONE";
     }
@@ -70,38 +70,40 @@ static const char *objection_to_replica(const struct ctl_live *live, struct slic
 }
 
 /* Returns why the server with this @info cannot be imported, or NULL. */
-static const char *objection_to(const struct ctl_live *live, struct slice info)
+static const char *check_source(const struct ctl_live *live, struct slice info)
 {
     if (ctl_live_field(info, "flashkv_version:").size > 0) {
         return "it is a FlashKV node; use kvctl backup instead";
     }
-    if (has(info, "_mode:", "sentinel")) return "it is a Sentinel; name the primary";
-    if (has(info, "\nloading:", "1")) return "it is loading its data; retry when it has finished";
+    if (field_equals(info, "_mode:", "sentinel")) return "it is a Sentinel; name the primary";
+    if (field_equals(info, "\nloading:", "1"))
+        return "it is loading its data; retry when it has finished";
     if (live->run_id != 0 && live->run_id != hash_of(info, "run_id:")) {
         return "it has restarted, or another server has taken its address; make sure that it has "
                "its data, since the import deletes what it has lost";
     }
-    return has(info, "\nrole:", "slave") ? objection_to_replica(live, info) : NULL;
+    return field_equals(info, "\nrole:", "slave") ? check_replica(live, info) : NULL;
 }
 
-/* INFO, valid until the next command. The connection fails if the server cannot be imported. */
-static struct slice ask_info(struct ctl_live *live)
+/* Returns the reply to INFO, valid until the next command. The connection fails if the server cannot be imported. */
+static struct slice query_info(struct ctl_live *live)
 {
     const struct slice info = ctl_redis_call(&live->data, "INFO", CTL_NO_WORD)->text;
-    const char *objection = objection_to(live, info);
-    if (objection != NULL) ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "%s", objection);
+    const char *error = check_source(live, info);
+    if (error != NULL) ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, "%s", error);
     return info;
 }
 
 /* ---- slots of a Redis Cluster ---------------------------------------------------------------- */
 
-/* The end of its own line of CLUSTER NODES: "0-5460 [77->-ID]". False: the command is refused. */
-static bool ask_slots(struct ctl_live *live, struct slice *slots)
+/* Sets @slots to the end of the server's own line in CLUSTER NODES: "0-5460 [77->-ID]". Returns false if the server
+ * rejects the command. */
+static bool query_slots(struct ctl_live *live, struct slice *slots)
 {
     ctl_redis_put(&live->data, "CLUSTER NODES", CTL_NO_WORD);
     const struct resp_node *reply = ctl_redis_read(&live->data);
     *slots = ctl_live_field(reply->text, " myself,");
-    /* That is within the third field. */
+    /* The flag "myself" is in the third field. */
     for (uint32_t i = 2; i < NODE_FIELD_COUNT; i++) *slots = ctl_live_field(*slots, " ");
     return reply->kind == RESP_BULK;
 }
@@ -110,17 +112,17 @@ static void check_slots(struct ctl_live *live)
 {
     struct slice slots;
     if (!live->has_slots) return;
-    if (!ask_slots(live, &slots) || !slice_equal(slots, buf_slice(&live->slots)) ||
+    if (!query_slots(live, &slots) || !slice_equal(slots, buf_slice(&live->slots)) ||
         ctl_live_field(slots, "[").size > 0) {
         ctl_redis_fail(&live->data, CTL_REDIS_REFUSED, CTL_LIVE_SLOTS_MOVE);
     }
 }
 
-static void note_slots(struct ctl_live *live)
+static void record_slots(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     struct slice slots;
-    live->has_slots = ask_slots(live, &slots);
+    live->has_slots = query_slots(live, &slots);
     buf_append(&live->slots, slots.data, slots.size);
     if (!ctl_live_is_well(live)) return;
     if (!live->has_slots) {
@@ -143,12 +145,12 @@ void ctl_live_connect(struct ctl_live *live)
     ctl_redis_open(&live->data, &live->url);
     live->selected = 0;
     live->gap = NULL;
-    const struct slice info = ask_info(live);
+    const struct slice info = query_info(live);
     if (!ctl_live_is_well(live)) return;
-    const bool is_clustered = has(info, "cluster_enabled:", "1");
-    const bool is_replica = has(info, "\nrole:", "slave");
+    const bool is_clustered = field_equals(info, "cluster_enabled:", "1");
+    const bool is_replica = field_equals(info, "\nrole:", "slave");
     live->run_id = hash_of(info, "run_id:");
-    if (is_first && is_clustered) note_slots(live);
+    if (is_first && is_clustered) record_slots(live);
     check_slots(live);
     if (is_clustered && is_replica) (void)ctl_redis_call(&live->data, "READONLY", CTL_NO_WORD);
     ctl_redis_put(&live->data, "PEXPIRETIME " CTL_IMPORT_PREFIX, CTL_NO_WORD);
@@ -164,7 +166,7 @@ bool ctl_live_is_redirect(const struct resp_node *reply)
     return memcmp(text.data, "MOVED ", 6) == 0 || memcmp(text.data, "ASK ", 4) == 0;
 }
 
-/* ---- what is not notified -------------------------------------------------------------------- */
+/* ---- changes without notifications ----------------------------------------------------------- */
 
 bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key)
 {
@@ -178,15 +180,15 @@ bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key)
 
 struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live)
 {
-    struct slice info = ask_info(live);
+    struct slice info = query_info(live);
     struct ctl_live_counters counters = {
         .history = hash_of(info, "master_replid:"),
         .change_count = number_of(info, "rdb_changes_since_last_save:"),
         .evicted_count = number_of(info, "\nevicted_keys:"),
-        .is_primary = !has(info, "\nrole:", "slave")};
+        .is_primary = !field_equals(info, "\nrole:", "slave")};
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;)
         (void)ctl_live_wants(live, ctl_live_number(line), CTL_NO_WORD); /* for has_other_keys */
-    /* If this is refused, it is the verification that finds what was missed. */
+    /* If the server rejects this command, the verification finds the missed changes. */
     ctl_redis_put(&live->data, "INFO commandstats", CTL_NO_WORD);
     info = ctl_redis_read(&live->data)->text;
     counters.flush_count = number_of(info, "cmdstat_flushall:calls=") +
@@ -224,7 +226,7 @@ bool ctl_live_inspect(struct ctl_live *live)
     if (now.flush_count != before.flush_count) live->gap = "a database was flushed or swapped";
     if (now.history != before.history) live->gap = "its replication ID has changed";
     if (now.function_count != before.function_count) live->has_changed_libraries = true;
-    /* A save in between resets the count: it can hide changes, but makes none up. Expiries do not count. */
+    /* A save resets the count, which can hide changes but never invents any. Expirations are not counted. */
     const bool has_changed = now.change_count > before.change_count;
     if (has_changed && before.is_primary && now.is_primary && !live->has_other_keys)
         ctl_live_note_write(live);

@@ -13,12 +13,12 @@
 #include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 
-#define LOOK_MS 200     /* polling interval for the member list */
+#define POLL_MS 200     /* polling interval for the member list */
 #define BUSY_MS 5000    /* how long to retry a transient rejection */
 #define CHANGE_MS 60000 /* default timeout of a change */
-#define SURVEY_MS 1000  /* per node, when diagnosing a missing leader */
+#define PROBE_MS 1000   /* per node, when diagnosing a missing leader */
 #define MEMBERS_MAX 80u /* including expected members */
-#define SENTENCE_SIZE 512u
+#define MESSAGE_SIZE 512u
 #define CODE_SIZE 32u
 
 struct member {
@@ -28,7 +28,7 @@ struct member {
     char client[300];
     char role[16]; /* "voter", "learner", "expected" */
     bool is_connected;
-    char note[SENTENCE_SIZE]; /* what the member is waiting for */
+    char note[MESSAGE_SIZE]; /* what the member is waiting for */
 };
 
 struct members {
@@ -39,16 +39,16 @@ struct members {
 /* ---- the list ---------------------------------------------------------------------------------- */
 
 /* Server text is untrusted: control bytes must not reach the terminal. */
-static void copy_text(char *out, size_t room, const struct kv_reply *row, size_t at)
+static void copy_text(char *out, size_t capacity, const struct kv_reply *row, size_t at)
 {
     const struct kv_reply *text = at < row->count ? &row->items[at] : NULL;
-    (void)snprintf(out, room, "%s", text != NULL && text->type == KV_STRING ? text->data : "");
+    (void)snprintf(out, capacity, "%s", text != NULL && text->type == KV_STRING ? text->data : "");
     for (; *out != 0; out++) {
         if ((unsigned char)*out < ' ' || *out == 127) *out = ' ';
     }
 }
 
-/* Rows of KV.MEMBERS and of KV.MEMBER LIST, which have a note as well. False: this is no such list. */
+/* Parses a reply to KV.MEMBERS, or to KV.MEMBER LIST, whose rows also have a note. Returns false if it is malformed. */
 static bool read_members(const struct kv_reply *reply, struct members *members)
 {
     members->count = 0;
@@ -70,7 +70,7 @@ static bool read_members(const struct kv_reply *reply, struct members *members)
 }
 
 /* Fetches the leader's member list, including expected members. */
-static enum kv_err look(struct ctl *ctl, int64_t timeout_ms, struct members *members)
+static enum kv_err fetch_members(struct ctl *ctl, int64_t timeout_ms, struct members *members)
 {
     const struct kv_reply *reply = NULL;
     kv_next_timeout(ctl->kv, timeout_ms);
@@ -78,8 +78,8 @@ static enum kv_err look(struct ctl *ctl, int64_t timeout_ms, struct members *mem
     return err == KV_OK && !read_members(reply, members) ? KV_ERR_FAILED : err;
 }
 
-/* The connected node's own copy, which may be stale. */
-static enum ctl_exit look_here(struct ctl *ctl, struct members *members)
+/* Fetches the connected node's local member list, which may be stale. */
+static enum ctl_exit fetch_local_members(struct ctl *ctl, struct members *members)
 {
     const struct kv_reply *reply = NULL;
     const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBERS", NULL, &reply);
@@ -154,13 +154,13 @@ enum ctl_exit ctl_member_list(struct ctl *ctl, const struct ctl_args *args)
     const char *name = NULL;
     const char *client = NULL;
     (void)args;
-    enum kv_err err = look(ctl, ctl->timeout_ms, &members);
+    enum kv_err err = fetch_members(ctl, ctl->timeout_ms, &members);
     const bool is_listed = err == KV_OK;
     /* Release 0.1 has no KV.MEMBER, not every user may run it, and CLIENT PAUSE WRITE blocks it. */
     if (err == KV_ERR_FAILED || (!is_listed && kv_leader(ctl->kv, &name, &client) == KV_OK)) {
         err = ctl_sync_barrier(ctl);
     }
-    const enum ctl_exit exit = is_listed ? CTL_DONE : look_here(ctl, &members);
+    const enum ctl_exit exit = is_listed ? CTL_DONE : fetch_local_members(ctl, &members);
     if (exit != CTL_DONE) return exit;
     if (ctl->json) {
         put_members_json(&members, err != KV_OK);
@@ -176,21 +176,21 @@ enum ctl_exit ctl_member_list(struct ctl *ctl, const struct ctl_args *args)
 /* ---- changes ----------------------------------------------------------------------------------- */
 
 struct change {
-    const char *verb;     /* of KV.MEMBER */
-    const char *possible; /* "node4 can be added" */
-    const char *open;     /* status text while the change is pending */
+    const char *verb;         /* of KV.MEMBER */
+    const char *dry_run_text; /* "node4 can be added" */
+    const char *pending_text; /* status text while the change is pending */
     const char *name;
     const char *address; /* empty: not applicable, or unchanged */
-    bool is_dry;
+    bool is_dry_run;
     bool is_learner; /* add as a non-voter */
     bool is_awaited;
     bool is_removal;  /* the step of a replacement in which the old member is removed */
     int64_t until_ms; /* deadline for waiting; INT64_MAX: none */
     struct member before;
-    char typed_name[64]; /* what name and address point at, without blanks */
+    char typed_name[64]; /* trimmed storage for name and address */
     char typed_address[300];
     char code[CODE_SIZE]; /* machine-readable code of the reply */
-    char text[SENTENCE_SIZE];
+    char text[MESSAGE_SIZE];
 };
 
 /* Finds a member by name, ignoring case. An actual member takes precedence over an expected one. */
@@ -227,9 +227,9 @@ static const struct member *find_new(const struct members *members, const struct
 /* Returns the member that the change affects, or NULL. */
 static const struct member *subject(const struct members *members, const struct change *change)
 {
-    const bool comes = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
-    return comes && !change->is_removal ? find_new(members, change)
-                                        : find_id(members, change->before.id);
+    const bool adds_node = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
+    return adds_node && !change->is_removal ? find_new(members, change)
+                                            : find_id(members, change->before.id);
 }
 
 static bool is_done(const struct members *members, const struct change *change)
@@ -242,7 +242,7 @@ static bool is_done(const struct members *members, const struct change *change)
 }
 
 /* Splits "REFUSED busy node3 is being removed: …" into its code and its text. Returns NULL for any other message. */
-static const char *read_refusal(const char *message, char code[CODE_SIZE])
+static const char *parse_rejection(const char *message, char code[CODE_SIZE])
 {
     static const char begin[] = "REFUSED ";
     const char *at = message + sizeof begin - 1;
@@ -253,14 +253,14 @@ static const char *read_refusal(const char *message, char code[CODE_SIZE])
     return at + size + 1;
 }
 
-/* The connected node may be one that the cluster refuses, whose view is wrong, so all nodes are asked. CTL_DONE: no
- * node is refused, and nothing was printed. */
-static enum ctl_exit complain_refused(const struct ctl *ctl)
+/* The cluster may refuse the connected node, whose view is then wrong, so all nodes are queried. Returns CTL_DONE and
+ * prints nothing if no node is refused. */
+static enum ctl_exit report_refused(const struct ctl *ctl)
 {
     static struct ctl_doctor doctor;
     struct ctl brief = *ctl;
     brief.has_timeout = true;
-    brief.timeout_ms = SURVEY_MS;
+    brief.timeout_ms = PROBE_MS;
     memset(&doctor, 0, sizeof doctor);
     enum ctl_exit exit = ctl_doctor_ask(&brief, &doctor);
     if (exit == CTL_DONE) (void)ctl_doctor_judge(&doctor);
@@ -278,38 +278,38 @@ static enum ctl_exit complain_refused(const struct ctl *ctl)
 }
 
 /* Membership changes need a leader, so the remedy is to bring back the missing voters. */
-static enum ctl_exit complain_leaderless(struct ctl *ctl)
+static enum ctl_exit report_leaderless(struct ctl *ctl)
 {
     static struct members members;
     const struct kv_reply *reply = NULL;
-    char away[SENTENCE_SIZE] = "";
+    char unreachable[MESSAGE_SIZE] = "";
     size_t size = 0;
-    const enum ctl_exit exit = complain_refused(ctl);
+    const enum ctl_exit exit = report_refused(ctl);
     if (exit != CTL_DONE) return exit;
     const enum kv_err err = ctl_query(ctl->kv, "KV.MEMBERS", NULL, &reply);
     if (err != KV_OK || !read_members(reply, &members)) members.count = 0;
-    for (size_t i = 0; i < members.count && size < sizeof away; i++) {
+    for (size_t i = 0; i < members.count && size < sizeof unreachable; i++) {
         const struct member *member = &members.list[i];
         if (!streq(member->role, "voter") || member->is_connected) continue;
-        size += (size_t)snprintf(away + size, sizeof away - size, "%s%s", size > 0 ? ", " : "",
-                                 member->name);
+        size += (size_t)snprintf(unreachable + size, sizeof unreachable - size, "%s%s",
+                                 size > 0 ? ", " : "", member->name);
     }
     return ctl_complain(ctl, CTL_NO_ANSWER, "no_leader",
                         "there is no leader: an election needs a quorum of the voters%s%s. Start "
                         "those that are down; if their data is lost, see docs/operating/backup.md",
-                        size > 0 ? "; unreachable: " : "", away);
+                        size > 0 ? "; unreachable: " : "", unreachable);
 }
 
 static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
 {
     const bool is_down = strncmp(kv_message(ctl->kv), "CLUSTERDOWN", 11) == 0;
-    if (is_down || ctl_is_leaderless(ctl, err)) return complain_leaderless(ctl);
+    if (is_down || ctl_is_leaderless(ctl, err)) return report_leaderless(ctl);
     char code[CODE_SIZE];
     const char *message = kv_message(ctl->kv);
-    const char *sentence = err == KV_ERR_FAILED ? read_refusal(message, code) : NULL;
-    if (sentence != NULL) {
+    const char *text = err == KV_ERR_FAILED ? parse_rejection(message, code) : NULL;
+    if (text != NULL) {
         return ctl_complain(ctl, streq(code, "no_leader") ? CTL_NO_ANSWER : CTL_REFUSED, code, "%s",
-                            sentence);
+                            text);
     }
     if (err == KV_ERR_FAILED && strstr(message, "unknown command") != NULL) {
         return ctl_complain(
@@ -321,10 +321,10 @@ static enum ctl_exit fail(struct ctl *ctl, enum kv_err err)
 }
 
 /* Whether the error is transient: the leader may have just been elected, or be about to finish another change. */
-static bool ends_by_itself(const struct ctl *ctl, enum kv_err err)
+static bool is_transient(const struct ctl *ctl, enum kv_err err)
 {
     char code[CODE_SIZE];
-    if (err != KV_ERR_FAILED || read_refusal(kv_message(ctl->kv), code) == NULL) return false;
+    if (err != KV_ERR_FAILED || parse_rejection(kv_message(ctl->kv), code) == NULL) return false;
     return streq(code, "busy") || streq(code, "no_leader");
 }
 
@@ -333,14 +333,14 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
     struct kv_bytes args[6] = {kv_text("KV.MEMBER"), kv_text(change->verb), kv_text(change->name)};
     size_t count = 3;
     const struct kv_reply *reply = NULL;
-    const int64_t patience_ms = ctl->timeout_ms < BUSY_MS ? ctl->timeout_ms : BUSY_MS;
-    const int64_t until_ms = ctl_now_ms() + patience_ms;
+    const int64_t retry_ms = ctl->timeout_ms < BUSY_MS ? ctl->timeout_ms : BUSY_MS;
+    const int64_t until_ms = ctl_now_ms() + retry_ms;
     if (change->address[0] != 0) args[count++] = kv_text(change->address);
     if (change->is_learner && streq(change->verb, "ADD")) args[count++] = kv_text("LEARNER");
-    if (change->is_dry) args[count++] = kv_text("DRYRUN");
+    if (change->is_dry_run) args[count++] = kv_text("DRYRUN");
     enum kv_err err = kv_command(ctl->kv, KV_WRITE, args, count, &reply);
-    while (ends_by_itself(ctl, err) && ctl_now_ms() < until_ms) {
-        (void)poll(NULL, 0, LOOK_MS);
+    while (is_transient(ctl, err) && ctl_now_ms() < until_ms) {
+        (void)poll(NULL, 0, POLL_MS);
         err = kv_command(ctl->kv, KV_WRITE, args, count, &reply);
     }
     if (err != KV_OK) return fail(ctl, err);
@@ -356,22 +356,22 @@ static enum ctl_exit submit(struct ctl *ctl, struct change *change)
 static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct members *members)
 {
     struct ctl_progress progress;
-    char note[SENTENCE_SIZE];
-    bool has_looked = false;
-    (void)snprintf(note, sizeof note, "%s %s", change->name, change->open);
+    char note[MESSAGE_SIZE];
+    bool has_polled = false;
+    (void)snprintf(note, sizeof note, "%s %s", change->name, change->pending_text);
     ctl_progress_begin(&progress, ctl, change->verb);
     while (true) {
         const int64_t left_ms = change->until_ms - ctl_now_ms();
-        const enum kv_err err = look(ctl, left_ms < ctl->timeout_ms ? left_ms : ctl->timeout_ms,
-                                     members);
+        const enum kv_err err = fetch_members(
+            ctl, left_ms < ctl->timeout_ms ? left_ms : ctl->timeout_ms, members);
         if (err == KV_OK && is_done(members, change)) break;
         const struct member *member = err == KV_OK ? subject(members, change) : NULL;
         /* A final poll that the deadline cuts short is less informative than the previous one. */
-        const bool is_cut = err != KV_OK && has_looked && ctl_now_ms() >= change->until_ms;
-        has_looked |= err == KV_OK;
-        if (member != NULL || (err != KV_OK && !is_cut)) {
+        const bool is_truncated = err != KV_OK && has_polled && ctl_now_ms() >= change->until_ms;
+        has_polled |= err == KV_OK;
+        if (member != NULL || (err != KV_OK && !is_truncated)) {
             const char *why = member != NULL ? member->note : kv_message(ctl->kv);
-            (void)snprintf(note, sizeof note, "%s %s%s%.400s", change->name, change->open,
+            (void)snprintf(note, sizeof note, "%s %s%s%.400s", change->name, change->pending_text,
                            why[0] != 0 ? ": " : "", why);
         }
         ctl_progress_say(&progress, note);
@@ -382,7 +382,7 @@ static enum ctl_exit await(struct ctl *ctl, const struct change *change, struct 
                                 "shows its progress",
                                 note);
         }
-        (void)poll(NULL, 0, LOOK_MS);
+        (void)poll(NULL, 0, POLL_MS);
     }
     ctl_progress_end(&progress);
     return CTL_DONE;
@@ -396,7 +396,7 @@ static enum ctl_exit await_removal(struct ctl *ctl, const struct change *change,
     struct change removal = *change;
     if (!streq(change->verb, "REPLACE") || change->before.id[0] == 0) return CTL_DONE;
     removal.is_removal = true;
-    removal.open = "is still listed with its old id";
+    removal.pending_text = "is still listed with its old id";
     removal.until_ms = ctl_now_ms() + wait_ms;
     return await(ctl, &removal, members);
 }
@@ -409,13 +409,13 @@ static void await_followers(struct ctl *ctl)
     ctl_sync_close(&sync);
 }
 
-/* ---- what is said about it --------------------------------------------------------------------- */
+/* ---- output ---------------------------------------------------------------------------------- */
 
 static void put_change_json(const struct change *change)
 {
     ctl_json_begin();
     ctl_json_true("ok");
-    ctl_json_bool("dry_run", change->is_dry);
+    ctl_json_bool("dry_run", change->is_dry_run);
     ctl_json_text("code", change->code);
     ctl_json_text("message", change->text);
     ctl_json_end();
@@ -462,54 +462,56 @@ static void put_done(const struct change *change, const struct members *members)
 
 /* ---- the commands ------------------------------------------------------------------------------ */
 
-/* @word as a node reads it, without blanks around it: the list of members is searched for that. */
-static const char *trim(const struct kv_bytes *word, char *out, size_t room)
+/* Trims whitespace from @word as a node does, so that the result can be found in the member list. */
+static const char *trim(const struct kv_bytes *word, char *out, size_t capacity)
 {
     const struct slice text = input_trim(slice_text(word->data));
-    if (text.size >= room) return word->data; /* It will be refused. */
-    (void)snprintf(out, room, "%.*s", (int)text.size, (const char *)text.data);
+    if (text.size >= capacity) return word->data; /* The node will reject this word. */
+    (void)snprintf(out, capacity, "%.*s", (int)text.size, (const char *)text.data);
     return out;
 }
 
 static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct change *change)
 {
     static struct members members;
-    const bool comes = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
+    const bool adds_node = streq(change->verb, "ADD") || streq(change->verb, "REPLACE");
     const int64_t wait_ms = ctl->has_timeout ? ctl->timeout_ms : CHANGE_MS;
     change->name = trim(&args->words[0], change->typed_name, sizeof change->typed_name);
     change->address = args->count > 1 ? trim(&args->words[1], change->typed_address,
                                              sizeof change->typed_address)
                                       : "";
-    change->is_dry = args->options[CTL_DRY_RUN].data != NULL;
-    change->is_awaited = !change->is_dry && (!comes || args->options[CTL_WAIT].data != NULL);
+    change->is_dry_run = args->options[CTL_DRY_RUN].data != NULL;
+    change->is_awaited = !change->is_dry_run &&
+                         (!adds_node || args->options[CTL_WAIT].data != NULL);
     /* Waiting for a node that the operator has to start has no default timeout. */
-    change->until_ms = comes && !ctl->has_timeout ? INT64_MAX : ctl_now_ms() + wait_ms;
-    const enum kv_err err = look(ctl, ctl->timeout_ms, &members);
+    change->until_ms = adds_node && !ctl->has_timeout ? INT64_MAX : ctl_now_ms() + wait_ms;
+    const enum kv_err err = fetch_members(ctl, ctl->timeout_ms, &members);
     if (err != KV_OK) return fail(ctl, err);
     const struct member *before = find_name(&members, change->name);
     if (before != NULL) {
         change->before = *before;
-        /* As it is written, unless that is being corrected. */
+        /* Use the listed spelling, unless an ADD is correcting it. */
         const bool is_added_again = streq(change->verb, "ADD") && streq(before->role, "expected");
         if (!is_added_again) change->name = change->before.name;
     }
     /* A node that is already expected is not the one being removed. */
-    if (comes && streq(change->before.role, "expected")) change->before.id[0] = 0;
+    if (adds_node && streq(change->before.role, "expected")) change->before.id[0] = 0;
     change->is_learner = args->options[CTL_LEARNER].data != NULL ||
                          (streq(change->verb, "REPLACE") && streq(change->before.role, "learner"));
     enum ctl_exit exit = submit(ctl, change);
-    if (exit == CTL_DONE && !change->is_dry) exit = await_removal(ctl, change, wait_ms, &members);
+    if (exit == CTL_DONE && !change->is_dry_run)
+        exit = await_removal(ctl, change, wait_ms, &members);
     if (exit != CTL_DONE) return exit;
-    if (!ctl->json && change->is_dry) {
-        (void)printf("%s can %s; nothing was changed\n%s%s", change->name, change->possible,
+    if (!ctl->json && change->is_dry_run) {
+        (void)printf("%s can %s; nothing was changed\n%s%s", change->name, change->dry_run_text,
                      change->text, change->text[0] != 0 ? "\n" : "");
-    } else if (!ctl->json && comes) {
+    } else if (!ctl->json && adds_node) {
         put_start(ctl, change);
         (void)fflush(stdout);
     }
     if (change->is_awaited) exit = await(ctl, change, &members);
     if (exit != CTL_DONE) return exit;
-    if (!change->is_dry) await_followers(ctl);
+    if (!change->is_dry_run) await_followers(ctl);
     if (ctl->json) {
         put_change_json(change);
     } else if (change->is_awaited) {
@@ -520,35 +522,37 @@ static enum ctl_exit run(struct ctl *ctl, const struct ctl_args *args, struct ch
 
 enum ctl_exit ctl_member_add(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct change change = {.verb = "ADD", .possible = "be added", .open = "does not vote yet"};
-    if (args->options[CTL_LEARNER].data != NULL) change.open = "does not follow yet";
+    struct change change = {
+        .verb = "ADD", .dry_run_text = "be added", .pending_text = "does not vote yet"};
+    if (args->options[CTL_LEARNER].data != NULL) change.pending_text = "does not follow yet";
     return run(ctl, args, &change);
 }
 
 enum ctl_exit ctl_member_promote(struct ctl *ctl, const struct ctl_args *args)
 {
     struct change change = {
-        .verb = "PROMOTE", .possible = "be promoted", .open = "does not vote yet"};
+        .verb = "PROMOTE", .dry_run_text = "be promoted", .pending_text = "does not vote yet"};
     return run(ctl, args, &change);
 }
 
 enum ctl_exit ctl_member_remove(struct ctl *ctl, const struct ctl_args *args)
 {
     struct change change = {
-        .verb = "REMOVE", .possible = "be removed", .open = "is still a member"};
+        .verb = "REMOVE", .dry_run_text = "be removed", .pending_text = "is still a member"};
     return run(ctl, args, &change);
 }
 
 enum ctl_exit ctl_member_replace(struct ctl *ctl, const struct ctl_args *args)
 {
     struct change change = {
-        .verb = "REPLACE", .possible = "be replaced", .open = "is not replaced yet"};
+        .verb = "REPLACE", .dry_run_text = "be replaced", .pending_text = "is not replaced yet"};
     return run(ctl, args, &change);
 }
 
 enum ctl_exit ctl_member_address(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct change change = {
-        .verb = "ADDRESS", .possible = "get this address", .open = "still has its old address"};
+    struct change change = {.verb = "ADDRESS",
+                            .dry_run_text = "get this address",
+                            .pending_text = "still has its old address"};
     return run(ctl, args, &change);
 }

@@ -41,7 +41,7 @@ static bool await(const struct ctl_redis *redis, short events)
     return count > 0;
 }
 
-static void broke(struct ctl_redis *redis)
+static void fail_connection(struct ctl_redis *redis)
 {
     const char *reason = ERR_reason_error_string(ERR_get_error());
     ctl_redis_fail(redis, CTL_REDIS_LOST, "the connection broke (%s)",
@@ -53,7 +53,7 @@ static void broke(struct ctl_redis *redis)
 static void await_retry(struct ctl_redis *redis)
 {
     if (!BIO_should_retry(redis->bio)) {
-        broke(redis);
+        fail_connection(redis);
     } else if (!await(redis, BIO_should_read(redis->bio) ? POLLIN : POLLOUT)) {
         ctl_redis_fail(redis, CTL_REDIS_LOST, "no answer in time");
     }
@@ -86,7 +86,7 @@ bool ctl_redis_has_more(struct ctl_redis *redis)
 {
     if (redis->state != CTL_REDIS_OPEN) return false;
     if (redis->taken_size < redis->in.size || receive(redis)) return true;
-    if (!BIO_should_retry(redis->bio)) broke(redis);
+    if (!BIO_should_retry(redis->bio)) fail_connection(redis);
     return false;
 }
 
@@ -118,7 +118,7 @@ static bool is_bulk(struct slice bytes, struct slice *text)
 }
 
 /* Returns NULL if the reply is incomplete. */
-static const struct resp_node *take_reply(struct ctl_redis *redis)
+static const struct resp_node *parse_reply(struct ctl_redis *redis)
 {
     struct slice text;
     if (redis->taken_size == redis->in.size) return NULL;
@@ -145,7 +145,7 @@ const struct resp_node *ctl_redis_read(struct ctl_redis *redis)
 {
     send_all(redis);
     while (redis->state == CTL_REDIS_OPEN) {
-        const struct resp_node *reply = take_reply(redis);
+        const struct resp_node *reply = parse_reply(redis);
         if (reply != NULL) return reply;
         if (!receive(redis)) await_retry(redis);
     }
@@ -157,11 +157,11 @@ const struct resp_node *ctl_redis_check(struct ctl_redis *redis, const struct re
 {
     const struct slice text = reply->text;
     if (reply->kind != RESP_ERROR) return reply;
-    const bool wants_login = text.size >= 6 && memcmp(text.data, "NOAUTH", 6) == 0;
+    const bool needs_auth = text.size >= 6 && memcmp(text.data, "NOAUTH", 6) == 0;
     ctl_redis_fail(redis, CTL_REDIS_REFUSED, "it refuses %s: %.*s%s", name,
                    text.size < SHOWN_SIZE_MAX ? (int)text.size : SHOWN_SIZE_MAX,
                    (const char *)text.data,
-                   wants_login ? " Give the password in the URL, or as KVCTL_SOURCE_PASS" : "");
+                   needs_auth ? " Give the password in the URL, or as KVCTL_SOURCE_PASS" : "");
     return &null;
 }
 
@@ -179,7 +179,7 @@ const struct resp_node *ctl_redis_call(struct ctl_redis *redis, const char *word
 
 /* ---- connecting ------------------------------------------------------------------------------ */
 
-/* Returns errno. */
+/* Returns 0 or an errno value. */
 static int dial_one(struct ctl_redis *redis, const struct addrinfo *target)
 {
     const int one = 1;
@@ -236,14 +236,14 @@ static bool expect_host(SSL *ssl, const char *host)
     return SSL_set1_host(ssl, host) == 1 && SSL_set_tlsext_host_name(ssl, (uintptr_t)host) == 1;
 }
 
-static void shake(struct ctl_redis *redis)
+static void handshake(struct ctl_redis *redis)
 {
     SSL *ssl = NULL;
     (void)BIO_get_ssl(redis->bio, &ssl);
     SSL_set_verify(ssl, SSL_VERIFY_PEER, NULL);
     if (SSL_set_min_proto_version(ssl, TLS1_2_VERSION) != 1 ||
         !expect_host(ssl, redis->url->host)) {
-        broke(redis);
+        fail_connection(redis);
     }
     while (redis->state == CTL_REDIS_OPEN && BIO_do_handshake(redis->bio) != 1) {
         const long verdict = SSL_get_verify_result(ssl);
@@ -257,26 +257,26 @@ static void shake(struct ctl_redis *redis)
     }
 }
 
-static void secure(struct ctl_redis *redis)
+static void start_tls(struct ctl_redis *redis)
 {
     SSL_CTX *context = SSL_CTX_new(TLS_client_method());
-    const char *useless = context != NULL ? load_files(context, redis->url) : NULL;
-    BIO *filter = context != NULL && useless == NULL ? BIO_new_ssl(context, 1) : NULL;
+    const char *bad_file = context != NULL ? load_files(context, redis->url) : NULL;
+    BIO *filter = context != NULL && bad_file == NULL ? BIO_new_ssl(context, 1) : NULL;
     SSL_CTX_free(context);
-    if (useless != NULL) {
+    if (bad_file != NULL) {
         ctl_redis_fail(redis, CTL_REDIS_REFUSED,
-                       "%s cannot be read, or is not a matching PEM certificate or key", useless);
+                       "%s cannot be read, or is not a matching PEM certificate or key", bad_file);
     }
     if (filter == NULL) {
-        broke(redis);
+        fail_connection(redis);
         return;
     }
     redis->bio = BIO_push(filter, redis->bio);
-    shake(redis);
+    handshake(redis);
 }
 
 /* The server's error text is not shown, because it may quote the password. */
-static void log_in(struct ctl_redis *redis)
+static void authenticate(struct ctl_redis *redis)
 {
     struct slice args[3] = {slice_text("AUTH"), slice_text(redis->url->user)};
     const uint32_t count = args[1].size > 0 ? 3 : 2;
@@ -296,8 +296,8 @@ void ctl_redis_open(struct ctl_redis *redis, const struct ctl_redis_url *url)
     redis->state = CTL_REDIS_OPEN;
     redis->url = url;
     dial(redis);
-    if (redis->state == CTL_REDIS_OPEN && url->has_tls) secure(redis);
-    if (url->password[0] != 0 || url->user[0] != 0) log_in(redis);
+    if (redis->state == CTL_REDIS_OPEN && url->has_tls) start_tls(redis);
+    if (url->password[0] != 0 || url->user[0] != 0) authenticate(redis);
 }
 
 void ctl_redis_close(struct ctl_redis *redis)

@@ -23,15 +23,15 @@ static bool decode(const char *at, const char *end, char *out, size_t size)
     return true;
 }
 
-/* Without a colon it is the password, as for redis-cli. */
-static bool take_login(const char *at, const char *end, struct ctl_redis_url *url)
+/* Without a colon, the text is the password, as in redis-cli. */
+static bool parse_userinfo(const char *at, const char *end, struct ctl_redis_url *url)
 {
     const char *colon = memchr(at, ':', (size_t)(end - at));
     if (colon != NULL && !decode(at, colon, url->user, sizeof url->user)) return false;
     return decode(colon != NULL ? colon + 1 : at, end, url->password, sizeof url->password);
 }
 
-static const char *take_address(const char *at, const char *end, struct ctl_redis_url *url)
+static const char *parse_address(const char *at, const char *end, struct ctl_redis_url *url)
 {
     const bool is_v6 = *at == '[';
     const char *host_end = at + strcspn(at, is_v6 ? "]/" : ":/");
@@ -62,7 +62,7 @@ const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url)
     }
     if (at == NULL) return "it begins with neither redis:// nor rediss://";
     const char *sign = strrchr(at, '@');
-    if (sign != NULL && !take_login(at, sign, url)) {
+    if (sign != NULL && !parse_userinfo(at, sign, url)) {
         return "its user or password is too long, or contains a NUL byte";
     }
     if (sign != NULL) at = sign + 1;
@@ -70,5 +70,5 @@ const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url)
     if (strlen(path) > 1 && !ctl_number(kv_text(path + 1), 0, INT32_MAX, &url->database)) {
         return "only the number of a database may follow the address";
     }
-    return take_address(at, path, url);
+    return parse_address(at, path, url);
 }

@@ -12,9 +12,9 @@
 
 #include "storage/base/input.h"
 
-#define GENERATED_SIZE 32u /* random bytes, as ACL GENPASS takes */
+#define GENERATED_SIZE 32u /* random bytes, as in ACL GENPASS */
 
-static const char *take_line(struct slice text, char *password)
+static const char *parse_password(struct slice text, char *password)
 {
     struct slice line = {0};
     if (text.size >= 3 && memcmp(text.data, "\xef\xbb\xbf", 3) == 0) {
@@ -36,23 +36,23 @@ const char *ctl_secret_read(int fd, char *password)
     uint8_t bytes[CTL_PASSWORD_SIZE + 8];
     size_t size = 0;
     ssize_t got = 0;
-    const bool is_terminal = isatty(fd) == 1; /* It gives one line at a time, and has no end. */
+    const bool is_terminal = isatty(fd) == 1; /* A terminal returns a line per read, and no EOF. */
     password[0] = 0;
     do {
         got = read(fd, bytes + size, sizeof bytes - size);
         if (got > 0) size += (size_t)got;
     } while (got > 0 && size < sizeof bytes && !is_terminal);
-    const char *wrong = got < 0 ? strerror(errno) : take_line(slice_of(bytes, size), password);
+    const char *error = got < 0 ? strerror(errno) : parse_password(slice_of(bytes, size), password);
     explicit_bzero(bytes, sizeof bytes);
-    return wrong;
+    return error;
 }
 
-static struct termios usual; /* the saved terminal settings */
+static struct termios saved_modes; /* the saved terminal settings */
 
 /* Restores echo if a signal terminates the program at the prompt. */
-static void end_at_prompt(int number)
+static void on_prompt_signal(int number)
 {
-    (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &usual);
+    (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &saved_modes);
     (void)signal(number, SIG_DFL);
     (void)raise(number);
 }
@@ -60,23 +60,23 @@ static void end_at_prompt(int number)
 const char *ctl_secret_ask(const char *prompt, char *password)
 {
     static const int numbers[] = {SIGINT, SIGTERM, SIGQUIT};
-    const struct sigaction action = {.sa_handler = end_at_prompt};
+    const struct sigaction action = {.sa_handler = on_prompt_signal};
     struct sigaction before[sizeof numbers / sizeof numbers[0]];
     const size_t count = sizeof numbers / sizeof numbers[0];
-    const char *wrong = "cannot turn off terminal echo";
-    if (tcgetattr(STDIN_FILENO, &usual) != 0) return wrong;
-    struct termios silent = usual;
+    const char *error = "cannot turn off terminal echo";
+    if (tcgetattr(STDIN_FILENO, &saved_modes) != 0) return error;
+    struct termios silent = saved_modes;
     silent.c_lflag = (silent.c_lflag & ~(tcflag_t)ECHO) | ICANON;
     silent.c_cc[VSUSP] = _POSIX_VDISABLE; /* A suspended job would resume with echo on. */
     for (size_t i = 0; i < count; i++) (void)sigaction(numbers[i], &action, &before[i]);
     if (tcsetattr(STDIN_FILENO, TCSADRAIN, &silent) == 0) {
         (void)fputs(prompt, stderr);
-        wrong = ctl_secret_read(STDIN_FILENO, password);
-        (void)tcsetattr(STDIN_FILENO, TCSADRAIN, &usual);
+        error = ctl_secret_read(STDIN_FILENO, password);
+        (void)tcsetattr(STDIN_FILENO, TCSADRAIN, &saved_modes);
         (void)fputc('\n', stderr);
     }
     for (size_t i = 0; i < count; i++) (void)sigaction(numbers[i], &before[i], NULL);
-    return wrong;
+    return error;
 }
 
 const char *ctl_secret_generate(char *password)
@@ -90,7 +90,7 @@ const char *ctl_secret_generate(char *password)
     return NULL;
 }
 
-static bool has_login_url(const char *text)
+static bool has_url_credentials(const char *text)
 {
     const char *url = strstr(text, "://");
     return url != NULL && strchr(url, '@') != NULL;
@@ -99,7 +99,7 @@ static bool has_login_url(const char *text)
 bool ctl_secret_is_word(const struct kv_bytes *words, size_t at)
 {
     const char *word = words[at].data;
-    if (strncasecmp(word, "--pass=", 7) == 0 || has_login_url(word)) return true;
+    if (strncasecmp(word, "--pass=", 7) == 0 || has_url_credentials(word)) return true;
     if (at > 0 && strcasecmp(words[at - 1].data, "--pass") == 0) return true;
     if (strspn(word, "><#!") == 0) return false; /* the rules with passwords and their hashes */
     for (size_t i = 0; i < at; i++) {
@@ -108,7 +108,7 @@ bool ctl_secret_is_word(const struct kv_bytes *words, size_t at)
     return false;
 }
 
-/* Without regard to quotes: the line may be one that cannot be split. */
+/* Ignores quoting, because the line may be malformed. */
 static bool has_word(const char *line, const char *word)
 {
     while (*line != 0) {
@@ -122,10 +122,10 @@ static bool has_word(const char *line, const char *word)
 bool ctl_secret_is_in_line(const char *line)
 {
     /* The last three are what people type out of habit from redis-cli. */
-    static const char *const signs[] = {"password", "passwd", "auth", "setuser", "requirepass"};
-    for (size_t i = 0; i < sizeof signs / sizeof signs[0]; i++) {
-        if (has_word(line, signs[i])) return true;
+    static const char *const keywords[] = {"password", "passwd", "auth", "setuser", "requirepass"};
+    for (size_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++) {
+        if (has_word(line, keywords[i])) return true;
     }
-    if (strcasestr(line, "--pass") != NULL || has_login_url(line)) return true;
+    if (strcasestr(line, "--pass") != NULL || has_url_credentials(line)) return true;
     return has_word(line, "user") && (has_word(line, "add") || strpbrk(line, "><#!") != NULL);
 }

@@ -65,7 +65,7 @@ void ctl_sync_open(struct ctl *ctl, struct ctl_sync *sync)
         const struct kv_reply *row = rows->items[i].items;
         if (rows->items[i].type != KV_ARRAY || rows->items[i].count < 6) continue;
         if (row[0].type != KV_STRING || row[3].type != KV_STRING) continue;
-        if (row[3].size == 0 || row[5].integer == 0) continue; /* It is not connected. */
+        if (row[3].size == 0 || row[5].integer == 0) continue; /* The member is not connected. */
         struct ctl_sync_member *member = &sync->members[sync->count];
         struct kv_options options = ctl_access_options(ctl, row[3].data);
         const struct kv_reply *status = NULL;
@@ -99,7 +99,7 @@ void ctl_sync_wait(const struct ctl *ctl, struct ctl_sync *sync)
     for (size_t i = 0; i < sync->count; i++) {
         bool is_applied = false;
         if (!answers[i]) continue;
-        /* It has failed, or has applied a change that revokes our credentials. */
+        /* The member has failed, or has applied a change that revokes kvctl's credentials. */
         if (await_applied(sync->members[i].kv, committed, until_ms, &is_applied) != KV_OK) continue;
         if (is_applied) continue;
         ctl_note(ctl, &progress, "the change is committed, but %s lags and has not applied it yet",

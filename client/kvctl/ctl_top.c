@@ -13,9 +13,9 @@
 #define INTERVAL_MS 1000
 #define INTERVAL_MS_MIN 100
 #define INTERVAL_MS_MAX 3600000
-#define PATIENCE_MS 1500 /* timeout per node; key presses wait as long */
-#define PAUSE_MS 200     /* before trying the next node */
-#define HISTORY_MS 2500  /* The history is large, and gains a point only every five seconds. */
+#define NODE_TIMEOUT_MS 1500 /* timeout per node; key presses wait as long */
+#define PAUSE_MS 200         /* before trying the next node */
+#define HISTORY_MS 2500      /* The history is large, and gains a point only every five seconds. */
 #define NOTICE_MS 15000
 #define LEADER_PAUSE_MS 10000 /* backoff after the leader returned no command statistics */
 #define ADDRESSES_MAX (64u + CTL_TOP_MEMBERS_MAX + 1u)
@@ -27,19 +27,19 @@ struct top {
     char addresses[ADDRESSES_MAX][CTL_TOP_ADDRESS_SIZE];
     size_t given_count, count;
     size_t next;
-    char asked[CTL_TOP_ADDRESS_SIZE];
+    char current[CTL_TOP_ADDRESS_SIZE];
     size_t failures;   /* consecutive failures */
     char why[512];     /* reason for the last failure */
     bool is_rejected;  /* The first failure was an error reply or a TLS failure, not a timeout. */
     struct buf json;   /* the last overview */
     struct kv *leader; /* NULL: not connected */
     char leader_name[CTL_TOP_NAME_SIZE];
-    int64_t answer_ms;             /* monotonic time of the last overview */
+    int64_t reply_ms;              /* monotonic time of the last overview */
     int64_t history_ms, leader_ms; /* monotonic times of the next queries */
     int64_t notice_ms;             /* monotonic time at which the notice expires */
 };
 
-/* ---- whom to ask ----------------------------------------------------------------------------- */
+/* ---- node selection -------------------------------------------------------------------------- */
 
 static void add_address(struct top *top, struct slice address)
 {
@@ -62,27 +62,27 @@ static void find_addresses(struct top *top)
     while (rest.size > 0) add_address(top, input_trim(input_item(&rest)));
     add_address(top, slice_text(kv_address(ctl->kv)));
     top->given_count = top->count;
-    /* The first one may be of a release that has no overview. */
-    kv_next_timeout(ctl->kv, PATIENCE_MS);
+    /* The first node may run a release without KV.OVERVIEW. */
+    kv_next_timeout(ctl->kv, NODE_TIMEOUT_MS);
     if (kv_members(ctl->kv, &cluster) != KV_OK) return;
     for (size_t i = 0; i < cluster.node_count; i++) {
         add_address(top, slice_text(cluster.nodes[i].client));
     }
 }
 
-static void turn_to_next(struct top *top)
+static void select_next_node(struct top *top)
 {
     top->next %= top->count;
-    if (strcmp(top->addresses[top->next], top->asked) == 0)
+    if (strcmp(top->addresses[top->next], top->current) == 0)
         top->next = (top->next + 1) % top->count;
-    memcpy(top->asked, top->addresses[top->next++], sizeof top->asked);
+    memcpy(top->current, top->addresses[top->next++], sizeof top->current);
     /* An invalid address leaves the handle on its current node. */
-    (void)kv_stay(top->ctl->kv, top->asked);
+    (void)kv_stay(top->ctl->kv, top->current);
 }
 
-/* ---- asking ---------------------------------------------------------------------------------- */
+/* ---- queries --------------------------------------------------------------------------------- */
 
-static void explain(struct top *top, enum kv_err err)
+static void describe_error(struct top *top, enum kv_err err)
 {
     const char *message = kv_message(top->ctl->kv);
     const char *hint = ctl_access_hint(message);
@@ -93,50 +93,50 @@ static void explain(struct top *top, enum kv_err err)
         message = "it has no KV.OVERVIEW, which kvctl top needs: upgrade it to 0.2.0 or later, or "
                   "use kvctl status";
     }
-    (void)snprintf(top->why, sizeof top->why, "%.100s: %.300s%.100s", top->asked, message, hint);
+    (void)snprintf(top->why, sizeof top->why, "%.100s: %.300s%.100s", top->current, message, hint);
 }
 
-static enum kv_err ask_overview(struct top *top, int64_t patience_ms)
+static enum kv_err query_overview(struct top *top, int64_t node_timeout_ms)
 {
     struct ctl_top_view *view = &top->view;
     struct kv *kv = top->ctl->kv;
     const struct kv_reply *reply = NULL;
-    if (top->asked[0] == 0 || top->failures > 0) turn_to_next(top);
-    kv_set_timeout(kv, top->ctl->has_timeout ? top->ctl->timeout_ms : patience_ms);
+    if (top->current[0] == 0 || top->failures > 0) select_next_node(top);
+    kv_set_timeout(kv, top->ctl->has_timeout ? top->ctl->timeout_ms : node_timeout_ms);
     const enum kv_err err = ctl_query(kv, "KV.OVERVIEW", NULL, &reply);
     if (err != KV_OK || !ctl_top_take_overview(view, reply)) {
-        explain(top, err);
+        describe_error(top, err);
         if (top->failures++ == 0) top->is_rejected = err == KV_ERR_FAILED;
         return err != KV_OK ? err : KV_ERR_FAILED;
     }
     top->failures = 0;
-    top->answer_ms = ctl_now_ms();
+    top->reply_ms = ctl_now_ms();
     top->count = top->given_count;
     for (size_t i = 0; i < view->member_count; i++) {
         add_address(top, slice_text(view->members[i].client));
     }
-    if (top->count == 0) add_address(top, slice_text(top->asked));
+    if (top->count == 0) add_address(top, slice_text(top->current));
     if (top->ctl->json) {
         top->json.size = 0;
         ctl_top_json(reply, &top->json);
-    } else if (top->answer_ms >= top->history_ms &&
+    } else if (top->reply_ms >= top->history_ms &&
                ctl_query(kv, "KV.OVERVIEW", "HISTORY", &reply) == KV_OK) {
         ctl_top_take_history(view, reply);
-        top->history_ms = top->answer_ms + HISTORY_MS;
+        top->history_ms = top->reply_ms + HISTORY_MS;
     }
     return KV_OK;
 }
 
 /* Tries each node until one answers, then again with a longer timeout. Prints any error. */
-static enum ctl_exit ask_any(struct top *top)
+static enum ctl_exit query_any(struct top *top)
 {
     /* A rejection is more informative than another node's timeout. */
-    char refusal[sizeof top->why] = "";
+    char rejection[sizeof top->why] = "";
     enum kv_err err = KV_ERR_REFUSED;
     bool is_slow = false;
     top->view.notice[0] = 0;
-    for (size_t i = 0; i < top->count * (is_slow && refusal[0] == 0 ? 2 : 1); i++) {
-        err = ask_overview(top, i < top->count ? PATIENCE_MS : top->ctl->timeout_ms);
+    for (size_t i = 0; i < top->count * (is_slow && rejection[0] == 0 ? 2 : 1); i++) {
+        err = query_overview(top, i < top->count ? NODE_TIMEOUT_MS : top->ctl->timeout_ms);
         if (err == KV_OK && i > 0) {
             char notice[sizeof top->why + 2 * CTL_TOP_NAME_SIZE];
             (void)snprintf(notice, sizeof notice, "%s; now asking %s", top->why, top->view.node);
@@ -145,9 +145,10 @@ static enum ctl_exit ask_any(struct top *top)
         }
         if (err == KV_OK) return CTL_DONE;
         is_slow |= err == KV_ERR_TIMEOUT && !top->ctl->has_timeout;
-        if (err == KV_ERR_FAILED && refusal[0] == 0) memcpy(refusal, top->why, sizeof refusal);
+        if (err == KV_ERR_FAILED && rejection[0] == 0)
+            memcpy(rejection, top->why, sizeof rejection);
     }
-    if (refusal[0] != 0) return ctl_complain(top->ctl, CTL_REFUSED, "failed", "%s", refusal);
+    if (rejection[0] != 0) return ctl_complain(top->ctl, CTL_REFUSED, "failed", "%s", rejection);
     return ctl_complain(top->ctl, ctl_exit_of(err), kv_err_name(err),
                         "no node returned an overview; %s", top->why);
 }
@@ -162,7 +163,7 @@ static void drop_leader(struct top *top, int64_t until_ms)
 }
 
 /* Command statistics are optional: the user may lack permission for INFO, for example. */
-static void ask_commands(struct top *top)
+static void query_commands(struct top *top)
 {
     struct ctl_top_view *view = &top->view;
     const struct kv_reply *reply = NULL;
@@ -175,16 +176,16 @@ static void ask_commands(struct top *top)
         drop_leader(top, 0);
     }
     if (address[0] == 0 || ctl_now_ms() < top->leader_ms) return;
-    const bool is_asked = strcmp(view->leader, view->node) == 0;
+    const bool is_current = strcmp(view->leader, view->node) == 0;
     enum kv_err err = KV_OK;
-    if (!is_asked && top->leader == NULL) {
+    if (!is_current && top->leader == NULL) {
         struct kv_options options = ctl_access_options(top->ctl, address);
-        options.timeout_ms = PATIENCE_MS;
+        options.timeout_ms = NODE_TIMEOUT_MS;
         err = kv_connect(&options, &top->leader);
         if (err == KV_OK) err = kv_stay(top->leader, address);
     }
     if (err == KV_OK)
-        err = ctl_query(is_asked ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
+        err = ctl_query(is_current ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
     if (err == KV_OK && reply->type == KV_STRING) {
         ctl_top_take_commands(view, view->leader, reply->data, ctl_now_ms());
         return;
@@ -192,7 +193,7 @@ static void ask_commands(struct top *top)
     drop_leader(top, ctl_now_ms() + LEADER_PAUSE_MS);
 }
 
-/* ---- showing --------------------------------------------------------------------------------- */
+/* ---- display --------------------------------------------------------------------------------- */
 
 static void show(struct top *top)
 {
@@ -211,11 +212,12 @@ static void refresh(struct top *top)
     const bool was_stale = view->is_stale;
     memcpy(before, view->node, sizeof before);
     /* If all nodes have failed, the network may be slow. */
-    const int64_t patience_ms = top->failures < top->count ? PATIENCE_MS : 2 * PATIENCE_MS;
-    view->is_stale = ask_overview(top, patience_ms) != KV_OK;
+    const int64_t node_timeout_ms = top->failures < top->count ? NODE_TIMEOUT_MS
+                                                               : 2 * NODE_TIMEOUT_MS;
+    view->is_stale = query_overview(top, node_timeout_ms) != KV_OK;
     if (view->is_stale) {
         (void)snprintf(notice, sizeof notice, "This data is %d s old. %s",
-                       (int)((ctl_now_ms() - top->answer_ms) / 1000), top->why);
+                       (int)((ctl_now_ms() - top->reply_ms) / 1000), top->why);
         ctl_top_copy(view->notice, sizeof view->notice, notice);
     } else if (was_stale && strcmp(before, view->node) != 0) {
         (void)snprintf(notice, sizeof notice, "%s %s: now asking %s", before,
@@ -230,18 +232,18 @@ static void refresh(struct top *top)
 /* Returns false if the user quits. */
 static bool wait_until(struct top *top, int64_t until_ms)
 {
-    enum ctl_top_wish wish = ctl_top_wait(until_ms);
-    for (; wish == CTL_TOP_REDRAW; wish = ctl_top_wait(until_ms)) show(top);
-    return wish != CTL_TOP_QUIT;
+    enum ctl_top_wish event = ctl_top_wait(until_ms);
+    for (; event == CTL_TOP_REDRAW; event = ctl_top_wait(until_ms)) show(top);
+    return event != CTL_TOP_QUIT;
 }
 
 static void show_live(struct top *top, int64_t interval_ms)
 {
     ctl_top_enter(top->ctl);
     while (wait_until(top, 0)) {
-        if (!top->view.is_stale) ask_commands(top);
+        if (!top->view.is_stale) query_commands(top);
         const int64_t due_ms = top->view.is_stale ? ctl_now_ms() + PAUSE_MS
-                                                  : top->answer_ms + interval_ms;
+                                                  : top->reply_ms + interval_ms;
         if (!wait_until(top, due_ms)) break;
         refresh(top);
         show(top);
@@ -249,7 +251,7 @@ static void show_live(struct top *top, int64_t interval_ms)
     ctl_top_leave();
 }
 
-/* @interval_ms 0: once. */
+/* Prints the overview every @interval_ms, or once if that is 0. */
 static enum ctl_exit print(struct top *top, int64_t interval_ms)
 {
     for (;;) {
@@ -262,7 +264,7 @@ static enum ctl_exit print(struct top *top, int64_t interval_ms)
         const enum ctl_exit written = ctl_flush(top->ctl, CTL_DONE);
         if (written != CTL_DONE || interval_ms == 0) return written;
         (void)poll(NULL, 0, (int)interval_ms);
-        const enum ctl_exit exit = ask_any(top);
+        const enum ctl_exit exit = query_any(top);
         if (exit != CTL_DONE) return exit;
     }
 }
@@ -286,7 +288,7 @@ enum ctl_exit ctl_top(struct ctl *ctl, const struct ctl_args *args)
     struct top *top = mem_zero(sizeof *top);
     top->ctl = ctl;
     find_addresses(top);
-    exit = top->count > 0 ? ask_any(top) : ctl_failed(ctl, KV_ERR_REFUSED);
+    exit = top->count > 0 ? query_any(top) : ctl_failed(ctl, KV_ERR_REFUSED);
     if (exit == CTL_DONE && !is_once && !ctl->json && !ctl->is_script && ctl_top_has_screen()) {
         show_live(top, interval_ms != 0 ? interval_ms : INTERVAL_MS);
     } else if (exit == CTL_DONE) {

@@ -106,8 +106,8 @@ struct ctl_top_room {
     size_t rows; /* 0: printed rather than live, with no height limit */
     bool has_colour, has_blocks;
 };
-/* Appends newline-terminated lines that fit the rows and columns of @room. */
-void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_room room, struct buf *out);
+/* Appends newline-terminated lines that fit the rows and columns of @viewport. */
+void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_room viewport, struct buf *out);
 
 /* ---- ctl_top_screen.c: the terminal ---------------------------------------------------------- */
 

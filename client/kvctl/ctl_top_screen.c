@@ -14,15 +14,15 @@
 #define SIGNAL_COUNT (sizeof signals / sizeof signals[0])
 
 /* Switch to the alternate screen, hide the cursor and disable line wrap; and the reverse. */
-static const char entering[] = "\033[?1049h\033[?25l\033[?7l\033[H\033[J";
-static const char leaving[] = "\033[m\033[?7h\033[?25h\033[?1049l";
+static const char enter_sequence[] = "\033[?1049h\033[?25l\033[?7l\033[H\033[J";
+static const char leave_sequence[] = "\033[m\033[?7h\033[?25h\033[?1049l";
 static const int signals[] = {SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGTSTP, SIGCONT, SIGWINCH};
 
 static struct sigaction actions_before[SIGNAL_COUNT];
 static sigset_t caught;
 static struct termios modes_before;
 static bool has_keys, is_in_shell;
-static volatile sig_atomic_t is_taken, wants_redraw, wants_quit;
+static volatile sig_atomic_t is_acquired, wants_redraw, wants_quit;
 
 bool ctl_top_has_screen(void)
 {
@@ -31,8 +31,8 @@ bool ctl_top_has_screen(void)
            strcmp(terminal, "dumb") != 0;
 }
 
-/* By the name of the locale: one that ssh has brought along need not be installed here. */
-static bool speaks_utf8(void)
+/* Checks only the locale's name, because a locale that ssh forwards may not be installed here. */
+static bool is_utf8_locale(void)
 {
     static const char *const names[] = {"LC_ALL", "LC_CTYPE", "LANG"};
     for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
@@ -54,16 +54,16 @@ struct ctl_top_room ctl_top_room(const struct ctl *ctl, bool is_live)
         columns = 80;
     }
     /* The fonts of Linux' console lack most of the blocks. */
-    const bool is_poor = terminal != NULL &&
-                         (strcmp(terminal, "linux") == 0 || strcmp(terminal, "dumb") == 0);
+    const bool lacks_blocks = terminal != NULL &&
+                              (strcmp(terminal, "linux") == 0 || strcmp(terminal, "dumb") == 0);
     const size_t rows = size.ws_row != 0 ? size.ws_row : 24;
     return (struct ctl_top_room){.columns = columns < COLUMNS_MAX ? (size_t)columns : COLUMNS_MAX,
                                  .rows = is_live ? rows : 0,
                                  .has_colour = ctl->colour,
-                                 .has_blocks = speaks_utf8() && !is_poor};
+                                 .has_blocks = is_utf8_locale() && !lacks_blocks};
 }
 
-/* ---- what handlers of signals do, too -------------------------------------------------------- */
+/* ---- functions that signal handlers also call ------------------------------------------------ */
 
 static void write_all(const void *data, size_t size)
 {
@@ -81,33 +81,33 @@ static void write_all(const void *data, size_t size)
 }
 
 /* In the background, the kernel stops the process at tcsetattr(), before anything is written. */
-static void take(void)
+static void acquire_terminal(void)
 {
     struct termios modes = modes_before;
     modes.c_lflag &= ~(tcflag_t)(ICANON | ECHO);
     modes.c_cc[VMIN] = 1;
     modes.c_cc[VTIME] = 0;
     if (has_keys) (void)tcsetattr(STDIN_FILENO, TCSANOW, &modes);
-    if (!is_taken) write_all(entering, sizeof entering - 1);
-    is_taken = 1;
+    if (!is_acquired) write_all(enter_sequence, sizeof enter_sequence - 1);
+    is_acquired = 1;
     wants_redraw = 1;
 }
 
-static void give_back(void)
+static void restore_terminal(void)
 {
-    if (!is_taken) return;
-    is_taken = 0;
-    write_all(leaving, sizeof leaving - 1);
+    if (!is_acquired) return;
+    is_acquired = 0;
+    write_all(leave_sequence, sizeof leave_sequence - 1);
     if (has_keys) (void)tcsetattr(STDIN_FILENO, TCSANOW, &modes_before);
 }
 
 /* Performs the default action of the signal @number. */
-static void suffer(int number)
+static void raise_default(int number)
 {
-    const struct sigaction usual = {.sa_handler = SIG_DFL};
+    const struct sigaction default_action = {.sa_handler = SIG_DFL};
     struct sigaction ours;
     sigset_t set;
-    (void)sigaction(number, &usual, &ours);
+    (void)sigaction(number, &default_action, &ours);
     (void)sigemptyset(&set);
     (void)sigaddset(&set, number);
     (void)sigprocmask(SIG_UNBLOCK, &set, NULL);
@@ -119,20 +119,20 @@ static void suffer(int number)
 static void on_signal(int number)
 {
     const int error = errno;
-    if (number != SIGWINCH && number != SIGCONT) give_back();
+    if (number != SIGWINCH && number != SIGCONT) restore_terminal();
     if (number == SIGINT) {
         if (!is_in_shell) _exit(CTL_DONE);
         wants_quit = 1;
     } else if (number != SIGWINCH && number != SIGCONT) {
-        suffer(number);
+        raise_default(number);
     }
-    /* A job in the background leaves the terminal alone: it may have been woken only to be ended. */
+    /* A background job must not touch the terminal: it may have been resumed only to be terminated. */
     const pid_t owner = tcgetpgrp(STDOUT_FILENO);
-    if (!wants_quit && (owner < 0 || owner == getpgrp())) take();
+    if (!wants_quit && (owner < 0 || owner == getpgrp())) acquire_terminal();
     errno = error;
 }
 
-/* ---- the program's side ---------------------------------------------------------------------- */
+/* ---- interface ------------------------------------------------------------------------------- */
 
 void ctl_top_enter(const struct ctl *ctl)
 {
@@ -152,7 +152,7 @@ void ctl_top_enter(const struct ctl *ctl)
     }
     sigset_t before;
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
-    take();
+    acquire_terminal();
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
 }
 
@@ -171,7 +171,7 @@ void ctl_top_show(struct slice lines)
     }
     /* The rest of a frame must not land on the shell's screen. */
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
-    if (is_taken) write_all(out.data, out.size);
+    if (is_acquired) write_all(out.data, out.size);
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
     buf_close(&out);
 }
@@ -196,15 +196,15 @@ enum ctl_top_wish ctl_top_wait(int64_t until_ms)
         const int64_t ms = until_ms > now_ms && !wants_quit && !wants_redraw ? until_ms - now_ms
                                                                              : 0;
         const struct timespec time = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-        struct pollfd keys = {.fd = has_keys && is_taken ? STDIN_FILENO : -1, .events = POLLIN};
+        struct pollfd keys = {.fd = has_keys && is_acquired ? STDIN_FILENO : -1, .events = POLLIN};
         if (ppoll(&keys, 1, &time, &before) > 0) read_keys();
     } while (!wants_quit && !wants_redraw && ctl_now_ms() < until_ms);
-    const enum ctl_top_wish wish = wants_quit     ? CTL_TOP_QUIT
-                                   : wants_redraw ? CTL_TOP_REDRAW
-                                                  : CTL_TOP_GO_ON;
+    const enum ctl_top_wish event = wants_quit     ? CTL_TOP_QUIT
+                                    : wants_redraw ? CTL_TOP_REDRAW
+                                                   : CTL_TOP_GO_ON;
     wants_redraw = 0;
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
-    return wish;
+    return event;
 }
 
 void ctl_top_leave(void)
@@ -212,7 +212,7 @@ void ctl_top_leave(void)
     wants_quit = 1;
     sigset_t before;
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
-    give_back();
+    restore_terminal();
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &actions_before[i], NULL);
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
 }

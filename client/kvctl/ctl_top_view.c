@@ -30,7 +30,7 @@ static size_t count_of(const struct kv_reply *list, size_t most)
     return list->count < most ? list->count : most;
 }
 
-static void take_metrics(uint64_t *metrics, const struct kv_reply *map)
+static void parse_metrics(uint64_t *metrics, const struct kv_reply *map)
 {
     static const char *const names[CTL_TOP_METRICS] = {
         [CTL_TOP_LAG] = "lag_entries",
@@ -54,8 +54,8 @@ static void take_metrics(uint64_t *metrics, const struct kv_reply *map)
     for (size_t i = 0; i < CTL_TOP_METRICS; i++) metrics[i] = number_of(ctl_field(map, names[i]));
 }
 
-static size_t take_notes(struct ctl_top_note *notes, const struct kv_reply *list, const char *kind,
-                         const char *text, const char *time)
+static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *list, const char *kind,
+                          const char *text, const char *time)
 {
     const size_t count = count_of(list, CTL_TOP_NOTES_MAX);
     for (size_t i = 0; i < count; i++) {
@@ -76,31 +76,31 @@ bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *rep
     COPY(view->leader, reply, "leader");
     view->term = number_of(ctl_field(reply, "term"));
     view->time_ms = ctl_field_number(reply, "time_ms");
-    take_metrics(view->total, ctl_field(reply, "total"));
+    parse_metrics(view->total, ctl_field(reply, "total"));
     view->member_count = count_of(members, CTL_TOP_MEMBERS_MAX);
     for (size_t i = 0; i < view->member_count; i++) {
-        const struct kv_reply *told = &members->items[i];
+        const struct kv_reply *item = &members->items[i];
         struct ctl_top_member *member = &view->members[i];
-        COPY(member->name, told, "name");
-        COPY(member->role, told, "role");
-        COPY(member->state, told, "state");
-        COPY(member->version, told, "version");
-        COPY(member->health, told, "health");
-        COPY(member->client, told, "client");
-        member->state_ms = ctl_field_number(told, "state_ms");
+        COPY(member->name, item, "name");
+        COPY(member->role, item, "role");
+        COPY(member->state, item, "state");
+        COPY(member->version, item, "version");
+        COPY(member->health, item, "health");
+        COPY(member->client, item, "client");
+        member->state_ms = ctl_field_number(item, "state_ms");
         /* A hung node was silent for some time before it counted as unreachable. */
-        const uint64_t heard_ms = ctl_field_number(told, "heard_ms");
+        const uint64_t heard_ms = ctl_field_number(item, "heard_ms");
         if (heard_ms > member->state_ms) member->state_ms = heard_ms;
-        take_metrics(member->metrics, told);
+        parse_metrics(member->metrics, item);
     }
-    view->finding_count = take_notes(view->findings, ctl_field(reply, "findings"), "severity",
-                                     "what", "since_ms");
-    view->event_count = take_notes(view->events, ctl_field(reply, "events"), "kind", "text",
-                                   "time_ms");
+    view->finding_count = parse_notes(view->findings, ctl_field(reply, "findings"), "severity",
+                                      "what", "since_ms");
+    view->event_count = parse_notes(view->events, ctl_field(reply, "events"), "kind", "text",
+                                    "time_ms");
     return true;
 }
 
-static void take_points(struct ctl_top_points *points, const struct kv_reply *list)
+static void parse_points(struct ctl_top_points *points, const struct kv_reply *list)
 {
     points->count = count_of(list, CTL_TOP_POINTS_MAX);
     for (size_t i = 0; i < points->count; i++) {
@@ -111,8 +111,8 @@ static void take_points(struct ctl_top_points *points, const struct kv_reply *li
 void ctl_top_take_history(struct ctl_top_view *view, const struct kv_reply *reply)
 {
     view->step_ms = ctl_field_number(reply, "step_ms");
-    take_points(&view->throughput, ctl_field(reply, "commands_s"));
-    take_points(&view->latency, ctl_field(reply, "p99_us"));
+    parse_points(&view->throughput, ctl_field(reply, "commands_s"));
+    parse_points(&view->latency, ctl_field(reply, "p99_us"));
 }
 
 /* ---- the busiest commands -------------------------------------------------------------------- */
@@ -138,8 +138,8 @@ static struct ctl_top_command *command_named(struct ctl_top_view *view, const ch
     return command;
 }
 
-/* @line: "get:calls=5,usec=20,…". @passed_ms: 0 at the first look. */
-static void take_command(struct ctl_top_view *view, const char *line, uint64_t passed_ms)
+/* Parses @line, such as "get:calls=5,usec=20,…". @passed_ms is 0 for the first sample. */
+static void parse_command(struct ctl_top_view *view, const char *line, uint64_t passed_ms)
 {
     char name[sizeof view->commands[0].name];
     char *end = NULL;
@@ -167,8 +167,8 @@ void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const ch
     if (!is_next) view->command_count = 0;
     for (size_t i = 0; i < view->command_count; i++) view->commands[i].calls_s = 0;
     for (const char *at = strstr(info, head); at != NULL; at = strstr(at + 1, head)) {
-        take_command(view, at + sizeof head - 1,
-                     is_next ? (uint64_t)(now_ms - view->commands_ms) : 0);
+        parse_command(view, at + sizeof head - 1,
+                      is_next ? (uint64_t)(now_ms - view->commands_ms) : 0);
     }
     qsort(view->commands, view->command_count, sizeof view->commands[0], compare_commands);
     ctl_top_copy(view->commands_node, sizeof view->commands_node, node);
@@ -177,11 +177,11 @@ void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const ch
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-/* True: it is a map or a list, whose items have to follow. */
+/* Returns true if @value opened a map or a list, whose items must follow. */
 static bool put_value(struct json *json, const char *name, const struct kv_reply *value)
 {
-    const bool has_room = json->depth < NESTING_MAX;
-    const bool opens = has_room && (value->type == KV_MAP || value->type == KV_ARRAY);
+    const bool may_nest = json->depth < NESTING_MAX;
+    const bool opens = may_nest && (value->type == KV_MAP || value->type == KV_ARRAY);
     if (opens) {
         (value->type == KV_MAP ? json_map : json_list)(json, name);
     } else if (value->type == KV_BOOL) {

@@ -11,12 +11,12 @@
 
 /* ---- the list -------------------------------------------------------------------------------- */
 
-struct listed {
+struct acl_user {
     struct slice name;
     bool is_on;
-    bool takes_any; /* nopass */
+    bool is_nopass; /* nopass */
     uint32_t password_count;
-    struct buf rules; /* the others, without hashes */
+    struct buf rules; /* the remaining rules, without password hashes */
 };
 
 static struct slice next_word(const char **at)
@@ -27,12 +27,12 @@ static struct slice next_word(const char **at)
     return word;
 }
 
-/* "user NAME on #HASH ~app:* +@read"; the caller closes its rules. */
-static struct listed read_listed(const struct kv_reply *line)
+/* Parses a line such as "user NAME on #HASH ~app:* +@read". The caller closes the rules. */
+static struct acl_user parse_user(const struct kv_reply *line)
 {
     const char *at = line->type == KV_STRING ? line->data : "";
     (void)next_word(&at); /* "user" */
-    struct listed user = {.name = next_word(&at)};
+    struct acl_user user = {.name = next_word(&at)};
     while (*at != 0) {
         const struct slice word = next_word(&at);
         if (word.data[0] == '#') {
@@ -40,7 +40,7 @@ static struct listed read_listed(const struct kv_reply *line)
         } else if (slice_equal_fold(word, "on")) {
             user.is_on = true;
         } else if (slice_equal_fold(word, "nopass")) {
-            user.takes_any = true;
+            user.is_nopass = true;
         } else if (!slice_equal_fold(word, "off")) {
             if (user.rules.size > 0) buf_u8(&user.rules, ' ');
             buf_append(&user.rules, word.data, word.size);
@@ -54,11 +54,11 @@ static void put_list_json(const struct kv_reply *lines, bool is_stale)
     ctl_json_begin();
     ctl_json_list_begin("users");
     for (size_t i = 0; i < lines->count; i++) {
-        struct listed user = read_listed(&lines->items[i]);
+        struct acl_user user = parse_user(&lines->items[i]);
         ctl_json_begin();
         ctl_json_bytes("name", kv_bytes_of(user.name.data, user.name.size));
         ctl_json_bool("enabled", user.is_on);
-        ctl_json_bool("nopass", user.takes_any);
+        ctl_json_bool("nopass", user.is_nopass);
         ctl_json_uint("passwords", user.password_count);
         ctl_json_bytes("rules", kv_bytes_of(user.rules.data, user.rules.size));
         ctl_json_end();
@@ -70,12 +70,12 @@ static void put_list_json(const struct kv_reply *lines, bool is_stale)
     (void)fputc('\n', stdout);
 }
 
-/* No struct ctl_table: it would cut long rules and long lists. */
+/* Does not use struct ctl_table, which would truncate long rules and long lists. */
 static void put_list_text(const struct kv_reply *lines)
 {
     size_t width = 4;
     for (size_t i = 0; i < lines->count; i++) {
-        struct listed user = read_listed(&lines->items[i]);
+        struct acl_user user = parse_user(&lines->items[i]);
         const size_t own = ctl_text_width(kv_bytes_of(user.name.data, user.name.size));
         if (own > width) width = own;
         buf_close(&user.rules);
@@ -83,12 +83,12 @@ static void put_list_text(const struct kv_reply *lines)
     (void)printf("%-*s  STATE  PASSWORDS   RULES\n", (int)width, "NAME");
     for (size_t i = 0; i < lines->count; i++) {
         char count[16];
-        struct listed user = read_listed(&lines->items[i]);
+        struct acl_user user = parse_user(&lines->items[i]);
         (void)snprintf(count, sizeof count, "%u", user.password_count);
         const struct kv_bytes name = kv_bytes_of(user.name.data, user.name.size);
         ctl_put_text(name, true);
         (void)printf("%*s  %-5s  %-10s  ", (int)(width - ctl_text_width(name)), "",
-                     user.is_on ? "on" : "off", user.takes_any ? "not needed" : count);
+                     user.is_on ? "on" : "off", user.is_nopass ? "not needed" : count);
         ctl_put_text(kv_bytes_of(user.rules.data, user.rules.size), true);
         (void)fputc('\n', stdout);
         buf_close(&user.rules);
@@ -174,7 +174,8 @@ static void note_generated(struct ctl *ctl, struct kv_bytes name, bool is_done)
     ctl->effect = effect;
 }
 
-/* ACL SETUSER with the rule @first, those of @args, and the rule with a password; either may be NULL. */
+/* Executes ACL SETUSER with the rule @first, the rules in @args and the password rule @secret. @first and @secret may
+ * be NULL. */
 static enum ctl_exit set_user(struct ctl *ctl, const struct ctl_args *args, const char *first,
                               const char *secret)
 {
@@ -203,32 +204,32 @@ static const char *new_password(const struct ctl *ctl, const struct ctl_args *ar
         return ctl->in_shell ? "the standard input holds the shell's commands; give --generate"
                              : ctl_secret_read(STDIN_FILENO, password);
     }
-    const char *wrong = ctl_secret_ask("New password: ", password);
-    if (wrong != NULL || password[0] == 0) return wrong;
-    wrong = ctl_secret_ask("Repeat password: ", again);
-    if (wrong == NULL && strcmp(password, again) != 0)
-        wrong = "the passwords differ; nothing was changed";
+    const char *error = ctl_secret_ask("New password: ", password);
+    if (error != NULL || password[0] == 0) return error;
+    error = ctl_secret_ask("Repeat password: ", again);
+    if (error == NULL && strcmp(password, again) != 0)
+        error = "the passwords differ; nothing was changed";
     explicit_bzero(again, sizeof again);
-    return wrong;
+    return error;
 }
 
 static enum ctl_exit set_with_password(struct ctl *ctl, const struct ctl_args *args,
                                        const char *first)
 {
     char secret[1 + CTL_PASSWORD_SIZE] = ">";
-    const char *wrong = new_password(ctl, args, secret + 1);
-    if (wrong == NULL && secret[1] == 0) {
-        wrong = "it is empty; type it, give it on the standard input, or give --generate";
+    const char *error = new_password(ctl, args, secret + 1);
+    if (error == NULL && secret[1] == 0) {
+        error = "it is empty; type it, give it on the standard input, or give --generate";
     }
-    const enum ctl_exit exit = wrong == NULL ? set_user(ctl, args, first, secret)
+    const enum ctl_exit exit = error == NULL ? set_user(ctl, args, first, secret)
                                              : ctl_complain(ctl, CTL_USAGE, "usage",
-                                                            "the new password: %s", wrong);
+                                                            "the new password: %s", error);
     explicit_bzero(secret, sizeof secret);
     return exit;
 }
 
 /* Whether the command line specifies how the user authenticates. */
-static bool settles_password(const struct ctl_args *args)
+static bool specifies_auth(const struct ctl_args *args)
 {
     for (size_t i = 1; i < args->count; i++) {
         const char *rule = args->words[i].data;
@@ -239,14 +240,14 @@ static bool settles_password(const struct ctl_args *args)
 
 enum ctl_exit ctl_user_add(struct ctl *ctl, const struct ctl_args *args)
 {
-    const bool is_settled = settles_password(args);
-    if (is_settled && args->options[CTL_GENERATE].data != NULL) {
+    const bool has_auth = specifies_auth(args);
+    if (has_auth && args->options[CTL_GENERATE].data != NULL) {
         return ctl_complain(ctl, CTL_USAGE, "usage",
                             "--generate cannot be combined with --cert-only or a password rule");
     }
     const enum ctl_exit exit = expect_user(ctl, args->words[0], false);
     if (exit != CTL_DONE) return exit;
-    return is_settled ? set_user(ctl, args, "on", NULL) : set_with_password(ctl, args, "on");
+    return has_auth ? set_user(ctl, args, "on", NULL) : set_with_password(ctl, args, "on");
 }
 
 enum ctl_exit ctl_user_rules(struct ctl *ctl, const struct ctl_args *args)
