@@ -1,15 +1,18 @@
 /* kvctl doctor: prints the findings as text or JSON. */
 #include "client/kvctl/ctl_doctor.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/ioctl.h>
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_util.h"
+
 #define INDENT "    "
 #define WIDTH_MIN 30u
-#define WIDTH_USUAL 80u
+#define WIDTH_DEFAULT 80u
 #define WIDTH_MAX 100u
 /* Replies that are this old after waiting for unresponsive members are requested again. */
 #define STALE_MS 1000
@@ -18,47 +21,29 @@
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
-static size_t width_of_terminal(void)
+static size_t terminal_width(void)
 {
     struct winsize size = {0};
     const char *columns = getenv("COLUMNS");
-    int64_t width = WIDTH_USUAL;
+    int64_t width = WIDTH_DEFAULT;
     if (columns == NULL || !ctl_number(kv_text(columns), 1, INT32_MAX, &width)) {
         width = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col > 0 ? size.ws_col
-                                                                                : WIDTH_USUAL;
+                                                                                : WIDTH_DEFAULT;
     }
     if (width < WIDTH_MIN) return WIDTH_MIN;
     return width > WIDTH_MAX ? WIDTH_MAX : (size_t)width;
 }
 
-/* Wraps @text, starting at @column. A `command` stays on one line if it fits. */
-static void put_words(const char *text, size_t column, size_t width)
+/* Wraps @text to the terminal's width, starting at @column. */
+static void put_words(const char *text, size_t column)
 {
-    const size_t indent = sizeof INDENT - 1;
-    for (bool is_first = true; *text != 0; is_first = false) {
-        const char *quote = text[0] == '`' || (text[0] == '(' && text[1] == '`')
-                                ? strchr(strchr(text, '`') + 1, '`')
-                                : NULL;
-        size_t size = quote != NULL ? (size_t)(quote - text) + strcspn(quote, " ") : SIZE_MAX;
-        if (size > width - indent) size = strcspn(text, " ");
-        if (column > indent && column + !is_first + size > width) {
-            (void)fputs("\n" INDENT, stdout);
-            column = indent;
-        } else if (!is_first) {
-            (void)fputc(' ', stdout);
-            column++;
-        }
-        (void)fwrite(text, 1, size, stdout);
-        column += size;
-        text += size + strspn(text + size, " ");
-    }
-    (void)fputc('\n', stdout);
+    ctl_put_words(text, column, sizeof INDENT - 1, terminal_width(), false);
 }
 
-static bool says_the_same(const struct finding *a, const struct finding *b)
+static bool is_same_finding(const struct finding *a, const struct finding *b)
 {
-    return a->severity == b->severity && strcmp(a->code, b->code) == 0 &&
-           strcmp(a->what, b->what) == 0 && strcmp(a->advice, b->advice) == 0;
+    return a->severity == b->severity && streq(a->code, b->code) && streq(a->what, b->what) &&
+           streq(a->advice, b->advice);
 }
 
 static void put_since(struct buf *line, uint64_t since_ms)
@@ -81,11 +66,10 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     static const char *const colours[FINDING_SEVERITIES] = {"1", "1;33", "1;31"};
     const struct finding *finding = &findings->list[at];
     const char *label = labels[finding->severity];
-    const size_t width = width_of_terminal();
     struct buf line = {0};
     for (uint32_t i = 0; i < findings->count; i++) {
         const char *member = findings->list[i].member;
-        if (!says_the_same(&findings->list[i], finding)) continue;
+        if (!is_same_finding(&findings->list[i], finding)) continue;
         if (i < at) return false;
         buf_printf(&line, "%s%s", i > at ? ", " : "", member[0] != 0 ? member : "the cluster");
     }
@@ -97,12 +81,12 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     } else {
         (void)printf("\n%s ", label);
     }
-    put_words((const char *)line.data, strlen(label) + 1, width);
+    put_words((const char *)line.data, strlen(label) + 1);
     buf_close(&line);
     (void)fputs(INDENT, stdout);
-    put_words(finding->what, sizeof INDENT - 1, width);
+    put_words(finding->what, sizeof INDENT - 1);
     (void)fputs(INDENT "To do: ", stdout);
-    put_words(finding->advice, sizeof INDENT "To do: " - 1, width);
+    put_words(finding->advice, sizeof INDENT "To do: " - 1);
     return true;
 }
 
@@ -111,22 +95,22 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
     static const char *const words[FINDING_SEVERITIES][2] = {
         {"note", "notes"}, {"warning", "warnings"}, {"critical", "critical"}};
     uint32_t counts[FINDING_SEVERITIES] = {0};
-    const char *nobody = doctor->is_outside ? "unknown" : "none";
-    uint32_t answers = 0;
+    const char *no_leader = doctor->is_outside ? "unknown" : "none";
+    uint32_t reply_count = 0;
     char line[2 * CTL_DOCTOR_NAME_SIZE + 80];
     for (uint32_t i = 0; i < doctor->member_count; i++)
-        answers += doctor->members[i].answer != NULL;
+        reply_count += doctor->members[i].answer != NULL;
     (void)snprintf(line, sizeof line, "cluster %s, leader %s, %u of %u members answer",
-                   doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : nobody, answers,
-                   doctor->member_count);
-    put_words(doctor->member_count > 0 ? line : "no member could be queried", 0,
-              width_of_terminal());
+                   doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : no_leader,
+                   reply_count, doctor->member_count);
+    put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }
-    const bool is_well = counts[FINDING_WARNING] + counts[FINDING_CRITICAL] == 0;
-    const char *comma = is_well ? "; " : "";
-    (void)printf("%s%s", doctor->findings.count > 0 ? "\n" : "", is_well ? "nothing is wrong" : "");
+    const bool is_healthy = counts[FINDING_WARNING] + counts[FINDING_CRITICAL] == 0;
+    const char *comma = is_healthy ? "; " : "";
+    (void)printf("%s%s", doctor->findings.count > 0 ? "\n" : "",
+                 is_healthy ? "nothing is wrong" : "");
     for (int severity = FINDING_CRITICAL; severity >= FINDING_NOTE; severity--) {
         if (counts[severity] == 0) continue;
         (void)printf("%s%u %s", comma, counts[severity], words[severity][counts[severity] > 1]);
@@ -188,7 +172,6 @@ static enum ctl_exit exit_of(const struct ctl_doctor *doctor)
 
 enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
 {
-    const struct timespec pause = {.tv_nsec = PAUSE_MS * 1000000L};
     struct ctl_doctor *doctor = calloc(1, sizeof *doctor);
     const int64_t begin_ms = ctl_now_ms();
     (void)args;
@@ -197,7 +180,7 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
     if (exit == CTL_DONE) {
         if (ctl_now_ms() - begin_ms >= STALE_MS) ctl_doctor_ask_again(doctor);
         while (!ctl_doctor_judge(doctor) && ctl_now_ms() - begin_ms < ELECTION_MS) {
-            (void)nanosleep(&pause, NULL);
+            (void)poll(NULL, 0, PAUSE_MS);
             ctl_doctor_ask_again(doctor);
         }
         if (ctl->json) {
