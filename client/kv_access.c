@@ -2,12 +2,22 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <stdarg.h>
 #include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #define GREETING_SIZE 1024u /* more than all of it beside user and password */
 #define REFUSAL_SIZE_MAX 200u
+
+bool kv_access_error(char *why, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(why, KV_MESSAGE_SIZE, format, args);
+    va_end(args);
+    return false;
+}
 
 static bool is_given(const char *text)
 {
@@ -56,8 +66,7 @@ static bool read_password(struct kv_access *access, char *why)
     (void)pthread_mutex_unlock(&access->guard.mutex);
     explicit_bzero(bytes, sizeof bytes);
     if (wrong == NULL) return true;
-    (void)snprintf(why, KV_MESSAGE_SIZE, "the password file %s: %s", access->password_file, wrong);
-    return false;
+    return kv_access_error(why, "the password file %s: %s", access->password_file, wrong);
 }
 
 /* Rereads the password file. A pipe can be read only once. */
@@ -85,26 +94,18 @@ static const char *keep(char **room, const char *text)
     return kept;
 }
 
-static const char *contradiction(const struct kv_options *options)
-{
-    if (is_given(options->password) && is_given(options->password_file)) {
-        return "both a password and a password file are given; give one of them";
-    }
-    if (size_of(options->password) > KV_PASSWORD_SIZE)
-        return "a password must not exceed 4096 bytes";
-    if (size_of(options->tls_server_name) > 256) return "a server name must not exceed 255 bytes";
-    if (is_given(options->tls_key_file) && !is_given(options->tls_cert_file)) {
-        return "a key is given without its certificate; give both";
-    }
-    return NULL;
-}
-
 static bool load(struct kv_access *access, const struct kv_options *options, char *why)
 {
-    const char *wrong = contradiction(options);
-    if (wrong != NULL) {
-        (void)snprintf(why, KV_MESSAGE_SIZE, "%s", wrong);
-        return false;
+    if (is_given(options->password) && is_given(options->password_file)) {
+        return kv_access_error(why,
+                               "both a password and a password file are given; give one of them");
+    }
+    if (size_of(options->password) > KV_PASSWORD_SIZE)
+        return kv_access_error(why, "a password must not exceed 4096 bytes");
+    if (size_of(options->tls_server_name) > 256)
+        return kv_access_error(why, "a server name must not exceed 255 bytes");
+    if (is_given(options->tls_key_file) && !is_given(options->tls_cert_file)) {
+        return kv_access_error(why, "a key is given without its certificate; give both");
     }
     if (is_given(options->password)) {
         memcpy(access->password, options->password, size_of(options->password));

@@ -47,6 +47,8 @@ struct kv_access {
 
 /* ---- kv_access.c: options and passwords ------------------------------------------------------ */
 
+/* Formats an error message into @why. Always returns false. */
+bool kv_access_error(char *why, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Creates *@access, or sets it to NULL if @options enable neither TLS nor authentication. KV_ERR_INVALID fills @why but
  * still sets *@access, so that a handle that is used despite the error does not connect in plaintext. */
 enum kv_err kv_access_create(const struct kv_options *options, struct kv_access **access,

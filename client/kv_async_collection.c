@@ -16,8 +16,6 @@ static enum kv_err submit(struct kv_async *async, const struct kv_callback *then
     return err;
 }
 
-/* ---- any key --------------------------------------------------------------------------------- */
-
 enum kv_err kv_async_read(struct kv_async *async, struct kv_bytes key, uint64_t revision,
                           const struct kv_callback *then)
 {
@@ -29,8 +27,6 @@ enum kv_err kv_async_pexpire(struct kv_async *async, struct kv_bytes key, int64_
 {
     return submit(async, then, KV_DO_PEXPIRE, key, ttl_ms);
 }
-
-/* ---- hashes ---------------------------------------------------------------------------------- */
 
 enum kv_err kv_async_hset(struct kv_async *async, struct kv_bytes key,
                           const struct kv_element *fields, size_t count,
@@ -68,8 +64,6 @@ enum kv_err kv_async_hlen(struct kv_async *async, struct kv_bytes key,
 {
     return submit(async, then, KV_DO_HLEN, key);
 }
-
-/* ---- lists ----------------------------------------------------------------------------------- */
 
 enum kv_err kv_async_lpush(struct kv_async *async, struct kv_bytes key,
                            const struct kv_bytes *values, size_t count,
@@ -147,8 +141,6 @@ enum kv_err kv_async_llen(struct kv_async *async, struct kv_bytes key,
     return submit(async, then, KV_DO_LLEN, key);
 }
 
-/* ---- sets ------------------------------------------------------------------------------------ */
-
 enum kv_err kv_async_sadd(struct kv_async *async, struct kv_bytes key, const struct kv_bytes *names,
                           size_t count, const struct kv_callback *then)
 {
@@ -178,8 +170,6 @@ enum kv_err kv_async_scard(struct kv_async *async, struct kv_bytes key,
 {
     return submit(async, then, KV_DO_SCARD, key);
 }
-
-/* ---- sorted sets ----------------------------------------------------------------------------- */
 
 enum kv_err kv_async_zadd(struct kv_async *async, struct kv_bytes key,
                           const struct kv_element *members, size_t count,

@@ -35,8 +35,6 @@ static enum kv_err many_of(struct kv_result result, struct kv_elements *elements
     return result.err;
 }
 
-/* ---- any key --------------------------------------------------------------------------------- */
-
 enum kv_err kv_read(struct kv *kv, struct kv_bytes key, uint64_t revision, struct kv_value *value,
                     struct kv_collection *collection)
 {
@@ -63,8 +61,6 @@ enum kv_err kv_pexpire(struct kv *kv, struct kv_bytes key, int64_t ttl_ms)
 {
     return run(kv, KV_DO_PEXPIRE, key, ttl_ms).err;
 }
-
-/* ---- hashes ---------------------------------------------------------------------------------- */
 
 enum kv_err kv_hset(struct kv *kv, struct kv_bytes key, const struct kv_element *fields,
                     size_t count, int64_t *added)
@@ -99,8 +95,6 @@ enum kv_err kv_hlen(struct kv *kv, struct kv_bytes key, int64_t *count)
 {
     return number_of(run(kv, KV_DO_HLEN, key), count);
 }
-
-/* ---- lists ----------------------------------------------------------------------------------- */
 
 enum kv_err kv_lpush(struct kv *kv, struct kv_bytes key, const struct kv_bytes *values,
                      size_t count, int64_t *length)
@@ -170,8 +164,6 @@ enum kv_err kv_llen(struct kv *kv, struct kv_bytes key, int64_t *length)
     return number_of(run(kv, KV_DO_LLEN, key), length);
 }
 
-/* ---- sets ------------------------------------------------------------------------------------ */
-
 enum kv_err kv_sadd(struct kv *kv, struct kv_bytes key, const struct kv_bytes *names, size_t count,
                     int64_t *changed)
 {
@@ -199,8 +191,6 @@ enum kv_err kv_scard(struct kv *kv, struct kv_bytes key, int64_t *count)
 {
     return number_of(run(kv, KV_DO_SCARD, key), count);
 }
-
-/* ---- sorted sets ----------------------------------------------------------------------------- */
 
 enum kv_err kv_zadd(struct kv *kv, struct kv_bytes key, const struct kv_element *members,
                     size_t count, int64_t *added)

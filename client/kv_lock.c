@@ -39,14 +39,17 @@ static enum kv_err refuse_copy(struct kv *kv)
                   "the lock belongs to the parent process: acquire a new one after a fork");
 }
 
-/* Checks that the server's integer reply is positive; otherwise reports @what. */
-static enum kv_err read_number(struct kv *kv, const struct kv_reply *reply, const char *what,
-                               int64_t *number)
+/* Sends a lock command. A nil or non-positive reply gives KV_ERR_CONDITION with @message. @number may be NULL. */
+static enum kv_err lock_call(struct kv *kv, const struct kv_bytes *args, size_t count,
+                             const char *message, int64_t *number)
 {
-    *number = reply->integer;
+    const struct kv_reply *reply = NULL;
+    const enum kv_err err = kv_call_again(kv, args, count, &reply);
+    if (err != KV_OK) return err;
+    if (number != NULL) *number = reply->integer;
     if (reply->type == KV_INTEGER && reply->integer > 0) return KV_OK;
     if (reply->type != KV_INTEGER && reply->type != KV_NIL) return kv_strange(kv, false);
-    return kv_say(kv, KV_ERR_CONDITION, "%s", what);
+    return kv_say(kv, KV_ERR_CONDITION, "%s", message);
 }
 
 static enum kv_err ask(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int64_t wait_ms,
@@ -54,14 +57,11 @@ static enum kv_err ask(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, int6
 {
     char ttl[NUMBER_SIZE];
     char wait[NUMBER_SIZE];
-    const struct kv_reply *reply = NULL;
     const struct kv_bytes args[] = {KV_TEXT("KV.LOCK"),  name,
                                     digits(ttl, ttl_ms), kv_text(lock->owner),
                                     KV_TEXT("WAIT"),     digits(wait, wait_ms)};
     kv->next_timeout_ms = kv_after(wait_ms, kv->timeout_ms);
-    const enum kv_err err = kv_call_again(kv, args, 6, &reply);
-    return err == KV_OK ? read_number(kv, reply, "the lock is held by another owner", &lock->token)
-                        : err;
+    return lock_call(kv, args, 6, "the lock is held by another owner", &lock->token);
 }
 
 static bool is_final(enum kv_err err)
@@ -102,14 +102,11 @@ int64_t kv_lock_left(const struct kv_lock *lock)
 enum kv_err kv_lock_renew(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, struct kv_lock *lock)
 {
     char ttl[NUMBER_SIZE];
-    int64_t number = 0;
-    const struct kv_reply *reply = NULL;
     const struct kv_bytes args[] = {KV_TEXT("KV.RENEW"), name, digits(ttl, ttl_ms),
                                     kv_text(lock->owner)};
     const int64_t asked_ms = kv_now_ms();
     if (crossed_fork(lock)) return refuse_copy(kv);
-    enum kv_err err = kv_call_again(kv, args, 4, &reply);
-    if (err == KV_OK) err = read_number(kv, reply, ENDED, &number);
+    const enum kv_err err = lock_call(kv, args, 4, ENDED, NULL);
     if (err == KV_OK) lock->until_ms = kv_after(asked_ms, ttl_ms);
     if (err == KV_ERR_CONDITION) lock->until_ms = 0;
     return err;
@@ -117,12 +114,9 @@ enum kv_err kv_lock_renew(struct kv *kv, struct kv_bytes name, int64_t ttl_ms, s
 
 enum kv_err kv_unlock(struct kv *kv, struct kv_bytes name, struct kv_lock *lock)
 {
-    int64_t number = 0;
-    const struct kv_reply *reply = NULL;
     const struct kv_bytes args[] = {KV_TEXT("KV.UNLOCK"), name, kv_text(lock->owner)};
     if (crossed_fork(lock)) return refuse_copy(kv);
-    enum kv_err err = kv_call_again(kv, args, 3, &reply);
-    if (err == KV_OK) err = read_number(kv, reply, ENDED, &number);
+    const enum kv_err err = lock_call(kv, args, 3, ENDED, NULL);
     if (err == KV_OK || err == KV_ERR_CONDITION) lock->until_ms = 0;
     /* An earlier attempt that got no reply may have released the lock. */
     return err == KV_ERR_CONDITION && kv->op.batch.items[0].doubt ? KV_OK : err;

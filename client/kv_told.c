@@ -39,8 +39,6 @@ static bool make_room(struct kv_told *told, size_t collection_count, size_t elem
     return true;
 }
 
-/* ---- elements -------------------------------------------------------------------------------- */
-
 static bool read_part(const struct kv_reply *item, char part, struct kv_element *element)
 {
     const struct kv_bytes bytes = kv_bytes_of(item->data, item->size);
@@ -91,8 +89,6 @@ enum kv_err kv_told_elements(struct kv_told *told, const struct kv_reply *reply,
     if (!make_room(told, 0, reply->count + 1)) return KV_ERR_NOMEM;
     return read_elements(reply, parts, told->elements, elements) ? KV_OK : KV_ERR_INVALID;
 }
-
-/* ---- collections ----------------------------------------------------------------------------- */
 
 static bool read_type(const struct kv_reply *name, struct kv_collection *collection)
 {

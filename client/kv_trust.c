@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdio.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -39,13 +38,11 @@ static bool complain(char *why, const char *what, const char *path, const char *
     char text[128];
     const char *reason = kv_ssl.ERR_reason_error_string(kv_ssl.ERR_peek_error());
     if (faccessat(AT_FDCWD, path, R_OK, AT_EACCESS) != 0) {
-        (void)snprintf(why, KV_MESSAGE_SIZE, "the %s %s: %s", what, path,
-                       strerror_r(errno, text, sizeof text));
-    } else {
-        (void)snprintf(why, KV_MESSAGE_SIZE, "the %s %s: %s (%s)", what, path, advice,
-                       reason != NULL ? reason : "unreadable");
+        return kv_access_error(why, "the %s %s: %s", what, path,
+                               strerror_r(errno, text, sizeof text));
     }
-    return false;
+    return kv_access_error(why, "the %s %s: %s (%s)", what, path, advice,
+                           reason != NULL ? reason : "unreadable");
 }
 
 static bool read_files(const struct kv_access *access, SSL_CTX *context, char *why)
@@ -69,9 +66,8 @@ static bool read_files(const struct kv_access *access, SSL_CTX *context, char *w
         return complain(why, "certificate", access->cert_file, NO_PEM);
     }
     if (kv_ssl.SSL_CTX_check_private_key(context) == 1) return true;
-    (void)snprintf(why, KV_MESSAGE_SIZE, "the key %s does not belong to the certificate %s",
-                   access->key_file, access->cert_file);
-    return false;
+    return kv_access_error(why, "the key %s does not belong to the certificate %s",
+                           access->key_file, access->cert_file);
 }
 
 static bool set_rules(SSL_CTX *context)
@@ -94,18 +90,16 @@ bool kv_trust_renew(struct kv_access *access, char *why)
                                       stamp_of(access->key_file)};
     if (access->context != NULL && memcmp(stamps, access->stamps, sizeof stamps) == 0) return true;
     if (!kv_ssl_load()) {
-        (void)snprintf(
-            why, KV_MESSAGE_SIZE,
+        return kv_access_error(
+            why,
             "TLS needs OpenSSL %d: install it, or link with pkg-config --static --libs kvclient",
             OPENSSL_VERSION_MAJOR);
-        return false;
     }
     kv_ssl.ERR_clear_error();
     SSL_CTX *context = kv_ssl.SSL_CTX_new(kv_ssl.TLS_client_method());
-    const bool is_made = context != NULL && set_rules(context);
-    if (!is_made)
-        (void)snprintf(why, KV_MESSAGE_SIZE, "OpenSSL cannot be set up for TLS 1.2 or newer");
-    const bool done = is_made && read_files(access, context, why);
+    const bool done = context != NULL && set_rules(context)
+                          ? read_files(access, context, why)
+                          : kv_access_error(why, "OpenSSL cannot be set up for TLS 1.2 or newer");
     kv_ssl.ERR_clear_error();
     /* Open connections keep a reference to the old context. */
     kv_ssl.SSL_CTX_free(done ? access->context : context);

@@ -57,8 +57,6 @@ static const struct {
     [KV_DO_ZCARD] = {"ZCARD %b", KV_READ, ANSWER_NUMBER, NULL},
 };
 
-/* ---- commands -------------------------------------------------------------------------------- */
-
 /* A command under construction. Only a command with a list argument needs more than the inline space. */
 struct words {
     const struct kv_allocator *allocator;
@@ -190,8 +188,6 @@ void kv_verb_stamp_wait(struct kv_batch *batch, int64_t now)
     (void)snprintf(text, sizeof text, "%09lld.%03lld", left_ms / 1000, left_ms % 1000);
     memcpy(batch->out.data + batch->out.size - 2 - size, text, size);
 }
-
-/* ---- answers --------------------------------------------------------------------------------- */
 
 static enum kv_err read_answer(struct kv_told *told, enum kv_verb verb, struct kv_result *result)
 {

@@ -90,22 +90,18 @@ static void open_bit(lua_State *lua)
     lua_remove(lua, -2);
 }
 
-/* ---- all of them ---------------------------------------------------------------------------------------- */
-
-static void publish(lua_State *lua, const char *name)
-{
-    sandbox_seal(lua);
-    sandbox_set_global(lua, name);
-}
-
 void codecs_open(lua_State *lua)
 {
-    open_bit(lua);
-    publish(lua, "bit");
-    codecs_json_open(lua);
-    publish(lua, "cjson");
-    codecs_msgpack_open(lua);
-    publish(lua, "cmsgpack");
-    codecs_struct_open(lua);
-    publish(lua, "struct");
+    static const struct {
+        const char *name;
+        void (*open)(lua_State *lua);
+    } libraries[] = {{"bit", open_bit},
+                     {"cjson", codecs_json_open},
+                     {"cmsgpack", codecs_msgpack_open},
+                     {"struct", codecs_struct_open}};
+    for (size_t i = 0; i < sizeof libraries / sizeof libraries[0]; i++) {
+        libraries[i].open(lua);
+        sandbox_seal(lua);
+        sandbox_set_global(lua, libraries[i].name);
+    }
 }

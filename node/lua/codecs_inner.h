@@ -33,6 +33,11 @@ static inline void codecs_step(lua_State *lua, uint32_t *steps)
     if (++*steps % CODECS_STEPS_PER_CHARGE == 0) sandbox_work(lua, CODECS_STEPS_PER_CHARGE / 2);
 }
 
+static inline bool is_digit(char letter)
+{
+    return letter >= '0' && letter <= '9';
+}
+
 /* Each function pushes the table of its library. */
 void codecs_json_open(lua_State *lua);
 void codecs_msgpack_open(lua_State *lua);

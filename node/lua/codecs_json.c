@@ -3,8 +3,6 @@
 
 #include <limits.h>
 
-/* ---- settings ------------------------------------------------------------------------------------------- */
-
 static const struct json_settings defaults = {{[JSON_SPARSE_RATIO] = 2,
                                                [JSON_SPARSE_SAFE] = 10,
                                                [JSON_ENCODE_DEPTH] = 1000,
@@ -83,8 +81,6 @@ static int json_set(lua_State *lua)
     }
     return setter->count;
 }
-
-/* ---- instances ------------------------------------------------------------------------------------------ */
 
 static const char settings_key; /* Its address names the settings of `cjson` in the registry. */
 

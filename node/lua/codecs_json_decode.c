@@ -48,11 +48,6 @@ static void refuse(const struct decoder *decoder, const char *found, const char 
                      found, (int)(where - decoder->text + 1));
 }
 
-static bool is_digit(char letter)
-{
-    return letter >= '0' && letter <= '9';
-}
-
 /* ---- strings -------------------------------------------------------------------------------------------- */
 
 /* Of \uXXXX. -1: it is none. */

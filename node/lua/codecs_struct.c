@@ -38,11 +38,6 @@ static struct format format_of(lua_State *lua)
     return (struct format){.lua = lua, .rest = luaL_checkstring(lua, 1), .alignment = 1};
 }
 
-static bool is_digit(char letter)
-{
-    return letter >= '0' && letter <= '9';
-}
-
 static uint64_t take_count(struct format *format, uint64_t otherwise)
 {
     if (!is_digit(*format->rest)) return otherwise;

@@ -63,8 +63,9 @@ void sandbox_tell(struct sandbox *sandbox)
     if (!sandbox->run.work(sandbox->run.context, units)) sandbox_end_with(sandbox, SANDBOX_STOPPED);
 }
 
-void sandbox_attend(struct sandbox *sandbox, lua_State *lua)
+void sandbox_attend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
 {
+    sandbox->ticks += ticks;
     sandbox_tell(sandbox);
     if (sandbox->is_collection_due) sandbox_collect(sandbox, lua);
     if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
@@ -76,16 +77,14 @@ void sandbox_work(lua_State *lua, uint64_t units)
     sandbox->ticks += (units < UINT32_MAX ? units : UINT32_MAX) * SANDBOX_UNIT_TICKS;
     if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS || sandbox->is_collection_due ||
         sandbox->ending != SANDBOX_DONE) {
-        sandbox_attend(sandbox, lua);
+        sandbox_attend(sandbox, lua, 0);
     }
 }
 
 static void hook(lua_State *lua, lua_Debug *where)
 {
     (void)where;
-    struct sandbox *sandbox = sandbox_of(lua);
-    sandbox->ticks += (uint64_t)lua_gethookcount(lua) + 4;
-    sandbox_attend(sandbox, lua);
+    sandbox_attend(sandbox_of(lua), lua, (uint64_t)lua_gethookcount(lua) + 4);
 }
 
 void sandbox_set_hook(struct sandbox *sandbox)
@@ -202,13 +201,12 @@ static int open_libraries(lua_State *lua)
                                             luaopen_table};
     static const struct {
         const char *name;
-        void (*open)(struct sandbox *sandbox, lua_State *lua);
+        void (*open)(lua_State *lua);
     } libraries[] = {{"coroutine", sandbox_open_coroutine},
                      {"math", sandbox_open_math},
                      {"os", sandbox_open_os},
                      {"string", sandbox_open_string},
                      {"table", sandbox_open_table}};
-    struct sandbox *sandbox = sandbox_of(lua);
     for (size_t i = 0; i < sizeof(openers) / sizeof(openers[0]); i++) {
         lua_pushcfunction(lua, openers[i]);
         lua_call(lua, 0, 0);
@@ -216,11 +214,11 @@ static int open_libraries(lua_State *lua)
     lua_newtable(lua);
     lua_setglobal(lua, "os");
     push_globals(lua);
-    sandbox_open_base(sandbox, lua);
-    sandbox_open_seal(sandbox, lua);
+    sandbox_open_base(lua);
+    sandbox_open_seal(lua);
     for (size_t i = 0; i < sizeof(libraries) / sizeof(libraries[0]); i++) {
         lua_getglobal(lua, libraries[i].name);
-        libraries[i].open(sandbox, lua);
+        libraries[i].open(lua);
         sandbox_seal(lua);
         lua_setfield(lua, -2, libraries[i].name);
     }
@@ -236,7 +234,7 @@ static int open_libraries(lua_State *lua)
     lua_pop(lua, 2);
 
     lua_pushvalue(lua, -1);
-    sandbox->globals = luaL_ref(lua, LUA_REGISTRYINDEX);
+    sandbox_of(lua)->globals = luaL_ref(lua, LUA_REGISTRYINDEX);
     sandbox_seal_environment(lua);
     lua_pushvalue(lua, -1);
     sandbox_set_global(lua, "_G");

@@ -8,8 +8,6 @@
 #define SOURCE_PIECE_SIZE 64u
 #define SOURCE_BYTE_TICKS 6u
 
-/* ---- loading ------------------------------------------------------------------------------------------- */
-
 struct source {
     struct sandbox *sandbox;
     struct slice rest;
@@ -29,8 +27,7 @@ static const char *read_source(lua_State *lua, void *context, size_t *size)
     *size = source->rest.size < SOURCE_PIECE_SIZE ? source->rest.size : SOURCE_PIECE_SIZE;
     if (*size == 0) return NULL;
     source->rest = (struct slice){source->rest.data + *size, source->rest.size - *size};
-    source->sandbox->ticks += *size * SOURCE_BYTE_TICKS;
-    sandbox_attend(source->sandbox, lua);
+    sandbox_attend(source->sandbox, lua, *size * SOURCE_BYTE_TICKS);
     return piece;
 }
 
@@ -61,7 +58,7 @@ static int load_string_at(lua_State *lua, int index, const char *name)
 {
     size_t size;
     const char *text = lua_tolstring(lua, index, &size);
-    const int status = sandbox_load(lua, (struct slice){(const uint8_t *)text, size}, name);
+    const int status = sandbox_load(lua, slice_of(text, size), name);
     return status == 0 ? 1 : nil_and_error(lua);
 }
 
@@ -113,8 +110,6 @@ static int base_load(lua_State *lua)
     return try_call(lua, 1, 1, 0) ? load_string_at(lua, -1, name) : nil_and_error(lua);
 }
 
-/* ---- catching errors ----------------------------------------------------------------------------------- */
-
 /* As in Redis, an error that is a table with the field err arrives as that text. */
 static int base_pcall(lua_State *lua)
 {
@@ -151,8 +146,6 @@ static int base_xpcall(lua_State *lua)
     lua_replace(lua, 1);
     return lua_gettop(lua);
 }
-
-/* ---- values -------------------------------------------------------------------------------------------- */
 
 static int base_unpack(lua_State *lua)
 {
@@ -214,7 +207,7 @@ static int base_tostring(lua_State *lua)
     return 1;
 }
 
-void sandbox_open_base(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_base(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"collectgarbage", sandbox_collectgarbage},
                                          {"load", base_load},
@@ -225,6 +218,6 @@ void sandbox_open_base(struct sandbox *sandbox, lua_State *lua)
                                          {"unpack", base_unpack},
                                          {"xpcall", base_xpcall},
                                          {NULL, NULL}};
-    sandbox->tonumber = sandbox_original(lua, "tonumber");
+    sandbox_of(lua)->tonumber = sandbox_original(lua, "tonumber");
     luaL_register(lua, NULL, functions);
 }

@@ -77,10 +77,10 @@ static int coroutine_wrap(lua_State *lua)
     return 1;
 }
 
-void sandbox_open_coroutine(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_coroutine(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
         {"resume", coroutine_resume}, {"wrap", coroutine_wrap}, {NULL, NULL}};
-    sandbox->coroutine_status = sandbox_original(lua, "status");
+    sandbox_of(lua)->coroutine_status = sandbox_original(lua, "status");
     luaL_register(lua, NULL, functions);
 }

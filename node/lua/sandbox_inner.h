@@ -51,8 +51,8 @@ struct sandbox {
 
 /* Reports the work so far to the caller. Never raises. */
 void sandbox_tell(struct sandbox *sandbox);
-/* Reports work, collects garbage if due, and ends the run if required. */
-void sandbox_attend(struct sandbox *sandbox, lua_State *lua);
+/* Counts @ticks, reports work, collects garbage if due, and ends the run if required. */
+void sandbox_attend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks);
 void sandbox_set_hook(struct sandbox *sandbox); /* Sets the hook of the running coroutine. */
 /* Ends the run at the next instruction. Never raises. */
 void sandbox_end_with(struct sandbox *sandbox, enum sandbox_end end);
@@ -64,7 +64,7 @@ lua_CFunction sandbox_original(lua_State *lua, const char *name);
 static inline void sandbox_spend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
 {
     sandbox->ticks += ticks;
-    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_attend(sandbox, lua);
+    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_attend(sandbox, lua, 0);
 }
 
 /* ---- sandbox_memory.c ---- */
@@ -86,14 +86,14 @@ void sandbox_check_writable(lua_State *lua, int argument);
 void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua);
 
 /* Each function modifies the library on top of the stack. */
-void sandbox_open_seal(struct sandbox *sandbox, lua_State *lua); /* the globals */
-void sandbox_open_base(struct sandbox *sandbox, lua_State *lua); /* the globals */
-void sandbox_open_coroutine(struct sandbox *sandbox, lua_State *lua);
-void sandbox_open_math(struct sandbox *sandbox, lua_State *lua);
-void sandbox_open_os(struct sandbox *sandbox, lua_State *lua);
-void sandbox_open_string(struct sandbox *sandbox, lua_State *lua);
+void sandbox_open_seal(lua_State *lua); /* the globals */
+void sandbox_open_base(lua_State *lua); /* the globals */
+void sandbox_open_coroutine(lua_State *lua);
+void sandbox_open_math(lua_State *lua);
+void sandbox_open_os(lua_State *lua);
+void sandbox_open_string(lua_State *lua);
 void sandbox_open_patterns(lua_State *lua); /* string */
-void sandbox_open_table(struct sandbox *sandbox, lua_State *lua);
+void sandbox_open_table(lua_State *lua);
 
 /* ---- sandbox_text.c: string builder ---------------------------------------------------------- */
 

@@ -141,8 +141,7 @@ static void add_replacement(struct sandbox_text *text, struct sandbox_match *mat
         lua_call(lua, push_captures(match, begin, end), 1);
     }
     /* The hook does not see a function in C, and that may have walked a long string. */
-    text->sandbox->ticks += 16;
-    sandbox_attend(text->sandbox, lua);
+    sandbox_attend(text->sandbox, lua, 16);
     if (lua_isstring(lua, -1)) {
         sandbox_text_add_top(text);
     } else if (lua_toboolean(lua, -1)) {

@@ -232,7 +232,7 @@ void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua)
     lua_pop(lua, 1);
 }
 
-void sandbox_open_seal(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_seal(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"getmetatable", seal_getmetatable},
                                          {"next", seal_next},
@@ -241,7 +241,7 @@ void sandbox_open_seal(struct sandbox *sandbox, lua_State *lua)
                                          {"setfenv", seal_setfenv},
                                          {"setmetatable", seal_setmetatable},
                                          {NULL, NULL}};
-    sandbox->setfenv = sandbox_original(lua, "setfenv");
+    sandbox_of(lua)->setfenv = sandbox_original(lua, "setfenv");
     luaL_register(lua, NULL, functions);
     lua_pushcfunction(lua, seal_next);
     lua_pushcclosure(lua, seal_pairs, 1);

@@ -76,14 +76,14 @@ static int string_format(lua_State *lua)
     return sandbox->format(lua);
 }
 
-void sandbox_open_string(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_string(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
         {"byte", string_byte}, {"format", string_format},   {"lower", string_lower},
         {"rep", string_rep},   {"reverse", string_reverse}, {"upper", string_upper},
         {NULL, NULL}};
-    sandbox->byte = sandbox_original(lua, "byte");
-    sandbox->format = sandbox_original(lua, "format");
+    sandbox_of(lua)->byte = sandbox_original(lua, "byte");
+    sandbox_of(lua)->format = sandbox_original(lua, "format");
     luaL_register(lua, NULL, functions);
     sandbox_open_patterns(lua);
 }

@@ -95,9 +95,7 @@ static bool visit(lua_State *lua)
     lua_pushvalue(lua, -3);
     lua_call(lua, 2, 1);
     /* The hook does not see a function in C, and that may have walked a long string. */
-    struct sandbox *sandbox = sandbox_of(lua);
-    sandbox->ticks += CALL_TICKS;
-    sandbox_attend(sandbox, lua);
+    sandbox_attend(sandbox_of(lua), lua, CALL_TICKS);
     if (!lua_isnil(lua, -1)) return true;
     lua_pop(lua, 1);
     return false;
@@ -140,8 +138,8 @@ static int is_less(lua_State *lua)
         ticks += size / SANDBOX_COPY_BYTES;
     } else {
         lua_pushboolean(lua, lua_lessthan(lua, 1, 2));
-        if (lua_istable(lua, 1))
-            sandbox_attend(sandbox_of(lua), lua); /* Its __lt may be a function in C. */
+        /* The table's __lt may be a C function. */
+        if (lua_istable(lua, 1)) sandbox_attend(sandbox_of(lua), lua, 0);
     }
     sandbox_spend(sandbox_of(lua), lua, ticks);
     return 1;
@@ -152,9 +150,7 @@ static int is_less_by_c(lua_State *lua)
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
     lua_call(lua, 2, 1);
-    struct sandbox *sandbox = sandbox_of(lua);
-    sandbox->ticks += 2 * CALL_TICKS;
-    sandbox_attend(sandbox, lua);
+    sandbox_attend(sandbox_of(lua), lua, 2 * CALL_TICKS);
     return 1;
 }
 
@@ -172,12 +168,12 @@ static int table_sort(lua_State *lua)
     return sandbox_of(lua)->sort(lua);
 }
 
-void sandbox_open_table(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_table(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"concat", table_concat},     {"foreach", table_foreach},
                                          {"foreachi", table_foreachi}, {"insert", table_insert},
                                          {"maxn", table_maxn},         {"remove", table_remove},
                                          {"sort", table_sort},         {NULL, NULL}};
-    sandbox->sort = sandbox_original(lua, "sort");
+    sandbox_of(lua)->sort = sandbox_original(lua, "sort");
     luaL_register(lua, NULL, functions);
 }

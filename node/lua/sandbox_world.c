@@ -43,17 +43,15 @@ static int os_clock(lua_State *lua)
     return 1;
 }
 
-void sandbox_open_math(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_math(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
-    (void)sandbox;
     luaL_register(lua, NULL, functions);
 }
 
-void sandbox_open_os(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_os(lua_State *lua)
 {
-    (void)sandbox;
     lua_pushcfunction(lua, os_clock);
     lua_setfield(lua, -2, "clock");
 }

@@ -53,16 +53,9 @@ static int see_error(lua_State *lua)
 /* With the error on the top, of the script or function @name. */
 static void fail(struct script_machine *machine, lua_State *lua, struct slice name)
 {
-    struct slice parts[] = {slice_text("ERR "),      slice_text("unknown error"),
-                            slice_text(" script: "), name,
-                            slice_text(", on "),     {0},
-                            slice_text(".")};
-    if (lua_istable(lua, -1)) {
-        parts[0].size = 0;
-        parts[1] = script_reply_message(lua);
-    } else if (lua_isstring(lua, -1)) {
-        parts[1] = script_before_zero(script_string(lua, -1));
-    }
+    struct slice parts[] = {
+        {0}, {0}, slice_text(" script: "), name, slice_text(", on "), {0}, slice_text(".")};
+    script_reply_message(lua, parts);
     parts[5] = buf_slice(&machine->place);
     script_reply_failure(machine, parts, machine->place.size > 0 ? 7 : 2);
 }
@@ -162,8 +155,7 @@ static void enter(struct errand *errand, lua_CFunction function)
     lua_State *lua = sandbox_state(machine->sandbox);
     const bool is_text = lua_type(lua, -1) == LUA_TSTRING;
     script_reply_refusal(machine, "",
-                         is_text ? script_before_zero(script_string(lua, -1))
-                                 : slice_text("unknown error"));
+                         is_text ? script_string(lua, -1) : slice_text("unknown error"));
 }
 
 static inline void empty(struct buf *buf)
@@ -202,14 +194,14 @@ static int compile(lua_State *lua)
     const struct errand *errand = lua_touserdata(lua, 1);
     struct script_machine *machine = errand->machine;
     struct script_entry *entry = errand->entry;
-    const struct slice text = slice_of(machine->text.data, machine->text.size);
+    const struct slice text = buf_slice(&machine->text);
     const bool is_library = entry->is_library;
     if (sandbox_load(lua, text, is_library ? "@user_function" : "@user_script") != 0) {
         if (sandbox_is_ending(sandbox_of(lua))) return lua_error(lua);
         script_reply_refusal(machine,
                              is_library ? "Error compiling function: "
                                         : "Error compiling script (new function): ",
-                             script_before_zero(script_string(lua, -1)));
+                             script_string(lua, -1));
         return 0;
     }
     codecs_reset(lua);

@@ -33,8 +33,6 @@ static int small_number(lua_State *lua, int index, int max)
     return number > -1 && number < max + 1 ? (int)number : -1;
 }
 
-/* ---- commands ------------------------------------------------------------------------------------------- */
-
 /* The arguments on the stack, which they borrow from. NULL with an error on the top. */
 static const struct slice *take_args(struct script_machine *machine, lua_State *lua, int count)
 {
@@ -117,8 +115,6 @@ static int api_setresp(lua_State *lua)
     return 0;
 }
 
-/* ---- replies -------------------------------------------------------------------------------------------- */
-
 /* False with an error on the top. */
 static bool has_one_string(lua_State *lua)
 {
@@ -145,8 +141,6 @@ static int api_status_reply(lua_State *lua)
     lua_setfield(lua, -2, "ok");
     return 1;
 }
-
-/* ---- the rest ------------------------------------------------------------------------------------------- */
 
 static int api_sha1hex(lua_State *lua)
 {
@@ -217,8 +211,6 @@ static int api_debug(lua_State *lua)
     (void)lua;
     return 0;
 }
-
-/* ---- the tables ----------------------------------------------------------------------------------------- */
 
 enum { AT_RUN = 1, AT_LOAD = 2, ALWAYS = AT_RUN | AT_LOAD };
 

@@ -1,6 +1,8 @@
 /* script_header.c - parses the shebang line of a script or library, and validates names. */
 #include "node/lua/script_inner.h"
 
+#include <ctype.h>
+
 #define FLAG_COUNT 5u
 
 static const char *const flag_names[FLAG_COUNT] = {"no-writes", "allow-oom", "allow-stale",
@@ -32,19 +34,11 @@ const char *script_name_fault(struct slice name)
     }
     bool is_good = name.size > 0;
     for (uint64_t i = 0; i < name.size && is_good; i++) {
-        const uint8_t letter = name.data[i] | 0x20;
-        is_good = (letter >= 'a' && letter <= 'z') || name.data[i] == '_' ||
-                  (name.data[i] >= '0' && name.data[i] <= '9');
+        is_good = isalnum(name.data[i]) || name.data[i] == '_';
     }
     return is_good ? NULL
                    : "Library names can only contain letters, numbers, or underscores(_) and "
                      "must be at least one character long";
-}
-
-static bool refuse(struct script_machine *machine, const char *text, struct slice detail)
-{
-    script_reply_refusal(machine, text, script_before_zero(detail));
-    return false;
 }
 
 static struct slice behind(struct slice text, uint64_t size)
@@ -84,7 +78,8 @@ static bool read_flags(struct script_machine *machine, struct slice list, uint32
         const struct slice name = slice_of(list.data,
                                            has_more ? (uint64_t)(comma - list.data) : list.size);
         const uint32_t flag = script_flag_of(name, false);
-        if (flag == 0) return refuse(machine, "Unexpected flag in script shebang: ", name);
+        if (flag == 0)
+            return script_reply_refusal(machine, "Unexpected flag in script shebang: ", name);
         *flags |= flag;
         list = behind(list, name.size + has_more);
     }
@@ -97,15 +92,16 @@ bool script_header_read(struct script_machine *machine, struct slice *text, uint
     *flags = has_shebang(*text) ? 0 : SCRIPT_UNDECLARED;
     if (*flags == SCRIPT_UNDECLARED) return true;
     const enum resp_status status = split_line(machine, text);
-    if (status == RESP_MORE) return refuse(machine, "Invalid script shebang", none);
-    if (status != RESP_OK) return refuse(machine, "Invalid engine in script shebang", none);
+    if (status == RESP_MORE) return script_reply_refusal(machine, "Invalid script shebang", none);
+    if (status != RESP_OK)
+        return script_reply_refusal(machine, "Invalid engine in script shebang", none);
     const struct slice *words = machine->header.args;
     if (!slice_equal(words[0], slice_text("#!lua"))) {
-        return refuse(machine, "Unexpected engine in script shebang: ", words[0]);
+        return script_reply_refusal(machine, "Unexpected engine in script shebang: ", words[0]);
     }
     for (uint32_t i = 1; i < machine->header.arg_count; i++) {
         if (words[i].size < 6 || memcmp(words[i].data, "flags=", 6) != 0) {
-            return refuse(machine, "Unknown lua shebang option: ", words[i]);
+            return script_reply_refusal(machine, "Unknown lua shebang option: ", words[i]);
         }
         if (!read_flags(machine, behind(words[i], 6), flags)) return false;
     }
@@ -116,25 +112,26 @@ bool script_header_read_library(struct script_machine *machine, struct slice *te
                                 struct slice *name)
 {
     const struct slice none = {0};
-    if (!has_shebang(*text)) return refuse(machine, "Missing library metadata", none);
+    if (!has_shebang(*text)) return script_reply_refusal(machine, "Missing library metadata", none);
     if (split_line(machine, text) != RESP_OK) {
-        return refuse(machine, "Invalid library metadata", none);
+        return script_reply_refusal(machine, "Invalid library metadata", none);
     }
     const struct slice *words = machine->header.args;
     *name = none;
     for (uint32_t i = 1; i < machine->header.arg_count; i++) {
         if (words[i].size < 5 || !slice_equal_fold(slice_of(words[i].data, 5), "name=")) {
-            return refuse(machine, "Invalid metadata value given: ", words[i]);
+            return script_reply_refusal(machine, "Invalid metadata value given: ", words[i]);
         }
         if (name->data != NULL) {
-            return refuse(machine, "Invalid metadata value, name argument was given multiple times",
-                          none);
+            return script_reply_refusal(
+                machine, "Invalid metadata value, name argument was given multiple times", none);
         }
         *name = behind(words[i], 5);
     }
-    if (name->data == NULL) return refuse(machine, "Library name was not given", none);
+    if (name->data == NULL)
+        return script_reply_refusal(machine, "Library name was not given", none);
     const char *fault = script_name_fault(*name);
-    if (fault != NULL) return refuse(machine, fault, none);
+    if (fault != NULL) return script_reply_refusal(machine, fault, none);
     const struct slice engine = behind(words[0], 2);
     if (slice_equal_fold(engine, "lua")) return true;
     const struct slice parts[] = {slice_text("ERR Engine '"), engine, slice_text("' not found")};

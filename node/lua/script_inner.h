@@ -128,11 +128,12 @@ void script_reply_value(struct script_machine *machine, lua_State *lua);
 /* Replaces the reply with an error made of @count @parts, and sets SCRIPT_FAILED. Does not call the host. */
 void script_reply_failure(struct script_machine *machine, const struct slice *parts,
                           uint32_t count);
-/* Like script_reply_failure(), with the error "ERR @text@detail". */
-void script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail);
+/* Like script_reply_failure(), with the error "ERR @text@detail", up to a zero byte. Returns false. */
+bool script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail);
 /* Accounts for @size more bytes of reply, and stops the run if the reply would be too long. */
 void script_reply_reserve(struct script_machine *machine, lua_State *lua, uint64_t size);
-/* Returns the message of the error table on top of the stack. The message stays on the stack, above the table. */
-struct slice script_reply_message(lua_State *lua);
+/* Sets two @parts from the error on top of the stack: a prefix ("ERR " or empty) and the message. The message of an
+ * error table stays on the stack, above the table. */
+void script_reply_message(lua_State *lua, struct slice *parts);
 
 #endif

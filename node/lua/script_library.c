@@ -3,16 +3,15 @@
  * A library's table maps each lowercase name to the pair {name as registered, function}. */
 #include "node/lua/script_inner.h"
 
+#include <ctype.h>
+
 /* Where the arguments of redis.register_function() stand on the stack, once they are read. */
 enum { AT_NAME = 1, AT_CALLBACK, AT_DESCRIPTION, AT_NAMED };
 
 static void push_in_small_letters(lua_State *lua, struct slice name)
 {
     char small[SCRIPT_NAME_SIZE_MAX];
-    for (uint64_t i = 0; i < name.size; i++) {
-        const uint8_t byte = name.data[i];
-        small[i] = (char)(byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte);
-    }
+    for (uint64_t i = 0; i < name.size; i++) small[i] = (char)tolower(name.data[i]);
     lua_pushlstring(lua, small, name.size);
 }
 
@@ -135,20 +134,6 @@ int script_library_register(lua_State *lua)
     return 0;
 }
 
-/* With the error on the top. */
-static void fail(struct script_machine *machine, lua_State *lua)
-{
-    struct slice parts[] = {slice_text("ERR Error registering functions: "), slice_text("ERR "),
-                            slice_text("unknown error")};
-    if (lua_isstring(lua, -1)) {
-        parts[2] = script_before_zero(script_string(lua, -1));
-    } else if (lua_istable(lua, -1)) {
-        parts[1].size = 0;
-        parts[2] = script_reply_message(lua);
-    }
-    script_reply_failure(machine, parts, 3);
-}
-
 bool script_library_run(struct script_machine *machine, lua_State *lua)
 {
     const int code = lua_gettop(lua);
@@ -173,7 +158,9 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->library);
     lua_replace(lua, code);
     if (!is_done) {
-        fail(machine, lua);
+        struct slice parts[3] = {slice_text("ERR Error registering functions: ")};
+        script_reply_message(lua, parts + 1);
+        script_reply_failure(machine, parts, 3);
     } else if (machine->reply.size == outline_size) {
         script_reply_refusal(machine, "No functions registered", (struct slice){0});
     } else {

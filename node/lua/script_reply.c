@@ -66,17 +66,20 @@ void script_reply_failure(struct script_machine *machine, const struct slice *pa
     buf_text(&machine->reply, "\r\n");
 }
 
-void script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail)
+bool script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail)
 {
-    const struct slice parts[] = {slice_text("ERR "), slice_text(text), detail};
+    const struct slice parts[] = {slice_text("ERR "), slice_text(text), script_before_zero(detail)};
     script_reply_failure(machine, parts, 3);
+    return false;
 }
 
-struct slice script_reply_message(lua_State *lua)
+void script_reply_message(lua_State *lua, struct slice *parts)
 {
-    lua_getfield(lua, -1, "err");
+    const bool is_table = lua_istable(lua, -1);
+    if (is_table) lua_getfield(lua, -1, "err");
     const struct slice message = script_string(lua, -1);
-    return message.data != NULL ? script_before_zero(message) : slice_text("ERR unknown error");
+    parts[0] = slice_text(is_table && message.data != NULL ? "" : "ERR ");
+    parts[1] = message.data != NULL ? script_before_zero(message) : slice_text("unknown error");
 }
 
 /* ---- tables that stand for one value: each function finds its field on the top -------------------------- */

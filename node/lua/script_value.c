@@ -47,14 +47,6 @@ void script_value_push_error(lua_State *lua, struct slice text)
     wrap(lua, "err");
 }
 
-static void push_command_error(lua_State *lua, struct slice text)
-{
-    script_value_push_error(lua, text);
-    /* It means nothing here, but scripts that print the table see it in Redis. */
-    lua_pushboolean(lua, true);
-    lua_setfield(lua, -2, "ignore_error_stats_update");
-}
-
 /* Replies are the node's own, so they are whole. */
 static struct slice take_line(struct reader *reader)
 {
@@ -109,7 +101,12 @@ static void push_scalar(lua_State *lua, struct reader *reader, uint8_t kind, str
     case RESP_BOOL: lua_pushboolean(lua, line.data[0] == 't'); break;
     case RESP_DOUBLE: push_double(lua, line); break;
     case RESP_VERBATIM: push_verbatim(lua, take_bytes(reader, integer_of(line))); break;
-    case RESP_ERROR: push_command_error(lua, line); break;
+    case RESP_ERROR:
+        script_value_push_error(lua, line);
+        /* Unused here, but scripts that print the table see this field in Redis. */
+        lua_pushboolean(lua, true);
+        lua_setfield(lua, -2, "ignore_error_stats_update");
+        break;
     default:
         CHECK(kind == RESP_SIMPLE || kind == RESP_BIG);
         push_slice(lua, line);
