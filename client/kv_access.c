@@ -7,8 +7,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define GREETING_SIZE 1024u /* more than all of it beside user and password */
-#define REFUSAL_SIZE_MAX 200u
+#define HELLO_SIZE 1024u /* Bounds the handshake commands without user and password. */
+#define ERROR_SIZE_MAX 200u
 
 bool kv_access_error(char *why, const char *format, ...)
 {
@@ -19,15 +19,15 @@ bool kv_access_error(char *why, const char *format, ...)
     return false;
 }
 
-static bool is_given(const char *text)
+static bool is_set(const char *text)
 {
     return text != NULL && text[0] != 0;
 }
 
-/* ---- the file with the password -------------------------------------------------------------- */
+/* ---- password file --------------------------------------------------------------------------- */
 
 /* Extracts the password from the @size bytes of a text file. Returns an error text, or NULL. */
-static const char *take_password(const char *bytes, size_t size, char *password)
+static const char *parse_password(const char *bytes, size_t size, char *password)
 {
     if (size >= 3 && memcmp(bytes, "\xef\xbb\xbf", 3) == 0) {
         bytes += 3;
@@ -61,16 +61,16 @@ static bool read_password(struct kv_access *access, char *why)
     }
     if (fd >= 0) (void)close(fd);
     (void)pthread_mutex_lock(&access->guard.mutex);
-    const char *wrong = error != 0 ? strerror_r(error, text, sizeof text)
-                                   : take_password(bytes, size, access->password);
+    const char *problem = error != 0 ? strerror_r(error, text, sizeof text)
+                                     : parse_password(bytes, size, access->password);
     (void)pthread_mutex_unlock(&access->guard.mutex);
     explicit_bzero(bytes, sizeof bytes);
-    if (wrong == NULL) return true;
-    return kv_access_error(why, "the password file %s: %s", access->password_file, wrong);
+    if (problem == NULL) return true;
+    return kv_access_error(why, "the password file %s: %s", access->password_file, problem);
 }
 
 /* Rereads the password file. A pipe can be read only once. */
-static void renew_password(struct kv_access *access, const struct kv_log *log)
+static void reload_password(struct kv_access *access, const struct kv_log *log)
 {
     char why[KV_MESSAGE_SIZE];
     struct stat file;
@@ -79,24 +79,24 @@ static void renew_password(struct kv_access *access, const struct kv_log *log)
     if (!read_password(access, why)) kv_log(log, "%s; using the previously loaded version", why);
 }
 
-/* ---- life ------------------------------------------------------------------------------------ */
+/* ---- creation and release -------------------------------------------------------------------- */
 
 static size_t size_of(const char *text)
 {
-    return is_given(text) ? strlen(text) + 1 : 0;
+    return is_set(text) ? strlen(text) + 1 : 0;
 }
 
-static const char *keep(char **room, const char *text)
+static const char *copy_string(char **buffer, const char *text)
 {
-    if (!is_given(text)) return NULL;
-    const char *kept = memcpy(*room, text, size_of(text));
-    *room += size_of(text);
-    return kept;
+    if (!is_set(text)) return NULL;
+    const char *copy = memcpy(*buffer, text, size_of(text));
+    *buffer += size_of(text);
+    return copy;
 }
 
 static bool load(struct kv_access *access, const struct kv_options *options, char *why)
 {
-    if (is_given(options->password) && is_given(options->password_file)) {
+    if (is_set(options->password) && is_set(options->password_file)) {
         return kv_access_error(why,
                                "both a password and a password file are given; give one of them");
     }
@@ -104,10 +104,10 @@ static bool load(struct kv_access *access, const struct kv_options *options, cha
         return kv_access_error(why, "a password must not exceed 4096 bytes");
     if (size_of(options->tls_server_name) > 256)
         return kv_access_error(why, "a server name must not exceed 255 bytes");
-    if (is_given(options->tls_key_file) && !is_given(options->tls_cert_file)) {
+    if (is_set(options->tls_key_file) && !is_set(options->tls_cert_file)) {
         return kv_access_error(why, "a key is given without its certificate; give both");
     }
-    if (is_given(options->password)) {
+    if (is_set(options->password)) {
         memcpy(access->password, options->password, size_of(options->password));
     }
     if (access->password_file != NULL && !read_password(access, why)) return false;
@@ -124,29 +124,29 @@ enum kv_err kv_access_create(const struct kv_options *options, struct kv_access 
                             size_of(options->tls_key_file) + size_of(options->tls_server_name);
     const size_t login_size = size_of(options->user) + size_of(options->password_file);
     const bool has_tls = options->tls != 0 || tls_size > 0;
-    const bool has_login = is_given(options->password) || login_size > 0;
+    const bool has_login = is_set(options->password) || login_size > 0;
     *access = NULL;
     if (!has_tls && !has_login) return KV_OK;
-    struct kv_access *made = allocator.resize(allocator.context, NULL,
-                                              sizeof *made + tls_size + login_size);
-    if (made == NULL) {
+    struct kv_access *created = allocator.resize(allocator.context, NULL,
+                                                 sizeof *created + tls_size + login_size);
+    if (created == NULL) {
         (void)snprintf(why, KV_MESSAGE_SIZE, "no memory for the options");
         return KV_ERR_NOMEM;
     }
-    *made = (struct kv_access){
+    *created = (struct kv_access){
         .allocator = allocator, .owner_count = 1, .has_tls = has_tls, .has_login = has_login};
-    char *room = made->texts;
-    made->ca_file = keep(&room, options->tls_ca_file);
-    made->cert_file = keep(&room, options->tls_cert_file);
-    made->key_file = keep(&room, options->tls_key_file);
-    made->server_name = keep(&room, options->tls_server_name);
-    made->user = keep(&room, options->user);
-    made->password_file = keep(&room, options->password_file);
-    if (made->key_file == NULL) made->key_file = made->cert_file;
-    if (made->user == NULL) made->user = "default";
-    kv_guard_init(&made->guard);
-    *access = made;
-    return load(made, options, why) ? KV_OK : KV_ERR_INVALID;
+    char *buffer = created->texts;
+    created->ca_file = copy_string(&buffer, options->tls_ca_file);
+    created->cert_file = copy_string(&buffer, options->tls_cert_file);
+    created->key_file = copy_string(&buffer, options->tls_key_file);
+    created->server_name = copy_string(&buffer, options->tls_server_name);
+    created->user = copy_string(&buffer, options->user);
+    created->password_file = copy_string(&buffer, options->password_file);
+    if (created->key_file == NULL) created->key_file = created->cert_file;
+    if (created->user == NULL) created->user = "default";
+    kv_guard_init(&created->guard);
+    *access = created;
+    return load(created, options, why) ? KV_OK : KV_ERR_INVALID;
 }
 
 struct kv_access *kv_access_share(struct kv_access *access)
@@ -166,7 +166,7 @@ void kv_access_release(struct kv_access *access)
     (void)access->allocator.resize(access->allocator.context, access, 0);
 }
 
-/* ---- logging in ------------------------------------------------------------------------------ */
+/* ---- authentication -------------------------------------------------------------------------- */
 
 bool kv_access_names_user(const struct kv_access *access)
 {
@@ -178,7 +178,7 @@ bool kv_access_hello(struct kv_access *access, struct kv_batch *batch, const str
     char password[KV_PASSWORD_SIZE];
     struct kv_bytes args[5] = {KV_TEXT("HELLO"), KV_TEXT("3"), KV_TEXT("AUTH")};
     if (access == NULL || !access->has_login) return kv_batch_add(batch, true, args, 2) == KV_OK;
-    renew_password(access, log);
+    reload_password(access, log);
     (void)pthread_mutex_lock(&access->guard.mutex);
     memcpy(password, access->password, sizeof password);
     (void)pthread_mutex_unlock(&access->guard.mutex);
@@ -186,19 +186,19 @@ bool kv_access_hello(struct kv_access *access, struct kv_batch *batch, const str
     args[4] = kv_text(password);
     /* A buffer that grew later would leave the password behind in freed memory. */
     const bool done = kv_buffer_reserve(batch->allocator, &batch->out,
-                                        args[3].size + args[4].size + GREETING_SIZE) &&
+                                        args[3].size + args[4].size + HELLO_SIZE) &&
                       kv_batch_add(batch, true, args, 5) == KV_OK;
     explicit_bzero(password, sizeof password);
     return done;
 }
 
-static bool repeats_password(struct kv_access *access, struct slice text)
+static bool contains_password(struct kv_access *access, struct slice text)
 {
     (void)pthread_mutex_lock(&access->guard.mutex);
     const size_t size = strlen(access->password);
-    const bool repeats = size > 0 && memmem(text.data, text.size, access->password, size) != NULL;
+    const bool found = size > 0 && memmem(text.data, text.size, access->password, size) != NULL;
     (void)pthread_mutex_unlock(&access->guard.mutex);
-    return repeats;
+    return found;
 }
 
 /* Files and environment variables often pick up invisible characters or shell quotes. */
@@ -223,7 +223,7 @@ static const char *password_hint(struct kv_access *access)
 bool kv_access_refused(struct kv_access *access, const char *address, struct slice text, char *why)
 {
     const bool has_login = access != NULL && access->has_login;
-    const bool is_final = kv_unwelcome(text);
+    const bool is_permanent = kv_unwelcome(text);
     if (has_login && kv_begins(text, "WRONGPASS")) {
         (void)snprintf(why, KV_MESSAGE_SIZE,
                        "WRONGPASS %s rejected the user %.64s: the password is wrong, or the user "
@@ -245,9 +245,9 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
                        address);
         return true;
     }
-    if (has_login && repeats_password(access, text)) text = slice_text("authentication failed");
-    (void)snprintf(why, KV_MESSAGE_SIZE, "%s%s%.*s", is_final ? "" : address, is_final ? "" : ": ",
-                   (int)(text.size < REFUSAL_SIZE_MAX ? text.size : REFUSAL_SIZE_MAX),
-                   (const char *)text.data);
-    return is_final;
+    if (has_login && contains_password(access, text)) text = slice_text("authentication failed");
+    (void)snprintf(
+        why, KV_MESSAGE_SIZE, "%s%s%.*s", is_permanent ? "" : address, is_permanent ? "" : ": ",
+        (int)(text.size < ERROR_SIZE_MAX ? text.size : ERROR_SIZE_MAX), (const char *)text.data);
+    return is_permanent;
 }

@@ -85,9 +85,9 @@ enum kv_socket_status kv_tls_shake(struct kv_tls *tls, bool *is_full);
  * because it cannot be recalled. kv_tls_has_unsent() is then true, and the next call sends the rest and returns 0. */
 ssize_t kv_tls_send(struct kv_tls *tls, const struct iovec *parts, size_t count);
 bool kv_tls_has_unsent(const struct kv_tls *tls);
-/* Reads one whole record into @room, which has KV_TLS_RECORD_SIZE bytes, so no buffered data is hidden from poll().
+/* Reads one whole record into @buffer, which has KV_TLS_RECORD_SIZE bytes, so no buffered data is hidden from poll().
  * KV_SOCKET_TIMEOUT: no complete record has arrived. */
-enum kv_socket_status kv_tls_receive(struct kv_tls *tls, uint8_t *room, size_t *size);
+enum kv_socket_status kv_tls_receive(struct kv_tls *tls, uint8_t *buffer, size_t *size);
 void kv_tls_destroy(struct kv_tls *tls); /* Call before closing the socket. @tls may be NULL. */
 
 #endif

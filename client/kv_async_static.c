@@ -5,23 +5,23 @@
 
 #include "client/kv.h"
 
-typedef void some_function(void);
+typedef void any_function(void);
 
-/* kv_async_create() of the other object, renamed when the archive is made (CMakeLists.txt). */
+/* The real kv_async_create(), renamed when the archive is built (CMakeLists.txt). */
 enum kv_err kv_async_create_linked(const struct kv_options *options, struct uv_loop_s *loop,
                                    struct kv_async **async);
 
 enum kv_err kv_async_create(const struct kv_options *options, struct uv_loop_s *loop,
                             struct kv_async **async)
 {
-    static some_function *const volatile needed[] = {
-        (some_function *)uv_timer_init,  (some_function *)uv_timer_start,
-        (some_function *)uv_timer_stop,  (some_function *)uv_idle_init,
-        (some_function *)uv_idle_start,  (some_function *)uv_idle_stop,
-        (some_function *)uv_poll_init,   (some_function *)uv_poll_start,
-        (some_function *)uv_poll_stop,   (some_function *)uv_close,
-        (some_function *)uv_getaddrinfo, (some_function *)uv_freeaddrinfo,
-        (some_function *)uv_cancel,      (some_function *)uv_strerror,
+    static any_function *const volatile needed[] = {
+        (any_function *)uv_timer_init,  (any_function *)uv_timer_start,
+        (any_function *)uv_timer_stop,  (any_function *)uv_idle_init,
+        (any_function *)uv_idle_start,  (any_function *)uv_idle_stop,
+        (any_function *)uv_poll_init,   (any_function *)uv_poll_start,
+        (any_function *)uv_poll_stop,   (any_function *)uv_close,
+        (any_function *)uv_getaddrinfo, (any_function *)uv_freeaddrinfo,
+        (any_function *)uv_cancel,      (any_function *)uv_strerror,
     };
     if (needed[0] == NULL) return KV_ERR_INVALID;
     return kv_async_create_linked(options, loop, async);

@@ -16,20 +16,20 @@ static struct kv_result run(struct kv *kv, enum kv_verb verb, ...)
     return result;
 }
 
-static enum kv_err number_of(struct kv_result result, int64_t *number)
+static enum kv_err return_integer(struct kv_result result, int64_t *number)
 {
     if (number != NULL) *number = result.integer;
     return result.err;
 }
 
-static enum kv_err one_of(struct kv_result result, struct kv_element *element)
+static enum kv_err return_element(struct kv_result result, struct kv_element *element)
 {
     const struct kv_element none = {.score = 0};
     if (element != NULL) *element = result.elements.count > 0 ? result.elements.items[0] : none;
     return result.err;
 }
 
-static enum kv_err many_of(struct kv_result result, struct kv_elements *elements)
+static enum kv_err return_elements(struct kv_result result, struct kv_elements *elements)
 {
     if (elements != NULL) *elements = result.elements;
     return result.err;
@@ -65,87 +65,87 @@ enum kv_err kv_pexpire(struct kv *kv, struct kv_bytes key, int64_t ttl_ms)
 enum kv_err kv_hset(struct kv *kv, struct kv_bytes key, const struct kv_element *fields,
                     size_t count, int64_t *added)
 {
-    return number_of(run(kv, KV_DO_HSET, key, fields, count), added);
+    return return_integer(run(kv, KV_DO_HSET, key, fields, count), added);
 }
 
 enum kv_err kv_hget(struct kv *kv, struct kv_bytes key, struct kv_bytes name,
                     struct kv_element *field)
 {
-    return one_of(run(kv, KV_DO_HGET, key, name), field);
+    return return_element(run(kv, KV_DO_HGET, key, name), field);
 }
 
 enum kv_err kv_hgetall(struct kv *kv, struct kv_bytes key, struct kv_elements *fields)
 {
-    return many_of(run(kv, KV_DO_HGETALL, key), fields);
+    return return_elements(run(kv, KV_DO_HGETALL, key), fields);
 }
 
 enum kv_err kv_hdel(struct kv *kv, struct kv_bytes key, const struct kv_bytes *names, size_t count,
                     int64_t *removed)
 {
-    return number_of(run(kv, KV_DO_HDEL, key, names, count), removed);
+    return return_integer(run(kv, KV_DO_HDEL, key, names, count), removed);
 }
 
 enum kv_err kv_hincrby(struct kv *kv, struct kv_bytes key, struct kv_bytes name, int64_t by,
                        int64_t *sum)
 {
-    return number_of(run(kv, KV_DO_HINCRBY, key, name, by), sum);
+    return return_integer(run(kv, KV_DO_HINCRBY, key, name, by), sum);
 }
 
 enum kv_err kv_hlen(struct kv *kv, struct kv_bytes key, int64_t *count)
 {
-    return number_of(run(kv, KV_DO_HLEN, key), count);
+    return return_integer(run(kv, KV_DO_HLEN, key), count);
 }
 
 enum kv_err kv_lpush(struct kv *kv, struct kv_bytes key, const struct kv_bytes *values,
                      size_t count, int64_t *length)
 {
-    return number_of(run(kv, KV_DO_LPUSH, key, values, count), length);
+    return return_integer(run(kv, KV_DO_LPUSH, key, values, count), length);
 }
 
 enum kv_err kv_rpush(struct kv *kv, struct kv_bytes key, const struct kv_bytes *values,
                      size_t count, int64_t *length)
 {
-    return number_of(run(kv, KV_DO_RPUSH, key, values, count), length);
+    return return_integer(run(kv, KV_DO_RPUSH, key, values, count), length);
 }
 
 enum kv_err kv_lpop(struct kv *kv, struct kv_bytes key, struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_LPOP, key), taken);
+    return return_element(run(kv, KV_DO_LPOP, key), taken);
 }
 
 enum kv_err kv_rpop(struct kv *kv, struct kv_bytes key, struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_RPOP, key), taken);
+    return return_element(run(kv, KV_DO_RPOP, key), taken);
 }
 
 enum kv_err kv_blpop(struct kv *kv, const struct kv_bytes *keys, size_t count, int64_t wait_ms,
                      struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_BLPOP, keys, count, wait_ms), taken);
+    return return_element(run(kv, KV_DO_BLPOP, keys, count, wait_ms), taken);
 }
 
 enum kv_err kv_brpop(struct kv *kv, const struct kv_bytes *keys, size_t count, int64_t wait_ms,
                      struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_BRPOP, keys, count, wait_ms), taken);
+    return return_element(run(kv, KV_DO_BRPOP, keys, count, wait_ms), taken);
 }
 
 enum kv_err kv_lmove(struct kv *kv, struct kv_bytes source, struct kv_bytes destination,
                      enum kv_end from, enum kv_end to, struct kv_element *moved)
 {
-    return one_of(run(kv, KV_DO_LMOVE, source, destination, from, to), moved);
+    return return_element(run(kv, KV_DO_LMOVE, source, destination, from, to), moved);
 }
 
 enum kv_err kv_blmove(struct kv *kv, struct kv_bytes source, struct kv_bytes destination,
                       enum kv_end from, enum kv_end to, int64_t wait_ms, struct kv_element *moved)
 {
-    return one_of(run(kv, KV_DO_BLMOVE, source, destination, from, to, wait_ms), moved);
+    return return_element(run(kv, KV_DO_BLMOVE, source, destination, from, to, wait_ms), moved);
 }
 
 enum kv_err kv_lrange(struct kv *kv, struct kv_bytes key, int64_t start, int64_t stop,
                       struct kv_elements *values)
 {
-    return many_of(run(kv, KV_DO_LRANGE, key, start, stop), values);
+    return return_elements(run(kv, KV_DO_LRANGE, key, start, stop), values);
 }
 
 enum kv_err kv_ltrim(struct kv *kv, struct kv_bytes key, int64_t start, int64_t stop)
@@ -156,101 +156,101 @@ enum kv_err kv_ltrim(struct kv *kv, struct kv_bytes key, int64_t start, int64_t 
 enum kv_err kv_lrem(struct kv *kv, struct kv_bytes key, int64_t most, struct kv_bytes value,
                     int64_t *removed)
 {
-    return number_of(run(kv, KV_DO_LREM, key, most, value), removed);
+    return return_integer(run(kv, KV_DO_LREM, key, most, value), removed);
 }
 
 enum kv_err kv_llen(struct kv *kv, struct kv_bytes key, int64_t *length)
 {
-    return number_of(run(kv, KV_DO_LLEN, key), length);
+    return return_integer(run(kv, KV_DO_LLEN, key), length);
 }
 
 enum kv_err kv_sadd(struct kv *kv, struct kv_bytes key, const struct kv_bytes *names, size_t count,
                     int64_t *changed)
 {
-    return number_of(run(kv, KV_DO_SADD, key, names, count), changed);
+    return return_integer(run(kv, KV_DO_SADD, key, names, count), changed);
 }
 
 enum kv_err kv_srem(struct kv *kv, struct kv_bytes key, const struct kv_bytes *names, size_t count,
                     int64_t *changed)
 {
-    return number_of(run(kv, KV_DO_SREM, key, names, count), changed);
+    return return_integer(run(kv, KV_DO_SREM, key, names, count), changed);
 }
 
 enum kv_err kv_sismember(struct kv *kv, struct kv_bytes key, struct kv_bytes name,
                          int64_t *is_member)
 {
-    return number_of(run(kv, KV_DO_SISMEMBER, key, name), is_member);
+    return return_integer(run(kv, KV_DO_SISMEMBER, key, name), is_member);
 }
 
 enum kv_err kv_smembers(struct kv *kv, struct kv_bytes key, struct kv_elements *members)
 {
-    return many_of(run(kv, KV_DO_SMEMBERS, key), members);
+    return return_elements(run(kv, KV_DO_SMEMBERS, key), members);
 }
 
 enum kv_err kv_scard(struct kv *kv, struct kv_bytes key, int64_t *count)
 {
-    return number_of(run(kv, KV_DO_SCARD, key), count);
+    return return_integer(run(kv, KV_DO_SCARD, key), count);
 }
 
 enum kv_err kv_zadd(struct kv *kv, struct kv_bytes key, const struct kv_element *members,
                     size_t count, int64_t *added)
 {
-    return number_of(run(kv, KV_DO_ZADD, key, members, count), added);
+    return return_integer(run(kv, KV_DO_ZADD, key, members, count), added);
 }
 
 enum kv_err kv_zrem(struct kv *kv, struct kv_bytes key, const struct kv_bytes *names, size_t count,
                     int64_t *removed)
 {
-    return number_of(run(kv, KV_DO_ZREM, key, names, count), removed);
+    return return_integer(run(kv, KV_DO_ZREM, key, names, count), removed);
 }
 
 enum kv_err kv_zscore(struct kv *kv, struct kv_bytes key, struct kv_bytes name,
                       struct kv_element *member)
 {
-    return one_of(run(kv, KV_DO_ZSCORE, key, name), member);
+    return return_element(run(kv, KV_DO_ZSCORE, key, name), member);
 }
 
 enum kv_err kv_zincrby(struct kv *kv, struct kv_bytes key, double by, struct kv_bytes name,
                        struct kv_element *member)
 {
-    return one_of(run(kv, KV_DO_ZINCRBY, key, by, name), member);
+    return return_element(run(kv, KV_DO_ZINCRBY, key, by, name), member);
 }
 
 enum kv_err kv_zrank(struct kv *kv, struct kv_bytes key, struct kv_bytes name, int64_t *rank)
 {
-    return number_of(run(kv, KV_DO_ZRANK, key, name), rank);
+    return return_integer(run(kv, KV_DO_ZRANK, key, name), rank);
 }
 
 enum kv_err kv_zrange(struct kv *kv, struct kv_bytes key, int64_t start, int64_t stop,
                       struct kv_elements *members)
 {
-    return many_of(run(kv, KV_DO_ZRANGE, key, start, stop), members);
+    return return_elements(run(kv, KV_DO_ZRANGE, key, start, stop), members);
 }
 
 enum kv_err kv_zrevrange(struct kv *kv, struct kv_bytes key, int64_t start, int64_t stop,
                          struct kv_elements *members)
 {
-    return many_of(run(kv, KV_DO_ZREVRANGE, key, start, stop), members);
+    return return_elements(run(kv, KV_DO_ZREVRANGE, key, start, stop), members);
 }
 
 enum kv_err kv_zrangebyscore(struct kv *kv, struct kv_bytes key, double least, double most,
                              int64_t limit, struct kv_elements *members)
 {
-    return many_of(run(kv, KV_DO_ZRANGEBYSCORE, key, least, most, limit), members);
+    return return_elements(run(kv, KV_DO_ZRANGEBYSCORE, key, least, most, limit), members);
 }
 
 enum kv_err kv_zpopmin(struct kv *kv, struct kv_bytes key, struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_ZPOPMIN, key), taken);
+    return return_element(run(kv, KV_DO_ZPOPMIN, key), taken);
 }
 
 enum kv_err kv_bzpopmin(struct kv *kv, const struct kv_bytes *keys, size_t count, int64_t wait_ms,
                         struct kv_element *taken)
 {
-    return one_of(run(kv, KV_DO_BZPOPMIN, keys, count, wait_ms), taken);
+    return return_element(run(kv, KV_DO_BZPOPMIN, keys, count, wait_ms), taken);
 }
 
 enum kv_err kv_zcard(struct kv *kv, struct kv_bytes key, int64_t *count)
 {
-    return number_of(run(kv, KV_DO_ZCARD, key), count);
+    return return_integer(run(kv, KV_DO_ZCARD, key), count);
 }

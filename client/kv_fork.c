@@ -5,8 +5,8 @@
 
 #include <sys/random.h>
 
-static pthread_once_t begun = PTHREAD_ONCE_INIT;
-static bool is_watched;
+static pthread_once_t init_once = PTHREAD_ONCE_INIT;
+static bool is_registered;
 static uint32_t process; /* forks between the process that loaded the library and this one */
 static pthread_mutex_t list_mutex = PTHREAD_MUTEX_INITIALIZER;
 static struct kv_guard *guards;
@@ -34,14 +34,14 @@ static void in_child(void)
     after_fork();
 }
 
-static void begin(void)
+static void register_handlers(void)
 {
-    is_watched = pthread_atfork(before_fork, after_fork, in_child) == 0;
+    is_registered = pthread_atfork(before_fork, after_fork, in_child) == 0;
 }
 
 bool kv_process_watch(void)
 {
-    return pthread_once(&begun, begin) == 0 && is_watched;
+    return pthread_once(&init_once, register_handlers) == 0 && is_registered;
 }
 
 uint32_t kv_process(void)

@@ -3,12 +3,12 @@
 
 #include <stdio.h>
 
-/* Returns the field for the option named by the first @size bytes of @word, or NULL for an unknown option. */
-static const char **place_of(struct kv_options *options, const char *word, size_t size)
+/* Returns the field for the option named by the first @size bytes of @arg, or NULL for an unknown option. */
+static const char **find_field(struct kv_options *options, const char *arg, size_t size)
 {
     const struct {
         const char *name;
-        const char **place;
+        const char **field;
     } rows[] = {
         {"--cacert", &options->tls_ca_file},
         {"--cert", &options->tls_cert_file},
@@ -19,8 +19,8 @@ static const char **place_of(struct kv_options *options, const char *word, size_
         {"--pass-file", &options->password_file},
     };
     for (size_t i = 0; i < sizeof rows / sizeof rows[0]; i++) {
-        if (strlen(rows[i].name) == size && memcmp(rows[i].name, word, size) == 0) {
-            return rows[i].place;
+        if (strlen(rows[i].name) == size && memcmp(rows[i].name, arg, size) == 0) {
+            return rows[i].field;
         }
     }
     return NULL;
@@ -34,19 +34,19 @@ enum kv_err kv_options_from_args(struct kv_options *options, int *argc, char **a
         return KV_ERR_INVALID;
     }
     for (; at < *argc && strcmp(argv[at], "--") != 0; at++) {
-        char *word = argv[at];
-        const size_t size = strcspn(word, "=");
-        const char **place = place_of(options, word, size);
-        if (strcmp(word, "--tls") == 0) {
+        char *arg = argv[at];
+        const size_t size = strcspn(arg, "=");
+        const char **field = find_field(options, arg, size);
+        if (strcmp(arg, "--tls") == 0) {
             options->tls = 1;
-        } else if (place == NULL) {
-            argv[kept++] = word;
-        } else if (word[size] == 0 && at + 1 == *argc) {
+        } else if (field == NULL) {
+            argv[kept++] = arg;
+        } else if (arg[size] == 0 && at + 1 == *argc) {
             return KV_ERR_INVALID;
         } else {
-            *place = word[size] != 0 ? word + size + 1 : argv[++at];
-            /* --cacert "$UNSET" must not mean a plain connection. */
-            if (place == &options->tls_ca_file) options->tls = 1;
+            *field = arg[size] != 0 ? arg + size + 1 : argv[++at];
+            /* --cacert "$UNSET" must not result in a plaintext connection. */
+            if (field == &options->tls_ca_file) options->tls = 1;
         }
     }
     while (at < *argc) argv[kept++] = argv[at++];

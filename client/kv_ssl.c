@@ -11,7 +11,7 @@
 extern const struct kv_ssl kv_ssl_linked __attribute__((weak));
 
 struct kv_ssl kv_ssl;
-static pthread_once_t begun = PTHREAD_ONCE_INIT;
+static pthread_once_t init_once = PTHREAD_ONCE_INIT;
 static bool is_loaded;
 
 static void load(void)
@@ -37,5 +37,5 @@ static void load(void)
 
 bool kv_ssl_load(void)
 {
-    return pthread_once(&begun, load) == 0 && is_loaded;
+    return pthread_once(&init_once, load) == 0 && is_loaded;
 }

@@ -1,7 +1,7 @@
 /* Decodes replies into the elements and collections that the API returns. */
 #include "client/kv_verb.h"
 
-#define SIZE_KEPT (1024u * 1024u)
+#define RETAINED_SIZE_MAX (1024u * 1024u)
 
 /* The collection fields of a row, starting at its type. A row of a range ends after the count. */
 enum { AT_TYPE, AT_COUNT, AT_EVENTS, AT_EXTENT, AT_ELEMENTS };
@@ -28,11 +28,11 @@ void kv_told_close(struct kv_told *told)
     kv_buffer_close(told->allocator, &told->memory);
 }
 
-static bool make_room(struct kv_told *told, size_t collection_count, size_t element_count)
+static bool reserve(struct kv_told *told, size_t collection_count, size_t element_count)
 {
     const size_t size = collection_count * sizeof *told->collections +
                         element_count * sizeof *told->elements;
-    if (told->memory.capacity > SIZE_KEPT) kv_told_close(told);
+    if (told->memory.capacity > RETAINED_SIZE_MAX) kv_told_close(told);
     if (!kv_buffer_reserve(told->allocator, &told->memory, size + 1)) return false;
     told->collections = memset(told->memory.data, 0, size);
     told->elements = (void *)(told->collections + collection_count);
@@ -61,32 +61,32 @@ static bool is_list(const struct kv_reply *reply)
     return reply->type == KV_ARRAY || reply->type == KV_MAP || reply->type == KV_SET;
 }
 
-/* Accepts three shapes: a list of elements that are lists of parts, one flat list of parts, or a single part. @room has
- * space for one element per item. */
-static bool read_elements(const struct kv_reply *reply, const char *parts, struct kv_element *room,
+/* Accepts three shapes: a list of elements that are lists of parts, one flat list of parts, or a single part. @slots
+ * has space for one element per item. */
+static bool read_elements(const struct kv_reply *reply, const char *parts, struct kv_element *slots,
                           struct kv_elements *elements)
 {
     const struct kv_reply *items = is_list(reply) ? reply->items : reply;
     const size_t count = is_list(reply) ? reply->count : 1;
     const size_t width = strlen(parts);
-    size_t made = 0;
-    for (size_t at = 0; at < count; made++) {
+    size_t decoded = 0;
+    for (size_t at = 0; at < count; decoded++) {
         const bool is_nested = is_list(&items[at]);
-        const struct kv_reply *own = is_nested ? items[at].items : &items[at];
+        const struct kv_reply *fields = is_nested ? items[at].items : &items[at];
         if ((is_nested ? items[at].count : count - at) < width) return false;
         for (size_t i = 0; i < width; i++) {
-            if (!read_part(&own[i], parts[i], &room[made])) return false;
+            if (!read_part(&fields[i], parts[i], &slots[decoded])) return false;
         }
         at += is_nested ? 1 : width;
     }
-    *elements = (struct kv_elements){.items = room, .count = made};
+    *elements = (struct kv_elements){.items = slots, .count = decoded};
     return true;
 }
 
 enum kv_err kv_told_elements(struct kv_told *told, const struct kv_reply *reply, const char *parts,
                              struct kv_elements *elements)
 {
-    if (!make_room(told, 0, reply->count + 1)) return KV_ERR_NOMEM;
+    if (!reserve(told, 0, reply->count + 1)) return KV_ERR_NOMEM;
     return read_elements(reply, parts, told->elements, elements) ? KV_OK : KV_ERR_INVALID;
 }
 
@@ -97,14 +97,14 @@ static bool read_type(const struct kv_reply *name, struct kv_collection *collect
     return type >= 0;
 }
 
-static bool read_content(const struct kv_reply *list, struct kv_element *room,
+static bool read_content(const struct kv_reply *list, struct kv_element *slots,
                          struct kv_collection *collection)
 {
     const char *parts = collection->type == KV_KEY_ZSET ? "nse" : "nve";
-    return is_list(list) && read_elements(list, parts, room, &collection->elements);
+    return is_list(list) && read_elements(list, parts, slots, &collection->elements);
 }
 
-static bool read_row(const struct kv_reply *items, size_t count, struct kv_element *room,
+static bool read_row(const struct kv_reply *items, size_t count, struct kv_element *slots,
                      struct kv_collection *collection)
 {
     if (count <= AT_COUNT || !read_type(&items[AT_TYPE], collection) ||
@@ -118,7 +118,7 @@ static bool read_row(const struct kv_reply *items, size_t count, struct kv_eleme
     const int extent = find(extent_names, &items[AT_EXTENT]);
     if (extent < 0) return false;
     collection->extent = (enum kv_extent)extent;
-    return read_content(&items[AT_ELEMENTS], room, collection);
+    return read_content(&items[AT_ELEMENTS], slots, collection);
 }
 
 enum kv_err kv_told_rows(struct kv_told *told, const struct kv_reply *rows, size_t count,
@@ -129,21 +129,21 @@ enum kv_err kv_told_rows(struct kv_told *told, const struct kv_reply *rows, size
     for (size_t i = 0; i < count; i++) {
         if (rows[i].count > last) element_count += rows[i].items[last].count;
     }
-    if (!make_room(told, count, element_count)) return KV_ERR_NOMEM;
-    struct kv_element *room = told->elements;
+    if (!reserve(told, count, element_count)) return KV_ERR_NOMEM;
+    struct kv_element *slots = told->elements;
     for (size_t i = 0; i < count; i++) {
         if (rows[i].count <= at) continue;
-        if (!read_row(rows[i].items + at, rows[i].count - at, room, &told->collections[i])) {
+        if (!read_row(rows[i].items + at, rows[i].count - at, slots, &told->collections[i])) {
             return KV_ERR_INVALID;
         }
-        room += told->collections[i].elements.count;
+        slots += told->collections[i].elements.count;
     }
     return KV_OK;
 }
 
-/* [null, revision, time to live, type, elements] */
-static enum kv_err read_whole(struct kv_told *told, const struct kv_reply *items,
-                              struct kv_value *value)
+/* Decodes the KV.GET reply for a collection: [null, revision, TTL, type, elements]. */
+static enum kv_err read_collection(struct kv_told *told, const struct kv_reply *items,
+                                   struct kv_value *value)
 {
     struct kv_collection *collection = told->collections;
     if (kv_reply_unbroken(&items[4])->type == KV_ERROR) return KV_ERR_COMPACTED;
@@ -163,7 +163,7 @@ enum kv_err kv_told_key(struct kv_told *told, struct kv_result *result)
     const struct kv_reply *reply = result->reply;
     const enum kv_err err = kv_value_read(reply, &result->value);
     const bool is_collection = err == KV_ERR_FAILED;
-    if (!make_room(told, 1, is_collection ? reply->items[4].count : 0)) return KV_ERR_NOMEM;
+    if (!reserve(told, 1, is_collection ? reply->items[4].count : 0)) return KV_ERR_NOMEM;
     result->collections = told->collections;
-    return is_collection ? read_whole(told, reply->items, &result->value) : err;
+    return is_collection ? read_collection(told, reply->items, &result->value) : err;
 }

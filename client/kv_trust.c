@@ -8,8 +8,8 @@
 
 #include "client/kv_ssl.h"
 
-#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20" /* of TLS 1.2; all of 1.3 are AEAD */
-#define NO_PEM "it must be a PEM file, with -----BEGIN CERTIFICATE-----"
+#define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20" /* For TLS 1.2; all TLS 1.3 ciphers are AEAD. */
+#define PEM_ADVICE "it must be a PEM file, with -----BEGIN CERTIFICATE-----"
 
 static struct kv_stamp stamp_of(const char *path)
 {
@@ -24,16 +24,16 @@ static struct kv_stamp stamp_of(const char *path)
 }
 
 /* Without this callback OpenSSL would prompt on the application's terminal. */
-static int no_passphrase(char *room, int size, int is_writing, void *context)
+static int no_passphrase(char *buffer, int size, int is_writing, void *context)
 {
     (void)is_writing;
     (void)context;
-    if (size > 0) room[0] = 0;
+    if (size > 0) buffer[0] = 0;
     return -1;
 }
 
 /* Fills @why and returns false. @advice applies if the file is readable. */
-static bool complain(char *why, const char *what, const char *path, const char *advice)
+static bool file_error(char *why, const char *what, const char *path, const char *advice)
 {
     char text[128];
     const char *reason = kv_ssl.ERR_reason_error_string(kv_ssl.ERR_peek_error());
@@ -51,26 +51,26 @@ static bool read_files(const struct kv_access *access, SSL_CTX *context, char *w
         /* If none can be loaded, no server is trusted. */
         (void)kv_ssl.SSL_CTX_set_default_verify_paths(context);
     } else if (kv_ssl.SSL_CTX_load_verify_file(context, access->ca_file) != 1) {
-        return complain(why, "CA file", access->ca_file, NO_PEM);
+        return file_error(why, "CA file", access->ca_file, PEM_ADVICE);
     }
     if (access->cert_file == NULL) return true;
     /* Load the key first, to distinguish a mismatched key from an unreadable one. */
     if (kv_ssl.SSL_CTX_use_PrivateKey_file(context, access->key_file, SSL_FILETYPE_PEM) != 1) {
         return access->key_file == access->cert_file
-                   ? complain(why, "certificate", access->cert_file,
-                              "it contains no private key; give the key file too")
-                   : complain(why, "key", access->key_file,
-                              "it must be a private key in PEM form, without a passphrase");
+                   ? file_error(why, "certificate", access->cert_file,
+                                "it contains no private key; give the key file too")
+                   : file_error(why, "key", access->key_file,
+                                "it must be a private key in PEM form, without a passphrase");
     }
     if (kv_ssl.SSL_CTX_use_certificate_chain_file(context, access->cert_file) != 1) {
-        return complain(why, "certificate", access->cert_file, NO_PEM);
+        return file_error(why, "certificate", access->cert_file, PEM_ADVICE);
     }
     if (kv_ssl.SSL_CTX_check_private_key(context) == 1) return true;
     return kv_access_error(why, "the key %s does not belong to the certificate %s",
                            access->key_file, access->cert_file);
 }
 
-static bool set_rules(SSL_CTX *context)
+static bool configure_context(SSL_CTX *context)
 {
     kv_ssl.SSL_CTX_set_verify(context, SSL_VERIFY_PEER, NULL);
     kv_ssl.SSL_CTX_set_default_passwd_cb(context, no_passphrase);
@@ -97,7 +97,7 @@ bool kv_trust_renew(struct kv_access *access, char *why)
     }
     kv_ssl.ERR_clear_error();
     SSL_CTX *context = kv_ssl.SSL_CTX_new(kv_ssl.TLS_client_method());
-    const bool done = context != NULL && set_rules(context)
+    const bool done = context != NULL && configure_context(context)
                           ? read_files(access, context, why)
                           : kv_access_error(why, "OpenSSL cannot be set up for TLS 1.2 or newer");
     kv_ssl.ERR_clear_error();

@@ -18,7 +18,7 @@ struct copy {
 };
 static struct copy *copies;
 
-static char *keep(const char *data, size_t size)
+static char *copy_string(const char *data, size_t size)
 {
     char *text = malloc(size + 1);
     if (text == NULL) abort();
@@ -36,18 +36,18 @@ static void store(const char *key, size_t key_size, const char *value, size_t si
         if (value == NULL) return;
         copy = malloc(sizeof *copy);
         if (copy == NULL) abort();
-        *copy = (struct copy){.next = *at, .key = keep(key, key_size)};
+        *copy = (struct copy){.next = *at, .key = copy_string(key, key_size)};
         *at = copy;
     }
     free(copy->value);
-    copy->value = value != NULL ? keep(value, size) : NULL;
+    copy->value = value != NULL ? copy_string(value, size) : NULL;
     if (value != NULL) return;
     *at = copy->next;
     free(copy->key);
     free(copy);
 }
 
-static void forget_all(void)
+static void clear_all(void)
 {
     while (copies != NULL) store(copies->key, 0, NULL, 0);
 }
@@ -66,10 +66,10 @@ static enum kv_err load(struct kv *kv, struct kv_bytes prefix, uint64_t revision
     return err == KV_ERR_NOT_FOUND ? KV_OK : err; /* The scan has finished. */
 }
 
-static void follow(const struct kv_event *event)
+static void apply_event(const struct kv_event *event)
 {
     if (event->kind == KV_EVENT_FLUSHED) {
-        forget_all();
+        clear_all();
     } else if (event->kind != KV_EVENT_EXPIRY) {
         store(event->key, event->key_size, event->value.data, event->value.size);
     }
@@ -93,7 +93,7 @@ static enum kv_err mirror(struct kv *kv, struct kv_bytes prefix, size_t left, ui
             err = load(kv, prefix, news->revision);
             is_loaded = 1;
         }
-        for (size_t i = 0; i < news->count; i++) follow(&news->events[i]);
+        for (size_t i = 0; i < news->count; i++) apply_event(&news->events[i]);
         left -= news->count < left ? news->count : left;
     }
     kv_watch_close(watch);
@@ -105,7 +105,7 @@ int main(int argc, char **argv)
     struct kv_options options = KV_OPTIONS_INIT;
     struct kv *kv = NULL;
     uint64_t revision = 0;
-    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and the like, as kvctl takes them. */
+    /* --tls, --cacert FILE, --user NAME, --pass-file FILE and so on, as in kvctl. */
     if (kv_options_from_args(&options, &argc, argv) != KV_OK || argc != 4) {
         fprintf(stderr, "usage: mirror [OPTION...] NODES PREFIX CHANGES\n");
         return 2;
@@ -115,7 +115,7 @@ int main(int argc, char **argv)
     while (err == KV_OK) {
         err = mirror(kv, kv_text(argv[2]), strtoul(argv[3], NULL, 10), &revision);
         if (err != KV_ERR_COMPACTED) break;
-        forget_all();
+        clear_all();
         err = KV_OK;
     }
     if (err != KV_OK) fprintf(stderr, "%s: %s\n", kv_err_name(err), kv_message(kv));
@@ -123,7 +123,7 @@ int main(int argc, char **argv)
     for (const struct copy *copy = copies; copy != NULL; copy = copy->next) {
         printf("%s %s\n", copy->key, copy->value);
     }
-    forget_all();
+    clear_all();
     kv_close(kv);
     return err != KV_OK;
 }

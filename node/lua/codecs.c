@@ -7,47 +7,47 @@ int luaopen_bit(lua_State *lua);
 
 /* ---- buffers --------------------------------------------------------------------------------- */
 
-void codecs_room_init(struct codecs_room *room, lua_State *lua)
+void codecs_room_init(struct codecs_room *buffer, lua_State *lua)
 {
     lua_pushnil(lua);
-    room->lua = lua;
-    room->slot = lua_gettop(lua);
-    room->data = room->first;
-    room->size = 0;
-    room->capacity = sizeof room->first;
+    buffer->lua = lua;
+    buffer->slot = lua_gettop(lua);
+    buffer->data = buffer->first;
+    buffer->size = 0;
+    buffer->capacity = sizeof buffer->first;
 }
 
-uint8_t *codecs_room_extend(struct codecs_room *room, uint64_t more)
+uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more)
 {
-    if (more > room->capacity - room->size) {
-        const uint64_t capacity = room->size + more + room->size / 2 + sizeof room->first;
-        luaL_checkstack(room->lua, 1, "no room for a buffer");
-        uint8_t *data = lua_newuserdata(room->lua, capacity);
-        memcpy(data, room->data, room->size);
-        lua_replace(room->lua, room->slot);
-        room->data = data;
-        room->capacity = capacity;
+    if (more > buffer->capacity - buffer->size) {
+        const uint64_t capacity = buffer->size + more + buffer->size / 2 + sizeof buffer->first;
+        luaL_checkstack(buffer->lua, 1, "cannot allocate a buffer");
+        uint8_t *data = lua_newuserdata(buffer->lua, capacity);
+        memcpy(data, buffer->data, buffer->size);
+        lua_replace(buffer->lua, buffer->slot);
+        buffer->data = data;
+        buffer->capacity = capacity;
     }
-    room->size += more;
-    return room->data + room->size - more;
+    buffer->size += more;
+    return buffer->data + buffer->size - more;
 }
 
-void codecs_room_append(struct codecs_room *room, const void *data, uint64_t size)
+void codecs_room_append(struct codecs_room *buffer, const void *data, uint64_t size)
 {
-    memcpy(codecs_room_extend(room, size), data, size);
-    if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(room->lua, size / CODECS_BYTES_PER_UNIT);
+    memcpy(codecs_room_extend(buffer, size), data, size);
+    if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(buffer->lua, size / CODECS_BYTES_PER_UNIT);
 }
 
-void codecs_room_push(const struct codecs_room *room)
+void codecs_room_push(const struct codecs_room *buffer)
 {
-    sandbox_work(room->lua, 1 + room->size / CODECS_BYTES_PER_UNIT);
-    lua_pushlstring(room->lua, (const char *)room->data, room->size);
+    sandbox_work(buffer->lua, 1 + buffer->size / CODECS_BYTES_PER_UNIT);
+    lua_pushlstring(buffer->lua, (const char *)buffer->data, buffer->size);
 }
 
 /* ---- bit ------------------------------------------------------------------------------------------------ */
 
-/* Calls the function that it guards within its own frame, so that errors have its name. Strings become numbers
- * before that, one by one: they may be long. */
+/* Calls the wrapped function in this frame, so that errors carry its name. String arguments may be long, so they are
+ * first converted to numbers one by one, and the work is counted. */
 static int guard_bit(lua_State *lua)
 {
     const int count = lua_gettop(lua);
@@ -62,11 +62,11 @@ static int guard_bit(lua_State *lua)
     return lua_tocfunction(lua, lua_upvalueindex(1))(lua);
 }
 
-/* The library negates a count of digits, and then trusts it: the least integer stays negative (CVE-2024-31449). */
+/* bit.tohex() negates a negative digit count and then trusts it, but INT32_MIN stays negative (CVE-2024-31449). */
 static int guard_tohex(lua_State *lua)
 {
     if (lua_type(lua, 2) == LUA_TSTRING) sandbox_work(lua, 1 + lua_objlen(lua, 2) / 16);
-    /* As it makes 32 bits of a number. */
+    /* Convert the number to 32 bits as the library does. */
     const double shifted = lua_tonumber(lua, 2) + 0x1.8p52;
     if (get_u32((const uint8_t *)&shifted) == UINT32_C(1) << 31) {
         lua_pushinteger(lua, -8);
@@ -77,7 +77,7 @@ static int guard_tohex(lua_State *lua)
 
 static void open_bit(lua_State *lua)
 {
-    /* Unless it finds its table among the loaded modules, it assigns a global. */
+    /* luaopen_bit() assigns a global unless it finds its table among the loaded modules. */
     (void)luaL_findtable(lua, LUA_REGISTRYINDEX, "_LOADED.bit", 0);
     lua_pushcfunction(lua, luaopen_bit);
     lua_call(lua, 0, 0);

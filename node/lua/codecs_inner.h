@@ -22,10 +22,10 @@ struct codecs_room {
 };
 
 /* Pushes the buffer's stack slot. */
-void codecs_room_init(struct codecs_room *room, lua_State *lua);
-uint8_t *codecs_room_extend(struct codecs_room *room, uint64_t more);
-void codecs_room_append(struct codecs_room *room, const void *data, uint64_t size);
-void codecs_room_push(const struct codecs_room *room); /* as a string */
+void codecs_room_init(struct codecs_room *buffer, lua_State *lua);
+uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more);
+void codecs_room_append(struct codecs_room *buffer, const void *data, uint64_t size);
+void codecs_room_push(const struct codecs_room *buffer); /* as a string */
 
 /* Counts one step of about 100 ns. */
 static inline void codecs_step(lua_State *lua, uint32_t *steps)

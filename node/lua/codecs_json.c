@@ -11,22 +11,22 @@ static const struct json_settings defaults = {{[JSON_SPARSE_RATIO] = 2,
                                                [JSON_DECODE_INVALID] = 1,
                                                [JSON_KEEP_BUFFER] = 1}};
 
-static const char *const two_ways[] = {"off", "on", NULL};
-static const char *const three_ways[] = {"off", "on", "null", NULL};
+static const char *const off_on[] = {"off", "on", NULL};
+static const char *const off_on_null[] = {"off", "on", "null", NULL};
 
 static const struct range {
-    const char *const *words; /* NULL: it is a number */
+    const char *const *words; /* NULL for a numeric setting */
     int min, max;
 } ranges[JSON_SETTING_COUNT] = {
-    [JSON_SPARSE_CONVERT] = {.words = two_ways},
+    [JSON_SPARSE_CONVERT] = {.words = off_on},
     [JSON_SPARSE_RATIO] = {.min = 0, .max = INT_MAX},
     [JSON_SPARSE_SAFE] = {.min = 0, .max = INT_MAX},
     [JSON_ENCODE_DEPTH] = {.min = 1, .max = INT_MAX},
     [JSON_DECODE_DEPTH] = {.min = 1, .max = INT_MAX},
     [JSON_PRECISION] = {.min = 1, .max = 14},
-    [JSON_ENCODE_INVALID] = {.words = three_ways},
-    [JSON_DECODE_INVALID] = {.words = two_ways},
-    [JSON_KEEP_BUFFER] = {.words = two_ways},
+    [JSON_ENCODE_INVALID] = {.words = off_on_null},
+    [JSON_DECODE_INVALID] = {.words = off_on},
+    [JSON_KEEP_BUFFER] = {.words = off_on},
 };
 
 /* The functions that get and set the settings. */
@@ -82,9 +82,9 @@ static int json_set(lua_State *lua)
     return setter->count;
 }
 
-static const char settings_key; /* Its address names the settings of `cjson` in the registry. */
+static const char settings_key; /* Its address is the registry key of the `cjson` settings. */
 
-/* Returns the table; its settings stay below that. */
+/* Pushes the settings of a new instance, then its table, and returns the table. */
 static int json_new(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
@@ -107,7 +107,7 @@ static int json_new(lua_State *lua)
     lua_setfield(lua, -2, "null");
     lua_pushliteral(lua, "cjson");
     lua_setfield(lua, -2, "_NAME");
-    lua_pushliteral(lua, "2.1.0"); /* which it answers as */
+    lua_pushliteral(lua, "2.1.0"); /* the emulated version */
     lua_setfield(lua, -2, "_VERSION");
     return 1;
 }
@@ -115,7 +115,7 @@ static int json_new(lua_State *lua)
 void codecs_json_open(lua_State *lua)
 {
     lua_pushlightuserdata(lua, (void *)&settings_key);
-    (void)json_new(lua); /* It leaves two values. */
+    (void)json_new(lua); /* Pushes two values. */
     lua_insert(lua, -3);
     lua_rawset(lua, LUA_REGISTRYINDEX);
 }

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 #include <strings.h>
 
-#define PIECE_SIZE 4096 /* of a string or of blanks, between two counts of work */
+#define CHUNK_SIZE 4096 /* Bytes of a string or of whitespace between two work charges. */
 #define EXACT_DIGITS_MAX 15
 
 enum token {
@@ -16,7 +16,7 @@ enum token {
     TOKEN_COLON,
     TOKEN_COMMA,
     TOKEN_END,
-    TOKEN_STRING, /* This one and those below have pushed their value. */
+    TOKEN_STRING, /* This token and the following ones push their value. */
     TOKEN_NUMBER,
     TOKEN_BOOLEAN,
     TOKEN_NULL,
@@ -26,7 +26,7 @@ static const char *const token_names[] = {"T_OBJ_BEGIN", "T_OBJ_END", "T_ARR_BEG
                                           "T_COLON",     "T_COMMA",   "T_END",       "T_STRING",
                                           "T_NUMBER",    "T_BOOLEAN", "T_NULL"};
 
-/* A table on the stack that is being filled. Above an object is the key that waits for its value. */
+/* A table on the stack that is being filled. For an object, the pending key is above the table. */
 struct level {
     bool is_object;
     int count;
@@ -37,12 +37,12 @@ struct decoder {
     const int *settings;
     const char *text, *at;
     const char *token_start;
-    const char *expected; /* as errors name it */
+    const char *expected; /* for error messages */
     struct codecs_room string, levels;
     uint32_t steps;
 };
 
-static void refuse(const struct decoder *decoder, const char *found, const char *where)
+static void syntax_error(const struct decoder *decoder, const char *found, const char *where)
 {
     (void)luaL_error(decoder->lua, "Expected %s but found %s at character %d", decoder->expected,
                      found, (int)(where - decoder->text + 1));
@@ -50,20 +50,20 @@ static void refuse(const struct decoder *decoder, const char *found, const char 
 
 /* ---- strings -------------------------------------------------------------------------------------------- */
 
-/* Of \uXXXX. -1: it is none. */
+/* Parses \uXXXX. Returns -1 if the escape is invalid. */
 static int32_t code_unit(const char *at)
 {
     if (at[0] != '\\' || at[1] != 'u') return -1;
     int32_t unit = 0;
     for (int i = 2; i < 6; i++) {
-        const int small = at[i] | 0x20;
-        if (!is_digit(at[i]) && (small < 'a' || small > 'f')) return -1;
-        unit = 16 * unit + (is_digit(at[i]) ? at[i] - '0' : small - 'a' + 10);
+        const int lower = at[i] | 0x20;
+        if (!is_digit(at[i]) && (lower < 'a' || lower > 'f')) return -1;
+        unit = 16 * unit + (is_digit(at[i]) ? at[i] - '0' : lower - 'a' + 10);
     }
     return unit;
 }
 
-static void take_code_point(struct decoder *decoder)
+static void parse_code_point(struct decoder *decoder)
 {
     int32_t point = code_unit(decoder->at);
     const bool is_pair = point >= 0xD800 && point < 0xE000;
@@ -72,7 +72,7 @@ static void take_code_point(struct decoder *decoder)
         point = low >= 0xDC00 && low < 0xE000 ? 0x10000 + (point - 0xD800) * 0x400 + low - 0xDC00
                                               : -1;
     }
-    if (point < 0) refuse(decoder, "invalid unicode escape code", decoder->at);
+    if (point < 0) syntax_error(decoder, "invalid unicode escape code", decoder->at);
     decoder->at += is_pair ? 12 : 6;
     static const uint8_t leads[] = {0, 0xC0, 0xE0, 0xF0};
     const uint32_t more = (uint32_t)((point >= 0x80) + (point >= 0x800) + is_pair);
@@ -81,34 +81,34 @@ static void take_code_point(struct decoder *decoder)
     bytes[0] = (uint8_t)(leads[more] + point);
 }
 
-static void take_escape(struct decoder *decoder)
+static void parse_escape(struct decoder *decoder)
 {
-    static const uint8_t meanings[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
-                                          ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
+    static const uint8_t unescaped[256] = {['"'] = '"',  ['\\'] = '\\', ['/'] = '/',  ['b'] = '\b',
+                                           ['f'] = '\f', ['n'] = '\n',  ['r'] = '\r', ['t'] = '\t'};
     const uint8_t letter = (uint8_t)decoder->at[1];
     codecs_step(decoder->lua, &decoder->steps);
     if (letter == 'u') {
-        take_code_point(decoder);
+        parse_code_point(decoder);
         return;
     }
-    if (meanings[letter] == 0) refuse(decoder, "invalid escape code", decoder->at);
-    *codecs_room_extend(&decoder->string, 1) = meanings[letter];
+    if (unescaped[letter] == 0) syntax_error(decoder, "invalid escape code", decoder->at);
+    *codecs_room_extend(&decoder->string, 1) = unescaped[letter];
     decoder->at += 2;
 }
 
-/* From behind its quote. */
-static void take_string(struct decoder *decoder)
+/* Starts after the opening quote. */
+static void parse_string(struct decoder *decoder)
 {
     struct codecs_room *string = &decoder->string;
     for (string->size = 0;;) {
         const char *first = decoder->at;
         const char *at = first;
-        while (*at != '"' && *at != '\\' && *at != 0 && at - first < PIECE_SIZE) at++;
+        while (*at != '"' && *at != '\\' && *at != 0 && at - first < CHUNK_SIZE) at++;
         decoder->at = at;
         codecs_room_append(string, first, (uint64_t)(at - first));
         if (*at == '"') break;
-        if (*at == 0) refuse(decoder, "unexpected end of string", at);
-        if (*at == '\\') take_escape(decoder);
+        if (*at == 0) syntax_error(decoder, "unexpected end of string", at);
+        if (*at == '\\') parse_escape(decoder);
     }
     decoder->at++;
     lua_pushlstring(decoder->lua, (const char *)string->data, string->size);
@@ -116,8 +116,8 @@ static void take_string(struct decoder *decoder)
 
 /* ---- other tokens --------------------------------------------------------------------------------------- */
 
-/* Whether it begins as a number that strtod() reads, and JSON does not have. */
-static bool is_foreign_number(const char *at)
+/* True if @at starts like a number that strtod() accepts but JSON does not. */
+static bool is_nonstandard_number(const char *at)
 {
     if (*at == '+') return true;
     if (*at == '-') at++;
@@ -125,8 +125,8 @@ static bool is_foreign_number(const char *at)
     return strncasecmp(at, "inf", 3) == 0 || strncasecmp(at, "nan", 3) == 0;
 }
 
-/* A short integer is read in a fifth of the time. False: it is none. */
-static bool take_integer(struct decoder *decoder)
+/* Fast path for a short integer, five times as fast. Returns false for any other token. */
+static bool parse_integer(struct decoder *decoder)
 {
     const char *at = decoder->at;
     if (*at == '0') return false;
@@ -140,35 +140,35 @@ static bool take_integer(struct decoder *decoder)
     return true;
 }
 
-static void take_number(struct decoder *decoder)
+static void parse_number(struct decoder *decoder)
 {
-    if (take_integer(decoder)) return;
+    if (parse_integer(decoder)) return;
     const char *first = decoder->at;
     const bool is_plain = *first == '-' || is_digit(*first);
-    const bool is_foreign = is_foreign_number(first);
-    if (is_foreign ? !decoder->settings[JSON_DECODE_INVALID] : !is_plain) {
-        refuse(decoder, is_plain ? "invalid number" : "invalid token", first);
+    const bool is_nonstandard = is_nonstandard_number(first);
+    if (is_nonstandard ? !decoder->settings[JSON_DECODE_INVALID] : !is_plain) {
+        syntax_error(decoder, is_plain ? "invalid number" : "invalid token", first);
     }
     char *end = NULL;
     lua_pushnumber(decoder->lua, strtod(first, &end));
-    if (end == first) refuse(decoder, "invalid number", first);
+    if (end == first) syntax_error(decoder, "invalid number", first);
     decoder->at = end;
     sandbox_work(decoder->lua, 1 + (uint64_t)(end - first) / 16);
 }
 
-static bool take_word(struct decoder *decoder, const char *word)
+static bool match_keyword(struct decoder *decoder, const char *word)
 {
     if (*decoder->at != *word || strncmp(decoder->at, word, strlen(word)) != 0) return false;
     decoder->at += strlen(word);
     return true;
 }
 
-static enum token take_token(struct decoder *decoder, const char *expected)
+static enum token next_token(struct decoder *decoder, const char *expected)
 {
     lua_State *lua = decoder->lua;
     const char *at = decoder->at;
     for (; *at == ' ' || *at == '\n' || *at == '\t' || *at == '\r'; at++) {
-        if ((at - decoder->text) % PIECE_SIZE == 0) sandbox_work(lua, PIECE_SIZE / 128);
+        if ((at - decoder->text) % CHUNK_SIZE == 0) sandbox_work(lua, CHUNK_SIZE / 128);
     }
     decoder->expected = expected;
     decoder->token_start = at;
@@ -180,25 +180,25 @@ static enum token take_token(struct decoder *decoder, const char *expected)
     case ']': return TOKEN_ARRAY_END;
     case ':': return TOKEN_COLON;
     case ',': return TOKEN_COMMA;
-    case '"': take_string(decoder); return TOKEN_STRING;
+    case '"': parse_string(decoder); return TOKEN_STRING;
     default: decoder->at = at;
     }
     if (*at == 0) return TOKEN_END;
-    if (take_word(decoder, "true") || take_word(decoder, "false")) {
+    if (match_keyword(decoder, "true") || match_keyword(decoder, "false")) {
         lua_pushboolean(lua, *at == 't');
         return TOKEN_BOOLEAN;
     }
-    if (take_word(decoder, "null")) {
+    if (match_keyword(decoder, "null")) {
         lua_pushlightuserdata(lua, NULL);
         return TOKEN_NULL;
     }
-    take_number(decoder);
+    parse_number(decoder);
     return TOKEN_NUMBER;
 }
 
 static void expect(const struct decoder *decoder, enum token token, enum token wanted)
 {
-    if (token != wanted) refuse(decoder, token_names[token], decoder->token_start);
+    if (token != wanted) syntax_error(decoder, token_names[token], decoder->token_start);
 }
 
 /* ---- tables --------------------------------------------------------------------------------------------- */
@@ -217,21 +217,21 @@ static struct level *open_table(struct decoder *decoder, bool is_object)
     return level;
 }
 
-/* Reads up to the first token of the next value of a table, and returns that. False: the table is empty. */
+/* Reads up to the first token of a table's next value and stores it in @token. Returns false if the table is empty. */
 static bool begin_element(struct decoder *decoder, const struct level *level, enum token *token)
 {
-    *token = take_token(decoder, level->is_object ? "object key string" : "value");
+    *token = next_token(decoder, level->is_object ? "object key string" : "value");
     const enum token end = level->is_object ? TOKEN_OBJECT_END : TOKEN_ARRAY_END;
     if (level->count == 0 && *token == end) return false;
     if (level->is_object) {
         expect(decoder, *token, TOKEN_STRING);
-        expect(decoder, take_token(decoder, "colon"), TOKEN_COLON);
-        *token = take_token(decoder, "value");
+        expect(decoder, next_token(decoder, "colon"), TOKEN_COLON);
+        *token = next_token(decoder, "value");
     }
     return true;
 }
 
-/* Moves the value on the top into its table, and goes on as begin_element(). False: it was the whole text. */
+/* Moves the top value into its table, then continues like begin_element(). Returns false after the outermost value. */
 static bool end_value(struct decoder *decoder, enum token *token)
 {
     struct codecs_room *levels = &decoder->levels;
@@ -243,7 +243,7 @@ static bool end_value(struct decoder *decoder, enum token *token)
         } else {
             lua_rawseti(decoder->lua, -2, level->count);
         }
-        *token = take_token(decoder,
+        *token = next_token(decoder,
                             level->is_object ? "comma or object end" : "comma or array end");
         if (*token == TOKEN_COMMA) return begin_element(decoder, level, token);
         expect(decoder, *token, level->is_object ? TOKEN_OBJECT_END : TOKEN_ARRAY_END);
@@ -265,18 +265,18 @@ int codecs_json_decode(lua_State *lua)
     decoder.steps = 0;
     codecs_room_init(&decoder.string, lua);
     codecs_room_init(&decoder.levels, lua);
-    for (enum token token = take_token(&decoder, "value");;) {
+    for (enum token token = next_token(&decoder, "value");;) {
         codecs_step(lua, &decoder.steps);
         if (token == TOKEN_OBJECT || token == TOKEN_ARRAY) {
             if (begin_element(&decoder, open_table(&decoder, token == TOKEN_OBJECT), &token))
                 continue;
             decoder.levels.size -= sizeof(struct level);
         } else if (token < TOKEN_STRING) {
-            refuse(&decoder, token_names[token], decoder.token_start);
+            syntax_error(&decoder, token_names[token], decoder.token_start);
         }
         if (!end_value(&decoder, &token)) break;
     }
-    expect(&decoder, take_token(&decoder, "the end"), TOKEN_END);
+    expect(&decoder, next_token(&decoder, "the end"), TOKEN_END);
     sandbox_work(lua, 1 + decoder.steps % CODECS_STEPS_PER_CHARGE / 2);
     return 1;
 }

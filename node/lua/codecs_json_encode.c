@@ -7,12 +7,12 @@
 
 #include "storage/base/decimal.h"
 
-#define PIECE_SIZE 4096u /* of a string, between two counts of work */
+#define CHUNK_SIZE 4096u /* Bytes of a string between two work charges. */
 #define FRACTION_UNITS 4u
 
-/* A table on the stack whose elements are being written. Above an object is the key at which its walk stands. */
+/* A table on the stack that is being encoded. For an object, the iteration key is above the table. */
 struct level {
-    uint32_t length; /* 0: it is an object */
+    uint32_t length; /* 0 for an object */
     uint32_t written;
 };
 
@@ -23,7 +23,7 @@ struct encoder {
     uint32_t steps;
 };
 
-static void refuse(lua_State *lua, int index, const char *reason)
+static void encode_error(lua_State *lua, int index, const char *reason)
 {
     (void)luaL_error(lua, "Cannot serialise %s: %s", luaL_typename(lua, index), reason);
 }
@@ -40,7 +40,7 @@ static void put_word(struct encoder *encoder, const char *word)
 
 /* ---- scalars -------------------------------------------------------------------------------------------- */
 
-/* What follows the backslash, or 0 for a byte that stands for itself. */
+/* The character after the backslash, or 0 for a byte that needs no escape. */
 static const char escapes[256] = {
     'u', 'u', 'u', 'u', 'u', 'u', 'u', 'u', 'b',         't',         'n',           'u',
     'f', 'r', 'u', 'u', 'u', 'u', 'u', 'u', 'u',         'u',         'u',           'u',
@@ -62,10 +62,10 @@ static void put_string(struct encoder *encoder, int index)
     put_byte(encoder, '"');
     while (at < end) {
         const uint8_t *first = at;
-        const uint8_t *piece_end = end - at > PIECE_SIZE ? at + PIECE_SIZE : end;
-        while (at < piece_end && escapes[*at] == 0) at++;
+        const uint8_t *chunk_end = end - at > CHUNK_SIZE ? at + CHUNK_SIZE : end;
+        while (at < chunk_end && escapes[*at] == 0) at++;
         codecs_room_append(&encoder->out, first, (uint64_t)(at - first));
-        if (at < piece_end) put_escape(encoder, *at++);
+        if (at < chunk_end) put_escape(encoder, *at++);
     }
     put_byte(encoder, '"');
 }
@@ -75,12 +75,13 @@ static void put_number(struct encoder *encoder, int index)
     const double number = lua_tonumber(encoder->lua, index);
     const int precision = encoder->settings[JSON_PRECISION];
     const int invalid = encoder->settings[JSON_ENCODE_INVALID];
-    if (!isfinite(number) && invalid == 0) refuse(encoder->lua, index, "must not be NaN or Inf");
+    if (!isfinite(number) && invalid == 0)
+        encode_error(encoder->lua, index, "must not be NaN or Inf");
     if (isnan(number) || (isinf(number) && invalid == 2)) {
         put_word(encoder, invalid == 2 ? "null" : "nan");
         return;
     }
-    /* An integer of few digits looks the same, and takes a tenth of the time. */
+    /* Fast path: a short integer gives the same text in a tenth of the time. */
     char text[DECIMAL_TEXT_SIZE];
     const bool is_integer = fabs(number) < 1e14 && number == (double)(int64_t)number;
     int size = is_integer ? (int)decimal_text(number, text) : INT_MAX;
@@ -91,7 +92,7 @@ static void put_number(struct encoder *encoder, int index)
     codecs_room_append(&encoder->out, text, (uint64_t)size);
 }
 
-/* Of the value on the top. */
+/* Encodes the top value. */
 static void put_scalar(struct encoder *encoder, int type)
 {
     lua_State *lua = encoder->lua;
@@ -104,13 +105,13 @@ static void put_scalar(struct encoder *encoder, int type)
     } else if (type == LUA_TNIL || (type == LUA_TLIGHTUSERDATA && !lua_touserdata(lua, -1))) {
         put_word(encoder, "null");
     } else {
-        refuse(lua, -1, "type not supported");
+        encode_error(lua, -1, "type not supported");
     }
 }
 
 /* ---- tables --------------------------------------------------------------------------------------------- */
 
-/* Of the table on the top, with its holes. 0: it is an object. */
+/* Returns the array length of the top table, including holes, or 0 if the table is an object. */
 static uint32_t array_length(struct encoder *encoder)
 {
     lua_State *lua = encoder->lua;
@@ -130,7 +131,7 @@ static uint32_t array_length(struct encoder *encoder)
     if (ratio == 0 || highest <= count * ratio || highest <= settings[JSON_SPARSE_SAFE]) {
         return (uint32_t)highest;
     }
-    if (!settings[JSON_SPARSE_CONVERT]) refuse(lua, -1, "excessively sparse array");
+    if (!settings[JSON_SPARSE_CONVERT]) encode_error(lua, -1, "excessively sparse array");
     return 0;
 }
 
@@ -147,7 +148,7 @@ static void open_table(struct encoder *encoder)
     if (level.length == 0) lua_pushnil(lua);
 }
 
-/* Of the pair on the top. */
+/* Encodes the key of the pair on top of the stack. */
 static void put_key(struct encoder *encoder)
 {
     const int type = lua_type(encoder->lua, -2);
@@ -158,12 +159,12 @@ static void put_key(struct encoder *encoder)
         put_number(encoder, -2);
         put_byte(encoder, '"');
     } else {
-        refuse(encoder->lua, -2, "table key must be a number or string");
+        encode_error(encoder->lua, -2, "table key must be a number or string");
     }
     put_byte(encoder, ':');
 }
 
-/* Closes the tables that are at their end, and pushes the next value. False: there is none. */
+/* Closes finished tables and pushes the next value. Returns false if no value is left. */
 static bool push_next(struct encoder *encoder)
 {
     lua_State *lua = encoder->lua;

@@ -7,9 +7,9 @@
 #include <limits.h>
 #include <math.h>
 
-#define PACK_DEPTH_MAX 16u /* A table within so many others is packed as nil. */
+#define PACK_DEPTH_MAX 16u /* A table nested more deeply is packed as nil. */
 
-/* The first byte of a value. Where several sizes follow each other, each is twice the one before. */
+/* The first byte of a value. In a run of sized tags, each tag doubles the size of the previous one. */
 enum tag {
     TAG_SMALL_MAP = 0x80,
     TAG_SMALL_ARRAY = 0x90,
@@ -31,15 +31,15 @@ enum tag {
 /* A table on the stack whose elements are being packed or unpacked. */
 struct level {
     bool is_map;
-    bool
-        is_exhausted; /* The collector has taken entries of a weak table since they were counted. */
-    uint64_t count;   /* of elements; a map has two for each pair */
+    /* The GC has removed entries from a weak table since they were counted. */
+    bool is_exhausted;
+    uint64_t count; /* Elements; a map has two per pair. */
     uint64_t done;
 };
 
 /* ---- packing -------------------------------------------------------------------------------------------- */
 
-/* With the lowest @size bytes of @value behind it, the highest first. */
+/* Writes @tag, then the lowest @size bytes of @value in big-endian order. */
 static void put_tag(struct codecs_room *out, uint32_t tag, uint64_t value, uint32_t size)
 {
     uint8_t *at = codecs_room_extend(out, 1 + size);
@@ -47,7 +47,7 @@ static void put_tag(struct codecs_room *out, uint32_t tag, uint64_t value, uint3
     for (uint32_t i = size; i > 0; i--, value >>= 8) at[i] = (uint8_t)value;
 }
 
-/* In the fewest bytes, from @size on, that hold @span. @tag is that of @size. */
+/* Writes @value in the fewest bytes, at least @size, that can hold @span. @tag is the tag for @size bytes. */
 static void put_shortest(struct codecs_room *out, uint32_t tag, uint32_t size, uint64_t value,
                          uint64_t span)
 {
@@ -75,13 +75,13 @@ static void put_number(struct codecs_room *out, double number)
     }
 }
 
-/* Of the value on the top, which is nil if it has no form. */
+/* Packs the top value. An unsupported type is packed as nil. */
 static void put_scalar(struct codecs_room *out, lua_State *lua, int type)
 {
     if (type == LUA_TSTRING) {
         size_t size = 0;
         const char *bytes = lua_tolstring(lua, -1, &size);
-        if (size > UINT32_MAX) (void)luaL_error(lua, "MessagePack has no strings of 4 GiB.");
+        if (size > UINT32_MAX) (void)luaL_error(lua, "MessagePack strings must be below 4 GiB.");
         if (size < 32) {
             put_tag(out, TAG_SMALL_STRING + (uint32_t)size, 0, 0);
         } else {
@@ -97,8 +97,8 @@ static void put_scalar(struct codecs_room *out, lua_State *lua, int type)
     }
 }
 
-/* Of the table on the top. The walk of a map begins with nil above it. */
-static struct level put_table_head(struct codecs_room *out, lua_State *lua, uint32_t *steps)
+/* Writes the header of the top table. For a map, also pushes nil as the first iteration key. */
+static struct level put_table_header(struct codecs_room *out, lua_State *lua, uint32_t *steps)
 {
     uint64_t count = 0;
     lua_Number highest = 0;
@@ -119,7 +119,7 @@ static struct level put_table_head(struct codecs_room *out, lua_State *lua, uint
     return (struct level){.is_map = is_map, .count = is_map ? 2 * count : count};
 }
 
-/* Leaves the next element of @level on the top. The value of a pair waits below a copy of its key. */
+/* Pushes the next element of @level. The value of a pair stays below a copy of its key. */
 static void push_element(lua_State *lua, struct level *level)
 {
     const uint64_t at = level->done++;
@@ -136,7 +136,7 @@ static void push_element(lua_State *lua, struct level *level)
     }
 }
 
-/* Pops the value. */
+/* Packs and pops the top value. */
 static void put_value(struct codecs_room *out, lua_State *lua, uint32_t *steps)
 {
     struct level levels[PACK_DEPTH_MAX];
@@ -144,8 +144,8 @@ static void put_value(struct codecs_room *out, lua_State *lua, uint32_t *steps)
     do {
         const int type = lua_type(lua, -1);
         if (type == LUA_TTABLE && depth < PACK_DEPTH_MAX) {
-            luaL_checkstack(lua, 5, "too many tables within each other");
-            levels[depth++] = put_table_head(out, lua, steps);
+            luaL_checkstack(lua, 5, "too many nested tables");
+            levels[depth++] = put_table_header(out, lua, steps);
         } else {
             put_scalar(out, lua, type);
             lua_pop(lua, 1);
@@ -186,7 +186,7 @@ struct input {
     uint32_t steps;
 };
 
-static const uint8_t *take(struct input *in, uint64_t size)
+static const uint8_t *read_bytes(struct input *in, uint64_t size)
 {
     if (size > in->rest.size) (void)luaL_error(in->lua, "Missing bytes in input.");
     const uint8_t *bytes = in->rest.data;
@@ -194,40 +194,40 @@ static const uint8_t *take(struct input *in, uint64_t size)
     return bytes;
 }
 
-static uint64_t take_unsigned(struct input *in, uint32_t size)
+static uint64_t read_unsigned(struct input *in, uint32_t size)
 {
-    const uint8_t *bytes = take(in, size);
+    const uint8_t *bytes = read_bytes(in, size);
     uint64_t value = 0;
     for (uint32_t i = 0; i < size; i++) value = value << 8 | bytes[i];
     return value;
 }
 
-/* @tag is from TAG_FLOAT to TAG_INT_64. As in Redis, an unsigned number from 2^63 on comes out negative. */
-static lua_Number take_number(struct input *in, uint32_t tag)
+/* @tag is from TAG_FLOAT to TAG_INT_64. As in Redis, an unsigned number of 2^63 or more becomes negative. */
+static lua_Number read_number(struct input *in, uint32_t tag)
 {
     if (tag == TAG_FLOAT) {
         float single = 0;
-        put_u32((uint8_t *)&single, (uint32_t)take_unsigned(in, sizeof single));
+        put_u32((uint8_t *)&single, (uint32_t)read_unsigned(in, sizeof single));
         return single;
     }
     if (tag == TAG_DOUBLE) {
         double number = 0;
-        put_u64((uint8_t *)&number, take_unsigned(in, sizeof number));
+        put_u64((uint8_t *)&number, read_unsigned(in, sizeof number));
         return number;
     }
     const uint32_t size = 1u << ((tag - TAG_UINT_8) % 4);
     const uint64_t sign = tag >= TAG_INT_8 ? UINT64_C(1) << (8 * size - 1) : 0;
-    return (lua_Number)(int64_t)((take_unsigned(in, size) ^ sign) - sign);
+    return (lua_Number)(int64_t)((read_unsigned(in, size) ^ sign) - sign);
 }
 
-static void take_string(struct input *in, uint64_t size)
+static void read_string(struct input *in, uint64_t size)
 {
-    const uint8_t *bytes = take(in, size);
+    const uint8_t *bytes = read_bytes(in, size);
     if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(in->lua, size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(in->lua, (const char *)bytes, size);
 }
 
-/* The count is the input's word, so no memory is reserved for it. */
+/* @count is untrusted input, so no memory is reserved for the elements. */
 static void open_table(struct input *in, bool is_map, uint64_t count)
 {
     const struct level level = {.is_map = is_map, .count = is_map ? 2 * count : count};
@@ -236,10 +236,10 @@ static void open_table(struct input *in, bool is_map, uint64_t count)
 }
 
 /* Pushes a value, or opens a table. */
-static void take_item(struct input *in)
+static void read_item(struct input *in)
 {
     lua_State *lua = in->lua;
-    const uint32_t tag = *take(in, 1);
+    const uint32_t tag = *read_bytes(in, 1);
     luaL_checkstack(lua, 2,
                     "too many return values at once; use unpack_one or unpack_limit instead.");
     if (tag < TAG_SMALL_MAP || tag >= TAG_SMALL_NEGATIVE) {
@@ -247,23 +247,23 @@ static void take_item(struct input *in)
     } else if (tag < TAG_SMALL_STRING) {
         open_table(in, tag < TAG_SMALL_ARRAY, tag % 16);
     } else if (tag < TAG_NIL) {
-        take_string(in, tag % 32);
+        read_string(in, tag % 32);
     } else if (tag == TAG_NIL) {
         lua_pushnil(lua);
     } else if (tag == TAG_FALSE || tag == TAG_TRUE) {
         lua_pushboolean(lua, tag == TAG_TRUE);
     } else if (tag >= TAG_FLOAT && tag <= TAG_INT_64) {
-        lua_pushnumber(lua, take_number(in, tag));
+        lua_pushnumber(lua, read_number(in, tag));
     } else if (tag >= TAG_ARRAY_16) {
-        open_table(in, tag >= TAG_MAP_16, take_unsigned(in, 2u << (tag % 2)));
+        open_table(in, tag >= TAG_MAP_16, read_unsigned(in, 2u << (tag % 2)));
     } else if (tag >= TAG_STRING_8) {
-        take_string(in, take_unsigned(in, 1u << (tag - TAG_STRING_8)));
+        read_string(in, read_unsigned(in, 1u << (tag - TAG_STRING_8)));
     } else {
         (void)luaL_error(lua, "Bad data format in input.");
     }
 }
 
-/* Moves the value on the top into the table of @level. The key of a map waits for its value. */
+/* Moves the top value into the table of @level. A map key stays on the stack until its value is read. */
 static void store(lua_State *lua, struct level *level)
 {
     level->done++;
@@ -274,29 +274,29 @@ static void store(lua_State *lua, struct level *level)
     }
 }
 
-static void take_value(struct input *in)
+static void read_value(struct input *in)
 {
     struct codecs_room *levels = &in->levels;
     do {
         const uint64_t open_size = levels->size;
-        take_item(in);
+        read_item(in);
         codecs_step(in->lua, &in->steps);
-        bool is_whole = levels->size == open_size;
-        for (; levels->size > 0; levels->size -= sizeof(struct level), is_whole = true) {
+        bool is_complete = levels->size == open_size;
+        for (; levels->size > 0; levels->size -= sizeof(struct level), is_complete = true) {
             struct level *level = (struct level *)(levels->data + levels->size) - 1;
-            if (is_whole) store(in->lua, level);
+            if (is_complete) store(in->lua, level);
             if (level->done < level->count) break;
         }
     } while (levels->size > 0);
 }
 
-/* Gives all values if @limit and @offset are 0. Else it gives where the rest begins, or -1, and then the values. */
+/* Returns all values if @limit and @offset are 0. Otherwise returns the next offset, or -1, followed by the values. */
 static int unpack_from(lua_State *lua, lua_Integer limit, lua_Integer offset)
 {
     size_t size = 0;
     const char *bytes = luaL_checklstring(lua, 1, &size);
     if (offset < 0 || limit < 0) {
-        /* Redis names the size here, too. */
+        /* Redis also prints the size in place of the limit. */
         return luaL_error(lua, "Invalid request to unpack with offset of %d and limit of %d.",
                           (int)offset, (int)size);
     }
@@ -312,7 +312,7 @@ static int unpack_from(lua_State *lua, lua_Integer limit, lua_Integer offset)
     lua_settop(lua, 1);
     codecs_room_init(&in.levels, lua);
     int count = 0;
-    for (; in.rest.size > 0 && (is_all || count < limit); count++) take_value(&in);
+    for (; in.rest.size > 0 && (is_all || count < limit); count++) read_value(&in);
     sandbox_work(lua, 1 + in.steps % CODECS_STEPS_PER_CHARGE / 2);
     if (is_all) return count;
     lua_pushinteger(lua, in.rest.size == 0 ? -1 : (lua_Integer)(size - in.rest.size));
@@ -347,6 +347,6 @@ void codecs_msgpack_open(lua_State *lua)
     luaL_register(lua, NULL, functions);
     lua_pushliteral(lua, "cmsgpack");
     lua_setfield(lua, -2, "_NAME");
-    lua_pushliteral(lua, "lua-cmsgpack 0.4.0"); /* which it answers as */
+    lua_pushliteral(lua, "lua-cmsgpack 0.4.0"); /* the emulated version */
     lua_setfield(lua, -2, "_VERSION");
 }

@@ -1,10 +1,10 @@
 /* codecs_struct.c - struct: packs and unpacks binary data by a format string, as Redis does on 64-bit CPUs.
  *
- *   > <       big and little endian from here on      ![n]      align to at most n bytes, or 8
- *   b h l     signed, of 1, 2 and 8 bytes             B H L T   unsigned
- *   i[n] I[n] of n bytes, or 4                        f d       float, double
- *   c[n]      n bytes, or 1; with 0 the whole string, or as many as the number before says
- *   s         a string and a zero                     x         a zero; a blank is nothing */
+ *   > <       switch to big or little endian          ![n]      align to at most n bytes (default 8)
+ *   b h l     signed, 1, 2 and 8 bytes                B H L T   unsigned
+ *   i[n] I[n] integer of n bytes (default 4)          f d       float, double
+ *   c[n]      n bytes (default 1); c0 packs the whole string, and unpacks as many bytes as the previous number
+ *   s         zero-terminated string                  x         a zero byte; spaces are ignored */
 #include "node/lua/codecs_inner.h"
 
 #include <limits.h>
@@ -27,7 +27,7 @@ struct field {
     char letter;
     enum kind kind;
     uint64_t size;
-    uint64_t padding; /* before it */
+    uint64_t padding; /* bytes before the field */
 };
 
 /* ---- formats -------------------------------------------------------------------------------------------- */
@@ -38,9 +38,9 @@ static struct format format_of(lua_State *lua)
     return (struct format){.lua = lua, .rest = luaL_checkstring(lua, 1), .alignment = 1};
 }
 
-static uint64_t take_count(struct format *format, uint64_t otherwise)
+static uint64_t parse_count(struct format *format, uint64_t fallback)
 {
-    if (!is_digit(*format->rest)) return otherwise;
+    if (!is_digit(*format->rest)) return fallback;
     uint64_t count = 0;
     while (is_digit(*format->rest)) {
         count = 10 * count + (uint64_t)(*format->rest++ - '0');
@@ -50,9 +50,9 @@ static uint64_t take_count(struct format *format, uint64_t otherwise)
     return count;
 }
 
-static uint64_t take_integer_size(struct format *format)
+static uint64_t parse_integer_size(struct format *format)
 {
-    const uint64_t size = take_count(format, 4);
+    const uint64_t size = parse_count(format, 4);
     if (size > INTEGER_SIZE_MAX) {
         (void)luaL_error(format->lua, "integral size %d is larger than limit of %d", (int)size,
                          INTEGER_SIZE_MAX);
@@ -66,23 +66,23 @@ static struct field field_of(struct format *format, char letter)
     case 'b': return (struct field){.kind = KIND_SIGNED, .size = 1};
     case 'h': return (struct field){.kind = KIND_SIGNED, .size = 2};
     case 'l': return (struct field){.kind = KIND_SIGNED, .size = 8};
-    case 'i': return (struct field){.kind = KIND_SIGNED, .size = take_integer_size(format)};
+    case 'i': return (struct field){.kind = KIND_SIGNED, .size = parse_integer_size(format)};
     case 'B': return (struct field){.kind = KIND_UNSIGNED, .size = 1};
     case 'H': return (struct field){.kind = KIND_UNSIGNED, .size = 2};
     case 'L':
     case 'T': return (struct field){.kind = KIND_UNSIGNED, .size = 8};
-    case 'I': return (struct field){.kind = KIND_UNSIGNED, .size = take_integer_size(format)};
+    case 'I': return (struct field){.kind = KIND_UNSIGNED, .size = parse_integer_size(format)};
     case 'f': return (struct field){.kind = KIND_REAL, .size = sizeof(float)};
     case 'd': return (struct field){.kind = KIND_REAL, .size = sizeof(double)};
-    case 'c': return (struct field){.kind = KIND_BYTES, .size = take_count(format, 1)};
+    case 'c': return (struct field){.kind = KIND_BYTES, .size = parse_count(format, 1)};
     case 's': return (struct field){.kind = KIND_TEXT};
     case 'x': return (struct field){.kind = KIND_ZERO, .size = 1};
     default: return (struct field){.kind = KIND_CONTROL};
     }
 }
 
-/* The next field, if the one before ends at @offset. False: there is none. */
-static bool take_field(struct format *format, uint64_t offset, struct field *field)
+/* Parses the next field, given that the previous one ends at @offset. Returns false at the end of the format. */
+static bool next_field(struct format *format, uint64_t offset, struct field *field)
 {
     if (*format->rest == 0) return false;
     codecs_step(format->lua, &format->steps);
@@ -96,13 +96,13 @@ static bool take_field(struct format *format, uint64_t offset, struct field *fie
     return true;
 }
 
-static void obey(struct format *format, char letter)
+static void apply_control(struct format *format, char letter)
 {
     lua_State *lua = format->lua;
     if (letter == '>' || letter == '<') {
         format->is_big_endian = letter == '>';
     } else if (letter == '!') {
-        const uint64_t alignment = take_count(format, ALIGNMENT_DEFAULT);
+        const uint64_t alignment = parse_count(format, ALIGNMENT_DEFAULT);
         if (alignment == 0 || (alignment & (alignment - 1)) != 0) {
             (void)luaL_error(lua, "alignment %d is not a power of 2", (int)alignment);
         }
@@ -116,14 +116,15 @@ static int struct_size(lua_State *lua)
 {
     struct format format = format_of(lua);
     uint64_t size = 0;
-    for (struct field field; take_field(&format, size, &field);
+    for (struct field field; next_field(&format, size, &field);
          size += field.padding + field.size) {
         luaL_argcheck(lua, field.kind != KIND_TEXT, 1, "option 's' has no fixed size");
         luaL_argcheck(lua, field.kind != KIND_BYTES || field.size > 0, 1,
                       "option 'c0' has no fixed size");
-        /* Here Redis passes over letters and digits that it does not know. */
-        const int small = field.letter | 0x20;
-        if (!is_digit(field.letter) && (small < 'a' || small > 'z')) obey(&format, field.letter);
+        /* In struct.size(), Redis skips unknown letters and digits. */
+        const int lower = field.letter | 0x20;
+        if (!is_digit(field.letter) && (lower < 'a' || lower > 'z'))
+            apply_control(&format, field.letter);
     }
     lua_pushnumber(lua, (lua_Number)size);
     return 1;
@@ -131,7 +132,7 @@ static int struct_size(lua_State *lua)
 
 /* ---- packing -------------------------------------------------------------------------------------------- */
 
-/* Of a number that no integer holds, those that Redis has on x86-64. */
+/* Converts a number to 64 bits. An out-of-range number gives the same bits as in Redis on x86-64. */
 static uint64_t integer_bits(lua_Number number)
 {
     if (isnan(number) || number < -0x1p63) return UINT64_C(1) << 63;
@@ -162,7 +163,7 @@ static void put_string(struct codecs_room *out, const struct field *field, int i
 {
     size_t size = 0;
     const char *bytes = luaL_checklstring(out->lua, index, &size);
-    /* Redis names the argument behind it. */
+    /* Redis reports the index of the next argument. */
     luaL_argcheck(out->lua, size >= field->size, index + 1, "string too short");
     codecs_room_append(out, bytes, field->size > 0 ? field->size : size);
     if (field->kind == KIND_TEXT) *codecs_room_extend(out, 1) = 0;
@@ -172,13 +173,13 @@ static int struct_pack(lua_State *lua)
 {
     struct format format = format_of(lua);
     struct codecs_room out;
-    lua_pushnil(lua); /* is what the first argument that is missing finds */
+    lua_pushnil(lua); /* The first missing argument reads this nil. */
     codecs_room_init(&out, lua);
     int index = 2;
-    for (struct field field; take_field(&format, out.size, &field);) {
+    for (struct field field; next_field(&format, out.size, &field);) {
         memset(codecs_room_extend(&out, field.padding), 0, field.padding);
         switch (field.kind) {
-        case KIND_CONTROL: obey(&format, field.letter); break;
+        case KIND_CONTROL: apply_control(&format, field.letter); break;
         case KIND_ZERO: *codecs_room_extend(&out, 1) = 0; break;
         case KIND_BYTES:
         case KIND_TEXT: put_string(&out, &field, index++); break;
@@ -191,7 +192,7 @@ static int struct_pack(lua_State *lua)
 
 /* ---- unpacking ------------------------------------------------------------------------------------------ */
 
-/* Of an integer of more than 8 bytes the lowest 8 count. */
+/* An integer wider than 8 bytes is truncated to its lowest 8. */
 static lua_Number number_at(const uint8_t *at, const struct format *format,
                             const struct field *field)
 {
@@ -212,8 +213,8 @@ static lua_Number number_at(const uint8_t *at, const struct format *format,
     return field->letter == 'f' ? single : number;
 }
 
-/* Pops the result before, which is the size of the field. */
-static uint64_t take_size(lua_State *lua, bool has_result, uint64_t max)
+/* Pops the previous result, which is the size of a c0 field. */
+static uint64_t pop_size(lua_State *lua, bool has_result, uint64_t max)
 {
     if (!has_result || !lua_isnumber(lua, -1)) {
         (void)luaL_error(lua, "format 'c0' needs a previous size");
@@ -224,7 +225,7 @@ static uint64_t take_size(lua_State *lua, bool has_result, uint64_t max)
     return size < 0 ? 0 : (uint64_t)size;
 }
 
-/* Returns how many bytes of @rest it took. */
+/* Returns the number of bytes consumed from @rest. */
 static uint64_t push_string(lua_State *lua, const struct field *field, struct slice rest,
                             bool has_result)
 {
@@ -233,7 +234,7 @@ static uint64_t push_string(lua_State *lua, const struct field *field, struct sl
         size = strnlen((const char *)rest.data, rest.size);
         if (size == rest.size) (void)luaL_error(lua, "unfinished string in data");
     } else if (size == 0) {
-        size = take_size(lua, has_result, rest.size);
+        size = pop_size(lua, has_result, rest.size);
     }
     if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(lua, size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(lua, (const char *)rest.data, size);
@@ -248,15 +249,15 @@ static int struct_unpack(lua_State *lua)
     const lua_Integer first = luaL_optinteger(lua, 3, 1);
     luaL_argcheck(lua, first != 0, 3, "offset must be 1 or greater");
     const int base = lua_gettop(lua);
-    /* What is negative lies behind the end. */
+    /* A negative position wraps around to an offset past the end. */
     uint64_t offset = (uint64_t)first - 1;
-    for (struct field field; take_field(&format, offset, &field);) {
+    for (struct field field; next_field(&format, offset, &field);) {
         luaL_argcheck(lua, offset <= size && field.padding + field.size <= size - offset, 2,
                       "data string too short");
         luaL_checkstack(lua, 2, "too many results");
         offset += field.padding;
         if (field.kind == KIND_CONTROL) {
-            obey(&format, field.letter);
+            apply_control(&format, field.letter);
         } else if (field.kind == KIND_BYTES || field.kind == KIND_TEXT) {
             const struct slice rest = slice_of(bytes + offset, size - offset);
             field.size = push_string(lua, &field, rest, lua_gettop(lua) > base);

@@ -11,12 +11,12 @@
 /* A single instruction may walk the whole of the largest string or table, and this cannot be detected. The hook
  * therefore fires more often the larger that object is: between two calls, instructions walk less than 2^(this + 1)
  * bytes. */
-#define HOOK_REACH_BITS 24
+#define HOOK_SCAN_BITS 24
 
 struct sandbox *sandbox_of(lua_State *lua)
 {
     void *sandbox;
-    (void)lua_getallocf(lua, &sandbox); /* It is sandbox_allocate(). */
+    (void)lua_getallocf(lua, &sandbox); /* The result is always sandbox_allocate(). */
     return sandbox;
 }
 
@@ -47,8 +47,8 @@ _Noreturn void sandbox_stop(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     sandbox_end_with(sandbox, SANDBOX_STOPPED);
-    /* The allocator refuses this. Unlike lua_error(), that calls no handler of xpcall(), which from within the hook
-     * would run uncounted. */
+    /* The allocator fails this allocation. Unlike lua_error(), a memory error calls no xpcall() handler, whose work
+     * would not be counted inside the hook. */
     sandbox->may_be_resizing = false;
     (void)lua_newuserdata(lua, 0);
     UNREACHABLE();
@@ -92,7 +92,7 @@ void sandbox_set_hook(struct sandbox *sandbox)
     if (sandbox->running == NULL) return;
     sandbox->paced_bits = sandbox->heap.large_bits;
     const int largest_bit = 63 - __builtin_clzll(sandbox->paced_bits | 1);
-    int period = (1 << HOOK_REACH_BITS) >> largest_bit;
+    int period = (1 << HOOK_SCAN_BITS) >> largest_bit;
     if (period > HOOK_PERIOD_MAX) period = HOOK_PERIOD_MAX;
     if (period == 0 || sandbox->is_collection_due || sandbox->ending != SANDBOX_DONE) period = 1;
     /* Setting the hook restarts its count. A script that could trigger this often would never reach the hook. */
@@ -117,8 +117,8 @@ void sandbox_push_note(lua_State *lua, enum sandbox_note note)
     lua_rawgeti(lua, LUA_REGISTRYINDEX, sandbox->notes[note]);
 }
 
-/* What the run before left is cleared here and not at its end, where it may have been stopped. */
-static int enter(lua_State *lua)
+/* Clears the state of the previous run. That run could not do so itself, because it may have been stopped. */
+static int run_entry(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     if (sandbox->notes[SANDBOX_NOTE_ENVIRONMENTS] != LUA_NOREF)
@@ -164,25 +164,26 @@ enum sandbox_end sandbox_call(struct sandbox *sandbox, const struct sandbox_run 
     return status == 0 ? SANDBOX_DONE : SANDBOX_FAILED;
 }
 
-/* ---- making one ---------------------------------------------------------------------------------------- */
+/* ---- creation ------------------------------------------------------------------------------------------ */
 
 lua_CFunction sandbox_original(lua_State *lua, const char *name)
 {
     lua_getfield(lua, -1, name);
     const lua_CFunction function = lua_tocfunction(lua, -1);
     CHECK(function != NULL);
-    CHECK(lua_getupvalue(lua, -1, 1) == NULL); /* It will be called within another closure. */
+    /* The function will be called from another closure, so it must have no upvalues. */
+    CHECK(lua_getupvalue(lua, -1, 1) == NULL);
     lua_pop(lua, 1);
     return function;
 }
 
 static int panic(lua_State *lua)
 {
-    fatal(EXIT_BUG, "an error of Lua outside of a script: %s",
+    fatal(EXIT_BUG, "Lua error outside a script: %s",
           lua_type(lua, -1) == LUA_TSTRING ? lua_tostring(lua, -1) : "no text");
 }
 
-/* Only what is named here reaches scripts, whatever else the library of the system brings. */
+/* An allowlist: scripts see only these globals, whatever else the system's Lua library defines. */
 static void push_globals(lua_State *lua)
 {
     static const char *const names[] = {"_VERSION", "assert",   "error",    "gcinfo",
@@ -223,7 +224,7 @@ static int open_libraries(lua_State *lua)
         lua_setfield(lua, -2, libraries[i].name);
     }
 
-    /* Methods of strings come straight from the fields; getmetatable('') shows a read-only likeness. */
+    /* String methods come directly from the backing table; getmetatable('') returns a read-only substitute. */
     lua_pushliteral(lua, "");
     CHECK(lua_getmetatable(lua, -1));
     lua_createtable(lua, 0, 1);
@@ -260,9 +261,9 @@ struct sandbox *sandbox_create(void)
     lua_call(lua, 0, 0);
     for (size_t i = 0; i < sizeof(pinned) / sizeof(pinned[0]); i++) {
         lua_pushstring(lua, pinned[i]);
-        (void)luaL_ref(lua, LUA_REGISTRYINDEX); /* for ever */
+        (void)luaL_ref(lua, LUA_REGISTRYINDEX); /* never released */
     }
-    lua_pushcfunction(lua, enter);
+    lua_pushcfunction(lua, run_entry);
     sandbox->entry = luaL_ref(lua, LUA_REGISTRYINDEX);
     sandbox->settled_size = sandbox->heap.used_size;
     return sandbox;

@@ -11,15 +11,15 @@
 struct source {
     struct sandbox *sandbox;
     struct slice rest;
-    bool is_begun;
+    bool is_started;
 };
 
 static const char *read_source(lua_State *lua, void *context, size_t *size)
 {
     struct source *source = context;
-    if (!source->is_begun) {
-        /* Lua knows a precompiled chunk by its first byte. After a blank it is text that does not compile. */
-        source->is_begun = true;
+    if (!source->is_started) {
+        /* Lua detects bytecode by its first byte. After a leading space, bytecode is text that fails to compile. */
+        source->is_started = true;
         *size = 1;
         return " ";
     }
@@ -38,8 +38,8 @@ int sandbox_load(lua_State *lua, struct slice text, const char *name)
         lua_pushliteral(lua, "the source of a script is longer than 512 MiB");
         return LUA_ERRSYNTAX;
     }
-    /* The parser makes a string of the name and does not keep it from the collector (CVE-2025-49844). Strings exist
-     * once, so this is the same one. */
+    /* The parser creates a string for the name and does not protect it from the GC (CVE-2025-49844). Strings are
+     * interned, so pushing the name anchors the same object. */
     lua_pushstring(lua, name);
     const int status = lua_load(lua, read_source, &source, name);
     if (sandbox_is_ending(source.sandbox)) sandbox_stop(lua);
@@ -68,7 +68,7 @@ static int base_loadstring(lua_State *lua)
     return load_string_at(lua, 1, luaL_optstring(lua, 2, text));
 }
 
-static int join_pieces(lua_State *lua)
+static int read_chunks(lua_State *lua)
 {
     struct sandbox_text text;
     sandbox_text_init(&text, lua);
@@ -90,7 +90,7 @@ static int join_pieces(lua_State *lua)
     return 1;
 }
 
-/* lua_pcall() that does not catch the end of the run. */
+/* Like lua_pcall(), but does not catch the end of the run. */
 static bool try_call(lua_State *lua, int argument_count, int result_count, int handler)
 {
     struct sandbox *sandbox = sandbox_of(lua);
@@ -100,17 +100,17 @@ static bool try_call(lua_State *lua, int argument_count, int result_count, int h
     return status == 0;
 }
 
-/* All pieces are read first: no script runs while the parser does. */
+/* Reads all chunks first, so that no script code runs during parsing. */
 static int base_load(lua_State *lua)
 {
     const char *name = luaL_optstring(lua, 2, "=(load)");
     luaL_checktype(lua, 1, LUA_TFUNCTION);
-    lua_pushcfunction(lua, join_pieces);
+    lua_pushcfunction(lua, read_chunks);
     lua_pushvalue(lua, 1);
     return try_call(lua, 1, 1, 0) ? load_string_at(lua, -1, name) : nil_and_error(lua);
 }
 
-/* As in Redis, an error that is a table with the field err arrives as that text. */
+/* As in Redis, an error table with an err field is returned as that field's text. */
 static int base_pcall(lua_State *lua)
 {
     luaL_checkany(lua, 1);
@@ -126,9 +126,9 @@ static int base_pcall(lua_State *lua)
     return lua_gettop(lua);
 }
 
-/* A handler runs on top of the function that failed, and again on top of itself if it fails. Lua allows 225 calls
- * from C within each other, and some of its functions take 9 KiB of the stack. Through this, a handler takes two. */
-static int handle(lua_State *lua)
+/* An error handler runs on top of the failed function, and recursively if the handler fails too. Lua allows 225 nested
+ * C calls, and some of its functions use 9 KiB of stack. This wrapper makes each handler count as two calls. */
+static int call_handler(lua_State *lua)
 {
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
@@ -140,7 +140,7 @@ static int base_xpcall(lua_State *lua)
 {
     luaL_checkany(lua, 2);
     lua_settop(lua, 2);
-    if (lua_isfunction(lua, 2)) lua_pushcclosure(lua, handle, 1);
+    if (lua_isfunction(lua, 2)) lua_pushcclosure(lua, call_handler, 1);
     lua_insert(lua, 1);
     lua_pushboolean(lua, try_call(lua, 0, LUA_MULTRET, 1));
     lua_replace(lua, 1);
@@ -152,7 +152,7 @@ static int base_unpack(lua_State *lua)
     luaL_checktype(lua, 1, LUA_TTABLE);
     const int64_t first = luaL_optint(lua, 2, 1);
     const int64_t last = luaL_opt(lua, luaL_checkint, 3, (int)lua_objlen(lua, 1));
-    const int64_t count = last - first + 1; /* Lua's own overflows here (CVE-2025-46817). */
+    const int64_t count = last - first + 1; /* Lua's unpack() overflows here (CVE-2025-46817). */
     if (count <= 0) return 0;
     if (count > LUAI_MAXCSTACK || !lua_checkstack(lua, (int)count)) {
         return luaL_error(lua, "too many results to unpack");
@@ -169,8 +169,8 @@ static int base_tonumber(lua_State *lua)
     return sandbox->tonumber(lua);
 }
 
-/* Objects are numbered in the order in which the run asks for them. */
-static void push_name_of_object(lua_State *lua)
+/* Objects are numbered in the order in which the run first converts them to strings. */
+static void push_object_name(lua_State *lua)
 {
     sandbox_push_note(lua, SANDBOX_NOTE_NUMBERS);
     lua_pushvalue(lua, 1);
@@ -193,7 +193,7 @@ static int base_tostring(lua_State *lua)
     if (luaL_callmeta(lua, 1, "__tostring")) return 1;
     lua_settop(lua, 1);
     if (lua_isstring(lua, 1)) {
-        (void)lua_tostring(lua, 1); /* A number becomes a string where it is. */
+        (void)lua_tostring(lua, 1); /* Converts a number in place. */
     } else if (lua_isnil(lua, 1)) {
         lua_pushliteral(lua, "nil");
     } else if (lua_isboolean(lua, 1)) {
@@ -201,7 +201,7 @@ static int base_tostring(lua_State *lua)
     } else if (lua_topointer(lua, 1) == NULL) {
         lua_pushliteral(lua, "userdata: (nil)"); /* cjson.null */
     } else {
-        push_name_of_object(lua);
+        push_object_name(lua);
     }
     sandbox_spend(sandbox_of(lua), lua, SANDBOX_UNIT_TICKS);
     return 1;

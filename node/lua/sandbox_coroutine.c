@@ -3,24 +3,24 @@
 
 #include "node/lua/sandbox_inner.h"
 
-/* The coroutine is argument 1, and stays. Returns the number of results, or -1 with an error on the top. */
+/* Resumes argument 1, which stays on the stack. Returns the number of results, or -1 with an error on top. */
 static int resume(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     lua_State *coroutine = lua_tothread(lua, 1);
     const int count = lua_gettop(lua) - 1;
-    (void)sandbox->coroutine_status(lua); /* It pushes one word. */
+    (void)sandbox->coroutine_status(lua); /* Pushes the status string. */
     if (strcmp(lua_tostring(lua, -1), "suspended") != 0) {
         lua_pushfstring(lua, "cannot resume %s coroutine", lua_tostring(lua, -1));
         return -1;
     }
     lua_pop(lua, 1);
-    /* An error in a coroutine that does not run ends the process. */
+    /* An error in a coroutine that is not running would terminate the process. */
     sandbox->is_unprotected = true;
-    const bool has_room = lua_checkstack(coroutine, count);
+    const bool has_space = lua_checkstack(coroutine, count);
     sandbox->is_unprotected = false;
     if (sandbox_is_ending(sandbox)) sandbox_stop(lua);
-    if (!has_room) return luaL_error(lua, "too many arguments to resume");
+    if (!has_space) return luaL_error(lua, "too many arguments to resume");
     lua_xmove(lua, coroutine, count);
     lua_setlevel(lua, coroutine);
 
@@ -36,7 +36,7 @@ static int resume(lua_State *lua)
     if (!lua_checkstack(lua, result_count + 1))
         return luaL_error(lua, "too many results to resume");
     lua_xmove(coroutine, lua, result_count);
-    /* One that ends takes with it the instructions that its hook has not seen yet. */
+    /* A finished coroutine costs more, to cover the instructions that its hook has not counted yet. */
     sandbox_spend(sandbox, lua,
                   (status == LUA_YIELD ? 96u : 256u) + (uint64_t)(count + result_count));
     return is_error ? -1 : result_count;

@@ -18,24 +18,24 @@
 
 #define PAGE_BYTES 16384u
 #define CHUNK_PAGE_COUNT 16u
-/* One page more, so that pages can lie at multiples of their size. */
+/* The extra page allows pages to be aligned to their size. */
 #define CHUNK_BYTES (sizeof(struct chunk) + (CHUNK_PAGE_COUNT + 1) * PAGE_BYTES)
 
 struct chunk {
     struct list link;
-    uint32_t used_count; /* of pages */
+    uint32_t used_count; /* pages in use */
 };
 
 struct page {
-    _Alignas(16) struct list link; /* in no list while it is full */
+    _Alignas(16) struct list link; /* unlinked while the page is full */
     struct chunk *chunk;
-    void *freed;           /* Each such block begins with the address of the next. */
-    uint32_t fresh_offset; /* From here on nothing was given out yet. */
+    void *free_list;        /* Each free block starts with a pointer to the next. */
+    uint32_t unused_offset; /* Start of the never-allocated space. */
     uint32_t block_size;
     uint32_t used_count, count;
 };
 
-/* Steps of 16 bytes up to 128, then four for each doubling. */
+/* Size classes are 16 bytes apart up to 128 bytes, then four per doubling. */
 static uint32_t class_of(size_t size)
 {
     const uint32_t last = (uint32_t)size - 1;
@@ -74,11 +74,11 @@ static void add_page(struct sandbox_heap *heap, uint32_t class)
     struct page *page = LIST_ITEM(heap->spare_pages.next, struct page, link);
     list_remove(&page->link);
     page->chunk->used_count++;
-    page->freed = NULL;
-    page->fresh_offset = sizeof(*page);
+    page->free_list = NULL;
+    page->unused_offset = sizeof(*page);
     page->block_size = size_of_class(class);
     page->used_count = 0;
-    page->count = (PAGE_BYTES - page->fresh_offset) / page->block_size;
+    page->count = (PAGE_BYTES - page->unused_offset) / page->block_size;
     list_append(&heap->pages[class], &page->link);
 }
 
@@ -94,31 +94,31 @@ static void drop_page(struct sandbox_heap *heap, struct page *page)
     mem_free(chunk);
 }
 
-static void *take_small(struct sandbox_heap *heap, size_t size)
+static void *alloc_small(struct sandbox_heap *heap, size_t size)
 {
     const uint32_t class = class_of(size);
     if (list_empty(&heap->pages[class])) add_page(heap, class);
     struct page *page = LIST_ITEM(heap->pages[class].next, struct page, link);
-    void *block = page->freed;
+    void *block = page->free_list;
     if (block != NULL) {
-        page->freed = *(void **)block;
+        page->free_list = *(void **)block;
     } else {
-        block = (char *)page + page->fresh_offset;
-        page->fresh_offset += page->block_size;
+        block = (char *)page + page->unused_offset;
+        page->unused_offset += page->block_size;
     }
     if (++page->used_count == page->count) list_remove(&page->link);
     return block;
 }
 
-static void give_small(struct sandbox_heap *heap, void *block)
+static void free_small(struct sandbox_heap *heap, void *block)
 {
     struct page *page = page_at(block);
-    *(void **)block = page->freed;
-    page->freed = block;
+    *(void **)block = page->free_list;
+    page->free_list = block;
     if (page->used_count-- == page->count) {
         list_append(&heap->pages[class_of(page->block_size)], &page->link);
     } else if (page->used_count == 0 && page->link.next != page->link.prev) {
-        /* The last page of a size stays: one block that comes and goes must not cost a chunk each time. */
+        /* Keep the last page of a class, so that allocating and freeing one block does not cost a chunk each time. */
         drop_page(heap, page);
     }
 }
@@ -177,14 +177,14 @@ void *sandbox_heap_resize(struct sandbox_heap *heap, void *block, size_t old_siz
     if (size > SMALL_SIZE_MAX) {
         moved = link_large(heap, mem_alloc(sizeof(struct list) + size), size);
     } else if (size > 0) {
-        moved = take_small(heap, size);
+        moved = alloc_small(heap, size);
     }
     if (old_size == 0) return moved;
     if (moved != NULL) memcpy(moved, block, size < old_size ? size : old_size);
     if (old_size > SMALL_SIZE_MAX) {
         mem_free(unlink_large(heap, block, old_size));
     } else {
-        give_small(heap, block);
+        free_small(heap, block);
     }
     return moved;
 }

@@ -19,9 +19,9 @@ static _Noreturn void fail(struct sandbox_match *match, const char *text)
     UNREACHABLE();
 }
 
-/* ---- items that stand for one byte --------------------------------------------------------------------- */
+/* ---- single-byte items --------------------------------------------------------------------------------- */
 
-static const char *end_of_item(struct sandbox_match *match, const char *item)
+static const char *item_end(struct sandbox_match *match, const char *item)
 {
     if (item[0] == '%') {
         if (item[1] == '\0') fail(match, "malformed pattern (ends with '%')");
@@ -37,7 +37,7 @@ static const char *end_of_item(struct sandbox_match *match, const char *item)
     return at + 1;
 }
 
-/* What follows a %. */
+/* @letter is the character after a %. */
 static bool is_in_class(uint8_t byte, uint8_t letter)
 {
     bool is_in;
@@ -78,8 +78,8 @@ static bool is_in_set(struct sandbox_match *match, uint8_t byte, const char *ite
     return is_in != is_negated;
 }
 
-static inline bool takes(struct sandbox_match *match, const char *at, const char *item,
-                         const char *end)
+static inline bool item_matches(struct sandbox_match *match, const char *at, const char *item,
+                                const char *end)
 {
     if (at == match->end) return false;
     if (*item == '%') return is_in_class((uint8_t)*at, (uint8_t)item[1]);
@@ -87,7 +87,7 @@ static inline bool takes(struct sandbox_match *match, const char *at, const char
     return *item == '.' || *item == *at;
 }
 
-/* ---- steps: each moves on in the pattern, and returns where the subject goes on, or NULL ---------------- */
+/* ---- steps: each advances the pattern and returns the next subject position, or NULL -------------------- */
 
 static void add_choice(struct sandbox_match *match, const char *item, const char *suffix,
                        const char *least, const char *at)
@@ -104,21 +104,21 @@ static void add_choice(struct sandbox_match *match, const char *item, const char
 
 static const char *step_item(struct sandbox_match *match, const char *at, const char **pattern)
 {
-    const char *item = *pattern, *suffix = end_of_item(match, item);
+    const char *item = *pattern, *suffix = item_end(match, item);
     *pattern = suffix + 1;
     if (*suffix == '-') {
         add_choice(match, item, suffix, at, at);
         return at;
     }
-    const bool is_taken = takes(match, at, item, suffix);
+    const bool is_match = item_matches(match, at, item, suffix);
     if (*suffix != '?' && *suffix != '*' && *suffix != '+') {
         *pattern = suffix;
-        return is_taken ? at + 1 : NULL;
+        return is_match ? at + 1 : NULL;
     }
-    if (!is_taken) return *suffix == '+' ? NULL : at;
+    if (!is_match) return *suffix == '+' ? NULL : at;
     const char *least = *suffix == '+' ? at + 1 : at;
     at++;
-    for (; *suffix != '?' && takes(match, at, item, suffix); at++) spend(match, 1);
+    for (; *suffix != '?' && item_matches(match, at, item, suffix); at++) spend(match, 1);
     if (at > least) add_choice(match, item, suffix, least, at);
     return at;
 }
@@ -168,13 +168,14 @@ static const char *step_frontier(struct sandbox_match *match, const char *at, co
 {
     const char *set = *pattern + 2;
     if (*set != '[') fail(match, "missing '[' after '%f' in pattern");
-    *pattern = end_of_item(match, set);
+    *pattern = item_end(match, set);
     if (is_in_set(match, at == match->begin ? 0 : (uint8_t)at[-1], set, *pattern)) return NULL;
     return is_in_set(match, (uint8_t)*at, set, *pattern) ? at : NULL;
 }
 
 /* %1 to %9 */
-static const char *step_again(struct sandbox_match *match, const char *at, const char **pattern)
+static const char *step_backreference(struct sandbox_match *match, const char *at,
+                                      const char **pattern)
 {
     const uint32_t number = (uint32_t)((*pattern)[1] - '1');
     if (number >= match->capture_count || (match->open_bits >> number & 1) != 0) {
@@ -200,18 +201,18 @@ static const char *step(struct sandbox_match *match, const char *at, const char 
     if (first == '%') {
         if (second == 'b') return step_balance(match, at, pattern);
         if (second == 'f') return step_frontier(match, at, pattern);
-        if (second >= '0' && second <= '9') return step_again(match, at, pattern);
+        if (second >= '0' && second <= '9') return step_backreference(match, at, pattern);
     }
     return step_item(match, at, pattern);
 }
 
-/* Takes the next way of the latest choice that has one. */
-static const char *step_back(struct sandbox_match *match, const char **pattern)
+/* Tries the next alternative of the most recent choice point that still has one. */
+static const char *backtrack(struct sandbox_match *match, const char **pattern)
 {
     for (; match->choice_count > 0; match->choice_count--) {
         struct sandbox_choice *choice = &match->choices[match->choice_count - 1];
         const bool is_lazy = *choice->suffix == '-';
-        if (is_lazy ? takes(match, choice->at, choice->item, choice->suffix)
+        if (is_lazy ? item_matches(match, choice->at, choice->item, choice->suffix)
                     : choice->at > choice->least) {
             choice->at += is_lazy ? 1 : -1;
             match->capture_count = choice->capture_count;
@@ -244,7 +245,7 @@ const char *sandbox_match_at(struct sandbox_match *match, const char *at, const 
     while (at != NULL && *pattern != '\0') {
         spend(match, 3);
         at = step(match, at, &pattern);
-        if (at == NULL) at = step_back(match, &pattern);
+        if (at == NULL) at = backtrack(match, &pattern);
     }
     return at;
 }

@@ -14,9 +14,8 @@
 /* A backtracking point: a repetition that could match more or less if the rest of the pattern fails. */
 struct sandbox_choice {
     const char *item, *suffix; /* Positions in the pattern; the suffix is one of ? * + - */
-    const char *least,
-        /* Positions in the subject: the earliest end of the repetition, and the end being tried. */
-        *at;
+    const char *least;         /* The earliest end of the repetition in the subject. */
+    const char *at;            /* The end being tried. */
     uint32_t capture_count, open_bits;
 };
 

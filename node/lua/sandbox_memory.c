@@ -6,7 +6,7 @@
 #include "node/lua/sandbox_inner.h"
 
 #define BLOCK_SIZE_MAX (1u << 30)  /* Lua keeps some lengths in an int. */
-#define SLACK_SIZE (1024u * 1024u) /* pages that are begun */
+#define SLACK_SIZE (1024u * 1024u) /* for partly used pages */
 #define TOUCH_STEP_SIZE (1024u * 1024u)
 #define TOUCH_PAGE_SIZE 4096u
 #define CALL_TICKS 12u
@@ -14,8 +14,8 @@
 
 void sandbox_bound_memory(struct sandbox *sandbox)
 {
-    const uint64_t most = UINT64_C(1) << 48;
-    if (sandbox->run.memory_max > most) sandbox->run.memory_max = most;
+    const uint64_t limit = UINT64_C(1) << 48;
+    if (sandbox->run.memory_max > limit) sandbox->run.memory_max = limit;
     sandbox->live_max = sandbox->heap.used_size + sandbox->run.memory_max;
     sandbox->collect_size = sandbox->live_max;
     sandbox->used_max = sandbox->live_max + sandbox->run.memory_max;
@@ -24,10 +24,10 @@ void sandbox_bound_memory(struct sandbox *sandbox)
     sandbox->may_be_resizing = false;
 }
 
-static void count_call(struct sandbox *sandbox, size_t size)
+static void charge_allocation(struct sandbox *sandbox, size_t size)
 {
-    sandbox->ticks += CALL_TICKS +
-                      size / 4; /* A byte is written, and later marked by the collector. */
+    /* Each byte is written once and later marked by the GC. */
+    sandbox->ticks += CALL_TICKS + size / 4;
     if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_tell(sandbox);
 }
 
@@ -43,20 +43,20 @@ static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
         sandbox->is_collection_due = true;
         sandbox_set_hook(sandbox);
     }
-    count_call(sandbox, size);
+    charge_allocation(sandbox, size);
     if (sandbox->ending == SANDBOX_DONE) {
         sandbox->may_be_resizing = (size & (size - 1)) == 0;
         return true;
     }
-    /* A table grows its array first, to a power of two, and then gets new nodes. If those are refused, the keys that
-     * were to move into the array are lost, and the table may be one that outlives the run. */
+    /* A table first grows its array, to a power of two, and then allocates new hash nodes. If that allocation fails,
+     * the keys that were moving into the array are lost, and the table may outlive the run. */
     sandbox->may_be_resizing = false;
     return size <= BLOCK_SIZE_MAX &&
            (sandbox->is_unprotected || (was_resizing && size <= sandbox->live_max));
 }
 
-/* Lua fills a new block in one step that nothing interrupts, and most of that time would be page faults. They are taken
- * here, where the run can pause. may_grow() has counted the work. */
+/* Lua fills a new block in one uninterruptible step, which would be dominated by page faults. Prefault the pages here,
+ * where the run can pause. may_grow() has already counted the work. */
 static void touch_pages(struct sandbox *sandbox, uint8_t *bytes, size_t size)
 {
     for (size_t at = 0; at < size && sandbox->ending == SANDBOX_DONE; at += TOUCH_PAGE_SIZE) {
@@ -70,7 +70,7 @@ void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size)
     struct sandbox *sandbox = context;
     if (old_size == size) return block;
     if (sandbox->run.work != NULL) {
-        if (size < old_size) count_call(sandbox, size);
+        if (size < old_size) charge_allocation(sandbox, size);
         if (size > old_size && !may_grow(sandbox, old_size, size)) return NULL;
     }
     if ((uintptr_t)sandbox->canary - (uintptr_t)block < old_size) sandbox->canary = NULL;
@@ -81,16 +81,16 @@ void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size)
     return moved;
 }
 
-/* One step of the collector; true if it ended a cycle. LUA_GCSTEP would pay all of the collector's debt at once, which
- * may be a whole cycle. Userdata are swept last, so the cycle is over when one that is garbage has been freed. */
-static bool step(struct sandbox *sandbox, lua_State *lua)
+/* Runs one GC step and returns true if it finished a cycle. LUA_GCSTEP would pay the whole GC debt at once, which may
+ * be a full cycle. Userdata are swept last, so the cycle is over once the canary userdata has been freed. */
+static bool gc_step(struct sandbox *sandbox, lua_State *lua)
 {
     if (sandbox->canary == NULL) {
         sandbox->canary = lua_newuserdata(lua, 1);
         lua_pop(lua, 1);
     }
-    (void)lua_gc(lua, LUA_GCRESTART, 0); /* A step is due now, */
-    lua_pushliteral(lua, "");            /* and this takes it. */
+    (void)lua_gc(lua, LUA_GCRESTART, 0); /* Makes a step due. */
+    lua_pushliteral(lua, "");            /* Runs the step. */
     lua_pop(lua, 1);
     /* A table is marked in one step, however large it is. */
     sandbox->ticks += STEP_TICKS + (sandbox->canary == NULL ? sandbox->heap.used_size / 8 : 0);
@@ -102,11 +102,11 @@ static bool step(struct sandbox *sandbox, lua_State *lua)
 void sandbox_collect(struct sandbox *sandbox, lua_State *lua)
 {
     if (sandbox->ending != SANDBOX_DONE || !lua_checkstack(lua, 1)) return;
-    /* The first cycle may have begun while the garbage was still in use. Stacks, and the buffer in which Lua joins
-     * strings, shrink only by half in each. */
+    /* The first cycle may have started while the garbage was still reachable. Stacks and Lua's concatenation buffer
+     * shrink by only half per cycle. */
     for (int cycles = 0;
          cycles < 2 || (cycles < 6 && sandbox->heap.used_size > sandbox->live_max);) {
-        if (step(sandbox, lua)) cycles++;
+        if (gc_step(sandbox, lua)) cycles++;
     }
     const uint64_t used = sandbox->heap.used_size, next = used + sandbox->run.memory_max / 4;
     sandbox->settled_size = used < sandbox->settled_size ? used : sandbox->settled_size;
@@ -139,9 +139,9 @@ int sandbox_collectgarbage(lua_State *lua)
     const int argument = luaL_optint(lua, 2, 0);
     lua_Number result = 0;
     if (option == STEP) {
-        bool is_over = step(sandbox, lua);
-        for (int i = 0; i < argument && !is_over; i++) is_over = step(sandbox, lua);
-        lua_pushboolean(lua, is_over);
+        bool is_finished = gc_step(sandbox, lua);
+        for (int i = 0; i < argument && !is_finished; i++) is_finished = gc_step(sandbox, lua);
+        lua_pushboolean(lua, is_finished);
         return 1;
     }
     if (option == COLLECT) sandbox_collect(sandbox, lua);

@@ -4,7 +4,7 @@
 #include "node/lua/sandbox_inner.h"
 #include "node/lua/sandbox_match.h"
 
-/* All captures; if there are none, the whole match. */
+/* Pushes all captures, or the whole match if there are none. */
 static int push_captures(struct sandbox_match *match, const char *begin, const char *end)
 {
     const uint32_t count = match->capture_count > 0 ? match->capture_count : 1;
@@ -13,29 +13,29 @@ static int push_captures(struct sandbox_match *match, const char *begin, const c
     return (int)count;
 }
 
-/* memmem() takes linear time. It gets windows that overlap by the size of what is sought. */
+/* memmem() runs in linear time. The subject is searched in windows that overlap by the needle's size. */
 static int find_plain(lua_State *lua, const char *subject, size_t size, size_t offset)
 {
-    size_t sought_size;
-    const char *sought = lua_tolstring(lua, 2, &sought_size);
-    const size_t stride = sought_size > SANDBOX_PIECE_SIZE ? sought_size : SANDBOX_PIECE_SIZE;
-    for (; offset + sought_size <= size; offset += stride) {
+    size_t needle_size;
+    const char *needle = lua_tolstring(lua, 2, &needle_size);
+    const size_t stride = needle_size > SANDBOX_PIECE_SIZE ? needle_size : SANDBOX_PIECE_SIZE;
+    for (; offset + needle_size <= size; offset += stride) {
         const size_t rest = size - offset;
-        const size_t window = rest < stride + sought_size ? rest : stride + sought_size;
-        const char *found = memmem(subject + offset, window, sought, sought_size);
-        const size_t seen = found != NULL ? (size_t)(found - subject) - offset + sought_size
+        const size_t window = rest < stride + needle_size ? rest : stride + needle_size;
+        const char *found = memmem(subject + offset, window, needle, needle_size);
+        const size_t seen = found != NULL ? (size_t)(found - subject) - offset + needle_size
                                           : window;
         sandbox_spend(sandbox_of(lua), lua, seen / 2);
         if (found == NULL) continue;
         lua_pushinteger(lua, found - subject + 1);
-        lua_pushinteger(lua, found - subject + (lua_Integer)sought_size);
+        lua_pushinteger(lua, found - subject + (lua_Integer)needle_size);
         return 2;
     }
     lua_pushnil(lua);
     return 1;
 }
 
-static int search(lua_State *lua, bool wants_place)
+static int search(lua_State *lua, bool wants_position)
 {
     size_t size, pattern_size;
     const char *subject = luaL_checklstring(lua, 1, &size);
@@ -45,7 +45,7 @@ static int search(lua_State *lua, bool wants_place)
     size_t offset = start > 0 ? (size_t)start - 1 : 0;
     if (offset > size) offset = size;
     sandbox_spend(sandbox_of(lua), lua, 8 + pattern_size / 4);
-    if (wants_place && (lua_toboolean(lua, 4) || strpbrk(pattern, "^$*+?.([%-") == NULL)) {
+    if (wants_position && (lua_toboolean(lua, 4) || strpbrk(pattern, "^$*+?.([%-") == NULL)) {
         return find_plain(lua, subject, size, offset);
     }
     const bool is_anchored = *pattern == '^';
@@ -54,7 +54,7 @@ static int search(lua_State *lua, bool wants_place)
     for (const size_t last = is_anchored ? offset : size; offset <= last; offset++) {
         const char *end = sandbox_match_at(&match, subject + offset, pattern + is_anchored);
         if (end == NULL) continue;
-        if (!wants_place) return push_captures(&match, subject + offset, end);
+        if (!wants_position) return push_captures(&match, subject + offset, end);
         lua_pushinteger(lua, (lua_Integer)offset + 1);
         lua_pushinteger(lua, end - subject);
         return 2 + (match.capture_count > 0 ? push_captures(&match, subject + offset, end) : 0);
@@ -73,7 +73,7 @@ static int string_match(lua_State *lua)
     return search(lua, false);
 }
 
-/* Its upvalues are the subject, the pattern, and the offset at which it goes on. */
+/* The gmatch() iterator. Its upvalues are the subject, the pattern and the offset at which to resume. */
 static int next_match(lua_State *lua)
 {
     size_t size;
@@ -94,7 +94,7 @@ static int next_match(lua_State *lua)
 
 static int string_gmatch(lua_State *lua)
 {
-    (void)luaL_checkstring(lua, 1); /* Numbers become strings where they are. */
+    (void)luaL_checkstring(lua, 1); /* Converts a number in place. */
     (void)luaL_checkstring(lua, 2);
     lua_settop(lua, 2);
     lua_pushinteger(lua, 0);
@@ -102,7 +102,7 @@ static int string_gmatch(lua_State *lua)
     return 1;
 }
 
-/* Argument 3 with %0 to %9 filled in. A % at its end stands for a zero byte, as it does in Lua 5.1. */
+/* Appends argument 3 with %0 to %9 expanded. A trailing % gives a zero byte, as in Lua 5.1. */
 static void add_template(struct sandbox_text *text, struct sandbox_match *match, const char *begin,
                          const char *end)
 {
@@ -140,7 +140,7 @@ static void add_replacement(struct sandbox_text *text, struct sandbox_match *mat
         lua_pushvalue(lua, 3);
         lua_call(lua, push_captures(match, begin, end), 1);
     }
-    /* The hook does not see a function in C, and that may have walked a long string. */
+    /* The hook does not fire in a C function, which may have scanned a long string. */
     sandbox_attend(text->sandbox, lua, 16);
     if (lua_isstring(lua, -1)) {
         sandbox_text_add_top(text);
@@ -165,21 +165,21 @@ static int string_gsub(lua_State *lua)
     struct sandbox_text text;
     sandbox_match_init(&match, lua, subject, size);
     sandbox_text_init(&text, lua);
-    const char *kept = subject; /* From here on nothing is in the text yet. */
+    const char *pending = subject; /* Start of the input not yet copied to the result. */
     int count = 0;
     for (const char *at = subject; count < count_max && at <= match.end;) {
         const char *end = sandbox_match_at(&match, at, pattern + is_anchored);
         if (end != NULL) {
             count++;
-            sandbox_text_add(&text, kept, (size_t)(at - kept));
+            sandbox_text_add(&text, pending, (size_t)(at - pending));
             add_replacement(&text, &match, at, end);
             sandbox_spend(text.sandbox, lua, 4);
-            kept = end;
+            pending = end;
         }
         if (is_anchored) break;
         at = end != NULL && end > at ? end : at + 1;
     }
-    sandbox_text_add(&text, kept, (size_t)(match.end - kept));
+    sandbox_text_add(&text, pending, (size_t)(match.end - pending));
     sandbox_text_push(&text);
     lua_pushinteger(lua, count);
     return 2;

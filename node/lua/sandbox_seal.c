@@ -5,17 +5,17 @@
 #include "node/lua/sandbox_inner.h"
 #include "storage/base/check.h"
 
-/* The array of that metatable. */
+/* Array slots of a read-only table's metatable. */
 enum {
     SEAL_MARK = 1, /* the address of the sandbox, which no script can forge */
     SEAL_FIELDS,
-    SEAL_SHOWN, /* what getmetatable() gives */
+    SEAL_VISIBLE, /* the result of getmetatable() */
 };
 
 #define READ_ONLY "Attempt to modify a readonly table"
 
-/* Pushes a part of the seal, if the value has one. */
-static bool push_of_seal(lua_State *lua, int index, int part)
+/* Pushes slot @part of the metatable if the value is sealed. Otherwise returns false. */
+static bool push_seal_field(lua_State *lua, int index, int part)
 {
     if (!lua_getmetatable(lua, index)) return false;
     lua_rawgeti(lua, -1, SEAL_MARK);
@@ -31,7 +31,7 @@ static bool push_of_seal(lua_State *lua, int index, int part)
 
 bool sandbox_is_sealed(lua_State *lua, int index)
 {
-    if (!push_of_seal(lua, index, SEAL_MARK)) return false;
+    if (!push_seal_field(lua, index, SEAL_MARK)) return false;
     lua_pop(lua, 1);
     return true;
 }
@@ -39,23 +39,23 @@ bool sandbox_is_sealed(lua_State *lua, int index)
 void sandbox_check_readable(lua_State *lua, int argument)
 {
     luaL_checktype(lua, argument, LUA_TTABLE);
-    if (push_of_seal(lua, argument, SEAL_FIELDS)) lua_replace(lua, argument);
+    if (push_seal_field(lua, argument, SEAL_FIELDS)) lua_replace(lua, argument);
 }
 
 void sandbox_check_writable(lua_State *lua, int argument)
 {
     luaL_checktype(lua, argument, LUA_TTABLE);
     if (!sandbox_is_sealed(lua, argument)) return;
-    lua_pushliteral(lua, READ_ONLY); /* Redis names no line here. */
+    lua_pushliteral(lua, READ_ONLY); /* Redis reports no line number here. */
     lua_error(lua);
 }
 
-static int refuse_write(lua_State *lua)
+static int reject_write(lua_State *lua)
 {
     return luaL_error(lua, READ_ONLY);
 }
 
-static int refuse_read(lua_State *lua)
+static int reject_read(lua_State *lua)
 {
     if (lua_gettop(lua) != 2) {
         return luaL_error(lua, "Wrong number of arguments to luaProtectedTableError");
@@ -72,14 +72,14 @@ void sandbox_seal(lua_State *lua)
 {
     luaL_checkstack(lua, 3, "sealing a table");
     lua_newtable(lua);
-    lua_createtable(lua, SEAL_SHOWN, 2);
+    lua_createtable(lua, SEAL_VISIBLE, 2);
     lua_pushlightuserdata(lua, sandbox_of(lua));
     lua_rawseti(lua, -2, SEAL_MARK);
     lua_pushvalue(lua, -3);
     lua_rawseti(lua, -2, SEAL_FIELDS);
     lua_pushvalue(lua, -3);
     lua_setfield(lua, -2, "__index");
-    lua_pushcfunction(lua, refuse_write);
+    lua_pushcfunction(lua, reject_write);
     lua_setfield(lua, -2, "__newindex");
     lua_setmetatable(lua, -2);
     lua_replace(lua, -2);
@@ -89,16 +89,16 @@ void sandbox_seal_environment(lua_State *lua)
 {
     luaL_checkstack(lua, 4, "sealing a table");
     lua_createtable(lua, 0, 1);
-    lua_pushcfunction(lua, refuse_read);
+    lua_pushcfunction(lua, reject_read);
     lua_setfield(lua, -2, "__index");
     lua_pushvalue(lua, -1);
     lua_setmetatable(lua, -3);
     sandbox_seal(lua);
     lua_insert(lua, -2);
     sandbox_seal(lua);
-    (void)lua_getmetatable(lua, -1); /* It has just got one. */
+    (void)lua_getmetatable(lua, -1); /* sandbox_seal() has just set it. */
     lua_pushvalue(lua, -3);
-    lua_rawseti(lua, -2, SEAL_SHOWN);
+    lua_rawseti(lua, -2, SEAL_VISIBLE);
     lua_pop(lua, 1);
     lua_replace(lua, -2);
 }
@@ -123,7 +123,7 @@ void sandbox_set_global(lua_State *lua, const char *name)
     lua_pop(lua, 1);
 }
 
-/* ---- what scripts call --------------------------------------------------------------------------------- */
+/* ---- functions that scripts call ----------------------------------------------------------------------- */
 
 static int seal_rawget(lua_State *lua)
 {
@@ -165,8 +165,8 @@ static int seal_pairs(lua_State *lua)
 static int seal_getmetatable(lua_State *lua)
 {
     luaL_checkany(lua, 1);
-    if (push_of_seal(lua, 1, SEAL_SHOWN) || luaL_getmetafield(lua, 1, "__metatable")) return 1;
-    /* That of a userdata belongs to a library, and has its finalizer. */
+    if (push_seal_field(lua, 1, SEAL_VISIBLE) || luaL_getmetafield(lua, 1, "__metatable")) return 1;
+    /* Hide the metatable of a userdata: it belongs to a library and holds the finalizer. */
     if (!lua_istable(lua, 1) || !lua_getmetatable(lua, 1)) lua_pushnil(lua);
     return 1;
 }
@@ -183,7 +183,7 @@ static int seal_setmetatable(lua_State *lua)
     return 1;
 }
 
-/* Pushes what setfenv() is about to change, or nil if it is going to refuse. */
+/* Pushes the function or thread that setfenv() will modify, or nil if the stack level is invalid. */
 static void push_target(lua_State *lua)
 {
     lua_Debug frame;
@@ -194,7 +194,7 @@ static void push_target(lua_State *lua)
     } else if (luaL_checkint(lua, 1) < 0 || !lua_getstack(lua, luaL_checkint(lua, 1), &frame)) {
         lua_pushnil(lua);
     } else {
-        (void)lua_getinfo(lua, "f", &frame); /* It fails only for other letters. */
+        (void)lua_getinfo(lua, "f", &frame); /* Fails only for invalid options. */
     }
 }
 
@@ -223,7 +223,7 @@ void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua)
     lua_pushnil(lua);
     while (lua_next(lua, -2)) {
         lua_setfenv(lua, -2);
-        /* So a run that is stopped here leaves less to the next. */
+        /* Remove the entry, so that a run that is stopped here leaves less work for the next one. */
         lua_pushvalue(lua, -1);
         lua_pushnil(lua);
         lua_rawset(lua, -4);

@@ -14,16 +14,16 @@ static int string_rep(lua_State *lua)
     sandbox_text_reserve(&text, total);
     if (total > 0) sandbox_text_add(&text, data, size);
     while (text.size < total) {
-        const size_t lacking = total - text.size;
-        sandbox_text_add(&text, text.data, lacking < text.size ? lacking : text.size);
+        const size_t missing = total - text.size;
+        sandbox_text_add(&text, text.data, missing < text.size ? missing : text.size);
     }
     sandbox_text_push(&text);
     return 1;
 }
 
-enum change { LOWER, UPPER, REVERSE };
+enum transform { LOWER, UPPER, REVERSE };
 
-static int change_bytes(lua_State *lua, enum change change)
+static int transform_bytes(lua_State *lua, enum transform transform)
 {
     size_t size;
     const uint8_t *data = (const uint8_t *)luaL_checklstring(lua, 1, &size);
@@ -31,9 +31,9 @@ static int change_bytes(lua_State *lua, enum change change)
     sandbox_text_init(&text, lua);
     sandbox_text_reserve(&text, size);
     for (size_t at = 0; at < size; at++) {
-        text.data[at] = (char)(change == LOWER   ? tolower(data[at])
-                               : change == UPPER ? toupper(data[at])
-                                                 : data[size - 1 - at]);
+        text.data[at] = (char)(transform == LOWER   ? tolower(data[at])
+                               : transform == UPPER ? toupper(data[at])
+                                                    : data[size - 1 - at]);
         if (at % 256 == 255) sandbox_spend(text.sandbox, lua, 128);
     }
     text.size = size;
@@ -43,17 +43,17 @@ static int change_bytes(lua_State *lua, enum change change)
 
 static int string_lower(lua_State *lua)
 {
-    return change_bytes(lua, LOWER);
+    return transform_bytes(lua, LOWER);
 }
 
 static int string_upper(lua_State *lua)
 {
-    return change_bytes(lua, UPPER);
+    return transform_bytes(lua, UPPER);
 }
 
 static int string_reverse(lua_State *lua)
 {
-    return change_bytes(lua, REVERSE);
+    return transform_bytes(lua, REVERSE);
 }
 
 static int string_byte(lua_State *lua)

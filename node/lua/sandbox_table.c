@@ -23,27 +23,27 @@ static int table_insert(lua_State *lua)
 {
     sandbox_check_writable(lua, 1);
     const int64_t end = length_of(lua) + 1;
-    int64_t place = end;
+    int64_t position = end;
     if (lua_gettop(lua) == 3) {
         struct sandbox *sandbox = sandbox_of(lua);
-        place = luaL_checkint(lua, 2);
-        for (int64_t i = end; i > place; i--) move(sandbox, lua, i - 1, i);
+        position = luaL_checkint(lua, 2);
+        for (int64_t i = end; i > position; i--) move(sandbox, lua, i - 1, i);
     } else if (lua_gettop(lua) != 2) {
         return luaL_error(lua, "wrong number of arguments to 'insert'");
     }
-    lua_rawseti(lua, 1, (int)place);
+    lua_rawseti(lua, 1, (int)position);
     return 0;
 }
 
-/* A read-only table has the length 0, so this and table_sort() write nothing to it. */
+/* A read-only table has length 0, so this function and table_sort() never write to one. */
 static int table_remove(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     const int64_t last = length_of(lua);
-    const int64_t place = luaL_optint(lua, 2, (int)last);
-    if (place < 1 || place > last) return 0;
-    lua_rawgeti(lua, 1, (int)place);
-    for (int64_t i = place; i < last; i++) move(sandbox, lua, i + 1, i);
+    const int64_t position = luaL_optint(lua, 2, (int)last);
+    if (position < 1 || position > last) return 0;
+    lua_rawgeti(lua, 1, (int)position);
+    for (int64_t i = position; i < last; i++) move(sandbox, lua, i + 1, i);
     lua_pushnil(lua);
     lua_rawseti(lua, 1, (int)last);
     return 1;
@@ -75,26 +75,27 @@ static int table_concat(lua_State *lua)
 static int table_maxn(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
-    lua_Number most = 0;
+    lua_Number max = 0;
     sandbox_check_readable(lua, 1);
     for (lua_pushnil(lua); lua_next(lua, 1); lua_pop(lua, 1)) {
-        if (lua_type(lua, -2) == LUA_TNUMBER && lua_tonumber(lua, -2) > most) {
-            most = lua_tonumber(lua, -2);
+        if (lua_type(lua, -2) == LUA_TNUMBER && lua_tonumber(lua, -2) > max) {
+            max = lua_tonumber(lua, -2);
         }
         sandbox_spend(sandbox, lua, ELEMENT_TICKS);
     }
-    lua_pushnumber(lua, most);
+    lua_pushnumber(lua, max);
     return 1;
 }
 
-/* Calls argument 2 with the key and the value on the top, which stay. True if it returns something, which is pushed. */
+/* Calls argument 2 with the key and value on top of the stack, which stay there. Pushes a non-nil result and returns
+ * true. */
 static bool visit(lua_State *lua)
 {
     lua_pushvalue(lua, 2);
     lua_pushvalue(lua, -3);
     lua_pushvalue(lua, -3);
     lua_call(lua, 2, 1);
-    /* The hook does not see a function in C, and that may have walked a long string. */
+    /* The hook does not fire in a C function, which may have scanned a long string. */
     sandbox_attend(sandbox_of(lua), lua, CALL_TICKS);
     if (!lua_isnil(lua, -1)) return true;
     lua_pop(lua, 1);
@@ -124,7 +125,7 @@ static int table_foreachi(lua_State *lua)
     return 0;
 }
 
-/* The operator <. Strings compare by their bytes, as they do for Lua in the locale "C", which the node never leaves. */
+/* The < operator. Strings compare bytewise, as Lua does in the "C" locale, which the node always uses. */
 static int is_less(lua_State *lua)
 {
     uint64_t ticks = CALL_TICKS;
@@ -145,7 +146,7 @@ static int is_less(lua_State *lua)
     return 1;
 }
 
-static int is_less_by_c(lua_State *lua)
+static int call_c_comparator(lua_State *lua)
 {
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
@@ -154,7 +155,8 @@ static int is_less_by_c(lua_State *lua)
     return 1;
 }
 
-/* Lua's own sorts, so that equal elements end in the order that scripts know. Each comparison passes the hook or us. */
+/* Uses Lua's sort, so that equal elements end up in the order that scripts expect. Every comparison is counted, by the
+ * hook or by a comparator above. */
 static int table_sort(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
@@ -163,7 +165,7 @@ static int table_sort(lua_State *lua)
         lua_pushcfunction(lua, is_less);
         lua_replace(lua, 2);
     } else if (lua_iscfunction(lua, 2)) {
-        lua_pushcclosure(lua, is_less_by_c, 1);
+        lua_pushcclosure(lua, call_c_comparator, 1);
     }
     return sandbox_of(lua)->sort(lua);
 }

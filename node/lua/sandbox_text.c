@@ -16,9 +16,9 @@ void sandbox_text_init(struct sandbox_text *text, lua_State *lua)
 
 static void copy(struct sandbox_text *text, char *to, const char *from, size_t size)
 {
-    const size_t most = SANDBOX_PIECE_SIZE * SANDBOX_COPY_BYTES;
-    for (size_t at = 0; at < size; at += most) {
-        const size_t piece = size - at < most ? size - at : most;
+    const size_t chunk_size = SANDBOX_PIECE_SIZE * SANDBOX_COPY_BYTES;
+    for (size_t at = 0; at < size; at += chunk_size) {
+        const size_t piece = size - at < chunk_size ? size - at : chunk_size;
         memcpy(to + at, from + at, piece);
         sandbox_spend(text->sandbox, text->lua, 2 + piece / SANDBOX_COPY_BYTES);
     }
@@ -27,10 +27,10 @@ static void copy(struct sandbox_text *text, char *to, const char *from, size_t s
 void sandbox_text_reserve(struct sandbox_text *text, uint64_t size)
 {
     if (size <= text->capacity - text->size) return;
-    /* The allocator refuses far less than this. */
+    /* The allocator's own limit is far below INT32_MAX. */
     const size_t needed = text->size + (size < INT32_MAX ? size : INT32_MAX);
-    const size_t ample = text->capacity + text->capacity / 2;
-    text->capacity = needed > ample ? needed : ample;
+    const size_t grown = text->capacity + text->capacity / 2;
+    text->capacity = needed > grown ? needed : grown;
     char *data = lua_newuserdata(text->lua, text->capacity);
     copy(text, data, text->data, text->size);
     text->data = data;

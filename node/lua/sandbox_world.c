@@ -5,7 +5,7 @@
 
 #define UNIT_SECONDS 250e-9
 
-/* The generator of lrand48(), which Redis has: after math.randomseed() both give the same numbers. */
+/* The lrand48() generator, as in Redis: after math.randomseed() both produce the same numbers. */
 static lua_Number next_fraction(struct sandbox *sandbox)
 {
     sandbox->random = (sandbox->random * UINT64_C(0x5deece66d) + 11) & ((UINT64_C(1) << 48) - 1);

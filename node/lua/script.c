@@ -12,10 +12,10 @@
 #define SOURCE_NAME_SIZE_MAX 4096u
 #define ARGS_PER_CHARGE 64u
 
-STATIC_CHECK(SCRIPT_STACK_SIZE >= SANDBOX_STACK_SIZE, "a script runs in a box");
+STATIC_CHECK(SCRIPT_STACK_SIZE >= SANDBOX_STACK_SIZE, "a script runs in a sandbox");
 
 /* The argument of a function that the sandbox calls. */
-struct errand {
+struct request {
     struct script_machine *machine;
     struct script_entry *entry;
     const struct script_call *call;
@@ -23,8 +23,8 @@ struct errand {
 
 /* ---- errors --------------------------------------------------------------------------------------------- */
 
-/* The place of an error that a C function raised is that of its caller. */
-static void note_place(struct script_machine *machine, lua_State *lua)
+/* Records where an error was raised. For a C function, that is the location of its caller. */
+static void record_location(struct script_machine *machine, lua_State *lua)
 {
     machine->place.size = 0;
     lua_Debug frame;
@@ -32,17 +32,17 @@ static void note_place(struct script_machine *machine, lua_State *lua)
         if (!lua_getstack(lua, level, &frame) || !lua_getinfo(lua, "Sl", &frame)) return;
         if (strcmp(frame.what, "C") != 0) break;
     }
-    /* The source of what loadstring() made is its text. */
+    /* The source name of a loadstring() chunk is its whole text. */
     buf_append(&machine->place, frame.source, strnlen(frame.source, SOURCE_NAME_SIZE_MAX));
     buf_printf(&machine->place, ":%d", frame.currentline);
 }
 
-/* Sees an error while the stack is as it was, and makes it a table or a string. */
-static int see_error(lua_State *lua)
+/* Runs before the stack unwinds, and converts the error to a table or a string. */
+static int error_handler(lua_State *lua)
 {
     lua_settop(lua, 1);
     if (sandbox_is_ending(sandbox_of(lua))) return 1;
-    note_place(script_machine_of(lua), lua);
+    record_location(script_machine_of(lua), lua);
     if (lua_istable(lua, 1) || lua_isstring(lua, 1)) return 1;
     lua_getglobal(lua, "tostring");
     lua_insert(lua, 1);
@@ -50,8 +50,8 @@ static int see_error(lua_State *lua)
     return 1;
 }
 
-/* With the error on the top, of the script or function @name. */
-static void fail(struct script_machine *machine, lua_State *lua, struct slice name)
+/* Replies with the error on top of the stack, which the script or function @name raised. */
+static void reply_runtime_error(struct script_machine *machine, lua_State *lua, struct slice name)
 {
     struct slice parts[] = {
         {0}, {0}, slice_text(" script: "), name, slice_text(", on "), {0}, slice_text(".")};
@@ -62,19 +62,19 @@ static void fail(struct script_machine *machine, lua_State *lua, struct slice na
 
 /* ---- the sandbox ----------------------------------------------------------------------------- */
 
-static bool go_on(void *context, uint64_t units)
+static bool ignore_work(void *context, uint64_t units)
 {
     (void)context;
     (void)units;
     return true;
 }
 
-static int furnish(lua_State *lua)
+static int install_libraries(lua_State *lua)
 {
     struct script_machine *machine = lua_touserdata(lua, 1);
     codecs_open(lua);
     script_api_open(machine, lua);
-    script_push_function(machine, lua, see_error);
+    script_push_function(machine, lua, error_handler);
     machine->handler = luaL_ref(lua, LUA_REGISTRYINDEX);
     lua_newtable(lua);
     machine->library = luaL_ref(lua, LUA_REGISTRYINDEX);
@@ -89,14 +89,15 @@ static void drop_sandbox_if_large(struct script_machine *machine)
     script_cache_clear(&machine->cache);
 }
 
-static void need_sandbox(struct script_machine *machine)
+static void ensure_sandbox(struct script_machine *machine)
 {
-    static const struct sandbox_run unbounded = {.work = go_on, .memory_max = SCRIPT_IDLE_SIZE_MAX};
+    static const struct sandbox_run unbounded = {.work = ignore_work,
+                                                 .memory_max = SCRIPT_IDLE_SIZE_MAX};
     drop_sandbox_if_large(machine);
     if (machine->sandbox != NULL) return;
     machine->sandbox = sandbox_create();
     machine->has_arguments = false;
-    CHECK(sandbox_call(machine->sandbox, &unbounded, furnish, machine) == SANDBOX_DONE);
+    CHECK(sandbox_call(machine->sandbox, &unbounded, install_libraries, machine) == SANDBOX_DONE);
 }
 
 struct script_machine *script_create(void)
@@ -128,7 +129,8 @@ uint64_t script_size(const struct script_machine *machine)
 
 /* ---- a run ---------------------------------------------------------------------------------------------- */
 
-static void begin(struct script_machine *machine, const struct script_host *host, const char *sha)
+static void begin_run(struct script_machine *machine, const struct script_host *host,
+                      const char *sha)
 {
     machine->host = host;
     machine->end = SCRIPT_DONE;
@@ -137,44 +139,45 @@ static void begin(struct script_machine *machine, const struct script_host *host
     memcpy(machine->sha, sha, SHA1_TEXT_SIZE);
 }
 
-static void enter(struct errand *errand, lua_CFunction function)
+static void run_in_sandbox(struct request *request, lua_CFunction function)
 {
-    struct script_machine *machine = errand->machine;
+    struct script_machine *machine = request->machine;
     const struct script_host *host = machine->host;
     const struct sandbox_run run = {.work = host->work,
                                     .context = host->context,
                                     .memory_max = host->memory_max,
                                     .seed = host->seed};
-    const enum sandbox_end end = sandbox_call(machine->sandbox, &run, function, errand);
+    const enum sandbox_end end = sandbox_call(machine->sandbox, &run, function, request);
     if (end == SANDBOX_DONE || machine->end == SCRIPT_TOO_LONG) return;
     if (end != SANDBOX_FAILED) {
         machine->end = end == SANDBOX_STOPPED ? SCRIPT_STOPPED : SCRIPT_NO_MEMORY;
         return;
     }
-    /* A metamethod of an error has failed, too. */
+    /* An error outside the script's protected call, such as in a metamethod of the error value. */
     lua_State *lua = sandbox_state(machine->sandbox);
     const bool is_text = lua_type(lua, -1) == LUA_TSTRING;
     script_reply_refusal(machine, "",
                          is_text ? script_string(lua, -1) : slice_text("unknown error"));
 }
 
-static inline void empty(struct buf *buf)
+static inline void reset_buffer(struct buf *buf)
 {
     buf->size = 0;
     if (buf->capacity > BUFFER_KEEP_SIZE) buf_close(buf);
 }
 
-/* What the run has made goes to @done, which may be NULL, and its error to @failed. */
-static enum script_end finish(struct script_machine *machine, struct buf *done, struct buf *failed)
+/* Appends the run's output to @done, which may be NULL, or its error to @failed. */
+static enum script_end finish_run(struct script_machine *machine, struct buf *done,
+                                  struct buf *failed)
 {
     struct buf *out = machine->end == SCRIPT_DONE ? done : NULL;
     if (machine->end == SCRIPT_FAILED) out = failed;
     if (out != NULL) buf_append(out, machine->reply.data, machine->reply.size);
-    empty(&machine->text);
-    empty(&machine->place);
-    empty(&machine->reply);
-    empty(&machine->args);
-    empty(&machine->levels);
+    reset_buffer(&machine->text);
+    reset_buffer(&machine->place);
+    reset_buffer(&machine->reply);
+    reset_buffer(&machine->args);
+    reset_buffer(&machine->levels);
     machine->host = NULL;
     return machine->end;
 }
@@ -191,9 +194,9 @@ bool script_is_compiled(struct script_machine *machine, const char *sha, bool is
 
 static int compile(lua_State *lua)
 {
-    const struct errand *errand = lua_touserdata(lua, 1);
-    struct script_machine *machine = errand->machine;
-    struct script_entry *entry = errand->entry;
+    const struct request *request = lua_touserdata(lua, 1);
+    struct script_machine *machine = request->machine;
+    struct script_entry *entry = request->entry;
     const struct slice text = buf_slice(&machine->text);
     const bool is_library = entry->is_library;
     if (sandbox_load(lua, text, is_library ? "@user_function" : "@user_script") != 0) {
@@ -216,8 +219,8 @@ static void compile_text(struct script_machine *machine, struct script_entry *en
                          struct slice text)
 {
     buf_append(&machine->text, text.data, text.size);
-    need_sandbox(machine);
-    enter(&(struct errand){.machine = machine, .entry = entry}, compile);
+    ensure_sandbox(machine);
+    run_in_sandbox(&(struct request){.machine = machine, .entry = entry}, compile);
     if (machine->end != SCRIPT_DONE) drop_sandbox_if_large(machine);
 }
 
@@ -225,9 +228,9 @@ enum script_end script_compile(struct script_machine *machine, const struct scri
                                const char *sha, struct slice text, struct buf *out)
 {
     struct script_entry entry = {.is_library = false};
-    begin(machine, host, sha);
+    begin_run(machine, host, sha);
     if (script_header_read(machine, &text, &entry.flags)) compile_text(machine, &entry, text);
-    return finish(machine, NULL, out);
+    return finish_run(machine, NULL, out);
 }
 
 enum script_end script_load_library(struct script_machine *machine, const struct script_host *host,
@@ -236,12 +239,12 @@ enum script_end script_load_library(struct script_machine *machine, const struct
 {
     struct script_entry entry = {.is_library = true};
     struct slice name = {0};
-    begin(machine, host, sha);
+    begin_run(machine, host, sha);
     if (script_header_read_library(machine, &text, &name)) {
         buf_sized(&machine->reply, name);
         compile_text(machine, &entry, text);
     }
-    return finish(machine, outline, out);
+    return finish_run(machine, outline, out);
 }
 
 /* ---- running -------------------------------------------------------------------------------------------- */
@@ -258,40 +261,41 @@ static void push_array(lua_State *lua, const struct slice *items, uint32_t count
     }
 }
 
-/* Calls what is on the stack above the handler of errors, and makes the reply. */
-static void perform(struct script_machine *machine, lua_State *lua, int handler, struct slice name)
+/* Calls the function above the error handler on the stack, and builds the reply. */
+static void call_and_reply(struct script_machine *machine, lua_State *lua, int handler,
+                           struct slice name)
 {
     if (lua_pcall(lua, lua_gettop(lua) - handler - 1, 1, handler) == 0) {
-        /* Two slots, as in Redis: the depth at which a reply ends follows from that. */
+        /* Use two stack slots, as Redis does, because that determines the depth at which a reply is cut off. */
         lua_replace(lua, 2);
         lua_settop(lua, 2);
         script_reply_value(machine, lua);
         return;
     }
     if (sandbox_is_ending(sandbox_of(lua))) (void)lua_error(lua);
-    fail(machine, lua, name);
+    reply_runtime_error(machine, lua, name);
 }
 
 static int run_script(lua_State *lua)
 {
-    const struct errand *errand = lua_touserdata(lua, 1);
-    struct script_machine *machine = errand->machine;
+    const struct request *request = lua_touserdata(lua, 1);
+    struct script_machine *machine = request->machine;
     codecs_reset(lua);
     machine->has_arguments = true;
-    push_array(lua, errand->call->keys, errand->call->key_count);
+    push_array(lua, request->call->keys, request->call->key_count);
     sandbox_set_global(lua, "KEYS");
-    push_array(lua, errand->call->args, errand->call->arg_count);
+    push_array(lua, request->call->args, request->call->arg_count);
     sandbox_set_global(lua, "ARGV");
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->handler);
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, errand->entry->reference);
-    perform(machine, lua, 2, slice_of(machine->sha, SHA1_TEXT_SIZE));
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, request->entry->reference);
+    call_and_reply(machine, lua, 2, slice_of(machine->sha, SHA1_TEXT_SIZE));
     return 0;
 }
 
 static int run_function(lua_State *lua)
 {
-    const struct errand *errand = lua_touserdata(lua, 1);
-    struct script_machine *machine = errand->machine;
+    const struct request *request = lua_touserdata(lua, 1);
+    struct script_machine *machine = request->machine;
     codecs_reset(lua);
     if (machine->has_arguments) {
         lua_pushnil(lua);
@@ -300,16 +304,16 @@ static int run_function(lua_State *lua)
         sandbox_set_global(lua, "ARGV");
         machine->has_arguments = false;
     }
-    lua_rawgeti(lua, LUA_REGISTRYINDEX, errand->entry->reference);
-    if (!script_library_find(lua, errand->call->function)) {
+    lua_rawgeti(lua, LUA_REGISTRYINDEX, request->entry->reference);
+    if (!script_library_find(lua, request->call->function)) {
         script_reply_refusal(machine, "Function not found", (struct slice){0});
         return 0;
     }
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->handler);
     lua_insert(lua, 3);
-    push_array(lua, errand->call->keys, errand->call->key_count);
-    push_array(lua, errand->call->args, errand->call->arg_count);
-    perform(machine, lua, 3, script_string(lua, 2));
+    push_array(lua, request->call->keys, request->call->key_count);
+    push_array(lua, request->call->args, request->call->arg_count);
+    call_and_reply(machine, lua, 3, script_string(lua, 2));
     return 0;
 }
 
@@ -317,13 +321,13 @@ enum script_end script_run(struct script_machine *machine, const struct script_h
                            const struct script_call *call, struct buf *out)
 {
     const bool is_function = call->function.data != NULL;
-    struct errand errand = {.machine = machine,
-                            .entry = script_cache_find(&machine->cache, call->sha, is_function),
-                            .call = call};
-    CHECK(errand.entry != NULL);
-    begin(machine, host, call->sha);
+    struct request request = {.machine = machine,
+                              .entry = script_cache_find(&machine->cache, call->sha, is_function),
+                              .call = call};
+    CHECK(request.entry != NULL);
+    begin_run(machine, host, call->sha);
     machine->client_protocol = call->protocol;
-    enter(&errand, is_function ? run_function : run_script);
+    run_in_sandbox(&request, is_function ? run_function : run_script);
     drop_sandbox_if_large(machine);
-    return finish(machine, out, out);
+    return finish_run(machine, out, out);
 }

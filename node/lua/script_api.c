@@ -25,7 +25,7 @@ int script_raise(lua_State *lua, const char *text)
     return lua_error(lua);
 }
 
-/* Without its fraction; -1 unless that is from 0 to @max. What is no number is 0. */
+/* Returns the argument truncated to an integer, or -1 if that is outside 0 to @max. A non-number counts as 0. */
 static int small_number(lua_State *lua, int index, int max)
 {
     if (lua_type(lua, index) == LUA_TSTRING) sandbox_work(lua, lua_objlen(lua, index) / 64);
@@ -33,15 +33,15 @@ static int small_number(lua_State *lua, int index, int max)
     return number > -1 && number < max + 1 ? (int)number : -1;
 }
 
-/* The arguments on the stack, which they borrow from. NULL with an error on the top. */
-static const struct slice *take_args(struct script_machine *machine, lua_State *lua, int count)
+/* Returns the arguments as slices that borrow from the stack. On failure, pushes an error and returns NULL. */
+static const struct slice *collect_args(struct script_machine *machine, lua_State *lua, int count)
 {
     if (count == 0) {
         push_error(lua, "Please specify at least one argument for this redis lib call");
         return NULL;
     }
-    const uint64_t room = (uint64_t)count * (sizeof(struct slice) + DECIMAL_TEXT_SIZE);
-    if (room > machine->args.capacity) (void)buf_reserve(&machine->args, room);
+    const uint64_t space = (uint64_t)count * (sizeof(struct slice) + DECIMAL_TEXT_SIZE);
+    if (space > machine->args.capacity) (void)buf_reserve(&machine->args, space);
     struct slice *args = (struct slice *)machine->args.data;
     char *digits = (char *)(args + count);
     uint64_t size = 0;
@@ -63,12 +63,12 @@ static const struct slice *take_args(struct script_machine *machine, lua_State *
     return args;
 }
 
-/* False: what it has pushed is an error. */
+/* Pushes the command's result. Returns false if the result is an error. */
 static bool run_command(lua_State *lua)
 {
     struct script_machine *machine = script_machine_of(lua);
     const int count = lua_gettop(lua);
-    const struct slice *args = take_args(machine, lua, count);
+    const struct slice *args = collect_args(machine, lua, count);
     if (args == NULL) return false;
     const struct script_host *host = machine->host;
     struct slice reply = {0};
@@ -87,7 +87,7 @@ static int api_call(lua_State *lua)
 
 static int api_pcall(lua_State *lua)
 {
-    (void)run_command(lua); /* An error is a result like any other. */
+    (void)run_command(lua); /* An error is returned as a value. */
     return 1;
 }
 
@@ -95,7 +95,7 @@ static int api_acl_check_cmd(lua_State *lua)
 {
     struct script_machine *machine = script_machine_of(lua);
     const int count = lua_gettop(lua);
-    const struct slice *args = take_args(machine, lua, count);
+    const struct slice *args = collect_args(machine, lua, count);
     if (args == NULL) return lua_error(lua);
     bool is_allowed = false;
     const char *error = machine->host->check(machine->host->context, args, (uint32_t)count,
@@ -115,7 +115,7 @@ static int api_setresp(lua_State *lua)
     return 0;
 }
 
-/* False with an error on the top. */
+/* On failure, pushes an error and returns false. */
 static bool has_one_string(lua_State *lua)
 {
     if (lua_gettop(lua) == 1 && lua_type(lua, 1) == LUA_TSTRING) return true;
@@ -127,9 +127,9 @@ static int api_error_reply(lua_State *lua)
 {
     if (!has_one_string(lua)) return 1;
     const struct slice text = script_string(lua, 1);
-    const bool has_sign = text.data[0] == RESP_ERROR;
+    const bool has_prefix = text.data[0] == RESP_ERROR;
     sandbox_work(lua, 1 + text.size / (SCRIPT_BYTES_PER_UNIT / 2));
-    script_value_push_error(lua, slice_of(text.data + has_sign, text.size - has_sign));
+    script_value_push_error(lua, slice_of(text.data + has_prefix, text.size - has_prefix));
     return 1;
 }
 
@@ -176,15 +176,15 @@ static int api_log(lua_State *lua)
         const struct slice word = script_string(lua, i);
         if (word.data == NULL) continue;
         if (i > 2) buf_u8(text, ' ');
-        const uint64_t room = SCRIPT_LOG_SIZE_MAX - text->size;
-        buf_append(text, word.data, word.size < room ? word.size : room);
+        const uint64_t space = SCRIPT_LOG_SIZE_MAX - text->size;
+        buf_append(text, word.data, word.size < space ? word.size : space);
     }
     sandbox_work(lua, 8 + (uint64_t)count);
     machine->host->log(machine->host->context, level, buf_slice(text));
     return 0;
 }
 
-/* Every write is replicated, whatever a script asks for: the log is the only place that it could be in. */
+/* Only validates the flags. Every write goes through the Raft log, so it is always replicated. */
 static int api_set_repl(lua_State *lua)
 {
     if (lua_gettop(lua) != 1) return script_raise(lua, "redis.set_repl() requires one argument.");
@@ -199,7 +199,7 @@ static int api_replicate_commands(lua_State *lua)
     return 1;
 }
 
-/* These two answer as Redis does outside of its debugger. */
+/* redis.breakpoint() and redis.debug() behave as in Redis outside its debugger. */
 static int api_breakpoint(lua_State *lua)
 {
     lua_pushboolean(lua, false);
@@ -217,7 +217,7 @@ enum { AT_RUN = 1, AT_LOAD = 2, ALWAYS = AT_RUN | AT_LOAD };
 static const struct field {
     const char *name;
     int when;
-    int number; /* unless it is a function */
+    int number; /* used if function is NULL */
     lua_CFunction function;
 } fields[] = {
     {"call", AT_RUN, 0, api_call},
@@ -244,7 +244,7 @@ static const struct field {
     {"register_function", AT_LOAD, 0, script_library_register},
 };
 
-/* A byte for each of its three parts. */
+/* Encodes the Redis version with one byte each for major, minor and patch. */
 static long version_number(void)
 {
     char *end = NULL;

@@ -23,7 +23,7 @@ struct script_entry *script_cache_find(struct script_cache *cache, const char *s
     return NULL;
 }
 
-/* What leads to @entry: its bucket, or the entry before it there. */
+/* Returns the link that points to @entry: its bucket head, or the next field of its predecessor. */
 static uint16_t *link_to(struct script_cache *cache, const struct script_entry *entry)
 {
     uint16_t *link = bucket_of(cache, entry->sha);
@@ -31,7 +31,7 @@ static uint16_t *link_to(struct script_cache *cache, const struct script_entry *
     return link;
 }
 
-static void forget(struct script_cache *cache, lua_State *lua, struct script_entry *entry)
+static void evict(struct script_cache *cache, lua_State *lua, struct script_entry *entry)
 {
     const int reference = entry->reference;
     const struct script_entry *last = &cache->entries[cache->count - 1];
@@ -42,7 +42,7 @@ static void forget(struct script_cache *cache, lua_State *lua, struct script_ent
         *entry = *last;
     }
     cache->count--;
-    /* At last, since it may raise an error. */
+    /* This call comes last because it may raise an error. */
     luaL_unref(lua, LUA_REGISTRYINDEX, reference);
 }
 
@@ -57,11 +57,11 @@ static struct script_entry *oldest(struct script_cache *cache)
 
 void script_cache_add(struct script_cache *cache, lua_State *lua, const struct script_entry *entry)
 {
-    struct script_entry *before = script_cache_find(cache, entry->sha, entry->is_library);
-    if (before != NULL) forget(cache, lua, before);
+    struct script_entry *existing = script_cache_find(cache, entry->sha, entry->is_library);
+    if (existing != NULL) evict(cache, lua, existing);
     while (cache->count == SCRIPT_CACHE_COUNT_MAX ||
            (cache->count > 0 && cache->size + entry->size > SCRIPT_CACHE_SIZE_MAX)) {
-        forget(cache, lua, oldest(cache));
+        evict(cache, lua, oldest(cache));
     }
     const int reference = luaL_ref(lua, LUA_REGISTRYINDEX);
     uint16_t *bucket = bucket_of(cache, entry->sha);

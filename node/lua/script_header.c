@@ -32,16 +32,16 @@ const char *script_name_fault(struct slice name)
     if (name.size > SCRIPT_NAME_SIZE_MAX) {
         return "Names of libraries and functions can be at most 1024 characters long";
     }
-    bool is_good = name.size > 0;
-    for (uint64_t i = 0; i < name.size && is_good; i++) {
-        is_good = isalnum(name.data[i]) || name.data[i] == '_';
+    bool is_valid = name.size > 0;
+    for (uint64_t i = 0; i < name.size && is_valid; i++) {
+        is_valid = isalnum(name.data[i]) || name.data[i] == '_';
     }
-    return is_good ? NULL
-                   : "Library names can only contain letters, numbers, or underscores(_) and "
-                     "must be at least one character long";
+    return is_valid ? NULL
+                    : "Library names can only contain letters, numbers, or underscores(_) and "
+                      "must be at least one character long";
 }
 
-static struct slice behind(struct slice text, uint64_t size)
+static struct slice skip_bytes(struct slice text, uint64_t size)
 {
     return slice_of(text.data + size, text.size - size);
 }
@@ -51,7 +51,8 @@ static bool has_shebang(struct slice text)
     return text.size >= 2 && text.data[0] == '#' && text.data[1] == '!';
 }
 
-/* Its words are quoted as those of an inline command. Its line feed stays, so that lines keep their numbers. */
+/* Splits the shebang line with the quoting rules of an inline command. The newline stays in @text, so that line numbers
+ * do not change. */
 static enum resp_status split_line(struct script_machine *machine, struct slice *text)
 {
     static const struct resp_limits limits = {.args_max = SCRIPT_HEADER_SIZE_MAX,
@@ -66,7 +67,7 @@ static enum resp_status split_line(struct script_machine *machine, struct slice 
     resp_parser_init(&machine->header);
     const enum resp_status status = resp_parse(&machine->header, &limits,
                                                slice_of(text->data, size + 1));
-    *text = behind(*text, size);
+    *text = skip_bytes(*text, size);
     return status;
 }
 
@@ -81,7 +82,7 @@ static bool read_flags(struct script_machine *machine, struct slice list, uint32
         if (flag == 0)
             return script_reply_refusal(machine, "Unexpected flag in script shebang: ", name);
         *flags |= flag;
-        list = behind(list, name.size + has_more);
+        list = skip_bytes(list, name.size + has_more);
     }
     return true;
 }
@@ -103,7 +104,7 @@ bool script_header_read(struct script_machine *machine, struct slice *text, uint
         if (words[i].size < 6 || memcmp(words[i].data, "flags=", 6) != 0) {
             return script_reply_refusal(machine, "Unknown lua shebang option: ", words[i]);
         }
-        if (!read_flags(machine, behind(words[i], 6), flags)) return false;
+        if (!read_flags(machine, skip_bytes(words[i], 6), flags)) return false;
     }
     return true;
 }
@@ -126,13 +127,13 @@ bool script_header_read_library(struct script_machine *machine, struct slice *te
             return script_reply_refusal(
                 machine, "Invalid metadata value, name argument was given multiple times", none);
         }
-        *name = behind(words[i], 5);
+        *name = skip_bytes(words[i], 5);
     }
     if (name->data == NULL)
         return script_reply_refusal(machine, "Library name was not given", none);
-    const char *fault = script_name_fault(*name);
-    if (fault != NULL) return script_reply_refusal(machine, fault, none);
-    const struct slice engine = behind(words[0], 2);
+    const char *error = script_name_fault(*name);
+    if (error != NULL) return script_reply_refusal(machine, error, none);
+    const struct slice engine = skip_bytes(words[0], 2);
     if (slice_equal_fold(engine, "lua")) return true;
     const struct slice parts[] = {slice_text("ERR Engine '"), engine, slice_text("' not found")};
     script_reply_failure(machine, parts, 3);

@@ -5,17 +5,17 @@
 
 #include <ctype.h>
 
-/* Where the arguments of redis.register_function() stand on the stack, once they are read. */
+/* Stack slots of the arguments of redis.register_function() after parsing. */
 enum { AT_NAME = 1, AT_CALLBACK, AT_DESCRIPTION, AT_NAMED };
 
-static void push_in_small_letters(lua_State *lua, struct slice name)
+static void push_lowercase(lua_State *lua, struct slice name)
 {
-    char small[SCRIPT_NAME_SIZE_MAX];
-    for (uint64_t i = 0; i < name.size; i++) small[i] = (char)tolower(name.data[i]);
-    lua_pushlstring(lua, small, name.size);
+    char lower[SCRIPT_NAME_SIZE_MAX];
+    for (uint64_t i = 0; i < name.size; i++) lower[i] = (char)tolower(name.data[i]);
+    lua_pushlstring(lua, lower, name.size);
 }
 
-/* Of the table on the top. False: one is unknown. */
+/* Reads the flags from the top table. Returns false for an unknown flag. */
 static bool read_flags(lua_State *lua, uint32_t *flags)
 {
     *flags = 0;
@@ -31,7 +31,7 @@ static bool read_flags(lua_State *lua, uint32_t *flags)
     }
 }
 
-/* Takes the value on the top. NULL, or what is wrong with it. */
+/* Consumes the top value as the named argument @key. Returns an error message, or NULL. */
 static const char *read_named(lua_State *lua, struct slice key, uint32_t *flags)
 {
     if (slice_equal_fold(key, "function_name")) {
@@ -75,8 +75,8 @@ static const char *read_table(lua_State *lua, uint32_t *flags)
         if (!lua_isstring(lua, -2)) {
             return "named argument key given to redis.register_function is not a string";
         }
-        const char *fault = read_named(lua, script_before_zero(script_string(lua, -2)), flags);
-        if (fault != NULL) return fault;
+        const char *error = read_named(lua, script_before_zero(script_string(lua, -2)), flags);
+        if (error != NULL) return error;
     }
     if (lua_isnil(lua, AT_NAME)) return "redis.register_function must get a function name argument";
     if (lua_isnil(lua, AT_CALLBACK)) return "redis.register_function must get a callback argument";
@@ -105,17 +105,17 @@ int script_library_register(lua_State *lua)
                             "redis.register_function can only be called on FUNCTION LOAD command");
     }
     uint32_t flags = 0;
-    const char *fault = read_arguments(lua, &flags);
-    if (fault != NULL) return script_raise(lua, fault);
+    const char *error = read_arguments(lua, &flags);
+    if (error != NULL) return script_raise(lua, error);
     const struct slice name = script_string(lua, AT_NAME);
     const struct slice description = script_string(lua, AT_DESCRIPTION);
-    fault = script_name_fault(name);
-    if (fault != NULL) return script_raise(lua, fault);
+    error = script_name_fault(name);
+    if (error != NULL) return script_raise(lua, error);
     sandbox_work(lua, 4 + name.size / 64);
     script_reply_reserve(machine, lua, name.size + description.size);
 
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->library);
-    push_in_small_letters(lua, name);
+    push_lowercase(lua, name);
     lua_pushvalue(lua, -1);
     lua_rawget(lua, -3);
     if (!lua_isnil(lua, -1)) return script_raise(lua, "Function already exists in the library");
@@ -173,7 +173,7 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
 bool script_library_find(lua_State *lua, struct slice name)
 {
     if (name.size > SCRIPT_NAME_SIZE_MAX) return false;
-    push_in_small_letters(lua, name);
+    push_lowercase(lua, name);
     lua_rawget(lua, -2);
     if (lua_isnil(lua, -1)) return false;
     lua_rawgeti(lua, -1, AT_NAME);

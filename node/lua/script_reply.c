@@ -6,17 +6,17 @@
 #include "storage/base/decimal.h"
 
 #define STEPS_PER_CHARGE 64u
-#define PIECE_SIZE (64u * 1024u)
+#define CHUNK_SIZE (64u * 1024u)
 
 enum shape { SHAPE_ARRAY, SHAPE_MAP, SHAPE_SET };
 
-/* A table whose elements are being written. The stack has the table; of a map or a set also the table within it, and
- * the key at which its walk stands. */
+/* A table whose elements are being written. The stack holds the table and, for a map or set, also the inner table and
+ * the iteration key. */
 struct level {
     enum shape shape;
-    bool
-        is_exhausted; /* The collector has taken entries of a weak table since they were counted. */
-    uint64_t count;   /* of elements; a map has two for each pair */
+    /* The GC has removed entries from a weak table since they were counted. */
+    bool is_exhausted;
+    uint64_t count; /* Elements; a map has two per pair. */
     uint64_t written;
 };
 
@@ -31,12 +31,12 @@ void script_reply_reserve(struct script_machine *machine, lua_State *lua, uint64
     if (size >= SCRIPT_BYTES_PER_UNIT) sandbox_work(lua, size / SCRIPT_BYTES_PER_UNIT);
 }
 
-static struct slice cut(struct slice text)
+static struct slice truncate_line(struct slice text)
 {
     return slice_of(text.data, text.size < SCRIPT_LINE_SIZE_MAX ? text.size : SCRIPT_LINE_SIZE_MAX);
 }
 
-static void put_within_line(struct buf *out, struct slice text)
+static void put_sanitized(struct buf *out, struct slice text)
 {
     if (text.size == 0) return;
     uint8_t *at = buf_extend(out, text.size);
@@ -45,15 +45,15 @@ static void put_within_line(struct buf *out, struct slice text)
     }
 }
 
-/* Appends @text, without line ends, and then one. */
+/* Appends @text with CR and LF replaced by spaces, followed by CRLF. */
 static void put_rest_of_line(struct script_machine *machine, lua_State *lua, struct slice text)
 {
     script_reply_reserve(machine, lua, text.size);
-    for (; text.size > PIECE_SIZE; text.data += PIECE_SIZE, text.size -= PIECE_SIZE) {
-        put_within_line(&machine->reply, slice_of(text.data, PIECE_SIZE));
-        sandbox_work(lua, PIECE_SIZE / SCRIPT_BYTES_PER_UNIT);
+    for (; text.size > CHUNK_SIZE; text.data += CHUNK_SIZE, text.size -= CHUNK_SIZE) {
+        put_sanitized(&machine->reply, slice_of(text.data, CHUNK_SIZE));
+        sandbox_work(lua, CHUNK_SIZE / SCRIPT_BYTES_PER_UNIT);
     }
-    put_within_line(&machine->reply, text);
+    put_sanitized(&machine->reply, text);
     buf_append(&machine->reply, "\r\n", 2);
 }
 
@@ -62,7 +62,7 @@ void script_reply_failure(struct script_machine *machine, const struct slice *pa
     machine->end = SCRIPT_FAILED;
     machine->reply.size = 0;
     buf_u8(&machine->reply, RESP_ERROR);
-    for (uint32_t i = 0; i < count; i++) put_within_line(&machine->reply, cut(parts[i]));
+    for (uint32_t i = 0; i < count; i++) put_sanitized(&machine->reply, truncate_line(parts[i]));
     buf_text(&machine->reply, "\r\n");
 }
 
@@ -82,11 +82,11 @@ void script_reply_message(lua_State *lua, struct slice *parts)
     parts[1] = message.data != NULL ? script_before_zero(message) : slice_text("unknown error");
 }
 
-/* ---- tables that stand for one value: each function finds its field on the top -------------------------- */
+/* ---- tables that encode a single value; the field is on top of the stack -------------------------------- */
 
 static void put_error(struct script_machine *machine, lua_State *lua)
 {
-    struct slice text = script_before_zero(cut(script_string(lua, -1)));
+    struct slice text = script_before_zero(truncate_line(script_string(lua, -1)));
     while (text.size > 0 &&
            (text.data[text.size - 1] == '\r' || text.data[text.size - 1] == '\n')) {
         text.size--;
@@ -119,7 +119,7 @@ static void put_big_number(struct script_machine *machine, lua_State *lua)
     put_rest_of_line(machine, lua, digits);
 }
 
-/* Pushes the field @name of the table on the top if it is of @type. */
+/* Pushes the field @name of the top table if its type is @type. */
 static inline bool has_field(lua_State *lua, const char *name, int type)
 {
     lua_pushlstring(lua, name, strlen(name));
@@ -129,7 +129,7 @@ static inline bool has_field(lua_State *lua, const char *name, int type)
     return false;
 }
 
-/* False: it is none, and popped. */
+/* Returns false, and pops the top table, if that table is not a valid verbatim string. */
 static bool put_verbatim(struct script_machine *machine, lua_State *lua)
 {
     char format[3] = {' ', ' ', ' '};
@@ -153,14 +153,14 @@ static bool put_verbatim(struct script_machine *machine, lua_State *lua)
     return true;
 }
 
-/* False: the table on the top is a collection. Else it is written and popped. */
-static bool put_single(struct script_machine *machine, lua_State *lua)
+/* Writes and pops the top table if it encodes a single value. Returns false for a collection. */
+static bool put_special_table(struct script_machine *machine, lua_State *lua)
 {
     if (has_field(lua, "err", LUA_TSTRING)) {
         put_error(machine, lua);
     } else if (has_field(lua, "ok", LUA_TSTRING)) {
         buf_u8(&machine->reply, RESP_SIMPLE);
-        put_rest_of_line(machine, lua, script_before_zero(cut(script_string(lua, -1))));
+        put_rest_of_line(machine, lua, script_before_zero(truncate_line(script_string(lua, -1))));
     } else if (has_field(lua, "double", LUA_TNUMBER)) {
         put_double(machine, lua_tonumber(lua, -1));
     } else if (has_field(lua, "big_number", LUA_TSTRING)) {
@@ -183,7 +183,7 @@ static uint64_t count_pairs(lua_State *lua)
     return count;
 }
 
-/* Up to the first nil. */
+/* Counts array elements up to the first nil. */
 static uint64_t count_elements(lua_State *lua)
 {
     for (uint64_t count = 0;; count++) {
@@ -214,7 +214,7 @@ static void open_collection(struct script_machine *machine, lua_State *lua)
     sandbox_work(lua, 2);
 }
 
-/* Leaves the next element of @level on the top. */
+/* Pushes the next element of @level. */
 static void push_element(lua_State *lua, struct level *level)
 {
     const uint64_t at = level->written++;
@@ -222,7 +222,7 @@ static void push_element(lua_State *lua, struct level *level)
         lua_rawgeti(lua, -1, (int)at + 1);
         return;
     }
-    /* The value of a pair has waited below its key. */
+    /* The value of a pair is already on the stack, where it was below its key. */
     if (level->shape == SHAPE_MAP && at % 2 == 1) return;
     if (level->is_exhausted) lua_pop(lua, 1);
     if (level->is_exhausted || !lua_next(lua, -2)) {
@@ -234,7 +234,7 @@ static void push_element(lua_State *lua, struct level *level)
     lua_pushvalue(lua, level->shape == SHAPE_SET ? -1 : -2);
 }
 
-/* Leaves the next value that is to be written on the top. False: there is none. */
+/* Pushes the next value to write. Returns false if no value is left. */
 static bool push_next(struct script_machine *machine, lua_State *lua)
 {
     struct buf *levels = &machine->levels;
@@ -263,18 +263,18 @@ static void put_boolean(struct script_machine *machine, bool value)
     }
 }
 
-/* What does not fit is the least integer, as in Redis on x86-64. */
+/* An out-of-range number becomes INT64_MIN, as in Redis on x86-64. */
 static int64_t integer_of(double number)
 {
     return number > -0x1p63 && number < 0x1p63 ? (int64_t)number : INT64_MIN;
 }
 
-/* Writes and pops the value on the top, or opens it. */
+/* Writes and pops the top value, or opens it if it is a collection. */
 static void put_value(struct script_machine *machine, lua_State *lua)
 {
     const int type = lua_type(lua, -1);
     if (machine->levels.size > 0 && !lua_checkstack(lua, 4)) {
-        /* The stack of Lua bounds the depth, to some 8000 arrays: a table may contain itself. */
+        /* The Lua stack limits the depth to about 8000 arrays, which also stops a table that contains itself. */
         resp_put_error(&machine->reply, "ERR reached lua stack limit");
     } else if (type == LUA_TSTRING) {
         const struct slice bytes = script_string(lua, -1);
@@ -287,7 +287,7 @@ static void put_value(struct script_machine *machine, lua_State *lua)
     } else if (type != LUA_TTABLE) {
         resp_put_null(&machine->reply, machine->client_protocol);
     } else {
-        if (!put_single(machine, lua)) open_collection(machine, lua);
+        if (!put_special_table(machine, lua)) open_collection(machine, lua);
         return;
     }
     lua_pop(lua, 1);

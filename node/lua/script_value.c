@@ -10,8 +10,8 @@
 /* An aggregate whose table is on the stack. */
 struct level {
     uint8_t kind;   /* enum resp_kind */
-    uint64_t count; /* of elements; a map has two for each pair */
-    uint64_t taken;
+    uint64_t count; /* Elements; a map has two per pair. */
+    uint64_t stored;
 };
 
 static bool is_line_end(uint8_t byte)
@@ -24,7 +24,7 @@ static void push_slice(lua_State *lua, struct slice text)
     lua_pushlstring(lua, (const char *)text.data, text.size);
 }
 
-/* Replaces the value on the top by a table with it as the field @name. */
+/* Replaces the top value with a table that holds it in the field @name. */
 static void wrap(lua_State *lua, const char *name)
 {
     lua_createtable(lua, 0, 1);
@@ -35,10 +35,10 @@ static void wrap(lua_State *lua, const char *name)
 void script_value_push_error(lua_State *lua, struct slice text)
 {
     text = script_before_zero(text);
-    const uint8_t *blank = memchr(text.data, ' ', text.size);
-    const uint8_t *first = blank != NULL ? blank + 1 : text.data;
+    const uint8_t *space = memchr(text.data, ' ', text.size);
+    const uint8_t *first = space != NULL ? space + 1 : text.data;
     const uint8_t *end = text.data + text.size;
-    push_slice(lua, blank != NULL ? slice_of(text.data, (uint64_t)(first - text.data))
+    push_slice(lua, space != NULL ? slice_of(text.data, (uint64_t)(first - text.data))
                                   : slice_text("ERR "));
     while (first < end && is_line_end(*first)) first++;
     while (first < end && is_line_end(end[-1])) end--;
@@ -47,8 +47,8 @@ void script_value_push_error(lua_State *lua, struct slice text)
     wrap(lua, "err");
 }
 
-/* Replies are the node's own, so they are whole. */
-static struct slice take_line(struct reader *reader)
+/* The node itself produced the reply, so it is complete and well-formed. */
+static struct slice read_line(struct reader *reader)
 {
     const uint8_t *first = reader->at;
     const uint8_t *end = first;
@@ -58,7 +58,7 @@ static struct slice take_line(struct reader *reader)
     return slice_of(first, (uint64_t)(end - first));
 }
 
-static struct slice take_bytes(struct reader *reader, int64_t size)
+static struct slice read_bytes(struct reader *reader, int64_t size)
 {
     CHECK(size >= 0 && reader->end - reader->at >= size + 2);
     const struct slice bytes = slice_of(reader->at, (uint64_t)size);
@@ -95,12 +95,12 @@ static void push_double(lua_State *lua, struct slice line)
 static void push_scalar(lua_State *lua, struct reader *reader, uint8_t kind, struct slice line)
 {
     switch (kind) {
-    case RESP_BULK: push_slice(lua, take_bytes(reader, integer_of(line))); break;
+    case RESP_BULK: push_slice(lua, read_bytes(reader, integer_of(line))); break;
     case RESP_INT: lua_pushnumber(lua, (lua_Number)integer_of(line)); break;
     case RESP_NULL: lua_pushnil(lua); break;
     case RESP_BOOL: lua_pushboolean(lua, line.data[0] == 't'); break;
     case RESP_DOUBLE: push_double(lua, line); break;
-    case RESP_VERBATIM: push_verbatim(lua, take_bytes(reader, integer_of(line))); break;
+    case RESP_VERBATIM: push_verbatim(lua, read_bytes(reader, integer_of(line))); break;
     case RESP_ERROR:
         script_value_push_error(lua, line);
         /* Unused here, but scripts that print the table see this field in Redis. */
@@ -124,16 +124,16 @@ static struct level open_level(lua_State *lua, uint8_t kind, struct slice line, 
     return (struct level){.kind = kind, .count = kind == RESP_MAP ? 2 * count : count};
 }
 
-/* Moves the value on the top into the table of @level. The key of a map waits for its value. */
+/* Moves the top value into the table of @level. A map key stays on the stack until its value is read. */
 static void store(lua_State *lua, struct level *level)
 {
-    level->taken++;
+    level->stored++;
     if (level->kind == RESP_SET) {
         lua_pushboolean(lua, true);
         lua_rawset(lua, -3);
     } else if (level->kind != RESP_MAP) {
-        lua_rawseti(lua, -2, (int)level->taken);
-    } else if (level->taken % 2 == 0) {
+        lua_rawseti(lua, -2, (int)level->stored);
+    } else if (level->stored % 2 == 0) {
         lua_rawset(lua, -3);
     }
 }
@@ -147,22 +147,22 @@ void script_value_push(lua_State *lua, struct slice reply, int protocol)
         if (count % ELEMENTS_PER_CHARGE == 0) sandbox_work(lua, ELEMENTS_PER_CHARGE / 2);
         CHECK(reader.at < reader.end);
         const uint8_t kind = *reader.at++;
-        const struct slice line = take_line(&reader);
-        bool is_whole = true;
+        const struct slice line = read_line(&reader);
+        bool is_complete = true;
         if ((kind == RESP_BULK || kind == RESP_ARRAY) && line.data[0] == '-') {
             lua_pushboolean(lua, false);
         } else if (kind == RESP_ARRAY || kind == RESP_MAP || kind == RESP_SET ||
                    kind == RESP_PUSH) {
             if (depth == RESP_DEPTH_MAX) (void)script_raise(lua, "The reply is nested too deeply");
             levels[depth++] = open_level(lua, kind, line, protocol);
-            is_whole = false;
+            is_complete = false;
         } else {
             push_scalar(lua, &reader, kind, line);
         }
-        for (; depth > 0; depth--, is_whole = true) {
+        for (; depth > 0; depth--, is_complete = true) {
             struct level *level = &levels[depth - 1];
-            if (is_whole) store(lua, level);
-            if (level->taken < level->count) break;
+            if (is_complete) store(lua, level);
+            if (level->stored < level->count) break;
             if (level->kind == RESP_MAP) wrap(lua, "map");
             if (level->kind == RESP_SET) wrap(lua, "set");
         }
