@@ -14,7 +14,7 @@ struct kv {
     int64_t timeout_ms;
     int64_t next_timeout_ms; /* timeout of the next call only; 0: none */
     int64_t until_ms;        /* deadline of a multi-request call; 0: single request */
-    uint32_t taker;          /* process that took the handle from a pool */
+    uint32_t pool_process;   /* process that took the handle from a pool */
     struct kv_op op;         /* its batch holds the current public call */
     struct kv_overview *overview;
     char message[KV_MESSAGE_SIZE];
