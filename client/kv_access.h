@@ -47,6 +47,8 @@ struct kv_access {
 
 /* ---- kv_access.c: options and passwords ------------------------------------------------------ */
 
+/* Formats an error message into @why. Always returns false. */
+bool kv_access_error(char *why, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Creates *@access, or sets it to NULL if @options enable neither TLS nor authentication. KV_ERR_INVALID fills @why but
  * still sets *@access, so that a handle that is used despite the error does not connect in plaintext. */
 enum kv_err kv_access_create(const struct kv_options *options, struct kv_access **access,
@@ -83,9 +85,9 @@ enum kv_socket_status kv_tls_shake(struct kv_tls *tls, bool *is_full);
  * because it cannot be recalled. kv_tls_has_unsent() is then true, and the next call sends the rest and returns 0. */
 ssize_t kv_tls_send(struct kv_tls *tls, const struct iovec *parts, size_t count);
 bool kv_tls_has_unsent(const struct kv_tls *tls);
-/* Reads one whole record into @room, which has KV_TLS_RECORD_SIZE bytes, so no buffered data is hidden from poll().
+/* Reads one whole record into @buffer, which has KV_TLS_RECORD_SIZE bytes, so no buffered data is hidden from poll().
  * KV_SOCKET_TIMEOUT: no complete record has arrived. */
-enum kv_socket_status kv_tls_receive(struct kv_tls *tls, uint8_t *room, size_t *size);
+enum kv_socket_status kv_tls_receive(struct kv_tls *tls, uint8_t *buffer, size_t *size);
 void kv_tls_destroy(struct kv_tls *tls); /* Call before closing the socket. @tls may be NULL. */
 
 #endif

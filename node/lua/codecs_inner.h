@@ -22,15 +22,20 @@ struct codecs_room {
 };
 
 /* Pushes the buffer's stack slot. */
-void codecs_room_init(struct codecs_room *room, lua_State *lua);
-uint8_t *codecs_room_extend(struct codecs_room *room, uint64_t more);
-void codecs_room_append(struct codecs_room *room, const void *data, uint64_t size);
-void codecs_room_push(const struct codecs_room *room); /* as a string */
+void codecs_room_init(struct codecs_room *buffer, lua_State *lua);
+uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more);
+void codecs_room_append(struct codecs_room *buffer, const void *data, uint64_t size);
+void codecs_room_push(const struct codecs_room *buffer); /* as a string */
 
 /* Counts one step of about 100 ns. */
 static inline void codecs_step(lua_State *lua, uint32_t *steps)
 {
     if (++*steps % CODECS_STEPS_PER_CHARGE == 0) sandbox_work(lua, CODECS_STEPS_PER_CHARGE / 2);
+}
+
+static inline bool is_digit(char letter)
+{
+    return letter >= '0' && letter <= '9';
 }
 
 /* Each function pushes the table of its library. */

@@ -8,20 +8,18 @@
 #define SOURCE_PIECE_SIZE 64u
 #define SOURCE_BYTE_TICKS 6u
 
-/* ---- loading ------------------------------------------------------------------------------------------- */
-
 struct source {
     struct sandbox *sandbox;
     struct slice rest;
-    bool is_begun;
+    bool is_started;
 };
 
 static const char *read_source(lua_State *lua, void *context, size_t *size)
 {
     struct source *source = context;
-    if (!source->is_begun) {
-        /* Lua knows a precompiled chunk by its first byte. After a blank it is text that does not compile. */
-        source->is_begun = true;
+    if (!source->is_started) {
+        /* Lua detects bytecode by its first byte. After a leading space, bytecode is text that fails to compile. */
+        source->is_started = true;
         *size = 1;
         return " ";
     }
@@ -29,8 +27,7 @@ static const char *read_source(lua_State *lua, void *context, size_t *size)
     *size = source->rest.size < SOURCE_PIECE_SIZE ? source->rest.size : SOURCE_PIECE_SIZE;
     if (*size == 0) return NULL;
     source->rest = (struct slice){source->rest.data + *size, source->rest.size - *size};
-    source->sandbox->ticks += *size * SOURCE_BYTE_TICKS;
-    sandbox_attend(source->sandbox, lua);
+    sandbox_attend(source->sandbox, lua, *size * SOURCE_BYTE_TICKS);
     return piece;
 }
 
@@ -41,8 +38,8 @@ int sandbox_load(lua_State *lua, struct slice text, const char *name)
         lua_pushliteral(lua, "the source of a script is longer than 512 MiB");
         return LUA_ERRSYNTAX;
     }
-    /* The parser makes a string of the name and does not keep it from the collector (CVE-2025-49844). Strings exist
-     * once, so this is the same one. */
+    /* The parser creates a string for the name and does not protect it from the GC (CVE-2025-49844). Strings are
+     * interned, so pushing the name anchors the same object. */
     lua_pushstring(lua, name);
     const int status = lua_load(lua, read_source, &source, name);
     if (sandbox_is_ending(source.sandbox)) sandbox_stop(lua);
@@ -61,7 +58,7 @@ static int load_string_at(lua_State *lua, int index, const char *name)
 {
     size_t size;
     const char *text = lua_tolstring(lua, index, &size);
-    const int status = sandbox_load(lua, (struct slice){(const uint8_t *)text, size}, name);
+    const int status = sandbox_load(lua, slice_of(text, size), name);
     return status == 0 ? 1 : nil_and_error(lua);
 }
 
@@ -71,7 +68,7 @@ static int base_loadstring(lua_State *lua)
     return load_string_at(lua, 1, luaL_optstring(lua, 2, text));
 }
 
-static int join_pieces(lua_State *lua)
+static int read_chunks(lua_State *lua)
 {
     struct sandbox_text text;
     sandbox_text_init(&text, lua);
@@ -93,7 +90,7 @@ static int join_pieces(lua_State *lua)
     return 1;
 }
 
-/* lua_pcall() that does not catch the end of the run. */
+/* Like lua_pcall(), but does not catch the end of the run. */
 static bool try_call(lua_State *lua, int argument_count, int result_count, int handler)
 {
     struct sandbox *sandbox = sandbox_of(lua);
@@ -103,19 +100,17 @@ static bool try_call(lua_State *lua, int argument_count, int result_count, int h
     return status == 0;
 }
 
-/* All pieces are read first: no script runs while the parser does. */
+/* Reads all chunks first, so that no script code runs during parsing. */
 static int base_load(lua_State *lua)
 {
     const char *name = luaL_optstring(lua, 2, "=(load)");
     luaL_checktype(lua, 1, LUA_TFUNCTION);
-    lua_pushcfunction(lua, join_pieces);
+    lua_pushcfunction(lua, read_chunks);
     lua_pushvalue(lua, 1);
     return try_call(lua, 1, 1, 0) ? load_string_at(lua, -1, name) : nil_and_error(lua);
 }
 
-/* ---- catching errors ----------------------------------------------------------------------------------- */
-
-/* As in Redis, an error that is a table with the field err arrives as that text. */
+/* As in Redis, an error table with an err field is returned as that field's text. */
 static int base_pcall(lua_State *lua)
 {
     luaL_checkany(lua, 1);
@@ -131,9 +126,9 @@ static int base_pcall(lua_State *lua)
     return lua_gettop(lua);
 }
 
-/* A handler runs on top of the function that failed, and again on top of itself if it fails. Lua allows 225 calls
- * from C within each other, and some of its functions take 9 KiB of the stack. Through this, a handler takes two. */
-static int handle(lua_State *lua)
+/* An error handler runs on top of the failed function, and recursively if the handler fails too. Lua allows 225 nested
+ * C calls, and some of its functions use 9 KiB of stack. This wrapper makes each handler count as two calls. */
+static int call_handler(lua_State *lua)
 {
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
@@ -145,21 +140,19 @@ static int base_xpcall(lua_State *lua)
 {
     luaL_checkany(lua, 2);
     lua_settop(lua, 2);
-    if (lua_isfunction(lua, 2)) lua_pushcclosure(lua, handle, 1);
+    if (lua_isfunction(lua, 2)) lua_pushcclosure(lua, call_handler, 1);
     lua_insert(lua, 1);
     lua_pushboolean(lua, try_call(lua, 0, LUA_MULTRET, 1));
     lua_replace(lua, 1);
     return lua_gettop(lua);
 }
 
-/* ---- values -------------------------------------------------------------------------------------------- */
-
 static int base_unpack(lua_State *lua)
 {
     luaL_checktype(lua, 1, LUA_TTABLE);
     const int64_t first = luaL_optint(lua, 2, 1);
     const int64_t last = luaL_opt(lua, luaL_checkint, 3, (int)lua_objlen(lua, 1));
-    const int64_t count = last - first + 1; /* Lua's own overflows here (CVE-2025-46817). */
+    const int64_t count = last - first + 1; /* Lua's unpack() overflows here (CVE-2025-46817). */
     if (count <= 0) return 0;
     if (count > LUAI_MAXCSTACK || !lua_checkstack(lua, (int)count)) {
         return luaL_error(lua, "too many results to unpack");
@@ -176,8 +169,8 @@ static int base_tonumber(lua_State *lua)
     return sandbox->tonumber(lua);
 }
 
-/* Objects are numbered in the order in which the run asks for them. */
-static void push_name_of_object(lua_State *lua)
+/* Objects are numbered in the order in which the run first converts them to strings. */
+static void push_object_name(lua_State *lua)
 {
     sandbox_push_note(lua, SANDBOX_NOTE_NUMBERS);
     lua_pushvalue(lua, 1);
@@ -200,7 +193,7 @@ static int base_tostring(lua_State *lua)
     if (luaL_callmeta(lua, 1, "__tostring")) return 1;
     lua_settop(lua, 1);
     if (lua_isstring(lua, 1)) {
-        (void)lua_tostring(lua, 1); /* A number becomes a string where it is. */
+        (void)lua_tostring(lua, 1); /* Converts a number in place. */
     } else if (lua_isnil(lua, 1)) {
         lua_pushliteral(lua, "nil");
     } else if (lua_isboolean(lua, 1)) {
@@ -208,13 +201,13 @@ static int base_tostring(lua_State *lua)
     } else if (lua_topointer(lua, 1) == NULL) {
         lua_pushliteral(lua, "userdata: (nil)"); /* cjson.null */
     } else {
-        push_name_of_object(lua);
+        push_object_name(lua);
     }
     sandbox_spend(sandbox_of(lua), lua, SANDBOX_UNIT_TICKS);
     return 1;
 }
 
-void sandbox_open_base(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_base(lua_State *lua)
 {
     static const luaL_Reg functions[] = {{"collectgarbage", sandbox_collectgarbage},
                                          {"load", base_load},
@@ -225,6 +218,6 @@ void sandbox_open_base(struct sandbox *sandbox, lua_State *lua)
                                          {"unpack", base_unpack},
                                          {"xpcall", base_xpcall},
                                          {NULL, NULL}};
-    sandbox->tonumber = sandbox_original(lua, "tonumber");
+    sandbox_of(lua)->tonumber = sandbox_original(lua, "tonumber");
     luaL_register(lua, NULL, functions);
 }

@@ -5,7 +5,7 @@
 
 #define UNIT_SECONDS 250e-9
 
-/* The generator of lrand48(), which Redis has: after math.randomseed() both give the same numbers. */
+/* The lrand48() generator, as in Redis: after math.randomseed() both produce the same numbers. */
 static lua_Number next_fraction(struct sandbox *sandbox)
 {
     sandbox->random = (sandbox->random * UINT64_C(0x5deece66d) + 11) & ((UINT64_C(1) << 48) - 1);
@@ -43,17 +43,15 @@ static int os_clock(lua_State *lua)
     return 1;
 }
 
-void sandbox_open_math(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_math(lua_State *lua)
 {
     static const luaL_Reg functions[] = {
         {"random", math_random}, {"randomseed", math_randomseed}, {NULL, NULL}};
-    (void)sandbox;
     luaL_register(lua, NULL, functions);
 }
 
-void sandbox_open_os(struct sandbox *sandbox, lua_State *lua)
+void sandbox_open_os(lua_State *lua)
 {
-    (void)sandbox;
     lua_pushcfunction(lua, os_clock);
     lua_setfield(lua, -2, "clock");
 }
