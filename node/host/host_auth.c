@@ -3,12 +3,11 @@
 #include <arpa/inet.h>
 #include <netinet/in.h>
 #include <sodium.h>
-#include <stdio.h>
 #include <sys/prctl.h>
-#include <unistd.h>
 
 #include "node/commands/catalog.h"
 #include "node/host/host_audit_log.h"
+#include "node/host/host_files.h"
 #include "node/host/host_hash.h"
 #include "node/host/host_log.h"
 #include "node/host/host_options.h"
@@ -162,13 +161,6 @@ static bool is_public_number(const struct config_address *address)
     return inet_pton(AF_INET6, address->host, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
-static bool has_file(const char *name)
-{
-    char path[CONFIG_PATH_MAX + 16];
-    (void)snprintf(path, sizeof path, "%s/%s", guard.config->data, name);
-    return access(path, F_OK) == 0;
-}
-
 static enum err judge(bool is_open, char *message)
 {
     char text[EXPOSURE_TEXT_SIZE];
@@ -186,7 +178,8 @@ enum err host_auth_check(struct config *config, char *message)
 {
     bool is_open = true;
     guard.config = config;
-    guard.may_be_excepted = has_file(IDENTITY_FILE) && !has_file(EXPOSURE_FILE);
+    guard.may_be_excepted = host_files_exists(config->data, IDENTITY_FILE) &&
+                            !host_files_exists(config->data, EXPOSURE_FILE);
     keep_options_secret(config);
     for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
         if (is_public_number(config_listener_address(config, at)))
@@ -194,7 +187,8 @@ enum err host_auth_check(struct config *config, char *message)
     }
     enum err err = try_users(&is_open, message);
     /* The log of an existing node, or of the cluster being joined, may define users. That is checked later. */
-    guard.is_open = is_open && !has_file(IDENTITY_FILE) && config->join_password[0] == 0;
+    guard.is_open = is_open && !host_files_exists(config->data, IDENTITY_FILE) &&
+                    config->join_password[0] == 0;
     if (err == OK) err = judge(guard.is_open, message);
     if (err == OK && config->audit[0] != 0) err = host_audit_log_open(config->audit, message);
     return err;
@@ -213,7 +207,8 @@ enum err host_auth_start(struct core *core, struct disk *disk, char *message)
     if (err == OK) err = judge(core_is_open(core), message);
     const bool is_guarded = err == OK ? !guard.config->is_excepted : !guard.may_be_excepted;
     /* On a full disk, the next start writes the file. */
-    if (is_guarded && !has_file(EXPOSURE_FILE) && exposure_guard(disk) == ERR_IO) {
+    if (is_guarded && !host_files_exists(guard.config->data, EXPOSURE_FILE) &&
+        exposure_guard(disk) == ERR_IO) {
         return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
     }
     if (err == OK && guard.config->acl_file[0] != 0 && core_is_open(core)) {

@@ -147,7 +147,7 @@ static void close_gently(struct host_connection *connection)
     list_append(&net->closing, &connection->all);
     if (first) arm_linger(net);
     if (connection->remote.handle != NULL) {
-        host_io_threads_finish(connection);
+        host_io_threads_request(connection, HOST_IO_REQUEST_FINISH, 0);
     } else if (!host_socket_is_writing(&connection->socket)) {
         send_end(connection);
     }
@@ -423,6 +423,7 @@ static int net_file(void *context, void *pointer)
 {
     const struct host_connection *connection = pointer;
     (void)context;
+    if (connection->remote.handle != NULL) return connection->remote.file;
     return host_socket_handle(&connection->socket);
 }
 
@@ -430,6 +431,10 @@ static void net_pause(void *context, void *pointer, bool paused)
 {
     struct host_connection *connection = pointer;
     (void)context;
+    if (connection->remote.handle != NULL) {
+        host_io_threads_request(connection, HOST_IO_REQUEST_PAUSE, paused);
+        return;
+    }
     if (connection->is_paused == paused) return;
     connection->is_paused = paused;
     if (paused) {
@@ -444,7 +449,7 @@ static void net_cork(void *context, void *pointer)
     struct host_connection *connection = pointer;
     (void)context;
     if (connection->remote.handle != NULL) {
-        host_io_threads_cork(connection);
+        host_io_threads_request(connection, HOST_IO_REQUEST_CORK, 0);
     } else {
         host_socket_cork(&connection->socket);
     }
@@ -501,12 +506,12 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
         return;
     }
     connection->socket.tcp.data = connection;
-    const bool is_link = connection->face == HOST_FACE_LINK;
     if (host_listener_take(&net->listeners[face], &connection->socket.tcp) != 0) {
         host_connection_drop(connection);
         return;
     }
-    host_socket_options(&connection->socket, KEEPALIVE_S, is_link ? HOST_PEER_GIVE_UP_MS : 0);
+    host_socket_options(&connection->socket, KEEPALIVE_S,
+                        face == HOST_FACE_LINK ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&net->open, &connection->all);
     host_socket_note_far(&connection->socket);
     start_reading(connection);

@@ -2,6 +2,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -90,6 +92,13 @@ static int open_making_way(struct host_files *files, const char *name, int flags
 int host_files_openat(struct host_files *files, const char *name, int flags)
 {
     return open_making_way(files, name, flags, false);
+}
+
+bool host_files_exists(const char *folder, const char *name)
+{
+    char path[PATH_MAX];
+    (void)snprintf(path, sizeof path, "%s/%s", folder, name);
+    return access(path, F_OK) == 0;
 }
 
 /* ---- files of the store --------------------------------------------------------------------------------- */

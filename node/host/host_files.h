@@ -43,6 +43,7 @@ struct host_files {
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max);
 void host_files_destroy(struct host_files *files);
+bool host_files_exists(const char *folder, const char *name);
 /* Like openat(), but closes files that are only being read if no descriptor is available. Negative: see errno. */
 int host_files_openat(struct host_files *files, const char *name, int flags);
 /* Registers @handle (takes) as the file @name, opened with @flags. ERR_IO: not a regular file, or fstat() failed;

@@ -72,24 +72,6 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
     return taken;
 }
 
-static void io_threads_pause(void *context, void *pointer, bool paused)
-{
-    const struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
-    const struct host_remote *remote = &((struct host_connection *)pointer)->remote;
-    if (remote->handle == NULL) {
-        io_threads->local.client_pause(context, pointer, paused);
-    } else {
-        order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_PAUSE, .number = paused});
-    }
-}
-
-static int io_threads_file(void *context, void *pointer)
-{
-    const struct host_io_threads *io_threads = ((struct host_net *)context)->io_threads;
-    const struct host_remote *remote = &((struct host_connection *)pointer)->remote;
-    return remote->handle == NULL ? io_threads->local.client_file(context, pointer) : remote->file;
-}
-
 /* ---- assigning and removing clients --------------------------------------------------------------------- */
 
 void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection)
@@ -108,12 +90,12 @@ static void hand_over(struct host_io_threads *io_threads, struct host_connection
 {
     struct host_remote *remote = &connection->remote;
     struct host_tls *tls = connection->socket.tls;
-    const int file = io_threads->local.client_file(io_threads->net, connection);
+    const int file = host_socket_handle(&connection->socket);
     remote->file = host_tsan_fresh(fcntl(file, F_DUPFD_CLOEXEC, 0));
     if (remote->file < 0) return;
     remote->handle = io_threads->handles;
-    for (struct host_io_handle *handle = io_threads->handles;
-         handle < io_threads->handles + io_threads->count; handle++) {
+    for (uint32_t i = 1; i < io_threads->count; i++) {
+        struct host_io_handle *handle = &io_threads->handles[i];
         if (handle->client_count < remote->handle->client_count) remote->handle = handle;
     }
     remote->handle->client_count++;
@@ -135,14 +117,10 @@ static void hand_over_all(struct host_io_threads *io_threads)
     }
 }
 
-void host_io_threads_cork(struct host_connection *connection)
+void host_io_threads_request(struct host_connection *connection, enum host_io_request kind,
+                             uint64_t number)
 {
-    order(&connection->remote, (struct host_io_message){.kind = HOST_IO_REQUEST_CORK});
-}
-
-void host_io_threads_finish(struct host_connection *connection)
-{
-    order(&connection->remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FINISH});
+    order(&connection->remote, (struct host_io_message){.kind = kind, .number = number});
 }
 
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection)
@@ -303,8 +281,6 @@ void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *
     if (io_threads->count == 0) return;
     net->io_threads = io_threads;
     net->net.client_send = io_threads_send;
-    net->net.client_pause = io_threads_pause;
-    net->net.client_file = io_threads_file;
     CHECK(uv_idle_init(net->loop, &io_threads->idle) == 0);
 }
 

@@ -68,7 +68,7 @@ struct host_io_threads {
 /* Returns the thread count for `auto`, including the main thread, given the number of usable CPUs. */
 uint32_t host_io_threads_auto(uint32_t processor_count);
 /* Starts the configured I/O threads, or as many as the system allows, and writes the actual thread count to the
- * options. If any thread starts, registers @io_threads in @net and replaces its client callbacks. Keeps @net and
+ * options. If any thread starts, registers @io_threads in @net and replaces its client_send callback. Keeps @net and
  * @busy. */
 void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *net,
                            const uv_idle_t *busy, uint64_t file_limit);
@@ -80,13 +80,12 @@ void host_io_threads_post(struct host_io_threads *io_threads);
  * notified. */
 void host_io_threads_stop(struct host_io_threads *io_threads);
 
-/* For host_connection.c. In order: register a new client, gracefully close a client of an I/O thread, and close any
- * client at once. */
+/* For host_connection.c. The first function registers a new client; the second closes any client at once. */
 void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection);
-void host_io_threads_finish(struct host_connection *connection);
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection);
-/* host_socket_cork() for a client of an I/O thread. */
-void host_io_threads_cork(struct host_connection *connection);
+/* Queues a request for the I/O thread that serves @connection. */
+void host_io_threads_request(struct host_connection *connection, enum host_io_request kind,
+                             uint64_t number);
 /* True if the I/O threads have yet to close many descriptors of dropped clients, which already count as free. No
  * client is accepted meanwhile. @io_threads may be NULL. */
 bool host_io_threads_is_behind(const struct host_io_threads *io_threads);

@@ -8,7 +8,6 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define GROWTH_COUNT 16u
 #define DEPTH_MAX 16u /* of the chain above the node's certificate; cross-signing makes cycles */
 
 uint64_t host_issuers_expiry(const X509 *certificate)
@@ -44,10 +43,7 @@ void host_issuers_add(struct host_issuers *issuers, X509 *certificate, bool is_t
         known->is_trusted |= is_trusted;
         return;
     }
-    if (issuers->count % GROWTH_COUNT == 0) {
-        issuers->list = mem_resize(issuers->list,
-                                   (issuers->count + GROWTH_COUNT) * sizeof *issuers->list);
-    }
+    issuers->list = mem_resize(issuers->list, (issuers->count + 1) * sizeof *issuers->list);
     CHECK(X509_up_ref(certificate) == 1);
     issuers->list[issuers->count++] = (struct host_issuer){
         .certificate = certificate,

@@ -2,7 +2,6 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <unistd.h>
 #include <uv.h>
 
 #include "client/kv.h"
@@ -40,12 +39,6 @@ static enum err ask(struct kv *kv, const struct config *config, uint64_t directo
     return OK;
 }
 
-/* Strips the error code from a reply such as "WAIT it is not expected yet". */
-static const char *without_code(const char *why)
-{
-    return strncmp(why, "WAIT ", 5) == 0 ? why + 5 : why;
-}
-
 static const char *if_given(const char *text)
 {
     return text[0] != 0 ? text : NULL;
@@ -80,7 +73,7 @@ static enum err ask_until_admitted(const struct config *config, uint64_t directo
                     config->name, config->advertise_peer);
     if (kv_connect(&options, &kv) == KV_ERR_NOMEM) return ERR_IO;
     while (ask(kv, config, directory_id, admission, &why) != OK) {
-        const char *text = without_code(why);
+        const char *text = strncmp(why, "WAIT ", 5) == 0 ? why + 5 : why; /* strip the error code */
         if (strncmp(said, text, sizeof said - 1) != 0) log_backoff = (struct log_backoff){0};
         if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, SAY_AGAIN_MS, SAY_AGAIN_MAX_MS)) {
             const bool is_login = strstr(text, "NOAUTH") != NULL ||
@@ -121,13 +114,6 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
 
 /* ---- the directory --------------------------------------------------------------------------------------- */
 
-static bool has_file(const struct config *config, const char *name)
-{
-    char path[CONFIG_PATH_MAX + 16];
-    (void)snprintf(path, sizeof path, "%s/%s", config->data, name);
-    return access(path, F_OK) == 0;
-}
-
 static enum err prepare(struct disk *disk, const struct config *config, uint64_t random,
                         bool *is_over, char *message)
 {
@@ -147,9 +133,9 @@ static enum err prepare(struct disk *disk, const struct config *config, uint64_t
 int host_join_run(const struct config *config, uint64_t random, bool *is_over, char *message)
 {
     static struct host_disk disk; /* too big for the stack */
-    const bool is_joining = config->join[0] != 0 && !has_file(config, IDENTITY_FILE);
+    const bool is_joining = config->join[0] != 0 && !host_files_exists(config->data, IDENTITY_FILE);
     *is_over = false;
-    if (!is_joining && !has_file(config, REMOVAL_FILE)) return 0;
+    if (!is_joining && !host_files_exists(config->data, REMOVAL_FILE)) return 0;
     enum err err = host_disk_open(&disk, config->data, message);
     if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
     err = prepare(&disk.disk, config, random, is_over, message);

@@ -46,16 +46,6 @@ static void give_way(void)
     (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
 }
 
-/* Returns NULL when the lane is stopping and its queue is empty. */
-static struct disk_op *lane_take(struct host_lane *lane)
-{
-    sleep_on(&lane->work);
-    (void)pthread_mutex_lock(&lane->mutex);
-    struct disk_op *op = host_lanes_dequeue(&lane->queued);
-    (void)pthread_mutex_unlock(&lane->mutex);
-    return op;
-}
-
 static void lane_complete(struct host_lane *lane, struct disk_op *op)
 {
     (void)pthread_mutex_lock(&lane->mutex);
@@ -73,7 +63,12 @@ static void lane_main(void *argument)
     struct host_lanes *lanes = lane->owner;
     const bool is_log = lane == &lanes->list[DISK_LANE_LOG];
     if (lane == &lanes->list[DISK_LANE_BULK]) give_way();
-    for (struct disk_op *op = lane_take(lane); op != NULL; op = lane_take(lane)) {
+    for (;;) {
+        sleep_on(&lane->work);
+        (void)pthread_mutex_lock(&lane->mutex);
+        struct disk_op *op = host_lanes_dequeue(&lane->queued);
+        (void)pthread_mutex_unlock(&lane->mutex);
+        if (op == NULL) return; /* the lane is stopping */
         if (is_log) host_watchdog_begin(lanes->watch, HOST_WATCHDOG_LOG, "a write of the log");
         const uint64_t started_ns = uv_hrtime();
         op->result = lanes->run(lanes->context, op);

@@ -87,16 +87,6 @@ static void *thread_main(void *argument)
     return NULL;
 }
 
-static void wish(struct host_maps *maps, struct host_maps_range range)
-{
-    (void)pthread_mutex_lock(&maps->mutex);
-    if (maps->wish_count < HOST_MAPS_WISHES_MAX) {
-        maps->wishes[(maps->wish_first + maps->wish_count++) % HOST_MAPS_WISHES_MAX] = range;
-    }
-    (void)pthread_mutex_unlock(&maps->mutex);
-    (void)pthread_cond_signal(&maps->work);
-}
-
 static void retire(struct host_maps *maps, struct host_map *map)
 {
     if (map->size > 0) {
@@ -327,8 +317,13 @@ static void wish_pages(struct host_maps *maps, struct host_map *map, uint64_t fi
     }
     map->wish_begin = first;
     map->wish_end = end < page_count ? end : page_count;
-    wish(maps, (struct host_maps_range){.bytes = map->bytes + (first << maps->page_shift),
-                                        .size = (map->wish_end - first) << maps->page_shift});
+    const struct host_maps_range range = {.bytes = map->bytes + (first << maps->page_shift),
+                                          .size = (map->wish_end - first) << maps->page_shift};
+    (void)pthread_mutex_lock(&maps->mutex);
+    if (maps->wish_count < HOST_MAPS_WISHES_MAX)
+        maps->wishes[(maps->wish_first + maps->wish_count++) % HOST_MAPS_WISHES_MAX] = range;
+    (void)pthread_mutex_unlock(&maps->mutex);
+    (void)pthread_cond_signal(&maps->work);
 }
 
 /* Queries residency where needed and requests missing pages. With @is_hint, pages in flight are not queried again. */

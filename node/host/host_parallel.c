@@ -12,19 +12,6 @@
 
 #define MASK_CPUS_MAX (1u << 20) /* Linux supports 8,192. */
 
-struct thread {
-    uv_thread_t thread;
-    bool is_running;
-    void (*work)(void *part);
-    void *part;
-};
-
-static void thread_main(void *context)
-{
-    const struct thread *thread = context;
-    thread->work(thread->part);
-}
-
 /* Not uv_available_parallelism(): libuv 1.49 and 1.50 scale that by the cgroup's quota and weight. */
 uint32_t host_parallel_cpu_count(void)
 {
@@ -51,22 +38,20 @@ uint32_t host_parallel_processors(void)
 
 void host_parallel(void *context, void (*work)(void *part), void *const *parts, uint32_t count)
 {
-    struct thread threads[HOST_PARALLEL_MAX];
+    uv_thread_t threads[HOST_PARALLEL_MAX];
+    bool is_running[HOST_PARALLEL_MAX];
     (void)context;
     for (uint32_t first = 0; first < count; first += HOST_PARALLEL_MAX) {
         const uint32_t left = count - first;
         const uint32_t some = left < HOST_PARALLEL_MAX ? left : HOST_PARALLEL_MAX;
-        for (uint32_t i = 1; i < some; i++) {
-            threads[i] = (struct thread){.work = work, .part = parts[first + i]};
-            threads[i].is_running = uv_thread_create(&threads[i].thread, thread_main,
-                                                     &threads[i]) == 0;
-        }
+        for (uint32_t i = 1; i < some; i++)
+            is_running[i] = uv_thread_create(&threads[i], work, parts[first + i]) == 0;
         work(parts[first]);
         for (uint32_t i = 1; i < some; i++) {
-            if (threads[i].is_running) {
-                (void)uv_thread_join(&threads[i].thread);
+            if (is_running[i]) {
+                (void)uv_thread_join(&threads[i]);
             } else {
-                work(threads[i].part); /* no more threads are available */
+                work(parts[first + i]); /* no more threads are available */
             }
         }
     }

@@ -52,8 +52,7 @@ void host_signal_begin(void)
 
 void host_signal_end(void)
 {
-    const uint64_t one = 1;
-    if (starting.is_watched && write(starting.over, &one, sizeof one) == (ssize_t)sizeof one) {
+    if (starting.is_watched && eventfd_write(starting.over, 1) == 0) {
         (void)pthread_join(starting.thread, NULL);
         starting.is_watched = false;
     }

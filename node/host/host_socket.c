@@ -51,12 +51,6 @@ int host_socket_handle(const struct host_socket *socket)
     return uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0 ? file : -1;
 }
 
-static void send_end(const struct host_socket *socket)
-{
-    int file;
-    if (uv_fileno((const uv_handle_t *)&socket->tcp, &file) == 0) (void)shutdown(file, SHUT_WR);
-}
-
 static void send_records(struct host_socket *socket, struct slice records);
 
 static void on_write(uv_write_t *write, int status)
@@ -72,7 +66,7 @@ static void on_write(uv_write_t *write, int status)
         if (host_socket_is_writing(socket)) return;
     }
     if (socket->is_finishing) {
-        send_end(socket);
+        (void)shutdown(host_socket_handle(socket), SHUT_WR);
     } else {
         socket->written(socket);
     }
@@ -181,11 +175,11 @@ enum host_tls_state host_socket_receive(struct host_socket *socket, struct slice
 
 void host_socket_options(struct host_socket *socket, unsigned keepalive_s, unsigned give_up_ms)
 {
-    int file;
+    const int file = host_socket_handle(socket);
     /* These options are not needed for correctness, so failures are ignored. */
     (void)uv_tcp_nodelay(&socket->tcp, 1);
     (void)uv_tcp_keepalive(&socket->tcp, 1, keepalive_s);
-    if (give_up_ms == 0 || uv_fileno((const uv_handle_t *)&socket->tcp, &file) != 0) return;
+    if (give_up_ms == 0 || file < 0) return;
     (void)setsockopt(file, IPPROTO_TCP, TCP_USER_TIMEOUT, &give_up_ms, sizeof give_up_ms);
     /* Keep unsent data in user space, so that a heartbeat queues behind little data on a slow network. */
     (void)setsockopt(file, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &(unsigned){PEER_UNSENT_SIZE},
@@ -211,7 +205,7 @@ void host_socket_finish(struct host_socket *socket)
         host_tls_end(socket->tls, &wire);
         send_records(socket, buf_slice(&wire));
     }
-    if (!host_socket_is_writing(socket)) send_end(socket);
+    if (!host_socket_is_writing(socket)) (void)shutdown(host_socket_handle(socket), SHUT_WR);
 }
 
 /* ---- the other side ------------------------------------------------------------------------------------- */

@@ -7,8 +7,8 @@
 #include <stdint.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <time.h>
 #include <unistd.h>
+#include <uv.h>
 
 static int handle = STDERR_FILENO;
 static bool is_socket;
@@ -28,25 +28,18 @@ void host_stderr_open(void)
     if (own >= 0) handle = own;
 }
 
-static uint64_t clock_ms(void)
-{
-    struct timespec now = {0};
-    (void)clock_gettime(CLOCK_MONOTONIC, &now);
-    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-}
-
 static bool has_room(void)
 {
     struct pollfd asked = {.fd = handle, .events = POLLOUT};
     if (poll(&asked, 1, 0) > 0) return true;
-    const uint64_t now_ms = clock_ms();
+    const uint64_t now_ms = uv_hrtime() / 1000000;
     if (now_ms >= period_ms + HOST_STDERR_EVERY_MS) {
         period_ms = now_ms;
         waited_ms = 0;
     }
     if (is_stuck || waited_ms >= HOST_STDERR_WAIT_MS) return false;
     const int count = poll(&asked, 1, (int)(HOST_STDERR_WAIT_MS - waited_ms));
-    waited_ms += clock_ms() - now_ms;
+    waited_ms += uv_hrtime() / 1000000 - now_ms;
     return count > 0;
 }
 

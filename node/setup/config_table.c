@@ -5,7 +5,6 @@
 
 #define NAME_VALUES "1 to 63 letters, digits, '.', '_' or '-'"
 #define ADDRESS_VALUES "host:port, [v6]:port or :port"
-#define FILE_VALUES "a path, or none"
 #define SECRET_VALUES "at most 512 bytes"
 /* The allowed values come last, followed by any other fields of the row. */
 #define ROW(field, kind_, name_, fallback_, description_, ...)                                     \
@@ -15,6 +14,7 @@
         .option.fallback = (fallback_), .option.description = (description_),                      \
         .option.values = __VA_ARGS__                                                               \
     }
+#define FILE_ROW(field, name, text) ROW(field, KIND_FILE, name, "none", text, "a path, or none")
 #define LIVE(...) ROW(__VA_ARGS__, .option.is_live = true)
 
 const struct row config_rows[] = {
@@ -56,8 +56,7 @@ const struct row config_rows[] = {
         SECRET_VALUES),
     ROW(requirepass, KIND_SECRET, "requirepass", "none", "password of the user default",
         SECRET_VALUES),
-    ROW(acl_file, KIND_FILE, "aclfile", "none",
-        "ACL file with one user per line: user NAME RULE...", FILE_VALUES),
+    FILE_ROW(acl_file, "aclfile", "ACL file with one user per line: user NAME RULE..."),
     ROW(audit, KIND_FILE, "audit", "none",
         "destination of the audit log: authentication and changes to users, members and options",
         "a path, log or none"),
@@ -65,14 +64,11 @@ const struct row config_rows[] = {
         "let other machines connect without TLS or without a password", "yes or no"),
     ROW(http_password, KIND_SECRET, "http-password", "none",
         "password for metrics, status and the web UI", SECRET_VALUES),
-    ROW(tls_cert_file, KIND_FILE, "tls-cert-file", "none",
-        "certificate for clients and HTTP; enables TLS for them", FILE_VALUES),
-    ROW(tls_key_file, KIND_FILE, "tls-key-file", "none", "private key of tls-cert-file",
-        FILE_VALUES),
-    ROW(tls_ca_file, KIND_FILE, "tls-ca-cert-file", "none", "CAs that sign client certificates",
-        FILE_VALUES),
-    ROW(tls_crl_file, KIND_FILE, "tls-crl-file", "none", "revocation lists for client certificates",
-        FILE_VALUES),
+    FILE_ROW(tls_cert_file, "tls-cert-file",
+             "certificate for clients and HTTP; enables TLS for them"),
+    FILE_ROW(tls_key_file, "tls-key-file", "private key of tls-cert-file"),
+    FILE_ROW(tls_ca_file, "tls-ca-cert-file", "CAs that sign client certificates"),
+    FILE_ROW(tls_crl_file, "tls-crl-file", "revocation lists for client certificates"),
     ROW(tls_auth_clients, KIND_WORD, "tls-auth-clients", "no",
         "whether clients must present a certificate", "no, optional or yes",
         .words = {"no", "optional", "yes"}),
@@ -86,14 +82,11 @@ const struct row config_rows[] = {
         "address advertised to clients of tls-client", ADVERTISE_VALUES),
     ROW(advertise_tls_cluster_client, KIND_ADVERTISE, "advertise-tls-cluster-client",
         "as the listener", "address advertised to clients of tls-cluster-client", ADVERTISE_VALUES),
-    ROW(peer_cert_file, KIND_FILE, "peer-cert-file", "none",
-        "certificate for peer connections; enables TLS for them", FILE_VALUES),
-    ROW(peer_key_file, KIND_FILE, "peer-key-file", "none", "private key of peer-cert-file",
-        FILE_VALUES),
-    ROW(peer_ca_file, KIND_FILE, "peer-ca-cert-file", "none", "CAs that sign peer certificates",
-        FILE_VALUES),
-    ROW(peer_crl_file, KIND_FILE, "peer-crl-file", "none", "revocation lists for peer certificates",
-        FILE_VALUES),
+    FILE_ROW(peer_cert_file, "peer-cert-file",
+             "certificate for peer connections; enables TLS for them"),
+    FILE_ROW(peer_key_file, "peer-key-file", "private key of peer-cert-file"),
+    FILE_ROW(peer_ca_file, "peer-ca-cert-file", "CAs that sign peer certificates"),
+    FILE_ROW(peer_crl_file, "peer-crl-file", "revocation lists for peer certificates"),
     LIVE(allow_plain_clients, KIND_FLAG, "allow-plain-clients", "no",
          "also accept plaintext on the client and HTTP listeners, while migrating to TLS",
          "yes or no"),

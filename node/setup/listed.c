@@ -44,19 +44,17 @@ enum err listed_check(const struct config *config, const struct identity *identi
     for (uint32_t i = 0; i < identity->member_count; i++)
         put_name(known, identity->members[i].name);
     if (identity->member_count == 1) {
-        (void)snprintf(message, 512,
+        return err_say(ERR_INVALID, message,
                        "cluster: it lists %s, but this data directory was created by %s alone: to "
                        "start over, move the directory away; to keep its data, migrate it with a "
                        "backup (docs/operating/troubleshooting.md, \"Started alone\")",
                        given, known);
-    } else {
-        (void)snprintf(
-            message, 512,
-            "cluster: it lists %s, but this data directory belongs to a cluster that began with "
-            "%s: list those, or choose another directory with the option data",
-            given, known);
     }
-    return ERR_INVALID;
+    return err_say(
+        ERR_INVALID, message,
+        "cluster: it lists %s, but this data directory belongs to a cluster that began with "
+        "%s: list those, or choose another directory with the option data",
+        given, known);
 }
 
 const char *listed_address(const struct config *config, const struct identity_member *member)

@@ -228,12 +228,6 @@ static void take(struct roster_change *known, uint64_t index, struct slice paylo
     buf_append(&known->payload, payload.data, payload.size);
 }
 
-/* True while the new log is not yet committed as far as the newest change of the quarantined log. */
-static bool is_early(const struct roster *roster, uint64_t committed_index)
-{
-    return roster->newest.index == 0 || committed_index < roster->newest.index;
-}
-
 /* Drops the nodes that are no longer in any configuration. */
 static void forget_others(struct roster *roster)
 {
@@ -243,11 +237,9 @@ static void forget_others(struct roster *roster)
     roster_members(roster, &members, &committed);
     for (uint32_t i = 0; i < roster->node_count; i++) {
         const uint64_t id = roster->nodes[i].id;
-        if (guard_role(&members, id) == GUARD_NO_MEMBER &&
-            guard_role(&committed, id) == GUARD_NO_MEMBER) {
-            continue;
-        }
-        roster->nodes[count++] = roster->nodes[i];
+        if (guard_role(&members, id) != GUARD_NO_MEMBER ||
+            guard_role(&committed, id) != GUARD_NO_MEMBER)
+            roster->nodes[count++] = roster->nodes[i];
     }
     memset(&roster->nodes[count], 0, (roster->node_count - count) * sizeof roster->nodes[0]);
     roster->node_count = count;
@@ -280,7 +272,8 @@ bool roster_follow(struct roster *roster, const struct replica_change *newest,
         roster->committed.index = newest->index;
         return false;
     }
-    if (has_lost && is_early(roster, committed_index)) {
+    /* The new log is not yet committed as far as the newest change of the quarantined log. */
+    if (has_lost && (known->index == 0 || committed_index < known->index)) {
         if (known->index == 0 || newest->index <= known->index) return false;
         /* A change is proposed only after the previous one is committed. */
         take(&roster->committed, known->index, buf_slice(&known->payload));
