@@ -15,27 +15,28 @@ static bool is_password(struct slice given, const char *password)
     return CRYPTO_memcmp(hashes[0], hashes[1], sizeof hashes[0]) == 0;
 }
 
-/* @coded is "user:password" in Base64. The user name is ignored. */
-static bool is_basic_password(struct slice coded, const char *password)
+/* @encoded is "user:password" in Base64. The user name is ignored. */
+static bool is_basic_password(struct slice encoded, const char *password)
 {
     uint8_t pair[HOST_HTTP_REQUEST_MAX];
-    if (coded.size < 4 || coded.size > sizeof pair) return false;
-    const int padding = (coded.data[coded.size - 1] == '=') + (coded.data[coded.size - 2] == '=');
-    const int size = EVP_DecodeBlock(pair, coded.data, (int)coded.size) - padding;
+    if (encoded.size < 4 || encoded.size > sizeof pair) return false;
+    const int padding = (encoded.data[encoded.size - 1] == '=') +
+                        (encoded.data[encoded.size - 2] == '=');
+    const int size = EVP_DecodeBlock(pair, encoded.data, (int)encoded.size) - padding;
     const uint8_t *colon = size > 0 ? memchr(pair, ':', (size_t)size) : NULL;
-    const bool is_right = colon != NULL &&
-                          is_password(slice_of(colon + 1, (uint64_t)(pair + size - colon - 1)),
-                                      password);
-    OPENSSL_cleanse(pair, coded.size);
-    return is_right;
+    const bool matches = colon != NULL &&
+                         is_password(slice_of(colon + 1, (uint64_t)(pair + size - colon - 1)),
+                                     password);
+    OPENSSL_cleanse(pair, encoded.size);
+    return matches;
 }
 
 static bool is_authorized(struct slice header, const char *password)
 {
-    const uint8_t *blank = header.size > 0 ? memchr(header.data, ' ', header.size) : NULL;
-    if (blank == NULL) return false;
-    const struct slice scheme = slice_of(header.data, (uint64_t)(blank - header.data));
-    const struct slice rest = input_trim(slice_of(blank, header.size - scheme.size));
+    const uint8_t *space = header.size > 0 ? memchr(header.data, ' ', header.size) : NULL;
+    if (space == NULL) return false;
+    const struct slice scheme = slice_of(header.data, (uint64_t)(space - header.data));
+    const struct slice rest = input_trim(slice_of(space, header.size - scheme.size));
     if (slice_equal_fold(scheme, "bearer")) return is_password(rest, password);
     return slice_equal_fold(scheme, "basic") && is_basic_password(rest, password);
 }

@@ -8,7 +8,7 @@
 #include "storage/base/check.h"
 
 /* A write that completes during an event loop iteration counts as completed at most this long after its start. */
-#define UNSEEN_MS 2u
+#define COMPLETION_SLACK_MS 2u
 
 /* ---- prewriting zeros ----------------------------------------------------------------------------------- */
 
@@ -32,7 +32,7 @@ static uint64_t plan_zeros(struct host_append *append, const struct disk_op *op)
 {
     if (!append->is_prewriting || op->unused == 0) return 0;
     const uint64_t end = op->offset + op->data.size;
-    if (op->offset != append->next_offset) append->zeros_end = 0; /* Another file. */
+    if (op->offset != append->next_offset) append->zeros_end = 0; /* a different file */
     append->next_offset = end;
     append->mean_size = (7 * append->mean_size + op->data.size) / 8;
     if (end < append->zeros_end || append->mean_size > HOST_APPEND_MEAN_SIZE) return 0;
@@ -41,10 +41,10 @@ static uint64_t plan_zeros(struct host_append *append, const struct disk_op *op)
     return size;
 }
 
-/* ---- the ring ------------------------------------------------------------------------------------------- */
+/* ---- io_uring ------------------------------------------------------------------------------------------- */
 
 /* The ring syncs only the bytes that it writes. That suffices if the submitter declares all earlier bytes synced. */
-static bool suits_ring(const struct disk_op *op)
+static bool can_use_ring(const struct disk_op *op)
 {
     return op->unused > 0 && op->zeros == 0 && op->data.size <= HOST_APPEND_SMALL_SIZE;
 }
@@ -53,7 +53,7 @@ static bool suits_ring(const struct disk_op *op)
 static bool ring_begin(struct host_append *append, struct disk_op *op)
 {
     enum err err;
-    if (append->ring == NULL || append->is_ring_spent || !suits_ring(op)) return false;
+    if (append->ring == NULL || append->is_ring_spent || !can_use_ring(op)) return false;
     if (append->lanes->list[DISK_LANE_LOG].open_count > 0) return false;
     const int handle = host_files_take(append->files, op->file, true, &err);
     if (handle < 0) return false;
@@ -65,11 +65,11 @@ static bool ring_begin(struct host_append *append, struct disk_op *op)
         return false;
     }
     host_watchdog_begin(append->lanes->watch, HOST_WATCHDOG_RING, "a write of the log");
-    append->flying = op;
+    append->in_flight = op;
     return true;
 }
 
-/* True for a short write or a missing kernel thread, which are not disk failures. The lane's thread repeats the
+/* True for a short write or a missing kernel thread, which are not disk failures. The lane's thread retries the
  * whole write and reports any real error. */
 static bool is_unfinished(const struct disk_op *op, int32_t result)
 {
@@ -77,21 +77,21 @@ static bool is_unfinished(const struct disk_op *op, int32_t result)
     return result == -EINTR || result == -EAGAIN || result == -ECANCELED || result == -EOPNOTSUPP;
 }
 
-/* Takes the ring's pending result. Returns the operation if it was reported. */
+/* Consumes the ring's pending result. Returns the operation if it was reported. */
 static const struct disk_op *ring_end(struct host_append *append)
 {
-    struct disk_op *op = append->flying;
+    struct disk_op *op = append->in_flight;
     host_watchdog_end(append->lanes->watch, HOST_WATCHDOG_RING);
     const int32_t result = host_ring_take(append->ring);
     const uint64_t ended_ns = append->ended_ns != 0 ? append->ended_ns : uv_hrtime();
-    const bool is_again = is_unfinished(op, result);
+    const bool needs_retry = is_unfinished(op, result);
     host_files_give(append->files, op->file);
-    append->flying = NULL;
-    if (is_again) host_lanes_submit(append->lanes, op);
+    append->in_flight = NULL;
+    if (needs_retry) host_lanes_submit(append->lanes, op);
     while (append->held.first != NULL) {
         host_lanes_submit(append->lanes, host_lanes_dequeue(&append->held));
     }
-    if (is_again) return NULL;
+    if (needs_retry) return NULL;
     append->ring_count++;
     op->result = result < 0 ? err_of_errno(-result) : OK;
     op->elapsed_us = (ended_ns - append->started_ns) / 1000;
@@ -118,7 +118,7 @@ static void on_ring(uv_poll_t *poll, int status, int events)
     if (host_ring_is_complete(append->ring)) (void)ring_end(append);
 }
 
-static bool is_ring_over(const void *ring)
+static bool is_ring_complete(const void *ring)
 {
     return host_ring_is_complete(ring);
 }
@@ -137,7 +137,7 @@ void host_append_start(struct host_append *append, struct host_lanes *lanes,
         .ring = ring,
     };
     if (ring == NULL) return;
-    lanes->watch->marks[HOST_WATCHDOG_RING].is_over = is_ring_over;
+    lanes->watch->marks[HOST_WATCHDOG_RING].is_over = is_ring_complete;
     lanes->watch->marks[HOST_WATCHDOG_RING].context = ring;
     CHECK(uv_poll_init(lanes->poll.loop, &append->poll, host_ring_handle(ring)) == 0);
     append->poll.data = append;
@@ -150,7 +150,7 @@ void host_append_submit(struct host_append *append, struct disk_op *op)
     if (op->unused > 0) CHECK(op->kind == DISK_WRITE);
     if (op->unused > 0) CHECK(op->sync);
     op->zeros = plan_zeros(append, op);
-    if (append->flying != NULL) {
+    if (append->in_flight != NULL) {
         host_lanes_enqueue(&append->held, op);
     } else if (!ring_begin(append, op)) {
         host_lanes_submit(append->lanes, op);
@@ -159,16 +159,16 @@ void host_append_submit(struct host_append *append, struct disk_op *op)
 
 void host_append_wait(struct host_append *append, const struct disk_op *op)
 {
-    if (append->flying == NULL || ring_wait(append) != op) host_lanes_wait(append->lanes, op);
+    if (append->in_flight == NULL || ring_wait(append) != op) host_lanes_wait(append->lanes, op);
 }
 
 void host_append_turned(struct host_append *append)
 {
-    if (append->flying == NULL || append->ended_ns != 0) return;
+    if (append->in_flight == NULL || append->ended_ns != 0) return;
     if (!host_ring_is_complete(append->ring)) return;
     const uint64_t turn_ns = uv_now(append->poll.loop) * 1000000;
     const uint64_t seen_ns = turn_ns > append->started_ns ? turn_ns : append->started_ns;
-    const uint64_t latest_ns = seen_ns + (uint64_t)UNSEEN_MS * 1000000;
+    const uint64_t latest_ns = seen_ns + (uint64_t)COMPLETION_SLACK_MS * 1000000;
     const uint64_t now_ns = uv_hrtime();
     append->ended_ns = now_ns < latest_ns ? now_ns : latest_ns;
 }
@@ -177,7 +177,7 @@ void host_append_stop(struct host_append *append)
 {
     if (append->ring == NULL) return;
     append->is_ring_spent = true;
-    if (append->flying != NULL) (void)ring_wait(append);
+    if (append->in_flight != NULL) (void)ring_wait(append);
     uv_close((uv_handle_t *)&append->poll, NULL);
 }
 

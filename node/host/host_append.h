@@ -37,7 +37,7 @@ struct host_append {
     struct io_uring *ring; /* NULL: no io_uring */
     bool is_ring_spent;    /* the ring rejected a write and is no longer used */
     uv_poll_t poll;
-    struct disk_op *flying; /* operation in the ring; NULL: none */
+    struct disk_op *in_flight; /* operation in the ring; NULL: none */
     uint64_t started_ns;
     uint64_t ended_ns;      /* completion time; 0: not known to be earlier than now */
     struct host_queue held; /* operations submitted after the one in the ring */

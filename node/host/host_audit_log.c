@@ -24,7 +24,7 @@ enum err host_audit_log_open(const char *path, char *message)
 }
 
 /* Returns the number of bytes written. */
-static uint64_t put(int to, struct slice bytes)
+static uint64_t write_all(int to, struct slice bytes)
 {
     uint64_t done = 0;
     while (done < bytes.size) {
@@ -46,8 +46,8 @@ void host_audit_log_write(const char *fields)
     if (gmtime_r(&now.tv_sec, &parts) != NULL)
         (void)strftime(stamp, sizeof stamp, "%Y-%m-%dT%H:%M:%S", &parts);
     buf_printf(&line, "{\"time\":\"%s.%03ldZ\",%s}\n", stamp, now.tv_nsec / 1000000, fields);
-    if (is_torn) is_torn = put(file, slice_text("\n")) == 0;
-    const uint64_t done = is_torn ? 0 : put(file, buf_slice(&line));
+    if (is_torn) is_torn = write_all(file, slice_text("\n")) == 0;
+    const uint64_t done = is_torn ? 0 : write_all(file, buf_slice(&line));
     if (done < line.size && file != STDERR_FILENO) {
         if (!is_failing)
             host_log_printf(
@@ -55,7 +55,7 @@ void host_audit_log_write(const char *fields)
                 "audit: the file cannot be written: %s; writing audit records to standard error",
                 strerror(errno));
         is_torn = is_torn || done > 0;
-        (void)put(STDERR_FILENO, buf_slice(&line));
+        (void)write_all(STDERR_FILENO, buf_slice(&line));
     }
     is_failing = done < line.size;
     buf_close(&line);

@@ -20,9 +20,9 @@
 static struct {
     struct config *config;
     struct core *core;
-    bool may_be_excepted;
+    bool may_be_exempt;
     bool is_open; /* known to be open even before the log is read */
-} guard;
+} auth;
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
 
@@ -41,19 +41,19 @@ char **host_auth_hide(int argc, char **argv)
 }
 
 /* Disables core dumps and debugging by anyone but root. */
-static void keep_secret(void *context)
+static void disable_dumps(void *context)
 {
     (void)context;
     (void)prctl(PR_SET_DUMPABLE, 0);
 }
 
-static void keep_options_secret(const struct config *config)
+static void protect_secret_options(const struct config *config)
 {
     const char *const secrets[] = {config->requirepass,   config->acl_file,
                                    config->join_password, config->http_password,
                                    config->tls_key_file,  config->peer_key_file};
     for (uint32_t i = 0; i < sizeof secrets / sizeof secrets[0]; i++) {
-        if (secrets[i][0] != 0) keep_secret(NULL);
+        if (secrets[i][0] != 0) disable_dumps(NULL);
     }
 }
 
@@ -63,7 +63,7 @@ static void keep_options_secret(const struct config *config)
 static enum err read_users(struct users *users, char *message)
 {
     char reason[HOST_OPTIONS_MESSAGE_SIZE];
-    const struct config *config = guard.config;
+    const struct config *config = auth.config;
     struct buf file = {0};
     enum err err = config->acl_file[0] == 0
                        ? OK
@@ -72,7 +72,7 @@ static enum err read_users(struct users *users, char *message)
         (void)err_say(err, message, "%s", reason);
     } else {
         err = users != NULL ? users_configure(users, buf_slice(&file), config->requirepass, reason)
-                            : core_configure_users(guard.core, buf_slice(&file), reason);
+                            : core_configure_users(auth.core, buf_slice(&file), reason);
         if (err != OK)
             (void)err_say(err, message, "%s%.200s: %s",
                           config->acl_file[0] != 0 ? "aclfile: " : "requirepass", config->acl_file,
@@ -83,7 +83,7 @@ static enum err read_users(struct users *users, char *message)
     return err;
 }
 
-static enum err try_users(bool *is_open, char *message)
+static enum err validate_users(bool *is_open, char *message)
 {
     struct users users;
     struct catalog *catalog = mem_zero(sizeof *catalog);
@@ -105,18 +105,18 @@ static bool load_users(void *context, char *message)
 void host_auth_reload(const struct config *fresh)
 {
     char message[ERR_MESSAGE_SIZE];
-    struct config *config = guard.config;
+    struct config *config = auth.config;
     const struct slice cause = slice_text("SIGHUP");
     if (fresh != NULL) {
         memcpy(config->requirepass, fresh->requirepass, sizeof config->requirepass);
         memcpy(config->acl_file, fresh->acl_file, sizeof config->acl_file);
-        keep_options_secret(config);
+        protect_secret_options(config);
     }
     if (config->audit[0] != 0 && host_audit_log_open(config->audit, message) != OK)
         host_log_line(3, "audit_failed", message);
     const enum err err = read_users(NULL, message);
     if (err != OK) host_log_printf(3, "users_refused", "%s; the users are unchanged", message);
-    audit_log_command(guard.core, NULL, "config", &cause, 1,
+    audit_log_command(auth.core, NULL, "config", &cause, 1,
                       slice_text(err == OK && fresh != NULL ? "ok" : "ERR"));
 }
 
@@ -124,11 +124,11 @@ void host_auth_reload(const struct config *fresh)
 
 static void hash(void *context, struct password_work *job)
 {
-    keep_secret(context);
+    disable_dumps(context);
     host_hash_submit(job);
 }
 
-static void draw(void *context, uint8_t *bytes, uint64_t size)
+static void random_bytes(void *context, uint8_t *bytes, uint64_t size)
 {
     (void)context;
     randombytes_buf(bytes, size);
@@ -143,16 +143,16 @@ static void audit_log(void *context, const char *fields)
 void host_auth_bind(struct net *net)
 {
     net->hash = hash;
-    net->random = draw;
-    net->keep_secret = keep_secret;
+    net->random = random_bytes;
+    net->keep_secret = disable_dumps;
     net->load_users = load_users;
-    net->audit_log = guard.config->audit[0] != 0 ? audit_log : NULL;
+    net->audit_log = auth.config->audit[0] != 0 ? audit_log : NULL;
 }
 
-/* ---- the start -------------------------------------------------------------------------------------------- */
+/* ---- startup ---------------------------------------------------------------------------------------------- */
 
 /* Checks numeric addresses only. A host name is resolved when its listener opens. */
-static bool is_public_number(const struct config_address *address)
+static bool is_public_ip(const struct config_address *address)
 {
     struct in_addr v4;
     struct in6_addr v6;
@@ -161,12 +161,12 @@ static bool is_public_number(const struct config_address *address)
     return inet_pton(AF_INET6, address->host, &v6) == 1 && !IN6_IS_ADDR_LOOPBACK(&v6);
 }
 
-static enum err judge(bool is_open, char *message)
+static enum err check_exposure(bool is_open, char *message)
 {
     char text[EXPOSURE_TEXT_SIZE];
-    struct config *config = guard.config;
+    struct config *config = auth.config;
     if (config->insecure || !exposure_find(config, is_open, text)) return OK;
-    config->insecure = config->is_excepted = guard.may_be_excepted;
+    config->insecure = config->is_excepted = auth.may_be_exempt;
     if (config->is_excepted) return OK;
     return err_say(ERR_INVALID, message,
                    "%s: set tls-cert-file, peer-cert-file and requirepass or aclfile "
@@ -177,46 +177,45 @@ static enum err judge(bool is_open, char *message)
 enum err host_auth_check(struct config *config, char *message)
 {
     bool is_open = true;
-    guard.config = config;
-    guard.may_be_excepted = host_files_exists(config->data, IDENTITY_FILE) &&
-                            !host_files_exists(config->data, EXPOSURE_FILE);
-    keep_options_secret(config);
+    auth.config = config;
+    auth.may_be_exempt = host_files_exists(config->data, IDENTITY_FILE) &&
+                         !host_files_exists(config->data, EXPOSURE_FILE);
+    protect_secret_options(config);
     for (enum config_listener at = 0; at < CONFIG_LISTENER_COUNT; at++) {
-        if (is_public_number(config_listener_address(config, at)))
-            config->public_listeners |= 1u << at;
+        if (is_public_ip(config_listener_address(config, at))) config->public_listeners |= 1u << at;
     }
-    enum err err = try_users(&is_open, message);
+    enum err err = validate_users(&is_open, message);
     /* The log of an existing node, or of the cluster being joined, may define users. That is checked later. */
-    guard.is_open = is_open && !host_files_exists(config->data, IDENTITY_FILE) &&
-                    config->join_password[0] == 0;
-    if (err == OK) err = judge(guard.is_open, message);
+    auth.is_open = is_open && !host_files_exists(config->data, IDENTITY_FILE) &&
+                   config->join_password[0] == 0;
+    if (err == OK) err = check_exposure(auth.is_open, message);
     if (err == OK && config->audit[0] != 0) err = host_audit_log_open(config->audit, message);
     return err;
 }
 
 enum err host_auth_listen(uint32_t public_listeners, char *message)
 {
-    guard.config->public_listeners = public_listeners;
-    return judge(guard.is_open, message);
+    auth.config->public_listeners = public_listeners;
+    return check_exposure(auth.is_open, message);
 }
 
 enum err host_auth_start(struct core *core, struct disk *disk, char *message)
 {
-    guard.core = core;
+    auth.core = core;
     enum err err = read_users(NULL, message);
-    if (err == OK) err = judge(core_is_open(core), message);
-    const bool is_guarded = err == OK ? !guard.config->is_excepted : !guard.may_be_excepted;
+    if (err == OK) err = check_exposure(core_is_open(core), message);
+    const bool is_guarded = err == OK ? !auth.config->is_excepted : !auth.may_be_exempt;
     /* On a full disk, the next start writes the file. */
-    if (is_guarded && !host_files_exists(guard.config->data, EXPOSURE_FILE) &&
+    if (is_guarded && !host_files_exists(auth.config->data, EXPOSURE_FILE) &&
         exposure_guard(disk) == ERR_IO) {
         return err_say(ERR_IO, message, "file " EXPOSURE_FILE ": %s", err_name(ERR_IO));
     }
-    if (err == OK && guard.config->acl_file[0] != 0 && core_is_open(core)) {
+    if (err == OK && auth.config->acl_file[0] != 0 && core_is_open(core)) {
         host_log_line(2, "exposed",
                       "aclfile: any client can connect as the user default; add the line `user "
                       "default off` to prevent that");
     }
-    if (err == OK && exposure_warning(guard.config, core_is_open(core), message))
+    if (err == OK && exposure_warning(auth.config, core_is_open(core), message))
         host_log_line(2, "exposed", message);
     return err;
 }

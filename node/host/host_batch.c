@@ -11,22 +11,22 @@
 
 #define FLAGS (MSG_DONTWAIT | MSG_NOSIGNAL)
 
-static void run_one(struct host_transfer *transfer, enum host_batch_way way)
+static void run_one(struct host_transfer *transfer, enum host_batch_way direction)
 {
-    const ssize_t size = way == HOST_BATCH_READ
+    const ssize_t size = direction == HOST_BATCH_READ
                              ? recv(transfer->handle, transfer->data, transfer->size, FLAGS)
                              : send(transfer->handle, transfer->data, transfer->size, FLAGS);
     transfer->result = size < 0 ? -errno : (int32_t)size;
 }
 
 /* Returns how many leading transfers the kernel accepted. The others stay in the ring. */
-static uint32_t submit(const struct host_batch *batch, enum host_batch_way way)
+static uint32_t submit(const struct host_batch *batch, enum host_batch_way direction)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct host_transfer *transfer = &batch->list[i];
         struct io_uring_sqe *entry = io_uring_get_sqe(batch->ring);
         CHECK(entry != NULL);
-        if (way == HOST_BATCH_READ) {
+        if (direction == HOST_BATCH_READ) {
             io_uring_prep_recv(entry, transfer->handle, transfer->data, transfer->size, FLAGS);
         } else {
             io_uring_prep_send(entry, transfer->handle, transfer->data, transfer->size, FLAGS);
@@ -37,11 +37,11 @@ static uint32_t submit(const struct host_batch *batch, enum host_batch_way way)
     return count > 0 ? (uint32_t)count : 0;
 }
 
-static void take_results(struct host_batch *batch, uint32_t count)
+static void reap_completions(struct host_batch *batch, uint32_t count)
 {
     for (uint32_t i = 0; i < count; i++) {
         struct io_uring_cqe *entry = NULL;
-        host_ring_wait(batch->ring); /* does not block, as answers_at_once() verified */
+        host_ring_wait(batch->ring); /* does not block, as is_nonblocking() verified */
         CHECK(io_uring_peek_cqe(batch->ring, &entry) == 0);
         CHECK(entry->user_data < count);
         batch->list[entry->user_data].result = entry->res;
@@ -49,39 +49,39 @@ static void take_results(struct host_batch *batch, uint32_t count)
     }
 }
 
-void host_batch_run(struct host_batch *batch, enum host_batch_way way)
+void host_batch_run(struct host_batch *batch, enum host_batch_way direction)
 {
     uint32_t done = 0;
     if (batch->ring != NULL && batch->count > 1) {
-        done = submit(batch, way);
-        take_results(batch, done);
+        done = submit(batch, direction);
+        reap_completions(batch, done);
         /* The remaining transfers would be submitted with the next batch. */
         if (done < batch->count) host_batch_close(batch);
     }
-    for (uint32_t i = done; i < batch->count; i++) run_one(&batch->list[i], way);
+    for (uint32_t i = done; i < batch->count; i++) run_one(&batch->list[i], direction);
 }
 
 /* Verifies that a read of an empty socket completes at once instead of staying queued. */
-static bool answers_at_once(struct host_batch *batch)
+static bool is_nonblocking(struct host_batch *batch)
 {
     static uint8_t byte; /* a queued read may outlive this call */
     int pair[2];
     if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0, pair) != 0) return false;
     batch->list[0] = (struct host_transfer){.handle = pair[0], .data = &byte, .size = 1};
     batch->count = 1;
-    const bool is_answered = submit(batch, HOST_BATCH_READ) == 1 &&
-                             host_ring_is_complete(batch->ring) &&
-                             host_ring_take(batch->ring) == -EAGAIN;
+    const bool has_completed = submit(batch, HOST_BATCH_READ) == 1 &&
+                               host_ring_is_complete(batch->ring) &&
+                               host_ring_take(batch->ring) == -EAGAIN;
     batch->count = 0;
     (void)close(pair[0]);
     (void)close(pair[1]);
-    return is_answered;
+    return has_completed;
 }
 
 void host_batch_open(struct host_batch *batch)
 {
     *batch = (struct host_batch){.ring = host_ring_create(HOST_BATCH_MAX)};
-    if (batch->ring != NULL && !answers_at_once(batch)) host_batch_close(batch);
+    if (batch->ring != NULL && !is_nonblocking(batch)) host_batch_close(batch);
 }
 
 void host_batch_close(struct host_batch *batch)

@@ -36,6 +36,6 @@ void host_batch_open(struct host_batch *batch);
 void host_batch_close(struct host_batch *batch);
 /* Sets the result of each transfer. Transfers that the ring does not accept use one system call each. The caller
  * empties the list. */
-void host_batch_run(struct host_batch *batch, enum host_batch_way way);
+void host_batch_run(struct host_batch *batch, enum host_batch_way direction);
 
 #endif

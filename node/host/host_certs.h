@@ -21,25 +21,25 @@ struct host_certs_side {
     /* The remaining fields belong to the pool thread during a poll. */
     /* Hashes of the files' times and sizes at the last poll (seen) and the last read (tried). */
     uint64_t seen, tried;
-    struct host_trust fresh;        /* files loaded by the current poll */
-    char refusal[ERR_MESSAGE_SIZE]; /* why the last read failed */
+    struct host_trust fresh;           /* files loaded by the current poll */
+    char load_error[ERR_MESSAGE_SIZE]; /* why the last read failed */
 };
 
 struct host_certs {
     struct host_certs_side sides[CORE_SIDE_COUNT];
-    struct core_tls *told; /* NULL before start and after stop */
-    uint64_t taken_count;  /* incremented for new files, which may revoke open connections */
+    struct core_tls *stats; /* NULL before start and after stop */
+    uint64_t taken_count;   /* incremented for new files, which may revoke open connections */
     uv_timer_t timer;
-    uv_work_t look;
-    uint64_t look_count;
-    bool is_looking;
-    bool is_forced; /* the current poll reads the files even if unchanged */
-    bool is_asked;  /* the next poll reads the files even if unchanged */
+    uv_work_t poll;
+    uint64_t poll_count;
+    bool is_polling;
+    bool is_forced;           /* the current poll reads the files even if unchanged */
+    bool is_reload_requested; /* the next poll reads the files even if unchanged */
 };
 
 /* Returns the errors of host_trust_open(). Keeps @config. */
 enum err host_certs_open(struct host_certs *certs, const struct config *config, char *message);
-void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls *told);
+void host_certs_start(struct host_certs *certs, uv_loop_t *loop, struct core_tls *stats);
 /* Handles SIGHUP. */
 void host_certs_reload(struct host_certs *certs);
 /* After stopping, run the event loop until the libuv handles are closed, then call host_certs_close(). */

@@ -10,7 +10,7 @@
 /* Not a power of two, or the reads would compete for the same cache lines. */
 #define BATCH_READ_SIZE 8000u
 #define BATCH_WRITE_SIZE (8u * KIB) /* copying more costs as much as the system call */
-#define DELAY_ACKS_EVERY 32u        /* in reads of a link */
+#define DELAY_ACKS_EVERY 32u        /* reads of a link between two requests for delayed ACKs */
 #define PLAIN_CLIENT "-DENIED this port requires TLS: connect with --tls, or rediss://\r\n"
 #define PLAIN_PEER                                                                                 \
     "it requires TLS: set peer-cert-file on this node, or set allow-plain-peers there"
@@ -20,7 +20,7 @@ static struct host_connection *connection_of(struct host_socket *socket)
     return (struct host_connection *)(void *)socket;
 }
 
-static void write_waiting(const struct host_connection *connection)
+static void flush_batched(const struct host_connection *connection)
 {
     if (connection->is_batched && connection->net->is_turning)
         host_connection_write_batch(connection->net);
@@ -30,7 +30,7 @@ static void write_waiting(const struct host_connection *connection)
 
 void host_connection_release(struct host_connection *connection)
 {
-    if (--connection->holder_count == 0) mem_free(connection);
+    if (--connection->ref_count == 0) mem_free(connection);
 }
 
 static void on_closed(uv_handle_t *handle)
@@ -41,7 +41,7 @@ static void on_closed(uv_handle_t *handle)
 
 void host_connection_give_up(struct host_connection *connection)
 {
-    connection->holder_count++;
+    connection->ref_count++;
     connection->socket.tls = NULL;
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
@@ -50,7 +50,7 @@ void host_connection_drop(struct host_connection *connection)
 {
     struct host_net *net = connection->net;
     if (connection->is_dropped) return;
-    write_waiting(connection);
+    flush_batched(connection);
     connection->is_dropped = true;
     if (connection->linger_ms != 0) net->closing_count--;
     host_tls_accept_leave(&connection->caller);
@@ -83,7 +83,7 @@ void host_connection_lose(struct host_connection *connection)
 static void arm_linger(struct host_net *net);
 
 /* A client that has sent its FIN still waits for its replies, and may read the last ones slowly. */
-static bool is_owed(const struct host_connection *connection)
+static bool has_unsent_replies(const struct host_connection *connection)
 {
     const struct host_remote *remote = &connection->remote;
     if (!connection->is_eof || connection->linger_count == HOST_LINGER_COUNT_MAX) return false;
@@ -98,7 +98,7 @@ static void on_linger(uv_timer_t *timer)
     while (!list_empty(&net->closing)) {
         struct host_connection *first = LIST_ITEM(net->closing.next, struct host_connection, all);
         if (first->linger_ms > now) break;
-        if (!is_owed(first)) {
+        if (!has_unsent_replies(first)) {
             host_connection_drop(first);
             continue;
         }
@@ -121,7 +121,7 @@ static void arm_linger(struct host_net *net)
 
 static void start_reading(struct host_connection *connection);
 
-static void send_end(struct host_connection *connection)
+static void send_fin(struct host_connection *connection)
 {
     connection->is_lingering = true;
     host_socket_finish(&connection->socket);
@@ -131,11 +131,11 @@ static void send_end(struct host_connection *connection)
 }
 
 /* Sends the accepted output and then closes, after the core has released the connection. */
-static void close_gently(struct host_connection *connection)
+static void close_gracefully(struct host_connection *connection)
 {
     struct host_net *net = connection->net;
     connection->session = NULL;
-    write_waiting(connection);
+    flush_batched(connection);
     if (connection->socket.is_broken || net->closing_count >= net->closing_max) {
         host_connection_drop(connection);
         return;
@@ -149,20 +149,20 @@ static void close_gently(struct host_connection *connection)
     if (connection->remote.handle != NULL) {
         host_io_threads_request(connection, HOST_IO_REQUEST_FINISH, 0);
     } else if (!host_socket_is_writing(&connection->socket)) {
-        send_end(connection);
+        send_fin(connection);
     }
 }
 
 void host_connection_fail(struct host_connection *connection)
 {
     report_closed(connection);
-    close_gently(connection);
+    close_gracefully(connection);
 }
 
 /* ---- admission ------------------------------------------------------------------------------------------ */
 
 /* Passes the connection to the core, which may reject it. */
-static void enter(struct host_connection *connection)
+static void admit(struct host_connection *connection)
 {
     struct core *core = connection->net->core;
     const struct host_tls *tls = connection->socket.tls;
@@ -178,7 +178,7 @@ static void enter(struct host_connection *connection)
             core, connection, is_cluster ? CORE_FACE_CLUSTER : CORE_FACE_CLIENT, address);
     }
     if (connection->session == NULL) {
-        close_gently(connection);
+        close_gracefully(connection);
     } else if (is_link) {
         if (tls != NULL) core_link_secure(connection->session, tls->names);
     } else {
@@ -188,7 +188,7 @@ static void enter(struct host_connection *connection)
     }
 }
 
-static void tell_plain(struct host_connection *connection, struct slice event)
+static void reject_plaintext(struct host_connection *connection, struct slice event)
 {
     struct buf text = {0};
     if (connection->face != HOST_FACE_LINK) {
@@ -205,22 +205,22 @@ static void tell_plain(struct host_connection *connection, struct slice event)
 static void read_at_tls_accept(struct host_connection *connection, struct slice *bytes)
 {
     const enum host_tls_accept_verdict verdict = host_tls_accept_read(&connection->caller, bytes);
-    if (verdict == HOST_TLS_ACCEPT_ENTER) enter(connection);
-    if (verdict == HOST_TLS_ACCEPT_PLAIN) tell_plain(connection, *bytes);
+    if (verdict == HOST_TLS_ACCEPT_ENTER) admit(connection);
+    if (verdict == HOST_TLS_ACCEPT_PLAIN) reject_plaintext(connection, *bytes);
     if (verdict == HOST_TLS_ACCEPT_PLAIN || verdict == HOST_TLS_ACCEPT_REFUSED)
-        close_gently(connection);
+        close_gracefully(connection);
 }
 
 void host_connection_expel(struct host_socket *socket, bool is_plain)
 {
     if (is_plain) {
-        enter(connection_of(socket));
+        admit(connection_of(socket));
     } else {
         host_connection_drop(connection_of(socket));
     }
 }
 
-/* ---- bytes in ------------------------------------------------------------------------------------------- */
+/* ---- input ---------------------------------------------------------------------------------------------- */
 
 /* True if the current read or write goes into the batch. A single client never waits for a batch. */
 static bool joins_batch(const struct host_connection *connection)
@@ -236,8 +236,10 @@ static bool joins_batch(const struct host_connection *connection)
 static void add_to_batch(struct host_connection *connection, uint64_t offset, uint64_t size)
 {
     struct host_net *net = connection->net;
-    STATIC_CHECK(HOST_BATCH_MAX * BATCH_READ_SIZE <= HOST_READ_SIZE, "a batch of reads has room");
-    STATIC_CHECK(HOST_BATCH_MAX * BATCH_WRITE_SIZE <= HOST_READ_SIZE, "and one of writes");
+    STATIC_CHECK(HOST_BATCH_MAX * BATCH_READ_SIZE <= HOST_READ_SIZE,
+                 "a read batch fits the buffer");
+    STATIC_CHECK(HOST_BATCH_MAX * BATCH_WRITE_SIZE <= HOST_READ_SIZE,
+                 "a write batch fits the buffer");
     CHECK(net->batch.count < HOST_BATCH_MAX);
     connection->is_batched = true;
     net->batch.list[net->batch.count++] = (struct host_transfer){
@@ -247,7 +249,7 @@ static void add_to_batch(struct host_connection *connection, uint64_t offset, ui
         .size = (uint32_t)size};
 }
 
-/* With a buffer of no size libuv reads nothing, and calls on_read() with UV_ENOBUFS. */
+/* Given an empty buffer, libuv reads nothing and calls on_read() with UV_ENOBUFS. */
 static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct host_connection *connection = handle->data;
@@ -259,7 +261,8 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     if (connection->caller.tls_accept != NULL)
         size = host_tls_accept_read_size(&connection->caller);
     connection->read_turn = net->turn;
-    if (size > 0 && !connection->is_batched && !connection->is_bulky && joins_batch(connection)) {
+    if (size > 0 && !connection->is_batched && !connection->skips_batch &&
+        joins_batch(connection)) {
         add_to_batch(connection, net->batch.count * (uint64_t)BATCH_READ_SIZE,
                      size < BATCH_READ_SIZE ? size : BATCH_READ_SIZE);
     }
@@ -268,19 +271,19 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
     *buffer = uv_buf_init((char *)net->read_buffer, size);
 }
 
-static void note_read(struct host_connection *connection, uint64_t size)
+static void account_read(struct host_connection *connection, uint64_t size)
 {
     struct host_net *net = connection->net;
     uint64_t *left = connection->face == HOST_FACE_LINK ? &net->read_peers_left
                                                         : &net->read_clients_left;
     *left -= size < *left ? size : *left;
-    connection->is_bulky = size >= BATCH_READ_SIZE;
+    connection->skips_batch = size >= BATCH_READ_SIZE;
     if (connection->face == HOST_FACE_LINK && ++connection->read_count % DELAY_ACKS_EVERY == 0)
         host_socket_delay_acks(&connection->socket);
 }
 
 /* Handles the ways in which TLS can end a connection. */
-static void follow_tls(struct host_connection *connection)
+static void check_tls_state(struct host_connection *connection)
 {
     const enum host_tls_state state = connection->socket.tls->state;
     if (state == HOST_TLS_ENDED && connection->face != HOST_FACE_LINK) {
@@ -299,7 +302,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
         if (net->batch.count == HOST_BATCH_MAX) host_connection_read_batch(net);
         return;
     }
-    if (size > 0) note_read(connection, (uint64_t)size);
+    if (size > 0) account_read(connection, (uint64_t)size);
     if (size == UV_EOF && connection->session != NULL && connection->face != HOST_FACE_LINK) {
         connection->is_eof = true;
         core_client_eof(net->core, connection->session);
@@ -314,7 +317,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     if (connection->caller.tls_accept != NULL) {
         read_at_tls_accept(connection, &bytes);
     } else if (connection->session != NULL) {
-        (void)host_socket_receive(&connection->socket, &bytes); /* follow_tls() */
+        (void)host_socket_receive(&connection->socket, &bytes); /* see check_tls_state() */
     }
     if (connection->session == NULL) return;
     if (bytes.size > 0 && connection->face == HOST_FACE_LINK) {
@@ -322,11 +325,11 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
     } else if (bytes.size > 0) {
         core_client_bytes(net->core, connection->session, bytes.data, bytes.size);
     }
-    if (connection->socket.tls != NULL && connection->session != NULL) follow_tls(connection);
+    if (connection->socket.tls != NULL && connection->session != NULL) check_tls_state(connection);
 }
 
 /* Removes the connections whose state has changed since they joined the batch. */
-static void sift_reads(struct host_batch *batch)
+static void filter_reads(struct host_batch *batch)
 {
     uint32_t count = 0;
     for (uint32_t i = 0; i < batch->count; i++) {
@@ -342,7 +345,7 @@ void host_connection_read_batch(struct host_net *net)
 {
     struct host_batch *batch = &net->batch;
     if (batch->count == 0) return;
-    sift_reads(batch);
+    filter_reads(batch);
     host_batch_run(batch, HOST_BATCH_READ);
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct host_transfer *read = &batch->list[i];
@@ -352,9 +355,9 @@ void host_connection_read_batch(struct host_net *net)
         if (read->result < 0) {
             host_connection_lose(connection);
         } else if (read->result == 0) {
-            connection->is_bulky = true; /* libuv does the next read and sees the end itself */
+            connection->skips_batch = true; /* libuv does the next read and detects EOF itself */
         } else {
-            note_read(connection, (uint64_t)read->result);
+            account_read(connection, (uint64_t)read->result);
             core_client_bytes(net->core, connection->session, read->data, (uint64_t)read->result);
         }
     }
@@ -366,9 +369,9 @@ static void start_reading(struct host_connection *connection)
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
 }
 
-/* ---- the interface -------------------------------------------------------------------------------------- */
+/* ---- output and callbacks ---------------------------------------------------------------------------------- */
 
-static void note_broken(struct host_connection *connection)
+static void queue_if_broken(struct host_connection *connection)
 {
     if (!connection->socket.is_broken || !list_empty(&connection->broken)) return;
     list_append(&connection->net->broken, &connection->broken);
@@ -385,14 +388,14 @@ void host_connection_write_batch(struct host_net *net)
         connection->is_batched = false;
         (void)host_socket_sent(&connection->socket, slice_of(write->data, write->size),
                                write->result, write->size);
-        note_broken(connection);
+        queue_if_broken(connection);
     }
     batch->count = 0;
     net->batch_size = 0;
 }
 
 /* Returns false if the bytes must be sent outside the batch. */
-static bool write_later(struct host_connection *connection, struct slice bytes)
+static bool batch_write(struct host_connection *connection, struct slice bytes)
 {
     struct host_net *net = connection->net;
     const struct host_socket *socket = &connection->socket;
@@ -411,11 +414,11 @@ static uint64_t net_send(void *context, void *pointer, const uint8_t *data, uint
     struct host_connection *connection = pointer;
     const bool is_link = connection->face == HOST_FACE_LINK;
     (void)context;
-    write_waiting(connection);
-    if (write_later(connection, slice_of(data, size))) return size;
+    flush_batched(connection);
+    if (batch_write(connection, slice_of(data, size))) return size;
     const uint64_t taken = host_socket_send(&connection->socket, data, size,
                                             is_link ? HOST_COPY_PEER_SIZE : HOST_COPY_CLIENT_SIZE);
-    note_broken(connection);
+    queue_if_broken(connection);
     return taken;
 }
 
@@ -458,19 +461,19 @@ static void net_cork(void *context, void *pointer)
 static void net_close(void *context, void *pointer)
 {
     (void)context;
-    close_gently(pointer);
+    close_gracefully(pointer);
 }
 
 static void on_written(struct host_socket *socket)
 {
     struct host_connection *connection = connection_of(socket);
     if (socket->is_broken) {
-        note_broken(connection);
+        queue_if_broken(connection);
         if (connection->session == NULL) host_connection_drop(connection);
         return;
     }
     if (connection->session == NULL) {
-        if (connection->linger_ms != 0 && !connection->is_lingering) send_end(connection);
+        if (connection->linger_ms != 0 && !connection->is_lingering) send_fin(connection);
         return;
     }
     if (!socket->is_clogged) return;
@@ -500,7 +503,7 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     list_init(&connection->all);
     list_init(&connection->broken);
     list_init(&connection->remote.all);
-    connection->holder_count = 1;
+    connection->ref_count = 1;
     if (host_socket_init(&connection->socket, net->loop, on_written) != 0) {
         mem_free(connection);
         return;
@@ -519,6 +522,6 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     if (tls_accept != NULL) {
         host_tls_accept_come(tls_accept, &connection->caller);
     } else {
-        enter(connection);
+        admit(connection);
     }
 }

@@ -35,10 +35,10 @@ struct host_connection {
     /* Used when an I/O thread serves the client; the field socket is then closed and meaningless. */
     struct host_remote remote;
     bool is_batched;    /* the connection is in net->batch */
-    bool is_bulky;      /* the last read was too large for a batch */
+    bool skips_batch;   /* the last read was too large for a batch */
     uint8_t read_count; /* wraps around */
     bool is_dropped;
-    uint8_t holder_count; /* references: the libuv handle and an I/O thread */
+    uint8_t ref_count; /* references: the libuv handle and an I/O thread */
 };
 
 /* Sets the callbacks of @net for clients and links. */

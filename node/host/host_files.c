@@ -42,7 +42,7 @@ static struct host_file *file_at(struct host_files *files, disk_file file)
     return &files->list[file];
 }
 
-static void shut(struct host_files *files, struct host_file *file)
+static void close_descriptor(struct host_files *files, struct host_file *file)
 {
     CHECK(atomic_fetch_sub(&files->open_count, 1) > 0);
     /* Everything that matters is already synced, so an error from close() is irrelevant. */
@@ -56,16 +56,16 @@ static bool is_writable(int flags)
 }
 
 /* Closes the descriptor of an idle file, of a writable file only if @may_be_writable. False: there is no candidate. */
-static bool shut_one(struct host_files *files, bool may_be_writable)
+static bool evict_one(struct host_files *files, bool may_be_writable)
 {
     for (uint64_t i = 0; i < 2 * (uint64_t)files->count; i++) {
         files->hand = files->hand + 1 < files->count ? files->hand + 1 : 0;
         struct host_file *file = &files->list[files->hand];
         const bool is_idle = file->name != NULL && file->handle >= 0 && file->users == 0;
-        if (!is_idle || file->is_nameless || file->is_unsynced) continue;
+        if (!is_idle || file->is_unlinked || file->is_unsynced) continue;
         if (!may_be_writable && is_writable(file->flags)) continue;
         if (!file->is_recent) {
-            shut(files, file);
+            close_descriptor(files, file);
             return true;
         }
         file->is_recent = false;
@@ -75,14 +75,14 @@ static bool shut_one(struct host_files *files, bool may_be_writable)
 
 /* A descriptor released during a shortage may not be available again, and a failed write stops the node. A writable
  * file is therefore evicted only for an @is_urgent open: another writable file that the store has open. */
-static int open_making_way(struct host_files *files, const char *name, int flags, bool is_urgent)
+static int open_evicting(struct host_files *files, const char *name, int flags, bool is_urgent)
 {
     for (;;) {
         const int handle = host_tsan_fresh(openat(files->folder, name, flags, 0600));
         if (handle >= 0 || (errno != EMFILE && errno != ENFILE)) return handle;
         const int code = errno;
         (void)pthread_mutex_lock(&files->mutex);
-        const bool is_freed = shut_one(files, is_urgent);
+        const bool is_freed = evict_one(files, is_urgent);
         (void)pthread_mutex_unlock(&files->mutex);
         errno = code;
         if (!is_freed) return -1;
@@ -91,7 +91,7 @@ static int open_making_way(struct host_files *files, const char *name, int flags
 
 int host_files_openat(struct host_files *files, const char *name, int flags)
 {
-    return open_making_way(files, name, flags, false);
+    return open_evicting(files, name, flags, false);
 }
 
 bool host_files_exists(const char *folder, const char *name)
@@ -103,7 +103,7 @@ bool host_files_exists(const char *folder, const char *name)
 
 /* ---- files of the store --------------------------------------------------------------------------------- */
 
-static uint32_t place_of_new(struct host_files *files)
+static uint32_t allocate_slot(struct host_files *files)
 {
     if (files->free_count > 0) {
         uint32_t at = 0;
@@ -127,7 +127,7 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
         return ERR_IO;
     }
     (void)pthread_mutex_lock(&files->mutex);
-    const uint32_t at = place_of_new(files);
+    const uint32_t at = allocate_slot(files);
     files->list[at] = (struct host_file){
         .name = mem_copy(name, strlen(name) + 1),
         .handle = handle,
@@ -136,7 +136,7 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
         .inode = status.st_ino,
         .is_recent = true,
     };
-    if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files, true);
+    if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)evict_one(files, true);
     (void)pthread_mutex_unlock(&files->mutex);
     *file = (disk_file)at;
     return OK;
@@ -148,7 +148,7 @@ void host_files_close(struct host_files *files, disk_file file)
     struct host_file *one = file_at(files, file);
     CHECK(one->users == 0);
     CHECK(!one->is_mapped);
-    if (one->handle >= 0) shut(files, one);
+    if (one->handle >= 0) close_descriptor(files, one);
     mem_free(one->name);
     one->name = NULL;
     files->free_count++;
@@ -156,14 +156,14 @@ void host_files_close(struct host_files *files, disk_file file)
 }
 
 /* Reopens @file. The mutex is released meanwhile, so other threads do not wait. */
-static enum err open_again(struct host_files *files, disk_file file)
+static enum err reopen(struct host_files *files, disk_file file)
 {
     struct stat status;
     struct host_file *one = file_at(files, file);
     char *name = mem_copy(one->name, strlen(one->name) + 1);
     const int flags = one->flags;
     (void)pthread_mutex_unlock(&files->mutex);
-    const int handle = open_making_way(files, name, flags, is_writable(flags));
+    const int handle = open_evicting(files, name, flags, is_writable(flags));
     enum err err = handle >= 0 ? OK : err_of_errno(errno);
     mem_free(name);
     if (err == OK && fstat(handle, &status) != 0) err = ERR_IO;
@@ -173,19 +173,20 @@ static enum err open_again(struct host_files *files, disk_file file)
     if (err == ERR_NOT_FOUND) err = ERR_IO; /* the file was removed externally */
     if (err == OK && one->handle < 0) {
         one->handle = handle;
-        if (atomic_fetch_add(&files->open_count, 1) >= files->open_max) (void)shut_one(files, true);
+        if (atomic_fetch_add(&files->open_count, 1) >= files->open_max)
+            (void)evict_one(files, true);
     } else if (handle >= 0) {
         (void)close(handle);
     }
     return err;
 }
 
-int host_files_take(struct host_files *files, disk_file file, bool is_quick, enum err *err)
+int host_files_take(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err)
 {
     (void)pthread_mutex_lock(&files->mutex);
     file_at(files, file)->users++; /* prevents eviction */
     *err = OK;
-    if (files->list[file].handle < 0) *err = is_quick ? ERR_AGAIN : open_again(files, file);
+    if (files->list[file].handle < 0) *err = is_nonblocking ? ERR_AGAIN : reopen(files, file);
     struct host_file *one = &files->list[file];
     one->is_recent = true;
     if (*err != OK) one->users--;
@@ -222,12 +223,12 @@ void host_files_unname(struct host_files *files, const char *name)
     (void)pthread_mutex_lock(&files->mutex);
     for (uint32_t i = 0; i < files->count; i++) {
         const struct host_file *one = &files->list[i];
-        if (one->name == NULL || one->is_nameless || strcmp(one->name, name) != 0) continue;
+        if (one->name == NULL || one->is_unlinked || strcmp(one->name, name) != 0) continue;
         files->list[i].users++;
         /* If reopening fails, later reads of the file fail too. */
-        if (one->handle < 0) (void)open_again(files, (disk_file)i);
+        if (one->handle < 0) (void)reopen(files, (disk_file)i);
         files->list[i].users--;
-        files->list[i].is_nameless = true;
+        files->list[i].is_unlinked = true;
     }
     (void)pthread_mutex_unlock(&files->mutex);
 }

@@ -24,7 +24,7 @@ struct host_file {
     uint64_t device, inode;
     uint32_t users;
     bool is_recent; /* used since the last eviction scan */
-    bool is_nameless;
+    bool is_unlinked;
     bool is_unsynced;
     bool is_mapped;
 };
@@ -52,8 +52,8 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
                         disk_file *file);
 void host_files_close(struct host_files *files, disk_file file);
 /* Returns the file's descriptor, valid until host_files_give(). A negative result means that the file could not be
- * reopened, and *@err has the cause. With @is_quick a closed file is not reopened, and the error is ERR_AGAIN. */
-int host_files_take(struct host_files *files, disk_file file, bool is_quick, enum err *err);
+ * reopened, and *@err has the cause. With @is_nonblocking a closed file is not reopened, and the error is ERR_AGAIN. */
+int host_files_take(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err);
 void host_files_give(struct host_files *files, disk_file file);
 /* Records that @file was written to, or fully synced. */
 void host_files_synced(struct host_files *files, disk_file file, bool is_synced);

@@ -6,9 +6,9 @@
 #include "storage/base/check.h"
 
 #define THREADS 2u
-#define NICER 10
+#define NICE_INCREMENT 10
 
-STATIC_CHECK(PASSWORD_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium takes no other");
+STATIC_CHECK(PASSWORD_SALT_SIZE == crypto_pwhash_SALTBYTES, "libsodium fixes the salt size");
 
 static struct {
     uv_async_t async;
@@ -18,18 +18,18 @@ static struct {
     uint32_t thread_count;
     struct password_work *first, *last; /* queued jobs */
     struct password_work *computed;     /* completed jobs not yet seen by the main thread */
-    bool is_ending;
+    bool is_stopping;
 } pool;
 
 static void work(void *argument)
 {
     (void)argument;
     /* Best effort: on Linux this lowers only this thread's priority, so authenticated clients go first. */
-    (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICER);
+    (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + NICE_INCREMENT);
     uv_mutex_lock(&pool.mutex);
     for (;;) {
-        while (pool.first == NULL && !pool.is_ending) uv_cond_wait(&pool.work, &pool.mutex);
-        if (pool.is_ending) break;
+        while (pool.first == NULL && !pool.is_stopping) uv_cond_wait(&pool.work, &pool.mutex);
+        if (pool.is_stopping) break;
         struct password_work *job = pool.first;
         pool.first = job->next;
         uv_mutex_unlock(&pool.mutex);
@@ -84,7 +84,7 @@ void host_hash_submit(struct password_work *job)
 void host_hash_stop(void)
 {
     uv_mutex_lock(&pool.mutex);
-    pool.is_ending = true;
+    pool.is_stopping = true;
     uv_cond_broadcast(&pool.work);
     uv_mutex_unlock(&pool.mutex);
     for (uint32_t i = 0; i < pool.thread_count; i++) (void)uv_thread_join(&pool.threads[i]);

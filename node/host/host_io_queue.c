@@ -11,7 +11,7 @@
 #define KEEP_SIZE (256u * KIB)
 #define USE_FACTOR 16u /* see KEEP_SIZE */
 
-static void on_rung(uv_poll_t *poll, int status, int events)
+static void on_wakeup(uv_poll_t *poll, int status, int events)
 {
     const struct host_wakeup *wakeup = poll->data;
     eventfd_t count;
@@ -30,7 +30,7 @@ int host_wakeup_open(struct host_wakeup *wakeup, uv_loop_t *loop)
         return code;
     }
     wakeup->poll.data = wakeup;
-    CHECK(uv_poll_start(&wakeup->poll, UV_READABLE, on_rung) == 0);
+    CHECK(uv_poll_start(&wakeup->poll, UV_READABLE, on_wakeup) == 0);
     return 0;
 }
 
@@ -54,7 +54,7 @@ void host_io_queue_close(struct host_io_queue *queue)
     uv_mutex_destroy(&queue->mutex);
 }
 
-static void exchange(struct buf *a, struct buf *b)
+static void swap(struct buf *a, struct buf *b)
 {
     const struct buf was = *a;
     *a = *b;
@@ -77,16 +77,16 @@ bool host_io_queue_post(struct host_io_queue *queue)
     if (queue->written.size == 0) return false;
     uv_mutex_lock(&queue->mutex);
     if (queue->posted.size == 0) {
-        exchange(&queue->posted, &queue->written);
+        swap(&queue->posted, &queue->written);
     } else {
         buf_append(&queue->posted, queue->written.data, queue->written.size);
         queue->written.size = 0;
     }
-    const bool rings = queue->is_asleep;
+    const bool must_wake = queue->is_asleep;
     queue->is_asleep = false;
     uv_mutex_unlock(&queue->mutex);
-    if (rings) CHECK(eventfd_write(queue->wakeup->file, 1) == 0);
-    return rings;
+    if (must_wake) CHECK(eventfd_write(queue->wakeup->file, 1) == 0);
+    return must_wake;
 }
 
 bool host_io_queue_sleep(struct host_io_queue *queue)
@@ -109,11 +109,11 @@ void host_io_queue_take(struct host_io_queue *queue)
 {
     struct buf *taken = &queue->taken;
     CHECK(queue->read_offset == taken->size);
-    const bool is_roomy = taken->size > 0 && taken->size < taken->capacity / USE_FACTOR;
+    const bool is_oversized = taken->size > 0 && taken->size < taken->capacity / USE_FACTOR;
     taken->size = queue->read_offset = 0;
-    if (is_roomy) buf_trim(taken, KEEP_SIZE);
+    if (is_oversized) buf_trim(taken, KEEP_SIZE);
     uv_mutex_lock(&queue->mutex);
-    if (queue->posted.size > 0) exchange(taken, &queue->posted);
+    if (queue->posted.size > 0) swap(taken, &queue->posted);
     queue->is_asleep = queue->may_be_asleep = false;
     uv_mutex_unlock(&queue->mutex);
 }

@@ -19,9 +19,9 @@ struct host_client {
     int file;             /* valid until the client is adopted */
     bool is_paused;
     bool is_reading;
-    bool is_eof;       /* the socket has no more input */
-    bool is_tls_over;  /* the end of TLS was reported */
-    bool is_finishing; /* HOST_IO_REQUEST_FINISH */
+    bool is_eof;        /* the socket has no more input */
+    bool is_tls_closed; /* the end of TLS was reported */
+    bool is_finishing;  /* HOST_IO_REQUEST_FINISH */
     struct list all;
     struct list stalled;
     uint64_t read_end;   /* the thread's read_size after this client's last input */
@@ -30,7 +30,7 @@ struct host_client {
     uint64_t backlog_offset;
     uint64_t accepted_size; /* total output accepted by the socket */
     uint64_t written_size;  /* part of accepted_size that the kernel has taken */
-    uint64_t told_size;     /* written_size as last reported */
+    uint64_t reported_size; /* written_size as last reported */
 };
 
 static void post(struct host_io_thread *thread)
@@ -39,10 +39,10 @@ static void post(struct host_io_thread *thread)
     (void)host_io_queue_post(&thread->event);
 }
 
-static void say(struct host_client *client, enum host_io_event kind, struct slice bytes)
+static void send_event(struct host_client *client, enum host_io_event kind, struct slice bytes)
 {
     struct host_io_thread *thread = client->thread;
-    client->told_size = client->written_size;
+    client->reported_size = client->written_size;
     preparse_make(&thread->parser, bytes, &thread->preparse);
     host_io_queue_write(&thread->event,
                         (struct host_io_message){.kind = kind,
@@ -65,7 +65,7 @@ static void on_closed(uv_handle_t *handle)
     struct host_client *client = handle->data;
     host_socket_close(&client->socket);
     buf_close(&client->backlog);
-    say(client, HOST_IO_EVENT_GONE, (struct slice){0});
+    send_event(client, HOST_IO_EVENT_GONE, (struct slice){0});
 }
 
 static void drop(struct host_client *client)
@@ -75,18 +75,18 @@ static void drop(struct host_client *client)
     uv_close((uv_handle_t *)&client->socket.tcp, on_closed);
 }
 
-static void forget(struct host_client *client)
+static void free_client(struct host_client *client)
 {
     CHECK(is_closed(client));
     list_remove(&client->all);
     mem_free(client);
 }
 
-/* ---- bytes out ------------------------------------------------------------------------------------------ */
+/* ---- output --------------------------------------------------------------------------------------------- */
 
-static void follow_reading(struct host_client *client);
+static void update_reading(struct host_client *client);
 
-static uint64_t offer(struct host_client *client, const uint8_t *data, uint64_t size)
+static uint64_t try_send(struct host_client *client, const uint8_t *data, uint64_t size)
 {
     const uint64_t taken = host_socket_send(&client->socket, data, size, HOST_COPY_CLIENT_SIZE);
     client->accepted_size += taken;
@@ -94,7 +94,7 @@ static uint64_t offer(struct host_client *client, const uint8_t *data, uint64_t 
 }
 
 /* Call after any event that may have sent output or advanced the shutdown. */
-static void follow_output(struct host_client *client)
+static void update_output(struct host_client *client)
 {
     struct host_socket *socket = &client->socket;
     if (socket->is_broken) {
@@ -103,13 +103,13 @@ static void follow_output(struct host_client *client)
     }
     const bool is_flushed = !host_socket_is_writing(socket);
     if (is_flushed) client->written_size = client->accepted_size;
-    const uint64_t untold = client->written_size - client->told_size;
-    if (untold >= (client->is_finishing ? 1 : HOST_IO_THREAD_TELL_SIZE)) {
-        say(client, HOST_IO_EVENT_WRITTEN, (struct slice){0});
+    const uint64_t unreported = client->written_size - client->reported_size;
+    if (unreported >= (client->is_finishing ? 1 : HOST_IO_THREAD_TELL_SIZE)) {
+        send_event(client, HOST_IO_EVENT_WRITTEN, (struct slice){0});
     }
     if (!is_flushed || !client->is_finishing) return;
     if (!socket->is_finishing) host_socket_finish(socket);
-    follow_reading(client);
+    update_reading(client);
     if (client->is_eof && !host_socket_is_writing(socket)) drop(client);
 }
 
@@ -120,25 +120,25 @@ static void on_written(struct host_socket *socket)
     struct buf *backlog = &client->backlog;
     client->written_size = client->accepted_size;
     if (backlog->size > 0) {
-        client->backlog_offset += offer(client, backlog->data + client->backlog_offset,
-                                        backlog->size - client->backlog_offset);
+        client->backlog_offset += try_send(client, backlog->data + client->backlog_offset,
+                                           backlog->size - client->backlog_offset);
     }
     if (client->backlog_offset > backlog->size / 2) {
         buf_shift(backlog, client->backlog_offset);
         client->backlog_offset = 0;
         buf_trim(backlog, 0);
     }
-    follow_output(client);
+    update_output(client);
 }
 
 static void send_bytes(struct host_client *client, struct slice bytes)
 {
-    const uint64_t taken = client->backlog.size == 0 ? offer(client, bytes.data, bytes.size) : 0;
+    const uint64_t taken = client->backlog.size == 0 ? try_send(client, bytes.data, bytes.size) : 0;
     buf_append(&client->backlog, bytes.data + taken, bytes.size - taken);
-    follow_output(client);
+    update_output(client);
 }
 
-/* ---- bytes in ------------------------------------------------------------------------------------------- */
+/* ---- input ---------------------------------------------------------------------------------------------- */
 
 static unsigned read_size_of(struct host_client *client)
 {
@@ -162,9 +162,9 @@ static void stall(struct host_client *client)
 {
     struct host_io_thread *thread = client->thread;
     list_append(&thread->stalled, &client->stalled);
-    follow_reading(client);
-    if (thread->asked_size >= client->read_end) return;
-    thread->asked_size = thread->read_size;
+    update_reading(client);
+    if (thread->ack_requested_size >= client->read_end) return;
+    thread->ack_requested_size = thread->read_size;
     host_io_queue_write(&thread->event, (struct host_io_message){.kind = HOST_IO_EVENT_WAITS});
 }
 
@@ -175,12 +175,12 @@ static void receive(struct host_client *client, struct slice bytes)
         client->thread->read_size += bytes.size;
         client->read_end = client->thread->read_size;
         client->ahead_size += bytes.size;
-        say(client, HOST_IO_EVENT_BYTES, bytes);
+        send_event(client, HOST_IO_EVENT_BYTES, bytes);
     }
     if (state != HOST_TLS_OPEN) {
-        client->is_tls_over = true;
-        say(client, state == HOST_TLS_ENDED ? HOST_IO_EVENT_EOF : HOST_IO_EVENT_FAILED,
-            (struct slice){0});
+        client->is_tls_closed = true;
+        send_event(client, state == HOST_TLS_ENDED ? HOST_IO_EVENT_EOF : HOST_IO_EVENT_FAILED,
+                   (struct slice){0});
     }
     if (client->socket.is_broken) drop(client);
 }
@@ -192,17 +192,17 @@ static void on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buffer)
         stall(client);
     } else if (size == UV_EOF) {
         client->is_eof = true;
-        follow_reading(client);
-        if (!client->is_finishing) say(client, HOST_IO_EVENT_EOF, (struct slice){0});
-        follow_output(client);
+        update_reading(client);
+        if (!client->is_finishing) send_event(client, HOST_IO_EVENT_EOF, (struct slice){0});
+        update_output(client);
     } else if (size < 0) {
         drop(client);
-    } else if (size > 0 && !client->is_finishing && !client->is_tls_over) {
+    } else if (size > 0 && !client->is_finishing && !client->is_tls_closed) {
         receive(client, slice_of(buffer->base, (uint64_t)size));
     }
 }
 
-static void follow_reading(struct host_client *client)
+static void update_reading(struct host_client *client)
 {
     uv_stream_t *stream = (uv_stream_t *)&client->socket.tcp;
     const bool is_wanted = !client->is_paused && list_empty(&client->stalled);
@@ -213,13 +213,13 @@ static void follow_reading(struct host_client *client)
     (void)(reads ? uv_read_start(stream, on_alloc, on_read) : uv_read_stop(stream));
 }
 
-static void note_taken(struct host_io_thread *thread, uint64_t size)
+static void handle_ack(struct host_io_thread *thread, uint64_t size)
 {
     thread->taken_size = size;
     LIST_EACH(struct host_client, client, &thread->stalled, stalled) {
         if (client->read_end > size) continue; /* not acknowledged yet */
         list_remove(&client->stalled);
-        follow_reading(client);
+        update_reading(client);
     }
 }
 
@@ -230,19 +230,19 @@ static void adopt(struct host_client *client)
     struct host_io_thread *thread = client->thread;
     list_append(&thread->clients, &client->all);
     list_init(&client->stalled);
-    /* Opens no descriptor. */
+    /* The initialization opens no descriptor, so it cannot fail. */
     CHECK(host_socket_init(&client->socket, &thread->loop, on_written) == 0);
     client->socket.tcp.data = client;
     client->socket.tls = client->tls;
     if (uv_tcp_open(&client->socket.tcp, client->file) == 0) {
-        follow_reading(client);
+        update_reading(client);
         return;
     }
     (void)close(client->file);
     drop(client);
 }
 
-static void end(struct host_io_thread *thread)
+static void stop_loop(struct host_io_thread *thread)
 {
     LIST_EACH(struct host_client, client, &thread->clients, all) drop(client);
     (void)uv_poll_stop(&thread->wakeup.poll);
@@ -252,21 +252,21 @@ static void end(struct host_io_thread *thread)
 }
 
 /* Messages that crossed HOST_IO_EVENT_GONE find the client closed. */
-static void obey_for(struct host_client *client, const struct host_io_message *order)
+static void handle_client_request(struct host_client *client, const struct host_io_message *request)
 {
     if (is_closed(client)) return;
-    if (order->kind == HOST_IO_REQUEST_SEND) {
-        send_bytes(client, order->bytes);
-    } else if (order->kind == HOST_IO_REQUEST_PAUSE) {
-        client->is_paused = order->number != 0;
-        follow_reading(client);
-    } else if (order->kind == HOST_IO_REQUEST_CORK) {
+    if (request->kind == HOST_IO_REQUEST_SEND) {
+        send_bytes(client, request->bytes);
+    } else if (request->kind == HOST_IO_REQUEST_PAUSE) {
+        client->is_paused = request->number != 0;
+        update_reading(client);
+    } else if (request->kind == HOST_IO_REQUEST_CORK) {
         host_socket_cork(&client->socket);
-    } else if (order->kind == HOST_IO_REQUEST_FINISH) {
+    } else if (request->kind == HOST_IO_REQUEST_FINISH) {
         client->is_finishing = true;
-        follow_output(client);
+        update_output(client);
     } else {
-        CHECK(order->kind == HOST_IO_REQUEST_DROP);
+        CHECK(request->kind == HOST_IO_REQUEST_DROP);
         drop(client);
     }
 }
@@ -276,13 +276,13 @@ static void on_check(uv_check_t *check)
     struct host_io_thread *thread = check->data;
     post(thread); /* do not delay the input until the writes are done */
     host_io_queue_take(&thread->orders);
-    for (struct host_io_message order; host_io_queue_read(&thread->orders, &order);) {
-        switch (order.kind) {
-        case HOST_IO_REQUEST_ADOPT: adopt(order.about); break;
-        case HOST_IO_REQUEST_FORGET: forget(order.about); break;
-        case HOST_IO_REQUEST_TAKEN: note_taken(thread, order.number); break;
-        case HOST_IO_REQUEST_END: end(thread); break;
-        default: obey_for(order.about, &order);
+    for (struct host_io_message request; host_io_queue_read(&thread->orders, &request);) {
+        switch (request.kind) {
+        case HOST_IO_REQUEST_ADOPT: adopt(request.about); break;
+        case HOST_IO_REQUEST_FORGET: free_client(request.about); break;
+        case HOST_IO_REQUEST_TAKEN: handle_ack(thread, request.number); break;
+        case HOST_IO_REQUEST_END: stop_loop(thread); break;
+        default: handle_client_request(request.about, &request);
         }
     }
 }
@@ -315,7 +315,7 @@ static void release(struct host_io_thread *thread)
 {
     host_wakeup_close(&thread->wakeup);
     (void)uv_run(&thread->loop, UV_RUN_DEFAULT);
-    LIST_EACH(struct host_client, client, &thread->clients, all) forget(client);
+    LIST_EACH(struct host_client, client, &thread->clients, all) free_client(client);
     CHECK(uv_loop_close(&thread->loop) == 0);
     host_io_queue_close(&thread->orders);
     host_io_queue_close(&thread->event);
@@ -349,7 +349,7 @@ int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wake
     resp_parser_init(&thread->parser);
     code = uv_thread_create(&thread->thread, work, thread);
     if (code == 0) return 0;
-    end(thread);
+    stop_loop(thread);
     release(thread);
     return code;
 }

@@ -65,9 +65,9 @@ struct host_io_thread {
     struct resp_parser parser;
     struct buf preparse;
     uint64_t budget_size;
-    uint64_t read_size;  /* total input passed to the main thread */
-    uint64_t taken_size; /* part of read_size that the main thread has processed */
-    uint64_t asked_size; /* read_size at the last HOST_IO_EVENT_WAITS */
+    uint64_t read_size;          /* total input passed to the main thread */
+    uint64_t taken_size;         /* part of read_size that the main thread has processed */
+    uint64_t ack_requested_size; /* read_size at the last HOST_IO_EVENT_WAITS */
     uint32_t unposted_count;
 };
 

@@ -12,13 +12,12 @@
 /* Share of the free budget per loan, so that stalled clients cannot exhaust it. */
 #define LOAN_SHARE 16u
 #define OWN_SIZE HOST_COPY_CLIENT_SIZE
-/* Tail of an offer that is never accepted on loan. */
-#define END_SIZE (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE)
+/* Tail of the offered output that is never accepted on loan. */
+#define TAIL_SIZE (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE)
 
-STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE,
-             "a client that is clogged is always heard of again");
+STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE, "a blocked client always gets a write report");
 
-static void order(const struct host_remote *remote, struct host_io_message message)
+static void send_request(const struct host_remote *remote, struct host_io_message message)
 {
     message.about = remote->client;
     host_io_queue_write(&remote->handle->thread.orders, message);
@@ -42,18 +41,18 @@ static void count(struct host_io_threads *io_threads, struct host_remote *remote
     io_threads->lent_size += loan_of(remote);
 }
 
-static uint64_t least(uint64_t a, uint64_t b)
+static uint64_t min_u64(uint64_t a, uint64_t b)
 {
     return a < b ? a : b;
 }
 
 uint64_t host_io_threads_share(uint64_t size, uint64_t unwritten_size, uint64_t lent_size)
 {
-    const uint64_t own = OWN_SIZE - least(unwritten_size, OWN_SIZE);
+    const uint64_t own = OWN_SIZE - min_u64(unwritten_size, OWN_SIZE);
     if (size <= own) return size;
-    const uint64_t room = least(HOST_IO_THREADS_WINDOW_SIZE - unwritten_size,
-                                own + (HOST_IO_THREADS_LENT_SIZE - lent_size) / LOAN_SHARE);
-    const uint64_t share = least(room, size - least(size, END_SIZE));
+    const uint64_t room = min_u64(HOST_IO_THREADS_WINDOW_SIZE - unwritten_size,
+                                  own + (HOST_IO_THREADS_LENT_SIZE - lent_size) / LOAN_SHARE);
+    const uint64_t share = min_u64(room, size - min_u64(size, TAIL_SIZE));
     return share > own ? share : own;
 }
 
@@ -67,8 +66,8 @@ static uint64_t io_threads_send(void *context, void *pointer, const uint8_t *dat
     remote->is_clogged = taken < size;
     if (taken == 0) return 0;
     count(io_threads, remote, remote->given_size + taken, remote->written_size);
-    order(remote,
-          (struct host_io_message){.kind = HOST_IO_REQUEST_SEND, .bytes = slice_of(data, taken)});
+    send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
+                                                  .bytes = slice_of(data, taken)});
     return taken;
 }
 
@@ -80,13 +79,13 @@ void host_io_threads_enter(struct host_io_threads *io_threads, struct host_conne
     if (connection->remote.is_kept) {
         io_threads->keep_count--;
     } else {
-        list_append(&io_threads->coming, &connection->remote.all);
+        list_append(&io_threads->pending, &connection->remote.all);
     }
 }
 
 /* libuv can neither move a handle to another loop nor close it without its descriptor, so the I/O thread gets a
  * duplicate. If no descriptor is available, the client stays on the main thread. */
-static void hand_over(struct host_io_threads *io_threads, struct host_connection *connection)
+static void assign_client(struct host_io_threads *io_threads, struct host_connection *connection)
 {
     struct host_remote *remote = &connection->remote;
     struct host_tls *tls = connection->socket.tls;
@@ -101,26 +100,26 @@ static void hand_over(struct host_io_threads *io_threads, struct host_connection
     remote->handle->client_count++;
     remote->is_tls = tls != NULL;
     remote->chain = host_tls_chain(tls);
-    list_append(&io_threads->handed, &remote->all);
+    list_append(&io_threads->assigned, &remote->all);
     host_connection_give_up(connection);
     remote->client = host_io_thread_adopt(&remote->handle->thread, connection, remote->file, tls,
                                           connection->is_paused);
 }
 
-static void hand_over_all(struct host_io_threads *io_threads)
+static void assign_pending(struct host_io_threads *io_threads)
 {
-    LIST_EACH(struct host_connection, connection, &io_threads->coming, remote.all) {
+    LIST_EACH(struct host_connection, connection, &io_threads->pending, remote.all) {
         if (host_socket_is_writing(&connection->socket)) continue; /* retry after the write */
         list_remove(&connection->remote.all);
         if (connection->session == NULL || connection->socket.is_broken) continue;
-        hand_over(io_threads, connection);
+        assign_client(io_threads, connection);
     }
 }
 
 void host_io_threads_request(struct host_connection *connection, enum host_io_request kind,
                              uint64_t number)
 {
-    order(&connection->remote, (struct host_io_message){.kind = kind, .number = number});
+    send_request(&connection->remote, (struct host_io_message){.kind = kind, .number = number});
 }
 
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection)
@@ -132,11 +131,11 @@ void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connec
         return;
     }
     io_threads->dropped_count++;
-    order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_DROP});
+    send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_DROP});
 }
 
 /* Call when the I/O thread has closed the client and the main thread has dropped it. */
-static void forget(struct host_io_threads *io_threads, struct host_connection *connection)
+static void release_client(struct host_io_threads *io_threads, struct host_connection *connection)
 {
     struct host_remote *remote = &connection->remote;
     count(io_threads, remote, remote->given_size, remote->given_size);
@@ -149,15 +148,15 @@ static void forget(struct host_io_threads *io_threads, struct host_connection *c
 
 /* ---- messages ------------------------------------------------------------------------------------------- */
 
-static void hear(struct host_io_threads *io_threads, const struct host_io_message *message)
+static void handle_event(struct host_io_threads *io_threads, const struct host_io_message *message)
 {
     struct core *core = io_threads->net->core;
     struct host_connection *connection = message->about;
     struct host_remote *remote = &connection->remote;
     if (message->kind == HOST_IO_EVENT_GONE) {
         host_connection_lose(connection);
-        order(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
-        forget(io_threads, connection);
+        send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
+        release_client(io_threads, connection);
         return;
     }
     const bool has_written = message->number > remote->written_size;
@@ -187,7 +186,7 @@ void host_io_threads_take(struct host_io_threads *io_threads)
             if (message.kind == HOST_IO_EVENT_WAITS) {
                 handle->is_waiting = true;
             } else {
-                hear(io_threads, &message);
+                handle_event(io_threads, &message);
             }
         }
     }
@@ -197,15 +196,15 @@ void host_io_threads_take(struct host_io_threads *io_threads)
  * wakes only a thread that waits for it. */
 static void post(struct host_io_handle *handle)
 {
-    struct host_io_queue *orders = &handle->thread.orders;
-    if (orders->written.size == 0 && !handle->is_waiting) return;
-    if (handle->told_size != handle->taken_size) {
-        host_io_queue_write(orders, (struct host_io_message){.kind = HOST_IO_REQUEST_TAKEN,
-                                                             .number = handle->taken_size});
+    struct host_io_queue *requests = &handle->thread.orders;
+    if (requests->written.size == 0 && !handle->is_waiting) return;
+    if (handle->acked_size != handle->taken_size) {
+        host_io_queue_write(requests, (struct host_io_message){.kind = HOST_IO_REQUEST_TAKEN,
+                                                               .number = handle->taken_size});
     }
-    handle->told_size = handle->taken_size;
+    handle->acked_size = handle->taken_size;
     handle->is_waiting = false;
-    (void)host_io_queue_post(orders);
+    (void)host_io_queue_post(requests);
 }
 
 /* Only keeps the event loop from sleeping, so that another iteration follows. */
@@ -222,7 +221,7 @@ bool host_io_threads_is_behind(const struct host_io_threads *io_threads)
 void host_io_threads_post(struct host_io_threads *io_threads)
 {
     struct host_net *net = io_threads->net;
-    hand_over_all(io_threads);
+    assign_pending(io_threads);
     for (enum host_face face = 0; host_io_threads_is_behind(io_threads) && face < HOST_FACE_COUNT;
          face++) {
         if (face != HOST_FACE_LINK) net->listeners[face].budget = 0;
@@ -242,16 +241,16 @@ uint32_t host_io_threads_auto(uint32_t processor_count)
 {
     return processor_count <= 3
                ? 1
-               : (uint32_t)least(processor_count / 2 + 1, HOST_IO_THREADS_AUTO_MAX);
+               : (uint32_t)min_u64(processor_count / 2 + 1, HOST_IO_THREADS_AUTO_MAX);
 }
 
-static void start_threads(struct host_io_threads *io_threads, uint32_t wanted, uint64_t most)
+static void start_threads(struct host_io_threads *io_threads, uint32_t wanted, uint64_t count_max)
 {
     int code = host_wakeup_open(&io_threads->wakeup, io_threads->net->loop);
     if (code == 0) io_threads->handles = mem_zero(wanted * sizeof *io_threads->handles);
     while (code == 0 && io_threads->count < wanted) {
         struct host_io_thread *thread = &io_threads->handles[io_threads->count].thread;
-        code = io_threads->count < most
+        code = io_threads->count < count_max
                    ? host_io_thread_start(thread, &io_threads->wakeup, HOST_TURN_SIZE / wanted)
                    : UV_EMFILE;
         if (code == 0) io_threads->count++;
@@ -268,15 +267,15 @@ void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *
 {
     uint32_t threads = (uint32_t)net->config->io_threads;
     *io_threads = (struct host_io_threads){.net = net, .local = net->net, .busy = busy};
-    const uint64_t most = file_limit / HOST_IO_THREADS_FILES_EACH;
-    list_init(&io_threads->coming);
-    list_init(&io_threads->handed);
+    const uint64_t count_max = file_limit / HOST_IO_THREADS_FILES_EACH;
+    list_init(&io_threads->pending);
+    list_init(&io_threads->assigned);
     if (threads == 0) {
         threads = host_io_threads_auto(host_parallel_processors());
-        threads = (uint32_t)least(threads, most + 1);
+        threads = (uint32_t)min_u64(threads, count_max + 1);
         io_threads->keep_count = HOST_IO_THREADS_KEPT_MAX;
     }
-    if (threads > 1) start_threads(io_threads, threads - 1, most);
+    if (threads > 1) start_threads(io_threads, threads - 1, count_max);
     net->config->io_threads = io_threads->count + 1;
     if (io_threads->count == 0) return;
     net->io_threads = io_threads;
@@ -287,9 +286,9 @@ void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *
 void host_io_threads_stop(struct host_io_threads *io_threads)
 {
     if (io_threads->handles == NULL) return;
-    LIST_EACH(struct host_connection, connection, &io_threads->handed, remote.all) {
+    LIST_EACH(struct host_connection, connection, &io_threads->assigned, remote.all) {
         host_connection_drop(connection);
-        forget(io_threads, connection);
+        release_client(io_threads, connection);
     }
     for (uint32_t i = 0; i < io_threads->count; i++)
         host_io_thread_stop(&io_threads->handles[i].thread);

@@ -29,16 +29,16 @@ struct host_connection;
 /* An I/O thread and the main thread's accounting for it. */
 struct host_io_handle {
     struct host_io_thread thread;
-    uint8_t apart[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t padding[HOST_IO_QUEUE_SEPARATE_SIZE];
     uint32_t client_count;
     uint64_t taken_size; /* input from the thread that has been processed */
-    uint64_t told_size;  /* taken_size as last reported to the thread */
+    uint64_t acked_size; /* taken_size as last reported to the thread */
     bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_TAKEN */
 };
 
 /* Per-connection state for I/O threads. */
 struct host_remote {
-    struct list all; /* in the list coming, later in handed, of struct host_io_threads */
+    struct list all; /* in the list pending, later in assigned, of struct host_io_threads */
     struct host_io_handle *handle; /* NULL: the main thread owns the socket */
     struct host_client *client;    /* only identifies the client in messages */
     STACK_OF(X509) * chain;        /* verified certificate chain; NULL: none presented */
@@ -58,8 +58,8 @@ struct host_io_threads {
     uint32_t keep_count;    /* how many more clients the main thread would keep */
     uint32_t dropped_count; /* dropped clients whose descriptors an I/O thread has yet to close */
     uint64_t lent_size;
-    struct list coming;
-    struct list handed;
+    struct list pending;
+    struct list assigned;
     struct host_wakeup wakeup;
     uv_idle_t idle;        /* active while messages are pending */
     const uv_idle_t *busy; /* active while the event loop stays awake for other reasons */

@@ -8,7 +8,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define DEPTH_MAX 16u /* of the chain above the node's certificate; cross-signing makes cycles */
+#define DEPTH_MAX 16u /* chain depth above the node's certificate; cross-signing creates cycles */
 
 uint64_t host_issuers_expiry(const X509 *certificate)
 {
@@ -148,11 +148,11 @@ void host_issuers_link(struct host_issuers *issuers, STACK_OF(X509_CRL) * lists,
         if (last == NULL || issuer->end_s > last->end_s) last = issuer;
     }
     if (last != NULL) last->is_used = true;
-    struct host_issuer *above = issuer_of(issuers, own);
-    for (uint32_t depth = 0; above != NULL && depth < DEPTH_MAX; depth++) {
-        above->is_used = true;
-        if (X509_self_signed(above->certificate, 0) == 1) return;
-        above = issuer_of(issuers, above->certificate);
+    struct host_issuer *issuer_above = issuer_of(issuers, own);
+    for (uint32_t depth = 0; issuer_above != NULL && depth < DEPTH_MAX; depth++) {
+        issuer_above->is_used = true;
+        if (X509_self_signed(issuer_above->certificate, 0) == 1) return;
+        issuer_above = issuer_of(issuers, issuer_above->certificate);
     }
 }
 

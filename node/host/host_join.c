@@ -14,15 +14,15 @@
 #include "node/users/users.h"
 #include "raft/wire.h"
 
-#define ASK_AGAIN_MS 1000u
-#define SAY_AGAIN_MS 15000u
-#define SAY_AGAIN_MAX_MS 600000u
+#define RETRY_MS 1000u
+#define LOG_INTERVAL_MS 15000u
+#define LOG_INTERVAL_MAX_MS 600000u
 
 /* ---- the join request ------------------------------------------------------------------------------------ */
 
 /* OK: @admission is the cluster's reply. Otherwise @why describes what the node is waiting for. */
-static enum err ask(struct kv *kv, const struct config *config, uint64_t directory_id,
-                    struct buf *admission, const char **why)
+static enum err request_join(struct kv *kv, const struct config *config, uint64_t directory_id,
+                             struct buf *admission, const char **why)
 {
     char directory[24];
     char level[8];
@@ -39,51 +39,52 @@ static enum err ask(struct kv *kv, const struct config *config, uint64_t directo
     return OK;
 }
 
-static const char *if_given(const char *text)
+static const char *null_if_empty(const char *text)
 {
     return text[0] != 0 ? text : NULL;
 }
 
 /* Assumes that the other nodes are configured like this one. */
-static void introduce(const struct config *config, struct kv_options *options)
+static void set_credentials(const struct config *config, struct kv_options *options)
 {
-    options->password = if_given(config->join_password[0] != 0 ? config->join_password
-                                                               : config->requirepass);
+    options->password = null_if_empty(config->join_password[0] != 0 ? config->join_password
+                                                                    : config->requirepass);
     if (options->password != NULL) options->user = config->join_user;
     if (config->tls_cert_file[0] == 0) return;
     options->tls = 1;
-    options->tls_ca_file = if_given(config->tls_ca_file);
+    options->tls_ca_file = null_if_empty(config->tls_ca_file);
     if (config->tls_auth_clients != CONFIG_CERTIFY_YES) return;
     options->tls_cert_file = config->tls_cert_file;
-    options->tls_key_file = if_given(config->tls_key_file);
+    options->tls_key_file = null_if_empty(config->tls_key_file);
 }
 
-static enum err ask_until_admitted(const struct config *config, uint64_t directory_id,
-                                   struct buf *admission)
+static enum err retry_until_admitted(const struct config *config, uint64_t directory_id,
+                                     struct buf *admission)
 {
     struct kv_options options;
     struct kv *kv = NULL;
     struct log_backoff log_backoff = {0};
-    char said[256] = "";
+    char logged[256] = "";
     const char *why = "";
     kv_options_init(&options);
     options.nodes = config->join;
-    introduce(config, &options);
+    set_credentials(config, &options);
     host_log_printf(1, "joining", "joining the cluster at %s as %s, peers at %s", config->join,
                     config->name, config->advertise_peer);
     if (kv_connect(&options, &kv) == KV_ERR_NOMEM) return ERR_IO;
-    while (ask(kv, config, directory_id, admission, &why) != OK) {
+    while (request_join(kv, config, directory_id, admission, &why) != OK) {
         const char *text = strncmp(why, "WAIT ", 5) == 0 ? why + 5 : why; /* strip the error code */
-        if (strncmp(said, text, sizeof said - 1) != 0) log_backoff = (struct log_backoff){0};
-        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, SAY_AGAIN_MS, SAY_AGAIN_MAX_MS)) {
-            const bool is_login = strstr(text, "NOAUTH") != NULL ||
-                                  strstr(text, "WRONGPASS") != NULL ||
-                                  strstr(text, "NOPERM") != NULL;
+        if (strncmp(logged, text, sizeof logged - 1) != 0) log_backoff = (struct log_backoff){0};
+        if (log_backoff_due(&log_backoff, uv_hrtime() / 1000000, LOG_INTERVAL_MS,
+                            LOG_INTERVAL_MAX_MS)) {
+            const bool is_auth_error = strstr(text, "NOAUTH") != NULL ||
+                                       strstr(text, "WRONGPASS") != NULL ||
+                                       strstr(text, "NOPERM") != NULL;
             host_log_printf(2, "join_waits", "waiting to join: %s%s", text,
-                            is_login ? " (see the options join-user and join-password)" : "");
-            (void)snprintf(said, sizeof said, "%s", text);
+                            is_auth_error ? " (see the options join-user and join-password)" : "");
+            (void)snprintf(logged, sizeof logged, "%s", text);
         }
-        uv_sleep(ASK_AGAIN_MS); /* Signals end the wait (host_signal.h). */
+        uv_sleep(RETRY_MS); /* Signals end the wait (host_signal.h). */
     }
     kv_close(kv);
     return OK;
@@ -94,7 +95,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     uint64_t directory_id = 0;
     struct buf admission = {0};
     enum err err = admission_begin(disk, random, &directory_id);
-    if (err == OK) err = ask_until_admitted(config, directory_id, &admission);
+    if (err == OK) err = retry_until_admitted(config, directory_id, &admission);
     if (err == OK) err = exposure_guard(disk);
     /* An empty log has no users and would admit every client. */
     if (err == OK &&
@@ -112,16 +113,16 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     return err;
 }
 
-/* ---- the directory --------------------------------------------------------------------------------------- */
+/* ---- data directory -------------------------------------------------------------------------------------- */
 
 static enum err prepare(struct disk *disk, const struct config *config, uint64_t random,
-                        bool *is_over, char *message)
+                        bool *is_removed, char *message)
 {
     char text[REMOVAL_TEXT_SIZE];
     enum err err = removal_read(disk, text);
     if (err != OK && err != ERR_NOT_FOUND) return err;
     if (err == OK && config->join[0] == 0) {
-        *is_over = true;
+        *is_removed = true;
         host_log_printf(2, "removed",
                         "%s. To let this node join as a new one, start it with --join", text);
         return OK;
@@ -130,15 +131,15 @@ static enum err prepare(struct disk *disk, const struct config *config, uint64_t
     return err == OK ? join(disk, config, random, message) : err;
 }
 
-int host_join_run(const struct config *config, uint64_t random, bool *is_over, char *message)
+int host_join_run(const struct config *config, uint64_t random, bool *is_removed, char *message)
 {
     static struct host_disk disk; /* too big for the stack */
     const bool is_joining = config->join[0] != 0 && !host_files_exists(config->data, IDENTITY_FILE);
-    *is_over = false;
+    *is_removed = false;
     if (!is_joining && !host_files_exists(config->data, REMOVAL_FILE)) return 0;
     enum err err = host_disk_open(&disk, config->data, message);
     if (err != OK) return err == ERR_NOT_FOUND ? EXIT_BAD_CONFIG : EXIT_BAD_DATA;
-    err = prepare(&disk.disk, config, random, is_over, message);
+    err = prepare(&disk.disk, config, random, is_removed, message);
     host_disk_close(&disk);
     if (err == OK) return 0;
     if (message[0] == 0) {

@@ -12,9 +12,9 @@
 
 struct disk;
 
-/* Returns the exit code, or 0 if the node may start, and one line in @message (ERR_MESSAGE_SIZE). Sets @is_over if
+/* Returns the exit code, or 0 if the node may start, and one line in @message (ERR_MESSAGE_SIZE). Sets @is_removed if
  * the node was removed from its cluster and there is nothing to start. */
-int host_join_run(const struct config *config, uint64_t random, bool *is_over, char *message);
+int host_join_run(const struct config *config, uint64_t random, bool *is_removed, char *message);
 /* Moves the data aside after the node was removed while running. */
 void host_join_leave(struct disk *disk, const char *name);
 

@@ -27,7 +27,7 @@ struct disk_op *host_lanes_dequeue(struct host_queue *queue)
 
 void host_lanes_wake(struct host_lanes *lanes)
 {
-    if (!atomic_exchange(&lanes->is_rung, true)) CHECK(eventfd_write(lanes->wakeup, 1) == 0);
+    if (!atomic_exchange(&lanes->is_signalled, true)) CHECK(eventfd_write(lanes->wakeup, 1) == 0);
 }
 
 static void sleep_on(sem_t *semaphore)
@@ -35,12 +35,12 @@ static void sleep_on(sem_t *semaphore)
     while (sem_wait(semaphore) != 0) CHECK(errno == EINTR);
 }
 
-/* ---- a thread ------------------------------------------------------------------------------------------- */
+/* ---- lane threads --------------------------------------------------------------------------------------- */
 
 /* Gives the bulk lane's thread the lowest I/O priority, where the I/O scheduler supports priorities. */
-static void give_way(void)
+static void lower_io_priority(void)
 {
-    const int lowest_best_effort = 2 << 13 | 7; /* IOPRIO_CLASS_BE, the last of its levels */
+    const int lowest_best_effort = 2 << 13 | 7; /* IOPRIO_CLASS_BE, lowest level */
     const int this_thread = 1;                  /* IOPRIO_WHO_PROCESS, which means a thread */
     /* Best effort: the lane's users also limit their own rate. */
     (void)syscall(SYS_ioprio_set, this_thread, 0, lowest_best_effort);
@@ -62,7 +62,7 @@ static void lane_main(void *argument)
     struct host_lane *lane = argument;
     struct host_lanes *lanes = lane->owner;
     const bool is_log = lane == &lanes->list[DISK_LANE_LOG];
-    if (lane == &lanes->list[DISK_LANE_BULK]) give_way();
+    if (lane == &lanes->list[DISK_LANE_BULK]) lower_io_priority();
     for (;;) {
         sleep_on(&lane->work);
         (void)pthread_mutex_lock(&lane->mutex);
@@ -155,9 +155,10 @@ static void on_wakeup(uv_poll_t *poll, int status, int events)
     eventfd_t count;
     (void)events;
     CHECK(status == 0);
-    /* The order matters: a thread that completes after its lane was scanned finds is_rung cleared and signals again. */
+    /* The order matters: a thread that completes after its lane was scanned finds is_signalled cleared and
+     * signals again. */
     (void)eventfd_read(lanes->wakeup, &count);
-    atomic_store(&lanes->is_rung, false);
+    atomic_store(&lanes->is_signalled, false);
     for (uint32_t i = 0; i < DISK_LANE_COUNT; i++) (void)lane_report(&lanes->list[i], NULL);
 }
 
@@ -197,6 +198,7 @@ void host_lanes_stop(struct host_lanes *lanes)
         (void)sem_destroy(&lane->ready);
         (void)pthread_mutex_destroy(&lane->mutex);
     }
-    uv_close((uv_handle_t *)&lanes->poll, NULL); /* It stops at once: the handle may go. */
+    uv_close((uv_handle_t *)&lanes->poll,
+             NULL); /* polling stops at once, so the eventfd can be closed */
     (void)close(lanes->wakeup);
 }

@@ -47,8 +47,8 @@ struct host_lanes {
     enum err (*run)(void *context, struct disk_op *op); /* runs on a lane's thread */
     void *context;
     struct host_watchdog *watch;
-    int wakeup;           /* eventfd that signals completions */
-    _Atomic bool is_rung; /* a wakeup is pending, so no other is needed */
+    int wakeup;                /* eventfd that signals completions */
+    _Atomic bool is_signalled; /* a wakeup is pending, so no other is needed */
     uv_poll_t poll;
     struct host_lane list[DISK_LANE_COUNT];
 };

@@ -22,15 +22,15 @@
 #define RETRY_MS 1000u /* between two attempts to map one file */
 /* Per munmap() call, which blocks the main thread's memory allocations. */
 #define UNMAP_SIZE (2u * MIB)
-#define LOOK_MS 2u /* at a low read rate, check for faults sooner than every 64 copies */
-#define MEMORY_TIMES 4u
-/* A wary period that starts within this multiple of the last one's length is twice as long. */
-#define WARY_AGAIN_TIMES 2u
+#define FAULT_CHECK_MS 2u /* at a low read rate, check for faults sooner than every 64 copies */
+#define MEMORY_FACTOR 4u
+/* A fallback period that starts within this multiple of the last one's length is twice as long. */
+#define FALLBACK_REPEAT_FACTOR 2u
 
 /* The assumed residency of SPAN_PAGES pages, one bit per page. */
 struct span {
     uint64_t cached;
-    uint64_t wished; /* pages queued for the helper thread */
+    uint64_t requested; /* pages queued for the helper thread */
     uint64_t until_ms;
 };
 
@@ -39,7 +39,7 @@ struct host_map {
     uint64_t size; /* 0: not mapped */
     struct span *spans;
     uint64_t retry_ms;
-    uint64_t wish_begin, wish_end; /* the pages requested last */
+    uint64_t readahead_begin, readahead_end; /* the pages requested last */
 };
 
 struct host_maps_range {
@@ -48,7 +48,7 @@ struct host_maps_range {
     struct host_maps_range *next;
 };
 
-/* ---- the thread -------------------------------------------------------------------------------------- */
+/* ---- helper thread ----------------------------------------------------------------------------------- */
 
 static void unmap(struct host_maps_range *range)
 {
@@ -63,7 +63,7 @@ static void *thread_main(void *argument)
 {
     struct host_maps *maps = argument;
     (void)pthread_mutex_lock(&maps->mutex);
-    while (maps->retired != NULL || !maps->is_ending) {
+    while (maps->retired != NULL || !maps->is_stopping) {
         if (maps->retired != NULL) {
             /* Unmap first, because a deleted file keeps its disk space while it is mapped. */
             struct host_maps_range *range = maps->retired;
@@ -71,13 +71,13 @@ static void *thread_main(void *argument)
             (void)pthread_mutex_unlock(&maps->mutex);
             unmap(range);
             (void)pthread_mutex_lock(&maps->mutex);
-        } else if (maps->wish_count > 0) {
-            const struct host_maps_range wish = maps->wishes[maps->wish_first];
-            maps->wish_first = (maps->wish_first + 1) % HOST_MAPS_WISHES_MAX;
-            maps->wish_count--;
+        } else if (maps->request_count > 0) {
+            const struct host_maps_range request = maps->requests[maps->request_first];
+            maps->request_first = (maps->request_first + 1) % HOST_MAPS_WISHES_MAX;
+            maps->request_count--;
             (void)pthread_mutex_unlock(&maps->mutex);
             /* The range may have been unmapped meanwhile. This advice is harmless for any memory. */
-            (void)madvise(wish.bytes, (size_t)wish.size, MADV_WILLNEED);
+            (void)madvise(request.bytes, (size_t)request.size, MADV_WILLNEED);
             (void)pthread_mutex_lock(&maps->mutex);
         } else {
             (void)pthread_cond_wait(&maps->work, &maps->mutex);
@@ -151,10 +151,10 @@ static bool copy(void *to, const uint8_t *from, uint64_t size)
     return true;
 }
 
-static void be_wary(struct host_maps *maps)
+static void enter_fallback(struct host_maps *maps)
 {
     const uint64_t now_ms = uv_now(maps->loop);
-    if (now_ms >= maps->wary_until_ms + WARY_AGAIN_TIMES * maps->wary_ms) {
+    if (now_ms >= maps->wary_until_ms + FALLBACK_REPEAT_FACTOR * maps->wary_ms) {
         maps->wary_ms = HOST_MAPS_WARY_MS_MIN;
     } else if (now_ms >= maps->wary_until_ms) {
         maps->wary_ms = 2 * maps->wary_ms < HOST_MAPS_WARY_MS ? 2 * maps->wary_ms
@@ -169,25 +169,25 @@ static uint64_t major_faults(void)
     return getrusage(RUSAGE_THREAD, &usage) == 0 ? (uint64_t)usage.ru_majflt : 0;
 }
 
-static void look_at_faults(struct host_maps *maps)
+static void check_faults(struct host_maps *maps)
 {
     const uint64_t faults = major_faults();
-    if (faults != maps->faults) be_wary(maps);
+    if (faults != maps->faults) enter_fallback(maps);
     maps->faults = faults;
-    maps->look_ms = uv_now(maps->loop) + LOOK_MS;
+    maps->fault_check_ms = uv_now(maps->loop) + FAULT_CHECK_MS;
     maps->copies_left = HOST_MAPS_COPIES_UNCHECKED;
 }
 
 /* ---- mapping ----------------------------------------------------------------------------------------- */
 
-static bool are_addresses_scarce(void)
+static bool is_address_space_limited(void)
 {
     struct rlimit limit;
     if (sizeof(void *) < 8) return true;
     return getrlimit(RLIMIT_AS, &limit) != 0 || limit.rlim_cur != RLIM_INFINITY;
 }
 
-static void give_up(struct host_maps *maps, const char *what, int code)
+static void disable_mmap(struct host_maps *maps, const char *what, int code)
 {
     host_log_printf(1, "no_maps", "%s failed (%s): each read of an older value is a system call",
                     what, strerror(code));
@@ -200,25 +200,25 @@ static bool start(struct host_maps *maps)
     const int code = catch_bus_errors() ? pthread_create(&maps->thread, NULL, thread_main, maps)
                                         : errno;
     if (code != 0) {
-        give_up(maps, "starting the thread for mapped files", code);
+        disable_mmap(maps, "starting the thread for mapped files", code);
         return false;
     }
     maps->has_thread = true;
-    maps->wishes = mem_alloc(HOST_MAPS_WISHES_MAX * sizeof *maps->wishes);
+    maps->requests = mem_alloc(HOST_MAPS_WISHES_MAX * sizeof *maps->requests);
     maps->faults = major_faults();
     maps->copies_left = HOST_MAPS_COPIES_UNCHECKED;
     return true;
 }
 
 /* Replaces @map with a mapping of the whole file @handle, if the file has grown and the limits allow it. */
-static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
+static void remap(struct host_maps *maps, struct host_map *map, int handle)
 {
     struct stat status;
     unsigned char first;
     if (fstat(handle, &status) != 0 || (uint64_t)status.st_size <= map->size) return;
     const uint64_t size = (uint64_t)status.st_size;
     if (maps->size - map->size + size > maps->size_max) return;
-    if (are_addresses_scarce()) {
+    if (is_address_space_limited()) {
         host_log_line(1, "no_maps",
                       "address space is limited (ulimit -v), mmap is disabled: each read of an "
                       "older value is a system call");
@@ -230,11 +230,11 @@ static void map_anew(struct host_maps *maps, struct host_map *map, int handle)
      * others. */
     uint8_t *bytes = mmap(NULL, (size_t)size, PROT_READ, MAP_SHARED, handle, 0);
     if (bytes == MAP_FAILED) {
-        if (errno == ENODEV) give_up(maps, "mmap() of a data file", errno);
+        if (errno == ENODEV) disable_mmap(maps, "mmap() of a data file", errno);
         return;
     }
     if (mincore(bytes, 1, &first) != 0) {
-        if (errno != EAGAIN) give_up(maps, "mincore()", errno);
+        if (errno != EAGAIN) disable_mmap(maps, "mincore()", errno);
         (void)munmap(bytes, (size_t)size);
         return;
     }
@@ -262,7 +262,7 @@ static __attribute__((noinline)) struct host_map *map_first(struct host_maps *ma
     if (uv_now(maps->loop) < map->retry_ms) return NULL;
     const int handle = host_files_take(maps->files, file, true, &err);
     if (handle < 0) return NULL;
-    map_anew(maps, map, handle);
+    remap(maps, map, handle);
     host_files_give(maps->files, file);
     if (map->size > 0) host_files_mapped(maps->files, file, true);
     map->retry_ms = uv_now(maps->loop) + RETRY_MS;
@@ -281,7 +281,7 @@ static inline struct host_map *map_of(struct host_maps *maps, disk_file file, ui
 
 /* ---- page residency ---------------------------------------------------------------------------------- */
 
-/* The pages from @first to @last, as far as they are in the span of the first. */
+/* Returns the bit mask of the pages from @first to @last that lie in the span of @first. */
 static inline uint64_t bits_of(uint64_t first, uint64_t last)
 {
     const uint64_t from_first = UINT64_MAX << first % SPAN_PAGES;
@@ -289,7 +289,8 @@ static inline uint64_t bits_of(uint64_t first, uint64_t last)
     return from_first & UINT64_MAX >> (SPAN_PAGES - 1 - last % SPAN_PAGES);
 }
 
-static void ask(const struct host_maps *maps, const struct host_map *map, uint64_t index)
+static void query_residency(const struct host_maps *maps, const struct host_map *map,
+                            uint64_t index)
 {
     unsigned char pages[SPAN_PAGES] = {0};
     struct span *span = &map->spans[index];
@@ -303,48 +304,51 @@ static void ask(const struct host_maps *maps, const struct host_map *map, uint64
         return;
     }
     for (uint32_t i = 0; i < SPAN_PAGES; i++) span->cached |= (uint64_t)(pages[i] & 1u) << i;
-    span->wished &= ~span->cached;
+    span->requested &= ~span->cached;
 }
 
 /* Sequential reads get a growing readahead, because the kernel sees no read calls to base its own on. */
-static void wish_pages(struct host_maps *maps, struct host_map *map, uint64_t first, uint64_t end)
+static void request_pages(struct host_maps *maps, struct host_map *map, uint64_t first,
+                          uint64_t end)
 {
     const uint64_t page_count = ((map->size - 1) >> maps->page_shift) + 1;
-    if (first >= map->wish_begin && end <= map->wish_end) return;
-    if (first >= map->wish_begin && first <= map->wish_end + 1) {
-        const uint64_t twice = 2 * (map->wish_end - map->wish_begin);
+    if (first >= map->readahead_begin && end <= map->readahead_end) return;
+    if (first >= map->readahead_begin && first <= map->readahead_end + 1) {
+        const uint64_t twice = 2 * (map->readahead_end - map->readahead_begin);
         end += twice < SPAN_PAGES ? twice : SPAN_PAGES;
     }
-    map->wish_begin = first;
-    map->wish_end = end < page_count ? end : page_count;
+    map->readahead_begin = first;
+    map->readahead_end = end < page_count ? end : page_count;
     const struct host_maps_range range = {.bytes = map->bytes + (first << maps->page_shift),
-                                          .size = (map->wish_end - first) << maps->page_shift};
+                                          .size = (map->readahead_end - first) << maps->page_shift};
     (void)pthread_mutex_lock(&maps->mutex);
-    if (maps->wish_count < HOST_MAPS_WISHES_MAX)
-        maps->wishes[(maps->wish_first + maps->wish_count++) % HOST_MAPS_WISHES_MAX] = range;
+    if (maps->request_count < HOST_MAPS_WISHES_MAX)
+        maps->requests[(maps->request_first + maps->request_count++) % HOST_MAPS_WISHES_MAX] =
+            range;
     (void)pthread_mutex_unlock(&maps->mutex);
     (void)pthread_cond_signal(&maps->work);
 }
 
 /* Queries residency where needed and requests missing pages. With @is_hint, pages in flight are not queried again. */
-static __attribute__((noinline)) bool find_out(struct host_maps *maps, struct host_map *map,
-                                               uint64_t first, uint64_t last, bool is_hint)
+static __attribute__((noinline)) bool refresh_residency(struct host_maps *maps,
+                                                        struct host_map *map, uint64_t first,
+                                                        uint64_t last, bool is_hint)
 {
     bool is_whole = true;
-    bool is_wished = true;
+    bool is_requested = true;
     for (uint64_t page = first; page <= last; page = align_up(page + 1, SPAN_PAGES)) {
         struct span *span = &map->spans[page / SPAN_PAGES];
         const uint64_t bits = bits_of(page, last);
-        const uint64_t known = span->cached | (is_hint ? span->wished : 0);
+        const uint64_t known = span->cached | (is_hint ? span->requested : 0);
         if (uv_now(maps->loop) >= span->until_ms || (bits & ~known) != 0) {
-            ask(maps, map, page / SPAN_PAGES);
+            query_residency(maps, map, page / SPAN_PAGES);
         }
         const uint64_t missing = bits & ~span->cached;
         if (missing != 0) is_whole = false;
-        if ((missing & ~span->wished) != 0) is_wished = false;
-        span->wished |= missing;
+        if ((missing & ~span->requested) != 0) is_requested = false;
+        span->requested |= missing;
     }
-    if (!is_wished) wish_pages(maps, map, first, last + 1);
+    if (!is_requested) request_pages(maps, map, first, last + 1);
     return is_whole;
 }
 
@@ -358,25 +362,26 @@ static inline bool is_cached(struct host_maps *maps, struct host_map *map, uint6
         (bits_of(first, last) & ~span->cached) == 0) {
         return true;
     }
-    return find_out(maps, map, first, last, is_hint);
+    return refresh_residency(maps, map, first, last, is_hint);
 }
 
-static void doubt(struct host_maps *maps, const struct host_map *map, uint64_t offset,
-                  uint64_t size)
+static void invalidate_residency(struct host_maps *maps, const struct host_map *map,
+                                 uint64_t offset, uint64_t size)
 {
     const uint64_t last = ((offset + size - 1) >> maps->page_shift) / SPAN_PAGES;
     for (uint64_t at = (offset >> maps->page_shift) / SPAN_PAGES; at <= last; at++) {
         map->spans[at].until_ms = 0;
     }
-    be_wary(maps);
+    enter_fallback(maps);
 }
 
-/* ---- use --------------------------------------------------------------------------------------------- */
+/* ---- reads ------------------------------------------------------------------------------------------- */
 
 /* @map is NULL, or is a map that assumes the bytes are cached. */
-static __attribute__((noinline)) enum err read_by_call(struct host_maps *maps,
-                                                       const struct host_map *map, disk_file file,
-                                                       uint64_t offset, struct iovec into)
+static __attribute__((noinline)) enum err read_by_syscall(struct host_maps *maps,
+                                                          const struct host_map *map,
+                                                          disk_file file, uint64_t offset,
+                                                          struct iovec into)
 {
     enum err err;
     const int handle = host_files_take(maps->files, file, true, &err);
@@ -385,13 +390,13 @@ static __attribute__((noinline)) enum err read_by_call(struct host_maps *maps,
     const int code = got < 0 ? errno : EAGAIN;
     host_files_give(maps->files, file);
     if (got >= 0 && (size_t)got == into.iov_len) return OK;
-    if (map != NULL && code == EAGAIN) doubt(maps, map, offset, into.iov_len);
+    if (map != NULL && code == EAGAIN) invalidate_residency(maps, map, offset, into.iov_len);
     /* Not fully cached, end of file, or a file system without RWF_NOWAIT: the read lane handles it. */
     return code == EIO ? ERR_IO : ERR_AGAIN;
 }
 
 /* Prefetches the cached ranges and requests the others from the disk. */
-static void follow_hints(struct host_maps *maps)
+static void process_hints(struct host_maps *maps)
 {
     struct slice cached[HOST_MAPS_HINTS_MAX];
     uint32_t count = 0;
@@ -412,20 +417,20 @@ static void follow_hints(struct host_maps *maps)
 enum err host_maps_read(struct host_maps *maps, disk_file file, uint64_t offset, void *data,
                         uint64_t size)
 {
-    if (maps->hinted_count > 0) follow_hints(maps);
+    if (maps->hinted_count > 0) process_hints(maps);
     const struct iovec into = {.iov_base = data, .iov_len = (size_t)size};
     struct host_map *map = map_of(maps, file, offset, size);
-    if (map == NULL) return read_by_call(maps, NULL, file, offset, into);
+    if (map == NULL) return read_by_syscall(maps, NULL, file, offset, into);
     const uint64_t now_ms = uv_now(maps->loop);
     if (!is_cached(maps, map, offset, size, now_ms, false)) return ERR_AGAIN;
     if (now_ms < maps->wary_until_ms || size > HOST_MAPS_COPY_MAX) {
-        return read_by_call(maps, map, file, offset, into);
+        return read_by_syscall(maps, map, file, offset, into);
     }
     if (!copy(data, map->bytes + offset, size)) {
-        doubt(maps, map, offset, size);
+        invalidate_residency(maps, map, offset, size);
         return ERR_AGAIN;
     }
-    if (--maps->copies_left == 0 || now_ms >= maps->look_ms) look_at_faults(maps);
+    if (--maps->copies_left == 0 || now_ms >= maps->fault_check_ms) check_faults(maps);
     return OK;
 }
 
@@ -438,7 +443,7 @@ void host_maps_warm(struct host_maps *maps, disk_file file, uint64_t offset, uin
     __builtin_prefetch(&span->cached);
     __builtin_prefetch(&span->until_ms);
     maps->hinted[maps->hinted_count++] = (struct host_maps_hint){file, offset, size};
-    if (maps->hinted_count == HOST_MAPS_HINTS_MAX) follow_hints(maps);
+    if (maps->hinted_count == HOST_MAPS_HINTS_MAX) process_hints(maps);
 }
 
 void host_maps_forget(struct host_maps *maps, disk_file file)
@@ -460,7 +465,7 @@ void host_maps_init(struct host_maps *maps, struct host_files *files)
     CHECK(pthread_cond_init(&maps->work, NULL) == 0);
 }
 
-static void ask_for_nothing(void)
+static void probe_mincore(void)
 {
     unsigned char none = 0;
     (void)mincore(NULL, 0, &none);
@@ -472,9 +477,10 @@ void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t siz
     uint64_t memory = uv_get_total_memory();
     if (allowed > 0 && (allowed < memory || memory == 0)) memory = allowed;
     maps->loop = loop;
-    maps->size_max = memory > 0 && memory < size_max / MEMORY_TIMES ? memory * MEMORY_TIMES
-                                                                    : size_max;
-    if (size_max > 0 && !host_seccomp_survives(ask_for_nothing)) give_up(maps, "mincore()", EPERM);
+    maps->size_max = memory > 0 && memory < size_max / MEMORY_FACTOR ? memory * MEMORY_FACTOR
+                                                                     : size_max;
+    if (size_max > 0 && !host_seccomp_survives(probe_mincore))
+        disable_mmap(maps, "mincore()", EPERM);
 }
 
 void host_maps_close(struct host_maps *maps)
@@ -482,13 +488,13 @@ void host_maps_close(struct host_maps *maps)
     for (uint32_t i = 0; i < maps->capacity; i++) retire(maps, &maps->list[i]);
     if (maps->has_thread) {
         (void)pthread_mutex_lock(&maps->mutex);
-        maps->is_ending = true;
+        maps->is_stopping = true;
         (void)pthread_cond_signal(&maps->work);
         (void)pthread_mutex_unlock(&maps->mutex);
         (void)pthread_join(maps->thread, NULL);
     }
     mem_free(maps->list);
-    mem_free(maps->wishes);
+    mem_free(maps->requests);
     (void)pthread_cond_destroy(&maps->work);
     (void)pthread_mutex_destroy(&maps->mutex);
     *maps = (struct host_maps){0};
@@ -506,6 +512,6 @@ uint64_t host_maps_resident(void)
     text[got] = 0;
     (void)strtoull(at, &at, 10); /* The fields are total, resident and file-backed pages. */
     const uint64_t resident = strtoull(at, &at, 10);
-    const uint64_t of_files = strtoull(at, &at, 10);
-    return resident > of_files ? (resident - of_files) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+    const uint64_t file_backed = strtoull(at, &at, 10);
+    return resident > file_backed ? (resident - file_backed) * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
 }

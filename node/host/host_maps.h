@@ -6,7 +6,7 @@
  * unmaps files.
  *
  * The kernel may evict a page that is assumed to be resident. After a major page fault on the main thread, or a
- * SIGBUS during a copy, the maps become *wary*: reads use preadv2() with RWF_NOWAIT until no assumption has been
+ * SIGBUS during a copy, the module enters *fallback*: reads use preadv2() with RWF_NOWAIT until no assumption has been
  * wrong for a period. The period doubles if this recurs soon; it starts short because the kernel occasionally evicts
  * a page even with free memory. Unmapped files are always read with preadv2().
  * docs/internals/decisions/0013-values-through-maps.md gives the reasons.
@@ -25,7 +25,7 @@
 
 #define HOST_MAPS_BELIEF_MS 4000u
 #define HOST_MAPS_WARY_MS_MIN 50u
-#define HOST_MAPS_WARY_MS 10000u /* longest wary period */
+#define HOST_MAPS_WARY_MS 10000u /* longest fallback period */
 /* For larger reads, a system call costs less than the page faults. */
 #define HOST_MAPS_COPY_MAX (20u * 1024u)
 #define HOST_MAPS_COPIES_UNCHECKED 64u /* copies between two checks for major page faults */
@@ -51,11 +51,11 @@ struct host_maps {
     uint32_t page_shift;
     struct host_map *list; /* indexed by disk_file */
     uint32_t capacity;
-    uint32_t copies_left; /* copies until the next page fault check */
-    uint64_t look_ms;     /* deadline of the next page fault check */
-    uint64_t faults;      /* the owner's major page faults at the last check */
+    uint32_t copies_left;    /* copies until the next page fault check */
+    uint64_t fault_check_ms; /* deadline of the next page fault check */
+    uint64_t faults;         /* the owner's major page faults at the last check */
     uint64_t wary_until_ms;
-    uint64_t wary_ms;                                  /* length of the last wary period */
+    uint64_t wary_ms;                                  /* length of the last fallback period */
     struct host_maps_hint hinted[HOST_MAPS_HINTS_MAX]; /* pending prefetch hints */
     uint32_t hinted_count;
 
@@ -63,11 +63,11 @@ struct host_maps {
     pthread_t thread;
     pthread_mutex_t mutex; /* guards the fields below */
     pthread_cond_t work;
-    struct host_maps_range *wishes; /* ring buffer of ranges to request from the disk */
-    uint32_t wish_first;
-    uint32_t wish_count;
+    struct host_maps_range *requests; /* ring buffer of ranges to request from the disk */
+    uint32_t request_first;
+    uint32_t request_count;
     struct host_maps_range *retired; /* list of ranges to unmap */
-    bool is_ending;
+    bool is_stopping;
 };
 
 /* Enables reads of @files (keeps). No file is mapped yet. */

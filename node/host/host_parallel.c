@@ -15,7 +15,7 @@
 /* Not uv_available_parallelism(): libuv 1.49 and 1.50 scale that by the cgroup's quota and weight. */
 uint32_t host_parallel_cpu_count(void)
 {
-    /* The kernel answers EINVAL until the mask has a bit for every CPU that the machine could have. */
+    /* The kernel returns EINVAL until the mask has a bit for every CPU that the machine could have. */
     for (uint32_t cpus = CPU_SETSIZE; cpus <= MASK_CPUS_MAX; cpus *= 2) {
         const size_t size = CPU_ALLOC_SIZE(cpus);
         cpu_set_t *mask = mem_zero(size);

@@ -7,7 +7,7 @@
 
 #define MS_NS UINT64_C(1000000)
 
-/* ---- the rule ------------------------------------------------------------------------------------------- */
+/* ---- policy --------------------------------------------------------------------------------------------- */
 
 bool host_poll_pays(const struct host_poll_rule *rule, uint64_t now_ns)
 {
@@ -22,8 +22,8 @@ void host_poll_waited(struct host_poll_rule *rule, uint64_t ns)
 
 void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns)
 {
-    const bool is_again = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
-    rule->pause_ms = is_again ? 2 * rule->pause_ms : 0;
+    const bool is_repeat = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
+    rule->pause_ms = is_repeat ? 2 * rule->pause_ms : 0;
     if (rule->pause_ms < HOST_POLL_PAUSE_MS_MIN) rule->pause_ms = HOST_POLL_PAUSE_MS_MIN;
     const uint64_t share_ms = taken_ns >= HOST_POLL_SLICE_NS ? taken_ns * HOST_POLL_TIMES / MS_NS
                                                              : 0;
@@ -32,13 +32,13 @@ void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t take
     rule->pause_end_ns = now_ns + rule->pause_ms * MS_NS;
 }
 
-/* ---- the loop ------------------------------------------------------------------------------------------- */
+/* ---- event loop ----------------------------------------------------------------------------------------- */
 
 /* Not epoll_wait(), which would consume an event that libuv registered to receive only once. */
 static bool has_event(const uv_loop_t *loop)
 {
-    struct pollfd wish = {.fd = uv_backend_fd(loop), .events = POLLIN};
-    return poll(&wish, 1, 0) != 0;
+    struct pollfd backend = {.fd = uv_backend_fd(loop), .events = POLLIN};
+    return poll(&backend, 1, 0) != 0;
 }
 
 void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
@@ -48,19 +48,19 @@ void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
     uint64_t now_ns = poll->begun_ns = uv_hrtime();
     if (!host_poll_pays(&poll->rule, now_ns) || has_event(loop)) return;
     const uint64_t busy_before_ns = host_process_busy_ns();
-    bool is_over = false;
+    bool is_done = false;
     do {
         const uint64_t before_ns = now_ns;
         (void)sched_yield();
         now_ns = uv_hrtime();
         const uint64_t took_ns = now_ns - before_ns;
         if (took_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns, took_ns);
-        is_over = took_ns >= HOST_POLL_TAKEN_NS || now_ns - poll->begun_ns >= poll->rule.window_ns;
-    } while (!is_over && !has_event(loop));
+        is_done = took_ns >= HOST_POLL_TAKEN_NS || now_ns - poll->begun_ns >= poll->rule.window_ns;
+    } while (!is_done && !has_event(loop));
     poll->polled_ns += host_process_busy_ns() - busy_before_ns;
     poll->poll_count++;
     /* libuv computes its sleep time from its cached clock. */
-    if (is_over) uv_update_time(loop);
+    if (is_done) uv_update_time(loop);
 }
 
 void host_poll_woken(struct host_poll *poll)

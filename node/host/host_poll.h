@@ -48,7 +48,7 @@ struct host_poll {
     uint64_t polled_ns;  /* CPU time spent polling */
 };
 
-/* Call just before @loop waits. If polling pays, polls until an event arrives or the window ends. */
+/* Call just before @loop waits. If polling is worthwhile, polls until an event arrives or the window ends. */
 void host_poll_wait(struct host_poll *poll, uv_loop_t *loop);
 /* Call at the start of each event loop iteration. */
 void host_poll_woken(struct host_poll *poll);

@@ -92,9 +92,9 @@ static void read_numbers(const char *folder, const char *name, long long *first,
     if (second != NULL) *second = strtoll(rest, NULL, 10);
 }
 
-/* Returns the minimum of @most and the quotas of the cgroup in @folder and its ancestors, up to the first @top_size
+/* Returns the minimum of @cpus_max and the quotas of the cgroup in @folder and its ancestors, up to the first @top_size
  * bytes of the path. A container may see only its own cgroup, at the top. */
-static uint32_t quota_along(char *folder, size_t top_size, uint32_t most)
+static uint32_t min_ancestor_quota(char *folder, size_t top_size, uint32_t cpus_max)
 {
     for (;;) {
         long long quota_us = 0;
@@ -104,11 +104,11 @@ static uint32_t quota_along(char *folder, size_t top_size, uint32_t most)
             read_numbers(folder, "cpu.cfs_quota_us", &quota_us, NULL);
             read_numbers(folder, "cpu.cfs_period_us", &period_us, NULL);
         }
-        if (quota_us > 0 && period_us > 0 && quota_us / period_us < most) {
-            most = quota_us < period_us ? 1 : (uint32_t)(quota_us / period_us);
+        if (quota_us > 0 && period_us > 0 && quota_us / period_us < cpus_max) {
+            cpus_max = quota_us < period_us ? 1 : (uint32_t)(quota_us / period_us);
         }
         char *last = strrchr(folder + top_size, '/');
-        if (last == NULL) return most;
+        if (last == NULL) return cpus_max;
         *last = 0;
     }
 }
@@ -117,10 +117,10 @@ uint32_t host_process_quota(const char *root)
 {
     char line[PATH_MAX / 2];
     char folder[PATH_MAX];
-    uint32_t most = UINT32_MAX;
+    uint32_t cpus_max = UINT32_MAX;
     (void)snprintf(folder, sizeof folder, "%s/proc/self/cgroup", root);
     FILE *file = fopen(folder, "re");
-    if (file == NULL) return most;
+    if (file == NULL) return cpus_max;
     /* "0::/path" of version 2, "4:cpu,cpuacct:/path" of version 1. */
     while (fgets(line, sizeof line, file) != NULL) {
         line[strcspn(line, "\n")] = 0;
@@ -134,8 +134,8 @@ uint32_t host_process_quota(const char *root)
         const int size = snprintf(folder, sizeof folder, "%s/sys/fs/cgroup%s%s", root,
                                   is_unified ? "" : "/cpu", rest);
         if (!has_cpu || size < 0 || (size_t)size >= sizeof folder) continue;
-        most = quota_along(folder, (size_t)size - strlen(rest), most);
+        cpus_max = min_ancestor_quota(folder, (size_t)size - strlen(rest), cpus_max);
     }
     (void)fclose(file);
-    return most;
+    return cpus_max;
 }

@@ -8,7 +8,7 @@
 
 #include "storage/base/bytes.h"
 
-#define DIRECT_BLOCK 4096u /* the largest alignment that a disk asks for */
+#define DIRECT_BLOCK 4096u /* the largest alignment that a disk requires */
 #define DIRECT_PIECE 1048576u
 
 enum err host_read(int handle, uint64_t offset, void *data, uint64_t size)
@@ -36,7 +36,7 @@ static bool read_direct(int file, uint64_t offset, uint8_t *piece, uint64_t size
         if (done < 0 && errno == EINTR) continue;
         if (done < 0) return false;
         *got += (uint64_t)done;
-        /* A short read is the end of the file, and what follows it would not be aligned. */
+        /* A short read means end of file, and the next offset would be unaligned. */
         if (done == 0 || *got % DIRECT_BLOCK != 0) break;
     }
     return true;
@@ -73,7 +73,7 @@ enum err host_read_medium(int handle, uint64_t offset, void *data, uint64_t size
         (void)fcntl(handle, F_SETFL, flags);
     }
     if (err != ERR_INVALID) return err;
-    /* Only clean pages are dropped, so those that wait to be written go to the disk first. */
+    /* The kernel drops only clean pages, so dirty pages are flushed first. */
     if (fdatasync(handle) != 0 && errno != EINVAL && errno != EROFS) return ERR_IO;
     (void)posix_fadvise(handle, (off_t)offset, (off_t)size, POSIX_FADV_DONTNEED);
     return host_read(handle, offset, data, size);

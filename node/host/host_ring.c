@@ -13,7 +13,7 @@
 #include "storage/base/mem.h"
 
 /* Runs a no-op on a kernel thread, to exercise every system call that a write needs. Returns 0 or an errno. */
-static int try_out(struct io_uring *ring)
+static int self_test(struct io_uring *ring)
 {
     if ((ring->features & IORING_FEAT_NATIVE_WORKERS) == 0) return ENOSYS;
     struct io_uring_sqe *entry = io_uring_get_sqe(ring);
@@ -25,19 +25,19 @@ static int try_out(struct io_uring *ring)
     return -host_ring_take(ring);
 }
 
-/* 0, or an errno. */
+/* Returns 0 or an errno. */
 static int set_up(struct io_uring *ring, uint32_t entries)
 {
     /* The kernel need not interrupt the main thread for completion work. Before Linux 5.19 it does. */
     int code = -io_uring_queue_init(entries, ring, IORING_SETUP_COOP_TASKRUN);
     if (code == EINVAL) code = -io_uring_queue_init(entries, ring, 0);
     if (code != 0) return code;
-    code = try_out(ring);
+    code = self_test(ring);
     if (code != 0) io_uring_queue_exit(ring);
     return code;
 }
 
-static void set_up_any(void)
+static void probe_setup(void)
 {
     struct io_uring ring;
     (void)set_up(&ring, 1);
@@ -55,7 +55,7 @@ bool host_ring_syncs(int folder)
 struct io_uring *host_ring_create(uint32_t entries)
 {
     struct io_uring *ring = mem_zero(sizeof *ring);
-    const int code = host_seccomp_survives(set_up_any) ? set_up(ring, entries) : EPERM;
+    const int code = host_seccomp_survives(probe_setup) ? set_up(ring, entries) : EPERM;
     if (code == 0) return ring;
     mem_free(ring);
     errno = code;
@@ -81,7 +81,7 @@ bool host_ring_write(struct io_uring *ring, int handle, uint64_t offset, struct 
     io_uring_prep_write(entry, handle, data.data, (unsigned)data.size, offset);
     entry->rw_flags = RWF_DSYNC;
     io_uring_sqe_set_flags(entry, IOSQE_ASYNC);
-    /* An entry that the kernel did not take stays in the ring, and would go with the next one. */
+    /* An entry that the kernel rejected stays in the ring and would be submitted with the next one. */
     return io_uring_submit(ring) == 1;
 }
 
@@ -93,8 +93,8 @@ bool host_ring_is_complete(const struct io_uring *ring)
 
 void host_ring_wait(const struct io_uring *ring)
 {
-    struct pollfd wish = {.fd = ring->ring_fd, .events = POLLIN};
-    while (!host_ring_is_complete(ring)) (void)poll(&wish, 1, -1);
+    struct pollfd readable = {.fd = ring->ring_fd, .events = POLLIN};
+    while (!host_ring_is_complete(ring)) (void)poll(&readable, 1, -1);
 }
 
 int32_t host_ring_take(struct io_uring *ring)

@@ -14,14 +14,14 @@
 static struct {
     sigset_t blocked;
     int signals; /* readable on SIGTERM and SIGINT */
-    int over;    /* readable when startup is complete */
+    int done;    /* readable when startup is complete */
     pthread_t thread;
     bool is_watched;
-} starting = {.signals = -1, .over = -1};
+} starting = {.signals = -1, .done = -1};
 
 static void *watch(void *unused)
 {
-    struct pollfd files[] = {{.fd = starting.over, .events = POLLIN},
+    struct pollfd files[] = {{.fd = starting.done, .events = POLLIN},
                              {.fd = starting.signals, .events = POLLIN}};
     (void)unused;
     for (;;) {
@@ -36,28 +36,28 @@ static void *watch(void *unused)
 
 void host_signal_begin(void)
 {
-    sigset_t ending;
-    (void)sigemptyset(&ending);
-    (void)sigaddset(&ending, SIGTERM);
-    (void)sigaddset(&ending, SIGINT);
-    starting.blocked = ending;
+    sigset_t termination;
+    (void)sigemptyset(&termination);
+    (void)sigaddset(&termination, SIGTERM);
+    (void)sigaddset(&termination, SIGINT);
+    starting.blocked = termination;
     (void)sigaddset(&starting.blocked, SIGHUP);
     (void)pthread_sigmask(SIG_BLOCK, &starting.blocked, NULL);
-    starting.signals = signalfd(-1, &ending, SFD_CLOEXEC);
-    starting.over = eventfd(0, EFD_CLOEXEC);
-    /* Without the thread signals wait until the loop takes over. */
-    starting.is_watched = starting.signals >= 0 && starting.over >= 0 &&
+    starting.signals = signalfd(-1, &termination, SFD_CLOEXEC);
+    starting.done = eventfd(0, EFD_CLOEXEC);
+    /* Without the thread, signals stay pending until the event loop handles them. */
+    starting.is_watched = starting.signals >= 0 && starting.done >= 0 &&
                           pthread_create(&starting.thread, NULL, watch, NULL) == 0;
 }
 
 void host_signal_end(void)
 {
-    if (starting.is_watched && eventfd_write(starting.over, 1) == 0) {
+    if (starting.is_watched && eventfd_write(starting.done, 1) == 0) {
         (void)pthread_join(starting.thread, NULL);
         starting.is_watched = false;
     }
     if (starting.signals >= 0) (void)close(starting.signals);
-    if (starting.over >= 0) (void)close(starting.over);
-    starting.signals = starting.over = -1;
+    if (starting.done >= 0) (void)close(starting.done);
+    starting.signals = starting.done = -1;
     (void)pthread_sigmask(SIG_UNBLOCK, &starting.blocked, NULL);
 }

@@ -14,7 +14,7 @@
 #define PEER_UNSENT_SIZE (128u * 1024u) /* limit on unsent bytes in the kernel */
 /* Limit per send, so that a huge reply does not delay other clients. */
 #define TRY_SIZE_MAX (1u << 20)
-#define LATER_SIZE_MAX (16u * KIB)
+#define DEFERRED_SIZE_MAX (16u * KIB)
 
 /* Plaintext and ciphertext buffers shared by all TLS sockets of a thread. Each is valid for one call. */
 static _Thread_local struct buf plain;
@@ -31,7 +31,7 @@ int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
 {
     socket->copy = NULL;
     socket->tls = NULL;
-    socket->later = (struct buf){0};
+    socket->deferred = (struct buf){0};
     socket->is_finishing = false;
     socket->is_clogged = false;
     socket->is_broken = false;
@@ -42,7 +42,7 @@ int host_socket_init(struct host_socket *socket, uv_loop_t *loop,
 void host_socket_close(struct host_socket *socket)
 {
     host_tls_destroy(socket->tls);
-    buf_close(&socket->later);
+    buf_close(&socket->deferred);
 }
 
 int host_socket_handle(const struct host_socket *socket)
@@ -60,9 +60,9 @@ static void on_write(uv_write_t *write, int status)
     socket->copy = NULL;
     if (uv_is_closing((const uv_handle_t *)&socket->tcp)) return;
     if (status < 0) socket->is_broken = true;
-    if (socket->later.size > 0) {
-        send_records(socket, buf_slice(&socket->later));
-        buf_close(&socket->later);
+    if (socket->deferred.size > 0) {
+        send_records(socket, buf_slice(&socket->deferred));
+        buf_close(&socket->deferred);
         if (host_socket_is_writing(socket)) return;
     }
     if (socket->is_finishing) {
@@ -120,14 +120,14 @@ static void send_records(struct host_socket *socket, struct slice records)
     if (records.size == 0 || socket->is_broken) return;
     if (!host_socket_is_writing(socket)) {
         (void)send_bytes(socket, records.data, records.size, records.size);
-    } else if (socket->later.size + records.size <= LATER_SIZE_MAX) {
-        buf_append(&socket->later, records.data, records.size);
+    } else if (socket->deferred.size + records.size <= DEFERRED_SIZE_MAX) {
+        buf_append(&socket->deferred, records.data, records.size);
     } else {
         socket->is_broken = true; /* the other side triggers responses but reads none */
     }
 }
 
-/* Piece by piece, so that no more is encrypted than may be copied. */
+/* Encrypts in chunks of @copy_max bytes, which bounds the ciphertext that may have to be copied. */
 static uint64_t send_encrypted(struct host_socket *socket, const uint8_t *data, uint64_t size,
                                uint64_t copy_max)
 {
@@ -140,7 +140,7 @@ static uint64_t send_encrypted(struct host_socket *socket, const uint8_t *data, 
         } else if (taken < TRY_SIZE_MAX) {
             send_records(socket, buf_slice(&wire));
         } else {
-            send_copy(socket, wire.data, wire.size); /* Its completion asks for more. */
+            send_copy(socket, wire.data, wire.size); /* the write callback requests more output */
         }
         taken += piece;
     }
@@ -208,45 +208,47 @@ void host_socket_finish(struct host_socket *socket)
     if (!host_socket_is_writing(socket)) (void)shutdown(host_socket_handle(socket), SHUT_WR);
 }
 
-/* ---- the other side ------------------------------------------------------------------------------------- */
+/* ---- remote address ------------------------------------------------------------------------------------- */
 
 void host_socket_note_far(struct host_socket *socket)
 {
-    int size = (int)sizeof socket->far;
-    if (uv_tcp_getpeername(&socket->tcp, &socket->far.any, &size) == 0) return;
-    memset(&socket->far, 0, sizeof socket->far);
+    int size = (int)sizeof socket->remote;
+    if (uv_tcp_getpeername(&socket->tcp, &socket->remote.any, &size) == 0) return;
+    memset(&socket->remote, 0, sizeof socket->remote);
 }
 
 void host_socket_name(const struct host_socket *socket, char *text)
 {
     char host[64] = "?";
-    const bool is_v6 = socket->far.any.sa_family == AF_INET6;
-    if (socket->far.any.sa_family == AF_UNSPEC) {
+    const bool is_v6 = socket->remote.any.sa_family == AF_INET6;
+    if (socket->remote.any.sa_family == AF_UNSPEC) {
         (void)snprintf(text, HOST_SOCKET_NAME_SIZE, "?");
         return;
     }
-    (void)(is_v6 ? uv_ip6_name(&socket->far.v6, host, sizeof host)
-                 : uv_ip4_name(&socket->far.v4, host, sizeof host));
+    (void)(is_v6 ? uv_ip6_name(&socket->remote.v6, host, sizeof host)
+                 : uv_ip4_name(&socket->remote.v4, host, sizeof host));
     (void)snprintf(text, HOST_SOCKET_NAME_SIZE, is_v6 ? "[%s]:%u" : "%s:%u", host,
-                   ntohs(is_v6 ? socket->far.v6.sin6_port : socket->far.v4.sin_port));
+                   ntohs(is_v6 ? socket->remote.v6.sin6_port : socket->remote.v4.sin_port));
 }
 
 /* Returns the four bytes of the remote IPv4 address, also on a wildcard listener, or NULL for IPv6. */
-static const uint8_t *far_v4(const struct host_socket *socket)
+static const uint8_t *remote_v4(const struct host_socket *socket)
 {
-    const struct in6_addr *v6 = &socket->far.v6.sin6_addr;
-    if (socket->far.any.sa_family != AF_INET6) return (const uint8_t *)&socket->far.v4.sin_addr;
+    const struct in6_addr *v6 = &socket->remote.v6.sin6_addr;
+    if (socket->remote.any.sa_family != AF_INET6)
+        return (const uint8_t *)&socket->remote.v4.sin_addr;
     return IN6_IS_ADDR_V4MAPPED(v6) ? v6->s6_addr + 12 : NULL;
 }
 
 uint64_t host_socket_origin(const struct host_socket *socket)
 {
-    const uint8_t *v4 = far_v4(socket);
-    return v4 != NULL ? hash64(v4, 4) : hash64(&socket->far.v6.sin6_addr, 8);
+    const uint8_t *v4 = remote_v4(socket);
+    return v4 != NULL ? hash64(v4, 4) : hash64(&socket->remote.v6.sin6_addr, 8);
 }
 
 bool host_socket_is_loopback(const struct host_socket *socket)
 {
-    const uint8_t *v4 = far_v4(socket);
-    return v4 != NULL ? v4[0] == IN_LOOPBACKNET : IN6_IS_ADDR_LOOPBACK(&socket->far.v6.sin6_addr);
+    const uint8_t *v4 = remote_v4(socket);
+    return v4 != NULL ? v4[0] == IN_LOOPBACKNET
+                      : IN6_IS_ADDR_LOOPBACK(&socket->remote.v6.sin6_addr);
 }

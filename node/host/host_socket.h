@@ -23,10 +23,10 @@ struct host_socket {
         struct sockaddr any;
         struct sockaddr_in v4;
         struct sockaddr_in6 v6;
-    } far;                /* remote address of an accepted socket */
+    } remote;             /* remote address of an accepted socket */
     uint8_t *copy;        /* pending output; NULL: none */
     struct host_tls *tls; /* NULL: plaintext. Set by the owner, then owned by the socket. */
-    struct buf later;     /* TLS protocol output queued after the copy */
+    struct buf deferred;  /* TLS protocol output queued after the copy */
     bool is_finishing;    /* send a FIN after the copy */
     bool is_clogged; /* output was not accepted: notify the owner when the socket is writable */
     bool is_broken;  /* a send failed; further output is accepted and dropped */

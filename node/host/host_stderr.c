@@ -28,32 +28,32 @@ void host_stderr_open(void)
     if (own >= 0) handle = own;
 }
 
-static bool has_room(void)
+static bool wait_writable(void)
 {
-    struct pollfd asked = {.fd = handle, .events = POLLOUT};
-    if (poll(&asked, 1, 0) > 0) return true;
+    struct pollfd writable = {.fd = handle, .events = POLLOUT};
+    if (poll(&writable, 1, 0) > 0) return true;
     const uint64_t now_ms = uv_hrtime() / 1000000;
     if (now_ms >= period_ms + HOST_STDERR_EVERY_MS) {
         period_ms = now_ms;
         waited_ms = 0;
     }
     if (is_stuck || waited_ms >= HOST_STDERR_WAIT_MS) return false;
-    const int count = poll(&asked, 1, (int)(HOST_STDERR_WAIT_MS - waited_ms));
+    const int count = poll(&writable, 1, (int)(HOST_STDERR_WAIT_MS - waited_ms));
     waited_ms += uv_hrtime() / 1000000 - now_ms;
     return count > 0;
 }
 
 /* Returns the number of bytes written. */
-static size_t put(const char *text, size_t size)
+static size_t write_all(const char *text, size_t size)
 {
     size_t done = 0;
-    for (uint32_t refusals = 0; done < size && refusals < 3 && has_room();) {
+    for (uint32_t failures = 0; done < size && failures < 3 && wait_writable();) {
         const ssize_t written = is_socket ? send(handle, text + done, size - done,
                                                  MSG_DONTWAIT | MSG_NOSIGNAL)
                                           : write(handle, text + done, size - done);
         if (written < 0 && errno != EINTR && errno != EAGAIN) break;
         if (written > 0) done += (size_t)written;
-        refusals += written <= 0; /* another process used the buffer space */
+        failures += written <= 0; /* another process used the buffer space */
     }
     return done;
 }
@@ -61,8 +61,8 @@ static size_t put(const char *text, size_t size)
 bool host_stderr_write(const char *line, size_t size)
 {
     (void)pthread_mutex_lock(&lock);
-    if (is_torn) is_torn = put("\n", 1) == 0;
-    const size_t done = is_torn ? 0 : put(line, size);
+    if (is_torn) is_torn = write_all("\n", 1) == 0;
+    const size_t done = is_torn ? 0 : write_all(line, size);
     is_torn = is_torn || (done > 0 && done < size);
     is_stuck = done < size;
     (void)pthread_mutex_unlock(&lock);

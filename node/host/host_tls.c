@@ -10,15 +10,15 @@
 
 /* ---- the BIO that replaces a socket --------------------------------------------------------------------- */
 
-static int edge_read(BIO *edge, char *data, size_t room, size_t *size)
+static int bio_read(BIO *bio, char *data, size_t room, size_t *size)
 {
-    struct host_tls *tls = BIO_get_data(edge);
-    BIO_clear_retry_flags(edge);
+    struct host_tls *tls = BIO_get_data(bio);
+    BIO_clear_retry_flags(bio);
     *size = room < tls->input.size ? room : (size_t)tls->input.size;
     if (tls->state == HOST_TLS_HANDSHAKE) tls->handshake_size += *size;
     if (*size == 0 || tls->state == HOST_TLS_FAILED ||
         tls->handshake_size > HOST_TLS_HANDSHAKE_SIZE_MAX) {
-        BIO_set_retry_read(edge);
+        BIO_set_retry_read(bio);
         return 0;
     }
     memcpy(data, tls->input.data, *size);
@@ -26,43 +26,43 @@ static int edge_read(BIO *edge, char *data, size_t room, size_t *size)
     return 1;
 }
 
-static int edge_write(BIO *edge, const char *data, size_t size, size_t *written)
+static int bio_write(BIO *bio, const char *data, size_t size, size_t *written)
 {
-    const struct host_tls *tls = BIO_get_data(edge);
+    const struct host_tls *tls = BIO_get_data(bio);
     buf_append(tls->wire, data, size);
     *written = size;
     return 1;
 }
 
-static long edge_control(BIO *edge, int command, long number, void *pointer)
+static long bio_control(BIO *bio, int command, long number, void *pointer)
 {
-    (void)edge;
+    (void)bio;
     (void)number;
     (void)pointer;
     return command == BIO_CTRL_FLUSH;
 }
 
-static BIO *edge_create(struct host_tls *tls)
+static BIO *bio_create(struct host_tls *tls)
 {
     static BIO_METHOD *method;
     if (method == NULL) {
         method = BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "flashkv");
         CHECK(method != NULL);
-        (void)BIO_meth_set_read_ex(method, edge_read);
-        (void)BIO_meth_set_write_ex(method, edge_write);
-        (void)BIO_meth_set_ctrl(method, edge_control);
+        (void)BIO_meth_set_read_ex(method, bio_read);
+        (void)BIO_meth_set_write_ex(method, bio_write);
+        (void)BIO_meth_set_ctrl(method, bio_control);
     }
-    BIO *edge = BIO_new(method);
-    CHECK(edge != NULL);
-    BIO_set_data(edge, tls);
-    BIO_set_init(edge, 1);
-    return edge;
+    BIO *bio = BIO_new(method);
+    CHECK(bio != NULL);
+    BIO_set_data(bio, tls);
+    BIO_set_init(bio, 1);
+    return bio;
 }
 
 /* ---- the handshake -------------------------------------------------------------------------------------- */
 
-/* An expired CA is in use if it keeps out a certificate that is valid itself. OpenSSL stops before it has checked the
- * signatures, and a forged certificate must not raise an alert. */
+/* An expired CA counts as in use if it fails an otherwise unexpired certificate. OpenSSL stops before it has
+ * checked the signatures, and a forged certificate must not raise an alert. */
 static void note_expired_issuer(const struct host_tls *tls, const X509_STORE_CTX *check)
 {
     STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(check);
@@ -76,7 +76,7 @@ static void note_expired_issuer(const struct host_tls *tls, const X509_STORE_CTX
     host_issuers_note_use(&tls->trust->issuers, chain);
 }
 
-/* For each certificate of a chain, the other side's own last. */
+/* OpenSSL calls this function for each certificate of a chain, the leaf last. */
 static int on_verify(int is_good, X509_STORE_CTX *check)
 {
     SSL *ssl = X509_STORE_CTX_get_ex_data(check, SSL_get_ex_data_X509_STORE_CTX_idx());
@@ -105,7 +105,7 @@ static void fail(struct host_tls *tls, const char *what, const char *detail)
     (void)snprintf(tls->why, sizeof tls->why, "%s: %s", what, detail);
 }
 
-static void fail_as_told(struct host_tls *tls)
+static void fail_from_openssl(struct host_tls *tls)
 {
     const long verified = SSL_get_verify_result(tls->ssl);
     const char *reason = host_trust_reason();
@@ -124,14 +124,14 @@ static void fail_as_told(struct host_tls *tls)
     }
 }
 
-static void on_message(int is_ours, int version, int type, const void *data, size_t size, SSL *ssl,
-                       void *unused)
+static void on_message(int is_outgoing, int version, int type, const void *data, size_t size,
+                       SSL *ssl, void *unused)
 {
     (void)version;
     (void)data;
     (void)size;
     (void)unused;
-    if (is_ours || type != SSL3_RT_HANDSHAKE) return;
+    if (is_outgoing || type != SSL3_RT_HANDSHAKE) return;
     struct host_tls *tls = SSL_get_app_data(ssl);
     const uint64_t now_ms = uv_hrtime() / 1000000;
     if (now_ms >= tls->updates_end_ms) {
@@ -141,12 +141,12 @@ static void on_message(int is_ours, int version, int type, const void *data, siz
     if (++tls->update_count > HOST_TLS_UPDATES_MAX) fail(tls, "TLS failed", "too many key updates");
 }
 
-/* OpenSSL keeps both halves of the key exchange, 5 KiB on the NIST curves, and needs them only to renegotiate. A key
- * that is given a type is emptied. */
-static void forget_exchange(SSL *ssl)
+/* OpenSSL keeps both halves of the key exchange, 5 KiB on the NIST curves, and needs them only to renegotiate. Setting
+ * a key's type frees its contents. */
+static void free_exchange_keys(SSL *ssl)
 {
     EVP_PKEY *keys[2] = {NULL, NULL};
-    (void)SSL_get_tmp_key(ssl, &keys[0]); /* TLS 1.2 has freed this one. */
+    (void)SSL_get_tmp_key(ssl, &keys[0]); /* TLS 1.2 has already freed this key. */
     (void)SSL_get_peer_tmp_key(ssl, &keys[1]);
     for (uint32_t i = 0; i < 2; i++) {
         if (keys[i] != NULL) (void)EVP_PKEY_set_type(keys[i], EVP_PKEY_X25519);
@@ -154,7 +154,7 @@ static void forget_exchange(SSL *ssl)
     }
 }
 
-static void shake_hands(struct host_tls *tls)
+static void do_handshake(struct host_tls *tls)
 {
     ERR_clear_error();
     const int result = SSL_do_handshake(tls->ssl);
@@ -165,13 +165,13 @@ static void shake_hands(struct host_tls *tls)
          * elsewhere. */
         fail(tls, "TLS failed", "its ClientHello is longer than its record");
     } else if (result != 1) {
-        if (SSL_get_error(tls->ssl, result) != SSL_ERROR_WANT_READ) fail_as_told(tls);
-    } else if (host_tls_is_revoked(tls)) { /* since it was verified */
+        if (SSL_get_error(tls->ssl, result) != SSL_ERROR_WANT_READ) fail_from_openssl(tls);
+    } else if (host_tls_is_revoked(tls)) { /* revoked after the chain was verified */
         fail(tls, "its certificate is refused", "certificate revoked");
     } else {
         tls->state = HOST_TLS_OPEN;
         host_issuers_note_use(&tls->trust->issuers, SSL_get0_verified_chain(tls->ssl));
-        forget_exchange(tls->ssl);
+        free_exchange_keys(tls->ssl);
         SSL_set_msg_callback(tls->ssl, on_message);
         tls->is_certified = SSL_get0_peer_certificate(tls->ssl) != NULL;
         if (tls->trust->token != NULL) CHECK(tls->names != NULL);
@@ -189,12 +189,12 @@ struct host_tls *host_tls_create(const struct host_trust *trust, enum config_cer
     };
     if (is_dialling || trust->token != NULL) CHECK(certify == CONFIG_CERTIFY_YES);
     struct host_tls *tls = mem_zero(sizeof *tls);
-    BIO *edge = edge_create(tls);
+    BIO *bio = bio_create(tls);
     tls->trust = trust;
     tls->ssl = SSL_new(trust->context);
     CHECK(tls->ssl != NULL);
     CHECK(SSL_set_app_data(tls->ssl, tls) == 1);
-    SSL_set_bio(tls->ssl, edge, edge);
+    SSL_set_bio(tls->ssl, bio, bio);
     SSL_set_verify(tls->ssl, modes[certify], on_verify);
     if (is_dialling) {
         SSL_set_connect_state(tls->ssl);
@@ -232,7 +232,7 @@ void host_tls_receive(struct host_tls *tls, struct slice input, struct buf *plai
 {
     tls->input = input;
     tls->wire = wire;
-    if (tls->state == HOST_TLS_HANDSHAKE) shake_hands(tls);
+    if (tls->state == HOST_TLS_HANDSHAKE) do_handshake(tls);
     /* OpenSSL does not read ahead, and there is room for a whole record: without input nothing is left to fetch. */
     while (tls->state == HOST_TLS_OPEN && tls->input.size > 0) {
         size_t size = 0;
@@ -245,7 +245,7 @@ void host_tls_receive(struct host_tls *tls, struct slice input, struct buf *plai
         if (error == SSL_ERROR_ZERO_RETURN) {
             tls->state = HOST_TLS_ENDED;
         } else if (error != SSL_ERROR_WANT_READ) {
-            fail_as_told(tls);
+            fail_from_openssl(tls);
         }
     }
     tls->input = (struct slice){0};
@@ -258,7 +258,7 @@ bool host_tls_send(struct host_tls *tls, struct slice plain, struct buf *wire)
     if (tls->state == HOST_TLS_FAILED) return false;
     tls->wire = wire;
     if (SSL_write_ex(tls->ssl, plain.data, plain.size, &size) == 1) return true;
-    fail_as_told(tls);
+    fail_from_openssl(tls);
     return false;
 }
 

@@ -5,34 +5,35 @@
 #include "storage/base/check.h"
 
 #define TICK_MS 100u
-#define SAY_MS 60000u
-#define SAY_MAX 20u /* lines per SAY_MS; further lines are logged at level debug */
+#define LOG_PERIOD_MS 60000u
+#define LOG_LINES_MAX 20u /* lines per LOG_PERIOD_MS; further lines are logged at level debug */
 
-static void refuse(struct host_caller *caller, const char *why)
+static void reject(struct host_caller *caller, const char *why)
 {
     struct host_tls_accept *tls_accept = caller->tls_accept;
     const uint64_t now = uv_now(tls_accept->timer.loop);
     char address[HOST_SOCKET_NAME_SIZE];
-    if (now - tls_accept->said_ms >= SAY_MS) {
-        tls_accept->said_ms = now;
-        tls_accept->said_count = 0;
+    if (now - tls_accept->logged_ms >= LOG_PERIOD_MS) {
+        tls_accept->logged_ms = now;
+        tls_accept->logged_count = 0;
     }
-    tls_accept->said_count++;
+    tls_accept->logged_count++;
     tls_accept->setup.told->refused_total++;
     host_socket_name(caller->socket, address);
     host_log_printf(
-        tls_accept->said_count <= SAY_MAX ? 2 : 0, "connection_refused",
+        tls_accept->logged_count <= LOG_LINES_MAX ? 2 : 0, "connection_refused",
         "%s: connection from %s refused: %s%s", config_listener_name(caller->listener), address,
-        why, tls_accept->said_count == SAY_MAX ? " (no more of these for up to a minute)" : "");
+        why,
+        tls_accept->logged_count == LOG_LINES_MAX ? " (no more of these for up to a minute)" : "");
     host_tls_accept_leave(caller);
 }
 
-static void expel(struct host_caller *caller, const char *why)
+static void evict(struct host_caller *caller, const char *why)
 {
     const struct host_tls_accept_setup *setup = &caller->tls_accept->setup;
     const bool is_plain = caller->socket->tls == NULL &&
                           config_takes_plain(setup->config, caller->listener);
-    if (!is_plain) refuse(caller, why);
+    if (!is_plain) reject(caller, why);
     host_tls_accept_leave(caller);
     setup->expel(caller->socket, is_plain);
 }
@@ -41,26 +42,26 @@ static void on_tick(uv_timer_t *timer)
 {
     struct host_tls_accept *tls_accept = timer->data;
     if (tls_accept->count == 0) (void)uv_timer_stop(timer);
-    LIST_EACH(struct host_caller, caller, &tls_accept->callers, all) {
+    LIST_EACH(struct host_caller, caller, &tls_accept->pending, all) {
         if (uv_now(timer->loop) - caller->since_ms < HOST_TLS_HANDSHAKE_MS) break;
-        expel(caller, "no TLS handshake within 5 s");
+        evict(caller, "no TLS handshake within 5 s");
     }
 }
 
-static void make_room(struct host_tls_accept *tls_accept)
+static void evict_one(struct host_tls_accept *tls_accept)
 {
-    struct host_caller *chosen = LIST_ITEM(tls_accept->callers.next, struct host_caller, all);
-    LIST_EACH(struct host_caller, caller, &tls_accept->callers, all) {
+    struct host_caller *chosen = LIST_ITEM(tls_accept->pending.next, struct host_caller, all);
+    LIST_EACH(struct host_caller, caller, &tls_accept->pending, all) {
         if (tls_accept->origins[caller->origin] > tls_accept->origins[chosen->origin])
             chosen = caller;
     }
-    expel(chosen, "too many TLS handshakes at once, and most from its address");
+    evict(chosen, "too many TLS handshakes at once, and most from its address");
 }
 
 void host_tls_accept_init(struct host_tls_accept *tls_accept, uv_loop_t *loop)
 {
     *tls_accept = (struct host_tls_accept){.count = 0};
-    list_init(&tls_accept->callers);
+    list_init(&tls_accept->pending);
     CHECK(uv_timer_init(loop, &tls_accept->timer) == 0);
     tls_accept->timer.data = tls_accept;
 }
@@ -70,14 +71,14 @@ void host_tls_accept_turn(struct host_tls_accept *tls_accept)
     const uint64_t now = uv_now(tls_accept->timer.loop);
     const bool is_busy = tls_accept->spent_ns >= HOST_TLS_ACCEPT_TURN_NS;
     /* Two listeners may each accept a quarter of the limit in one event loop iteration. */
-    const bool is_crowded = tls_accept->setup.is_patient &&
-                            tls_accept->count > tls_accept->setup.count_max / 2;
+    const bool is_overloaded = tls_accept->setup.is_patient &&
+                               tls_accept->count > tls_accept->setup.count_max / 2;
     if (tls_accept->is_stalled) tls_accept->held_ms += now - tls_accept->turn_ms;
     if (now - tls_accept->period_ms >= HOST_TLS_ACCEPT_PERIOD_MS) {
         tls_accept->period_ms = now;
         tls_accept->held_ms = 0;
     }
-    tls_accept->is_holding = is_crowded &&
+    tls_accept->is_holding = is_overloaded &&
                              (is_busy || tls_accept->held_ms < HOST_TLS_ACCEPT_HOLD_MS);
     tls_accept->is_stalled = tls_accept->is_holding && !is_busy;
     tls_accept->turn_ms = now;
@@ -95,14 +96,14 @@ void host_tls_accept_listen(const struct host_tls_accept *tls_accept,
 
 void host_tls_accept_come(struct host_tls_accept *tls_accept, struct host_caller *caller)
 {
-    if (tls_accept->count >= tls_accept->setup.count_max) make_room(tls_accept);
+    if (tls_accept->count >= tls_accept->setup.count_max) evict_one(tls_accept);
     if (tls_accept->count++ == 0)
         (void)uv_timer_start(&tls_accept->timer, on_tick, TICK_MS, TICK_MS);
     caller->tls_accept = tls_accept;
     caller->since_ms = uv_now(tls_accept->timer.loop);
     caller->origin = (uint32_t)(host_socket_origin(caller->socket) % HOST_TLS_ACCEPT_ORIGINS);
     tls_accept->origins[caller->origin]++;
-    list_append(&tls_accept->callers, &caller->all);
+    list_append(&tls_accept->pending, &caller->all);
 }
 
 unsigned host_tls_accept_read_size(const struct host_caller *caller)
@@ -110,13 +111,13 @@ unsigned host_tls_accept_read_size(const struct host_caller *caller)
     return caller->tls_accept->spent_ns < HOST_TLS_ACCEPT_TURN_NS ? HOST_TLS_ACCEPT_READ_SIZE : 0;
 }
 
-static enum host_tls_accept_verdict judge_plain(struct host_caller *caller)
+static enum host_tls_accept_verdict check_plaintext(struct host_caller *caller)
 {
     if (config_takes_plain(caller->tls_accept->setup.config, caller->listener)) {
         host_tls_accept_leave(caller);
         return HOST_TLS_ACCEPT_ENTER;
     }
-    refuse(caller, caller->listener == CONFIG_PEER
+    reject(caller, caller->listener == CONFIG_PEER
                        ? "it does not use TLS: set peer-cert-file on that node, or set "
                          "allow-plain-peers here while the cluster moves to TLS"
                        : "it does not use TLS");
@@ -129,14 +130,14 @@ enum host_tls_accept_verdict host_tls_accept_read(struct host_caller *caller, st
     struct host_socket *socket = caller->socket;
     const uint64_t begin_ns = uv_hrtime();
     if (socket->tls == NULL) {
-        if (bytes->data[0] != HANDSHAKE_TLS_BYTE) return judge_plain(caller);
+        if (bytes->data[0] != HANDSHAKE_TLS_BYTE) return check_plaintext(caller);
         socket->tls = host_tls_create(tls_accept->setup.trust, tls_accept->setup.certify, false);
     }
     const enum host_tls_state state = host_socket_receive(socket, bytes);
     tls_accept->spent_ns += uv_hrtime() - begin_ns;
     if (state == HOST_TLS_HANDSHAKE) return HOST_TLS_ACCEPT_WAIT;
     if (state == HOST_TLS_FAILED) {
-        refuse(caller, socket->tls->why);
+        reject(caller, socket->tls->why);
         return HOST_TLS_ACCEPT_REFUSED;
     }
     tls_accept->setup.told->handshakes_total++;

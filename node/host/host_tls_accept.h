@@ -8,9 +8,9 @@
  * delays no heartbeat.
  *
  * Count limit. At the limit, the oldest connection of the address with the most connections is evicted. A connection
- * pool that opens many connections at once should lose none, so a patient instance first leaves new connections in
- * the kernel's backlog. It does so for at most HOST_TLS_ACCEPT_HOLD_MS per HOST_TLS_ACCEPT_PERIOD_MS; otherwise one
- * address could keep all others waiting. */
+ * pool that opens many connections at once should lose none, so with defers_accept an instance first leaves new
+ * connections in the kernel's backlog. It does so for at most HOST_TLS_ACCEPT_HOLD_MS per HOST_TLS_ACCEPT_PERIOD_MS;
+ * otherwise one address could keep all others waiting. */
 #ifndef KV_HOST_HOST_TLS_ACCEPT_H
 #define KV_HOST_HOST_TLS_ACCEPT_H
 
@@ -57,7 +57,7 @@ struct host_tls_accept_setup {
 
 struct host_tls_accept {
     struct host_tls_accept_setup setup; /* set by the owner before the first connection */
-    struct list callers;                /* oldest first */
+    struct list pending;                /* oldest first */
     uint32_t count;
     uint16_t origins[HOST_TLS_ACCEPT_ORIGINS]; /* pending connections per origin */
     uv_timer_t timer;
@@ -67,8 +67,8 @@ struct host_tls_accept {
     uint64_t turn_ms;   /* start of this iteration */
     uint64_t held_ms;   /* time stalled in this period */
     uint64_t period_ms; /* start of this period */
-    uint64_t said_ms;   /* time at which said_count, the number of logged rejections, was reset */
-    uint32_t said_count;
+    uint64_t logged_ms; /* time at which logged_count, the number of logged rejections, was reset */
+    uint32_t logged_count;
 };
 
 void host_tls_accept_init(struct host_tls_accept *tls_accept, uv_loop_t *loop);

@@ -20,7 +20,7 @@
 #define GROUPS "X25519:P-256:P-384"
 #define CHAIN_SIZE_MAX (24 * 1024)
 #define DER_BYTE 0x30u
-#define CUT_OFF "it is truncated or corrupt"
+#define TRUNCATED "it is truncated or corrupt"
 
 const char *host_trust_reason(void)
 {
@@ -29,7 +29,7 @@ const char *host_trust_reason(void)
     return reason != NULL ? reason : "OpenSSL gives no reason";
 }
 
-/* ---- certificates of others ----------------------------------------------------------------------------- */
+/* ---- remote certificates -------------------------------------------------------------------------------- */
 
 bool host_trust_revokes_any(const struct host_trust *trust, STACK_OF(X509) * chain)
 {
@@ -47,7 +47,7 @@ void host_trust_allow_slow_curve(SSL *ssl)
 }
 
 /* Returns the part after @prefix. The result is also empty if a zero byte or comma would change the name's meaning. */
-static struct slice name_behind(const GENERAL_NAME *alternative, struct slice prefix)
+static struct slice name_after_prefix(const GENERAL_NAME *alternative, struct slice prefix)
 {
     const struct slice none = {0};
     if (alternative->type != GEN_URI) return none;
@@ -68,15 +68,16 @@ char *host_trust_names(const X509 *certificate, const char *token)
     if (token != NULL) (void)snprintf(prefix, sizeof prefix, "flashkv:member:%s:", token);
     GENERAL_NAMES *all = X509_get_ext_d2i(certificate, NID_subject_alt_name, NULL, NULL);
     for (int i = 0; i < sk_GENERAL_NAME_num(all); i++) {
-        const struct slice name = name_behind(sk_GENERAL_NAME_value(all, i), slice_text(prefix));
+        const struct slice name = name_after_prefix(sk_GENERAL_NAME_value(all, i),
+                                                    slice_text(prefix));
         if (name.size == 0) continue;
         if (count++ > 0) buf_u8(&names, ',');
         buf_append(&names, name.data, name.size);
     }
     GENERAL_NAMES_free(all);
     buf_u8(&names, 0);
-    const bool is_clear = token != NULL ? count > 0 : count == 1;
-    char *text = is_clear ? mem_copy(names.data, names.size) : NULL;
+    const bool is_unambiguous = token != NULL ? count > 0 : count == 1;
+    char *text = is_unambiguous ? mem_copy(names.data, names.size) : NULL;
     buf_close(&names);
     return text;
 }
@@ -85,26 +86,26 @@ char *host_trust_names(const X509 *certificate, const char *token)
 
 static const char *read_file(const char *path, struct buf *bytes)
 {
-    struct stat facts;
+    struct stat status;
     const char *why = NULL;
     const int file = open(path, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
     if (file < 0 && errno == EACCES) return "the user of this process may not read it";
     if (file < 0) return strerror(errno);
-    if (fstat(file, &facts) != 0 || !S_ISREG(facts.st_mode)) {
+    if (fstat(file, &status) != 0 || !S_ISREG(status.st_mode)) {
         why = "it is not a regular file";
-    } else if (facts.st_size == 0) {
+    } else if (status.st_size == 0) {
         why = "it is empty";
-    } else if ((uint64_t)facts.st_size > HOST_TRUST_FILE_SIZE_MAX) {
+    } else if ((uint64_t)status.st_size > HOST_TRUST_FILE_SIZE_MAX) {
         why = "it is larger than 16 MiB";
     } else {
-        const uint64_t size = (uint64_t)facts.st_size;
+        const uint64_t size = (uint64_t)status.st_size;
         if (host_read(file, 0, buf_extend(bytes, size), size) != OK) why = "it cannot be read";
     }
     (void)close(file);
     return why;
 }
 
-static bool has(struct slice text, const char *part)
+static bool contains(struct slice text, const char *part)
 {
     return text.size > 0 && memmem(text.data, text.size, part, strlen(part)) != NULL;
 }
@@ -121,15 +122,15 @@ static const char *clean_lines(struct slice text, BIO *pem)
     bool is_inside = false;
     for (struct slice line; input_line(&text, &line);) {
         line = input_trim(line);
-        if (has(line, "-----END") && has(line, "-----BEGIN")) {
+        if (contains(line, "-----END") && contains(line, "-----BEGIN")) {
             return "BEGIN and END are on one line: its line breaks were lost";
         }
-        if (has(line, "-----B")) is_inside = true;
-        if (has(line, "-----END")) is_inside = false;
+        if (contains(line, "-----B")) is_inside = true;
+        if (contains(line, "-----END")) is_inside = false;
         if (line.size > 0) CHECK(BIO_write(pem, line.data, (int)line.size) > 0);
         CHECK(BIO_write(pem, "\n", 1) == 1);
     }
-    return is_inside ? CUT_OFF : NULL;
+    return is_inside ? TRUNCATED : NULL;
 }
 
 static const char *read_pem(const char *path, BIO *pem)
@@ -139,7 +140,7 @@ static const char *read_pem(const char *path, BIO *pem)
     struct slice text = {0};
     const char *why = read_file(path, &bytes);
     if (why == NULL && bytes.size > 0 && bytes.data[0] == DER_BYTE &&
-        !has(buf_slice(&bytes), "-----BEGIN")) {
+        !contains(buf_slice(&bytes), "-----BEGIN")) {
         why = "it is DER or PKCS#12, not PEM: convert it, for example with `openssl x509 -inform "
               "der`";
     }
@@ -151,11 +152,11 @@ static const char *read_pem(const char *path, BIO *pem)
 }
 
 /* OpenSSL's default callback would prompt on the terminal. */
-static int no_passphrase(char *phrase, int size, int is_writing, void *is_asked)
+static int no_passphrase(char *phrase, int size, int is_writing, void *was_requested)
 {
     (void)is_writing;
     if (size > 0) phrase[0] = 0;
-    if (is_asked != NULL) *(bool *)is_asked = true;
+    if (was_requested != NULL) *(bool *)was_requested = true;
     return -1;
 }
 
@@ -165,12 +166,12 @@ static bool is_at_end(void)
     return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static const char *take_certificates(struct host_trust *trust, enum host_trust_part part, BIO *pem)
+static const char *load_certificates(struct host_trust *trust, enum host_trust_part part, BIO *pem)
 {
     for (uint32_t count = 0;; count++) {
         long taken = 0;
         X509 *certificate = PEM_read_bio_X509_AUX(pem, NULL, no_passphrase, NULL);
-        if (certificate == NULL && !is_at_end()) return CUT_OFF;
+        if (certificate == NULL && !is_at_end()) return TRUNCATED;
         if (certificate == NULL) return count > 0 ? NULL : "it holds no certificate in PEM";
         const uint64_t end_s = host_issuers_expiry(certificate);
         if (part == HOST_TRUST_CERT && end_s < trust->end_s) trust->end_s = end_s;
@@ -182,15 +183,15 @@ static const char *take_certificates(struct host_trust *trust, enum host_trust_p
             taken = SSL_CTX_add1_chain_cert(trust->context, certificate);
         } else {
             taken = SSL_CTX_use_certificate(trust->context, certificate);
-            trust->is_early = X509_cmp_current_time(X509_get0_notBefore(certificate)) > 0;
-            trust->is_over = X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0;
+            trust->is_not_yet_valid = X509_cmp_current_time(X509_get0_notBefore(certificate)) > 0;
+            trust->is_expired = X509_cmp_current_time(X509_get0_notAfter(certificate)) < 0;
         }
         X509_free(certificate);
         if (taken != 1) return host_trust_reason();
     }
 }
 
-static const char *take_key(const struct host_trust *trust, BIO *pem)
+static const char *load_key(const struct host_trust *trust, BIO *pem)
 {
     bool is_encrypted = false;
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, &is_encrypted);
@@ -205,20 +206,20 @@ static const char *take_key(const struct host_trust *trust, BIO *pem)
                 : "it is not the key of the certificate, which must be the first in its file";
 }
 
-static const char *take_lists(const struct host_trust *trust, BIO *pem)
+static const char *load_crls(const struct host_trust *trust, BIO *pem)
 {
     for (uint32_t count = 0;; count++) {
         X509_CRL *list = PEM_read_bio_X509_CRL(pem, NULL, no_passphrase, NULL);
-        if (list == NULL && !is_at_end()) return CUT_OFF;
+        if (list == NULL && !is_at_end()) return TRUNCATED;
         if (list == NULL) return count > 0 ? NULL : "it holds no revocation list in PEM";
-        /* Otherwise the first handshake sorts it. */
+        /* Sort the CRL now; otherwise the first handshake would. */
         sk_X509_REVOKED_sort(X509_CRL_get_REVOKED(list));
         CHECK(sk_X509_CRL_push(trust->lists, list) > 0);
     }
 }
 
 /* A wrong CRL file would silently revoke nothing. */
-static const char *check_lists(const struct host_trust *trust)
+static const char *check_crls(const struct host_trust *trust)
 {
     STACK_OF(X509_OBJECT) *known = X509_STORE_get0_objects(SSL_CTX_get_cert_store(trust->context));
     for (int i = 0; i < sk_X509_CRL_num(trust->lists); i++) {
@@ -229,25 +230,25 @@ static const char *check_lists(const struct host_trust *trust)
            "the CA file";
 }
 
-static const char *take_file(struct host_trust *trust, enum host_trust_part part, const char *path)
+static const char *load_file(struct host_trust *trust, enum host_trust_part part, const char *path)
 {
     BIO *pem = BIO_new(BIO_s_mem()); /* wiped when it is freed */
     CHECK(pem != NULL);
     ERR_clear_error();
     const char *why = read_pem(path, pem);
     if (why == NULL && part == HOST_TRUST_KEY) {
-        why = take_key(trust, pem);
+        why = load_key(trust, pem);
     } else if (why == NULL && part == HOST_TRUST_CRL) {
-        why = take_lists(trust, pem);
-        if (why == NULL) why = check_lists(trust);
+        why = load_crls(trust, pem);
+        if (why == NULL) why = check_crls(trust);
     } else if (why == NULL) {
-        why = take_certificates(trust, part, pem);
+        why = load_certificates(trust, part, pem);
     }
     BIO_free(pem);
     return why;
 }
 
-/* ---- the whole ------------------------------------------------------------------------------------------ */
+/* ---- TLS context ---------------------------------------------------------------------------------------- */
 
 /* Verifies this node's certificate as a peer with the same CAs would, ignoring the time. */
 static int verify_own(SSL_CTX *context, int purpose)
@@ -345,7 +346,7 @@ enum err host_trust_open(struct host_trust *trust, const struct host_trust_files
                           files->options[part]);
             break;
         }
-        const char *why = path[0] != 0 ? take_file(trust, part, path) : NULL;
+        const char *why = path[0] != 0 ? load_file(trust, part, path) : NULL;
         if (why == NULL) continue;
         err = err_say(ERR_INVALID, message, "%s %.200s: %s", files->options[part], path, why);
     }

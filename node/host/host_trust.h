@@ -37,8 +37,8 @@ struct host_trust {
     struct host_issuers issuers;
     const char *token; /* from struct host_trust_files */
     uint64_t end_s;    /* first expiry in the node's certificate file, in seconds since the epoch */
-    bool is_early;     /* the node's certificate is not valid yet */
-    bool is_over;      /* the node's certificate has expired */
+    bool is_not_yet_valid; /* the node's certificate is not valid yet */
+    bool is_expired;       /* the node's certificate has expired */
 };
 
 struct host_trust_files host_trust_files(const struct config *config, bool is_peer);

@@ -22,12 +22,12 @@ void AnnotateIgnoreWritesBegin(const char *file, int line);
 void AnnotateIgnoreWritesEnd(const char *file, int line);
 #endif
 
-/* Returns @descriptor, which the calling thread has just been given; a negative one is passed through. */
+/* Returns @descriptor, which the calling thread has just opened; a negative one is passed through. */
 static inline int host_tsan_fresh(int descriptor)
 {
 #ifdef HOST_TSAN
     if (descriptor < 0) return descriptor;
-    /* Reports the close that was missed. It counts as a write, which is not this thread's. */
+    /* Reports the missed close. A close counts as a write, which must not be attributed to this thread. */
     AnnotateIgnoreWritesBegin(__FILE__, __LINE__);
     __sanitizer_syscall_pre_impl_close(descriptor);
     AnnotateIgnoreWritesEnd(__FILE__, __LINE__);

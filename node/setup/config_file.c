@@ -14,7 +14,7 @@ static struct slice first_word(struct slice line)
 }
 
 /* Explains the correct syntax for `option value` (redis.conf), `option: value` (YAML) and [section] lines. */
-static enum err refuse_line(struct config *config, struct slice line, char *message)
+static enum err reject_line(struct config *config, struct slice line, char *message)
 {
     const struct slice word = first_word(line);
     const struct config_option *option = config_option(config_find(word));
@@ -32,7 +32,7 @@ static enum err refuse_line(struct config *config, struct slice line, char *mess
     return err_say(ERR_INVALID, message, "this is not 'name = value'");
 }
 
-/* Does a line whose '=' comes later begin with an option and its value, as `requirepass a=b` does? */
+/* True if the line starts with an option and a value that contains the '=', as in `requirepass a=b`. */
 static bool begins_with_option(struct slice line, struct slice name)
 {
     const struct slice word = first_word(line);
@@ -40,7 +40,7 @@ static bool begins_with_option(struct slice line, struct slice name)
     return config_option(config_find(word)) != NULL || config_foreign(word, false) != NULL;
 }
 
-/* @set_on: for each option the line that set it, or 0. */
+/* @set_on holds, for each option, the number of the line that set it, or 0. */
 static enum err set_line(struct config *config, struct slice line, uint32_t number,
                          uint32_t *set_on, char *message)
 {
@@ -48,10 +48,10 @@ static enum err set_line(struct config *config, struct slice line, uint32_t numb
     if (line.size == 0 || line.data[0] == '#' || line.data[0] == ';') return OK;
     if (line.size > LINE_SIZE_MAX) return err_say(ERR_INVALID, message, "the line is too long");
     const uint8_t *equals = memchr(line.data, '=', line.size);
-    if (equals == NULL) return refuse_line(config, line, message);
+    if (equals == NULL) return reject_line(config, line, message);
     const struct slice name = input_trim(slice_of(line.data, (uint64_t)(equals - line.data)));
     if (line.data[0] == '[' || begins_with_option(line, name)) {
-        return refuse_line(config, line, message);
+        return reject_line(config, line, message);
     }
     const struct slice rest = slice_of(equals + 1, line.size - (uint64_t)(equals + 1 - line.data));
     const uint64_t size = input_value_size(rest);

@@ -3,7 +3,7 @@
 
 /* A name that ends with * matches as a prefix. The first match wins. */
 static const struct {
-    const char *here;
+    const char *advice;
     const char *names;
 } foreign[] = {
     {"it is part of client = host:port", "port bind"},
@@ -93,7 +93,7 @@ static const struct {
     {"use --config FILE", "config-file"},
 };
 
-const char *config_foreign(struct slice name, bool by_beginning)
+const char *config_foreign(struct slice name, bool by_prefix)
 {
     char dashed[40] = ""; /* longer than every name */
     for (uint64_t i = 0; i < name.size && i + 1 < sizeof dashed; i++) {
@@ -102,10 +102,10 @@ const char *config_foreign(struct slice name, bool by_beginning)
     for (uint32_t i = 0; i < sizeof foreign / sizeof foreign[0]; i++) {
         for (const char *at = foreign[i].names; *at != 0; at += strspn(at, " *")) {
             const size_t size = strcspn(at, " *");
-            const bool is_begin = at[size] == '*';
-            const bool fits = is_begin ? name.size >= size : name.size == size;
-            if (fits && is_begin == by_beginning && strncasecmp(dashed, at, size) == 0) {
-                return foreign[i].here;
+            const bool is_prefix = at[size] == '*';
+            const bool fits = is_prefix ? name.size >= size : name.size == size;
+            if (fits && is_prefix == by_prefix && strncasecmp(dashed, at, size) == 0) {
+                return foreign[i].advice;
             }
             at += size;
         }

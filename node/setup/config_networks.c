@@ -47,7 +47,7 @@ static bool parse_network(struct slice item, struct network *network)
     return true;
 }
 
-static bool has(const struct network *network, const struct network *address)
+static bool contains(const struct network *network, const struct network *address)
 {
     const uint32_t whole = network->bits / 8;
     const uint32_t rest = network->bits % 8;
@@ -78,7 +78,8 @@ bool config_networks_have(const char *networks, const char *address)
     (void)snprintf(host, sizeof host, "%.*s", (int)(end - address) - is_v6, address + is_v6);
     if (!parse_host(host, &from)) return false;
     while (rest.size > 0) {
-        if (parse_network(input_trim(input_item(&rest)), &one) && has(&one, &from)) return true;
+        if (parse_network(input_trim(input_item(&rest)), &one) && contains(&one, &from))
+            return true;
     }
     return false;
 }

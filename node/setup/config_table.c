@@ -213,4 +213,4 @@ const struct row config_rows[] = {
 };
 const uint32_t config_row_count = sizeof config_rows / sizeof config_rows[0];
 STATIC_CHECK(sizeof config_rows <= CONFIG_OPTIONS_MAX * sizeof config_rows[0],
-             "config_set_file counts them");
+             "config_set_file() has a slot for each option");

@@ -21,7 +21,7 @@ static bool is_same(const struct config *config, const struct identity *identity
     return true;
 }
 
-static void put_name(char *names, const char *name)
+static void append_name(char *names, const char *name)
 {
     const size_t size = strlen(names);
     (void)snprintf(names + size, NAMES_SIZE - size, "%s%s", size > 0 ? ", " : "", name);
@@ -40,9 +40,9 @@ enum err listed_check(const struct config *config, const struct identity *identi
     if (config->member_count == 0 || is_same(config, identity)) return OK;
     if (identity->member_count == 0) return OK; /* this node joined later */
     if (listed_left_behind(config, identity)) return OK;
-    for (uint32_t i = 0; i < config->member_count; i++) put_name(given, config->members[i].name);
+    for (uint32_t i = 0; i < config->member_count; i++) append_name(given, config->members[i].name);
     for (uint32_t i = 0; i < identity->member_count; i++)
-        put_name(known, identity->members[i].name);
+        append_name(known, identity->members[i].name);
     if (identity->member_count == 1) {
         return err_say(ERR_INVALID, message,
                        "cluster: it lists %s, but this data directory was created by %s alone: to "
@@ -63,19 +63,19 @@ const char *listed_address(const struct config *config, const struct identity_me
     return given != NULL ? given->address : member->address;
 }
 
-static bool is_number(const char *host)
+static bool is_ip_literal(const char *host)
 {
     return strchr(host, ':') != NULL || host[strspn(host, "0123456789.")] == 0;
 }
 
-/* "0.0.0.0" and "::" are every address. */
-static bool is_any(const char *host)
+/* "0.0.0.0" and "::" are wildcard addresses. */
+static bool is_wildcard(const char *host)
 {
     return host[strspn(host, "0:.")] == 0;
 }
 
 /* An advertised peer address takes precedence, because it may account for a relay or a mapped port. */
-static struct config_address here(const struct config *config)
+static struct config_address own_address(const struct config *config)
 {
     struct config_address address;
     if (config->peer_advertised && config_parse_address(config->advertise_peer, &address)) {
@@ -87,19 +87,20 @@ static struct config_address here(const struct config *config)
 bool listed_elsewhere(const struct config *config, const char *address)
 {
     struct config_address dialled;
-    const struct config_address own = here(config);
+    const struct config_address own = own_address(config);
     if (!config_parse_address(address, &dialled)) return false;
     if (dialled.port != own.port) return true;
-    if (!is_number(dialled.host) || !is_number(own.host) || is_any(own.host)) return false;
+    if (!is_ip_literal(dialled.host) || !is_ip_literal(own.host) || is_wildcard(own.host))
+        return false;
     return strcmp(dialled.host, own.host) != 0;
 }
 
 void listed_here(const struct config *config, const char *address, char *text, uint64_t size)
 {
     struct config_address dialled = {0};
-    const struct config_address own = here(config);
+    const struct config_address own = own_address(config);
     (void)config_parse_address(address, &dialled);
-    const char *host = is_any(own.host) ? dialled.host : own.host;
+    const char *host = is_wildcard(own.host) ? dialled.host : own.host;
     (void)snprintf(text, size, strchr(host, ':') != NULL ? "[%s]:%u" : "%s:%u", host,
                    (unsigned)own.port);
 }

@@ -41,7 +41,7 @@ static enum err set_aside(struct disk *disk, const char *aside)
 }
 
 /* Chooses the first unused directory name. */
-static void choose(struct disk *disk, char aside[32])
+static void choose_directory(struct disk *disk, char aside[32])
 {
     for (uint32_t number = 1; number < ASIDE_MAX; number++) {
         struct buf names = {0};
@@ -53,7 +53,7 @@ static void choose(struct disk *disk, char aside[32])
     }
 }
 
-static enum err read_note(struct disk *disk, char *text)
+static enum err read_marker(struct disk *disk, char *text)
 {
     struct buf bytes = {0};
     const enum err err = disk_read_whole(disk, REMOVAL_FILE, REMOVAL_TEXT_SIZE - 1, &bytes);
@@ -71,9 +71,9 @@ enum err removal_run(struct disk *disk, const char *name, char *text)
 {
     char aside[32];
     struct buf note = {0};
-    enum err err = read_note(disk, text);
+    enum err err = read_marker(disk, text);
     if (err == OK) return removal_read(disk, text);
-    choose(disk, aside);
+    choose_directory(disk, aside);
     buf_printf(&note, "%s was removed from its cluster; its data are in %s\n", name, aside);
     err = disk->replace(disk->context, REMOVAL_FILE, buf_slice(&note));
     (void)snprintf(text, REMOVAL_TEXT_SIZE, "%.*s", (int)note.size - 1, (const char *)note.data);
@@ -83,7 +83,7 @@ enum err removal_run(struct disk *disk, const char *name, char *text)
 
 enum err removal_read(struct disk *disk, char *text)
 {
-    const enum err err = read_note(disk, text);
+    const enum err err = read_marker(disk, text);
     const char *aside = err == OK ? strstr(text, ASIDE) : NULL;
     return aside != NULL ? set_aside(disk, aside) : err;
 }

@@ -43,8 +43,8 @@ static enum err decode_body(struct slice body, uint64_t *cluster_id, struct rost
         node->directory_id = reader_u64(&reader);
         if (!sealed_text(&reader, node->name, sizeof node->name)) return ERR_CORRUPT;
     }
-    const bool has_heard = !reader.bad && reader.at != reader.end;
-    if (has_heard && !read_change(&reader, &roster->heard)) return ERR_CORRUPT;
+    const bool has_reported = !reader.bad && reader.at != reader.end;
+    if (has_reported && !read_change(&reader, &roster->heard)) return ERR_CORRUPT;
     if (roster->newest.index == 0 && roster->heard.index == 0) return ERR_CORRUPT;
     roster->is_kept = true;
     return reader.bad || reader.at != reader.end ? ERR_CORRUPT : OK;
@@ -68,7 +68,7 @@ void roster_close(struct roster *roster)
 }
 
 /* ERR_CORRUPT: the initial members do not form a valid cluster. */
-static enum err begin_with_first(struct roster *roster, const struct identity *identity)
+static enum err use_initial_members(struct roster *roster, const struct identity *identity)
 {
     struct guard_configuration first = {.count = identity->member_count};
     for (uint32_t i = 0; i < identity->member_count; i++) {
@@ -92,10 +92,10 @@ enum err roster_read(struct disk *disk, const struct identity *identity, struct 
     enum err err = disk_read_whole(disk, ROSTER_FILE, SEALED_SIZE_MAX, &bytes);
     if (err == OK) err = roster_decode(buf_slice(&bytes), &cluster_id, roster);
     buf_close(&bytes);
-    const bool is_void = err == OK && cluster_id != identity->cluster_id;
-    if (err == ERR_NOT_FOUND || is_void) {
+    const bool is_foreign = err == OK && cluster_id != identity->cluster_id;
+    if (err == ERR_NOT_FOUND || is_foreign) {
         roster_close(roster);
-        err = begin_with_first(roster, identity);
+        err = use_initial_members(roster, identity);
         if (err != OK) sealed_refusal(IDENTITY_FILE, err, message);
         return err;
     }
@@ -138,7 +138,7 @@ enum err roster_save(struct disk *disk, uint64_t cluster_id, const struct roster
     return err;
 }
 
-/* ---- what is known ------------------------------------------------------------------------------------------ */
+/* ---- queries ------------------------------------------------------------------------------------------------ */
 
 static void members_of(const struct roster_change *change, struct guard_configuration *members)
 {
@@ -221,7 +221,7 @@ static bool is_same(const struct roster_change *known, uint64_t index, struct sl
     return known->index == index && slice_equal(buf_slice(&known->payload), payload);
 }
 
-static void take(struct roster_change *known, uint64_t index, struct slice payload)
+static void set_change(struct roster_change *known, uint64_t index, struct slice payload)
 {
     known->index = index;
     known->payload.size = 0;
@@ -229,7 +229,7 @@ static void take(struct roster_change *known, uint64_t index, struct slice paylo
 }
 
 /* Drops the nodes that are no longer in any configuration. */
-static void forget_others(struct roster *roster)
+static void prune_nodes(struct roster *roster)
 {
     struct guard_configuration members;
     struct guard_configuration committed;
@@ -248,15 +248,15 @@ static void forget_others(struct roster *roster)
 
 static void change(struct roster *roster, const struct replica_change *newest)
 {
-    take(&roster->newest, newest->index, newest->payload);
-    forget_others(roster);
+    set_change(&roster->newest, newest->index, newest->payload);
+    prune_nodes(roster);
 }
 
 bool roster_hear(struct roster *roster, uint64_t index, struct slice payload)
 {
     if (index <= roster->newest.index || index <= roster->heard.index) return false;
-    take(&roster->heard, index, payload);
-    forget_others(roster);
+    set_change(&roster->heard, index, payload);
+    prune_nodes(roster);
     return true;
 }
 
@@ -276,7 +276,7 @@ bool roster_follow(struct roster *roster, const struct replica_change *newest,
     if (has_lost && (known->index == 0 || committed_index < known->index)) {
         if (known->index == 0 || newest->index <= known->index) return false;
         /* A change is proposed only after the previous one is committed. */
-        take(&roster->committed, known->index, buf_slice(&known->payload));
+        set_change(&roster->committed, known->index, buf_slice(&known->payload));
         change(roster, newest);
         return true;
     }
@@ -284,10 +284,10 @@ bool roster_follow(struct roster *roster, const struct replica_change *newest,
     const bool is_later = committed->index >= roster->committed.index && committed->index > 0 &&
                           !is_same(&roster->committed, committed->index, committed->payload);
     if (!is_later && is_same(known, newest->index, newest->payload)) return false;
-    if (is_later) take(&roster->committed, committed->index, committed->payload);
+    if (is_later) set_change(&roster->committed, committed->index, committed->payload);
     /* This happens only if the log was replaced with a copy from elsewhere. */
     if (roster->committed.index > newest->index) {
-        take(&roster->committed, newest->index, newest->payload);
+        set_change(&roster->committed, newest->index, newest->payload);
     }
     change(roster, newest);
     return true;

@@ -59,7 +59,7 @@ uint64_t arena_size(const struct arena *arena)
     return size;
 }
 
-void arena_close(struct arena *arena, struct arena_block **litter)
+void arena_close(struct arena *arena, struct arena_block **free_list)
 {
     for (struct arena_buf *at = arena->bufs; at != NULL; at = at->next) {
         if (at->buf.capacity < BLOCK_SIZE) {
@@ -71,22 +71,22 @@ void arena_close(struct arena *arena, struct arena_block **litter)
     if (arena->blocks == NULL) return;
     struct arena_block *last = arena->blocks;
     while (last->next != NULL) last = last->next;
-    last->next = *litter;
-    *litter = arena->blocks;
-    arena_free_some(litter);
+    last->next = *free_list;
+    *free_list = arena->blocks;
+    arena_free_some(free_list);
 }
 
-void arena_free_some(struct arena_block **litter)
+void arena_free_some(struct arena_block **free_list)
 {
-    for (uint64_t freed = 0; *litter != NULL && freed < FREE_SIZE;) {
-        struct arena_block *block = *litter;
+    for (uint64_t freed = 0; *free_list != NULL && freed < FREE_SIZE;) {
+        struct arena_block *block = *free_list;
         if (block->size > 2 * FREE_SIZE) {
             block->size -= FREE_SIZE;
-            *litter = mem_resize(block, block->size);
+            *free_list = mem_resize(block, block->size);
             return;
         }
         freed += block->size;
-        *litter = block->next;
+        *free_list = block->next;
         mem_free(block);
     }
 }

@@ -18,9 +18,9 @@ struct arena {
 void *arena_alloc(struct arena *arena, uint64_t size); /* aligned to 8 */
 struct buf *arena_buf(struct arena *arena);
 uint64_t arena_size(const struct arena *arena);
-/* Freeing a gigabyte takes a tenth of a second, so a large arena is moved to the list @litter instead. */
-void arena_close(struct arena *arena, struct arena_block **litter);
-/* Frees about a millisecond's worth of blocks from @litter. */
-void arena_free_some(struct arena_block **litter);
+/* Freeing a gigabyte takes a tenth of a second, so a large arena is moved to the list @free_list instead. */
+void arena_close(struct arena *arena, struct arena_block **free_list);
+/* Frees about a millisecond's worth of blocks from @free_list. */
+void arena_free_some(struct arena_block **free_list);
 
 #endif

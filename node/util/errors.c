@@ -2,7 +2,7 @@
 
 #include "node/core_inner.h"
 
-/* They have the first places, so that codes which scripts make up cannot take all. */
+/* These codes get the first slots, so that codes invented by scripts cannot crowd them out. */
 static const struct {
     const char *code;
     enum refusal reason;
@@ -31,8 +31,8 @@ uint64_t errors_refused(const struct errors *errors, enum refusal reason)
     return count;
 }
 
-/* The place among the codes of the one that @text begins with. */
-static uint8_t place_of(struct errors *errors, struct slice text)
+/* Returns the slot of the code that starts @text, adding the code if new. ERRORS_CODES_MAX: the table is full. */
+static uint8_t slot_of(struct errors *errors, struct slice text)
 {
     uint32_t at = 0;
     uint64_t size = 0;
@@ -47,24 +47,24 @@ static uint8_t place_of(struct errors *errors, struct slice text)
     return (uint8_t)at;
 }
 
-static void count(struct core *core, uint8_t place)
+static void count(struct core *core, uint8_t slot)
 {
     core->stats.errors_total++;
-    if (place < ERRORS_CODES_MAX) core->errors.codes[place].count++;
+    if (slot < ERRORS_CODES_MAX) core->errors.codes[slot].count++;
 }
 
 void errors_count(struct core *core, struct slice text)
 {
-    count(core, place_of(&core->errors, text));
+    count(core, slot_of(&core->errors, text));
 }
 
 void errors_note(struct core *core, const char *text, bool is_own)
 {
     struct errors *errors = &core->errors;
-    /* What a former attempt replied was thrown away. */
+    /* The replies of an earlier attempt were discarded. */
     if ((core->commandstats.seen & COMMANDSTATS_ERRED) == 0) errors->noted.size = 0;
     core->commandstats.seen |= COMMANDSTATS_ERRED | (is_own ? COMMANDSTATS_FAILED : 0u);
-    buf_u8(&errors->noted, place_of(errors, slice_text(text)));
+    buf_u8(&errors->noted, slot_of(errors, slice_text(text)));
 }
 
 void errors_count_noted(struct core *core)

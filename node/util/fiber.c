@@ -9,7 +9,7 @@
 #include "storage/base/mem.h"
 
 #define STACK_SIZE (SCRIPT_STACK_SIZE + 512u * KIB)
-#define GUARD_SIZE (64u * KIB) /* the largest size of a page */
+#define GUARD_SIZE (64u * KIB) /* the largest page size */
 
 /* AddressSanitizer must be notified of stack switches. Without it these are null. */
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
@@ -22,7 +22,7 @@ struct side {
     ucontext_t context;
     const void *stack;
     size_t stack_size;
-    void *frames; /* the sanitizer's */
+    void *frames; /* AddressSanitizer's fake stack */
 };
 
 struct fiber {
@@ -33,19 +33,19 @@ struct fiber {
     bool has_returned;
 };
 
-static void arrive(struct side *here, struct side *from)
+static void finish_switch(struct side *here, struct side *from)
 {
     if (__sanitizer_finish_switch_fiber == NULL) return;
     __sanitizer_finish_switch_fiber(here->frames, &from->stack, &from->stack_size);
 }
 
-/* Not swapcontext(), for which the sanitizer forgets what it knows of the stack. */
-static void change_over(struct side *here, struct side *there)
+/* Avoids swapcontext(), which makes AddressSanitizer clear the stack's shadow memory. */
+static void switch_context(struct side *here, struct side *there)
 {
     volatile bool is_back = false;
     CHECK(getcontext(&here->context) == 0);
     if (is_back) {
-        arrive(here, there);
+        finish_switch(here, there);
         return;
     }
     is_back = true;
@@ -55,12 +55,12 @@ static void change_over(struct side *here, struct side *there)
     CHECK(setcontext(&there->context) == 0);
 }
 
-/* makecontext() passes nothing wider than an int. */
+/* makecontext() passes only int arguments, so the pointer arrives in two halves. */
 static void enter(uint32_t high, uint32_t low)
 {
     /* NOLINTNEXTLINE(performance-no-int-to-ptr) */
     struct fiber *fiber = (struct fiber *)(uintptr_t)((uint64_t)high << 32 | low);
-    arrive(&fiber->own, &fiber->caller);
+    finish_switch(&fiber->own, &fiber->caller);
     fiber->function(fiber->argument);
     fiber->has_returned = true;
     fiber_pause(fiber);
@@ -82,7 +82,7 @@ struct fiber *fiber_create(void (*function)(void *argument), void *argument)
     fiber->memory = mmap(NULL, GUARD_SIZE + STACK_SIZE, PROT_READ | PROT_WRITE,
                          MAP_PRIVATE | MAP_ANONYMOUS | MAP_STACK, -1, 0);
     if (fiber->memory == MAP_FAILED || mprotect(fiber->memory, GUARD_SIZE, PROT_NONE) != 0) {
-        fatal(EXIT_BUG, "out of memory: a stack of %u bytes was refused", STACK_SIZE);
+        fatal(EXIT_BUG, "out of memory: cannot allocate a stack of %u bytes", STACK_SIZE);
     }
     fiber->own.stack = fiber->memory + GUARD_SIZE;
     fiber->own.stack_size = STACK_SIZE;
@@ -95,13 +95,13 @@ struct fiber *fiber_create(void (*function)(void *argument), void *argument)
 bool fiber_resume(struct fiber *fiber)
 {
     CHECK(!fiber->has_returned);
-    change_over(&fiber->caller, &fiber->own);
+    switch_context(&fiber->caller, &fiber->own);
     return fiber->has_returned;
 }
 
 void fiber_pause(struct fiber *fiber)
 {
-    change_over(&fiber->own, &fiber->caller);
+    switch_context(&fiber->own, &fiber->caller);
 }
 
 void fiber_destroy(struct fiber *fiber)

@@ -7,8 +7,8 @@
 #include "node/setup/config.h"
 #include "node/util/context.h"
 
-__attribute__((format(printf, 3, 0))) static void say(struct core *core, struct net_line line,
-                                                      const char *format, va_list args)
+__attribute__((format(printf, 3, 0))) static void
+write_line(struct core *core, struct net_line line, const char *format, va_list args)
 {
     char text[1024];
     if (line.level < (int)context_config(core)->log_level) return;
@@ -21,7 +21,7 @@ void logger_write(struct core *core, int level, const char *event, const char *f
 {
     va_list args;
     va_start(args, format);
-    say(core, (struct net_line){.level = level, .event = event}, format, args);
+    write_line(core, (struct net_line){.level = level, .event = event}, format, args);
     va_end(args);
 }
 
@@ -30,6 +30,7 @@ void logger_metrics(struct core *core, int level, const char *event, const struc
 {
     va_list args;
     va_start(args, format);
-    say(core, (struct net_line){.level = level, .event = event, .fields = fields}, format, args);
+    write_line(core, (struct net_line){.level = level, .event = event, .fields = fields}, format,
+               args);
     va_end(args);
 }
