@@ -369,7 +369,7 @@ static void start_reading(struct host_connection *connection)
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
 }
 
-/* ---- output and callbacks ---------------------------------------------------------------------------------- */
+/* ---- output and callbacks ------------------------------------------------------------------------------- */
 
 static void queue_if_broken(struct host_connection *connection)
 {

@@ -8,7 +8,8 @@
  * flight still gets one small read, so that every client makes progress.
  *
  * Output backpressure. The thread accepts all output and reports how much of it the kernel has taken: with each
- * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported. The main thread limits the rest. */
+ * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported.
+ * The main thread limits the rest. */
 #ifndef KV_HOST_HOST_IO_THREAD_H
 #define KV_HOST_HOST_IO_THREAD_H
 
