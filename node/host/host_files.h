@@ -24,7 +24,7 @@ struct host_file {
     uint64_t device, inode;
     uint32_t users;
     bool is_recent; /* used since the last eviction scan */
-    bool is_nameless;
+    bool is_unlinked;
     bool is_unsynced;
     bool is_mapped;
 };
@@ -43,6 +43,7 @@ struct host_files {
 
 void host_files_init(struct host_files *files, int folder, uint32_t open_max);
 void host_files_destroy(struct host_files *files);
+bool host_files_exists(const char *folder, const char *name);
 /* Like openat(), but closes files that are only being read if no descriptor is available. Negative: see errno. */
 int host_files_openat(struct host_files *files, const char *name, int flags);
 /* Registers @handle (takes) as the file @name, opened with @flags. ERR_IO: not a regular file, or fstat() failed;
@@ -51,8 +52,8 @@ enum err host_files_add(struct host_files *files, const char *name, int flags, i
                         disk_file *file);
 void host_files_close(struct host_files *files, disk_file file);
 /* Returns the file's descriptor, valid until host_files_give(). A negative result means that the file could not be
- * reopened, and *@err has the cause. With @is_quick a closed file is not reopened, and the error is ERR_AGAIN. */
-int host_files_take(struct host_files *files, disk_file file, bool is_quick, enum err *err);
+ * reopened, and *@err has the cause. With @is_nonblocking a closed file is not reopened, and the error is ERR_AGAIN. */
+int host_files_take(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err);
 void host_files_give(struct host_files *files, disk_file file);
 /* Records that @file was written to, or fully synced. */
 void host_files_synced(struct host_files *files, disk_file file, bool is_synced);

@@ -8,7 +8,8 @@
  * flight still gets one small read, so that every client makes progress.
  *
  * Output backpressure. The thread accepts all output and reports how much of it the kernel has taken: with each
- * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported. The main thread limits the rest. */
+ * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported.
+ * The main thread limits the rest. */
 #ifndef KV_HOST_HOST_IO_THREAD_H
 #define KV_HOST_HOST_IO_THREAD_H
 
@@ -65,9 +66,9 @@ struct host_io_thread {
     struct resp_parser parser;
     struct buf preparse;
     uint64_t budget_size;
-    uint64_t read_size;  /* total input passed to the main thread */
-    uint64_t taken_size; /* part of read_size that the main thread has processed */
-    uint64_t asked_size; /* read_size at the last HOST_IO_EVENT_WAITS */
+    uint64_t read_size;          /* total input passed to the main thread */
+    uint64_t taken_size;         /* part of read_size that the main thread has processed */
+    uint64_t ack_requested_size; /* read_size at the last HOST_IO_EVENT_WAITS */
     uint32_t unposted_count;
 };
 

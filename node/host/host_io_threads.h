@@ -29,16 +29,16 @@ struct host_connection;
 /* An I/O thread and the main thread's accounting for it. */
 struct host_io_handle {
     struct host_io_thread thread;
-    uint8_t apart[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t padding[HOST_IO_QUEUE_SEPARATE_SIZE];
     uint32_t client_count;
     uint64_t taken_size; /* input from the thread that has been processed */
-    uint64_t told_size;  /* taken_size as last reported to the thread */
+    uint64_t acked_size; /* taken_size as last reported to the thread */
     bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_TAKEN */
 };
 
 /* Per-connection state for I/O threads. */
 struct host_remote {
-    struct list all; /* in the list coming, later in handed, of struct host_io_threads */
+    struct list all; /* in the list pending, later in assigned, of struct host_io_threads */
     struct host_io_handle *handle; /* NULL: the main thread owns the socket */
     struct host_client *client;    /* only identifies the client in messages */
     STACK_OF(X509) * chain;        /* verified certificate chain; NULL: none presented */
@@ -58,8 +58,8 @@ struct host_io_threads {
     uint32_t keep_count;    /* how many more clients the main thread would keep */
     uint32_t dropped_count; /* dropped clients whose descriptors an I/O thread has yet to close */
     uint64_t lent_size;
-    struct list coming;
-    struct list handed;
+    struct list pending;
+    struct list assigned;
     struct host_wakeup wakeup;
     uv_idle_t idle;        /* active while messages are pending */
     const uv_idle_t *busy; /* active while the event loop stays awake for other reasons */
@@ -68,7 +68,7 @@ struct host_io_threads {
 /* Returns the thread count for `auto`, including the main thread, given the number of usable CPUs. */
 uint32_t host_io_threads_auto(uint32_t processor_count);
 /* Starts the configured I/O threads, or as many as the system allows, and writes the actual thread count to the
- * options. If any thread starts, registers @io_threads in @net and replaces its client callbacks. Keeps @net and
+ * options. If any thread starts, registers @io_threads in @net and replaces its client_send callback. Keeps @net and
  * @busy. */
 void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *net,
                            const uv_idle_t *busy, uint64_t file_limit);
@@ -80,13 +80,12 @@ void host_io_threads_post(struct host_io_threads *io_threads);
  * notified. */
 void host_io_threads_stop(struct host_io_threads *io_threads);
 
-/* For host_connection.c. In order: register a new client, gracefully close a client of an I/O thread, and close any
- * client at once. */
+/* For host_connection.c. The first function registers a new client; the second closes any client at once. */
 void host_io_threads_enter(struct host_io_threads *io_threads, struct host_connection *connection);
-void host_io_threads_finish(struct host_connection *connection);
 void host_io_threads_drop(struct host_io_threads *io_threads, struct host_connection *connection);
-/* host_socket_cork() for a client of an I/O thread. */
-void host_io_threads_cork(struct host_connection *connection);
+/* Queues a request for the I/O thread that serves @connection. */
+void host_io_threads_request(struct host_connection *connection, enum host_io_request kind,
+                             uint64_t number);
 /* True if the I/O threads have yet to close many descriptors of dropped clients, which already count as free. No
  * client is accepted meanwhile. @io_threads may be NULL. */
 bool host_io_threads_is_behind(const struct host_io_threads *io_threads);
