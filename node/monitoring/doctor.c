@@ -77,40 +77,42 @@ uint64_t doctor_held_ms(const struct core *core, enum doctor_kind kind, const ch
     return one != NULL && is_open(one) ? core->now_ms - one->finding.since_ms + 1 : 0;
 }
 
-static struct doctor_case *add_case(struct core *core, const struct doctor_sight *sight)
+static struct doctor_case *add_case(struct core *core, enum doctor_kind kind, const char *member,
+                                    uint64_t age_ms)
 {
     struct doctor *doctor = core->doctor;
     doctor->cases = mem_resize(doctor->cases, (doctor->case_count + 1) * sizeof *doctor->cases);
     struct doctor_case *one = &doctor->cases[doctor->case_count++];
-    *one = (struct doctor_case){.kind = sight->kind, .missed_count = 1};
+    *one = (struct doctor_case){.kind = kind, .missed_count = 1};
     /* May wrap below the start of the monotonic clock; the conversion to wall time wraps it back. */
-    one->finding.since_ms = core->now_ms - sight->age_ms;
-    finding_copy(one->finding.code, FINDING_CODE_SIZE, slice_text(kinds[sight->kind].code));
+    one->finding.since_ms = core->now_ms - age_ms;
+    finding_copy(one->finding.code, FINDING_CODE_SIZE, slice_text(kinds[kind].code));
     finding_copy(one->finding.member, sizeof one->finding.member,
-                 slice_text(sight->member != NULL ? sight->member : core->identity.name));
+                 slice_text(member != NULL ? member : core->identity.name));
     return one;
 }
 
-void doctor_see(struct core *core, struct doctor_sight sight, const char *format, ...)
+void doctor_see(struct core *core, enum doctor_kind kind, enum finding_severity severity,
+                const char *member, uint64_t age_ms, const char *advice, const char *format, ...)
 {
     char what[FINDING_TEXT_SIZE];
-    struct doctor_case *one = case_of(core, sight.kind, sight.member);
-    if (one == NULL) one = add_case(core, &sight);
+    struct doctor_case *one = case_of(core, kind, member);
+    if (one == NULL) one = add_case(core, kind, member, age_ms);
     const bool is_again = one->missed_count == 0; /* already seen in this check */
-    if (is_again && sight.severity <= one->finding.severity) return;
+    if (is_again && severity <= one->finding.severity) return;
     one->missed_count = 0;
-    const bool is_milder = is_open(one) && sight.severity < one->finding.severity;
+    const bool is_milder = is_open(one) && severity < one->finding.severity;
     if (is_milder && ++one->milder_count < kinds[one->kind].calm) return;
     one->milder_count = 0;
-    if (sight.severity > one->finding.severity) one->is_logged = false;
+    if (severity > one->finding.severity) one->is_logged = false;
     if (!is_open(one) && !is_again) one->seen_count++;
     va_list arguments;
     va_start(arguments, format);
     (void)vsnprintf(what, sizeof what, format, arguments);
     va_end(arguments);
-    one->finding.severity = sight.severity;
+    one->finding.severity = severity;
     finding_copy(one->finding.what, FINDING_TEXT_SIZE, slice_text(what));
-    finding_copy(one->finding.advice, FINDING_TEXT_SIZE, slice_text(sight.advice));
+    finding_copy(one->finding.advice, FINDING_TEXT_SIZE, slice_text(advice));
 }
 
 void doctor_note_time(struct doctor_times *times, uint64_t now_ms)
@@ -367,8 +369,10 @@ void doctor_look(struct core *core)
     doctor->looked_ms = core->now_ms;
     for (uint32_t i = 0; i < doctor->case_count; i++) doctor->cases[i].missed_count++;
     doctor_look_self(core);
-    doctor_look_clients(core);
-    if (has_state) doctor_look_waits(core);
+    doctor_look_connections(core);
+    doctor_look_flood(core);
+    if (has_state) doctor_look_scripts(core);
+    if (has_state) doctor_look_stalls(core);
     doctor_look_members(core);
     if (has_state) doctor_look_cluster(core);
     end_cases(core);

@@ -5,6 +5,7 @@
 
 #include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"
+#include "node/monitoring/vitals.h"
 
 #define FEW_CLIENTS 500u /* a lower client limit is a warning regardless of load */
 #define MANY_PERCENT 90u
@@ -93,20 +94,20 @@ static const char *client_text(const struct client *client, char text[CLIENT_TEX
     return text;
 }
 
-static void look_at_connections(struct core *core)
+void doctor_look_connections(struct core *core)
 {
     const uint64_t max = sessions_max(core);
     const bool lacks_files = max < core->config->max_connections;
-    struct doctor_sight sight = {
-        lacks_files ? DOCTOR_FEW_FILES : DOCTOR_CONNECTIONS, FINDING_WARNING,
-        .advice = lacks_files ? "Raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, "
-                                "ulimits in a container) and restart this node."
-                              : "Use `CLIENT LIST` to find clients that keep connections open, or "
-                                "raise the limit: `CONFIG SET max-connections N`."};
+    const enum doctor_kind kind = lacks_files ? DOCTOR_FEW_FILES : DOCTOR_CONNECTIONS;
+    const char *advice = lacks_files
+                             ? "Raise the open file limit (`ulimit -n`, LimitNOFILE in systemd, "
+                               "ulimits in a container) and restart this node."
+                             : "Use `CLIENT LIST` to find clients that keep connections open, or "
+                               "raise the limit: `CONFIG SET max-connections N`.";
     char text[CLIENT_TEXT_SIZE];
     char who[CLIENT_TEXT_SIZE + 48] = "";
-    const uint64_t percent = doctor_held_ms(core, sight.kind, NULL) > 0 ? MANY_HELD_PERCENT
-                                                                        : MANY_PERCENT;
+    const uint64_t percent = doctor_held_ms(core, kind, NULL) > 0 ? MANY_HELD_PERCENT
+                                                                  : MANY_PERCENT;
     if (core->session_count * 100 >= max * percent) {
         const struct client client = heaviest(core, NULL);
         const bool is_full = core->session_count >= max;
@@ -114,16 +115,14 @@ static void look_at_connections(struct core *core)
             (void)snprintf(who, sizeof who, " %" PRIu64 " of them are from %s.",
                            client.session_count, client_text(&client, text));
         }
-        if (is_full) sight.severity = FINDING_CRITICAL;
-        if (is_full && !lacks_files) sight.advice = finding_advice_crowded;
+        if (is_full && !lacks_files) advice = finding_advice_crowded;
         doctor_see(
-            core, sight,
+            core, kind, is_full ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0, advice,
             "The node has %" PRIu64 " of the %" PRIu64 " client connections that %s allows%s.%s",
             core->session_count, max, lacks_files ? "its open file limit" : "max-connections",
             is_full ? ", and rejects new ones" : "", who);
     } else if (lacks_files) {
-        if (max >= FEW_CLIENTS) sight.severity = FINDING_NOTE;
-        doctor_see(core, sight,
+        doctor_see(core, kind, max >= FEW_CLIENTS ? FINDING_NOTE : FINDING_WARNING, NULL, 0, advice,
                    "The open file limit allows only %" PRIu64 " clients instead of the %" PRIu64
                    " set by max-connections.",
                    max, core->config->max_connections);
@@ -162,9 +161,7 @@ static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, 
                    "If this load is unintended, stop the client. On this node, `CLIENT LIST` shows "
                    "its connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
                    client.session->id, client.session_count == 1 ? "it" : "one");
-    doctor_see(core,
-               (struct doctor_sight){DOCTOR_FLOOD, does_harm ? FINDING_WARNING : FINDING_NOTE,
-                                     .advice = advice},
+    doctor_see(core, DOCTOR_FLOOD, does_harm ? FINDING_WARNING : FINDING_NOTE, NULL, 0, advice,
                "The client at %s sends %" PRIu64 " commands per second over %" PRIu64
                " connection%s, %" PRIu64 " %% of this node's client commands.%s",
                client_text(&client, text), client.weight * 1000 / doctor->passed_ms,
@@ -173,20 +170,13 @@ static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, 
                does_harm ? " The node is overloaded, and other clients wait." : "");
 }
 
-/* Handles counters that CONFIG RESETSTAT has reset to zero. */
-static uint64_t growth(uint64_t now, uint64_t *before)
-{
-    const uint64_t more = now >= *before ? now - *before : now;
-    *before = now;
-    return more;
-}
-
 /* Scans the sessions only while the command rate is high. */
-static void look_at_flood(struct core *core)
+void doctor_look_flood(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const uint64_t all = growth(core->stats.commands_total, &doctor->commands_total);
-    const uint64_t forwarded = growth(core->stats.forwarded_in_total, &doctor->forwarded_total);
+    const uint64_t all = vitals_counter_delta(core->stats.commands_total, &doctor->commands_total);
+    const uint64_t forwarded = vitals_counter_delta(core->stats.forwarded_in_total,
+                                                    &doctor->forwarded_total);
     const uint64_t commands = all > forwarded ? all - forwarded : 0;
     const bool is_strained = note_strain(core);
     const uint64_t rate = doctor_held_ms(core, DOCTOR_FLOOD, NULL) > 0 ? FLOOD_RATE / 2
@@ -201,10 +191,4 @@ static void look_at_flood(struct core *core)
         const struct doctor_count count = {session->id, session->command_count};
         buf_append(&doctor->counts, &count, sizeof count);
     }
-}
-
-void doctor_look_clients(struct core *core)
-{
-    look_at_connections(core);
-    look_at_flood(core);
 }

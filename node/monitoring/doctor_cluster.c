@@ -129,11 +129,9 @@ static void see_missing(struct core *core, uint32_t place, uint32_t spare)
                        "to reach the other's peer address (%.200s, %.200s).",
                        core->peers.self.peer_address, peer->identity.peer_address);
         /* Both ends detect the broken link and must attribute it to the same member. */
-        doctor_see(core,
-                   (struct doctor_sight){DOCTOR_LINK_DOWN, FINDING_WARNING,
-                                         strcmp(self, name) > 0 ? self : name, age_ms, advice},
-                   "%s and %s cannot reach each other, but %s reaches both (%s).", self, name,
-                   witness, why_missing(core, place));
+        doctor_see(core, DOCTOR_LINK_DOWN, FINDING_WARNING, strcmp(self, name) > 0 ? self : name,
+                   age_ms, advice, "%s and %s cannot reach each other, but %s reaches both (%s).",
+                   self, name, witness, why_missing(core, place));
         return;
     }
     (void)snprintf(advice, sizeof advice,
@@ -146,13 +144,11 @@ static void see_missing(struct core *core, uint32_t place, uint32_t spare)
                        " If its disk is lost: `kvctl member replace %s`.", name);
     }
     const bool is_awaited = !is_voter(peer) && !seen->was_heard; /* Added, and not started yet. */
-    doctor_see(
-        core,
-        (struct doctor_sight){DOCTOR_UNREACHABLE, is_awaited ? FINDING_NOTE : FINDING_WARNING, name,
-                              age_ms, advice},
-        "%s cannot reach this member: %s.%s", self, why_missing(core, place),
-        is_voter(peer) && spare == 0 ? " If one more voter fails, the cluster loses its quorum."
-                                     : "");
+    doctor_see(core, DOCTOR_UNREACHABLE, is_awaited ? FINDING_NOTE : FINDING_WARNING, name, age_ms,
+               advice, "%s cannot reach this member: %s.%s", self, why_missing(core, place),
+               is_voter(peer) && spare == 0
+                   ? " If one more voter fails, the cluster loses its quorum."
+                   : "");
 }
 
 /* A member that a working cluster rejects cannot report that itself: nobody talks to it, and without the cluster's
@@ -166,13 +162,12 @@ static void see_rejected(struct core *core, uint32_t place)
     char advice[FINDING_TEXT_SIZE];
     if (reason == NULL || core->peers.list[place].is_connected || !leader_in_reach(core)) return;
     (void)snprintf(ours, sizeof ours, "%s refuses %s (", core->identity.name, name);
-    const struct doctor_sight sight = {DOCTOR_REFUSED, FINDING_CRITICAL, name, 0,
-                                       finding_refusal_advice(name, reason, advice)};
+    (void)finding_refusal_advice(name, reason, advice);
     if (strstr(why, ours) != NULL) {
-        doctor_see(core, sight, "The member is refused by %s: %s.", core->identity.name,
-                   reason + 3);
+        doctor_see(core, DOCTOR_REFUSED, FINDING_CRITICAL, name, 0, advice,
+                   "The member is refused by %s: %s.", core->identity.name, reason + 3);
     } else if (strstr(reason, "cluster-token") != NULL) {
-        doctor_see(core, sight,
+        doctor_see(core, DOCTOR_REFUSED, FINDING_CRITICAL, name, 0, advice,
                    "The node at this member's address belongs to another cluster, or its "
                    "cluster-token differs from that of %s and the leader.",
                    core->identity.name);
@@ -190,11 +185,10 @@ static void see_no_majority(struct core *core, uint32_t count, uint32_t needed)
     }
     buf_u8(&missing, 0);
     doctor_see(
-        core,
-        (struct doctor_sight){DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "",
-                              .advice = "Start the missing members, or restore the network "
-                                        "connection to them. `kvctl doctor` checks each one. If "
-                                        "they are permanently lost, see docs/operating/backup.md."},
+        core, DOCTOR_NO_MAJORITY, FINDING_CRITICAL, "", 0,
+        "Start the missing members, or restore the network "
+        "connection to them. `kvctl doctor` checks each one. If "
+        "they are permanently lost, see docs/operating/backup.md.",
         "%s has no quorum and cannot serve requests: it reaches %u of %u voters and needs %u. "
         "Missing: %s.",
         core->identity.name, count, peers_voters(&core->peers), needed, (const char *)missing.data);
@@ -222,24 +216,20 @@ static void look_at_reach(struct core *core)
         see_no_majority(core, count, needed);
         return;
     }
-    doctor_see(
-        core,
-        (struct doctor_sight){
-            DOCTOR_NO_LEADER, FINDING_CRITICAL, "",
-            .advice = "Resolve the other findings first: a member does not vote while its disk "
-                      "hangs or after it has lost data. Otherwise check the members' logs."},
-        "%s has no leader and cannot serve requests, although it reaches %u of %u voters.",
-        core->identity.name, count, peers_voters(&core->peers));
+    doctor_see(core, DOCTOR_NO_LEADER, FINDING_CRITICAL, "", 0,
+               "Resolve the other findings first: a member does not vote while its disk "
+               "hangs or after it has lost data. Otherwise check the members' logs.",
+               "%s has no leader and cannot serve requests, although it reaches %u of %u voters.",
+               core->identity.name, count, peers_voters(&core->peers));
 }
 
 /* ---- flapping, elections and lag ----------------------------------------------------------------------- */
 
 static void look_at_returns(struct core *core)
 {
-    struct doctor_sight sight = {
-        DOCTOR_FLAPS, FINDING_WARNING,
-        .advice = "Check the member's log for repeated restarts and their cause. If it has not "
-                  "restarted, check its network and the load on its host."};
+    const char *advice =
+        "Check the member's log for repeated restarts and their cause. If it has not "
+        "restarted, check its network and the load on its host.";
     const bool is_own_held = doctor_held_ms(core, DOCTOR_FLAPS, NULL) > 0;
     uint64_t ages_ms[PEERS_MAX] = {0};
     uint32_t count = 0;
@@ -254,9 +244,8 @@ static void look_at_returns(struct core *core)
     const bool is_own = count > 1 && count == peers_others(&core->peers);
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if (ages_ms[i] == 0) continue;
-        sight.member = is_own ? NULL : core->peers.list[i].identity.name;
-        sight.age_ms = ages_ms[i];
-        doctor_see(core, sight,
+        doctor_see(core, DOCTOR_FLAPS, FINDING_WARNING,
+                   is_own ? NULL : core->peers.list[i].identity.name, ages_ms[i], advice,
                    "The member is flapping: it disconnected and reconnected at least %u times "
                    "within %u minutes.",
                    RETURNS, DOCTOR_WINDOW_MS / 60000);
@@ -269,11 +258,9 @@ static void look_at_elections(struct core *core)
     const uint64_t age_ms = doctor_repeats_ms(&core->doctor->elections, ELECTIONS, is_held,
                                               core->now_ms);
     if (age_ms == 0) return;
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_ELECTIONS, FINDING_WARNING, "", age_ms,
-                   "Check the logs of the former leaders for disk, CPU or network stalls. If you "
-                   "cannot remove the cause, raise election-timeout on all members."},
+    doctor_see(core, DOCTOR_ELECTIONS, FINDING_WARNING, "", age_ms,
+               "Check the logs of the former leaders for disk, CPU or network stalls. If you "
+               "cannot remove the cause, raise election-timeout on all members.",
                "An unresponsive leader was replaced at least %u times within %u minutes. During "
                "each election clients wait, and some writes return UNCERTAIN.",
                ELECTIONS, DOCTOR_WINDOW_MS / 60000);
@@ -287,12 +274,10 @@ static void see_lag(struct core *core, uint32_t place, uint64_t match)
     const uint32_t looks = is_held ? 2 : DOCTOR_LAG_LOOKS;
     if (!doctor->peers[place].is_heard || match >= doctor->committed[looks - 1]) return;
     doctor_see(
-        core,
-        (struct doctor_sight){
-            DOCTOR_LAGS, is_voter(peer) ? FINDING_WARNING : FINDING_NOTE, peer->identity.name,
-            (uint64_t)looks * 1000,
-            "A restarted member catches up automatically: watch LAG in `kvctl status`, and do not "
-            "stop another member until then. Otherwise check its disk, CPU and network."},
+        core, DOCTOR_LAGS, is_voter(peer) ? FINDING_WARNING : FINDING_NOTE, peer->identity.name,
+        (uint64_t)looks * 1000,
+        "A restarted member catches up automatically: watch LAG in `kvctl status`, and do not "
+        "stop another member until then. Otherwise check its disk, CPU and network.",
         "The member is %" PRIu64 " entries and more than %u s behind the leader, and %s.",
         replica_committed(core->shard.replica) - match, looks,
         match > doctor->peers[place].match ? "is making progress"
@@ -327,7 +312,7 @@ static void look_at_addresses(struct core *core)
                        "If the new address is permanent, run `kvctl member address %s %.200s`. "
                        "Update --cluster wherever it lists the old address.",
                        name, address);
-        doctor_see(core, (struct doctor_sight){DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice},
+        doctor_see(core, DOCTOR_ADDRESS, FINDING_WARNING, name, 0, advice,
                    "The member is at %.200s, but %s has it listed at %.200s. A restarting member "
                    "may not find it.",
                    address, core->identity.name, peer->listed_address);
@@ -354,11 +339,8 @@ static bool look_at_expected(struct core *core)
             "Start the node with --join and an empty data directory "
             "(docs/operating/membership.md). To cancel, run `kvctl member remove %.64s`.",
             row->name);
-        doctor_see(core,
-                   (struct doctor_sight){DOCTOR_EXPECTED,
-                                         is_missed ? FINDING_WARNING : FINDING_NOTE, row->name, 0,
-                                         advice},
-                   "The member is expected at %s but has not joined.%s", row->address,
+        doctor_see(core, DOCTOR_EXPECTED, is_missed ? FINDING_WARNING : FINDING_NOTE, row->name, 0,
+                   advice, "The member is expected at %s but has not joined.%s", row->address,
                    row->replaces != 0 ? " Until it joins, the cluster is one member short." : "");
     }
     return is_voter_expected;
@@ -370,11 +352,9 @@ static void look_at_voters(struct core *core)
     char text[FINDING_TEXT_SIZE];
     if (count == 0 || count % 2 != 0) return;
     const bool has_lasted = doctor_held_ms(core, DOCTOR_EVEN_VOTERS, "") > EVEN_MS;
-    doctor_see(core,
-               (struct doctor_sight){DOCTOR_EVEN_VOTERS,
-                                     has_lasted ? FINDING_WARNING : FINDING_NOTE, "",
-                                     .advice = "Add a member (`kvctl member add`), or remove one "
-                                               "(`kvctl member remove NAME`)."},
+    doctor_see(core, DOCTOR_EVEN_VOTERS, has_lasted ? FINDING_WARNING : FINDING_NOTE, "", 0,
+               "Add a member (`kvctl member add`), or remove one "
+               "(`kvctl member remove NAME`).",
                "%s", finding_even_text(count, text));
 }
 
@@ -394,11 +374,9 @@ static void look_at_versions(struct core *core)
     }
     if (others.size == 0) return;
     const bool has_lasted = doctor_held_ms(core, DOCTOR_VERSIONS, "") > UPGRADE_MS;
-    doctor_see(core,
-               (struct doctor_sight){DOCTOR_VERSIONS, has_lasted ? FINDING_WARNING : FINDING_NOTE,
-                                     "",
-                                     .advice = "Finish the upgrade, one member at a time. Do not "
-                                               "use new features until it is complete."},
+    doctor_see(core, DOCTOR_VERSIONS, has_lasted ? FINDING_WARNING : FINDING_NOTE, "", 0,
+               "Finish the upgrade, one member at a time. Do not "
+               "use new features until it is complete.",
                "The members run different versions: %s %s%.*s.", core->identity.name, KV_VERSION,
                (int)others.size, (const char *)others.data);
     buf_close(&others);
@@ -407,9 +385,8 @@ static void look_at_versions(struct core *core)
 /* A clock that differs from most others is reported as wrong. With two members, only one reports the skew. */
 static void look_at_clock(struct core *core)
 {
-    const struct doctor_sight sight = {DOCTOR_CLOCK, FINDING_WARNING,
-                                       .advice = "Find the wrong clock (`timedatectl`, `chronyc "
-                                                 "tracking`) and synchronize it with NTP."};
+    const char *advice = "Find the wrong clock (`timedatectl`, `chronyc "
+                         "tracking`) and synchronize it with NTP.";
     const uint64_t bound_ms = doctor_held_ms(core, DOCTOR_CLOCK, NULL) > 0 ? APART_HELD_MS
                                                                            : APART_MS;
     uint32_t count = 0;
@@ -437,7 +414,7 @@ static void look_at_clock(struct core *core)
     } else if (apart_count * 2 <= count || (count == 1 && strcmp(core->identity.name, other) < 0)) {
         return;
     }
-    doctor_see(core, sight,
+    doctor_see(core, DOCTOR_CLOCK, FINDING_WARNING, NULL, 0, advice,
                "The member's clock is %s %s that of %s. While the leader's clock is wrong, keys "
                "with an absolute expiry time (EXAT, EXPIREAT) expire too early or too late.",
                finding_time_text(apart_ms + 500, time), is_behind ? "behind" : "ahead of",

@@ -95,19 +95,13 @@ struct doctor {
     struct doctor_times elections;
 };
 
-struct doctor_sight {
-    enum doctor_kind kind;
-    enum finding_severity severity;
-    const char *member; /* NULL: this node; "": the cluster */
-    uint64_t age_ms;    /* how long the problem is known to have existed */
-    const char *advice;
-};
-
-/* Reports a problem observed in the current check. @format describes it. */
-void doctor_see(struct core *core, struct doctor_sight sight, const char *format, ...)
-    __attribute__((format(printf, 3, 4)));
+/* Reports a problem observed in the current check. @member is the affected member: NULL for this node, "" for the
+ * cluster. @age_ms is how long the problem is known to have existed. @format describes the problem. */
+void doctor_see(struct core *core, enum doctor_kind kind, enum finding_severity severity,
+                const char *member, uint64_t age_ms, const char *advice, const char *format, ...)
+    __attribute__((format(printf, 7, 8)));
 /* Returns how long this node has had the finding open (at least 1), or 0 if it is not open. Checks use this for
- * hysteresis. @member is as in struct doctor_sight. */
+ * hysteresis. @member is as in doctor_see(). */
 uint64_t doctor_held_ms(const struct core *core, enum doctor_kind kind, const char *member);
 void doctor_note_time(struct doctor_times *times, uint64_t now_ms);
 /* Returns how long an event has been recurring (at least 1), or 0 if it is not. An event recurs if it happened
@@ -118,8 +112,10 @@ uint64_t doctor_repeats_ms(const struct doctor_times *times, uint32_t count, boo
 bool doctor_is_told(const struct core *core, uint32_t place);
 
 void doctor_look_self(struct core *core);
-void doctor_look_clients(struct core *core);
-void doctor_look_waits(struct core *core);
+void doctor_look_connections(struct core *core);
+void doctor_look_flood(struct core *core);
+void doctor_look_scripts(struct core *core);
+void doctor_look_stalls(struct core *core);
 void doctor_look_members(struct core *core); /* tracks reachability; needs no replica */
 void doctor_look_cluster(struct core *core);
 void doctor_watch_leader(struct core *core); /* call on every tick */

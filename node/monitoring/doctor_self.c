@@ -33,9 +33,7 @@ static void look_at_space(struct core *core)
     (void)finding_size_text(data_size, data_text);
     if (store_nospace(store)) {
         doctor_see(
-            core,
-            (struct doctor_sight){DOCTOR_DISK_FULL, FINDING_CRITICAL,
-                                  .advice = finding_advice_disk_full},
+            core, DOCTOR_DISK_FULL, FINDING_CRITICAL, NULL, 0, finding_advice_disk_full,
             "The disk is full; the data takes %s. %s", data_text,
             shard_ready(&core->shard) && replica_nospace(core->shard.replica)
                 ? "This member is the leader and rejects writes other than deletes with NOSPACE."
@@ -53,11 +51,11 @@ static void look_at_space(struct core *core)
                              core->now_ms < core->shard.no_room_ms + NO_ROOM_MS &&
                              replica_stats(core->shard.replica).install_refusal == ERR_NOSPACE;
     if (free_size >= little && !has_refused) return;
-    doctor_see(
-        core, (struct doctor_sight){DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, .advice = advice},
-        "The disk has only %s free; the data takes %s.%s", finding_size_text(free_size, free_text),
-        data_text,
-        has_refused ? " The member needs a snapshot from the leader and has no space for it." : "");
+    doctor_see(core, DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, NULL, 0, advice,
+               "The disk has only %s free; the data takes %s.%s",
+               finding_size_text(free_size, free_text), data_text,
+               has_refused ? " The member needs a snapshot from the leader and has no space for it."
+                           : "");
 }
 
 static void note_writes(struct core *core)
@@ -84,19 +82,16 @@ static void look_at_speed(struct core *core)
 {
     const struct doctor *doctor = core->doctor;
     const bool leads = replica_role(core->shard.replica) == REPLICA_LEADER;
-    struct doctor_sight sight = {
-        DOCTOR_DISK_SLOW, FINDING_WARNING,
-        .advice = leads && peers_other_voters(&core->peers) > 0
-                      ? "Transfer leadership: `kvctl leader transfer NAME`. Then check the disk "
-                        "and other processes that use it: `iostat -x 1`, `dmesg`."
-                      : "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`."};
+    const char *advice =
+        leads && peers_other_voters(&core->peers) > 0
+            ? "Transfer leadership: `kvctl leader transfer NAME`. Then check the disk "
+              "and other processes that use it: `iostat -x 1`, `dmesg`."
+            : "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.";
     note_writes(core);
     if (core->shard.stalled_ms > 0) {
         doctor_see(
-            core,
-            (struct doctor_sight){
-                DOCTOR_DISK_HANGS, FINDING_CRITICAL, .age_ms = core->shard.stalled_ms,
-                .advice = "Check the disk (`dmesg`), and whether a volume snapshot has frozen it."},
+            core, DOCTOR_DISK_HANGS, FINDING_CRITICAL, NULL, core->shard.stalled_ms,
+            "Check the disk (`dmesg`), and whether a volume snapshot has frozen it.",
             "A disk write has been pending for %" PRIu64
             " s. Until it completes, the member neither leads nor votes. After %u s the process "
             "exits.",
@@ -106,15 +101,15 @@ static void look_at_speed(struct core *core)
     const int slow_count = __builtin_popcount(doctor->slow_looks);
     const uint64_t stalls_ms = doctor_repeats_ms(&doctor->stalls, STALLS, is_held, core->now_ms);
     if (slow_count >= (is_held ? 2 : SLOW_LOOKS)) {
-        sight.age_ms = (uint64_t)slow_count * 1000;
-        doctor_see(core, sight, "The disk is slow: a write with fsync takes %" PRIu64 " ms. %s",
+        doctor_see(core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, (uint64_t)slow_count * 1000,
+                   advice, "The disk is slow: a write with fsync takes %" PRIu64 " ms. %s",
                    doctor->slow_us / 1000,
                    leads ? "This member is the leader, so every client write waits that long."
                          : "Clients are affected if this member becomes the leader or another "
                            "member fails.");
     } else if (stalls_ms > 0) {
-        sight.age_ms = stalls_ms;
-        doctor_see(core, sight, "The disk repeatedly stalls for more than a second.");
+        doctor_see(core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, stalls_ms, advice,
+                   "The disk repeatedly stalls for more than a second.");
     }
 }
 
@@ -124,31 +119,24 @@ static void look_at_damage(struct core *core)
     const struct damage *damage = store_damage(core->shard.store);
     if (loss_quarantined(&core->shard)) {
         const uint64_t since_ms = quarantine->since_ms;
-        doctor_see(core,
-                   (struct doctor_sight){
-                       DOCTOR_QUARANTINED, FINDING_WARNING,
-                       .age_ms = core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
-                       .advice = "Keep the other members running; the quarantine ends "
-                                 "automatically. Then check the disk (`dmesg`, `smartctl`)."},
+        doctor_see(core, DOCTOR_QUARANTINED, FINDING_WARNING, NULL,
+                   core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
+                   "Keep the other members running; the quarantine ends "
+                   "automatically. Then check the disk (`dmesg`, `smartctl`).",
                    "The member has lost data (%s: %s) and is resyncing from the others; it has "
                    "reached index %" PRIu64 ". It does not vote until it has caught up.",
                    quarantine->fault.file, quarantine->fault.what,
                    store_applied_index(core->shard.store));
-    } else if (damage->count > 0 && peers_others(&core->peers) == 0) {
-        doctor_see(
-            core,
-            (struct doctor_sight){DOCTOR_DAMAGED, FINDING_CRITICAL, .advice = finding_advice_lost},
-            "Data files are corrupt or unreadable (ranges: %u, the first in file %08u). No other "
-            "member has a copy, so the values in these ranges are lost.",
-            damage->count, damage->spots[0].file);
     } else if (damage->count > 0) {
-        doctor_see(core,
-                   (struct doctor_sight){
-                       DOCTOR_DAMAGED, FINDING_WARNING,
-                       .advice = "The member repairs them from the other members; `kvctl compact` "
-                                 "speeds this up. Check the disk (`dmesg`, `smartctl`)."},
-                   "Data files are corrupt or unreadable (ranges: %u, the first in file %08u).",
-                   damage->count, damage->spots[0].file);
+        const bool is_lost = peers_others(&core->peers) == 0;
+        doctor_see(core, DOCTOR_DAMAGED, is_lost ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0,
+                   is_lost ? finding_advice_lost
+                           : "The member repairs them from the other members; `kvctl compact` "
+                             "speeds this up. Check the disk (`dmesg`, `smartctl`).",
+                   "Data files are corrupt or unreadable (ranges: %u, the first in file %08u).%s",
+                   damage->count, damage->spots[0].file,
+                   is_lost ? " No other member has a copy, so the values in these ranges are lost."
+                           : "");
     }
 }
 
@@ -163,11 +151,9 @@ static void look_at_past_damage(struct core *core)
     doctor->damage_count = damage->found_count;
     if (is_damaged || doctor->damaged_ms == 0) return;
     if (core->now_ms - doctor->damaged_ms >= DAMAGE_KEPT_MS) return;
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_WAS_DAMAGED, FINDING_NOTE,
-                   .advice = "The member's log names the files. Check the disk (`dmesg`, "
-                             "`smartctl`), and replace it if corruption recurs."},
+    doctor_see(core, DOCTOR_WAS_DAMAGED, FINDING_NOTE, NULL, 0,
+               "The member's log names the files. Check the disk (`dmesg`, "
+               "`smartctl`), and replace it if corruption recurs.",
                "The member found corruption in its files within the last day; none remains. A disk "
                "that has corrupted data once may do so again.");
 }
@@ -175,11 +161,9 @@ static void look_at_past_damage(struct core *core)
 static void see_repair(struct core *core)
 {
     const struct repair_records *repair = &core->integrity.records;
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_REPAIRING, FINDING_CRITICAL, .age_ms = core->now_ms - repair->since_ms,
-                   .advice = "Start the members that are down: one of them may have the missing "
-                             "records. Then check this member's disk."},
+    doctor_see(core, DOCTOR_REPAIRING, FINDING_CRITICAL, NULL, core->now_ms - repair->since_ms,
+               "Start the members that are down: one of them may have the missing "
+               "records. Then check this member's disk.",
                "The Raft log is corrupt (%s: %s), and the member is fetching the records from the "
                "others. Until then it does not serve clients or vote.",
                repair->fault.file, repair->fault.what);
@@ -189,26 +173,24 @@ static void see_repair(struct core *core)
 static void look_at_index(struct core *core)
 {
     const uint64_t max = core->config->max_index_memory;
-    struct doctor_sight sight = {
-        DOCTOR_INDEX_FULL, FINDING_CRITICAL, "",
-        .advice = "Delete keys, or raise the limit on each member if its host has enough memory: "
-                  "run `CONFIG SET max-index-memory SIZE` and update its configuration."};
+    const char *advice =
+        "Delete keys, or raise the limit on each member if its host has enough memory: "
+        "run `CONFIG SET max-index-memory SIZE` and update its configuration.";
     char text[FINDING_SIZE_TEXT];
     if (max == 0 || replica_role(core->shard.replica) != REPLICA_LEADER) return;
     (void)finding_size_text(max, text);
     if (shard_keys_full(&core->shard)) {
-        doctor_see(core, sight,
+        doctor_see(core, DOCTOR_INDEX_FULL, FINDING_CRITICAL, "", 0, advice,
                    "The key index has reached max-index-memory (%s). Writes that may add keys are "
                    "rejected with OOM.",
                    text);
         return;
     }
-    sight.kind = DOCTOR_INDEX_NEARLY_FULL;
-    sight.severity = FINDING_WARNING;
-    const uint64_t percent = doctor_held_ms(core, sight.kind, "") > 0 ? INDEX_HELD_PERCENT
-                                                                      : INDEX_PERCENT;
+    const uint64_t percent = doctor_held_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
+                                 ? INDEX_HELD_PERCENT
+                                 : INDEX_PERCENT;
     if (!store_keys_full(core->shard.store, max - max / 100 * (100 - percent))) return;
-    doctor_see(core, sight,
+    doctor_see(core, DOCTOR_INDEX_NEARLY_FULL, FINDING_WARNING, "", 0, advice,
                "The key index uses more than %" PRIu64
                " %% of max-index-memory (%s). At the limit, writes that may add keys are rejected.",
                percent, text);
@@ -220,11 +202,9 @@ static void look_at_refusal(struct core *core)
     char advice[FINDING_TEXT_SIZE];
     (void)peering_refusal(core, text, sizeof text);
     if (text[0] == 0) return;
-    doctor_see(
-        core,
-        (struct doctor_sight){DOCTOR_REFUSED, FINDING_CRITICAL,
-                              .advice = finding_refusal_advice(core->identity.name, text, advice)},
-        "The member is %s.", text);
+    doctor_see(core, DOCTOR_REFUSED, FINDING_CRITICAL, NULL, 0,
+               finding_refusal_advice(core->identity.name, text, advice), "The member is %s.",
+               text);
 }
 
 static void look_at_tls(struct core *core)
@@ -233,22 +213,17 @@ static void look_at_tls(struct core *core)
         const bool is_imminent = core->tls.sides[i].end_s <
                                  core->wall_ms / 1000 + CERTIFICATE_CRITICAL_S;
         if (core->tls.sides[i].ending[0] != 0) {
-            doctor_see(core,
-                       (struct doctor_sight){
-                           DOCTOR_CERTIFICATE, is_imminent ? FINDING_CRITICAL : FINDING_WARNING,
-                           .advice = "Replace the files with renewed ones. The node reloads them "
-                                     "without a restart (docs/operating/security.md)."},
+            doctor_see(core, DOCTOR_CERTIFICATE, is_imminent ? FINDING_CRITICAL : FINDING_WARNING,
+                       NULL, 0,
+                       "Replace the files with renewed ones. The node reloads them "
+                       "without a restart (docs/operating/security.md).",
                        "%s. After expiry, %s cannot connect.", core->tls.sides[i].ending,
                        i == CORE_SIDE_PEERS ? "members" : "clients");
         }
         if (core->tls.sides[i].stale[0] != 0) {
-            doctor_see(
-                core,
-                (struct doctor_sight){
-                    DOCTOR_TLS_FILES, FINDING_WARNING,
-                    .advice =
-                        "Fix the files before you restart this node: it cannot start with them."},
-                "The TLS files cannot be used: %s.", core->tls.sides[i].stale);
+            doctor_see(core, DOCTOR_TLS_FILES, FINDING_WARNING, NULL, 0,
+                       "Fix the files before you restart this node: it cannot start with them.",
+                       "The TLS files cannot be used: %s.", core->tls.sides[i].stale);
         }
     }
 }
@@ -257,26 +232,24 @@ static void look_at_listeners(struct core *core)
 {
     static const char label[] = "insecure: ";
     const struct config *config = core->config;
-    struct doctor_sight sight = {
-        DOCTOR_INSECURE, FINDING_WARNING,
-        .advice = "See docs/operating/security.md to enable TLS and authentication."};
+    const char *advice = "See docs/operating/security.md to enable TLS and authentication.";
     char text[ERR_MESSAGE_SIZE];
-    if (login_warning(core, text)) doctor_see(core, sight, "%s.", text);
+    if (login_warning(core, text))
+        doctor_see(core, DOCTOR_INSECURE, FINDING_WARNING, NULL, 0, advice, "%s.", text);
     if (exposure_warning(config, users_are_open(&core->users), text)) {
         const size_t skipped = strncmp(text, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
-        /* intentional */
-        if (config->insecure && !config->is_excepted) sight.severity = FINDING_NOTE;
-        doctor_see(core, sight, "The node is not protected: %s.", text + skipped);
+        const bool is_intended = config->insecure && !config->is_excepted;
+        doctor_see(core, DOCTOR_INSECURE, is_intended ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
+                   advice, "The node is not protected: %s.", text + skipped);
     }
-    sight.severity = FINDING_NOTE;
     if (config->allow_plain_peers && config->peer_cert_file[0] != 0) {
-        sight.advice = "Turn allow-plain-peers off once all members use TLS.";
-        doctor_see(core, sight,
+        doctor_see(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
+                   "Turn allow-plain-peers off once all members use TLS.",
                    "The node has a certificate but still accepts members without TLS.");
     }
     if (config->allow_plain_clients && config->tls_cert_file[0] != 0) {
-        sight.advice = "Turn allow-plain-clients off once all clients use TLS.";
-        doctor_see(core, sight,
+        doctor_see(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
+                   "Turn allow-plain-clients off once all clients use TLS.",
                    "The node has a certificate but still accepts clients without TLS.");
     }
 }

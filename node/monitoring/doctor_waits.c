@@ -36,18 +36,16 @@ void doctor_note_script(struct core *core, const struct stalls_command *script, 
                    has_name ? ")" : "");
 }
 
-static void look_at_scripts(struct core *core)
+void doctor_look_scripts(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const uint64_t age_ms = repeats_ms(core, DOCTOR_SCRIPTS, &doctor->script_looks, SCRIPT_LOOKS);
     if (doctor->script_looks == 0) doctor->has_ended_script = false;
     doctor->script_looks <<= 1;
     if (age_ms == 0) return;
-    doctor_see(core,
-               (struct doctor_sight){
-                   DOCTOR_SCRIPTS, FINDING_WARNING, NULL, age_ms,
-                   "Stop the client or fix its script; this member's log names the script. `SCRIPT "
-                   "KILL` aborts running scripts. A lower script-time-limit shortens the waits."},
+    doctor_see(core, DOCTOR_SCRIPTS, FINDING_WARNING, NULL, age_ms,
+               "Stop the client or fix its script; this member's log names the script. `SCRIPT "
+               "KILL` aborts running scripts. A lower script-time-limit shortens the waits.",
                "Scripts repeatedly %s, which blocks writes to their keys. The most recent was the "
                "command %s.",
                doctor->has_ended_script ? "hit their limits" : "run for more than a second",
@@ -62,7 +60,7 @@ static bool is_explained(const struct core *core, enum stall_cause cause)
                                    doctor_held_ms(core, DOCTOR_DISK_HANGS, NULL) > 0);
 }
 
-static void look_at_stalls(struct core *core)
+void doctor_look_stalls(struct core *core)
 {
     static const char *const advices[STALL_NO_LEADER] = {
         [STALL_PROCESSOR] = "Check the host for CPU load, swapping, container CPU limits and "
@@ -90,14 +88,8 @@ static void look_at_stalls(struct core *core)
                        ? " Until then, transfer leadership: `kvctl leader transfer NAME`."
                        : "");
     doctor_see(
-        core, (struct doctor_sight){DOCTOR_STALLS, FINDING_WARNING, NULL, age_ms, advice},
+        core, DOCTOR_STALLS, FINDING_WARNING, NULL, age_ms, advice,
         "The member stalled at least %u times within a minute, which delays %s. Last stall: %s.",
         STALLS, leads ? "the clients of all members because it is the leader" : "its clients",
         past->text);
-}
-
-void doctor_look_waits(struct core *core)
-{
-    look_at_scripts(core);
-    look_at_stalls(core);
 }

@@ -33,14 +33,6 @@ static void evict_one(struct events *events)
     drop(events, at);
 }
 
-/* Returns the position after all events that are not later than @event. */
-static uint32_t place_of(const struct events *events, const struct event *event)
-{
-    uint32_t at = events->count;
-    while (at > 0 && events->list[at - 1].at_ms > event->at_ms) at--;
-    return at;
-}
-
 /* Compares only with the adjacent events of the same topic: a link that goes down, up and down within seconds went
  * down twice. */
 static bool is_seen_by_another(const struct events *events, const struct event *event)
@@ -70,7 +62,8 @@ void events_take(struct events *events, const struct event *event)
     }
     if (is_seen_by_another(events, event)) return;
     if (events->count == EVENTS_MAX) evict_one(events);
-    const uint32_t at = place_of(events, event);
+    uint32_t at = events->count;
+    while (at > 0 && events->list[at - 1].at_ms > event->at_ms) at--;
     memmove(&events->list[at + 1], &events->list[at], (events->count - at) * sizeof *event);
     events->list[at] = *event;
     events->count++;

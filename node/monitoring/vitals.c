@@ -196,7 +196,7 @@ enum err vitals_receive(struct core *core, const struct wire_frame *frame)
     struct vitals_member *member = &core->vitals->members[peer - core->peers.list];
     if (member->id != frame->from) vitals_watch(core);
     history_advance(core->history, core->now_ms);
-    if (frame->type == WIRE_HISTORY) return vitals_decode_history(core, frame->body);
+    if (frame->type == WIRE_HISTORY) return vitals_decode(core, NULL, frame->body, &wants_history);
     const enum err err = vitals_decode(core, member, frame->body, &wants_history);
     if (err == OK && wants_history) send_history(core, peer);
     return err;

@@ -21,6 +21,7 @@
 #define VITALS_HEALTH_SIZE 400u
 
 struct core;
+struct disk;
 struct peer_identity;
 struct wire_frame;
 
@@ -61,7 +62,7 @@ enum vitals_state {
 struct vitals_member {
     uint64_t id;
     const struct peer_identity *identity; /* name and addresses */
-    bool is_self, is_voter;
+    bool is_voter;
     enum vitals_state state;
     uint64_t state_ms;            /* when reachability last changed */
     bool was_reached;             /* reachable at some time since this node started */
@@ -99,5 +100,9 @@ struct vitals_total vitals_total(const struct core *core);
 
 /* Writes "ok" or the reason why this node is unhealthy. */
 void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE]);
+/* Returns the increase of a counter since *@before and updates *@before. The counter may have been reset to zero. */
+uint64_t vitals_counter_delta(uint64_t now, uint64_t *before);
+/* A size that cannot be determined is VITALS_UNKNOWN. */
+void vitals_disk_space(const struct disk *disk, uint64_t *free_size, uint64_t *total_size);
 
 #endif

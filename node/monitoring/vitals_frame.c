@@ -273,29 +273,18 @@ static bool read_fields(struct reading *reading, struct slice body)
     return true;
 }
 
-static enum err read_body(struct reading *reading, struct slice body)
-{
-    if (!read_fields(reading, body)) return ERR_CORRUPT;
-    if (reading->doctor.size > 0) {
-        const uint32_t place = (uint32_t)(reading->from - reading->core->vitals->members);
-        if (doctor_hear(reading->core, place, reading->doctor) != OK) return ERR_CORRUPT;
-    }
-    reading->takes = true;
-    return read_fields(reading, body) ? OK : ERR_CORRUPT;
-}
-
 enum err vitals_decode(struct core *core, struct vitals_member *from, struct slice body,
                        bool *wants_history)
 {
     struct reading reading = {.core = core, .from = from};
-    const enum err err = read_body(&reading, body);
-    if (err == OK) from->heard_ms = core->now_ms;
+    if (!read_fields(&reading, body)) return ERR_CORRUPT;
+    if (reading.doctor.size > 0) {
+        const uint32_t place = (uint32_t)(from - core->vitals->members);
+        if (doctor_hear(core, place, reading.doctor) != OK) return ERR_CORRUPT;
+    }
+    reading.takes = true;
+    if (!read_fields(&reading, body)) return ERR_CORRUPT;
+    if (from != NULL) from->heard_ms = core->now_ms;
     *wants_history = reading.wants_history;
-    return err;
-}
-
-enum err vitals_decode_history(struct core *core, struct slice body)
-{
-    struct reading reading = {.core = core};
-    return read_body(&reading, body);
+    return OK;
 }

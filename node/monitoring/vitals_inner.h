@@ -65,9 +65,8 @@ struct vitals_extras {
 };
 void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *body);
 void vitals_encode_history(const struct core *core, struct buf *body);
-/* On ERR_CORRUPT nothing from @body has been applied. */
+/* @from is NULL for a HISTORY frame. On ERR_CORRUPT nothing from @body has been applied. */
 enum err vitals_decode(struct core *core, struct vitals_member *from, struct slice body,
                        bool *wants_history);
-enum err vitals_decode_history(struct core *core, struct slice body);
 
 #endif

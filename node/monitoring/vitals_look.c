@@ -72,8 +72,7 @@ static void recount_health(const struct core *core, char health[VITALS_HEALTH_SI
     buf_close(&names);
 }
 
-/* Returns the increase of a counter, which CONFIG RESETSTAT or reopening the shard may have reset to zero. */
-static uint64_t growth(uint64_t now, uint64_t *before)
+uint64_t vitals_counter_delta(uint64_t now, uint64_t *before)
 {
     const uint64_t more = now >= *before ? now - *before : now;
     *before = now;
@@ -98,16 +97,21 @@ static void look_at_rates(struct core *core, const struct net_process *process,
     if (passed_ms < RATES_MS_MIN) return;
     before->at_ms = core->now_ms;
     /* Forwarded commands count on the client's node. */
-    const uint64_t all = growth(core->stats.commands_total, &before->commands);
-    const uint64_t forwarded = growth(core->stats.forwarded_in_total, &before->forwarded);
+    const uint64_t all = vitals_counter_delta(core->stats.commands_total, &before->commands);
+    const uint64_t forwarded = vitals_counter_delta(core->stats.forwarded_in_total,
+                                                    &before->forwarded);
     const uint64_t commands = all > forwarded ? all - forwarded : 0;
-    const uint64_t spent_us = growth(process->user_us + process->system_us, &before->cpu_us);
-    const uint64_t polled_us = growth(core->net->polled_us, &before->polled_us);
+    const uint64_t spent_us = vitals_counter_delta(process->user_us + process->system_us,
+                                                   &before->cpu_us);
+    const uint64_t polled_us = vitals_counter_delta(core->net->polled_us, &before->polled_us);
     const uint64_t cpu_us = spent_us > polled_us ? spent_us - polled_us : 0;
     numbers->commands_s = per_second(commands, passed_ms);
-    numbers->reads_s = per_second(growth(core->shard.read_count, &before->reads), passed_ms);
-    numbers->writes_s = per_second(growth(core->shard.write_count, &before->writes), passed_ms);
-    numbers->errors_s = per_second(growth(core->stats.errors_total, &before->errors), passed_ms);
+    numbers->reads_s = per_second(vitals_counter_delta(core->shard.read_count, &before->reads),
+                                  passed_ms);
+    numbers->writes_s = per_second(vitals_counter_delta(core->shard.write_count, &before->writes),
+                                   passed_ms);
+    numbers->errors_s = per_second(vitals_counter_delta(core->stats.errors_total, &before->errors),
+                                   passed_ms);
     numbers->cpu_percent = process->id != 0 && !is_first ? cpu_us / 10 / passed_ms : VITALS_UNKNOWN;
 
     STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
@@ -156,14 +160,11 @@ static void look_at_lags(struct core *core)
     vitals->lags_ms = core->now_ms;
 }
 
-static void look_at_disk(const struct disk *disk, struct vitals_numbers *numbers)
+void vitals_disk_space(const struct disk *disk, uint64_t *free_size, uint64_t *total_size)
 {
-    if (disk->space(disk->context, &numbers->disk_free_size) != OK) {
-        numbers->disk_free_size = VITALS_UNKNOWN;
-    }
-    if (disk->capacity == NULL || disk->capacity(disk->context, &numbers->disk_total_size) != OK) {
-        numbers->disk_total_size = VITALS_UNKNOWN;
-    }
+    if (disk->space(disk->context, free_size) != OK) *free_size = VITALS_UNKNOWN;
+    if (disk->capacity == NULL || disk->capacity(disk->context, total_size) != OK)
+        *total_size = VITALS_UNKNOWN;
 }
 
 /* A listener on a wildcard address is advertised with the host of the client address. */
@@ -203,7 +204,7 @@ void vitals_look(struct core *core)
     numbers->index_size_max = core->config->max_index_memory != 0 ? core->config->max_index_memory
                                                                   : VITALS_UNKNOWN;
     numbers->history_steps = core->history->count;
-    look_at_disk(core->disk, numbers);
+    vitals_disk_space(core->disk, &numbers->disk_free_size, &numbers->disk_total_size);
     (void)snprintf(self->told.version, sizeof self->told.version, "%s", KV_VERSION);
     look_at_http(core, &self->told);
     vitals_health(core, self->told.health);

@@ -45,7 +45,6 @@ static void follow_place(struct core *core, uint32_t place, const struct peer_id
     if (is_other) {
         *member = (struct vitals_member){.id = identity->node_id,
                                          .identity = identity,
-                                         .is_self = place == VITALS_SELF,
                                          .state_ms = core->now_ms,
                                          .lag_entries = VITALS_UNKNOWN,
                                          .lag_ms = VITALS_UNKNOWN,

@@ -139,7 +139,7 @@ static bool put_all_series(struct core *core, const struct metric *row, struct b
 {
     const uint64_t start = out->size;
     for (uint32_t at = 0;; at++) {
-        struct metric_series series = {.name = NULL};
+        struct metric_series series = {.column = row->column};
         if (!row->series(core, at, &series)) return out->size > start;
         if (series.name == NULL) continue;
         if (row->type == METRIC_HISTOGRAM) {

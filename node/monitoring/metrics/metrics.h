@@ -53,6 +53,7 @@ enum metric_value { VALUE_U64, VALUE_U32, VALUE_BOOL, VALUE_TEXT, VALUE_LATENCY 
 
 /* One series of a labelled metric. */
 struct metric_series {
+    uint32_t column;  /* input: the column of the metric's row */
     const char *name; /* label value; NULL omits this series */
     uint64_t value;   /* for a histogram, the sample count */
     uint64_t sum_ns;
@@ -79,8 +80,9 @@ struct metric {
     uint32_t offset;
     const char *text;                                 /* a constant value */
     void (*list)(struct core *core, struct buf *out); /* writes the lines of a METRIC_LIST */
-    /* For a labelled metric, series() fills the zeroed @series number @at, or returns false if @at is past the end. */
+    /* For a labelled metric, series() fills @series number @at, or returns false if @at is past the end. */
     const char *label;
+    uint32_t column; /* selects the value if several rows share series() */
     bool (*series)(struct core *core, uint32_t at, struct metric_series *series);
 };
 

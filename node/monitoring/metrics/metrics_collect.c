@@ -5,6 +5,7 @@
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/metrics.h"
+#include "node/monitoring/vitals.h"
 #include "node/scripting/scripts.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
@@ -188,11 +189,8 @@ static void look_at_clients(struct metrics *metrics)
 
 static void look_at_disk(struct metrics *metrics)
 {
-    const struct disk *disk = metrics->core->disk;
-    uint64_t *size = &metrics->disk.free_size;
-    if (disk->space(disk->context, size) != OK) *size = METRIC_UNKNOWN;
-    size = &metrics->disk.total_size;
-    if (disk->capacity == NULL || disk->capacity(disk->context, size) != OK) *size = METRIC_UNKNOWN;
+    STATIC_CHECK(VITALS_UNKNOWN == METRIC_UNKNOWN, "unknown sizes are omitted");
+    vitals_disk_space(metrics->core->disk, &metrics->disk.free_size, &metrics->disk.total_size);
 }
 
 static void look_at_handles(struct metrics *metrics)

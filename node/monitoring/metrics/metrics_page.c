@@ -1,31 +1,29 @@
 /* metrics_page.c - generates docs/reference/metrics.md from the metrics table. */
 #include "node/monitoring/metrics/metrics.h"
 
-static void put_start(struct buf *out)
-{
-    buf_text(out, "# Metrics\n\n"
-                  "A node reports its metrics through the `INFO` command and, in Prometheus "
-                  "format, at `/metrics` on\n"
-                  "the `http` listener. See [Monitoring](../operating/monitoring.md) for setup and "
-                  "[Alerts](alerts.md)\n"
-                  "for the alerting rules. `kvnode --figures` generates this page.\n\n"
-                  "- Each node reports its own metrics. Every node stores all keys, so do not sum "
-                  "key counts.\n"
-                  "- A *counter* is a total since the node started. A *gauge* is a current value. "
-                  "`CONFIG RESETSTAT`\n"
-                  "  resets most counters under [Stats](#stats).\n"
-                  "- `/metrics` reports times in seconds. For `INFO`, the field name or the type "
-                  "column gives the unit.\n"
-                  "- Names are stable: they keep their meaning and are never removed. If a metric "
-                  "has two names, use\n"
-                  "  the first. `metrics-old-names = no` omits the second, so that `promtool check "
-                  "metrics` passes.\n"
-                  "- A word in braces is a label. The metric has one series per label value.\n"
-                  "- *Action* describes when a value needs attention and what to do.\n\n"
-                  "`INFO` without arguments omits `commandstats` and `latencystats`. `INFO all` "
-                  "returns every section,\n"
-                  "and `INFO stats raft` returns only the named sections.\n\n");
-}
+static const char introduction[] =
+    "# Metrics\n\n"
+    "A node reports its metrics through the `INFO` command and, in Prometheus "
+    "format, at `/metrics` on\n"
+    "the `http` listener. See [Monitoring](../operating/monitoring.md) for setup and "
+    "[Alerts](alerts.md)\n"
+    "for the alerting rules. `kvnode --figures` generates this page.\n\n"
+    "- Each node reports its own metrics. Every node stores all keys, so do not sum "
+    "key counts.\n"
+    "- A *counter* is a total since the node started. A *gauge* is a current value. "
+    "`CONFIG RESETSTAT`\n"
+    "  resets most counters under [Stats](#stats).\n"
+    "- `/metrics` reports times in seconds. For `INFO`, the field name or the type "
+    "column gives the unit.\n"
+    "- Names are stable: they keep their meaning and are never removed. If a metric "
+    "has two names, use\n"
+    "  the first. `metrics-old-names = no` omits the second, so that `promtool check "
+    "metrics` passes.\n"
+    "- A word in braces is a label. The metric has one series per label value.\n"
+    "- *Action* describes when a value needs attention and what to do.\n\n"
+    "`INFO` without arguments omits `commandstats` and `latencystats`. `INFO all` "
+    "returns every section,\n"
+    "and `INFO stats raft` returns only the named sections.\n\n";
 
 static void put_name(struct buf *out, const char *before, const char *name)
 {
@@ -54,7 +52,7 @@ static void put_row(struct buf *out, const struct metric *row)
 void metrics_page(struct buf *out)
 {
     const struct metrics_section *section = NULL;
-    put_start(out);
+    buf_text(out, introduction);
     for (uint32_t at = 0; (section = metrics_section(at)) != NULL; at++) {
         buf_printf(
             out,

@@ -52,13 +52,9 @@ static void add_row(struct family_sum *sum, const struct commandstats_row *row)
         sum->counts[i] += row->counts[i];
 }
 
-/* Returns false if there is no such family. */
-static bool sum_family(const struct commandstats *commandstats, uint32_t at, struct family_sum *sum,
-                       struct metric_series *series)
+static void sum_family(const struct commandstats *commandstats, const char *family,
+                       struct family_sum *sum)
 {
-    if (at >= sizeof families / sizeof families[0]) return false;
-    *sum = (struct family_sum){.calls = 0};
-    series->name = families[at];
     for (uint32_t i = 0; i < commandstats->row_count; i++) {
         const struct commandstats_row *row = &commandstats->rows[i];
         if (row->calls + row->rejected == 0) continue;
@@ -66,31 +62,20 @@ static bool sum_family(const struct commandstats *commandstats, uint32_t at, str
                                             ? commandstats->first + i
                                             : command_find(slice_text(
                                                   subcommand_row(i - command_all())->container));
-        if (command->group != NULL && strcmp(command->group, families[at]) == 0) add_row(sum, row);
+        if (command->group != NULL && strcmp(command->group, family) == 0) add_row(sum, row);
     }
-    return true;
 }
 
-bool metrics_of_family_commands(struct core *core, uint32_t at, struct metric_series *series)
+bool metrics_of_family(struct core *core, uint32_t at, struct metric_series *series)
 {
-    struct family_sum sum;
-    if (!sum_family(&core->commandstats, at, &sum, series)) return false;
-    series->value = sum.calls;
-    return true;
-}
-
-bool metrics_of_family_errors(struct core *core, uint32_t at, struct metric_series *series)
-{
-    struct family_sum sum;
-    if (!sum_family(&core->commandstats, at, &sum, series)) return false;
-    series->value = sum.errors;
-    return true;
-}
-
-bool metrics_of_family_times(struct core *core, uint32_t at, struct metric_series *series)
-{
-    struct family_sum sum;
-    if (!sum_family(&core->commandstats, at, &sum, series)) return false;
+    struct family_sum sum = {.calls = 0};
+    if (at >= sizeof families / sizeof families[0]) return false;
+    series->name = families[at];
+    sum_family(&core->commandstats, families[at], &sum);
+    if (series->column != FAMILY_TIMES) {
+        series->value = series->column == FAMILY_CALLS ? sum.calls : sum.errors;
+        return true;
+    }
     if (sum.calls == 0) series->name = NULL;
     series->sum_ns = sum.sum_ns;
     series->bucket_count = FAMILY_BUCKETS;
@@ -106,76 +91,30 @@ bool metrics_of_family_times(struct core *core, uint32_t at, struct metric_serie
 
 /* ---- members -------------------------------------------------------------------------------------------------- */
 
-/* Returns NULL past the last slot. Names the series only if the slot holds a member and @is_told is set. */
-static const struct peer *member_at(const struct core *core, uint32_t at, bool is_told,
-                                    struct metric_series *series)
+/* Only the leader knows the lag. A round-trip time is omitted until it has been measured. */
+bool metrics_of_member(struct core *core, uint32_t at, struct metric_series *series)
 {
-    if (at >= core->peers.count) return NULL;
+    if (at >= core->peers.count) return false;
     const struct peer *peer = &core->peers.list[at];
-    if (is_told && peer_exists(peer) && peer->identity.name[0] != 0)
-        series->name = peer->identity.name;
-    return peer;
-}
-
-static bool leads(const struct core *core)
-{
-    return replica_role(core->shard.replica) == REPLICA_LEADER;
-}
-
-bool metrics_of_member_connected(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(core, at, true, series);
-    if (series->name != NULL) series->value = peer->is_connected;
-    return peer != NULL;
-}
-
-bool metrics_of_member_lag_entries(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(core, at, leads(core), series);
-    if (series->name != NULL) series->value = ping_lag_entries(core, peer);
-    return peer != NULL;
-}
-
-bool metrics_of_member_lag_ms(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(core, at, leads(core), series);
-    if (series->name != NULL) series->value = ping_lag_ms(core, peer);
-    return peer != NULL;
-}
-
-bool metrics_of_member_round_trip(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(
-        core, at, at < PEERS_MAX && core->pings.rows[at].round_trip_us != 0, series);
-    if (series->name != NULL) series->value = core->pings.rows[at].round_trip_us;
-    return peer != NULL;
-}
-
-bool metrics_of_member_sent(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(core, at, true, series);
-    if (series->name != NULL) series->value = peer->sent_size;
-    return peer != NULL;
-}
-
-bool metrics_of_member_received(struct core *core, uint32_t at, struct metric_series *series)
-{
-    const struct peer *peer = member_at(core, at, true, series);
-    if (series->name != NULL) series->value = peer->received_size;
-    return peer != NULL;
+    if (!peer_exists(peer) || peer->identity.name[0] == 0) return true;
+    switch (series->column) {
+    case PEER_METRIC_CONNECTED: series->value = peer->is_connected; break;
+    case PEER_METRIC_SENT: series->value = peer->sent_size; break;
+    case PEER_METRIC_RECEIVED: series->value = peer->received_size; break;
+    case PEER_METRIC_ROUND_TRIP:
+        series->value = core->pings.rows[at].round_trip_us;
+        if (series->value == 0) return true;
+        break;
+    default:
+        if (replica_role(core->shard.replica) != REPLICA_LEADER) return true;
+        series->value = series->column == PEER_METRIC_LAG_MS ? ping_lag_ms(core, peer)
+                                                             : ping_lag_entries(core, peer);
+    }
+    series->name = peer->identity.name;
+    return true;
 }
 
 /* ---- memory --------------------------------------------------------------------------------------------------- */
-
-static uint64_t index_size(struct core *core)
-{
-    return spaces_sum(store_spaces(core->shard.store), keydir_memory);
-}
-
-static uint64_t tail_size(struct core *core)
-{
-    return store_tail_size(core->shard.store);
-}
 
 static uint64_t sessions_size(const struct list *sessions)
 {
@@ -190,12 +129,6 @@ static uint64_t sessions_size(const struct list *sessions)
     return size;
 }
 
-static uint64_t clients_size(struct core *core)
-{
-    return sessions_size(&core->sessions) + sessions_size(&core->proxies) + core->txn_size +
-           core->output_limits.messages;
-}
-
 static uint64_t peers_size(struct core *core)
 {
     uint64_t size = 0;
@@ -204,29 +137,41 @@ static uint64_t peers_size(struct core *core)
     return size;
 }
 
-static uint64_t scripts_size(struct core *core)
-{
-    return core->shard.machine != NULL ? script_size(core->shard.machine) : 0;
-}
+enum owner {
+    OWNER_INDEX,
+    OWNER_LOG_TAIL,
+    OWNER_CLIENTS,
+    OWNER_PEERS,
+    OWNER_SCRIPTS,
+    OWNER_IN_FLIGHT,
+    OWNER_OTHER
+};
 
-static uint64_t flying_size(struct core *core)
+/* For OWNER_OTHER, returns all allocated memory. */
+static uint64_t owner_size(struct core *core, uint32_t owner)
 {
-    return core->shard.batches.flying_size + core->shard.fetches.size;
+    switch (owner) {
+    case OWNER_INDEX: return spaces_sum(store_spaces(core->shard.store), keydir_memory);
+    case OWNER_LOG_TAIL: return store_tail_size(core->shard.store);
+    case OWNER_CLIENTS:
+        return sessions_size(&core->sessions) + sessions_size(&core->proxies) + core->txn_size +
+               core->output_limits.messages;
+    case OWNER_PEERS: return peers_size(core);
+    case OWNER_SCRIPTS: return core->shard.machine != NULL ? script_size(core->shard.machine) : 0;
+    case OWNER_IN_FLIGHT: return core->shard.batches.flying_size + core->shard.fetches.size;
+    default: return mem_used();
+    }
 }
 
 bool metrics_of_memory(struct core *core, uint32_t at, struct metric_series *series)
 {
-    static const struct {
-        const char *name;
-        uint64_t (*size)(struct core *core);
-    } owners[] = {{"index", index_size}, {"log_tail", tail_size},   {"clients", clients_size},
-                  {"peers", peers_size}, {"scripts", scripts_size}, {"in_flight", flying_size}};
-    const uint32_t count = sizeof owners / sizeof owners[0];
-    if (at > count) return false;
-    series->name = at < count ? owners[at].name : "other";
-    series->value = at < count ? owners[at].size(core) : mem_used();
-    for (uint32_t i = 0; at == count && i < count; i++) {
-        const uint64_t size = owners[i].size(core);
+    static const char *const names[] = {"index",   "log_tail",  "clients", "peers",
+                                        "scripts", "in_flight", "other"};
+    if (at > OWNER_OTHER) return false;
+    series->name = names[at];
+    series->value = owner_size(core, at);
+    for (uint32_t i = 0; at == OWNER_OTHER && i < OWNER_OTHER; i++) {
+        const uint64_t size = owner_size(core, i);
         series->value -= size < series->value ? size : series->value;
     }
     return true;

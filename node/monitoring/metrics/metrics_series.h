@@ -5,17 +5,21 @@
 
 #include "node/monitoring/metrics/metrics.h"
 
+/* The columns of metrics_of_family() and metrics_of_member(). */
+enum { FAMILY_CALLS, FAMILY_ERRORS, FAMILY_TIMES };
+enum {
+    PEER_METRIC_CONNECTED,
+    PEER_METRIC_SENT,
+    PEER_METRIC_RECEIVED,
+    PEER_METRIC_ROUND_TRIP,
+    PEER_METRIC_LAG_ENTRIES,
+    PEER_METRIC_LAG_MS
+};
+
 bool metrics_of_requests(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_stages(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_family_commands(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_family_errors(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_family_times(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_connected(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_lag_entries(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_lag_ms(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_round_trip(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_sent(struct core *core, uint32_t at, struct metric_series *series);
-bool metrics_of_member_received(struct core *core, uint32_t at, struct metric_series *series);
+bool metrics_of_family(struct core *core, uint32_t at, struct metric_series *series);
+bool metrics_of_member(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_memory(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_refusals(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_findings(struct core *core, uint32_t at, struct metric_series *series);

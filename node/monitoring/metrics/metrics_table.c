@@ -40,6 +40,8 @@
 #define DISK(field) VALUE(METRIC_OF_DISK, struct metrics, disk.field)
 #define HANDLES(field) VALUE(METRIC_OF_HANDLES, struct metrics, handles.field)
 #define BY(name, function) .label = (name), .series = (function)
+#define MEMBER(which) BY("member", metrics_of_member), .column = (which)
+#define FAMILY(which) BY("family", metrics_of_family), .column = (which)
 
 /* ---- lists ---------------------------------------------------------------------------------------------------- */
 
@@ -507,23 +509,23 @@ static const struct metric replication[] = {
            .help = "Same as `log_applied_index`.")},
     {TEXT(.info = "master_replid", NODE(run_id), .help = "Same as `run_id`.")},
     {GAUGE(.info = "master_repl_offset", NODE(applied), .help = "Same as `log_applied_index`.")},
-    {GAUGE(.metric = "member_connected", BY("member", metrics_of_member_connected),
+    {GAUGE(.metric = "member_connected", MEMBER(PEER_METRIC_CONNECTED),
            .help = "1 while this node is connected to the member.",
            .act = "If 0 for a minute, run `kvctl doctor`")},
-    {GAUGE(.metric = "member_lag_entries", BY("member", metrics_of_member_lag_entries),
+    {GAUGE(.metric = "member_lag_entries", MEMBER(PEER_METRIC_LAG_ENTRIES),
            .help = "On the leader: lower bound of the log entries that the member is missing.")},
-    {GAUGE(.metric = "member_lag_seconds", MS, BY("member", metrics_of_member_lag_ms),
+    {GAUGE(.metric = "member_lag_seconds", MS, MEMBER(PEER_METRIC_LAG_MS),
            .help = "On the leader: lower bound of the age of the oldest entry that the member is "
                    "missing. Lag below one second is reported as 0.",
            .act = "Above 10 seconds, check the member's disk and network")},
-    {GAUGE(.metric = "member_round_trip_seconds", US, BY("member", metrics_of_member_round_trip),
+    {GAUGE(.metric = "member_round_trip_seconds", US, MEMBER(PEER_METRIC_ROUND_TRIP),
            .help = "Latest round-trip time to the member, measured once per second.",
            .act = "Above a tenth of `election-timeout`, check for a slow network or an overloaded "
                   "node")},
-    {COUNTER(.metric = "member_sent_bytes_total", BYTES, BY("member", metrics_of_member_sent),
+    {COUNTER(.metric = "member_sent_bytes_total", BYTES, MEMBER(PEER_METRIC_SENT),
              .help = "Bytes sent to the member.")},
-    {COUNTER(.metric = "member_received_bytes_total", BYTES,
-             BY("member", metrics_of_member_received), .help = "Bytes received from the member.")},
+    {COUNTER(.metric = "member_received_bytes_total", BYTES, MEMBER(PEER_METRIC_RECEIVED),
+             .help = "Bytes received from the member.")},
 };
 
 static const struct metric raft[] = {
@@ -609,12 +611,12 @@ static const struct metric cpu[] = {
 static const struct metric commandstats[] = {
     {LIST(.info = "cmdstat_*", .list = cmd_latency_commands,
           .help = "One line per command: calls, microseconds, rejected calls and failed calls.")},
-    {COUNTER(.metric = "family_commands_total", BY("family", metrics_of_family_commands),
+    {COUNTER(.metric = "family_commands_total", FAMILY(FAMILY_CALLS),
              .help = "Commands by their `COMMAND DOCS` group. A forwarded command counts on the "
                      "leader.")},
-    {COUNTER(.metric = "family_errors_total", BY("family", metrics_of_family_errors),
+    {COUNTER(.metric = "family_errors_total", FAMILY(FAMILY_ERRORS),
              .help = "Rejected or failed commands by their `COMMAND DOCS` group.")},
-    {HISTOGRAM(.metric = "family_seconds", BY("family", metrics_of_family_times),
+    {HISTOGRAM(.metric = "family_seconds", FAMILY(FAMILY_TIMES),
                .help = "Command execution time by `COMMAND DOCS` group, excluding waits.")},
 };
 
