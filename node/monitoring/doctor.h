@@ -24,7 +24,7 @@ struct core;
 struct stalls_command;
 
 enum doctor_kind {
-#define KIND(name, code, patience, calm, is_told) DOCTOR_##name,
+#define KIND(name, code, open_after, close_after, is_shared) DOCTOR_##name,
 #include "node/monitoring/doctor.def"
 #undef KIND
     DOCTOR_KINDS,
@@ -42,12 +42,12 @@ const struct findings *doctor_findings(const struct core *core);
 /* Like doctor_findings(), but unsorted and including the findings that result from another one. */
 const struct findings *doctor_unsettled(const struct core *core);
 
-/* Records that a script has run for more than a second, or that a limit aborted it (@is_ended). */
-void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_ended);
+/* Records that a script has run for more than a second, or that a limit aborted it (@is_aborted). */
+void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_aborted);
 
 /* Appends the doctor's field to this node's vitals. */
-void doctor_tell(const struct core *core, struct buf *out);
-/* Stores the doctor's field received from the peer at @place. Returns ERR_CORRUPT if it is malformed. */
-enum err doctor_hear(struct core *core, uint32_t place, struct slice part);
+void doctor_encode_report(const struct core *core, struct buf *out);
+/* Stores the doctor's field received from the peer at @slot. Returns ERR_CORRUPT if it is malformed. */
+enum err doctor_hear(struct core *core, uint32_t slot, struct slice field);
 
 #endif

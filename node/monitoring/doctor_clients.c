@@ -9,7 +9,7 @@
 
 #define FEW_CLIENTS 500u /* a lower client limit is a warning regardless of load */
 #define MANY_PERCENT 90u
-#define MANY_HELD_PERCENT 80u
+#define MANY_OPEN_PERCENT 80u
 #define FLOOD_RATE 5000u /* commands per second */
 #define FLOOD_PERCENT 80u
 #define OTHERS_RATE 10u /* a lower rate is assumed to be monitoring traffic */
@@ -56,7 +56,7 @@ static uint64_t weight_of(const struct session *session, const struct buf *count
 
 /* Returns the client with more than half of the total weight, or an arbitrary client if there is none (Boyer-Moore
  * majority vote). */
-static struct client heaviest(struct core *core, const struct buf *counts)
+static struct client dominant_client(struct core *core, const struct buf *counts)
 {
     struct client client = {0};
     uint64_t lead = 0;
@@ -94,7 +94,7 @@ static const char *client_text(const struct client *client, char text[CLIENT_TEX
     return text;
 }
 
-void doctor_look_connections(struct core *core)
+void doctor_check_connections(struct core *core)
 {
     const uint64_t max = sessions_max(core);
     const bool lacks_files = max < core->config->max_connections;
@@ -105,39 +105,40 @@ void doctor_look_connections(struct core *core)
                              : "Use `CLIENT LIST` to find clients that keep connections open, or "
                                "raise the limit: `CONFIG SET max-connections N`.";
     char text[CLIENT_TEXT_SIZE];
-    char who[CLIENT_TEXT_SIZE + 48] = "";
-    const uint64_t percent = doctor_held_ms(core, kind, NULL) > 0 ? MANY_HELD_PERCENT
+    char source[CLIENT_TEXT_SIZE + 48] = "";
+    const uint64_t percent = doctor_open_ms(core, kind, NULL) > 0 ? MANY_OPEN_PERCENT
                                                                   : MANY_PERCENT;
     if (core->session_count * 100 >= max * percent) {
-        const struct client client = heaviest(core, NULL);
+        const struct client client = dominant_client(core, NULL);
         const bool is_full = core->session_count >= max;
         if (client.session_count * 2 > core->session_count) {
-            (void)snprintf(who, sizeof who, " %" PRIu64 " of them are from %s.",
+            (void)snprintf(source, sizeof source, " %" PRIu64 " of them are from %s.",
                            client.session_count, client_text(&client, text));
         }
         if (is_full && !lacks_files) advice = finding_advice_crowded;
-        doctor_see(
+        doctor_observe(
             core, kind, is_full ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0, advice,
             "The node has %" PRIu64 " of the %" PRIu64 " client connections that %s allows%s.%s",
             core->session_count, max, lacks_files ? "its open file limit" : "max-connections",
-            is_full ? ", and rejects new ones" : "", who);
+            is_full ? ", and rejects new ones" : "", source);
     } else if (lacks_files) {
-        doctor_see(core, kind, max >= FEW_CLIENTS ? FINDING_NOTE : FINDING_WARNING, NULL, 0, advice,
-                   "The open file limit allows only %" PRIu64 " clients instead of the %" PRIu64
-                   " set by max-connections.",
-                   max, core->config->max_connections);
+        doctor_observe(core, kind, max >= FEW_CLIENTS ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
+                       advice,
+                       "The open file limit allows only %" PRIu64 " clients instead of the %" PRIu64
+                       " set by max-connections.",
+                       max, core->config->max_connections);
     }
 }
 
 /* Returns true if the main thread was saturated or requests were slow since the last check. */
-static bool note_strain(struct core *core)
+static bool sample_overload(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct latency *requests = core->stages.requests;
     const uint64_t count = requests[STAGES_READ].count + requests[STAGES_WRITE].count;
     const uint64_t us = requests[STAGES_READ].sum_us + requests[STAGES_WRITE].sum_us;
     const bool is_busy = (core->rounds.sum_us - doctor->busy_us) / 10 >=
-                         doctor->passed_ms * BUSY_PERCENT;
+                         doctor->elapsed_ms * BUSY_PERCENT;
     const bool is_slow = count > doctor->request_count &&
                          (us - doctor->request_us) / (count - doctor->request_count) >= WAIT_US;
     doctor->busy_us = core->rounds.sum_us;
@@ -147,45 +148,46 @@ static bool note_strain(struct core *core)
 }
 
 /* @commands came from this node's clients and @forwarded from clients of other nodes. A flood delays both. */
-static void see_flood(struct core *core, uint64_t commands, uint64_t forwarded, bool is_strained)
+static void report_flood(struct core *core, uint64_t commands, uint64_t forwarded,
+                         bool is_overloaded)
 {
     const struct doctor *doctor = core->doctor;
-    const struct client client = heaviest(core, &doctor->counts);
+    const struct client client = dominant_client(core, &doctor->counts);
     char text[CLIENT_TEXT_SIZE];
     char advice[FINDING_TEXT_SIZE];
     if (client.session == NULL || client.weight * 100 < commands * FLOOD_PERCENT) return;
     if (client.weight > commands) commands = client.weight;
-    const uint64_t others_s = (commands - client.weight + forwarded) * 1000 / doctor->passed_ms;
-    const bool does_harm = is_strained && others_s >= OTHERS_RATE;
+    const uint64_t others_s = (commands - client.weight + forwarded) * 1000 / doctor->elapsed_ms;
+    const bool delays_others = is_overloaded && others_s >= OTHERS_RATE;
     (void)snprintf(advice, sizeof advice,
                    "If this load is unintended, stop the client. On this node, `CLIENT LIST` shows "
                    "its connections, and `CLIENT KILL ID %" PRIu64 "` closes %s.",
                    client.session->id, client.session_count == 1 ? "it" : "one");
-    doctor_see(core, DOCTOR_FLOOD, does_harm ? FINDING_WARNING : FINDING_NOTE, NULL, 0, advice,
-               "The client at %s sends %" PRIu64 " commands per second over %" PRIu64
-               " connection%s, %" PRIu64 " %% of this node's client commands.%s",
-               client_text(&client, text), client.weight * 1000 / doctor->passed_ms,
-               client.session_count, client.session_count == 1 ? "" : "s",
-               client.weight * 100 / commands,
-               does_harm ? " The node is overloaded, and other clients wait." : "");
+    doctor_observe(
+        core, DOCTOR_FLOOD, delays_others ? FINDING_WARNING : FINDING_NOTE, NULL, 0, advice,
+        "The client at %s sends %" PRIu64 " commands per second over %" PRIu64
+        " connection%s, %" PRIu64 " %% of this node's client commands.%s",
+        client_text(&client, text), client.weight * 1000 / doctor->elapsed_ms, client.session_count,
+        client.session_count == 1 ? "" : "s", client.weight * 100 / commands,
+        delays_others ? " The node is overloaded, and other clients wait." : "");
 }
 
 /* Scans the sessions only while the command rate is high. */
-void doctor_look_flood(struct core *core)
+void doctor_check_flood(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const uint64_t all = vitals_counter_delta(core->stats.commands_total, &doctor->commands_total);
     const uint64_t forwarded = vitals_counter_delta(core->stats.forwarded_in_total,
                                                     &doctor->forwarded_total);
     const uint64_t commands = all > forwarded ? all - forwarded : 0;
-    const bool is_strained = note_strain(core);
-    const uint64_t rate = doctor_held_ms(core, DOCTOR_FLOOD, NULL) > 0 ? FLOOD_RATE / 2
+    const bool is_overloaded = sample_overload(core);
+    const uint64_t rate = doctor_open_ms(core, DOCTOR_FLOOD, NULL) > 0 ? FLOOD_RATE / 2
                                                                        : FLOOD_RATE;
-    if (commands * 1000 / doctor->passed_ms < rate) {
+    if (commands * 1000 / doctor->elapsed_ms < rate) {
         buf_close(&doctor->counts);
         return;
     }
-    if (doctor->counts.size > 0) see_flood(core, commands, forwarded, is_strained);
+    if (doctor->counts.size > 0) report_flood(core, commands, forwarded, is_overloaded);
     doctor->counts.size = 0;
     LIST_EACH(struct session, session, &core->sessions, all) {
         const struct doctor_count count = {session->id, session->command_count};

@@ -11,15 +11,15 @@
 #define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
 #define NO_ROOM_MS 120000u
 #define SLOW_US 100000u
-#define SLOW_LOOKS 5 /* slow checks needed among the last eight that saw a write */
+#define SLOW_CHECKS 5 /* slow checks needed among the last eight that saw a write */
 #define SLOW_KEPT_MS 60000u
 #define STALLS 3u
 #define DAMAGE_KEPT_MS 86400000u
 #define INDEX_PERCENT 90u
-#define INDEX_HELD_PERCENT 85u
+#define INDEX_OPEN_PERCENT 85u
 #define CERTIFICATE_CRITICAL_S 86400u
 
-static void look_at_space(struct core *core)
+static void check_disk_space(struct core *core)
 {
     static const char advice[] =
         "Free up space on the file system or enlarge it. Do not delete files in the data "
@@ -32,7 +32,7 @@ static void look_at_space(struct core *core)
     const uint64_t data_size = store_stats(store).disk_size;
     (void)finding_size_text(data_size, data_text);
     if (store_nospace(store)) {
-        doctor_see(
+        doctor_observe(
             core, DOCTOR_DISK_FULL, FINDING_CRITICAL, NULL, 0, finding_advice_disk_full,
             "The disk is full; the data takes %s. %s", data_text,
             shard_ready(&core->shard) && replica_nospace(core->shard.replica)
@@ -44,21 +44,21 @@ static void look_at_space(struct core *core)
     /* Querying a hung disk for free space would block the main thread. */
     if (core->shard.stalled_ms > 0) return;
     if (core->disk->space(core->disk->context, &free_size) != OK) return;
-    uint64_t little = FREE_SEGMENTS * core->config->segment_size;
-    if (data_size / FREE_SHARE > little) little = data_size / FREE_SHARE;
-    if (doctor_held_ms(core, DOCTOR_DISK_NEARLY_FULL, NULL) > 0) little += little / 4;
+    uint64_t low_size = FREE_SEGMENTS * core->config->segment_size;
+    if (data_size / FREE_SHARE > low_size) low_size = data_size / FREE_SHARE;
+    if (doctor_open_ms(core, DOCTOR_DISK_NEARLY_FULL, NULL) > 0) low_size += low_size / 4;
     const bool has_refused = core->shard.no_room_ms != 0 &&
                              core->now_ms < core->shard.no_room_ms + NO_ROOM_MS &&
                              replica_stats(core->shard.replica).install_refusal == ERR_NOSPACE;
-    if (free_size >= little && !has_refused) return;
-    doctor_see(core, DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, NULL, 0, advice,
-               "The disk has only %s free; the data takes %s.%s",
-               finding_size_text(free_size, free_text), data_text,
-               has_refused ? " The member needs a snapshot from the leader and has no space for it."
-                           : "");
+    if (free_size >= low_size && !has_refused) return;
+    doctor_observe(
+        core, DOCTOR_DISK_NEARLY_FULL, FINDING_WARNING, NULL, 0, advice,
+        "The disk has only %s free; the data takes %s.%s", finding_size_text(free_size, free_text),
+        data_text,
+        has_refused ? " The member needs a snapshot from the leader and has no space for it." : "");
 }
 
-static void note_writes(struct core *core)
+static void sample_writes(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct latency *writes = store_write_latency(core->shard.store);
@@ -66,30 +66,30 @@ static void note_writes(struct core *core)
     if (writes->count > doctor->write_count && writes->sum_us >= doctor->write_us) {
         const uint64_t mean_us = (writes->sum_us - doctor->write_us) /
                                  (writes->count - doctor->write_count);
-        doctor->slow_looks = (uint8_t)(doctor->slow_looks << 1 | (mean_us >= SLOW_US));
+        doctor->slow_checks = (uint8_t)(doctor->slow_checks << 1 | (mean_us >= SLOW_US));
         if (mean_us >= SLOW_US) doctor->slow_us = mean_us;
         doctor->written_ms = core->now_ms;
     }
-    if (core->now_ms >= doctor->written_ms + SLOW_KEPT_MS) doctor->slow_looks = 0;
+    if (core->now_ms >= doctor->written_ms + SLOW_KEPT_MS) doctor->slow_checks = 0;
     if (core->shard.stall_count != doctor->stall_count)
-        doctor_note_time(&doctor->stalls, core->now_ms);
+        doctor_record_time(&doctor->stalls, core->now_ms);
     doctor->stall_count = core->shard.stall_count;
     doctor->write_count = writes->count;
     doctor->write_us = writes->sum_us;
 }
 
-static void look_at_speed(struct core *core)
+static void check_disk_latency(struct core *core)
 {
     const struct doctor *doctor = core->doctor;
-    const bool leads = replica_role(core->shard.replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(core->shard.replica) == REPLICA_LEADER;
     const char *advice =
-        leads && peers_other_voters(&core->peers) > 0
+        is_leader && peers_other_voters(&core->peers) > 0
             ? "Transfer leadership: `kvctl leader transfer NAME`. Then check the disk "
               "and other processes that use it: `iostat -x 1`, `dmesg`."
             : "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.";
-    note_writes(core);
+    sample_writes(core);
     if (core->shard.stalled_ms > 0) {
-        doctor_see(
+        doctor_observe(
             core, DOCTOR_DISK_HANGS, FINDING_CRITICAL, NULL, core->shard.stalled_ms,
             "Check the disk (`dmesg`), and whether a volume snapshot has frozen it.",
             "A disk write has been pending for %" PRIu64
@@ -97,51 +97,51 @@ static void look_at_speed(struct core *core)
             "exits.",
             core->shard.stalled_ms / 1000, REPLICA_STALL_FATAL_MS / 1000);
     }
-    const bool is_held = doctor_held_ms(core, DOCTOR_DISK_SLOW, NULL) > 0;
-    const int slow_count = __builtin_popcount(doctor->slow_looks);
-    const uint64_t stalls_ms = doctor_repeats_ms(&doctor->stalls, STALLS, is_held, core->now_ms);
-    if (slow_count >= (is_held ? 2 : SLOW_LOOKS)) {
-        doctor_see(core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, (uint64_t)slow_count * 1000,
-                   advice, "The disk is slow: a write with fsync takes %" PRIu64 " ms. %s",
-                   doctor->slow_us / 1000,
-                   leads ? "This member is the leader, so every client write waits that long."
-                         : "Clients are affected if this member becomes the leader or another "
-                           "member fails.");
+    const bool is_open = doctor_open_ms(core, DOCTOR_DISK_SLOW, NULL) > 0;
+    const int slow_count = __builtin_popcount(doctor->slow_checks);
+    const uint64_t stalls_ms = doctor_recurring_ms(&doctor->stalls, STALLS, is_open, core->now_ms);
+    if (slow_count >= (is_open ? 2 : SLOW_CHECKS)) {
+        doctor_observe(
+            core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, (uint64_t)slow_count * 1000, advice,
+            "The disk is slow: a write with fsync takes %" PRIu64 " ms. %s", doctor->slow_us / 1000,
+            is_leader ? "This member is the leader, so every client write waits that long."
+                      : "Clients are affected if this member becomes the leader or another "
+                        "member fails.");
     } else if (stalls_ms > 0) {
-        doctor_see(core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, stalls_ms, advice,
-                   "The disk repeatedly stalls for more than a second.");
+        doctor_observe(core, DOCTOR_DISK_SLOW, FINDING_WARNING, NULL, stalls_ms, advice,
+                       "The disk repeatedly stalls for more than a second.");
     }
 }
 
-static void look_at_damage(struct core *core)
+static void check_corruption(struct core *core)
 {
     const struct quarantine *quarantine = &core->integrity.loss.quarantine;
     const struct damage *damage = store_damage(core->shard.store);
     if (loss_quarantined(&core->shard)) {
         const uint64_t since_ms = quarantine->since_ms;
-        doctor_see(core, DOCTOR_QUARANTINED, FINDING_WARNING, NULL,
-                   core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
-                   "Keep the other members running; the quarantine ends "
-                   "automatically. Then check the disk (`dmesg`, `smartctl`).",
-                   "The member has lost data (%s: %s) and is resyncing from the others; it has "
-                   "reached index %" PRIu64 ". It does not vote until it has caught up.",
-                   quarantine->fault.file, quarantine->fault.what,
-                   store_applied_index(core->shard.store));
+        doctor_observe(core, DOCTOR_QUARANTINED, FINDING_WARNING, NULL,
+                       core->wall_ms > since_ms ? core->wall_ms - since_ms : 0,
+                       "Keep the other members running; the quarantine ends "
+                       "automatically. Then check the disk (`dmesg`, `smartctl`).",
+                       "The member has lost data (%s: %s) and is resyncing from the others; it has "
+                       "reached index %" PRIu64 ". It does not vote until it has caught up.",
+                       quarantine->fault.file, quarantine->fault.what,
+                       store_applied_index(core->shard.store));
     } else if (damage->count > 0) {
         const bool is_lost = peers_others(&core->peers) == 0;
-        doctor_see(core, DOCTOR_DAMAGED, is_lost ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0,
-                   is_lost ? finding_advice_lost
-                           : "The member repairs them from the other members; `kvctl compact` "
-                             "speeds this up. Check the disk (`dmesg`, `smartctl`).",
-                   "Data files are corrupt or unreadable (ranges: %u, the first in file %08u).%s",
-                   damage->count, damage->spots[0].file,
-                   is_lost ? " No other member has a copy, so the values in these ranges are lost."
-                           : "");
+        doctor_observe(
+            core, DOCTOR_DAMAGED, is_lost ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0,
+            is_lost ? finding_advice_lost
+                    : "The member repairs them from the other members; `kvctl compact` "
+                      "speeds this up. Check the disk (`dmesg`, `smartctl`).",
+            "Data files are corrupt or unreadable (ranges: %u, the first in file %08u).%s",
+            damage->count, damage->spots[0].file,
+            is_lost ? " No other member has a copy, so the values in these ranges are lost." : "");
     }
 }
 
 /* Most corruption is repaired between two checks, but it still indicates a failing disk. */
-static void look_at_past_damage(struct core *core)
+static void check_past_corruption(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const struct damage *damage = store_damage(core->shard.store);
@@ -151,26 +151,28 @@ static void look_at_past_damage(struct core *core)
     doctor->damage_count = damage->found_count;
     if (is_damaged || doctor->damaged_ms == 0) return;
     if (core->now_ms - doctor->damaged_ms >= DAMAGE_KEPT_MS) return;
-    doctor_see(core, DOCTOR_WAS_DAMAGED, FINDING_NOTE, NULL, 0,
-               "The member's log names the files. Check the disk (`dmesg`, "
-               "`smartctl`), and replace it if corruption recurs.",
-               "The member found corruption in its files within the last day; none remains. A disk "
-               "that has corrupted data once may do so again.");
+    doctor_observe(
+        core, DOCTOR_WAS_DAMAGED, FINDING_NOTE, NULL, 0,
+        "The member's log names the files. Check the disk (`dmesg`, "
+        "`smartctl`), and replace it if corruption recurs.",
+        "The member found corruption in its files within the last day; none remains. A disk "
+        "that has corrupted data once may do so again.");
 }
 
-static void see_repair(struct core *core)
+static void report_repair(struct core *core)
 {
     const struct repair_records *repair = &core->integrity.records;
-    doctor_see(core, DOCTOR_REPAIRING, FINDING_CRITICAL, NULL, core->now_ms - repair->since_ms,
-               "Start the members that are down: one of them may have the missing "
-               "records. Then check this member's disk.",
-               "The Raft log is corrupt (%s: %s), and the member is fetching the records from the "
-               "others. Until then it does not serve clients or vote.",
-               repair->fault.file, repair->fault.what);
+    doctor_observe(
+        core, DOCTOR_REPAIRING, FINDING_CRITICAL, NULL, core->now_ms - repair->since_ms,
+        "Start the members that are down: one of them may have the missing "
+        "records. Then check this member's disk.",
+        "The Raft log is corrupt (%s: %s), and the member is fetching the records from the "
+        "others. Until then it does not serve clients or vote.",
+        repair->fault.file, repair->fault.what);
 }
 
 /* Reported for the cluster: only the leader's limit rejects writes, and all members hold the same keys. */
-static void look_at_index(struct core *core)
+static void check_index(struct core *core)
 {
     const uint64_t max = core->config->max_index_memory;
     const char *advice =
@@ -180,93 +182,95 @@ static void look_at_index(struct core *core)
     if (max == 0 || replica_role(core->shard.replica) != REPLICA_LEADER) return;
     (void)finding_size_text(max, text);
     if (shard_keys_full(&core->shard)) {
-        doctor_see(core, DOCTOR_INDEX_FULL, FINDING_CRITICAL, "", 0, advice,
-                   "The key index has reached max-index-memory (%s). Writes that may add keys are "
-                   "rejected with OOM.",
-                   text);
+        doctor_observe(
+            core, DOCTOR_INDEX_FULL, FINDING_CRITICAL, "", 0, advice,
+            "The key index has reached max-index-memory (%s). Writes that may add keys are "
+            "rejected with OOM.",
+            text);
         return;
     }
-    const uint64_t percent = doctor_held_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
-                                 ? INDEX_HELD_PERCENT
+    const uint64_t percent = doctor_open_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
+                                 ? INDEX_OPEN_PERCENT
                                  : INDEX_PERCENT;
     if (!store_keys_full(core->shard.store, max - max / 100 * (100 - percent))) return;
-    doctor_see(core, DOCTOR_INDEX_NEARLY_FULL, FINDING_WARNING, "", 0, advice,
-               "The key index uses more than %" PRIu64
-               " %% of max-index-memory (%s). At the limit, writes that may add keys are rejected.",
-               percent, text);
+    doctor_observe(
+        core, DOCTOR_INDEX_NEARLY_FULL, FINDING_WARNING, "", 0, advice,
+        "The key index uses more than %" PRIu64
+        " %% of max-index-memory (%s). At the limit, writes that may add keys are rejected.",
+        percent, text);
 }
 
-static void look_at_refusal(struct core *core)
+static void check_refusal(struct core *core)
 {
     char text[400];
     char advice[FINDING_TEXT_SIZE];
     (void)peering_refusal(core, text, sizeof text);
     if (text[0] == 0) return;
-    doctor_see(core, DOCTOR_REFUSED, FINDING_CRITICAL, NULL, 0,
-               finding_refusal_advice(core->identity.name, text, advice), "The member is %s.",
-               text);
+    doctor_observe(core, DOCTOR_REFUSED, FINDING_CRITICAL, NULL, 0,
+                   finding_refusal_advice(core->identity.name, text, advice), "The member is %s.",
+                   text);
 }
 
-static void look_at_tls(struct core *core)
+static void check_tls(struct core *core)
 {
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
         const bool is_imminent = core->tls.sides[i].end_s <
                                  core->wall_ms / 1000 + CERTIFICATE_CRITICAL_S;
         if (core->tls.sides[i].ending[0] != 0) {
-            doctor_see(core, DOCTOR_CERTIFICATE, is_imminent ? FINDING_CRITICAL : FINDING_WARNING,
-                       NULL, 0,
-                       "Replace the files with renewed ones. The node reloads them "
-                       "without a restart (docs/operating/security.md).",
-                       "%s. After expiry, %s cannot connect.", core->tls.sides[i].ending,
-                       i == CORE_SIDE_PEERS ? "members" : "clients");
+            doctor_observe(core, DOCTOR_CERTIFICATE,
+                           is_imminent ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0,
+                           "Replace the files with renewed ones. The node reloads them "
+                           "without a restart (docs/operating/security.md).",
+                           "%s. After expiry, %s cannot connect.", core->tls.sides[i].ending,
+                           i == CORE_SIDE_PEERS ? "members" : "clients");
         }
         if (core->tls.sides[i].stale[0] != 0) {
-            doctor_see(core, DOCTOR_TLS_FILES, FINDING_WARNING, NULL, 0,
-                       "Fix the files before you restart this node: it cannot start with them.",
-                       "The TLS files cannot be used: %s.", core->tls.sides[i].stale);
+            doctor_observe(core, DOCTOR_TLS_FILES, FINDING_WARNING, NULL, 0,
+                           "Fix the files before you restart this node: it cannot start with them.",
+                           "The TLS files cannot be used: %s.", core->tls.sides[i].stale);
         }
     }
 }
 
-static void look_at_listeners(struct core *core)
+static void check_listeners(struct core *core)
 {
     static const char label[] = "insecure: ";
     const struct config *config = core->config;
     const char *advice = "See docs/operating/security.md to enable TLS and authentication.";
     char text[ERR_MESSAGE_SIZE];
     if (login_warning(core, text))
-        doctor_see(core, DOCTOR_INSECURE, FINDING_WARNING, NULL, 0, advice, "%s.", text);
+        doctor_observe(core, DOCTOR_INSECURE, FINDING_WARNING, NULL, 0, advice, "%s.", text);
     if (exposure_warning(config, users_are_open(&core->users), text)) {
         const size_t skipped = strncmp(text, label, sizeof label - 1) == 0 ? sizeof label - 1 : 0;
         const bool is_intended = config->insecure && !config->is_excepted;
-        doctor_see(core, DOCTOR_INSECURE, is_intended ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
-                   advice, "The node is not protected: %s.", text + skipped);
+        doctor_observe(core, DOCTOR_INSECURE, is_intended ? FINDING_NOTE : FINDING_WARNING, NULL, 0,
+                       advice, "The node is not protected: %s.", text + skipped);
     }
     if (config->allow_plain_peers && config->peer_cert_file[0] != 0) {
-        doctor_see(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
-                   "Turn allow-plain-peers off once all members use TLS.",
-                   "The node has a certificate but still accepts members without TLS.");
+        doctor_observe(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
+                       "Turn allow-plain-peers off once all members use TLS.",
+                       "The node has a certificate but still accepts members without TLS.");
     }
     if (config->allow_plain_clients && config->tls_cert_file[0] != 0) {
-        doctor_see(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
-                   "Turn allow-plain-clients off once all clients use TLS.",
-                   "The node has a certificate but still accepts clients without TLS.");
+        doctor_observe(core, DOCTOR_INSECURE, FINDING_NOTE, NULL, 0,
+                       "Turn allow-plain-clients off once all clients use TLS.",
+                       "The node has a certificate but still accepts clients without TLS.");
     }
 }
 
-void doctor_look_self(struct core *core)
+void doctor_check_self(struct core *core)
 {
-    look_at_refusal(core);
-    look_at_tls(core);
+    check_refusal(core);
+    check_tls(core);
     if (repair_records_active(&core->shard)) {
         core->doctor->damaged_ms = core->now_ms;
-        see_repair(core);
+        report_repair(core);
         return;
     }
-    look_at_space(core);
-    look_at_speed(core);
-    look_at_damage(core);
-    look_at_past_damage(core);
-    look_at_index(core);
-    look_at_listeners(core);
+    check_disk_space(core);
+    check_disk_latency(core);
+    check_corruption(core);
+    check_past_corruption(core);
+    check_index(core);
+    check_listeners(core);
 }

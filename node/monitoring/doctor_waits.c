@@ -10,57 +10,59 @@
 
 #define WINDOW ((UINT64_C(1) << 60) - 1) /* a minute */
 /* an open finding stays open while one of these bits is set */
-#define LATELY ((UINT64_C(1) << 20) - 1)
+#define RECENT ((UINT64_C(1) << 20) - 1)
 #define STALLS 5u
-#define SCRIPT_LOOKS 8u /* more checks than one script spans under the default time limit */
+#define SCRIPT_CHECKS 8u /* more checks than one script spans under the default time limit */
 
-/* Returns how long the cause has been recurring (at least 1), or 0 if it is not. Clears @looks once the cause has
+/* Returns how long the cause has been recurring (at least 1), or 0 if it is not. Clears @checks once the cause has
  * ended. */
-static uint64_t repeats_ms(const struct core *core, enum doctor_kind kind, uint64_t *looks,
-                           uint32_t count)
+static uint64_t recurring_ms(const struct core *core, enum doctor_kind kind, uint64_t *checks,
+                             uint32_t count)
 {
-    const bool is_held = doctor_held_ms(core, kind, NULL) > 0;
-    *looks &= is_held && (*looks & LATELY) == 0 ? 0 : WINDOW;
-    if (*looks == 0 || (!is_held && (uint32_t)__builtin_popcountll(*looks) < count)) return 0;
-    return (uint64_t)(63 - __builtin_clzll(*looks)) * 1000 + 1;
+    const bool is_open = doctor_open_ms(core, kind, NULL) > 0;
+    *checks &= is_open && (*checks & RECENT) == 0 ? 0 : WINDOW;
+    if (*checks == 0 || (!is_open && (uint32_t)__builtin_popcountll(*checks) < count)) return 0;
+    return (uint64_t)(63 - __builtin_clzll(*checks)) * 1000 + 1;
 }
 
-void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_ended)
+void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_aborted)
 {
     struct doctor *doctor = core->doctor;
     const bool has_name = script->client_name[0] != 0;
-    doctor->script_looks |= 1;
-    doctor->has_ended_script |= is_ended;
+    doctor->script_checks |= 1;
+    doctor->has_aborted_script |= is_aborted;
     (void)snprintf(doctor->script, sizeof doctor->script, "%.32s of client %.64s%s%.64s%s",
                    script->name, script->client, has_name ? " (" : "", script->client_name,
                    has_name ? ")" : "");
 }
 
-void doctor_look_scripts(struct core *core)
+void doctor_check_scripts(struct core *core)
 {
     struct doctor *doctor = core->doctor;
-    const uint64_t age_ms = repeats_ms(core, DOCTOR_SCRIPTS, &doctor->script_looks, SCRIPT_LOOKS);
-    if (doctor->script_looks == 0) doctor->has_ended_script = false;
-    doctor->script_looks <<= 1;
+    const uint64_t age_ms = recurring_ms(core, DOCTOR_SCRIPTS, &doctor->script_checks,
+                                         SCRIPT_CHECKS);
+    if (doctor->script_checks == 0) doctor->has_aborted_script = false;
+    doctor->script_checks <<= 1;
     if (age_ms == 0) return;
-    doctor_see(core, DOCTOR_SCRIPTS, FINDING_WARNING, NULL, age_ms,
-               "Stop the client or fix its script; this member's log names the script. `SCRIPT "
-               "KILL` aborts running scripts. A lower script-time-limit shortens the waits.",
-               "Scripts repeatedly %s, which blocks writes to their keys. The most recent was the "
-               "command %s.",
-               doctor->has_ended_script ? "hit their limits" : "run for more than a second",
-               doctor->script);
+    doctor_observe(
+        core, DOCTOR_SCRIPTS, FINDING_WARNING, NULL, age_ms,
+        "Stop the client or fix its script; this member's log names the script. `SCRIPT "
+        "KILL` aborts running scripts. A lower script-time-limit shortens the waits.",
+        "Scripts repeatedly %s, which blocks writes to their keys. The most recent was the "
+        "command %s.",
+        doctor->has_aborted_script ? "hit their limits" : "run for more than a second",
+        doctor->script);
 }
 
 /* Returns true if a more specific finding of this node already covers @cause. */
-static bool is_explained(const struct core *core, enum stall_cause cause)
+static bool has_specific_finding(const struct core *core, enum stall_cause cause)
 {
-    if (cause == STALL_COMMAND) return doctor_held_ms(core, DOCTOR_SCRIPTS, NULL) > 0;
-    return cause == STALL_DISK && (doctor_held_ms(core, DOCTOR_DISK_SLOW, NULL) > 0 ||
-                                   doctor_held_ms(core, DOCTOR_DISK_HANGS, NULL) > 0);
+    if (cause == STALL_COMMAND) return doctor_open_ms(core, DOCTOR_SCRIPTS, NULL) > 0;
+    return cause == STALL_DISK && (doctor_open_ms(core, DOCTOR_DISK_SLOW, NULL) > 0 ||
+                                   doctor_open_ms(core, DOCTOR_DISK_HANGS, NULL) > 0);
 }
 
-void doctor_look_stalls(struct core *core)
+void doctor_check_stalls(struct core *core)
 {
     static const char *const advices[STALL_NO_LEADER] = {
         [STALL_PROCESSOR] = "Check the host for CPU load, swapping, container CPU limits and "
@@ -71,25 +73,26 @@ void doctor_look_stalls(struct core *core)
         [STALL_DISK] = "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.",
         [STALL_MAJORITY] = "Check the logs of the late members and the network to them."};
     struct doctor *doctor = core->doctor;
-    const struct stalls_past *past = &core->stalls->past;
-    const uint64_t news = past->count - doctor->held_count;
+    const struct stalls_summary *past = &core->stalls->past;
+    const uint64_t new_count = past->count - doctor->main_stall_count;
     char advice[FINDING_TEXT_SIZE];
-    doctor->held_count = past->count;
-    doctor->held_looks <<= 1;
+    doctor->main_stall_count = past->count;
+    doctor->stall_checks <<= 1;
     /* Each stall sets its own bit, even if one log line covers several stalls. */
-    for (uint64_t i = 0; i < news && i < STALLS; i++) doctor->held_looks |= doctor->held_looks + 1;
-    if (is_explained(core, past->cause)) doctor->held_looks = 0;
-    const uint64_t age_ms = repeats_ms(core, DOCTOR_STALLS, &doctor->held_looks, STALLS);
+    for (uint64_t i = 0; i < new_count && i < STALLS; i++)
+        doctor->stall_checks |= doctor->stall_checks + 1;
+    if (has_specific_finding(core, past->cause)) doctor->stall_checks = 0;
+    const uint64_t age_ms = recurring_ms(core, DOCTOR_STALLS, &doctor->stall_checks, STALLS);
     if (age_ms == 0) return;
-    const bool leads = shard_ready(&core->shard);
-    const bool is_machine = past->cause == STALL_PROCESSOR || past->cause == STALL_DISK;
+    const bool is_leader = shard_ready(&core->shard);
+    const bool is_host_problem = past->cause == STALL_PROCESSOR || past->cause == STALL_DISK;
     (void)snprintf(advice, sizeof advice, "%s%s", advices[past->cause],
-                   leads && is_machine && peers_other_voters(&core->peers) > 0
+                   is_leader && is_host_problem && peers_other_voters(&core->peers) > 0
                        ? " Until then, transfer leadership: `kvctl leader transfer NAME`."
                        : "");
-    doctor_see(
+    doctor_observe(
         core, DOCTOR_STALLS, FINDING_WARNING, NULL, age_ms, advice,
         "The member stalled at least %u times within a minute, which delays %s. Last stall: %s.",
-        STALLS, leads ? "the clients of all members because it is the leader" : "its clients",
+        STALLS, is_leader ? "the clients of all members because it is the leader" : "its clients",
         past->text);
 }

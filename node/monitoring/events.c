@@ -35,7 +35,7 @@ static void evict_one(struct events *events)
 
 /* Compares only with the adjacent events of the same topic: a link that goes down, up and down within seconds went
  * down twice. */
-static bool is_seen_by_another(const struct events *events, const struct event *event)
+static bool is_duplicate(const struct events *events, const struct event *event)
 {
     const struct event *before = NULL;
     const struct event *after = NULL;
@@ -60,7 +60,7 @@ void events_take(struct events *events, const struct event *event)
         drop(events, i);
         break;
     }
-    if (is_seen_by_another(events, event)) return;
+    if (is_duplicate(events, event)) return;
     if (events->count == EVENTS_MAX) evict_one(events);
     uint32_t at = events->count;
     while (at > 0 && events->list[at - 1].at_ms > event->at_ms) at--;
@@ -69,7 +69,7 @@ void events_take(struct events *events, const struct event *event)
     events->count++;
 }
 
-void events_see(struct core *core, struct event *event)
+void events_record(struct core *core, struct event *event)
 {
     event->number = ++core->events->own_count;
     event->at_ms = (int64_t)core->now_ms;
@@ -88,5 +88,5 @@ void events_add(struct core *core, enum event_kind kind, const char *format, ...
     (void)vsnprintf(event.text, sizeof event.text, format, arguments);
     va_end(arguments);
     (void)snprintf(event.member, sizeof event.member, "%s", core->config->name);
-    events_see(core, &event);
+    events_record(core, &event);
 }

@@ -53,7 +53,7 @@ struct events {
 void events_add(struct core *core, enum event_kind kind, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 /* Records @event as observed now. Sets its times and number, and its id if that is 0. */
-void events_see(struct core *core, struct event *event);
+void events_record(struct core *core, struct event *event);
 /* Inserts @event unless it is a duplicate: same id, or same topic and state at about the same time. */
 void events_take(struct events *events, const struct event *event);
 const char *events_kind_name(enum event_kind kind);

@@ -8,7 +8,7 @@
 /* When a cause is reported, the findings that result from it are suppressed. */
 static const struct consequence {
     const char *cause, *effect;
-    bool is_anywhere; /* also suppresses the effect on other members and the cluster */
+    bool is_global; /* also suppresses the effect on other members and the cluster */
 } consequences[] = {
     {"disk_full", "disk_nearly_full", false},    {"disk_full", "disk_slow", false},
     {"disk_full", "member_lags", false},         {"disk_hangs", "disk_slow", false},
@@ -142,7 +142,7 @@ struct finding *findings_find(const struct findings *findings, const char *code,
     return NULL;
 }
 
-static bool goes_before(const struct finding *a, const struct finding *b)
+static bool sorts_before(const struct finding *a, const struct finding *b)
 {
     if (a->severity != b->severity) return a->severity > b->severity;
     if (a->since_ms != b->since_ms)
@@ -163,11 +163,11 @@ void findings_add(struct findings *findings, const struct finding *finding)
         return;
     }
     if (findings->count == FINDINGS_MAX) {
-        struct finding *mildest = &findings->list[0];
+        struct finding *least_severe = &findings->list[0];
         for (uint32_t i = 1; i < findings->count; i++) {
-            if (goes_before(mildest, &findings->list[i])) mildest = &findings->list[i];
+            if (sorts_before(least_severe, &findings->list[i])) least_severe = &findings->list[i];
         }
-        if (goes_before(finding, mildest)) *mildest = *finding;
+        if (sorts_before(finding, least_severe)) *least_severe = *finding;
         return;
     }
     if (findings->count == findings->capacity) {
@@ -184,7 +184,7 @@ void findings_remove(struct findings *findings, uint32_t at)
             (findings->count - at) * sizeof *findings->list);
 }
 
-static bool follows(const struct findings *findings, const struct finding *finding)
+static bool is_suppressed(const struct findings *findings, const struct finding *finding)
 {
     for (uint32_t i = 0; i < sizeof consequences / sizeof consequences[0]; i++) {
         const struct consequence *row = &consequences[i];
@@ -192,7 +192,7 @@ static bool follows(const struct findings *findings, const struct finding *findi
         for (uint32_t j = 0; j < findings->count; j++) {
             const struct finding *other = &findings->list[j];
             if (strcmp(other->code, row->cause) == 0 && other->severity >= finding->severity &&
-                (row->is_anywhere || strcmp(other->member, finding->member) == 0)) {
+                (row->is_global || strcmp(other->member, finding->member) == 0)) {
                 return true;
             }
         }
@@ -203,15 +203,16 @@ static bool follows(const struct findings *findings, const struct finding *findi
 void findings_settle(struct findings *findings)
 {
     /* Evaluate all findings before removing any, so that suppression is transitive. */
-    bool goes[FINDINGS_MAX] = {false};
-    for (uint32_t i = 0; i < findings->count; i++) goes[i] = follows(findings, &findings->list[i]);
+    bool suppressed[FINDINGS_MAX] = {false};
+    for (uint32_t i = 0; i < findings->count; i++)
+        suppressed[i] = is_suppressed(findings, &findings->list[i]);
     for (uint32_t i = findings->count; i > 0; i--) {
-        if (goes[i - 1]) findings_remove(findings, i - 1);
+        if (suppressed[i - 1]) findings_remove(findings, i - 1);
     }
     for (uint32_t i = 1; i < findings->count; i++) {
         const struct finding moved = findings->list[i];
         uint32_t at = i;
-        for (; at > 0 && goes_before(&moved, &findings->list[at - 1]); at--) {
+        for (; at > 0 && sorts_before(&moved, &findings->list[at - 1]); at--) {
             findings->list[at] = findings->list[at - 1];
         }
         findings->list[at] = moved;

@@ -33,7 +33,7 @@ struct history {
     uint32_t count;
     uint64_t step; /* the current step, as now_ms / HISTORY_STEP_MS */
     /* Accumulators of the current step. */
-    uint64_t looks, commands, errors;
+    uint64_t sample_count, commands, errors;
     struct histogram requests;
 };
 

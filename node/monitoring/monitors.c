@@ -7,25 +7,26 @@
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
 
-#define WANT_MS 500u
-#define PIECE_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
+#define RENEW_MS 500u
+#define CHUNK_SIZE (128u * KIB) /* bytes of lines per frame, plus at most one line */
 /* a larger offset from the iteration's time means that the wall clock was set back */
 #define AHEAD_US 1000000u
 #define LONGEST_SIZE (MONITORS_LINE_SIZE + KIB)
 
-STATIC_CHECK(PIECE_SIZE + LONGEST_SIZE + KIB <= PEER_WHOLE_SIZE_MAX,
-             "lines travel in whole frames");
+STATIC_CHECK(CHUNK_SIZE + LONGEST_SIZE + KIB <= PEER_WHOLE_SIZE_MAX,
+             "a chunk of lines fits in one frame");
 
 /* ---- lines ---------------------------------------------------------------------------------------------------- */
 
-bool monitors_begin(struct monitors_lines *lines, uint8_t database, const char *who)
+bool monitors_begin(struct monitors_lines *lines, uint8_t database, const char *source)
 {
-    if (lines->text.size >= MONITORS_WITHIN_SIZE) {
+    if (lines->text.size >= MONITORS_NESTED_SIZE) {
         lines->lost_count++;
         return false;
     }
     buf_printf(&lines->text, "[%u ", database);
-    for (; *who != 0; who++) buf_u8(&lines->text, *who > ' ' && *who <= '~' ? (uint8_t)*who : '?');
+    for (; *source != 0; source++)
+        buf_u8(&lines->text, *source > ' ' && *source <= '~' ? (uint8_t)*source : '?');
     buf_u8(&lines->text, ']');
     return true;
 }
@@ -66,7 +67,7 @@ void monitors_end(struct monitors_lines *lines)
 
 void monitors_move(struct monitors_lines *to, struct monitors_lines *from)
 {
-    if (to->text.size < MONITORS_WITHIN_SIZE) {
+    if (to->text.size < MONITORS_NESTED_SIZE) {
         buf_append(&to->text, from->text.data, from->text.size);
     } else {
         for (uint64_t i = 0; i < from->text.size; i++) to->lost_count += from->text.data[i] == '\n';
@@ -77,7 +78,7 @@ void monitors_move(struct monitors_lines *to, struct monitors_lines *from)
 }
 
 /* Formats a line's timestamp. The wall clock gives milliseconds; the high-resolution clock adds the rest. */
-static void stamp_now(struct core *core, char stamp[32])
+static void format_timestamp(struct core *core, char stamp[32])
 {
     struct monitors *monitors = core->monitors;
     const struct net *net = core->net;
@@ -94,22 +95,22 @@ static void put_lost(struct core *core, struct buf *out, uint64_t count)
 {
     char stamp[32];
     struct monitors_lines line = {0};
-    stamp_now(core, stamp);
+    format_timestamp(core, stamp);
     (void)monitors_begin(&line, 0, core->peers.self.peer_address); /* This is the first line. */
     buf_printf(out, "%s%.*s \"KV.LOST\" \"%" PRIu64 "\"\r\n", stamp, (int)line.text.size,
                (const char *)line.text.data, count);
     buf_close(&line.text);
 }
 
-/* ---- their way ------------------------------------------------------------------------------------------------- */
+/* ---- delivery -------------------------------------------------------------------------------------------------- */
 
-static bool wants(const struct core *core, uint32_t place)
+static bool is_subscribed(const struct core *core, uint32_t slot)
 {
-    return core->now_ms < core->monitors->peers[place].until_ms &&
-           peer_exists(&core->peers.list[place]);
+    return core->now_ms < core->monitors->peers[slot].until_ms &&
+           peer_exists(&core->peers.list[slot]);
 }
 
-static void tell_own(struct core *core, struct slice lines)
+static void send_to_clients(struct core *core, struct slice lines)
 {
     if (list_empty(&core->monitors->clients)) return;
     struct push_text *text = push_make(core, lines);
@@ -121,52 +122,53 @@ static void tell_own(struct core *core, struct slice lines)
 }
 
 /* Returns false if the lines cannot be sent now. */
-static bool send_lines(struct core *core, struct peer *peer, bool passes_on, struct slice lines)
+static bool send_lines(struct core *core, struct peer *peer, bool should_relay, struct slice lines)
 {
     uint64_t start = 0;
-    if (peer_queued(peer) >= MONITORS_BEHIND_SIZE) return false;
+    if (peer_queued(peer) >= MONITORS_BACKLOG_SIZE) return false;
     struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_MONITOR_LINES, &start);
     if (out == NULL) return false;
-    buf_u8(out, passes_on);
+    buf_u8(out, should_relay);
     buf_append(out, lines.data, lines.size);
     return peer_frame_end(peer, start);
 }
 
 /* Sends lines to the nodes with monitors, except @from. */
-static void tell_others(struct core *core, struct slice lines, uint64_t from)
+static void send_to_peers(struct core *core, struct slice lines, uint64_t from)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
-        if (!wants(core, i) || peer->identity.node_id == from) continue;
+        if (!is_subscribed(core, i) || peer->identity.node_id == from) continue;
         if (send_lines(core, peer, false, lines)) continue;
         for (uint64_t at = 0; at < lines.size; at++)
             core->monitors->peers[i].lost_count += lines.data[at] == '\n';
     }
 }
 
-static void tell_all(struct core *core, struct slice lines)
+static void broadcast(struct core *core, struct slice lines)
 {
     bool is_wanted = false;
-    tell_own(core, lines);
-    for (uint32_t i = 0; i < core->peers.count; i++) is_wanted = is_wanted || wants(core, i);
+    send_to_clients(core, lines);
+    for (uint32_t i = 0; i < core->peers.count; i++)
+        is_wanted = is_wanted || is_subscribed(core, i);
     if (!is_wanted) return;
     const struct peer *leader = core->shard.replica != NULL ? leader_peer(core) : NULL;
     if (leader != NULL && leader->level >= WIRE_LEVEL_TYPES &&
         send_lines(core, peers_find(&core->peers, leader->identity.node_id), true, lines))
         return;
-    tell_others(core, lines, 0);
+    send_to_peers(core, lines, 0);
 }
 
 void monitors_show(struct core *core, struct monitors_lines *lines)
 {
     char stamp[32];
     struct buf out = {0};
-    stamp_now(core, stamp);
+    format_timestamp(core, stamp);
     for (uint64_t at = 0; at < lines->text.size;) {
         const uint8_t *line = lines->text.data + at;
         const uint8_t *end = memchr(line, '\n', lines->text.size - at);
-        if (out.size >= PIECE_SIZE) {
-            tell_all(core, buf_slice(&out));
+        if (out.size >= CHUNK_SIZE) {
+            broadcast(core, buf_slice(&out));
             out.size = 0;
         }
         buf_text(&out, stamp);
@@ -175,14 +177,14 @@ void monitors_show(struct core *core, struct monitors_lines *lines)
         at += (uint64_t)(end - line) + 1;
     }
     if (lines->lost_count > 0) put_lost(core, &out, lines->lost_count);
-    if (out.size > 0) tell_all(core, buf_slice(&out));
+    if (out.size > 0) broadcast(core, buf_slice(&out));
     budget_charge(&core->shard.budget, lines->text.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
     buf_close(&out);
     buf_close(&lines->text);
     lines->lost_count = 0;
 }
 
-/* ---- who monitors ---------------------------------------------------------------------------------------------- */
+/* ---- subscriptions --------------------------------------------------------------------------------------------- */
 
 static struct monitors *monitors_of(struct core *core)
 {
@@ -192,10 +194,10 @@ static struct monitors *monitors_of(struct core *core)
     return core->monitors;
 }
 
-static void send_want(struct core *core, bool is_wanted)
+static void send_subscription(struct core *core, bool is_wanted)
 {
     const uint8_t body = is_wanted;
-    core->monitors->want_ms = is_wanted ? core->now_ms + WANT_MS : 0;
+    core->monitors->renew_ms = is_wanted ? core->now_ms + RENEW_MS : 0;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
         if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES) continue;
@@ -208,7 +210,7 @@ void monitors_add(struct core *core, struct session *session)
 {
     struct monitors *monitors = monitors_of(core);
     list_append(&monitors->clients, &push_of(session)->monitor);
-    if (monitors->want_ms == 0) send_want(core, true);
+    if (monitors->renew_ms == 0) send_subscription(core, true);
 }
 
 void monitors_tick(struct core *core)
@@ -216,19 +218,20 @@ void monitors_tick(struct core *core)
     struct monitors *monitors = core->monitors;
     if (monitors == NULL) return;
     bool is_used = !list_empty(&monitors->clients);
-    if (is_used ? core->now_ms >= monitors->want_ms : monitors->want_ms != 0)
-        send_want(core, is_used);
+    if (is_used ? core->now_ms >= monitors->renew_ms : monitors->renew_ms != 0)
+        send_subscription(core, is_used);
     for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct monitors_peer *own = &monitors->peers[i];
+        struct monitors_peer *subscriber = &monitors->peers[i];
         struct buf line = {0};
-        if (!wants(core, i)) {
-            *own = (struct monitors_peer){0};
+        if (!is_subscribed(core, i)) {
+            *subscriber = (struct monitors_peer){0};
             continue;
         }
         is_used = true;
-        if (own->lost_count == 0) continue;
-        put_lost(core, &line, own->lost_count);
-        if (send_lines(core, &core->peers.list[i], false, buf_slice(&line))) own->lost_count = 0;
+        if (subscriber->lost_count == 0) continue;
+        put_lost(core, &line, subscriber->lost_count);
+        if (send_lines(core, &core->peers.list[i], false, buf_slice(&line)))
+            subscriber->lost_count = 0;
         buf_close(&line);
     }
     if (!is_used) monitors_close(core);
@@ -243,9 +246,9 @@ void monitors_close(struct core *core)
 }
 
 /* Accepts only complete RESP simple strings without terminal control characters. */
-static bool are_lines(struct slice lines)
+static bool are_valid_lines(struct slice lines)
 {
-    if (lines.size == 0 || lines.size > PIECE_SIZE + LONGEST_SIZE + KIB / 2) return false;
+    if (lines.size == 0 || lines.size > CHUNK_SIZE + LONGEST_SIZE + KIB / 2) return false;
     for (uint64_t at = 0; at < lines.size; at += 2) {
         if (lines.data[at] != '+') return false;
         while (at < lines.size && lines.data[at] >= ' ' && lines.data[at] <= '~') at++;
@@ -268,9 +271,9 @@ enum err monitors_receive(struct core *core, const struct wire_frame *frame)
                                                                             : 0;
         return OK;
     }
-    if (!are_lines(lines)) return ERR_CORRUPT;
+    if (!are_valid_lines(lines)) return ERR_CORRUPT;
     if (core->monitors == NULL) return OK;
-    tell_own(core, lines);
-    if (is_set) tell_others(core, lines, frame->from);
+    send_to_clients(core, lines);
+    if (is_set) send_to_peers(core, lines, frame->from);
     return OK;
 }

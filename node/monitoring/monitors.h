@@ -18,9 +18,9 @@
 #include "storage/base/list.h"
 
 #define MONITORS_HOLD_MS 10000u
-#define MONITORS_LINE_SIZE (64u * KIB)  /* longer lines are truncated */
-#define MONITORS_WITHIN_SIZE (1u * MIB) /* limit for the lines of one script or transaction */
-#define MONITORS_BEHIND_SIZE (2u * MIB) /* peer backlog above which lines are dropped */
+#define MONITORS_LINE_SIZE (64u * KIB)   /* longer lines are truncated */
+#define MONITORS_NESTED_SIZE (1u * MIB)  /* limit for the lines of one script or transaction */
+#define MONITORS_BACKLOG_SIZE (2u * MIB) /* peer backlog above which lines are dropped */
 
 struct core;
 struct session;
@@ -38,7 +38,7 @@ struct monitors {
         uint64_t until_ms;   /* The peer wants lines until this time. */
         uint64_t lost_count; /* dropped lines not yet reported to the peer */
     } peers[PEERS_MAX];
-    uint64_t want_ms;             /* when to resend MONITOR_WANT; 0: no local monitors */
+    uint64_t renew_ms;            /* when to resend MONITOR_WANT; 0: no local monitors */
     uint64_t offset_us;           /* wall clock minus net.clock_ns */
     struct monitors_lines within; /* lines of the current command's nested commands */
 };
@@ -51,7 +51,7 @@ enum err monitors_receive(struct core *core, const struct wire_frame *frame);
 
 /* To build a line, call monitors_begin(), then monitors_put() for each argument while it returns true, then
  * monitors_end(). monitors_begin() returns false and starts no line if @lines is full. */
-bool monitors_begin(struct monitors_lines *lines, uint8_t database, const char *who);
+bool monitors_begin(struct monitors_lines *lines, uint8_t database, const char *source);
 /* @start is the size of lines.text before the line. @left is the number of arguments after @arg. */
 bool monitors_put(struct monitors_lines *lines, uint64_t start, struct slice arg, uint32_t left);
 void monitors_end(struct monitors_lines *lines);

@@ -15,13 +15,13 @@ static const char *or_null(const char *text)
 /* A member's report may be a second old, so local knowledge of the leader takes precedence. */
 static const char *role_of(const struct vitals_member *member, const struct vitals_member *leader)
 {
-    const uint64_t told = member->told.numbers.role;
+    const uint64_t role = member->told.numbers.role;
     if (member == leader) return "leader";
     if (member->state == VITALS_UNREACHABLE) return "unknown";
     if (!member->is_voter) return "learner";
     if (leader != NULL) return "follower";
-    return told == VITALS_CANDIDATE  ? "candidate"
-           : told == VITALS_FOLLOWER ? "follower"
+    return role == VITALS_CANDIDATE  ? "candidate"
+           : role == VITALS_FOLLOWER ? "follower"
                                      : "unknown";
 }
 
@@ -159,7 +159,7 @@ void overview_put_history(struct core *core, enum json_form form, struct buf *ou
     struct json json = {.out = out, .form = form};
     const struct history *history = core->history;
     /* A step that has just started has no data yet and is not a gap. */
-    const uint32_t skipped = history->count > 0 && history->looks == 0;
+    const uint32_t skipped = history->count > 0 && history->sample_count == 0;
     const uint64_t end_ms = (history->step + 1 - skipped) * HISTORY_STEP_MS;
     json_map(&json, NULL);
     json_number(&json, "step_ms", HISTORY_STEP_MS);

@@ -4,7 +4,7 @@
 
 #include "storage/base/bytes.h"
 
-bool page_answer(const char *path, struct buf *body, const char **type)
+bool page_get(const char *path, struct buf *body, const char **type)
 {
     for (const struct page_file *file = page_files; file->path != NULL; file++) {
         if (strcmp(file->path, path) != 0) continue;

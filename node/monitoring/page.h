@@ -21,6 +21,6 @@ struct page_file {
 extern const struct page_file page_files[];
 
 /* Appends the file at @path to @body and sets *@type. Returns false and changes nothing if there is no such file. */
-bool page_answer(const char *path, struct buf *body, const char **type);
+bool page_get(const char *path, struct buf *body, const char **type);
 
 #endif

@@ -9,7 +9,7 @@
 
 void stages_init(struct stages *stages, uint64_t seed)
 {
-    const struct stages_picker all = {.left = 1, .interval = 1};
+    const struct stages_sampler all = {.left = 1, .interval = 1};
     *stages = (struct stages){.reads = all, .entries = all, .random = seed};
 }
 
@@ -30,53 +30,53 @@ static void add(struct latency *latency, uint64_t from_ns, uint64_t to_ns, uint3
     latency_add_many(latency, (to_ns - from_ns + 500) / 1000, weight);
 }
 
-/* ---- picking ----------------------------------------------------------------------------------------------- */
+/* ---- sampling ---------------------------------------------------------------------------------------------- */
 
-static void draw(struct stages *stages, struct stages_picker *picker)
+static void draw_countdown(struct stages *stages, struct stages_sampler *sampler)
 {
     stages->random = hash64_seeded("pick", 4, stages->random);
-    picker->left = 1 + (uint32_t)(stages->random % (2 * picker->interval - 1));
+    sampler->left = 1 + (uint32_t)(stages->random % (2 * sampler->interval - 1));
 }
 
 /* Call when the countdown reaches 0. Returns the weight of this sample. */
-static uint32_t pick(struct stages *stages, struct stages_picker *picker)
+static uint32_t take_sample(struct stages *stages, struct stages_sampler *sampler)
 {
-    const uint32_t weight = picker->interval;
-    picker->seen += weight;
+    const uint32_t weight = sampler->interval;
+    sampler->weight_sum += weight;
     /* Adapt to a burst before the second ends. */
-    if (++picker->picked >= 2 * STAGES_RATE && picker->interval < INTERVAL_MAX) {
-        picker->interval *= 4;
-        picker->picked = STAGES_RATE;
+    if (++sampler->sample_count >= 2 * STAGES_RATE && sampler->interval < INTERVAL_MAX) {
+        sampler->interval *= 4;
+        sampler->sample_count = STAGES_RATE;
     }
-    draw(stages, picker);
+    draw_countdown(stages, sampler);
     return weight;
 }
 
-static void adapt(struct stages *stages, struct stages_picker *picker)
+static void adapt(struct stages *stages, struct stages_sampler *sampler)
 {
-    const uint64_t interval = picker->seen / STAGES_RATE;
-    *picker = (struct stages_picker){.interval = interval < INTERVAL_MAX ? (uint32_t)interval
-                                                                         : INTERVAL_MAX};
-    if (picker->interval == 0) picker->interval = 1;
-    draw(stages, picker);
+    const uint64_t interval = sampler->weight_sum / STAGES_RATE;
+    *sampler = (struct stages_sampler){.interval = interval < INTERVAL_MAX ? (uint32_t)interval
+                                                                           : INTERVAL_MAX};
+    if (sampler->interval == 0) sampler->interval = 1;
+    draw_countdown(stages, sampler);
 }
 
-static void forget(struct stages *stages, struct stages_request *request)
+static void drop_sample(struct stages *stages, struct stages_request *request)
 {
-    *request = stages->followed[--stages->followed_count];
+    *request = stages->samples[--stages->followed_count];
 }
 
 /* Sessions have no index by id. */
-static void forget_lost_proxies(struct core *core)
+static void drop_closed_proxies(struct core *core)
 {
     struct stages *stages = &core->stages;
     for (uint32_t i = stages->followed_count; i > 0; i--) {
-        struct stages_request *request = &stages->followed[i - 1];
-        bool is_there = false;
+        struct stages_request *request = &stages->samples[i - 1];
+        bool exists = false;
         if (!request->is_proxy) continue;
         LIST_EACH(struct session, proxy, &core->proxies, all)
-            is_there |= proxy->id == request->session_id;
-        if (!is_there) forget(stages, request);
+            exists |= proxy->id == request->session_id;
+        if (!exists) drop_sample(stages, request);
     }
 }
 
@@ -91,7 +91,7 @@ void stages_tick(struct core *core)
     stages->second_ms = core->now_ms + SECOND_MS;
     adapt(stages, &stages->reads);
     adapt(stages, &stages->entries);
-    forget_lost_proxies(core);
+    drop_closed_proxies(core);
 }
 
 /* ---- requests ---------------------------------------------------------------------------------------------- */
@@ -100,19 +100,19 @@ void stages_arrived(struct core *core, struct session *session, uint64_t size)
 {
     struct stages *stages = &core->stages;
     for (uint32_t i = 0; session->is_followed && i < stages->followed_count; i++) {
-        struct stages_request *request = &stages->followed[i];
+        struct stages_request *request = &stages->samples[i];
         if (request->session_id == session->id && request->phase == STAGES_QUEUED)
             request->mark += size;
     }
     if (stages->reads.left != 0) return;
-    const uint32_t weight = pick(stages, &stages->reads);
-    if (stages->followed_count == STAGES_FOLLOWED_MAX || blocking_holds(session)) return;
-    stages->followed[stages->followed_count++] = (struct stages_request){
+    const uint32_t weight = take_sample(stages, &stages->reads);
+    if (stages->followed_count == STAGES_SAMPLES_MAX || blocking_holds(session)) return;
+    stages->samples[stages->followed_count++] = (struct stages_request){
         .session_id = session->id, .weight = weight, .arrived_ns = stages_now(core)};
     session->is_followed = true;
 }
 
-static uint64_t taken_count(const struct session *session)
+static uint64_t accepted_count(const struct session *session)
 {
     return session->command_count - session->returned_count;
 }
@@ -125,7 +125,7 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
     add(&stages->of[STAGE_QUEUE], request->arrived_ns, begun_ns, request->weight);
     if (session->forward_count > 0) {
         request->phase = STAGES_FORWARDED;
-        request->mark = taken_count(session);
+        request->mark = accepted_count(session);
         request->kind = session_last_forward(session)->is_write ? STAGES_WRITE : STAGES_READ;
         return;
     }
@@ -136,14 +136,14 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
     request->kind = wrote ? STAGES_WRITE : STAGES_READ;
 }
 
-static bool waits_on_purpose(struct session *session)
+static bool is_blocked(struct session *session)
 {
     return blocking_holds(session) ||
            (session->forward_count > 0 && session_last_forward(session)->is_patient);
 }
 
 /* The session's first command runs over several event loop iterations. */
-static bool is_in_slices(const struct session *session)
+static bool is_time_sliced(const struct session *session)
 {
     const struct head *head = &session->head;
     return head->task.is_long || head->task.job != NULL || head->query != NULL ||
@@ -154,21 +154,21 @@ static void proxy_served(struct stages *stages, struct session *proxy, uint64_t 
                          uint64_t now_ns, bool has_run)
 {
     if (proxy->is_followed) {
-        if (!has_run && is_in_slices(proxy)) return;
+        if (!has_run && is_time_sliced(proxy)) return;
         proxy->is_followed = false;
         for (uint32_t i = 0; i < stages->followed_count; i++) {
-            struct stages_request *request = &stages->followed[i];
+            struct stages_request *request = &stages->samples[i];
             if (request->session_id != proxy->id) continue;
             if (has_run)
                 add(&stages->of[STAGE_EVALUATE], request->phase_ns, now_ns, request->weight);
-            forget(stages, request);
+            drop_sample(stages, request);
             return;
         }
         return;
     }
-    const uint32_t weight = pick(stages, &stages->reads);
-    if (is_in_slices(proxy) && stages->followed_count < STAGES_FOLLOWED_MAX) {
-        stages->followed[stages->followed_count++] = (struct stages_request){
+    const uint32_t weight = take_sample(stages, &stages->reads);
+    if (is_time_sliced(proxy) && stages->followed_count < STAGES_SAMPLES_MAX) {
+        stages->samples[stages->followed_count++] = (struct stages_request){
             .session_id = proxy->id, .weight = weight, .phase_ns = begun_ns, .is_proxy = true};
         proxy->is_followed = true;
     } else if (has_run) {
@@ -184,30 +184,30 @@ void stages_served(struct core *core, struct session *session, uint64_t begun_ns
         proxy_served(stages, session, begun_ns, now_ns, has_run);
         return;
     }
-    const bool is_in_part = session->begun_ms != 0 && list_empty(&session->ready);
+    const bool is_partial = session->begun_ms != 0 && list_empty(&session->ready);
     session->is_followed = false;
     for (uint32_t i = stages->followed_count; i > 0; i--) {
-        struct stages_request *request = &stages->followed[i - 1];
+        struct stages_request *request = &stages->samples[i - 1];
         if (request->session_id != session->id || request->phase != STAGES_QUEUED) continue;
-        const bool is_through = session_input(session) <= request->mark || is_in_part;
-        if (waits_on_purpose(session) || (is_through && !has_run)) {
-            forget(stages, request);
-        } else if (is_through) {
+        const bool is_consumed = session_input(session) <= request->mark || is_partial;
+        if (is_blocked(session) || (is_consumed && !has_run)) {
+            drop_sample(stages, request);
+        } else if (is_consumed) {
             leave_queue(stages, request, session, begun_ns, now_ns);
         } else {
-            if (request->phase_ns == 0 && is_in_slices(session)) request->phase_ns = begun_ns;
+            if (request->phase_ns == 0 && is_time_sliced(session)) request->phase_ns = begun_ns;
             session->is_followed = true;
         }
     }
 }
 
 /* Returns true if the request's reply has been sent. */
-static bool look_at(struct core *core, struct stages_request *request,
-                    const struct session *session)
+static bool advance_request(struct core *core, struct stages_request *request,
+                            const struct session *session)
 {
     struct stages *stages = &core->stages;
     if (request->phase == STAGES_FORWARDED &&
-        taken_count(session) - session->forward_count >= request->mark) {
+        accepted_count(session) - session->forward_count >= request->mark) {
         request->phase = STAGES_HELD;
         request->mark = session_end(session);
     }
@@ -229,10 +229,11 @@ void stages_look(struct core *core)
 {
     struct stages *stages = &core->stages;
     for (uint32_t i = stages->followed_count; i > 0; i--) {
-        struct stages_request *request = &stages->followed[i - 1];
+        struct stages_request *request = &stages->samples[i - 1];
         if (request->is_proxy) continue;
         const struct session *session = sessions_find(core, request->session_id);
-        if (session == NULL || look_at(core, request, session)) forget(stages, request);
+        if (session == NULL || advance_request(core, request, session))
+            drop_sample(stages, request);
     }
 }
 
@@ -243,11 +244,11 @@ void stages_proposed(struct core *core)
     struct stages *stages = &core->stages;
     stages->batch_count = core->shard.batch_count;
     if (--stages->entries.left != 0) return;
-    const uint32_t weight = pick(stages, &stages->entries);
+    const uint32_t weight = take_sample(stages, &stages->entries);
     if (stages->term != core->shard.term) stages->entry_count = 0;
-    if (stages->entry_count == STAGES_FOLLOWED_MAX) return;
+    if (stages->entry_count == STAGES_SAMPLES_MAX) return;
     stages->term = core->shard.term;
-    stages->followed_entries[stages->entry_count++] = (struct stages_entry){
+    stages->entry_samples[stages->entry_count++] = (struct stages_entry){
         .index = store_last_index(core->shard.store),
         .proposed_ns = stages_now(core),
         .weight = weight,
@@ -292,7 +293,7 @@ void stages_after_log(struct core *core, const struct stages_before *before)
         stages->entry_count = 0;
     }
     for (uint32_t i = stages->entry_count; i > 0; i--) {
-        struct stages_entry *entry = &stages->followed_entries[i - 1];
+        struct stages_entry *entry = &stages->entry_samples[i - 1];
         if (!entry->is_replicated && is_replicated(core, entry->index)) {
             entry->is_replicated = true;
             add(&stages->of[STAGE_REPLICATE], entry->proposed_ns, before->ns, entry->weight);
@@ -300,11 +301,11 @@ void stages_after_log(struct core *core, const struct stages_before *before)
         if (replica_committed(shard->replica) < entry->index) continue;
         if (store_placeable_index(shard->store) < entry->index) continue;
         add(&stages->of[STAGE_COMMIT], entry->proposed_ns, before->ns, entry->weight);
-        *entry = stages->followed_entries[--stages->entry_count];
+        *entry = stages->entry_samples[--stages->entry_count];
     }
 }
 
-/* ---- insight ----------------------------------------------------------------------------------------------- */
+/* ---- results ----------------------------------------------------------------------------------------------- */
 
 const char *stages_name(enum stages_stage stage)
 {

@@ -1,6 +1,6 @@
 /* stages.h - measures request latency from arrival to reply, and its breakdown into stages.
  *
- * Reading the clock for every request would be too expensive, so requests are sampled ("followed"): the last command
+ * Reading the clock for every request would be too expensive, so requests are sampled: the last command
  * of every nth socket read, and every nth log entry. Under light load everything is sampled. Otherwise about
  * STAGES_RATE samples are taken per second, each weighted by the number that it represents. The chance of being
  * sampled does not depend on the latency of earlier requests. Blocking commands (BLPOP, KV.LOCK, WAIT) are excluded. */
@@ -14,7 +14,7 @@
 #include "storage/store.h"
 
 #define STAGES_RATE 50u
-#define STAGES_FOLLOWED_MAX 32u /* concurrent samples of each kind */
+#define STAGES_SAMPLES_MAX 32u /* concurrent samples of each kind */
 
 struct core;
 struct session;
@@ -34,11 +34,11 @@ enum stages_stage {
 enum stages_kind { STAGES_READ, STAGES_WRITE, STAGES_KINDS };
 
 /* Chooses samples at random intervals, to avoid aliasing with a client's request pattern. */
-struct stages_picker {
-    uint32_t left;     /* countdown to the next sample */
-    uint32_t interval; /* mean distance between samples */
-    uint32_t picked;   /* samples taken in the current second */
-    uint64_t seen;     /* total weight of the current second's samples */
+struct stages_sampler {
+    uint32_t left;         /* countdown to the next sample */
+    uint32_t interval;     /* mean distance between samples */
+    uint32_t sample_count; /* samples taken in the current second */
+    uint64_t weight_sum;   /* total weight of the current second's samples */
 };
 
 enum stages_phase { STAGES_QUEUED, STAGES_FORWARDED, STAGES_HELD, STAGES_RELEASED };
@@ -65,14 +65,14 @@ struct stages_entry {
 struct stages {
     struct latency of[STAGE_COUNT];
     struct latency requests[STAGES_KINDS]; /* total latency for this node's own clients */
-    struct stages_picker reads, entries;
+    struct stages_sampler reads, entries;
     bool times_apply;     /* Time the next apply. */
     uint64_t batch_count; /* the shard's batch count when last checked */
     uint64_t last_index;  /* last log index at the last tick */
-    struct stages_request followed[STAGES_FOLLOWED_MAX];
-    struct stages_entry followed_entries[STAGES_FOLLOWED_MAX];
+    struct stages_request samples[STAGES_SAMPLES_MAX];
+    struct stages_entry entry_samples[STAGES_SAMPLES_MAX];
     uint32_t followed_count, entry_count;
-    uint64_t term;      /* of followed_entries */
+    uint64_t term;      /* of entry_samples */
     uint64_t second_ms; /* end of the current second */
     uint64_t random;
 };

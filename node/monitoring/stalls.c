@@ -7,7 +7,7 @@
 #include "node/monitoring/events.h"
 #include "storage/base/mem.h"
 
-#define UNDER_WAY_MS 200u /* a wait this long may become a symptom, so the log line is deferred */
+#define PENDING_MS 200u /* a wait this long may become a symptom, so the log line is deferred */
 #define TIME_SIZE 32u
 
 struct stalls *stalls_create(void)
@@ -30,47 +30,47 @@ const char *stalls_name(enum stall_cause cause)
 /* ---- symptoms -------------------------------------------------------------------------------------------- */
 
 /* Records a symptom. Returns true if it is the longest of its kind in this stall. */
-static bool add_sign(struct core *core, enum stall_cause cause, uint64_t ms)
+static bool add_symptom(struct core *core, enum stall_cause cause, uint64_t ms)
 {
     struct stalls *stalls = core->stalls;
     const uint64_t threshold_ms = core->config->stall_threshold_ms;
     if (threshold_ms == 0 || ms < threshold_ms) return false;
     stalls->is_open = true;
-    stalls->sign_counts[cause]++;
+    stalls->symptom_counts[cause]++;
     stalls->last_ms = 0; /* Set by the next tick: this iteration's clock may be stale. */
-    if (ms <= stalls->signs_ms[cause]) return false;
-    stalls->signs_ms[cause] = ms;
+    if (ms <= stalls->symptoms_ms[cause]) return false;
+    stalls->symptoms_ms[cause] = ms;
     return true;
 }
 
 void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms)
 {
-    (void)add_sign(core, cause, ms); /* These causes have no details. */
+    (void)add_symptom(core, cause, ms); /* These causes have no details. */
 }
 
 void stalls_command(struct core *core, uint64_t ms, const struct stalls_command *command)
 {
     struct stalls *stalls = core->stalls;
-    if (!add_sign(core, STALL_COMMAND, ms)) return;
+    if (!add_symptom(core, STALL_COMMAND, ms)) return;
     (void)snprintf(stalls->command, sizeof stalls->command, "%s", command->name);
     (void)snprintf(stalls->client, sizeof stalls->client, "%s", command->client);
     (void)snprintf(stalls->client_name, sizeof stalls->client_name, "%s", command->client_name);
     (void)snprintf(stalls->trace, sizeof stalls->trace, "%s", command->trace);
 }
 
-static uint32_t late_places(const struct core *core)
+static uint32_t late_peers(const struct core *core)
 {
     const struct stalls *stalls = core->stalls;
-    uint32_t places = 0;
+    uint32_t slots = 0;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
         const bool is_late = stalls->wait_index != 0
                                  ? replica_match(core->shard.replica, peer->identity.node_id) <
                                        stalls->wait_index
                                  : peer->heard_ms <= stalls->wait_ms;
-        if (peer_exists(peer) && peer->votes != 0 && is_late) places |= 1u << i;
+        if (peer_exists(peer) && peer->votes != 0 && is_late) slots |= 1u << i;
     }
-    return places;
+    return slots;
 }
 
 static void end_wait(struct core *core)
@@ -79,9 +79,9 @@ static void end_wait(struct core *core)
     struct buf names = {0};
     const uint64_t ms = core->now_ms - stalls->wait_ms;
     stalls->wait_ms = 0;
-    if (stalls->wait_places == 0 || !add_sign(core, STALL_MAJORITY, ms)) return;
+    if (stalls->wait_peers == 0 || !add_symptom(core, STALL_MAJORITY, ms)) return;
     for (uint32_t i = 0; i < core->peers.count; i++) {
-        if ((stalls->wait_places >> i & 1) == 0) continue;
+        if ((stalls->wait_peers >> i & 1) == 0) continue;
         buf_printf(&names, "%s%s", names.size > 0 ? ", " : "", core->peers.list[i].identity.name);
     }
     buf_u8(&names, 0);
@@ -90,18 +90,18 @@ static void end_wait(struct core *core)
 }
 
 /* Tracks one entry or read round at a time until a quorum has acknowledged it. */
-static void watch_majority(struct core *core)
+static void watch_quorum(struct core *core)
 {
     struct stalls *stalls = core->stalls;
     const struct replica *replica = core->shard.replica;
-    const bool leads = replica_role(replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(replica) == REPLICA_LEADER;
     if (stalls->wait_ms != 0) {
-        const bool is_over = !leads || replica_term(replica) != stalls->wait_term ||
+        const bool is_over = !is_leader || replica_term(replica) != stalls->wait_term ||
                              (replica_committed(replica) >= stalls->wait_index &&
                               replica_read_confirmed(replica) >= stalls->wait_read);
         if (is_over) end_wait(core);
     }
-    if (stalls->wait_ms == 0 && leads) {
+    if (stalls->wait_ms == 0 && is_leader) {
         const uint64_t last = store_last_index(core->shard.store);
         const struct session_wait *wait = list_empty(&core->waiting)
                                               ? NULL
@@ -114,7 +114,7 @@ static void watch_majority(struct core *core)
                                 : 0;
         if (stalls->wait_index + stalls->wait_read != 0) stalls->wait_ms = core->now_ms;
     }
-    if (stalls->wait_ms != 0) stalls->wait_places = late_places(core);
+    if (stalls->wait_ms != 0) stalls->wait_peers = late_peers(core);
 }
 
 /* A hung leader stays the leader until an election, so measure the time since its last message. */
@@ -124,15 +124,15 @@ static void watch_leader(struct core *core)
     const struct peer *leader = leader_peer(core);
     const bool was_leading = stalls->is_leading;
     stalls->is_leading = shard_ready(&core->shard);
-    const uint64_t led_ms = stalls->is_leading ? core->now_ms
-                            : leader != NULL   ? leader->heard_ms
-                                               : 0;
-    if (led_ms <= stalls->led_ms) return;
-    const uint64_t gap_ms = led_ms - stalls->led_ms;
-    const bool is_gap = stalls->led_ms != 0 && !(was_leading && stalls->is_leading);
+    const uint64_t contact_ms = stalls->is_leading ? core->now_ms
+                                : leader != NULL   ? leader->heard_ms
+                                                   : 0;
+    if (contact_ms <= stalls->contact_ms) return;
+    const uint64_t gap_ms = contact_ms - stalls->contact_ms;
+    const bool is_gap = stalls->contact_ms != 0 && !(was_leading && stalls->is_leading);
     if (is_gap && gap_ms >= core->config->stall_threshold_ms + core->config->heartbeat_ms)
         stalls_note(core, STALL_NO_LEADER, gap_ms);
-    stalls->led_ms = led_ms;
+    stalls->contact_ms = contact_ms;
 }
 
 /* ---- logging --------------------------------------------------------------------------------------------- */
@@ -152,23 +152,23 @@ static const char *time_text(uint64_t ms, char text[TIME_SIZE])
 static void put_cause(const struct stalls *stalls, enum stall_cause cause, struct buf *text)
 {
     char scratch[TIME_SIZE];
-    const char *took = time_text(stalls->signs_ms[cause], scratch);
+    const char *duration = time_text(stalls->symptoms_ms[cause], scratch);
     switch (cause) {
     case STALL_PROCESSOR:
-        buf_printf(text, "the process got no CPU time or was stopped for %s", took);
+        buf_printf(text, "the process got no CPU time or was stopped for %s", duration);
         break;
     case STALL_COMMAND:
         buf_printf(text, "the command %s of client %s", stalls->command, stalls->client);
         if (stalls->client_name[0] != 0) buf_printf(text, " (%s)", stalls->client_name);
         if (stalls->trace[0] != 0) buf_printf(text, " in trace %.32s", stalls->trace + 3);
-        buf_printf(text, " ran for %s", took);
+        buf_printf(text, " ran for %s", duration);
         break;
-    case STALL_WORK: buf_printf(text, "one event loop iteration ran for %s", took); break;
-    case STALL_DISK: buf_printf(text, "the disk took %s for an fsync", took); break;
+    case STALL_WORK: buf_printf(text, "one event loop iteration ran for %s", duration); break;
+    case STALL_DISK: buf_printf(text, "the disk took %s for an fsync", duration); break;
     case STALL_MAJORITY:
-        buf_printf(text, "no quorum responded for %s (late: %s)", took, stalls->late);
+        buf_printf(text, "no quorum responded for %s (late: %s)", duration, stalls->late);
         break;
-    default: buf_printf(text, "no contact with a leader for %s", took);
+    default: buf_printf(text, "no contact with a leader for %s", duration);
     }
 }
 
@@ -177,9 +177,9 @@ static enum stall_cause cause_of(const struct stalls *stalls)
     uint64_t longest_ms = 0;
     uint32_t cause = 0;
     for (uint32_t i = 0; i < STALL_CAUSES; i++) {
-        if (stalls->signs_ms[i] > longest_ms) longest_ms = stalls->signs_ms[i];
+        if (stalls->symptoms_ms[i] > longest_ms) longest_ms = stalls->symptoms_ms[i];
     }
-    while (2 * stalls->signs_ms[cause] < longest_ms) cause++;
+    while (2 * stalls->symptoms_ms[cause] < longest_ms) cause++;
     return (enum stall_cause)cause;
 }
 
@@ -192,7 +192,7 @@ static void log_stall(struct core *core)
     const uint64_t limit_ms = is_parked ? core->config->park_ms : core->config->election_timeout_ms;
     struct net_field fields[9] = {
         {.name = "cause", .text = stalls_name(cause)},
-        {.name = "duration_ms", .number = stalls->signs_ms[cause]},
+        {.name = "duration_ms", .number = stalls->symptoms_ms[cause]},
         {.name = "limit", .text = is_parked ? "park" : "election-timeout"},
         {.name = "limit_ms", .number = limit_ms}};
     char scratch[TIME_SIZE];
@@ -207,7 +207,7 @@ static void log_stall(struct core *core)
     }
     put_cause(stalls, cause, &text);
     if (!is_parked) {
-        stalls->past.count += stalls->sign_counts[cause];
+        stalls->past.count += stalls->symptom_counts[cause];
         stalls->past.cause = cause;
         (void)snprintf(stalls->past.text, sizeof stalls->past.text, "%.*s", (int)text.size,
                        (const char *)text.data);
@@ -221,7 +221,7 @@ static void log_stall(struct core *core)
     /* Omit the client: a user who may read events is not necessarily allowed to list clients. */
     if (cause == STALL_COMMAND) {
         events_add(core, EVENT_STALL, "stalled: the command %s ran for %s", stalls->command,
-                   time_text(stalls->signs_ms[cause], scratch));
+                   time_text(stalls->symptoms_ms[cause], scratch));
     } else {
         events_add(core, EVENT_STALL, "stalled: %s", (const char *)text.data);
     }
@@ -229,30 +229,30 @@ static void log_stall(struct core *core)
     stalls->counts[cause]++;
     stalls->is_open = false;
     stalls->first_ms = 0;
-    memset(stalls->signs_ms, 0, sizeof stalls->signs_ms);
-    memset(stalls->sign_counts, 0, sizeof stalls->sign_counts);
+    memset(stalls->symptoms_ms, 0, sizeof stalls->symptoms_ms);
+    memset(stalls->symptom_counts, 0, sizeof stalls->symptom_counts);
 }
 
-static bool is_under_way(const struct core *core)
+static bool is_wait_pending(const struct core *core)
 {
     const struct stalls *stalls = core->stalls;
     const uint64_t now_ms = core->now_ms;
-    return replica_stalled_ms(core->shard.replica) >= UNDER_WAY_MS ||
-           (stalls->wait_ms != 0 && now_ms >= stalls->wait_ms + UNDER_WAY_MS) ||
-           (stalls->led_ms != 0 &&
-            now_ms >= stalls->led_ms + core->config->heartbeat_ms + UNDER_WAY_MS);
+    return replica_stalled_ms(core->shard.replica) >= PENDING_MS ||
+           (stalls->wait_ms != 0 && now_ms >= stalls->wait_ms + PENDING_MS) ||
+           (stalls->contact_ms != 0 &&
+            now_ms >= stalls->contact_ms + core->config->heartbeat_ms + PENDING_MS);
 }
 
 void stalls_tick(struct core *core)
 {
     struct stalls *stalls = core->stalls;
     if (core->shard.replica == NULL) return;
-    watch_majority(core);
+    watch_quorum(core);
     watch_leader(core);
     if (!stalls->is_open) return;
     if (stalls->first_ms == 0) stalls->first_ms = core->now_ms;
-    if (stalls->last_ms == 0 || is_under_way(core)) stalls->last_ms = core->now_ms;
-    if (core->now_ms >= stalls->last_ms + STALLS_CALM_MS ||
+    if (stalls->last_ms == 0 || is_wait_pending(core)) stalls->last_ms = core->now_ms;
+    if (core->now_ms >= stalls->last_ms + STALLS_QUIET_MS ||
         core->now_ms >= stalls->first_ms + STALLS_AGE_MS)
         log_stall(core);
 }

@@ -1,7 +1,7 @@
 /* stalls.h - logs one line for each stall of this node that lasts stall-threshold or longer.
  *
- * One stall has several symptoms ("signs"): while the process is paused, its fsync appears slow, the quorum late and
- * the leader silent. Symptoms are therefore collected until none has occurred for STALLS_CALM_MS. The reported cause
+ * One stall has several symptoms: while the process is paused, its fsync appears slow, the quorum late and
+ * the leader silent. Symptoms are therefore collected until none has occurred for STALLS_QUIET_MS. The reported cause
  * is the first in enum stall_cause whose symptom lasted at least half as long as the longest symptom, because
  * earlier causes explain later ones. */
 #ifndef KV_MONITORING_STALLS_H
@@ -12,7 +12,7 @@
 
 #include "node/session/traceparent.h"
 
-#define STALLS_CALM_MS 500u
+#define STALLS_QUIET_MS 500u
 #define STALLS_AGE_MS 10000u /* An ongoing stall is logged after this time. */
 
 struct core;
@@ -28,7 +28,7 @@ enum stall_cause {
 };
 
 /* Summary of the logged stalls, for the doctor. Excludes STALL_NO_LEADER, which is another node's stall. */
-struct stalls_past {
+struct stalls_summary {
     uint64_t count;         /* symptoms counted; one log line may cover several */
     enum stall_cause cause; /* cause of the last stall */
     char text[320];         /* description of the last stall */
@@ -36,10 +36,10 @@ struct stalls_past {
 
 struct stalls {
     uint64_t counts[STALL_CAUSES];
-    struct stalls_past past;
+    struct stalls_summary past;
     /* The current stall, not yet logged. */
-    uint64_t signs_ms[STALL_CAUSES]; /* longest symptom per cause; 0: none */
-    uint32_t sign_counts[STALL_CAUSES];
+    uint64_t symptoms_ms[STALL_CAUSES]; /* longest symptom per cause; 0: none */
+    uint32_t symptom_counts[STALL_CAUSES];
     uint64_t first_ms, last_ms; /* ticks that saw the first and last symptom; 0: none yet */
     /* A symptom is pending, so stalls_tick() must be called even if the node is idle. */
     bool is_open;
@@ -48,8 +48,8 @@ struct stalls {
     /* The entry, read round or both for which this node, as leader, awaits a quorum. */
     uint64_t wait_ms; /* start of the wait; 0: not waiting */
     uint64_t wait_term, wait_index, wait_read;
-    uint32_t wait_places; /* a bit per peer that had not responded at the last tick */
-    uint64_t led_ms;      /* last contact with a leader; 0: never */
+    uint32_t wait_peers; /* a bit per peer that had not responded at the last tick */
+    uint64_t contact_ms; /* last contact with a leader; 0: never */
     bool is_leading;
 };
 

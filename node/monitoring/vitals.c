@@ -6,15 +6,15 @@
 #include "node/monitoring/vitals_inner.h"
 #include "storage/base/mem.h"
 
-#define ASK_AGAIN_MS 5000u
-#define STEPS_APART 2u /* histories that started together differ by fewer steps */
+#define HISTORY_RETRY_MS 5000u
+#define STEPS_TOLERANCE 2u /* histories that started together differ by fewer steps */
 
 void vitals_open(struct core *core)
 {
     core->vitals = mem_zero(sizeof *core->vitals);
     core->history = mem_zero(sizeof *core->history);
     core->events = mem_zero(sizeof *core->events);
-    vitals_forget(&core->vitals->members[VITALS_SELF].told);
+    vitals_report_clear(&core->vitals->members[VITALS_SELF].told);
 }
 
 void vitals_close(struct core *core)
@@ -65,7 +65,7 @@ static uint64_t or_zero(uint64_t value)
     return value != VITALS_UNKNOWN ? value : 0;
 }
 
-static uint64_t larger(uint64_t a, uint64_t b)
+static uint64_t max_known(uint64_t a, uint64_t b)
 {
     return a == VITALS_UNKNOWN || (b != VITALS_UNKNOWN && b > a) ? b : a;
 }
@@ -84,8 +84,8 @@ struct vitals_total vitals_total(const struct core *core)
         total.writes_s += or_zero(numbers->writes_s);
         total.errors_s += or_zero(numbers->errors_s);
         total.clients += or_zero(numbers->clients);
-        total.disk_size = larger(total.disk_size, numbers->disk_size);
-        total.memory_size = larger(total.memory_size, numbers->memory_size);
+        total.disk_size = max_known(total.disk_size, numbers->disk_size);
+        total.memory_size = max_known(total.memory_size, numbers->memory_size);
         histogram_add_window(&total.requests, &member->requests);
         if (numbers->applied == VITALS_UNKNOWN || numbers->applied < applied) continue;
         applied = numbers->applied;
@@ -96,51 +96,52 @@ struct vitals_total vitals_total(const struct core *core)
 
 /* ---- sending -------------------------------------------------------------------------------------------- */
 
-static bool understands(const struct core *core, const struct peer *peer)
+static bool supports_vitals(const struct core *core, const struct peer *peer)
 {
     return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
            core->peers.self_level >= WIRE_LEVEL_TYPES;
 }
 
 /* Returns the peer to request a longer history from, or VITALS_SELF if there is none. */
-static uint32_t oldest_witness(const struct core *core)
+static uint32_t history_source(const struct core *core)
 {
     const struct vitals *vitals = core->vitals;
-    uint64_t most = core->history->count + STEPS_APART;
-    uint32_t place = VITALS_SELF;
-    if (vitals->asked_ms != 0 && core->now_ms < vitals->asked_ms + ASK_AGAIN_MS) return place;
+    uint64_t most = core->history->count + STEPS_TOLERANCE;
+    uint32_t slot = VITALS_SELF;
+    if (vitals->requested_ms != 0 && core->now_ms < vitals->requested_ms + HISTORY_RETRY_MS)
+        return slot;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const uint64_t steps = or_zero(vitals->members[i].told.numbers.history_steps);
         if (vitals->members[i].state != VITALS_UP || steps <= most) continue;
-        if (most >= HISTORY_POINTS && place == VITALS_SELF) break; /* The history is full. */
+        if (most >= HISTORY_POINTS && slot == VITALS_SELF) break; /* The history is full. */
         most = steps;
-        place = i;
+        slot = i;
     }
-    return place;
+    return slot;
 }
 
 /* Sends to all peers if @is_due, otherwise only on new connections and to request a history. */
 static void send_vitals(struct core *core, bool is_due)
 {
     struct vitals *vitals = core->vitals;
-    const uint32_t witness = oldest_witness(core);
+    const uint32_t source = history_source(core);
     struct buf body = {0};
     for (uint32_t i = 0; i < core->peers.count; i++) {
         struct peer *peer = &core->peers.list[i];
         struct vitals_sent *sent = &vitals->sent[i];
         const bool is_new = sent->link_count != peer->link_count;
-        if (!understands(core, peer) || !(is_due || is_new || i == witness)) continue;
+        if (!supports_vitals(core, peer) || !(is_due || is_new || i == source)) continue;
         /* Vitals must not fill the send queue of a peer that is not reading. */
         if (peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) continue;
         body.size = 0;
         const struct vitals_extras extras = {.event_number = is_new ? 0 : sent->event_number,
                                              .has_requests = is_due,
-                                             .wants_history = i == witness};
+                                             .wants_history = i == source};
         vitals_encode(core, extras, &body);
         if (!peer_send(&core->peers, peer, WIRE_VITALS, buf_slice(&body))) continue;
         sent->link_count = peer->link_count;
         sent->event_number = core->events->own_count;
-        if (i == witness) vitals->asked_ms = core->now_ms;
+        if (i == source) vitals->requested_ms = core->now_ms;
     }
     buf_close(&body);
 }
@@ -149,7 +150,7 @@ static void send_history(struct core *core, struct peer *peer)
 {
     struct vitals_sent *sent = &core->vitals->sent[peer - core->peers.list];
     struct buf body = {0};
-    if (!understands(core, peer) || peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) return;
+    if (!supports_vitals(core, peer) || peer_queued(peer) > CORE_FORWARD_SHARE_SIZE) return;
     if (sent->history_ms != 0 && core->now_ms < sent->history_ms + VITALS_EVERY_MS) return;
     sent->history_ms = core->now_ms;
     vitals_encode_history(core, &body);
@@ -157,7 +158,7 @@ static void send_history(struct core *core, struct peer *peer)
     buf_close(&body);
 }
 
-static void note_history(struct core *core)
+static void update_history(struct core *core)
 {
     const struct vitals_total total = vitals_total(core);
     const struct history_point now = {.values = {[HISTORY_COMMANDS] = total.commands_s,
@@ -171,13 +172,13 @@ static void note_history(struct core *core)
 void vitals_tick(struct core *core)
 {
     struct vitals *vitals = core->vitals;
-    const bool is_due = core->now_ms >= vitals->look_ms;
+    const bool is_due = core->now_ms >= vitals->sample_ms;
     history_advance(core->history, core->now_ms);
     vitals_watch(core);
     if (is_due) {
-        vitals->look_ms = core->now_ms + VITALS_EVERY_MS;
-        vitals_look(core);
-        note_history(core);
+        vitals->sample_ms = core->now_ms + VITALS_EVERY_MS;
+        vitals_sample(core);
+        update_history(core);
     }
     send_vitals(core, is_due);
 }

@@ -45,7 +45,7 @@ struct vitals_numbers {
 };
 
 /* A member's latest report. Texts are not sanitized and may contain any byte except zero. */
-struct vitals_told {
+struct vitals_report {
     struct vitals_numbers numbers;
     char version[32];
     char http[ADDRESS_SIZE_MAX + 9]; /* advertised host:port; empty: disabled */
@@ -69,7 +69,7 @@ struct vitals_member {
     uint64_t heard_ms;            /* arrival of told; 0: never, numbers unknown */
     uint64_t lag_entries, lag_ms; /* as last reported by the leader; unknown without one */
     uint64_t round_trip_us;       /* from this node */
-    struct vitals_told told;
+    struct vitals_report told;
     struct histogram_window requests; /* request latency of the member's clients */
 };
 

@@ -9,7 +9,7 @@
 #define NUMBER_MAX ((uint64_t)1 << 53) /* exact in JavaScript; sums cannot overflow */
 #define COUNT_MAX ((uint64_t)1 << 32)  /* per bucket and frame */
 #define AGE_MS_MAX ((uint64_t)1 << 40)
-#define UPTIME_VAGUE_MS 2000 /* Uptime is in whole seconds and may be a second old. */
+#define UPTIME_TOLERANCE_MS 2000 /* Uptime is in whole seconds and may be a second old. */
 #define NUMBER_COUNT (sizeof(struct vitals_numbers) / sizeof(uint64_t))
 
 enum field {
@@ -83,7 +83,7 @@ static void put_lags(const struct vitals *vitals, struct buf *body)
 void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *body)
 {
     const struct vitals *vitals = core->vitals;
-    const struct vitals_told *told = &vitals->members[VITALS_SELF].told;
+    const struct vitals_report *told = &vitals->members[VITALS_SELF].told;
     put_field(body, FIELD_NUMBERS, slice_of(&told->numbers, sizeof told->numbers));
     put_field(body, FIELD_VERSION, slice_text(told->version));
     put_field(body, FIELD_HEALTH, slice_text(told->health));
@@ -95,7 +95,7 @@ void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *b
         if (event->number > extras.event_number) put_event(core, event, body);
     }
     const uint64_t start = begin_field(body, FIELD_DOCTOR);
-    doctor_tell(core, body);
+    doctor_encode_report(core, body);
     end_field(body, start);
     if (extras.wants_history) put_field(body, FIELD_WANT, slice_text(""));
 }
@@ -117,15 +117,15 @@ void vitals_encode_history(const struct core *core, struct buf *body)
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 
-struct reading {
+struct decoder {
     struct core *core;
     struct vitals_member *from; /* NULL: the frame is a HISTORY */
-    bool takes;
+    bool should_apply;
     bool wants_history;
     struct slice doctor; /* the doctor's field; empty if absent */
 };
 
-static uint64_t left_of(const struct reader *reader)
+static uint64_t remaining(const struct reader *reader)
 {
     return (uint64_t)(reader->end - reader->at);
 }
@@ -144,40 +144,40 @@ static void copy_text(char *text, uint64_t size, struct slice bytes)
     text[size - 1] = 0;
 }
 
-static void read_numbers(const struct reading *reading, struct reader *field)
+static void read_numbers(const struct decoder *decoder, struct reader *field)
 {
     uint64_t numbers[NUMBER_COUNT];
-    if (left_of(field) % sizeof(uint64_t) != 0) field->bad = true;
+    if (remaining(field) % sizeof(uint64_t) != 0) field->bad = true;
     for (uint32_t i = 0; i < NUMBER_COUNT; i++) {
-        numbers[i] = left_of(field) > 0 ? read_number(field) : VITALS_UNKNOWN;
+        numbers[i] = remaining(field) > 0 ? read_number(field) : VITALS_UNKNOWN;
     }
-    if (reading->takes) memcpy(&reading->from->told.numbers, numbers, sizeof numbers);
+    if (decoder->should_apply) memcpy(&decoder->from->told.numbers, numbers, sizeof numbers);
 }
 
-static void read_requests(const struct reading *reading, struct reader *field)
+static void read_requests(const struct decoder *decoder, struct reader *field)
 {
     struct histogram requests = {.counts = {0}};
     uint64_t total = 0;
-    while (left_of(field) > 0 && !field->bad) {
+    while (remaining(field) > 0 && !field->bad) {
         const uint64_t bound_us = reader_u64(field);
         const uint64_t count = reader_u64(field);
         if (count > COUNT_MAX - total) field->bad = true;
         total += count;
         requests.counts[histogram_bucket(&histogram_coarse, bound_us)] += count;
     }
-    if (!reading->takes) return;
-    histogram_push(&reading->from->requests, &requests);
-    history_add_requests(reading->core->history, &requests);
+    if (!decoder->should_apply) return;
+    histogram_push(&decoder->from->requests, &requests);
+    history_add_requests(decoder->core->history, &requests);
 }
 
-static void read_lag(const struct reading *reading, struct reader *field)
+static void read_lag(const struct decoder *decoder, struct reader *field)
 {
-    struct vitals *vitals = reading->core->vitals;
+    struct vitals *vitals = decoder->core->vitals;
     const uint64_t id = reader_u64(field);
     const uint64_t entries = read_number(field);
     const uint64_t ms = read_number(field);
-    if (!reading->takes || vitals_leader(reading->core) != reading->from) return;
-    vitals->lags_ms = reading->core->now_ms;
+    if (!decoder->should_apply || vitals_leader(decoder->core) != decoder->from) return;
+    vitals->lags_ms = decoder->core->now_ms;
     for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
         if (vitals->members[i].id != id) continue;
         vitals->members[i].lag_entries = entries;
@@ -186,21 +186,21 @@ static void read_lag(const struct reading *reading, struct reader *field)
 }
 
 /* Returns the age of the frame, which may have been queued while this process was paused. */
-static int64_t waited_ms(const struct reading *reading)
+static int64_t frame_age_ms(const struct decoder *decoder)
 {
-    const struct vitals *vitals = reading->core->vitals;
-    const struct vitals_member *from = reading->from;
+    const struct vitals *vitals = decoder->core->vitals;
+    const struct vitals_member *from = decoder->from;
     if (from == NULL || from->id == 0 || from->told.numbers.uptime_s > AGE_MS_MAX) return 0;
     const struct vitals_start *start = &vitals->starts[from - vitals->members];
     if (start->id == 0 || start->id != from->identity->start_id) return 0;
-    const int64_t ms = (int64_t)reading->core->now_ms - start->at_ms -
+    const int64_t ms = (int64_t)decoder->core->now_ms - start->at_ms -
                        (int64_t)from->told.numbers.uptime_s * 1000;
-    return ms >= UPTIME_VAGUE_MS || ms <= -UPTIME_VAGUE_MS ? ms : 0;
+    return ms >= UPTIME_TOLERANCE_MS || ms <= -UPTIME_TOLERANCE_MS ? ms : 0;
 }
 
-static void read_event(const struct reading *reading, struct reader *field)
+static void read_event(const struct decoder *decoder, struct reader *field)
 {
-    const struct core *core = reading->core;
+    const struct core *core = decoder->core;
     struct event event = {.id = reader_u64(field)};
     event.topic = reader_u64(field);
     event.state = reader_u64(field);
@@ -208,26 +208,26 @@ static void read_event(const struct reading *reading, struct reader *field)
     const uint8_t kind = reader_u8(field);
     copy_text(event.member, sizeof event.member, reader_sized(field));
     copy_text(event.text, sizeof event.text, reader_sized(field));
-    if (!reading->takes || kind >= EVENT_KINDS || age_ms > AGE_MS_MAX) return;
+    if (!decoder->should_apply || kind >= EVENT_KINDS || age_ms > AGE_MS_MAX) return;
     event.kind = (enum event_kind)kind;
-    const int64_t ago_ms = (int64_t)age_ms + waited_ms(reading);
+    const int64_t ago_ms = (int64_t)age_ms + frame_age_ms(decoder);
     event.at_ms = (int64_t)core->now_ms - ago_ms;
     event.wall_ms = (int64_t)core->wall_ms > ago_ms ? core->wall_ms - (uint64_t)ago_ms : 0;
     events_take(core->events, &event);
 }
 
-static void read_points(const struct reading *reading, struct reader *field)
+static void read_points(const struct decoder *decoder, struct reader *field)
 {
     const uint32_t step_ms = reader_u32(field);
     const uint32_t into_ms = reader_u32(field);
     const uint64_t lines = reader_u32(field);
-    if (lines == 0 || into_ms >= step_ms || left_of(field) % (lines * sizeof(uint64_t)) != 0) {
+    if (lines == 0 || into_ms >= step_ms || remaining(field) % (lines * sizeof(uint64_t)) != 0) {
         field->bad = true;
     }
-    if (!reading->takes || step_ms != HISTORY_STEP_MS) return;
+    if (!decoder->should_apply || step_ms != HISTORY_STEP_MS) return;
     /* The sender's steps are not aligned with ours. Each maps to the local step that it overlaps most. */
-    const int64_t earlier_ms = (int64_t)into_ms - (int64_t)(reading->core->now_ms % step_ms);
-    for (int64_t back = earlier_ms * 2 / step_ms; left_of(field) > 0; back++) {
+    const int64_t earlier_ms = (int64_t)into_ms - (int64_t)(decoder->core->now_ms % step_ms);
+    for (int64_t back = earlier_ms * 2 / step_ms; remaining(field) > 0; back++) {
         struct history_point point;
         memset(&point, 0xff, sizeof point);
         for (uint64_t i = 0; i < lines; i++) {
@@ -235,38 +235,38 @@ static void read_points(const struct reading *reading, struct reader *field)
             if (i < HISTORY_LINES) point.values[i] = value;
         }
         if (back <= 0 || back >= HISTORY_POINTS) continue;
-        history_adopt(reading->core->history, (uint32_t)back, &point);
+        history_adopt(decoder->core->history, (uint32_t)back, &point);
     }
 }
 
-static void read_vital(struct reading *reading, uint16_t tag, struct reader *field)
+static void read_vital(struct decoder *decoder, uint16_t tag, struct reader *field)
 {
-    struct vitals_told *told = &reading->from->told;
-    const struct slice bytes = slice_of(field->at, left_of(field));
-    if (tag == FIELD_NUMBERS) read_numbers(reading, field);
-    if (tag == FIELD_REQUESTS) read_requests(reading, field);
-    if (tag == FIELD_LAG) read_lag(reading, field);
-    if (tag == FIELD_DOCTOR) reading->doctor = bytes;
-    if (!reading->takes) return;
+    struct vitals_report *told = &decoder->from->told;
+    const struct slice bytes = slice_of(field->at, remaining(field));
+    if (tag == FIELD_NUMBERS) read_numbers(decoder, field);
+    if (tag == FIELD_REQUESTS) read_requests(decoder, field);
+    if (tag == FIELD_LAG) read_lag(decoder, field);
+    if (tag == FIELD_DOCTOR) decoder->doctor = bytes;
+    if (!decoder->should_apply) return;
     if (tag == FIELD_VERSION) copy_text(told->version, sizeof told->version, bytes);
     if (tag == FIELD_HEALTH) copy_text(told->health, sizeof told->health, bytes);
     if (tag == FIELD_HTTP) copy_text(told->http, sizeof told->http, bytes);
-    if (tag == FIELD_WANT) reading->wants_history = true;
+    if (tag == FIELD_WANT) decoder->wants_history = true;
 }
 
-static bool read_fields(struct reading *reading, struct slice body)
+static bool read_fields(struct decoder *decoder, struct slice body)
 {
     struct reader reader = reader_of(body);
-    while (left_of(&reader) > 0) {
+    while (remaining(&reader) > 0) {
         const uint16_t tag = reader_u16(&reader);
         struct reader field = reader_of(reader_sized(&reader));
         if (reader.bad) return false;
         if (tag == FIELD_EVENT) {
-            read_event(reading, &field);
-        } else if (reading->from != NULL) {
-            read_vital(reading, tag, &field);
+            read_event(decoder, &field);
+        } else if (decoder->from != NULL) {
+            read_vital(decoder, tag, &field);
         } else if (tag == FIELD_POINTS) {
-            read_points(reading, &field);
+            read_points(decoder, &field);
         }
         if (field.bad) return false;
     }
@@ -276,15 +276,15 @@ static bool read_fields(struct reading *reading, struct slice body)
 enum err vitals_decode(struct core *core, struct vitals_member *from, struct slice body,
                        bool *wants_history)
 {
-    struct reading reading = {.core = core, .from = from};
-    if (!read_fields(&reading, body)) return ERR_CORRUPT;
-    if (reading.doctor.size > 0) {
-        const uint32_t place = (uint32_t)(from - core->vitals->members);
-        if (doctor_hear(core, place, reading.doctor) != OK) return ERR_CORRUPT;
+    struct decoder decoder = {.core = core, .from = from};
+    if (!read_fields(&decoder, body)) return ERR_CORRUPT;
+    if (decoder.doctor.size > 0) {
+        const uint32_t slot = (uint32_t)(from - core->vitals->members);
+        if (doctor_hear(core, slot, decoder.doctor) != OK) return ERR_CORRUPT;
     }
-    reading.takes = true;
-    if (!read_fields(&reading, body)) return ERR_CORRUPT;
+    decoder.should_apply = true;
+    if (!read_fields(&decoder, body)) return ERR_CORRUPT;
     if (from != NULL) from->heard_ms = core->now_ms;
-    *wants_history = reading.wants_history;
+    *wants_history = decoder.wants_history;
     return OK;
 }

@@ -14,7 +14,7 @@ struct vitals_sent {
 };
 
 /* Counter values at the previous sample. */
-struct vitals_before {
+struct vitals_counters {
     uint64_t at_ms; /* 0: no previous sample */
     uint64_t commands, forwarded, reads, writes, errors, cpu_us, polled_us;
     struct latency requests[2], syncs;
@@ -39,20 +39,20 @@ struct vitals {
     char names[VITALS_MEMBERS_MAX][NAME_SIZE_MAX + 1]; /* kept to name a removed member */
     struct vitals_sent sent[PEERS_MAX];
     struct vitals_start starts[VITALS_MEMBERS_MAX];
-    struct vitals_before before;
+    struct vitals_counters before;
     struct vitals_seen seen;
     struct histogram second; /* request latency between the last two samples */
     struct histogram_window syncs;
-    uint64_t look_ms;  /* time of the next sample */
-    uint64_t tick_ms;  /* time of the last tick */
-    uint64_t awake_ms; /* start of the current run of ticks without a pause */
-    uint64_t lags_ms;  /* when a leader last reported lag */
-    uint64_t asked_ms; /* when a peer's history was last requested; 0: never */
+    uint64_t sample_ms;    /* time of the next sample */
+    uint64_t tick_ms;      /* time of the last tick */
+    uint64_t awake_ms;     /* start of the current run of ticks without a pause */
+    uint64_t lags_ms;      /* when a leader last reported lag */
+    uint64_t requested_ms; /* when a peer's history was last requested; 0: never */
 };
 
 /* vitals_look.c: samples this node's vitals and fills vitals->second. */
-void vitals_look(struct core *core);
-void vitals_forget(struct vitals_told *told); /* Marks every value as unknown. */
+void vitals_sample(struct core *core);
+void vitals_report_clear(struct vitals_report *told); /* Marks every value as unknown. */
 
 /* vitals_watch.c: updates the members from the peers and their connections, and records changes as events. */
 void vitals_watch(struct core *core);

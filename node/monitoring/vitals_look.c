@@ -8,9 +8,9 @@
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */
 
-void vitals_forget(struct vitals_told *told)
+void vitals_report_clear(struct vitals_report *told)
 {
-    *told = (struct vitals_told){.version = ""};
+    *told = (struct vitals_report){.version = ""};
     memset(&told->numbers, 0xff, sizeof told->numbers);
 }
 
@@ -79,22 +79,22 @@ uint64_t vitals_counter_delta(uint64_t now, uint64_t *before)
     return more;
 }
 
-static uint64_t per_second(uint64_t count, uint64_t passed_ms)
+static uint64_t per_second(uint64_t count, uint64_t elapsed_ms)
 {
-    const uint64_t rate = (count * 1000 + passed_ms / 2) / passed_ms;
+    const uint64_t rate = (count * 1000 + elapsed_ms / 2) / elapsed_ms;
     return rate == 0 && count > 0 ? 1 : rate;
 }
 
-static void look_at_rates(struct core *core, const struct net_process *process,
-                          struct vitals_member *self)
+static void sample_rates(struct core *core, const struct net_process *process,
+                         struct vitals_member *self)
 {
     struct vitals *vitals = core->vitals;
-    struct vitals_before *before = &vitals->before;
+    struct vitals_counters *before = &vitals->before;
     struct vitals_numbers *numbers = &self->told.numbers;
     const bool is_first = before->at_ms == 0;
-    const uint64_t passed_ms = is_first ? VITALS_EVERY_MS : core->now_ms - before->at_ms;
+    const uint64_t elapsed_ms = is_first ? VITALS_EVERY_MS : core->now_ms - before->at_ms;
     struct histogram syncs = {.counts = {0}};
-    if (passed_ms < RATES_MS_MIN) return;
+    if (elapsed_ms < RATES_MS_MIN) return;
     before->at_ms = core->now_ms;
     /* Forwarded commands count on the client's node. */
     const uint64_t all = vitals_counter_delta(core->stats.commands_total, &before->commands);
@@ -105,14 +105,15 @@ static void look_at_rates(struct core *core, const struct net_process *process,
                                                    &before->cpu_us);
     const uint64_t polled_us = vitals_counter_delta(core->net->polled_us, &before->polled_us);
     const uint64_t cpu_us = spent_us > polled_us ? spent_us - polled_us : 0;
-    numbers->commands_s = per_second(commands, passed_ms);
+    numbers->commands_s = per_second(commands, elapsed_ms);
     numbers->reads_s = per_second(vitals_counter_delta(core->shard.read_count, &before->reads),
-                                  passed_ms);
+                                  elapsed_ms);
     numbers->writes_s = per_second(vitals_counter_delta(core->shard.write_count, &before->writes),
-                                   passed_ms);
+                                   elapsed_ms);
     numbers->errors_s = per_second(vitals_counter_delta(core->stats.errors_total, &before->errors),
-                                   passed_ms);
-    numbers->cpu_percent = process->id != 0 && !is_first ? cpu_us / 10 / passed_ms : VITALS_UNKNOWN;
+                                   elapsed_ms);
+    numbers->cpu_percent = process->id != 0 && !is_first ? cpu_us / 10 / elapsed_ms
+                                                         : VITALS_UNKNOWN;
 
     STATIC_CHECK(STAGES_KINDS == sizeof before->requests / sizeof before->requests[0], "all kinds");
     for (uint32_t i = 0; i < STAGES_KINDS; i++) {
@@ -128,7 +129,7 @@ static void look_at_rates(struct core *core, const struct net_process *process,
     numbers->sync_p99_us = histogram_percentile_us(&syncs, 99);
 }
 
-static void look_at_shard(const struct shard *shard, struct vitals_numbers *numbers)
+static void sample_shard(const struct shard *shard, struct vitals_numbers *numbers)
 {
     static const uint64_t roles[] = {[REPLICA_FOLLOWER] = VITALS_FOLLOWER,
                                      [REPLICA_CANDIDATE] = VITALS_CANDIDATE,
@@ -147,7 +148,7 @@ static void look_at_shard(const struct shard *shard, struct vitals_numbers *numb
     numbers->index_size = spaces_sum(spaces, keydir_memory);
 }
 
-static void look_at_lags(struct core *core)
+static void sample_lags(struct core *core)
 {
     struct vitals *vitals = core->vitals;
     for (uint32_t i = 0; i < core->peers.count; i++) {
@@ -168,7 +169,7 @@ void vitals_disk_space(const struct disk *disk, uint64_t *free_size, uint64_t *t
 }
 
 /* A listener on a wildcard address is advertised with the host of the client address. */
-static void look_at_http(const struct core *core, struct vitals_told *told)
+static void sample_http(const struct core *core, struct vitals_report *told)
 {
     const struct config *config = core->config;
     const enum config_listener listener = config->http.host[0] != 0 ? CONFIG_HTTP : CONFIG_TLS_HTTP;
@@ -182,12 +183,12 @@ static void look_at_http(const struct core *core, struct vitals_told *told)
         if (client.host[0] == 0) (void)config_parse_address(config->advertise_peer, &client);
         if (client.host[0] != 0) host = client.host;
     }
-    const bool is_six = strchr(host, ':') != NULL;
-    (void)snprintf(told->http, sizeof told->http, "%s%s%s:%u", is_six ? "[" : "", host,
-                   is_six ? "]" : "", http->port);
+    const bool is_ipv6 = strchr(host, ':') != NULL;
+    (void)snprintf(told->http, sizeof told->http, "%s%s%s:%u", is_ipv6 ? "[" : "", host,
+                   is_ipv6 ? "]" : "", http->port);
 }
 
-void vitals_look(struct core *core)
+void vitals_sample(struct core *core)
 {
     struct vitals_member *self = &core->vitals->members[VITALS_SELF];
     struct vitals_numbers *numbers = &self->told.numbers;
@@ -195,9 +196,9 @@ void vitals_look(struct core *core)
     if (core->net->process != NULL) core->net->process(core->net->context, &process);
     self->heard_ms = core->now_ms;
     core->vitals->second = (struct histogram){.counts = {0}};
-    look_at_rates(core, &process, self);
-    look_at_shard(&core->shard, numbers);
-    if (numbers->role == VITALS_LEADER) look_at_lags(core);
+    sample_rates(core, &process, self);
+    sample_shard(&core->shard, numbers);
+    if (numbers->role == VITALS_LEADER) sample_lags(core);
     numbers->uptime_s = (core->now_ms - core->started_ms) / 1000;
     numbers->clients = core->session_count;
     numbers->memory_size = process.resident_size != 0 ? process.resident_size : VITALS_UNKNOWN;
@@ -206,7 +207,7 @@ void vitals_look(struct core *core)
     numbers->history_steps = core->history->count;
     vitals_disk_space(core->disk, &numbers->disk_free_size, &numbers->disk_total_size);
     (void)snprintf(self->told.version, sizeof self->told.version, "%s", KV_VERSION);
-    look_at_http(core, &self->told);
+    sample_http(core, &self->told);
     vitals_health(core, self->told.health);
     recount_health(core, self->told.health);
 }

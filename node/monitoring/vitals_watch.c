@@ -10,76 +10,76 @@
 
 #define PAUSE_MS 2000u /* a longer gap between ticks means that this process was paused */
 
-static bool leads(const struct core *core)
+static bool is_leader(const struct core *core)
 {
     return core->shard.replica != NULL && replica_role(core->shard.replica) == REPLICA_LEADER;
 }
 
-static struct event event_about(const struct core *core, enum event_kind kind, uint32_t place)
+static struct event event_about(const struct core *core, enum event_kind kind, uint32_t slot)
 {
     struct event event = {.kind = kind};
-    memcpy(event.member, core->vitals->names[place], sizeof event.member);
+    memcpy(event.member, core->vitals->names[slot], sizeof event.member);
     return event;
 }
 
 /* ---- members -------------------------------------------------------------------------------------------- */
 
 /* Only the leader reports membership changes, because a node that catches up replays old ones. */
-static void report_membership(struct core *core, uint32_t place, const char *text)
+static void report_membership(struct core *core, uint32_t slot, const char *text)
 {
-    struct event event = event_about(core, EVENT_MEMBER, place);
-    if (!leads(core) || !core->vitals->seen.is_started) return;
+    struct event event = event_about(core, EVENT_MEMBER, slot);
+    if (!is_leader(core) || !core->vitals->seen.is_started) return;
     (void)snprintf(event.text, sizeof event.text, "%s", text);
-    events_see(core, &event);
+    events_record(core, &event);
 }
 
-static void follow_place(struct core *core, uint32_t place, const struct peer_identity *identity,
-                         uint8_t votes)
+static void update_slot(struct core *core, uint32_t slot, const struct peer_identity *identity,
+                        uint8_t votes)
 {
     struct vitals *vitals = core->vitals;
-    struct vitals_member *member = &vitals->members[place];
+    struct vitals_member *member = &vitals->members[slot];
     const bool is_voter = (votes & PEER_VOTES_NEWEST) != 0;
-    const bool is_other = member->id != identity->node_id;
-    if (is_other && member->id != 0) report_membership(core, place, "is no longer a member");
-    memcpy(vitals->names[place], identity->name, sizeof identity->name);
-    if (is_other) {
+    const bool is_replaced = member->id != identity->node_id;
+    if (is_replaced && member->id != 0) report_membership(core, slot, "is no longer a member");
+    memcpy(vitals->names[slot], identity->name, sizeof identity->name);
+    if (is_replaced) {
         *member = (struct vitals_member){.id = identity->node_id,
                                          .identity = identity,
                                          .state_ms = core->now_ms,
                                          .lag_entries = VITALS_UNKNOWN,
                                          .lag_ms = VITALS_UNKNOWN,
                                          .round_trip_us = VITALS_UNKNOWN};
-        vitals_forget(&member->told);
-        if (place != VITALS_SELF) vitals->sent[place] = (struct vitals_sent){.link_count = 0};
+        vitals_report_clear(&member->told);
+        if (slot != VITALS_SELF) vitals->sent[slot] = (struct vitals_sent){.link_count = 0};
         if (member->id != 0) {
-            report_membership(core, place, is_voter ? "joins as a voter" : "joins as a learner");
+            report_membership(core, slot, is_voter ? "joins as a voter" : "joins as a learner");
         }
     } else if (member->is_voter != is_voter) {
-        report_membership(core, place, is_voter ? "becomes a voter" : "is no longer a voter");
+        report_membership(core, slot, is_voter ? "becomes a voter" : "is no longer a voter");
     }
     member->is_voter = is_voter;
 }
 
-static enum vitals_state state_of(const struct core *core, uint32_t place)
+static enum vitals_state state_of(const struct core *core, uint32_t slot)
 {
-    const struct peer *peer = &core->peers.list[place];
-    const struct vitals_member *member = &core->vitals->members[place];
+    const struct peer *peer = &core->peers.list[slot];
+    const struct vitals_member *member = &core->vitals->members[slot];
     if (!peer->is_connected || !peering_linked(core, member->id)) return VITALS_UNREACHABLE;
     if (peer->level < WIRE_LEVEL_TYPES || core->peers.self_level < WIRE_LEVEL_TYPES) {
         /* Only the leader can detect that such an old member hangs. It reports that as a finding. */
-        if (!leads(core)) {
-            const struct finding *missed = findings_find(
+        if (!is_leader(core)) {
+            const struct finding *unreachable = findings_find(
                 doctor_unsettled(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
-            return missed != NULL ? VITALS_UNREACHABLE : VITALS_OLD;
+            return unreachable != NULL ? VITALS_UNREACHABLE : VITALS_OLD;
         }
-        const bool hangs = member->was_reached && core->outage.members[place].since_ms != 0 &&
+        const bool hangs = member->was_reached && core->outage.members[slot].since_ms != 0 &&
                            core->now_ms >= peer->heard_ms + VITALS_SILENT_MS;
         return hangs ? VITALS_UNREACHABLE : VITALS_OLD;
     }
     if (member->state != VITALS_UP) {
-        const bool has_spoken = member->heard_ms != 0 && member->heard_ms >= member->state_ms &&
-                                core->now_ms < member->heard_ms + VITALS_SILENT_MS;
-        return has_spoken ? VITALS_UP : VITALS_UNREACHABLE;
+        const bool has_reported = member->heard_ms != 0 && member->heard_ms >= member->state_ms &&
+                                  core->now_ms < member->heard_ms + VITALS_SILENT_MS;
+        return has_reported ? VITALS_UP : VITALS_UNREACHABLE;
     }
     /* Vitals queue behind the peer's other frames, so any frame counts. */
     uint64_t since_ms = peer->heard_ms > member->heard_ms ? peer->heard_ms : member->heard_ms;
@@ -87,47 +87,47 @@ static enum vitals_state state_of(const struct core *core, uint32_t place)
     return core->now_ms < since_ms + VITALS_SILENT_MS ? VITALS_UP : VITALS_UNREACHABLE;
 }
 
-static void report_link(struct core *core, uint32_t place, bool is_back)
+static void report_link(struct core *core, uint32_t slot, bool is_reachable)
 {
-    struct event event = event_about(core, EVENT_LINK, place);
+    struct event event = event_about(core, EVENT_LINK, slot);
     if (core->stage != CORE_RUNNING) return; /* This node is the one that is leaving. */
-    event.topic = core->vitals->members[place].id;
-    event.state = is_back;
+    event.topic = core->vitals->members[slot].id;
+    event.state = is_reachable;
     (void)snprintf(event.text, sizeof event.text, "is %s from %s",
-                   is_back ? "reachable again" : "unreachable", core->peers.self.name);
-    events_see(core, &event);
+                   is_reachable ? "reachable again" : "unreachable", core->peers.self.name);
+    events_record(core, &event);
 }
 
 /* Uses only frames that arrived while this process was running, since earlier ones may have been delayed. */
-static void watch_start(struct core *core, uint32_t place)
+static void watch_start(struct core *core, uint32_t slot)
 {
     struct vitals *vitals = core->vitals;
-    const struct vitals_member *member = &vitals->members[place];
+    const struct vitals_member *member = &vitals->members[slot];
     const uint64_t uptime_s = member->told.numbers.uptime_s;
     if (member->heard_ms < vitals->awake_ms + PAUSE_MS || uptime_s > UINT32_MAX) return;
     if (member->state != VITALS_UP) return;
-    vitals->starts[place] = (struct vitals_start){
+    vitals->starts[slot] = (struct vitals_start){
         member->identity->start_id, (int64_t)member->heard_ms - (int64_t)uptime_s * 1000};
 }
 
-static void watch_link(struct core *core, uint32_t place)
+static void watch_link(struct core *core, uint32_t slot)
 {
-    struct vitals_member *member = &core->vitals->members[place];
-    const enum vitals_state state = state_of(core, place);
+    struct vitals_member *member = &core->vitals->members[slot];
+    const enum vitals_state state = state_of(core, slot);
     const bool is_reached = state != VITALS_UNREACHABLE;
-    const uint64_t round_trip_us = core->pings.rows[place].round_trip_us;
+    const uint64_t round_trip_us = core->pings.rows[slot].round_trip_us;
     member->round_trip_us = state == VITALS_UP && round_trip_us != 0 ? round_trip_us
                                                                      : VITALS_UNKNOWN;
     if (state == member->state) return;
     /* The health text includes the number of reachable members. */
-    if (core->outage.state == OUTAGE_LEADER) core->vitals->look_ms = core->now_ms;
+    if (core->outage.state == OUTAGE_LEADER) core->vitals->sample_ms = core->now_ms;
     if (is_reached != (member->state != VITALS_UNREACHABLE)) {
         member->state_ms = core->now_ms;
-        if (member->was_reached) report_link(core, place, is_reached);
+        if (member->was_reached) report_link(core, slot, is_reached);
     }
     if (state != VITALS_UP) member->requests = (struct histogram_window){.next = 0};
     if (state == VITALS_OLD) {
-        vitals_forget(&member->told);
+        vitals_report_clear(&member->told);
         member->heard_ms = 0;
     }
     member->was_reached = true;
@@ -148,20 +148,20 @@ static void watch_leader(struct core *core)
     const uint64_t term = replica_term(core->shard.replica);
     if (term == vitals->seen.leader_term) return;
     vitals->seen.leader_term = term;
-    vitals->look_ms = core->now_ms; /* The reported roles and health are now stale. */
+    vitals->sample_ms = core->now_ms; /* The reported roles and health are now stale. */
     struct event event = event_about(core, EVENT_LEADER, (uint32_t)(leader - vitals->members));
     event.id = hash64_seeded("leader", 6, term);
     (void)snprintf(event.text, sizeof event.text, "leads in term %" PRIu64, term);
-    events_see(core, &event);
+    events_record(core, &event);
 }
 
 /* ---- this node ------------------------------------------------------------------------------------------ */
 
-static bool has_changed(bool *seen, bool is_so)
+static bool has_changed(bool *seen, bool value)
 {
-    const bool was_so = *seen;
-    *seen = is_so;
-    return was_so != is_so;
+    const bool previous = *seen;
+    *seen = value;
+    return previous != value;
 }
 
 static void watch_repairs(struct core *core)
@@ -220,12 +220,12 @@ void vitals_watch(struct core *core)
     struct vitals_member *self = &vitals->members[VITALS_SELF];
     if (core->now_ms >= vitals->tick_ms + PAUSE_MS) vitals->awake_ms = core->now_ms;
     vitals->tick_ms = core->now_ms;
-    follow_place(core, VITALS_SELF, &core->peers.self, core->peers.self_votes);
+    update_slot(core, VITALS_SELF, &core->peers.self, core->peers.self_votes);
     self->state = VITALS_UP;
     self->was_reached = true;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
-        follow_place(core, i, &peer->identity, peer->votes);
+        update_slot(core, i, &peer->identity, peer->votes);
         if (!peer_exists(peer)) continue;
         watch_link(core, i);
         watch_start(core, i);

@@ -8,8 +8,8 @@
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
 
-#define DOUBT_NS 500000u   /* Longer calls may have been descheduled; that time is subtracted. */
-#define SAMPLES_FIRST 128u /* The first calls of each command are all timed. */
+#define LONG_CALL_NS 500000u /* Longer calls may have been descheduled; that time is subtracted. */
+#define SAMPLES_FIRST 128u   /* The first calls of each command are all timed. */
 #define RATES_MS 1000u
 #define PART_FAILED 0x8000u /* flag in the 16-bit items of commandstats.parts */
 
@@ -65,8 +65,8 @@ void commandstats_close(struct commandstats *commandstats)
 
 /* Returns the row of the command or its subcommand, or row_count for an unknown subcommand. The internal forms of
  * EXEC and PUBLISH count as those commands. */
-static uint32_t place_of(const struct commandstats *commandstats, const struct command *command,
-                         const struct slice *args, uint32_t count)
+static uint32_t row_index(const struct commandstats *commandstats, const struct command *command,
+                          const struct slice *args, uint32_t count)
 {
     if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
     if (command->name[0] == '\r') {
@@ -96,13 +96,13 @@ uint64_t commandstats_counts(const struct commandstats_row *row,
 {
     if (row->counts == NULL) return 0;
     memcpy(counts, row->counts, HISTOGRAM_FINE_BUCKETS * sizeof *counts);
-    counts[histogram_bucket(&histogram_fine, row->last_ns)] += row->calls - row->told;
+    counts[histogram_bucket(&histogram_fine, row->last_ns)] += row->calls - row->accounted;
     return histogram_total(&histogram_fine, counts);
 }
 
 uint64_t commandstats_sum_ns(const struct commandstats_row *row)
 {
-    return row->sum_ns + (row->calls - row->told) * row->last_ns;
+    return row->sum_ns + (row->calls - row->accounted) * row->last_ns;
 }
 
 uint64_t commandstats_now(const struct core *core)
@@ -115,11 +115,11 @@ static uint64_t spent_since(struct core *core, uint64_t begun_ns)
     struct commandstats *commandstats = &core->commandstats;
     if (begun_ns == 0) return 0;
     const uint64_t ns = commandstats_now(core) - begun_ns;
-    if (ns < DOUBT_NS || core->net->busy_ns == NULL) return ns;
+    if (ns < LONG_CALL_NS || core->net->busy_ns == NULL) return ns;
     const uint64_t busy_ns = core->net->busy_ns(core->net->context);
-    const uint64_t worked_ns = busy_ns - commandstats->busy_ns;
+    const uint64_t cpu_ns = busy_ns - commandstats->busy_ns;
     commandstats->busy_ns = busy_ns;
-    return worked_ns < ns ? worked_ns : ns;
+    return cpu_ns < ns ? cpu_ns : ns;
 }
 
 void commandstats_part(struct commandstats *commandstats, const struct command *command,
@@ -127,7 +127,7 @@ void commandstats_part(struct commandstats *commandstats, const struct command *
 {
     if ((commandstats->seen & COMMANDSTATS_PARTS) == 0) commandstats->parts.size = 0;
     commandstats->seen |= COMMANDSTATS_PARTS;
-    buf_u16(&commandstats->parts, (uint16_t)(place_of(commandstats, command, args, count) |
+    buf_u16(&commandstats->parts, (uint16_t)(row_index(commandstats, command, args, count) |
                                              (has_failed ? PART_FAILED : 0)));
 }
 
@@ -142,13 +142,13 @@ void commandstats_tick(struct core *core)
 {
     struct core_rates *rates = &core->rates;
     const struct core_stats *stats = &core->stats;
-    const uint64_t passed = core->now_ms - rates->at_ms;
-    if (passed < RATES_MS) return;
+    const uint64_t elapsed_ms = core->now_ms - rates->at_ms;
+    if (elapsed_ms < RATES_MS) return;
     const bool is_first = rates->at_ms == 0;
     if (!is_first) {
-        rates->commands_s = (stats->commands_total - rates->commands) * 1000 / passed;
-        rates->bytes_in_s = (stats->bytes_in_total - rates->bytes_in) * 1000 / passed;
-        rates->bytes_out_s = (stats->bytes_out_total - rates->bytes_out) * 1000 / passed;
+        rates->commands_s = (stats->commands_total - rates->commands) * 1000 / elapsed_ms;
+        rates->bytes_in_s = (stats->bytes_in_total - rates->bytes_in) * 1000 / elapsed_ms;
+        rates->bytes_out_s = (stats->bytes_out_total - rates->bytes_out) * 1000 / elapsed_ms;
     }
     rates->at_ms = core->now_ms;
     rates->commands = stats->commands_total;
@@ -156,7 +156,7 @@ void commandstats_tick(struct core *core)
     rates->bytes_out = stats->bytes_out_total;
 }
 
-/* ---- a command is over -------------------------------------------------------------------------------------- */
+/* ---- command completion ------------------------------------------------------------------------------------- */
 
 /* Returns true if the command replied with an error. */
 static bool count_errors(struct core *core, const struct session *session, uint64_t end)
@@ -180,17 +180,17 @@ static void count_parts(struct commandstats *commandstats)
         const uint16_t part = get_u16(commandstats->parts.data + i);
         struct commandstats_row *row = &commandstats->rows[part & ~PART_FAILED];
         row->calls++;
-        row->told++; /* Its time is included in the enclosing command. */
+        row->accounted++; /* Its time is included in the enclosing command. */
         row->failed += (part & PART_FAILED) != 0;
     }
 }
 
-static void note_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
+static void record_time(struct commandstats_row *row, uint64_t ns, bool is_exact)
 {
-    const uint64_t weight = is_exact ? 1 : row->calls - row->told;
+    const uint64_t weight = is_exact ? 1 : row->calls - row->accounted;
     if (row->counts == NULL) row->counts = mem_zero(HISTOGRAM_FINE_BUCKETS * sizeof *row->counts);
     if (!is_exact || row->last_ns == 0) row->last_ns = ns;
-    row->told += weight;
+    row->accounted += weight;
     row->sum_ns += ns * weight;
     row->counts[histogram_bucket(&histogram_fine, ns)] += weight;
 }
@@ -230,7 +230,7 @@ void commandstats_end(struct core *core, struct session *session,
     const bool has_failed = count_errors(core, session, call->end);
     if (command == NULL) return;
     struct commandstats_row *row =
-        &commandstats->rows[place_of(commandstats, command, call->args, call->count)];
+        &commandstats->rows[row_index(commandstats, command, call->args, call->count)];
     if ((commandstats->seen & COMMANDSTATS_RAN) == 0) {
         row->rejected += has_failed;
         return;
@@ -239,7 +239,7 @@ void commandstats_end(struct core *core, struct session *session,
     row->failed += has_failed;
     if ((commandstats->seen & COMMANDSTATS_PARTS) != 0) count_parts(commandstats);
     if (call->begun_ns == 0) return;
-    note_time(row, work_ns, is_exact || row->is_slow);
+    record_time(row, work_ns, is_exact || row->is_slow);
     const bool is_fast = (command->flags & CMD_FAST) != 0;
     latency_monitor_add(core, is_fast ? SPIKE_FAST_COMMAND : SPIKE_COMMAND, work_ns / 1000000);
     slowlog_note(core, session, call, work_ns / 1000);

@@ -27,10 +27,10 @@
 struct core;
 
 struct commandstats_row {
-    uint64_t calls;    /* calls executed on this node */
-    uint64_t told;     /* calls already accounted for in sum_ns and counts */
-    uint64_t failed;   /* executed calls that returned an error */
-    uint64_t rejected; /* calls rejected before execution */
+    uint64_t calls;     /* calls executed on this node */
+    uint64_t accounted; /* calls already accounted for in sum_ns and counts */
+    uint64_t failed;    /* executed calls that returned an error */
+    uint64_t rejected;  /* calls rejected before execution */
     uint64_t sum_ns, last_ns;
     uint64_t *counts; /* buckets of histogram_fine; NULL: no call was timed */
     uint32_t left;    /* calls until one is timed */

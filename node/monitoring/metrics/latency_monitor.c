@@ -74,7 +74,7 @@ void latency_monitor_turn(struct core *core)
     }
     if (!leader_in_reach(core)) {
         /* The wait for the first leader after startup is not counted. */
-        if (latency_monitor->was_led && latency_monitor->leaderless_ms == 0)
+        if (latency_monitor->had_leader && latency_monitor->leaderless_ms == 0)
             latency_monitor->leaderless_ms = core->now_ms;
         return;
     }
@@ -82,5 +82,5 @@ void latency_monitor_turn(struct core *core)
         latency_monitor_add(core, SPIKE_NO_LEADER, core->now_ms - latency_monitor->leaderless_ms);
     }
     latency_monitor->leaderless_ms = 0;
-    latency_monitor->was_led = true;
+    latency_monitor->had_leader = true;
 }

@@ -36,7 +36,7 @@ struct latency_monitor {
     struct spike_series series[SPIKE_KINDS];
     uint64_t write_count;   /* log writes when last checked */
     uint64_t leaderless_ms; /* when the leader became unreachable; 0: it is reachable */
-    bool was_led;           /* A leader has been reachable since startup. */
+    bool had_leader;        /* A leader has been reachable since startup. */
 };
 
 const char *latency_monitor_name(enum spike_kind kind);

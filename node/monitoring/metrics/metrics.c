@@ -84,8 +84,8 @@ static const char *prefix_of(const struct metric *row)
     return row->is_standard ? "" : "flashkv_";
 }
 
-static void put_head(struct buf *out, const char *prefix, const char *name, const char *help,
-                     const char *type)
+static void put_header(struct buf *out, const char *prefix, const char *name, const char *help,
+                       const char *type)
 {
     buf_printf(out, "# HELP %s%s %s\n# TYPE %s%s %s\n", prefix, name, help, prefix, name, type);
 }
@@ -157,7 +157,7 @@ static void put_metric(struct metrics *metrics, const struct metric *row, struct
 {
     static const char *const types[] = {"gauge", "counter", "histogram"};
     const uint64_t start = out->size;
-    put_head(out, prefix_of(row), row->metric, row->help, types[row->type]);
+    put_header(out, prefix_of(row), row->metric, row->help, types[row->type]);
     if (row->series != NULL) {
         if (!put_all_series(metrics->core, row, out)) out->size = start;
         return;
@@ -173,8 +173,8 @@ static void put_metric(struct metrics *metrics, const struct metric *row, struct
     buf_text(out, "\n");
     if (!is_known) out->size = start;
     if (row->old_metric == NULL || !context_config(metrics->core)->metrics_old_names) return;
-    put_head(out, "flashkv_", row->old_metric,
-             "Old name of the preceding metric, in a different unit.", "gauge");
+    put_header(out, "flashkv_", row->old_metric,
+               "Old name of the preceding metric, in a different unit.", "gauge");
     buf_printf(out, "flashkv_%s ", row->old_metric);
     (void)put_value(metrics, row, false, out);
     buf_text(out, "\n");

@@ -40,7 +40,7 @@ enum metric_part {
     METRIC_OF_PROCESS,
     METRIC_OF_CLIENTS,
     METRIC_OF_DISK,
-    METRIC_OF_HANDLES,
+    METRIC_OF_FDS,
 };
 
 /* C type of the value. */
@@ -98,17 +98,17 @@ const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end
 struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
     uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
-    bool has_io_threads, is_short, polls;
+    bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries;
     uint64_t memory, index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size,
         value_ratio;
-    uint64_t elements, trash, jobs, scripts, watch_lag;
+    uint64_t elements, garbage, jobs, scripts, watch_lag;
     uint64_t turns_over_5ms, turns_over_10ms;
     uint64_t first, last, persisted, applied, base, committed, term;
     uint64_t room, write_pending_ms, install_size, install_total;
-    bool is_cluster, leads, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
-    bool is_full, is_full_here, is_index_full, hangs;
+    bool is_cluster, is_leader, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
+    bool is_full, is_full_here, is_index_full, is_disk_hung;
     uint64_t tls_end_ms, peer_tls_end_ms;
     bool is_tls_ending, is_tls_stale, is_insecure, is_open;
     struct replica_stats raft;
@@ -125,7 +125,7 @@ struct metrics_node {
 struct metrics {
     struct core *core;
     const struct session *session; /* the client that sent INFO, or NULL */
-    uint32_t looked;               /* a bit per enum metric_part already collected */
+    uint32_t collected;            /* a bit per enum metric_part already collected */
     struct metrics_node node;
     struct {
         struct store_stats stats;
@@ -144,7 +144,7 @@ struct metrics {
     } disk;
     struct {
         uint64_t count, max;
-    } handles;
+    } fds;
 };
 
 /* Returns a pointer to the value of @row, which must not be a constant. */

@@ -14,17 +14,17 @@
 #include "storage/store_ship.h"
 
 /* A standalone client may write to any node, so every node reports itself as a master. */
-static void look_at_roles(struct core *core, bool is_tls, struct metrics_node *node)
+static void collect_roles(struct core *core, bool is_tls, struct metrics_node *node)
 {
     const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
     struct config_address master = {0};
     node->redis_role = "master";
     node->master_port = METRIC_UNKNOWN;
     node->replica_offset = METRIC_UNKNOWN;
-    for (uint32_t i = 0; node->leads && i < core->peers.count; i++) {
+    for (uint32_t i = 0; node->is_leader && i < core->peers.count; i++) {
         node->followers += core->peers.list[i].is_known && core->peers.list[i].is_connected;
     }
-    if (node->leads || !node->is_cluster) return;
+    if (node->is_leader || !node->is_cluster) return;
     if (leader != NULL) {
         (void)config_parse_address(peer_client_address(&leader->identity, false, is_tls), &master);
     }
@@ -38,13 +38,13 @@ static void look_at_roles(struct core *core, bool is_tls, struct metrics_node *n
     node->replica_offset = node->applied;
 }
 
-static void look_at_replica(const struct shard *shard, struct metrics_node *node)
+static void collect_replica(const struct shard *shard, struct metrics_node *node)
 {
     static const char *const roles[] = {"follower", "candidate", "leader"};
     const struct replica *replica = shard->replica;
     const struct store *store = shard->store;
     node->role = roles[replica_role(replica)];
-    node->leads = replica_role(replica) == REPLICA_LEADER;
+    node->is_leader = replica_role(replica) == REPLICA_LEADER;
     node->term = replica_term(replica);
     node->committed = replica_committed(replica);
     node->is_ready = replica_ready(replica);
@@ -64,7 +64,7 @@ static void look_at_replica(const struct shard *shard, struct metrics_node *node
     store_install_progress(store, &node->install_size, &node->install_total);
 }
 
-static void look_at_keys(const struct shard *shard, struct metrics_node *node)
+static void collect_keys(const struct shard *shard, struct metrics_node *node)
 {
     struct spaces *spaces = store_spaces(shard->store);
     node->keys = spaces_key_count(spaces, shard->now);
@@ -75,11 +75,11 @@ static void look_at_keys(const struct shard *shard, struct metrics_node *node)
     node->jobs = shard->jobs.count;
     node->scripts = scripts_count(shard);
     SPACES_EACH(space, store_spaces(shard->store)->made & ~SPACES_OF_KEYS) {
-        static const uint8_t trash[] = {ELEMENT_GARBAGE, ELEMENT_GARBAGE + 1};
+        static const uint8_t garbage[] = {ELEMENT_GARBAGE, ELEMENT_GARBAGE + 1};
         const struct keydir *elements = store_keydir(shard->store, space);
         node->elements += keydir_count(elements);
-        node->trash += keydir_rank(elements, slice_of(&trash[1], 1)) -
-                       keydir_rank(elements, slice_of(&trash[0], 1));
+        node->garbage += keydir_rank(elements, slice_of(&garbage[1], 1)) -
+                         keydir_rank(elements, slice_of(&garbage[0], 1));
     }
     node->expiry_lag_ms = expiry_lag(shard);
     node->value_ratio = shard->value_stored_size > 0
@@ -87,7 +87,7 @@ static void look_at_keys(const struct shard *shard, struct metrics_node *node)
                             : 100;
 }
 
-static void look_at_tls(const struct core_tls *tls, struct metrics_node *node)
+static void collect_tls(const struct core_tls *tls, struct metrics_node *node)
 {
     uint64_t *ends[CORE_SIDE_COUNT] = {&node->tls_end_ms, &node->peer_tls_end_ms};
     for (uint32_t i = 0; i < CORE_SIDE_COUNT; i++) {
@@ -97,7 +97,7 @@ static void look_at_tls(const struct core_tls *tls, struct metrics_node *node)
     }
 }
 
-static void look_at_node(struct metrics *metrics)
+static void collect_node(struct metrics *metrics)
 {
     struct core *core = metrics->core;
     const struct config *config = core->config;
@@ -111,7 +111,7 @@ static void look_at_node(struct metrics *metrics)
     node->is_cluster = metrics->session != NULL && metrics->session->face == CORE_FACE_CLUSTER;
     node->disk_io = core->disk->io;
     node->socket_io = core->net->is_batching ? "uring" : "calls";
-    node->polls = core->net->may_poll && config->busy_poll_us > 0;
+    node->is_polling = core->net->may_poll && config->busy_poll_us > 0;
     node->polled_us = core->net->polled_us;
     node->mode = node->is_cluster ? "cluster" : "standalone";
     const bool is_tls = metrics->session != NULL && metrics->session->is_tls;
@@ -122,7 +122,7 @@ static void look_at_node(struct metrics *metrics)
     node->time_us = shard->now.wall_ms * 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
-    node->is_short = commit_delay_is_short(&shard->commit_delay, core->now_ms);
+    node->is_cpu_starved = commit_delay_is_short(&shard->commit_delay, core->now_ms);
     node->has_io_threads = core->config->io_threads > 1;
     node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
     node->clients_max = sessions_max(core);
@@ -133,7 +133,7 @@ static void look_at_node(struct metrics *metrics)
     node->output_limit_size = core->output_limits.size + core->output_limits.messages;
     node->turns_over_5ms = latency_above(&core->rounds, 5000);
     node->turns_over_10ms = latency_above(&core->rounds, 10000);
-    node->hangs = shard->stalled_ms > 0;
+    node->is_disk_hung = shard->stalled_ms > 0;
     node->is_quarantined = loss_quarantined(shard);
     node->refused_by = peering_refusal(core, node->refusal_text, sizeof node->refusal_text);
     node->refusal = node->refusal_text;
@@ -143,16 +143,16 @@ static void look_at_node(struct metrics *metrics)
     node->watch_lag = feeds_lag(core);
     node->level = cluster_version_logged(shard);
     node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
-    look_at_replica(shard, node);
-    look_at_keys(shard, node);
-    look_at_roles(core, is_tls, node);
-    look_at_tls(&core->tls, node);
+    collect_replica(shard, node);
+    collect_keys(shard, node);
+    collect_roles(core, is_tls, node);
+    collect_tls(&core->tls, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(&core->users);
     node->is_insecure = exposure_warning(config, false, warning);
 }
 
-static void look_at_store(struct metrics *metrics)
+static void collect_store(struct metrics *metrics)
 {
     struct store *store = metrics->core->shard.store;
     metrics->store.stats = store_stats(store);
@@ -161,7 +161,7 @@ static void look_at_store(struct metrics *metrics)
     metrics->store.amplification = store_amplification(&metrics->store.space);
 }
 
-static void look_at_process(struct metrics *metrics)
+static void collect_process(struct metrics *metrics)
 {
     const struct net *net = metrics->core->net;
     struct net_process process = {0};
@@ -176,7 +176,7 @@ static void look_at_process(struct metrics *metrics)
                                                                 : METRIC_UNKNOWN;
 }
 
-static void look_at_clients(struct metrics *metrics)
+static void collect_clients(struct metrics *metrics)
 {
     LIST_EACH(struct session, session, &metrics->core->sessions, all) {
         if (session_is_proxy(session)) continue;
@@ -187,31 +187,30 @@ static void look_at_clients(struct metrics *metrics)
     }
 }
 
-static void look_at_disk(struct metrics *metrics)
+static void collect_disk(struct metrics *metrics)
 {
     STATIC_CHECK(VITALS_UNKNOWN == METRIC_UNKNOWN, "unknown sizes are omitted");
     vitals_disk_space(metrics->core->disk, &metrics->disk.free_size, &metrics->disk.total_size);
 }
 
-static void look_at_handles(struct metrics *metrics)
+static void collect_fds(struct metrics *metrics)
 {
     const struct net *net = metrics->core->net;
-    if (net->files != NULL &&
-        net->files(net->context, &metrics->handles.count, &metrics->handles.max))
+    if (net->files != NULL && net->files(net->context, &metrics->fds.count, &metrics->fds.max))
         return;
-    metrics->handles.count = metrics->handles.max = METRIC_UNKNOWN;
+    metrics->fds.count = metrics->fds.max = METRIC_UNKNOWN;
 }
 
 const void *metrics_collect(struct metrics *metrics, const struct metric *row)
 {
-    static void (*const looks[])(struct metrics * metrics) = {
-        [METRIC_OF_NODE] = look_at_node,       [METRIC_OF_STORE] = look_at_store,
-        [METRIC_OF_PROCESS] = look_at_process, [METRIC_OF_CLIENTS] = look_at_clients,
-        [METRIC_OF_DISK] = look_at_disk,       [METRIC_OF_HANDLES] = look_at_handles,
+    static void (*const collectors[])(struct metrics * metrics) = {
+        [METRIC_OF_NODE] = collect_node,       [METRIC_OF_STORE] = collect_store,
+        [METRIC_OF_PROCESS] = collect_process, [METRIC_OF_CLIENTS] = collect_clients,
+        [METRIC_OF_DISK] = collect_disk,       [METRIC_OF_FDS] = collect_fds,
     };
     const uint32_t bit = 1u << row->part;
     if (row->part == METRIC_OF_CORE) return (const uint8_t *)metrics->core + row->offset;
-    if ((metrics->looked & bit) == 0) looks[row->part](metrics);
-    metrics->looked |= bit;
+    if ((metrics->collected & bit) == 0) collectors[row->part](metrics);
+    metrics->collected |= bit;
     return (const uint8_t *)metrics + row->offset;
 }

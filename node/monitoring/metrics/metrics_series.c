@@ -177,7 +177,7 @@ bool metrics_of_memory(struct core *core, uint32_t at, struct metric_series *ser
     return true;
 }
 
-/* ---- the rest ------------------------------------------------------------------------------------------------- */
+/* ---- other series --------------------------------------------------------------------------------------------- */
 
 bool metrics_of_refusals(struct core *core, uint32_t at, struct metric_series *series)
 {

@@ -38,7 +38,7 @@
 #define PROCESS(field) VALUE(METRIC_OF_PROCESS, struct metrics, process.field)
 #define CLIENTS(field) VALUE(METRIC_OF_CLIENTS, struct metrics, clients.field)
 #define DISK(field) VALUE(METRIC_OF_DISK, struct metrics, disk.field)
-#define HANDLES(field) VALUE(METRIC_OF_HANDLES, struct metrics, handles.field)
+#define FDS(field) VALUE(METRIC_OF_FDS, struct metrics, fds.field)
 #define BY(name, function) .label = (name), .series = (function)
 #define MEMBER(which) BY("member", metrics_of_member), .column = (which)
 #define FAMILY(which) BY("family", metrics_of_family), .column = (which)
@@ -47,9 +47,9 @@
 
 static void put_followers(struct core *core, struct buf *out)
 {
-    const bool leads = replica_role(core->shard.replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(core->shard.replica) == REPLICA_LEADER;
     uint32_t count = 0;
-    for (uint32_t i = 0; leads && i < core->peers.count; i++) {
+    for (uint32_t i = 0; is_leader && i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
         struct config_address client = {0};
         if (!peer->is_known || !peer->is_connected) continue;
@@ -110,10 +110,10 @@ static const struct metric server[] = {
            .help = "Always 1. The label holds the node's version.")},
     {GAUGE(.metric = "process_start_time_seconds", .is_standard = true, MS, PROCESS(started_ms),
            .needs_no_store = true, .help = "Start time of the node as Unix time.")},
-    {GAUGE(.metric = "process_open_fds", .is_standard = true, HANDLES(count),
-           .needs_no_store = true, .help = "Open file descriptors.",
+    {GAUGE(.metric = "process_open_fds", .is_standard = true, FDS(count), .needs_no_store = true,
+           .help = "Open file descriptors.",
            .act = "Above 80% of `process_max_fds`, raise the limit")},
-    {GAUGE(.metric = "process_max_fds", .is_standard = true, HANDLES(max), .needs_no_store = true,
+    {GAUGE(.metric = "process_max_fds", .is_standard = true, FDS(max), .needs_no_store = true,
            .help = "File descriptor limit.")},
 };
 
@@ -154,7 +154,7 @@ static const struct metric memory[] = {
                    "loaded counts twice.",
            .act = "If it stays at 1,000 or more, look for an application that embeds data in "
                   "script text")},
-    {GAUGE(.info = "lazyfree_pending_objects", NODE(trash),
+    {GAUGE(.info = "lazyfree_pending_objects", NODE(garbage),
            .help = "Large collections not attached to a key, because they are being deleted or a "
                    "time-sliced command is still building them.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
@@ -261,7 +261,7 @@ static const struct metric persistence[] = {
            .act = "Below 1.25 times `segment-size`, even deletes are rejected. Add disk space")},
     {TEXT(.info = "disk_io", NODE(disk_io),
           .help = "How small log writes are submitted to the kernel: `uring` or `thread`.")},
-    {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(hangs),
+    {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(is_disk_hung),
            .help = "1 while a log write has been pending for more than a second.",
            .act = "If 1, check the disk and other processes that use it")},
     {GAUGE(.info = "log_write_max_us", .metric = "log_write_max_seconds",
@@ -437,7 +437,7 @@ static const struct metric stats[] = {
              .help = "Commands executed on this node that modified keys.")},
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands executed on this node that modified no keys.")},
-    {GAUGE(.info = "short_of_processors", NODE(is_short),
+    {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
            .help = "1 if, in the last minute, the node waited 20 ms for a CPU within one second.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
              .help = "Log entries delayed by a millisecond to batch more writes, because the node "
@@ -530,7 +530,7 @@ static const struct metric replication[] = {
 
 static const struct metric raft[] = {
     {TEXT(.info = "raft_role", NODE(role), .help = "`leader`, `follower` or `candidate`.")},
-    {GAUGE(.metric = "leader", NODE(leads), .help = "1 while this node is the leader.",
+    {GAUGE(.metric = "leader", NODE(is_leader), .help = "1 while this node is the leader.",
            .act = "If the sum over all nodes is 0 for more than 10 seconds, the cluster is "
                   "unavailable")},
     {GAUGE(.info = "raft_term", .metric = "term", NODE(term), .help = "Current Raft term.",
@@ -599,7 +599,7 @@ static const struct metric cpu[] = {
              .help = "System (kernel) CPU time used by the node.")},
     {COUNTER(.info = "used_cpu_user", SECONDS, PROCESS(user_us),
              .help = "User CPU time used by the node.")},
-    {GAUGE(.info = "busy_poll_enabled", NODE(polls),
+    {GAUGE(.info = "busy_poll_enabled", NODE(is_polling),
            .help = "1 if `busy-poll` is on and the node has a spare CPU for it.")},
     {COUNTER(.info = "busy_poll_seconds", .metric = "busy_poll_seconds_total", SECONDS,
              NODE(polled_us),

@@ -10,7 +10,7 @@
 #include "storage/base/mem.h"
 
 #define BODY_SIZE_MAX (8u * KIB)
-#define BEHIND_SIZE (2u * MIB) /* peer backlog above which no entries are sent */
+#define BACKLOG_SIZE (2u * MIB) /* peer backlog above which no entries are sent */
 
 void slowlog_init(struct slowlog *slowlog)
 {
@@ -55,8 +55,8 @@ const char *slowlog_address(struct core *core, const struct session *session)
     return peer != NULL ? peer->identity.client_address : "";
 }
 
-static void put_rest(struct core *core, struct buf *body, const struct session *session,
-                     const char *trace, const struct slice *args, uint32_t count)
+static void put_client_and_args(struct core *core, struct buf *body, const struct session *session,
+                                const char *trace, const struct slice *args, uint32_t count)
 {
     const bool is_long = count > SLOWLOG_ARGS_MAX;
     const uint32_t shown = is_long ? SLOWLOG_ARGS_MAX - 1 : count;
@@ -90,7 +90,7 @@ static void put_call(struct core *core, struct buf *body, const struct session *
     if (call->command->kind == COMMAND_ACL_CHANGE) {
         names[0] = slice_text("ACL");
         memcpy(names + 1, call->args + 1, 2 * sizeof *names);
-        put_rest(core, body, session, trace, names, 3);
+        put_client_and_args(core, body, session, trace, names, 3);
     } else if (call->command->name[0] == '\r') {
         const uint32_t parts = (commandstats->seen & COMMANDSTATS_PARTS) != 0
                                    ? (uint32_t)commandstats->parts.size / 2
@@ -100,9 +100,9 @@ static void put_call(struct core *core, struct buf *body, const struct session *
                                                  commandstats_part_at(commandstats, i), texts[i]);
             names[i + 1] = slice_text(name != NULL ? name : "");
         }
-        put_rest(core, body, session, trace, names, parts + 1);
+        put_client_and_args(core, body, session, trace, names, parts + 1);
     } else {
-        put_rest(core, body, session, trace, call->args, call->count);
+        put_client_and_args(core, body, session, trace, call->args, call->count);
     }
 }
 
@@ -119,15 +119,15 @@ static void add(struct core *core, struct slice body, uint64_t node)
     slowlog_cut(slowlog, core->config->slowlog_max);
 }
 
-static void note_stall(struct core *core, const struct session *session,
-                       const struct command *command, uint64_t ms)
+static void record_stall(struct core *core, const struct session *session,
+                         const struct command *command, uint64_t ms)
 {
     const char *inner = command->kind == COMMAND_ACL_CHANGE ? "acl" : "exec";
-    const struct stalls_command told = {.name = command->name[0] == '\r' ? inner : command->name,
+    const struct stalls_command slow = {.name = command->name[0] == '\r' ? inner : command->name,
                                         .client = slowlog_address(core, session),
                                         .client_name = session->name != NULL ? session->name : "",
                                         .trace = traceparent_of(session, command)};
-    stalls_command(core, ms, &told);
+    stalls_command(core, ms, &slow);
 }
 
 void slowlog_note(struct core *core, const struct session *session,
@@ -135,13 +135,13 @@ void slowlog_note(struct core *core, const struct session *session,
 {
     struct buf body = {0};
     const bool is_slow_here = us >= core->config->slowlog_us;
-    const bool is_slow_there = session_is_proxy(session) && us >= session->origin_slow_us;
-    if (us >= 1000) note_stall(core, session, call->command, us / 1000);
-    if (!is_slow_here && !is_slow_there) return;
+    const bool is_slow_at_origin = session_is_proxy(session) && us >= session->origin_slow_us;
+    if (us >= 1000) record_stall(core, session, call->command, us / 1000);
+    if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
     if (is_slow_here) add(core, buf_slice(&body), core->identity.node_id);
-    struct peer *peer = is_slow_there ? peers_find(&core->peers, session->origin_node) : NULL;
-    if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BEHIND_SIZE) {
+    struct peer *peer = is_slow_at_origin ? peers_find(&core->peers, session->origin_node) : NULL;
+    if (peer != NULL && peer->level >= WIRE_LEVEL_TYPES && peer_queued(peer) < BACKLOG_SIZE) {
         (void)peer_send(&core->peers, peer, WIRE_SLOW,
                         buf_slice(&body)); /* On failure, that node's slow log misses the entry. */
     }

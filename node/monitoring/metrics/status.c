@@ -110,10 +110,10 @@ static void status_json(const struct core *core, const struct status *status, st
     json_end(&json);
 }
 
-void status_deny_client(const struct core *core, const char *whose, struct buf *out)
+void status_deny_client(const struct core *core, const char *purpose, struct buf *out)
 {
     const char *client = status_client(&core->peers.self, false);
-    buf_printf(out, "-DENIED this port is for %s; clients are served at %s\r\n", whose,
+    buf_printf(out, "-DENIED this port is for %s; clients are served at %s\r\n", purpose,
                client[0] != 0 ? client : status_client(&core->peers.self, true));
 }
 
@@ -130,7 +130,7 @@ int status_http(struct core *core, const char *path, struct buf *body, const cha
         status_deny_client(core, "HTTP", body);
         return 400;
     }
-    if (page_answer(path, body, type)) return 200;
+    if (page_get(path, body, type)) return 200;
     const bool is_repairing = repair_records_active(&core->shard);
     if (!is_repairing && (core->shard.store == NULL || core->shard.replica == NULL)) {
         buf_text(body, "not started\n");

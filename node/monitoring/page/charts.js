@@ -1,10 +1,10 @@
-// The charts of /overview/history. They share one cursor, which the pointer or the arrow keys move; the legends have
+// The charts of /overview/history. They share one cursor, which the pointer or the arrow keys move; the legends show
 // the values at the cursor. For a screen reader each chart is a slider over time.
 
 import { byId, copyOf, html, setAttribute, setText, svg } from "./dom.js";
 import { brief, bytes, clock, count, isKnown, micros } from "./units.js";
 
-// The first line is solid over an area, the second dashed. least: the axis never ends below it.
+// The first line is solid over an area, the second dashed. least is the minimum top of the y axis.
 const CHARTS = [
   { title: "Throughput", format: count, axis: (value) => `${brief(value)}/s`, least: 2,
     lines: [["commands_s", "commands/s"], ["errors_s", "errors/s"]] },
@@ -19,7 +19,7 @@ let spanMs = 0;
 let marks = []; // times of leader changes
 let cursorMs = null; // a time, so that the cursor stays on its point while the chart moves on
 
-// Points are counted in steps back from the newest, which is 0. The time of a point is when its step begins.
+// Points are counted in steps back from the newest, which is 0. A point's time is the start of its step.
 const stepsMax = () => Math.round(spanMs / history.step_ms) - 1;
 const timeAt = (back) => history.end_ms - (back + 1) * history.step_ms;
 const valueAt = (field, back) => history[field]?.[history[field].length - 1 - back] ?? null;
@@ -30,7 +30,7 @@ const valuesOf = (field) => Array.from({ length: stepsMax() + 1 }, (_, back) => 
 // The newest step may have only just begun.
 const newest = ({ lines }) => (isKnown(valueAt(lines[0][0], 0)) ? 0 : 1);
 
-// Round values from 0 to at least peak.
+// Returns round axis values from 0 to at least peak.
 function ticksUpTo(peak, isBinary, countMax) {
   const rough = peak / countMax;
   const power = isBinary ? 2 ** Math.floor(Math.log2(rough)) : 10 ** Math.floor(Math.log10(rough));
@@ -49,7 +49,7 @@ function runsOf(values, { x, y }) {
 }
 
 function timeAxis({ x, left, right, bottom }) {
-  const labelMs = (spanMs * 52) / (right - left); // what the width of a label stands for
+  const labelMs = (spanMs * 52) / (right - left); // time span that one label covers
   const every = 60000 * ([1, 2, 5, 10, 15, 30].find((minutes) => minutes * 60000 >= labelMs) ?? 60);
   const parts = [];
   for (let time = Math.ceil(timeAt(stepsMax()) / every) * every; time <= timeAt(0); time += every) {

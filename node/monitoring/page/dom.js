@@ -43,7 +43,7 @@ export function isSelected(element) {
 
 const keys = new WeakMap();
 
-// Gives parent one child for each item, in their order. An item keeps its element as long as it keeps its key.
+// Renders one child of parent per item, in order. An element is reused while its key stays the same.
 export function setList(parent, items, keyOf, create, update) {
   const counts = new Map();
   const wanted = new Map(items.map((item) => {

@@ -90,7 +90,7 @@ function updateCell(cell, { main, sub = "", level, link, share }) {
 
 byId("columns").append(...COLUMNS.map(([title, kind]) => html("th", { role: "columnheader", scope: "col", class: kind }, title)));
 
-// By name, so that no row moves when roles change.
+// Rows are ordered by name, so that no row moves when roles change.
 export const sorted = (members) => [...members].sort((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 
 export function showMembers(overview) {

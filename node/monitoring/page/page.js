@@ -7,7 +7,7 @@ import { clock, count, duration, isKnown, micros, moment, zone } from "./units.j
 import { verdictOf, verdictOfFailure } from "./verdict.js";
 
 const EVERY_MS = 1000;
-const TIMEOUT_MS = 4000; // a node that hangs keeps its connections open
+const TIMEOUT_MS = 4000; // a hung node keeps its connections open
 const NONSENSE = { status: 200, text: "not a valid overview" };
 const SEVERITIES = { note: "Note", warning: "Warning", critical: "Critical" };
 
@@ -83,7 +83,7 @@ function currentVerdict(isLive) {
   if (isLive) return verdictOf(overview);
   if (failure && (!isPaused || failure.status === 401)) return verdictOfFailure(failure, overview?.node);
   if (isPaused) return { level: "unknown", headline: "Paused", detail: "Nothing on this page changes until you resume." };
-  // At first, and when a tab was hidden or the machine slept.
+  // This applies on first load, and after the tab was hidden or the machine slept.
   return { level: "unknown", headline: "Loading", detail: "Waiting for the node to respond.", isPassing: true };
 }
 
@@ -117,7 +117,7 @@ function showState() {
 
 // ---- polling -------------------------------------------------------------------------------------------------------
 
-// { value }, or a failure: { status, text }, with status 0 when no answer came.
+// Returns { value }, or { status, text } on failure. Status 0 means no response.
 async function get(path, controller) {
   const limit = setTimeout(() => controller.abort(), TIMEOUT_MS);
   try {
