@@ -38,16 +38,18 @@
 #define PROCESS(field) VALUE(METRIC_OF_PROCESS, struct metrics, process.field)
 #define CLIENTS(field) VALUE(METRIC_OF_CLIENTS, struct metrics, clients.field)
 #define DISK(field) VALUE(METRIC_OF_DISK, struct metrics, disk.field)
-#define HANDLES(field) VALUE(METRIC_OF_HANDLES, struct metrics, handles.field)
+#define FDS(field) VALUE(METRIC_OF_FDS, struct metrics, fds.field)
 #define BY(name, function) .label = (name), .series = (function)
+#define MEMBER(which) BY("member", metrics_of_member), .column = (which)
+#define FAMILY(which) BY("family", metrics_of_family), .column = (which)
 
 /* ---- lists ---------------------------------------------------------------------------------------------------- */
 
 static void put_followers(struct core *core, struct buf *out)
 {
-    const bool leads = replica_role(core->shard.replica) == REPLICA_LEADER;
+    const bool is_leader = replica_role(core->shard.replica) == REPLICA_LEADER;
     uint32_t count = 0;
-    for (uint32_t i = 0; leads && i < core->peers.count; i++) {
+    for (uint32_t i = 0; is_leader && i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
         struct config_address client = {0};
         if (!peer->is_known || !peer->is_connected) continue;
@@ -108,10 +110,10 @@ static const struct metric server[] = {
            .help = "Always 1. The label holds the node's version.")},
     {GAUGE(.metric = "process_start_time_seconds", .is_standard = true, MS, PROCESS(started_ms),
            .needs_no_store = true, .help = "Start time of the node as Unix time.")},
-    {GAUGE(.metric = "process_open_fds", .is_standard = true, HANDLES(count),
-           .needs_no_store = true, .help = "Open file descriptors.",
+    {GAUGE(.metric = "process_open_fds", .is_standard = true, FDS(count), .needs_no_store = true,
+           .help = "Open file descriptors.",
            .act = "Above 80% of `process_max_fds`, raise the limit")},
-    {GAUGE(.metric = "process_max_fds", .is_standard = true, HANDLES(max), .needs_no_store = true,
+    {GAUGE(.metric = "process_max_fds", .is_standard = true, FDS(max), .needs_no_store = true,
            .help = "File descriptor limit.")},
 };
 
@@ -152,7 +154,7 @@ static const struct metric memory[] = {
                    "loaded counts twice.",
            .act = "If it stays at 1,000 or more, look for an application that embeds data in "
                   "script text")},
-    {GAUGE(.info = "lazyfree_pending_objects", NODE(trash),
+    {GAUGE(.info = "lazyfree_pending_objects", NODE(garbage),
            .help = "Large collections not attached to a key, because they are being deleted or a "
                    "time-sliced command is still building them.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
@@ -259,7 +261,7 @@ static const struct metric persistence[] = {
            .act = "Below 1.25 times `segment-size`, even deletes are rejected. Add disk space")},
     {TEXT(.info = "disk_io", NODE(disk_io),
           .help = "How small log writes are submitted to the kernel: `uring` or `thread`.")},
-    {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(hangs),
+    {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(is_disk_hung),
            .help = "1 while a log write has been pending for more than a second.",
            .act = "If 1, check the disk and other processes that use it")},
     {GAUGE(.info = "log_write_max_us", .metric = "log_write_max_seconds",
@@ -435,7 +437,7 @@ static const struct metric stats[] = {
              .help = "Commands executed on this node that modified keys.")},
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands executed on this node that modified no keys.")},
-    {GAUGE(.info = "short_of_processors", NODE(is_short),
+    {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
            .help = "1 if, in the last minute, the node waited 20 ms for a CPU within one second.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
              .help = "Log entries delayed by a millisecond to batch more writes, because the node "
@@ -507,28 +509,28 @@ static const struct metric replication[] = {
            .help = "Same as `log_applied_index`.")},
     {TEXT(.info = "master_replid", NODE(run_id), .help = "Same as `run_id`.")},
     {GAUGE(.info = "master_repl_offset", NODE(applied), .help = "Same as `log_applied_index`.")},
-    {GAUGE(.metric = "member_connected", BY("member", metrics_of_member_connected),
+    {GAUGE(.metric = "member_connected", MEMBER(PEER_METRIC_CONNECTED),
            .help = "1 while this node is connected to the member.",
            .act = "If 0 for a minute, run `kvctl doctor`")},
-    {GAUGE(.metric = "member_lag_entries", BY("member", metrics_of_member_lag_entries),
+    {GAUGE(.metric = "member_lag_entries", MEMBER(PEER_METRIC_LAG_ENTRIES),
            .help = "On the leader: lower bound of the log entries that the member is missing.")},
-    {GAUGE(.metric = "member_lag_seconds", MS, BY("member", metrics_of_member_lag_ms),
+    {GAUGE(.metric = "member_lag_seconds", MS, MEMBER(PEER_METRIC_LAG_MS),
            .help = "On the leader: lower bound of the age of the oldest entry that the member is "
                    "missing. Lag below one second is reported as 0.",
            .act = "Above 10 seconds, check the member's disk and network")},
-    {GAUGE(.metric = "member_round_trip_seconds", US, BY("member", metrics_of_member_round_trip),
+    {GAUGE(.metric = "member_round_trip_seconds", US, MEMBER(PEER_METRIC_ROUND_TRIP),
            .help = "Latest round-trip time to the member, measured once per second.",
            .act = "Above a tenth of `election-timeout`, check for a slow network or an overloaded "
                   "node")},
-    {COUNTER(.metric = "member_sent_bytes_total", BYTES, BY("member", metrics_of_member_sent),
+    {COUNTER(.metric = "member_sent_bytes_total", BYTES, MEMBER(PEER_METRIC_SENT),
              .help = "Bytes sent to the member.")},
-    {COUNTER(.metric = "member_received_bytes_total", BYTES,
-             BY("member", metrics_of_member_received), .help = "Bytes received from the member.")},
+    {COUNTER(.metric = "member_received_bytes_total", BYTES, MEMBER(PEER_METRIC_RECEIVED),
+             .help = "Bytes received from the member.")},
 };
 
 static const struct metric raft[] = {
     {TEXT(.info = "raft_role", NODE(role), .help = "`leader`, `follower` or `candidate`.")},
-    {GAUGE(.metric = "leader", NODE(leads), .help = "1 while this node is the leader.",
+    {GAUGE(.metric = "leader", NODE(is_leader), .help = "1 while this node is the leader.",
            .act = "If the sum over all nodes is 0 for more than 10 seconds, the cluster is "
                   "unavailable")},
     {GAUGE(.info = "raft_term", .metric = "term", NODE(term), .help = "Current Raft term.",
@@ -597,7 +599,7 @@ static const struct metric cpu[] = {
              .help = "System (kernel) CPU time used by the node.")},
     {COUNTER(.info = "used_cpu_user", SECONDS, PROCESS(user_us),
              .help = "User CPU time used by the node.")},
-    {GAUGE(.info = "busy_poll_enabled", NODE(polls),
+    {GAUGE(.info = "busy_poll_enabled", NODE(is_polling),
            .help = "1 if `busy-poll` is on and the node has a spare CPU for it.")},
     {COUNTER(.info = "busy_poll_seconds", .metric = "busy_poll_seconds_total", SECONDS,
              NODE(polled_us),
@@ -609,12 +611,12 @@ static const struct metric cpu[] = {
 static const struct metric commandstats[] = {
     {LIST(.info = "cmdstat_*", .list = cmd_latency_commands,
           .help = "One line per command: calls, microseconds, rejected calls and failed calls.")},
-    {COUNTER(.metric = "family_commands_total", BY("family", metrics_of_family_commands),
+    {COUNTER(.metric = "family_commands_total", FAMILY(FAMILY_CALLS),
              .help = "Commands by their `COMMAND DOCS` group. A forwarded command counts on the "
                      "leader.")},
-    {COUNTER(.metric = "family_errors_total", BY("family", metrics_of_family_errors),
+    {COUNTER(.metric = "family_errors_total", FAMILY(FAMILY_ERRORS),
              .help = "Rejected or failed commands by their `COMMAND DOCS` group.")},
-    {HISTOGRAM(.metric = "family_seconds", BY("family", metrics_of_family_times),
+    {HISTOGRAM(.metric = "family_seconds", FAMILY(FAMILY_TIMES),
                .help = "Command execution time by `COMMAND DOCS` group, excluding waits.")},
 };
 
