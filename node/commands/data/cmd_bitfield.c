@@ -5,7 +5,7 @@
 #include "node/types/bitmap.h"
 #include "storage/base/limits.h"
 
-#define MARGIN_SIZE 8u /* A number that has a bit in some byte reaches no further from it. */
+#define MARGIN_SIZE 8u /* A field that overlaps a byte extends at most this far from it. */
 
 enum verb { VERB_GET, VERB_SET, VERB_INCRBY };
 enum overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
@@ -15,9 +15,9 @@ struct step {
     enum overflow overflow;
     bool is_signed;
     uint32_t width;
-    uint64_t place;
+    uint64_t bit_offset;
     int64_t operand;
-    /* Its reply. */
+    /* The reply to this step. */
     bool has_failed;
     int64_t result;
 };
@@ -26,17 +26,17 @@ struct plan {
     struct step *steps;
     uint32_t count;
     uint64_t write_offset,
-        write_end; /* Bytes that steps write to lie in between; an end of 0: none. */
+        write_end; /* The byte range that steps write. An end of 0 means no writes. */
 };
 
-/* A copy of those bytes with their margins: each number that may change lies wholly within it. */
+/* A copy of the written range plus margins, so that it fully contains every field that may change. */
 struct window {
     uint8_t *bytes;
     uint64_t offset, size;
     bool is_changed;
 };
 
-/* ---- arguments: whatever is wrong with them ends the task ----------------------------------------------- */
+/* ---- arguments; an invalid one aborts the task ----------------------------------------------------------- */
 
 static enum overflow read_overflow(struct eval *eval, struct slice word)
 {
@@ -72,7 +72,7 @@ static struct step read_step(struct eval *eval, uint32_t at, enum overflow overf
         task_fail(eval, "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is "
                         "not supported but i64 is.");
     }
-    if (!cmd_bits_place(eval, at + 2, step.width, &step.place)) task_abort(eval);
+    if (!cmd_bits_place(eval, at + 2, step.width, &step.bit_offset)) task_abort(eval);
     if (step.verb != VERB_GET && !eval_int(eval, at + 3, &step.operand)) task_abort(eval);
     return step;
 }
@@ -93,8 +93,8 @@ static struct plan read_plan(struct eval *eval)
         plan.steps[plan.count++] = step;
         at += step.verb == VERB_GET ? 3 : 4;
         if (step.verb == VERB_GET) continue;
-        const uint64_t end = (step.place + step.width + 7) / 8;
-        if (step.place / 8 < plan.write_offset) plan.write_offset = step.place / 8;
+        const uint64_t end = (step.bit_offset + step.width + 7) / 8;
+        if (step.bit_offset / 8 < plan.write_offset) plan.write_offset = step.bit_offset / 8;
         if (end > plan.write_end) plan.write_end = end;
     }
     return plan;
@@ -102,14 +102,14 @@ static struct plan read_plan(struct eval *eval)
 
 /* ---- arithmetic ----------------------------------------------------------------------------------------- */
 
-/* The lowest of @bits as a number of the step's type. */
+/* Truncates @bits to the step's integer type. */
 static int64_t wrapped(const struct step *step, uint64_t bits)
 {
     const uint32_t spare = 64 - step->width;
     return step->is_signed ? (int64_t)(bits << spare) >> spare : (int64_t)(bits << spare >> spare);
 }
 
-/* What the step makes of @old. False: it fails. */
+/* Applies the step to @old. Returns false on overflow with OVERFLOW FAIL. */
 static bool compute(const struct step *step, int64_t old, int64_t *number)
 {
     const int64_t base = step->verb == VERB_INCRBY ? old : 0;
@@ -118,7 +118,7 @@ static bool compute(const struct step *step, int64_t old, int64_t *number)
     if (!__builtin_add_overflow(base, step->operand, number) && *number >= min && *number <= max) {
         return true;
     }
-    /* As in Redis, what an unsigned number is set to is read as unsigned. */
+    /* As in Redis, SET on an unsigned field treats its operand as unsigned. */
     const bool is_above = step->operand > 0 || (step->verb == VERB_SET && !step->is_signed);
     if (step->overflow == OVERFLOW_SAT) *number = is_above ? max : min;
     *number = wrapped(step, (uint64_t)*number);
@@ -128,23 +128,23 @@ static bool compute(const struct step *step, int64_t old, int64_t *number)
 static void run_step(struct step *step, struct slice value, struct window *window)
 {
     const uint64_t first = 8 * window->offset;
-    if (step->place < first || step->place + step->width > first + 8 * window->size) {
-        step->result = wrapped(step, bitmap_get(value, step->place, step->width));
+    if (step->bit_offset < first || step->bit_offset + step->width > first + 8 * window->size) {
+        step->result = wrapped(step, bitmap_get(value, step->bit_offset, step->width));
         return;
     }
     const struct slice bytes = slice_of(window->bytes, window->size);
-    const int64_t old = wrapped(step, bitmap_get(bytes, step->place - first, step->width));
+    const int64_t old = wrapped(step, bitmap_get(bytes, step->bit_offset - first, step->width));
     int64_t number = old;
     step->has_failed = step->verb != VERB_GET && !compute(step, old, &number);
     step->result = step->verb == VERB_INCRBY ? number : old;
     if (step->has_failed || number == old) return;
-    bitmap_set(window->bytes, step->place - first, step->width, (uint64_t)number);
+    bitmap_set(window->bytes, step->bit_offset - first, step->width, (uint64_t)number);
     window->is_changed = true;
 }
 
 /* ---- the command ---------------------------------------------------------------------------------------- */
 
-/* It holds zeros. */
+/* Returns a zero-filled window. */
 static struct window open_window(struct eval *eval, const struct plan *plan)
 {
     struct window window = {0};
@@ -178,14 +178,14 @@ void cmd_bitfield(struct eval *eval)
     struct slice old;
     const struct plan plan = read_plan(eval);
     struct window window = open_window(eval, &plan);
-    /* Nothing pauses from here on, so the value is read where it lies. */
+    /* The task does not yield from here on, so the value is read in place. */
     if (!cmd_find_string(eval, eval->args[1], &item, &old)) task_abort(eval);
     if (window.size > 0 && old.size > window.offset) {
         const uint64_t size = old.size - window.offset;
         memcpy(window.bytes, old.data + window.offset, size < window.size ? size : window.size);
     }
     for (uint32_t i = 0; i < plan.count; i++) run_step(&plan.steps[i], old, &window);
-    /* As in Redis the value grows for a step that fails, too. */
+    /* As in Redis, the value grows even for a failed step. */
     if (window.is_changed || plan.write_end > old.size) {
         const struct slice bytes = slice_of(window.bytes, plan.write_end - window.offset);
         if (!cmd_overwrite(eval, &item, old, window.offset, bytes)) task_abort(eval);

@@ -5,7 +5,7 @@
 #include "node/types/bitmap.h"
 #include "storage/base/limits.h"
 
-#define PIECE_SIZE (256u * KIB) /* looked at without a pause */
+#define PIECE_SIZE (256u * KIB) /* Bytes scanned without yielding. */
 #define PIECE_BITS (8u * PIECE_SIZE)
 
 static uint64_t smaller(uint64_t a, uint64_t b)
@@ -15,15 +15,15 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 
 /* ---- one bit -------------------------------------------------------------------------------------------- */
 
-bool cmd_bits_place(struct eval *eval, uint32_t at, uint32_t width, uint64_t *place)
+bool cmd_bits_place(struct eval *eval, uint32_t at, uint32_t width, uint64_t *bit_offset)
 {
     struct slice text = eval->args[at];
     int64_t number = 0;
     const bool is_scaled = width > 0 && text.size > 0 && text.data[0] == '#';
     if (is_scaled) text = slice_of(text.data + 1, text.size - 1);
     if (!slice_int64(text, &number) || number < 0 ||
-        __builtin_mul_overflow((uint64_t)number, is_scaled ? width : 1, place) ||
-        *place >= BITMAP_BITS_MAX) {
+        __builtin_mul_overflow((uint64_t)number, is_scaled ? width : 1, bit_offset) ||
+        *bit_offset >= BITMAP_BITS_MAX) {
         return eval_error(eval, "ERR bit offset is not an integer or out of range");
     }
     return true;
@@ -33,29 +33,29 @@ void cmd_getbit(struct eval *eval)
 {
     struct item item;
     struct slice value;
-    uint64_t place = 0;
-    if (!cmd_bits_place(eval, 2, 0, &place)) return;
+    uint64_t bit_offset = 0;
+    if (!cmd_bits_place(eval, 2, 0, &bit_offset)) return;
     if (!cmd_find_string(eval, eval->args[1], &item, &value)) return;
-    resp_put_int(eval->out, (int64_t)bitmap_get(value, place, 1));
+    resp_put_int(eval->out, (int64_t)bitmap_get(value, bit_offset, 1));
 }
 
 void cmd_setbit(struct eval *eval)
 {
     struct item item;
     struct slice old;
-    uint64_t place = 0;
+    uint64_t bit_offset = 0;
     int64_t bit = 0;
-    if (!cmd_bits_place(eval, 2, 0, &place)) return;
+    if (!cmd_bits_place(eval, 2, 0, &bit_offset)) return;
     if (!slice_int64(eval->args[3], &bit) || bit < 0 || bit > 1) {
         eval_error(eval, "ERR bit is not an integer or out of range");
         return;
     }
     if (!cmd_find_string(eval, eval->args[1], &item, &old)) return;
-    const int64_t old_bit = (int64_t)bitmap_get(old, place, 1);
-    const uint64_t offset = place / 8;
+    const int64_t old_bit = (int64_t)bitmap_get(old, bit_offset, 1);
+    const uint64_t offset = bit_offset / 8;
     if (bit != old_bit || offset >= old.size) {
         uint8_t byte = offset < old.size ? old.data[offset] : 0;
-        bitmap_set(&byte, place % 8, 1, (uint64_t)bit);
+        bitmap_set(&byte, bit_offset % 8, 1, (uint64_t)bit);
         if (!cmd_overwrite(eval, &item, old, offset, slice_of(&byte, 1))) return;
     }
     resp_put_int(eval->out, old_bit);
@@ -63,14 +63,14 @@ void cmd_setbit(struct eval *eval)
 
 /* ---- ranges --------------------------------------------------------------------------------------------- */
 
-/* As it is asked for: both ends belong to it, and count from the end of the value when they are negative. */
+/* The requested range. Both ends are inclusive; negative ones count from the end of the value. */
 struct range {
     int64_t start, stop;
     int64_t unit; /* bits */
 };
 
-/* What is left of it to look at, in bits. */
-struct stretch {
+/* The bits that remain to be scanned. */
+struct span {
     const uint8_t *bytes;
     uint64_t first, end;
 };
@@ -89,22 +89,22 @@ static int64_t read_unit(struct eval *eval, uint32_t at)
     return 1;
 }
 
-/* A single piece is read where @value lies. More of them have to outlast pauses. */
-static struct stretch stretch_of(struct eval *eval, struct slice value, struct range range)
+/* A single piece is read in place. A longer span needs a value that stays valid across yields. */
+static struct span span_of(struct eval *eval, struct slice value, struct range range)
 {
     if (!cmd_clamp_range((int64_t)value.size * 8 / range.unit, &range.start, &range.stop)) {
-        return (struct stretch){0};
+        return (struct span){0};
     }
     const uint64_t first = (uint64_t)(range.start * range.unit);
     const uint64_t end = (uint64_t)((range.stop + 1) * range.unit);
     if (end - first > PIECE_BITS) CHECK(task_string(eval, eval->args[1], &value));
-    return (struct stretch){.bytes = value.data, .first = first, .end = end};
+    return (struct span){.bytes = value.data, .first = first, .end = end};
 }
 
-static void pass_to(struct eval *eval, struct stretch *stretch, uint64_t place)
+static void advance_to(struct eval *eval, struct span *span, uint64_t bit_offset)
 {
-    task_work(eval, (place - stretch->first) / 8 / BUDGET_BITMAP_BYTES_PER_UNIT);
-    stretch->first = place;
+    task_work(eval, (bit_offset - span->first) / 8 / BUDGET_BITMAP_BYTES_PER_UNIT);
+    span->first = bit_offset;
 }
 
 static uint64_t count_ones(struct eval *eval, struct slice value)
@@ -116,15 +116,15 @@ static uint64_t count_ones(struct eval *eval, struct slice value)
     range.stop = read_int(eval, 3, -1);
     if (range.start < 0 && range.start > range.stop) return 0;
     range.unit = read_unit(eval, 4);
-    for (struct stretch left = stretch_of(eval, value, range); left.first < left.end;) {
+    for (struct span left = span_of(eval, value, range); left.first < left.end;) {
         const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
         count += bitmap_count(left.bytes, left.first, end);
-        pass_to(eval, &left, end);
+        advance_to(eval, &left, end);
     }
     return count;
 }
 
-/* As in Redis 7.2 nobody looks at the range when there is no key. */
+/* As in Redis 7.2, the range is not validated if the key is missing. */
 void cmd_bitcount(struct eval *eval)
 {
     struct item item;
@@ -140,13 +140,13 @@ static int64_t find_bit(struct eval *eval, struct slice value, bool bit)
     range.start = read_int(eval, 3, 0);
     range.unit = read_unit(eval, 5);
     range.stop = read_int(eval, 4, -1);
-    struct stretch left = stretch_of(eval, value, range);
+    struct span left = span_of(eval, value, range);
     while (left.first < left.end) {
         const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
-        pass_to(eval, &left, bitmap_find(left.bytes, left.first, end, bit));
+        advance_to(eval, &left, bitmap_find(left.bytes, left.first, end, bit));
         if (left.first < end) return (int64_t)left.first;
     }
-    /* A range that names no end goes on into the zeros behind the value. */
+    /* A range without an explicit end extends into the zero padding after the value. */
     return !bit && eval->count < 5 && left.end > 0 ? (int64_t)left.end : -1;
 }
 
@@ -178,7 +178,7 @@ static enum bitmap_op read_op(struct eval *eval)
     return op;
 }
 
-/* Both go on in zeros. So the result of AND is only as long as the shorter one. */
+/* Both operands are implicitly zero-padded, so the result of AND is only as long as the shorter one. */
 static void combine(struct eval *eval, enum bitmap_op op, struct buf *result, struct slice source)
 {
     if (op == BITMAP_AND) result->size = source.size = smaller(result->size, source.size);

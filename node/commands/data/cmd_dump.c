@@ -9,7 +9,7 @@
 #define DUMP_SIZE_MAX (VALUE_SIZE_MAX + MIB)
 #define FREQUENCY_MAX 255
 
-static void work(void *eval, uint64_t size)
+static void charge_work(void *eval, uint64_t size)
 {
     task_work(eval, 1 + size / BUDGET_RDB_BYTES_PER_UNIT);
 }
@@ -27,7 +27,7 @@ static uint64_t unix_of(struct moment now, uint64_t expiry)
     return expiry != 0 ? now.wall_ms + (uint64_t)moment_left(now, expiry) : 0;
 }
 
-static uint64_t first_due(struct collection *hash, struct moment now)
+static uint64_t earliest_expiry(struct collection *hash, struct moment now)
 {
     struct collection_walk *walk = collection_walk(hash, 0, collection_count(hash), WALK_NAMES);
     struct element field;
@@ -39,7 +39,7 @@ static uint64_t first_due(struct collection *hash, struct moment now)
     return due_ms;
 }
 
-/* Both give false when the key is gone. */
+/* This and dump_string() return false if the key does not exist. */
 static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
 {
     struct collection *collection = collection_open(eval, eval->args[1], writer->type);
@@ -47,7 +47,7 @@ static bool dump_collection(struct eval *eval, struct rdb_writer *writer)
     const struct moment now = eval->now;
     struct element element;
     if (count == 0) return false;
-    if (type_table[writer->type].has_expiry) writer->due_ms = first_due(collection, now);
+    if (type_table[writer->type].has_expiry) writer->due_ms = earliest_expiry(collection, now);
     rdb_write_begin(writer, count);
     struct collection_walk *walk = collection_walk(collection, 0, count, 0);
     while (collection_next(walk, &element)) {
@@ -69,7 +69,7 @@ static bool dump_string(struct eval *eval, const struct rdb_writer *writer)
 
 void cmd_dump(struct eval *eval)
 {
-    const struct rdb_room room = {.work = work, .context = eval};
+    const struct rdb_room room = {.work = charge_work, .context = eval};
     const struct item item = eval_peek(eval, eval->args[1]);
     struct rdb_writer writer = {.out = task_buf(eval), .room = &room, .type = item.type};
     if (item.type == KEY_STREAM) {
@@ -92,15 +92,15 @@ struct options {
     bool replaces, is_absolute, has_idle_time, has_frequency;
 };
 
-static int64_t number_at(struct eval *eval, uint32_t at, int64_t most, const char *refusal)
+static int64_t number_at(struct eval *eval, uint32_t at, int64_t max, const char *error)
 {
     int64_t number = 0;
     if (!eval_int(eval, at, &number)) task_abort(eval);
-    if (number < 0 || number > most) task_fail(eval, refusal);
+    if (number < 0 || number > max) task_fail(eval, error);
     return number;
 }
 
-/* Nothing is evicted here, so what Redis evicts by is only verified. */
+/* FlashKV does not evict keys, so IDLETIME and FREQ are only validated. */
 static struct options options_of(struct eval *eval)
 {
     struct options options = {0};
@@ -149,7 +149,7 @@ void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
     if (reader->status != RDB_OK || reader->count == 0) task_fail(eval, DUMP_BAD_FORMAT);
 }
 
-/* As rdb_read(), but what is wrong ends the task. */
+/* Like rdb_read(), but aborts the task on an error. */
 static bool next(struct eval *eval, struct rdb_reader *reader, struct element *element)
 {
     task_work(eval, 1);
@@ -171,7 +171,7 @@ static void restore_string(struct eval *eval, struct rdb_reader *reader, uint64_
 {
     const struct slice key = eval->args[1];
     struct element string;
-    (void)next(eval, reader, &string); /* There is one, or the task ends. */
+    (void)next(eval, reader, &string); /* Yields the string or aborts the task. */
     if (!eval_key_fits(eval, key) || !eval_value_fits(eval, string.value.size)) task_abort(eval);
     const struct item before = eval_find(eval, key);
     if (!eval_put_pieces(eval, key, &string.value, 1, expiry_ms, &before)) task_abort(eval);
@@ -199,7 +199,7 @@ void cmd_restore(struct eval *eval)
     const struct rdb_room room = {.name = task_buf(eval),
                                   .value = task_buf(eval),
                                   .size_max = VALUE_SIZE_MAX,
-                                  .work = work,
+                                  .work = charge_work,
                                   .context = eval};
     struct rdb_value value;
     struct rdb_reader reader;

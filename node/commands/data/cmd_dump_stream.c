@@ -12,7 +12,7 @@ static void write_item(struct eval *eval, const struct rdb_stream_writer *writer
     rdb_stream_write(writer, item);
 }
 
-/* Of all consumers with what is known of each entry; of one only the ids. */
+/* Writes the group's pending entries in full if @consumer is 0, otherwise only that consumer's ids. */
 static void dump_pending(const struct rdb_stream_writer *writer, const struct group *group,
                          uint64_t consumer)
 {
@@ -85,10 +85,11 @@ void cmd_dump_stream(struct eval *eval, const struct rdb_writer *to)
 
 /* ---- RESTORE -------------------------------------------------------------------------------------------- */
 
-struct restoring {
+struct restore_state {
     struct entries stream;
     bool is_old;
-    struct group group; /* Of these two only the numbers last. */
+    struct group
+        group; /* Only the numbers of the group and the consumer stay valid between items. */
     struct consumer consumer;
 };
 
@@ -97,20 +98,20 @@ static int64_t log_time(const struct eval *eval, int64_t unix_ms)
     return stream_log_time(eval->now, unix_ms < 0 ? 0 : unix_ms);
 }
 
-static void restore_group(struct restoring *to, const struct rdb_stream_item *item)
+static void restore_group(struct restore_state *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
     if (stream_groups_find(stream, item->bytes, &to->group))
         task_fail(stream->eval, DUMP_BAD_FORMAT);
     to->group.is.last = item->id;
-    /* Without entries it may be the beginning of one that kvctl imports in pieces. */
+    /* A stream without entries may be the first chunk of a kvctl import. */
     to->group.is.read_count = to->is_old && stream->metadata->count > 0
                                   ? stream_groups_place_of(stream, item->id)
                                   : (int64_t)item->count;
     stream_groups_add(&to->group);
 }
 
-static void restore_item(struct restoring *to, const struct rdb_stream_item *item)
+static void restore_item(struct restore_state *to, const struct rdb_stream_item *item)
 {
     const struct entries *stream = &to->stream;
     struct eval *eval = stream->eval;
@@ -145,7 +146,7 @@ void cmd_dump_restore_stream(struct eval *eval, struct rdb_reader *reader, uint6
                              bool has_passed)
 {
     struct rdb_stream from = {.reader = reader, .index = task_buf(eval)};
-    struct restoring to = {.is_old = rdb_stream_is_old(reader)};
+    struct restore_state to = {.is_old = rdb_stream_is_old(reader)};
     struct rdb_stream_item item;
     if (!has_passed) {
         to.stream = stream_entries_create(eval, eval->args[1], expiry_ms);

@@ -9,7 +9,7 @@
 #include "node/util/glob.h"
 
 #define SCAN_COUNT_DEFAULT 10u
-#define BULK_SIZE_MIN 6u /* of an empty string in a reply */
+#define BULK_SIZE_MIN 6u /* The size of an empty bulk string. */
 
 uint64_t cmd_elements_count(struct eval *eval, uint32_t at, int64_t min, const char *error)
 {
@@ -36,11 +36,11 @@ static void put_element(struct eval *eval, struct buf *out, const struct element
     if (is_pair) resp_put_array(out, 2);
     if ((show & SHOW_NAME) != 0) resp_put_bulk(out, element->name);
     if ((show & SHOW_VALUE) != 0) put_value(eval, out, element->value);
-    /* ZSCAN, which has no pairs, gives strings in RESP3, too. */
+    /* ZSCAN has no pairs and returns scores as strings even in RESP3. */
     if ((show & SHOW_SCORE) != 0) score_reply(out, element->score, is_pair ? 3 : 2);
 }
 
-/* All that an element of @type has. */
+/* Returns the SHOW_* flags for all parts of an element of @type. */
 static uint32_t show_of(enum key_type type)
 {
     return SHOW_NAME | (type_table[type].has_value ? SHOW_VALUE : 0) |
@@ -96,7 +96,7 @@ struct scan {
     uint32_t show;
 };
 
-/* What strtoul() takes, as in Redis: clients that hold cursors in signed numbers send negative ones. */
+/* Parses like strtoul(), as Redis does: clients that store cursors in signed integers send negative ones. */
 static bool parse_cursor(struct slice text, uint64_t *cursor)
 {
     const bool has_sign = text.size > 1 && (text.data[0] == '-' || text.data[0] == '+');
@@ -157,7 +157,7 @@ void cmd_elements_scan(struct eval *eval, enum key_type type)
     struct scan scan = {.count = SCAN_COUNT_DEFAULT, .show = show_of(type)};
     if (!parse_cursor(eval->args[2], &scan.cursor)) task_fail(eval, "ERR invalid cursor");
     struct collection *collection = collection_open(eval, eval->args[1], type);
-    /* As in Redis nobody looks at the options when there is no key. */
+    /* As in Redis, the options are not validated if the key is missing. */
     if (collection_count(collection) > 0 && !read_scan_options(eval, type, &scan)) return;
     struct buf *found = task_buf(eval);
     const uint64_t count = scan_step(eval, collection, &scan, found);
@@ -167,7 +167,7 @@ void cmd_elements_scan(struct eval *eval, enum key_type type)
     task_append(eval, eval->out, buf_slice(found));
 }
 
-/* ---- chance --------------------------------------------------------------------------------------------- */
+/* ---- random elements ------------------------------------------------------------------------------------- */
 
 /* Robert Floyd's algorithm, which draws once for each rank. */
 uint64_t *cmd_elements_sample(struct eval *eval, uint64_t total, uint64_t count)
@@ -188,7 +188,7 @@ static void put_at(struct eval *eval, struct collection *collection, uint64_t ra
     put_element(eval, eval->out, &element, show);
 }
 
-static void put_any(struct eval *eval, struct collection *collection, uint32_t show)
+static void put_random(struct eval *eval, struct collection *collection, uint32_t show)
 {
     put_at(eval, collection, shard_random(eval->shard) % collection_count(collection), show);
 }
@@ -201,11 +201,11 @@ static void reply_repeating(struct eval *eval, struct collection *collection, ui
                   "TOOBIG the reply would be longer than output-limit: request fewer elements");
     }
     put_array(eval, count, show);
-    for (uint64_t i = 0; i < count; i++) put_any(eval, collection, show);
+    for (uint64_t i = 0; i < count; i++) put_random(eval, collection, show);
 }
 
-static void reply_different(struct eval *eval, struct collection *collection, uint64_t count,
-                            uint32_t show)
+static void reply_distinct(struct eval *eval, struct collection *collection, uint64_t count,
+                           uint32_t show)
 {
     const uint64_t total = collection_count(collection);
     put_array(eval, count < total ? count : total, show);
@@ -246,12 +246,12 @@ void cmd_elements_random(struct eval *eval, enum key_type type)
     if (!has_count && is_empty) {
         resp_put_null(eval->out, eval->protocol);
     } else if (!has_count) {
-        put_any(eval, collection, show);
+        put_random(eval, collection, show);
     } else if (is_empty) {
         resp_put_array(eval->out, 0);
     } else if (count < 0) {
         reply_repeating(eval, collection, (uint64_t)-count, show);
     } else {
-        reply_different(eval, collection, (uint64_t)count, show);
+        reply_distinct(eval, collection, (uint64_t)count, show);
     }
 }

@@ -3,10 +3,10 @@
 #include "node/commands/data/cmd_expiry.h"
 #include "node/shard/shard.h"
 
-#define FIELD_EXPIRY_MS_MAX ((INT64_C(1) << 46) - 1) /* Redis holds no later one. */
+#define FIELD_EXPIRY_MS_MAX ((INT64_C(1) << 46) - 1) /* Redis' upper limit. */
 #define WORD_SHOWN_MAX 128u
 
-/* What is replied for each field. */
+/* The reply for each field. */
 enum outcome {
     FIELD_ABSENT = -2,
     FIELD_PERSISTENT,
@@ -15,22 +15,22 @@ enum outcome {
     FIELD_DELETED,
 };
 
-/* Which options a command has, before or behind its fields. */
+/* Selects the options that a command accepts before or after its fields. */
 enum form { FORM_HEXPIRE, FORM_HGETEX, FORM_HSETEX };
 
 struct request {
     enum form form;
-    const struct slice *fields; /* Of HSETEX: each with its value behind it. */
+    const struct slice *fields; /* For HSETEX, each field is followed by its value. */
     uint32_t count;
-    bool has_time_option; /* With no expiry it was PERSIST, or KEEPTTL. */
+    bool has_time_option; /* If set without an expiry, the option was PERSIST or KEEPTTL. */
     uint64_t expiry_ms;
     uint32_t conditions; /* cmd_expiry_condition() */
     bool if_none, if_all;
 };
 
-/* ---- arguments: whatever is wrong with them ends the task ----------------------------------------------- */
+/* ---- arguments; an invalid one aborts the task ----------------------------------------------------------- */
 
-/* Of a command without options. */
+/* Parses a command that has no options. */
 static struct request read_plain(struct eval *eval)
 {
     int64_t count = 0;
@@ -58,7 +58,7 @@ static uint64_t read_expiry(struct eval *eval, uint32_t at, enum expiry_kind kin
     return expiry_ms;
 }
 
-/* These return how many arguments they took from @at on; 0: that is not their option. */
+/* The next three parsers return the number of arguments consumed from @at, or 0 if the option is not theirs. */
 
 static uint32_t read_fields(struct eval *eval, uint32_t at, struct request *request)
 {
@@ -77,22 +77,22 @@ static uint32_t read_fields(struct eval *eval, uint32_t at, struct request *requ
         task_fail(eval, is_hexpire ? "ERR Parameter `numFields` should be greater than 0"
                                    : "ERR invalid number of fields");
     }
-    const int64_t taken = 2 + (request->form == FORM_HSETEX ? 2 * count : count);
-    if (taken > eval->count - at) task_fail(eval, "ERR wrong number of arguments");
+    const int64_t consumed = 2 + (request->form == FORM_HSETEX ? 2 * count : count);
+    if (consumed > eval->count - at) task_fail(eval, "ERR wrong number of arguments");
     request->fields = eval->args + at + 2;
     request->count = (uint32_t)count;
-    return (uint32_t)taken;
+    return (uint32_t)consumed;
 }
 
 static uint32_t read_time(struct eval *eval, uint32_t at, struct request *request)
 {
-    const char *timeless = request->form == FORM_HSETEX ? "KEEPTTL" : "PERSIST";
+    const char *no_expiry_option = request->form == FORM_HSETEX ? "KEEPTTL" : "PERSIST";
     const enum expiry_kind kind = cmd_expiry_named(eval->args[at]);
     if (request->form == FORM_HEXPIRE) return 0;
-    if (kind == EXPIRY_NONE && !slice_equal_fold(eval->args[at], timeless)) return 0;
+    if (kind == EXPIRY_NONE && !slice_equal_fold(eval->args[at], no_expiry_option)) return 0;
     if (request->has_time_option) {
         eval_errorf(eval, "ERR Only one of EX, PX, EXAT, PXAT or %s arguments can be specified",
-                    timeless);
+                    no_expiry_option);
         task_abort(eval);
     }
     request->has_time_option = true;
@@ -122,13 +122,13 @@ static uint32_t read_condition(struct eval *eval, uint32_t at, struct request *r
 static struct request read_request(struct eval *eval, enum form form)
 {
     struct request request = {.form = form};
-    uint32_t taken = 0;
-    for (uint32_t at = form == FORM_HEXPIRE ? 3 : 2; at < eval->count; at += taken) {
+    uint32_t consumed = 0;
+    for (uint32_t at = form == FORM_HEXPIRE ? 3 : 2; at < eval->count; at += consumed) {
         const struct slice word = eval->args[at];
-        taken = read_fields(eval, at, &request);
-        if (taken == 0) taken = read_time(eval, at, &request);
-        if (taken == 0) taken = read_condition(eval, at, &request);
-        if (taken > 0) continue;
+        consumed = read_fields(eval, at, &request);
+        if (consumed == 0) consumed = read_time(eval, at, &request);
+        if (consumed == 0) consumed = read_condition(eval, at, &request);
+        if (consumed > 0) continue;
         eval_errorf(eval, "ERR unknown argument: %.*s",
                     (int)(word.size < WORD_SHOWN_MAX ? word.size : WORD_SHOWN_MAX),
                     (const char *)word.data);
@@ -141,7 +141,7 @@ static struct request read_request(struct eval *eval, enum form form)
     return request;
 }
 
-/* ---- telling when they expire --------------------------------------------------------------------------- */
+/* ---- reading expiry times -------------------------------------------------------------------------------- */
 
 /* Seconds are rounded up, unlike those of keys. */
 static int64_t time_of(const struct eval *eval, uint64_t expiry_ms, enum expiry_kind kind)
@@ -185,9 +185,9 @@ void cmd_hpexpiretime(struct eval *eval)
     reply_times(eval, EXPIRY_PXAT);
 }
 
-/* ---- changing it ---------------------------------------------------------------------------------------- */
+/* ---- changing expiry times ------------------------------------------------------------------------------- */
 
-/* What an expiry does to fields. It is decided once, for time may pass within a job. */
+/* The effect of an expiry on fields. It is computed once, because the clock may advance during a job. */
 struct change {
     struct collection *hash;
     uint64_t expiry_ms;
@@ -264,7 +264,7 @@ void cmd_hpersist(struct eval *eval)
     change_fields(eval, hash, read_plain(eval), 0);
 }
 
-/* ---- together with their values ------------------------------------------------------------------------- */
+/* ---- commands that also read or write values ------------------------------------------------------------- */
 
 void cmd_hgetdel(struct eval *eval)
 {

@@ -7,7 +7,7 @@
 #include "node/types/score.h"
 #include "node/types/zrange.h"
 
-#define POINT_WORK 4u /* Of printing one (task_work()). */
+#define POINT_WORK 4u /* The task_work() cost of formatting one point. */
 
 /* ---- arguments and replies ------------------------------------------------------------------------------ */
 
@@ -21,7 +21,7 @@ static struct geo_point read_point(struct eval *eval, uint32_t at)
     task_abort(eval);
 }
 
-/* In metres. */
+/* Returns the unit's length in metres. */
 static double read_unit(struct eval *eval, uint32_t at)
 {
     if (slice_equal_fold(eval->args[at], "m")) return 1;
@@ -71,7 +71,7 @@ static void reply_hash(struct eval *eval, struct geo_point point)
     resp_put_bulk(eval->out, slice_of(text, sizeof text));
 }
 
-/* ---- single places -------------------------------------------------------------------------------------- */
+/* ---- single members -------------------------------------------------------------------------------------- */
 
 void cmd_geoadd(struct eval *eval)
 {
@@ -129,7 +129,7 @@ void cmd_geodist(struct eval *eval)
     }
 }
 
-/* ---- what a search asks --------------------------------------------------------------------------------- */
+/* ---- search options -------------------------------------------------------------------------------------- */
 
 enum option {
     WITHDIST = 1 << 0,
@@ -160,7 +160,7 @@ struct search {
     struct geo_shape shape;
     double unit;
     uint64_t limit;
-    uint32_t destination_arg; /* 0: the result is replied. */
+    uint32_t destination_arg; /* 0: the result goes to the client. */
 };
 
 static bool has(const struct search *search, uint32_t any_of)
@@ -219,7 +219,7 @@ static const struct keyword {
     uint32_t value_count;
     void (*read)(struct search *search, uint32_t at);
     uint32_t forbids;   /* Options that may not follow. */
-    uint32_t overrides; /* Options before it that do not count. */
+    uint32_t overrides; /* Earlier options that this one cancels. */
 } keywords[] = {
     {"withdist", .option = WITHDIST},
     {"withhash", .option = WITHHASH},
@@ -237,7 +237,7 @@ static const struct keyword {
     {"storedist", .option = STOREDIST_KEY, 1, read_destination, .overrides = STORE_KEY},
 };
 
-/* Returns how many arguments it takes. */
+/* Returns the number of arguments consumed. */
 static uint32_t read_option(struct search *search, uint32_t at)
 {
     for (uint32_t i = 0; i < sizeof keywords / sizeof keywords[0]; i++) {
@@ -253,7 +253,7 @@ static uint32_t read_option(struct search *search, uint32_t at)
     task_fail(search->eval, "ERR syntax error");
 }
 
-/* A command that takes one of @options needs it. */
+/* Requires one of @options if the command accepts them. */
 static void require(const struct search *search, uint32_t options, const char *names)
 {
     if ((search->allowed & options) == 0 || has(search, options)) return;
@@ -363,7 +363,7 @@ static struct search search_of(struct eval *eval, uint32_t key_arg, uint32_t own
                            .allowed = COMMON | own_options};
 }
 
-static void carry_out(struct search *search, uint32_t first_option)
+static void run_search(struct search *search, uint32_t first_option)
 {
     read_options(search, first_option);
     uint64_t count = 0;
@@ -371,7 +371,7 @@ static void carry_out(struct search *search, uint32_t first_option)
     (search->destination_arg == 0 ? reply_hits : store_hits)(search, hits, count);
 }
 
-/* GEORADIUS and GEORADIUSBYMEMBER have twins that only read. */
+/* The _RO variants of GEORADIUS and GEORADIUSBYMEMBER cannot store. */
 static uint32_t radius_options(const struct eval *eval)
 {
     return (eval->command->flags & CMD_WRITE) != 0 ? STORE_KEY | STOREDIST_KEY : 0;
@@ -382,27 +382,27 @@ void cmd_georadius(struct eval *eval)
     struct search search = search_of(eval, 1, radius_options(eval));
     read_centre(&search, 2);
     read_radius(&search, 4);
-    carry_out(&search, 6);
+    run_search(&search, 6);
 }
 
 void cmd_georadiusbymember(struct eval *eval)
 {
     struct search search = search_of(eval, 1, radius_options(eval));
     read_member(&search, 2);
-    /* Without the key, Redis takes anything for radius and unit. */
+    /* If the key is missing, Redis does not validate the radius and unit. */
     if (collection_count(search.zset) > 0) read_radius(&search, 3);
-    carry_out(&search, 5);
+    run_search(&search, 5);
 }
 
 void cmd_geosearch(struct eval *eval)
 {
     struct search search = search_of(eval, 1, CENTRES | SHAPES);
-    carry_out(&search, 2);
+    run_search(&search, 2);
 }
 
 void cmd_geosearchstore(struct eval *eval)
 {
     struct search search = search_of(eval, 2, CENTRES | SHAPES | STOREDIST);
     read_destination(&search, 1);
-    carry_out(&search, 3);
+    run_search(&search, 3);
 }

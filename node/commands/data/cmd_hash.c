@@ -82,7 +82,7 @@ void cmd_hrandfield(struct eval *eval)
 
 /* ---- writing -------------------------------------------------------------------------------------------- */
 
-/* Returns how many fields are new. None of them expires afterwards. */
+/* Sets the fields and clears their expiry. Returns the number of new fields. */
 static int64_t put_pairs(struct eval *eval)
 {
     int64_t count = 0;
@@ -125,7 +125,7 @@ void cmd_hdel(struct eval *eval)
     cmd_elements_remove(eval, KEY_HASH, EVENT_HDEL);
 }
 
-/* The field that is to be added to; it keeps its expiry. */
+/* Returns the field to increment, with its expiry. A missing field has the value 0. */
 static struct element counter_of(struct collection *hash, struct slice name)
 {
     struct element field;

@@ -4,9 +4,9 @@
 #include "storage/base/limits.h"
 
 #define DECODE_UNITS 16u
-#define PASS_UNITS 128u /* to look at each register */
+#define PASS_UNITS 128u /* The cost of one pass over all registers. */
 
-/* The value of the key @at; empty: there is no such key. */
+/* Returns the value of the key in argument @at, or an empty slice if the key is missing. */
 static struct slice value_of(struct eval *eval, uint32_t at)
 {
     struct slice value;
@@ -18,7 +18,7 @@ static struct slice value_of(struct eval *eval, uint32_t at)
     return value;
 }
 
-/* False: there was none, and @hll is an empty one. */
+/* For a missing key, clears @hll and returns false. */
 static bool decode(struct eval *eval, struct slice value, struct hll *hll)
 {
     if (value.size == 0) {
@@ -29,7 +29,7 @@ static bool decode(struct eval *eval, struct slice value, struct hll *hll)
     return true;
 }
 
-/* Adds the keys behind the first one. True: that changed @hll. */
+/* Merges all keys after the first into @hll. Returns whether @hll changed. */
 static bool merge_others(struct eval *eval, struct hll *hll)
 {
     struct hll other;

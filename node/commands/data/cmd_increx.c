@@ -12,13 +12,13 @@ STATIC_CHECK(LDBL_MANT_DIG >= 64, "sums of two integers are exact, so one arithm
 
 struct request {
     bool is_float, saturates, persists, if_no_expiry;
-    uint32_t delta_at, min_at, max_at, expiry_at; /* Arguments; 0: there is none. */
+    uint32_t delta_at, min_at, max_at, expiry_at; /* Argument positions; 0 if absent. */
     enum expiry_kind expiry_kind;
     long double delta, min, max;
     uint64_t expiry_ms;
 };
 
-/* All of these return false when they have replied with an error. */
+/* The parsers below return false after writing an error reply. */
 
 static bool read_number(struct eval *eval, const struct request *request, const char *name,
                         struct slice text, long double *number)
@@ -35,7 +35,7 @@ static bool read_number(struct eval *eval, const struct request *request, const 
     return true;
 }
 
-/* The option @word, whose argument is @at. */
+/* Parses the option @word, whose value is argument @at. */
 static bool read_pair(struct eval *eval, struct request *request, struct slice word, uint32_t at)
 {
     const bool is_float = slice_equal_fold(word, "byfloat");
@@ -108,7 +108,7 @@ static bool read_counter(struct eval *eval, const struct request *request, struc
     return !isinf(*number) || eval_error(eval, "ERR value cannot be Infinity");
 }
 
-/* A bound may be further from the value than a reply can tell. */
+/* The distance from the value to a bound may not fit in the reply. */
 static bool step_fits(struct eval *eval, const struct request *request, long double step)
 {
     if (request->is_float)

@@ -13,19 +13,19 @@
 STATIC_CHECK(CELLS_MAX / UINT16_MAX < UINT16_MAX, "the shorter string's size fits in a u16");
 
 struct options {
-    bool wants_length, wants_places, wants_sizes;
+    bool wants_length, wants_indexes, wants_sizes;
     int64_t size_min;
 };
 
 struct table {
     struct slice a, b;
-    bool has_rows_of_a; /* A row for each byte of the longer string. */
-    /* A bit for each cell: more is common without this byte of a than without that of b. */
+    bool has_rows_of_a; /* The rows run along the longer string. */
+    /* One bit per cell: dropping this byte of a leaves a longer subsequence than dropping the byte of b. */
     uint8_t *drops_a;
     uint16_t length;
 };
 
-/* Bytes of the subsequence that follow each other in both strings. */
+/* A run of the subsequence that is contiguous in both strings. */
 struct match {
     uint64_t a_offset, b_offset, size;
 };
@@ -38,7 +38,7 @@ static struct options read_options(struct eval *eval)
         if (slice_equal_fold(word, "len")) {
             options.wants_length = true;
         } else if (slice_equal_fold(word, "idx")) {
-            options.wants_places = true;
+            options.wants_indexes = true;
         } else if (slice_equal_fold(word, "withmatchlen")) {
             options.wants_sizes = true;
         } else if (slice_equal_fold(word, "minmatchlen") && at + 1 < eval->count) {
@@ -47,7 +47,7 @@ static struct options read_options(struct eval *eval)
             task_fail(eval, "ERR syntax error");
         }
     }
-    if (options.wants_length && options.wants_places) {
+    if (options.wants_length && options.wants_indexes) {
         task_fail(eval, "ERR If you want both the length and indexes, please just use IDX.");
     }
     return options;
@@ -96,7 +96,7 @@ static bool drops_a_at(const struct table *table, uint64_t a, uint64_t b)
     return (table->drops_a[cell / 8] >> cell % 8 & 1) != 0;
 }
 
-/* The way back begins with a match of nothing at both ends. False: there is none before @match. */
+/* Backtracks to the match before @match, or returns false. Start with an empty match at the end of both strings. */
 static bool previous_match(struct eval *eval, const struct table *table, struct match *match)
 {
     uint64_t a = match->a_offset;
@@ -137,8 +137,8 @@ static void put_range(struct buf *out, uint64_t offset, uint64_t size)
     resp_put_int(out, (int64_t)(offset + size - 1));
 }
 
-static void reply_places(struct eval *eval, const struct table *table,
-                         const struct options *options)
+static void reply_indexes(struct eval *eval, const struct table *table,
+                          const struct options *options)
 {
     struct match match = {.a_offset = table->a.size, .b_offset = table->b.size};
     struct buf *matches = task_buf(eval);
@@ -175,8 +175,8 @@ void cmd_lcs(struct eval *eval)
     fill(eval, &table);
     if (options.wants_length) {
         resp_put_int(eval->out, table.length);
-    } else if (options.wants_places) {
-        reply_places(eval, &table, &options);
+    } else if (options.wants_indexes) {
+        reply_indexes(eval, &table, &options);
     } else {
         reply_bytes(eval, &table);
     }

@@ -57,13 +57,13 @@ void cmd_rpushx(struct eval *eval)
 
 /* ---- by index --------------------------------------------------------------------------------------------- */
 
-/* A negative index counts from the back. The result may lie outside of the list. */
+/* A negative index counts from the tail. The result may be out of range. */
 static int64_t rank_of(const struct collection *list, int64_t index)
 {
     return index < 0 ? index + (int64_t)collection_count(list) : index;
 }
 
-/* False: the list has no element with the index in argument 2. */
+/* Parses argument 2 as an index. Returns false if it is out of range. */
 static bool read_rank(struct eval *eval, const struct collection *list, uint64_t *rank)
 {
     *rank = (uint64_t)rank_of(list, read_int(eval, 2));
@@ -97,7 +97,7 @@ struct range {
     uint64_t rank, count;
 };
 
-/* key start stop */
+/* Parses the arguments: key start stop. */
 static struct range open_range(struct eval *eval)
 {
     const int64_t start = read_int(eval, 2);
@@ -134,12 +134,12 @@ void cmd_ltrim(struct eval *eval)
 struct search {
     struct slice value;
     enum pop_end from;
-    uint64_t skipped;  /* Matches that do not count. */
-    uint64_t wanted;   /* Matches at most; 0: all. */
-    uint64_t compared; /* Elements at most; 0: all. */
+    uint64_t skipped;  /* The number of initial matches to skip. */
+    uint64_t wanted;   /* The maximum number of matches; 0: all. */
+    uint64_t compared; /* The maximum number of elements to compare; 0: all. */
 };
 
-/* In the order in which they were found. */
+/* The ranks of the matches, in search order. */
 struct matches {
     uint64_t *ranks;
     uint64_t count;
@@ -161,7 +161,7 @@ static struct matches find(struct eval *eval, struct collection *list, struct se
     return (struct matches){.ranks = (void *)ranks->data, .count = ranks->size / sizeof(uint64_t)};
 }
 
-/* A number whose sign says from which end is counted. */
+/* Returns the magnitude of argument @at. Its sign selects the end to search from. */
 static uint64_t read_directed(struct eval *eval, uint32_t at, enum pop_end *from)
 {
     const int64_t value = read_int(eval, at);
@@ -214,7 +214,7 @@ void cmd_lrem(struct eval *eval)
     resp_put_int(eval->out, (int64_t)matches.count);
 }
 
-/* True: COUNT is among them. */
+/* Returns whether COUNT was given. */
 static bool read_lpos_options(struct eval *eval, struct search *search)
 {
     bool has_count = false;

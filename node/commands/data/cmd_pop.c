@@ -8,14 +8,14 @@
 #define SYNTAX_TEXT "ERR syntax error"
 #define POSITIVE_TEXT "ERR value is out of range, must be positive"
 
-/* What is to be taken from the first of some keys that is there. */
+/* A request to pop from the first existing key of a list of keys. */
 struct pop {
     enum key_type type;
     enum pop_end end;
     const struct slice *keys;
     uint32_t key_count;
     uint64_t count;
-    bool is_paired; /* Each member and its score are an array of their own. */
+    bool is_paired; /* Each member and its score form a nested array. */
 };
 
 /* ---- arguments -------------------------------------------------------------------------------------------- */
@@ -27,7 +27,7 @@ static enum pop_end read_end(struct eval *eval, uint32_t at, enum key_type type)
     task_fail(eval, SYNTAX_TEXT);
 }
 
-/* Seconds as milliseconds, rounded up: only 0 is for ever. */
+/* Converts seconds to milliseconds, rounding up because 0 means no timeout. */
 static uint64_t read_timeout(struct eval *eval, uint32_t at)
 {
     double seconds = 0;
@@ -62,14 +62,14 @@ static struct pop read_many(struct eval *eval, enum key_type type)
     return pop;
 }
 
-/* One element of the first key. */
+/* Returns a request for one element of the first key. */
 static struct pop pop_of(const struct eval *eval, enum key_type type, enum pop_end end)
 {
     return (struct pop){
         .type = type, .end = end, .keys = eval->args + 1, .key_count = 1, .count = 1};
 }
 
-/* ---- the ends --------------------------------------------------------------------------------------------- */
+/* ---- pushing and popping --------------------------------------------------------------------------------- */
 
 struct collection_walk *cmd_pop_walk(struct collection *collection, enum pop_end end,
                                      uint64_t count)
@@ -103,7 +103,7 @@ void cmd_pop_push(struct collection *list, enum pop_end end, const struct slice 
     for (uint32_t i = 0; i < count; i++) push(list, end, values[i]);
 }
 
-/* The first of the keys that is there: @pop is narrowed to it, and to what it has. NULL: none is. */
+/* Opens the first existing key, narrows @pop to it and caps the count at its size. Returns NULL if no key exists. */
 static struct collection *open_first(struct eval *eval, struct pop *pop)
 {
     for (uint32_t i = 0; i < pop->key_count; i++) {
@@ -118,8 +118,8 @@ static struct collection *open_first(struct eval *eval, struct pop *pop)
     return NULL;
 }
 
-/* The same, but the task ends to wait for one while the timeout in argument @at lasts. */
-static struct collection *await_first(struct eval *eval, struct pop *pop, uint32_t at)
+/* Like open_first(), but if no key exists, ends the task and blocks with the timeout in argument @at. */
+static struct collection *open_first_or_block(struct eval *eval, struct pop *pop, uint32_t at)
 {
     const uint64_t timeout_ms = read_timeout(eval, at);
     if (pop->key_count > BLOCKING_KEYS_MAX) {
@@ -146,8 +146,8 @@ static void remove_end(struct collection *collection, const struct pop *pop)
     collection_remove_range(collection, first_rank(collection, pop), pop->count);
 }
 
-/* Replies the elements one behind the other, and removes them. */
-static void take(struct eval *eval, struct collection *collection, const struct pop *pop)
+/* Writes the elements to the reply, without an array header, and removes them. */
+static void pop_elements(struct eval *eval, struct collection *collection, const struct pop *pop)
 {
     struct element element;
     if (pop->count == 0) return;
@@ -164,7 +164,7 @@ static void take(struct eval *eval, struct collection *collection, const struct 
     remove_end(collection, pop);
 }
 
-/* ---- of one key ------------------------------------------------------------------------------------------- */
+/* ---- single-key pops ------------------------------------------------------------------------------------- */
 
 static void pop_list(struct eval *eval, enum pop_end end)
 {
@@ -178,7 +178,7 @@ static void pop_list(struct eval *eval, enum pop_end end)
     struct collection *list = open_first(eval, &pop);
     if (list != NULL) {
         if (has_count) resp_put_array(eval->out, pop.count);
-        take(eval, list, &pop);
+        pop_elements(eval, list, &pop);
     } else if (has_count) {
         resp_put_null_array(eval->out, eval->protocol);
     } else {
@@ -200,7 +200,7 @@ static void pop_zset(struct eval *eval, enum pop_end end)
         return;
     }
     resp_put_array(eval->out, pop.is_paired ? pop.count : 2 * pop.count);
-    take(eval, zset, &pop);
+    pop_elements(eval, zset, &pop);
 }
 
 void cmd_lpop(struct eval *eval)
@@ -223,47 +223,48 @@ void cmd_zpopmax(struct eval *eval)
     pop_zset(eval, POP_BACK);
 }
 
-/* ---- of the first of several keys ------------------------------------------------------------------------- */
+/* ---- multi-key pops -------------------------------------------------------------------------------------- */
 
-static void await_one(struct eval *eval, enum key_type type, enum pop_end end)
+static void blocking_pop(struct eval *eval, enum key_type type, enum pop_end end)
 {
     struct pop pop = pop_of(eval, type, end);
     pop.key_count = eval->count - 2;
-    struct collection *collection = await_first(eval, &pop, eval->count - 1);
+    struct collection *collection = open_first_or_block(eval, &pop, eval->count - 1);
     if (collection == NULL) {
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
     resp_put_array(eval->out, type == KEY_LIST ? 2 : 3);
     resp_put_bulk(eval->out, pop.keys[0]);
-    take(eval, collection, &pop);
+    pop_elements(eval, collection, &pop);
 }
 
 void cmd_blpop(struct eval *eval)
 {
-    await_one(eval, KEY_LIST, POP_FRONT);
+    blocking_pop(eval, KEY_LIST, POP_FRONT);
 }
 
 void cmd_brpop(struct eval *eval)
 {
-    await_one(eval, KEY_LIST, POP_BACK);
+    blocking_pop(eval, KEY_LIST, POP_BACK);
 }
 
 void cmd_bzpopmin(struct eval *eval)
 {
-    await_one(eval, KEY_ZSET, POP_FRONT);
+    blocking_pop(eval, KEY_ZSET, POP_FRONT);
 }
 
 void cmd_bzpopmax(struct eval *eval)
 {
-    await_one(eval, KEY_ZSET, POP_BACK);
+    blocking_pop(eval, KEY_ZSET, POP_BACK);
 }
 
 static void pop_many(struct eval *eval, enum key_type type)
 {
     struct pop pop = read_many(eval, type);
-    struct collection *collection = blocking_is_pop(eval->command) ? await_first(eval, &pop, 1)
-                                                                   : open_first(eval, &pop);
+    struct collection *collection = blocking_is_pop(eval->command)
+                                        ? open_first_or_block(eval, &pop, 1)
+                                        : open_first(eval, &pop);
     if (collection == NULL) {
         resp_put_null_array(eval->out, eval->protocol);
         return;
@@ -271,16 +272,16 @@ static void pop_many(struct eval *eval, enum key_type type)
     resp_put_array(eval->out, 2);
     resp_put_bulk(eval->out, pop.keys[0]);
     resp_put_array(eval->out, pop.count);
-    take(eval, collection, &pop);
+    pop_elements(eval, collection, &pop);
 }
 
-/* And BLMPOP. */
+/* Also BLMPOP. */
 void cmd_lmpop(struct eval *eval)
 {
     pop_many(eval, KEY_LIST);
 }
 
-/* And BZMPOP. */
+/* Also BZMPOP. */
 void cmd_zmpop(struct eval *eval)
 {
     pop_many(eval, KEY_ZSET);
@@ -292,10 +293,10 @@ static void move(struct eval *eval, enum pop_end from, enum pop_end to)
 {
     struct pop pop = pop_of(eval, KEY_LIST, from);
     const bool blocks = blocking_is_pop(eval->command);
-    struct collection *source = blocks ? await_first(eval, &pop, eval->count - 1)
+    struct collection *source = blocks ? open_first_or_block(eval, &pop, eval->count - 1)
                                        : open_first(eval, &pop);
     if (source == NULL) {
-        /* Redis answers each timeout with the null of an array, whatever the command would have given. */
+        /* Redis replies to every timeout with a null array, whatever the command's usual reply type. */
         if (blocks && blocking_is_allowed(eval)) {
             resp_put_null_array(eval->out, eval->protocol);
         } else {
@@ -306,19 +307,19 @@ static void move(struct eval *eval, enum pop_end from, enum pop_end to)
     struct collection *target = collection_open(eval, eval->args[2], KEY_LIST);
     const struct slice value = task_copy(eval,
                                          collection_at(source, first_rank(source, &pop)).value);
-    collection_event(target, push_event(to)); /* Redis tells of the push first. */
+    collection_event(target, push_event(to)); /* Redis emits the push event first. */
     remove_end(source, &pop);
     push(target, to, value);
     resp_put_bulk(eval->out, value);
 }
 
-/* And BLMOVE. */
+/* Also BLMOVE. */
 void cmd_lmove(struct eval *eval)
 {
     move(eval, read_end(eval, 3, KEY_LIST), read_end(eval, 4, KEY_LIST));
 }
 
-/* And BRPOPLPUSH. */
+/* Also BRPOPLPUSH. */
 void cmd_rpoplpush(struct eval *eval)
 {
     move(eval, POP_BACK, POP_FRONT);

@@ -19,7 +19,7 @@ static int compare_numbers(uint64_t a, uint64_t b)
     return (a > b) - (a < b);
 }
 
-/* ---- reading one ---------------------------------------------------------------------------------------- */
+/* ---- reading --------------------------------------------------------------------------------------------- */
 
 void cmd_scard(struct eval *eval)
 {
@@ -59,7 +59,7 @@ void cmd_srandmember(struct eval *eval)
     cmd_elements_random(eval, KEY_SET);
 }
 
-/* ---- changing one --------------------------------------------------------------------------------------- */
+/* ---- writing --------------------------------------------------------------------------------------------- */
 
 void cmd_sadd(struct eval *eval)
 {
@@ -130,7 +130,7 @@ void cmd_spop(struct eval *eval)
     }
 }
 
-/* ---- combining several ---------------------------------------------------------------------------------- */
+/* ---- intersection, union, difference --------------------------------------------------------------------- */
 
 struct combination {
     struct eval *eval;
@@ -140,7 +140,7 @@ struct combination {
     struct collection *target;
     struct buf *reply;
     uint64_t count;
-    uint64_t limit; /* An intersection ends with so many; 0: none. */
+    uint64_t limit; /* An intersection stops at this count; 0: no limit. */
 };
 
 static struct combination open_sets(struct eval *eval, uint32_t first, uint32_t count)
@@ -155,13 +155,13 @@ static struct collection_walk *walk_members(struct collection *set)
     return collection_walk(set, 0, collection_count(set), WALK_NAMES);
 }
 
-static void take(struct combination *all, struct slice name)
+static void emit(struct combination *all, struct slice name)
 {
     if (all->reply != NULL) resp_put_bulk(all->reply, name);
     all->count += all->target == NULL || add_member(all->target, name);
 }
 
-/* Takes the members of the first set that are in each of the others, or in none, and not among @excluded. */
+/* Emits the members of the first set that are in all other sets (or in none) and not in @excluded. */
 static void filter_first(struct combination *all, bool is_in_others, const struct names *excluded)
 {
     struct element member;
@@ -171,7 +171,7 @@ static void filter_first(struct combination *all, bool is_in_others, const struc
         for (uint32_t i = 1; i < all->set_count && stays; i++) {
             stays = collection_has(all->sets[i], member.name, NULL) == is_in_others;
         }
-        if (stays) take(all, member.name);
+        if (stays) emit(all, member.name);
     }
 }
 
@@ -182,39 +182,39 @@ static int compare_counts(const void *a, const void *b, void *context)
                            collection_count(*(struct collection *const *)b));
 }
 
-static void intersect(struct combination *all)
+static void set_intersection(struct combination *all)
 {
     task_sort(all->eval, all->sets, all->set_count, sizeof *all->sets, compare_counts, NULL);
     filter_first(all, true, &(struct names){0});
 }
 
-/* To ask many small sets for each member of a large one would be quadratic: those are read instead. */
-static void subtract(struct combination *all)
+/* Probing many small sets for each member of a large one would be quadratic, so small sets are loaded instead. */
+static void set_difference(struct combination *all)
 {
     struct element member;
     struct names excluded = {.eval = all->eval};
-    uint32_t asked_count = 1;
+    uint32_t probed_count = 1;
     for (uint32_t i = 1; i < all->set_count; i++) {
         if (collection_count(all->sets[i]) > collection_count(all->sets[0]) / DIFFERENCE_RATIO) {
-            all->sets[asked_count++] = all->sets[i];
+            all->sets[probed_count++] = all->sets[i];
             continue;
         }
         struct collection_walk *walk = walk_members(all->sets[i]);
         while (collection_next(walk, &member)) (void)names_add(&excluded, member.name);
     }
-    all->set_count = asked_count;
+    all->set_count = probed_count;
     filter_first(all, false, &excluded);
 }
 
-static void unite(struct combination *all)
+static void set_union(struct combination *all)
 {
     struct element member;
     struct names seen = {.eval = all->eval};
     for (uint32_t i = 0; i < all->set_count; i++) {
         struct collection_walk *walk = walk_members(all->sets[i]);
         while (collection_next(walk, &member)) {
-            /* A target knows by itself what it has. */
-            if (all->target != NULL || names_add(&seen, member.name)) take(all, member.name);
+            /* A target set removes duplicates itself. */
+            if (all->target != NULL || names_add(&seen, member.name)) emit(all, member.name);
         }
     }
 }
@@ -240,32 +240,32 @@ static void store_combined(struct eval *eval, void (*combine)(struct combination
 
 void cmd_sinter(struct eval *eval)
 {
-    reply_combined(eval, intersect);
+    reply_combined(eval, set_intersection);
 }
 
 void cmd_sinterstore(struct eval *eval)
 {
-    store_combined(eval, intersect, EVENT_SINTERSTORE);
+    store_combined(eval, set_intersection, EVENT_SINTERSTORE);
 }
 
 void cmd_sunion(struct eval *eval)
 {
-    reply_combined(eval, unite);
+    reply_combined(eval, set_union);
 }
 
 void cmd_sunionstore(struct eval *eval)
 {
-    store_combined(eval, unite, EVENT_SUNIONSTORE);
+    store_combined(eval, set_union, EVENT_SUNIONSTORE);
 }
 
 void cmd_sdiff(struct eval *eval)
 {
-    reply_combined(eval, subtract);
+    reply_combined(eval, set_difference);
 }
 
 void cmd_sdiffstore(struct eval *eval)
 {
-    store_combined(eval, subtract, EVENT_SDIFFSTORE);
+    store_combined(eval, set_difference, EVENT_SDIFFSTORE);
 }
 
 void cmd_sintercard(struct eval *eval)
@@ -283,6 +283,6 @@ void cmd_sintercard(struct eval *eval)
     }
     struct combination all = open_sets(eval, 2, (uint32_t)count);
     all.limit = limit;
-    intersect(&all);
+    set_intersection(&all);
     resp_put_int(eval->out, (int64_t)all.count);
 }

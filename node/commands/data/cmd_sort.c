@@ -8,10 +8,10 @@
 #include "node/types/type.h"
 #include "storage/reserved.h"
 
-/* What BY and GET name for an element: the key @front element @back, or a field of it. */
+/* A BY or GET pattern. It maps an element to the key @front + element + @back, or to a field of that key. */
 struct pattern {
     bool is_element; /* # */
-    bool has_star;   /* Without one it names nothing. */
+    bool has_star;   /* A pattern without * matches no key. */
     struct slice front, back, field;
 };
 
@@ -20,11 +20,11 @@ struct sort {
     struct pattern by;
     struct pattern *gets;
     uint32_t get_count;
-    int64_t offset, limit;     /* A negative limit is none. */
-    const struct slice *store; /* NULL: the result is replied. */
+    int64_t offset, limit;     /* A negative limit means no limit. */
+    const struct slice *store; /* NULL: the result goes to the client. */
     bool is_descending, is_alpha;
     bool keeps_order;
-    bool may_look_up; /* It was found that the client may use patterns. */
+    bool may_look_up; /* The client has passed check_pattern_access(). */
     struct buf *key;
 };
 
@@ -32,16 +32,16 @@ struct row {
     struct slice element;
     union {
         double score;
-        struct slice text; /* Without data: its key is not there. */
+        struct slice text; /* The data is NULL if the BY key is missing. */
     };
 };
 
-/* Some rows, or ranks, that follow each other. */
+/* A contiguous range of rows or ranks. */
 struct window {
     uint64_t first, count;
 };
 
-static const struct pattern itself = {.is_element = true};
+static const struct pattern identity_pattern = {.is_element = true};
 
 /* ---- arguments -------------------------------------------------------------------------------------------- */
 
@@ -53,10 +53,10 @@ static struct slice between(const uint8_t *from, const uint8_t *to)
 static struct pattern read_pattern(struct eval *eval, struct slice text)
 {
     task_work(eval, 1 + text.size / BUDGET_BYTES_PER_UNIT);
-    /* Redis looks for the signs only before the first zero byte. */
+    /* Redis looks for #, * and -> only before the first zero byte. */
     const uint8_t *zero = text.data + strnlen((const char *)text.data, text.size);
     const uint8_t *end = text.data + text.size;
-    if (slice_equal(between(text.data, zero), slice_text("#"))) return itself;
+    if (slice_equal(between(text.data, zero), slice_text("#"))) return identity_pattern;
     const uint8_t *star = memchr(text.data, '*', (uint64_t)(zero - text.data));
     if (star == NULL) return (struct pattern){0};
     struct pattern pattern = {
@@ -69,8 +69,8 @@ static struct pattern read_pattern(struct eval *eval, struct slice text)
     return pattern;
 }
 
-/* Nobody can tell beforehand which keys a pattern names: they may be of any slot, and of any user. */
-static void admit_pattern(struct sort *sort, const char *option)
+/* The keys of a pattern are not known in advance: they may be in any slot and outside the user's key permissions. */
+static void check_pattern_access(struct sort *sort, const char *option)
 {
     struct eval *eval = sort->eval;
     const bool is_cluster = eval->session->face == CORE_FACE_CLUSTER;
@@ -81,7 +81,7 @@ static void admit_pattern(struct sort *sort, const char *option)
     task_abort(eval);
 }
 
-/* Returns how many arguments it has. */
+/* Returns the number of arguments consumed. */
 static uint32_t read_option(struct sort *sort, uint32_t at)
 {
     struct eval *eval = sort->eval;
@@ -102,10 +102,10 @@ static uint32_t read_option(struct sort *sort, uint32_t at)
     }
     if (left >= 1 && slice_equal_fold(name, "by")) {
         sort->by = read_pattern(eval, eval->args[at + 1]);
-        if (sort->by.has_star) admit_pattern(sort, "BY");
+        if (sort->by.has_star) check_pattern_access(sort, "BY");
         if (!sort->by.has_star) sort->keeps_order = true;
     } else if (left >= 1 && slice_equal_fold(name, "get")) {
-        admit_pattern(sort, "GET");
+        check_pattern_access(sort, "GET");
         sort->gets[sort->get_count++] = read_pattern(eval, eval->args[at + 1]);
     } else if (left >= 1 && slice_equal_fold(name, "store") &&
                (eval->command->flags & CMD_WRITE) != 0) {
@@ -124,9 +124,10 @@ static struct window window_of(const struct sort *sort, uint64_t all)
     return (struct window){.first = first, .count = is_cut ? (uint64_t)sort->limit : all - first};
 }
 
-/* ---- other keys ------------------------------------------------------------------------------------------- */
+/* ---- pattern lookup -------------------------------------------------------------------------------------- */
 
-/* What @pattern names for @element, until the task ends. False: nothing, or something of another type. */
+/* Resolves @pattern for @element. @value is valid until the task ends. Returns false if the key or field is missing
+ * or the key has the wrong type. */
 static bool look_up(const struct sort *sort, const struct pattern *pattern, struct slice element,
                     struct slice *value)
 {
@@ -155,7 +156,7 @@ static bool look_up(const struct sort *sort, const struct pattern *pattern, stru
     return true;
 }
 
-/* ---- the order -------------------------------------------------------------------------------------------- */
+/* ---- sorting --------------------------------------------------------------------------------------------- */
 
 static struct row *load(struct eval *eval, struct collection *source, enum key_type type,
                         struct window window, bool is_reverse)
@@ -174,7 +175,7 @@ static struct row *load(struct eval *eval, struct collection *source, enum key_t
     return rows;
 }
 
-static void weigh(const struct sort *sort, struct row *row)
+static void load_sort_key(const struct sort *sort, struct row *row)
 {
     struct slice weight;
     if (!look_up(sort, &sort->by, row->element, &weight)) return;
@@ -182,7 +183,7 @@ static void weigh(const struct sort *sort, struct row *row)
         row->text = weight.size > 0 ? weight : slice_text("");
         return;
     }
-    /* Only the strict reading tells infinity from a number that is too large. */
+    /* Only the strict parser distinguishes infinity from overflow. */
     if (!score_parse_bound(weight, &row->score) ||
         (isinf(row->score) && !score_parse(weight, &row->score))) {
         task_fail(sort->eval, "ERR One or more scores can't be converted into double");
@@ -210,28 +211,28 @@ static int compare_rows(const void *one, const void *other, void *context)
     return compare_bytes(sort, a->element, b->element);
 }
 
-/* The rows within @window of the order that was asked for. */
-static const struct row *arrange(struct sort *sort, struct collection *source, enum key_type type,
-                                 struct window window)
+/* Returns the rows in @window, in the requested order. */
+static const struct row *sorted_rows(struct sort *sort, struct collection *source,
+                                     enum key_type type, struct window window)
 {
     if (sort->keeps_order) {
         if (type != KEY_SET) return load(sort->eval, source, type, window, sort->is_descending);
         if (sort->store == NULL && !sort->eval->is_scripted)
             return load(sort->eval, source, type, window, false);
-        /* A set has no order of its own, and what is stored is to be the same each time. */
-        sort->by = itself;
+        /* A set is unordered, but a stored or scripted result must be deterministic. */
+        sort->by = identity_pattern;
         sort->is_alpha = true;
     }
     const uint64_t count = collection_count(source);
     struct row *rows = load(sort->eval, source, type, (struct window){.count = count}, false);
-    for (uint64_t i = 0; i < count; i++) weigh(sort, &rows[i]);
+    for (uint64_t i = 0; i < count; i++) load_sort_key(sort, &rows[i]);
     task_sort(sort->eval, rows, count, sizeof *rows, compare_rows, sort);
     return rows + window.first;
 }
 
 /* ---- the result ------------------------------------------------------------------------------------------- */
 
-/* To @target; NULL: to the client. */
+/* Appends the row to @target, or to the reply if @target is NULL. */
 static void put_row(const struct sort *sort, const struct row *row, struct collection *target)
 {
     for (uint32_t i = 0; i < sort->get_count; i++) {
@@ -247,19 +248,19 @@ static void put_row(const struct sort *sort, const struct row *row, struct colle
     }
 }
 
-/* And SORT_RO. */
+/* Also SORT_RO. */
 void cmd_sort(struct eval *eval)
 {
-    struct sort sort = {.eval = eval, .by = itself, .limit = -1, .key = task_buf(eval)};
+    struct sort sort = {.eval = eval, .by = identity_pattern, .limit = -1, .key = task_buf(eval)};
     sort.gets = task_alloc(eval, eval->count / 2 * sizeof *sort.gets);
     for (uint32_t at = 2; at < eval->count;) at += read_option(&sort, at);
-    if (sort.get_count == 0) sort.gets[sort.get_count++] = itself;
+    if (sort.get_count == 0) sort.gets[sort.get_count++] = identity_pattern;
 
     const struct item item = eval_peek(eval, eval->args[1]);
     const enum key_type type = item.type == KEY_SET || item.type == KEY_ZSET ? item.type : KEY_LIST;
     struct collection *source = collection_open(eval, eval->args[1], type);
     const struct window window = window_of(&sort, collection_count(source));
-    const struct row *rows = arrange(&sort, source, type, window);
+    const struct row *rows = sorted_rows(&sort, source, type, window);
 
     struct collection *target = NULL;
     if (sort.store != NULL) {

@@ -7,20 +7,20 @@
 
 #define ID_TEXT "ERR Invalid stream ID specified as stream command argument"
 #define SYNTAX_TEXT "ERR syntax error"
-#define LIMIT_BLOCKS 100u /* that ~ takes at most, unless a LIMIT says otherwise */
+#define LIMIT_BLOCKS 100u /* The most blocks that ~ trims without an explicit LIMIT. */
 
-/* ---- what is shared --------------------------------------------------------------------------------------- */
+/* ---- shared helpers -------------------------------------------------------------------------------------- */
 
 uint64_t cmd_stream_block_count(const struct eval *eval)
 {
     return eval->shard->config->stream_block_count;
 }
 
-int64_t cmd_stream_int(struct eval *eval, uint32_t at, const char *refusal)
+int64_t cmd_stream_int(struct eval *eval, uint32_t at, const char *error)
 {
     int64_t number = 0;
     if (slice_int64(eval->args[at], &number)) return number;
-    task_fail(eval, refusal != NULL ? refusal : "ERR value is not an integer or out of range");
+    task_fail(eval, error != NULL ? error : "ERR value is not an integer or out of range");
 }
 
 static struct stream_id id_of(struct eval *eval, struct slice text, uint64_t sequence)
@@ -112,27 +112,27 @@ void cmd_stream_recount(struct eval *eval, uint64_t begin, uint64_t count)
 
 struct trim {
     enum { TRIM_NONE, TRIM_MAXLEN, TRIM_MINID } kind;
-    bool is_rough, has_limit;
+    bool is_approximate, has_limit;
     uint64_t length;
     struct stream_id id;
     uint64_t limit; /* 0: none */
 };
 
-static uint64_t natural_at(struct eval *eval, uint32_t at, const char *refusal)
+static uint64_t read_unsigned(struct eval *eval, uint32_t at, const char *error)
 {
     const int64_t number = cmd_stream_int(eval, at, NULL);
-    if (number < 0) task_fail(eval, refusal);
+    if (number < 0) task_fail(eval, error);
     return (uint64_t)number;
 }
 
-/* Reads the option at *@at, and goes to its last argument. False: it is none of trimming. */
+/* Parses a trim option and advances *@at to its last argument. Returns false for any other argument. */
 static bool read_trim(struct eval *eval, uint32_t *at, struct trim *trim)
 {
     const struct slice word = eval->args[*at];
     const uint32_t left = eval->count - *at - 1;
     if (left == 0) return false;
     if (slice_equal_fold(word, "limit")) {
-        trim->limit = natural_at(eval, ++*at, "ERR The LIMIT argument must be >= 0.");
+        trim->limit = read_unsigned(eval, ++*at, "ERR The LIMIT argument must be >= 0.");
         trim->has_limit = true;
         return true;
     }
@@ -143,9 +143,9 @@ static bool read_trim(struct eval *eval, uint32_t *at, struct trim *trim)
                   SYNTAX_TEXT ", MAXLEN and MINID options at the same time are not compatible");
     }
     trim->kind = by_length ? TRIM_MAXLEN : TRIM_MINID;
-    trim->is_rough = left >= 2 && cmd_stream_is(eval->args[*at + 1], '~');
-    *at += trim->is_rough || (left >= 2 && cmd_stream_is(eval->args[*at + 1], '=')) ? 2 : 1;
-    if (by_length) trim->length = natural_at(eval, *at, "ERR The MAXLEN argument must be >= 0.");
+    trim->is_approximate = left >= 2 && cmd_stream_is(eval->args[*at + 1], '~');
+    *at += trim->is_approximate || (left >= 2 && cmd_stream_is(eval->args[*at + 1], '=')) ? 2 : 1;
+    if (by_length) trim->length = read_unsigned(eval, *at, "ERR The MAXLEN argument must be >= 0.");
     if (!by_length) trim->id = cmd_stream_id(eval, *at);
     return true;
 }
@@ -158,25 +158,26 @@ static void check_trim(struct eval *eval, struct trim *trim, bool is_needed)
     }
     if (trim->kind == TRIM_NONE && is_needed)
         task_fail(eval, SYNTAX_TEXT ", XTRIM must be called with a trimming strategy");
-    if (trim->has_limit && !trim->is_rough)
+    if (trim->has_limit && !trim->is_approximate)
         task_fail(eval, SYNTAX_TEXT ", LIMIT cannot be used without the special ~ option");
-    if (trim->is_rough && !trim->has_limit)
+    if (trim->is_approximate && !trim->has_limit)
         trim->limit = LIMIT_BLOCKS * cmd_stream_block_count(eval);
 }
 
-/* How many entries go. @coming: the id of one that is counted as added, but is not there yet; or NULL. */
+/* Returns the number of entries to trim. @incoming is NULL, or the id of an entry that is counted but not yet
+ * stored. */
 static uint64_t excess_of(const struct entries *stream, const struct trim *trim,
-                          const struct stream_id *coming)
+                          const struct stream_id *incoming)
 {
-    const uint64_t all = stream->metadata->count + (coming != NULL);
+    const uint64_t all = stream->metadata->count + (incoming != NULL);
     uint64_t excess = 0;
     if (trim->kind == TRIM_MAXLEN && all > trim->length) excess = all - trim->length;
     if (trim->kind == TRIM_MINID) {
         excess = stream_entries_count_before(stream, trim->id) +
-                 (coming != NULL && stream_id_compare(*coming, trim->id) < 0);
+                 (incoming != NULL && stream_id_compare(*incoming, trim->id) < 0);
     }
     if (trim->limit > 0 && excess > trim->limit) excess = trim->limit;
-    if (!trim->is_rough || excess == all) return excess;
+    if (!trim->is_approximate || excess == all) return excess;
     /* Blocks are counted from the first entry that was ever added. */
     const uint64_t beyond = (stream->metadata->added_count - all + excess) %
                             cmd_stream_block_count(stream->eval);
@@ -201,48 +202,50 @@ void cmd_xtrim(struct eval *eval)
 
 /* ---- adding ----------------------------------------------------------------------------------------------- */
 
-/* What a client leaves to the server of an id. */
-struct wish {
-    enum { WISH_ANY, WISH_MS, WISH_EXACT } kind;
+/* The id argument of XADD: *, <ms>-* or an explicit id. */
+struct id_spec {
+    enum { ID_AUTO, ID_AUTO_SEQUENCE, ID_EXPLICIT } kind;
     struct stream_id id;
 };
 
-static struct wish read_wish(struct eval *eval, struct slice text)
+static struct id_spec read_id_spec(struct eval *eval, struct slice text)
 {
-    if (cmd_stream_is(text, '*')) return (struct wish){.kind = WISH_ANY};
+    if (cmd_stream_is(text, '*')) return (struct id_spec){.kind = ID_AUTO};
     const uint8_t *dash = text.size > 0 ? memchr(text.data, '-', text.size) : NULL;
     const bool is_open = dash != NULL && dash + 2 == text.data + text.size && dash[1] == '*';
     if (is_open) text.size -= 2;
-    return (struct wish){.kind = is_open ? WISH_MS : WISH_EXACT, .id = id_of(eval, text, 0)};
+    return (struct id_spec){.kind = is_open ? ID_AUTO_SEQUENCE : ID_EXPLICIT,
+                            .id = id_of(eval, text, 0)};
 }
 
 /* The last id is in the metadata, so no clock or leader change can move it backwards. */
-static struct stream_id new_id(struct eval *eval, struct wish wish, struct stream_id last)
+static struct stream_id new_id(struct eval *eval, struct id_spec id_spec, struct stream_id last)
 {
     struct stream_id next = last;
     if (!stream_id_next(&next)) {
         task_fail(eval,
                   "ERR The stream has exhausted the last possible ID, unable to add more items");
     }
-    if (wish.kind == WISH_ANY)
+    if (id_spec.kind == ID_AUTO)
         return eval_now(eval).wall_ms > last.ms ? (struct stream_id){.ms = eval_now(eval).wall_ms}
                                                 : next;
-    if (wish.kind == WISH_MS && wish.id.ms == last.ms) wish.id.sequence = next.sequence;
-    if (stream_id_compare(wish.id, last) <= 0) {
+    if (id_spec.kind == ID_AUTO_SEQUENCE && id_spec.id.ms == last.ms)
+        id_spec.id.sequence = next.sequence;
+    if (stream_id_compare(id_spec.id, last) <= 0) {
         task_fail(eval, "ERR The ID specified in XADD is equal or smaller than the target stream "
                         "top item");
     }
-    return wish.id;
+    return id_spec.id;
 }
 
-/* The arguments from @at on. */
+/* Encodes the arguments from @at on as the value of an entry. */
 static struct slice value_of(struct eval *eval, uint32_t at)
 {
     uint64_t size = 0;
     for (uint32_t i = at; i < eval->count; i++) size += eval->args[i].size;
     if (!eval_value_fits(eval, size)) task_abort(eval);
     task_work(eval, (eval->count - at) / 16 + size / KIB);
-    /* It has room for all, and so never grows. */
+    /* The capacity covers the worst case, so the buffer never grows. */
     size += (eval->count - at + 1ull) * STREAM_NUMBER_SIZE_MAX;
     struct buf value = {.data = task_alloc(eval, size), .capacity = size};
     stream_put_count(&value, eval->count - at);
@@ -268,34 +271,34 @@ static void add(const struct entries *stream, const struct stream_entries_entry 
 void cmd_xadd(struct eval *eval)
 {
     struct trim trim = {0};
-    struct wish wish = {0};
-    bool makes = true;
+    struct id_spec id_spec = {0};
+    bool creates = true;
     uint32_t at = 2;
     for (; at < eval->count && !cmd_stream_is(eval->args[at], '*'); at++) {
         if (slice_equal_fold(eval->args[at], "nomkstream")) {
-            makes = false;
+            creates = false;
         } else if (!read_trim(eval, &at, &trim)) {
             break;
         }
     }
-    if (at < eval->count) wish = read_wish(eval, eval->args[at]);
+    if (at < eval->count) id_spec = read_id_spec(eval, eval->args[at]);
     check_trim(eval, &trim, false);
     if (at + 3 > eval->count || (eval->count - at) % 2 == 0)
         task_fail(eval, "ERR wrong number of arguments for 'xadd' command");
-    if (wish.kind == WISH_EXACT && stream_id_is_zero(wish.id))
+    if (id_spec.kind == ID_EXPLICIT && stream_id_is_zero(id_spec.id))
         task_fail(eval, "ERR The ID specified in XADD must be greater than 0-0");
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
-    if (!makes && !stream_entries_exist(&stream)) {
+    if (!creates && !stream_entries_exist(&stream)) {
         resp_put_null(eval->out, eval->protocol);
         return;
     }
-    struct stream_entries_entry entry = {.id = new_id(eval, wish, stream.metadata->last)};
+    struct stream_entries_entry entry = {.id = new_id(eval, id_spec, stream.metadata->last)};
     entry.value = value_of(eval, at + 1);
     add(&stream, &entry, &trim);
     cmd_stream_put_id(eval, entry.id);
 }
 
-/* ---- the others ------------------------------------------------------------------------------------------- */
+/* ---- XLEN, XRANGE, XDEL, XSETID -------------------------------------------------------------------------- */
 
 void cmd_xlen(struct eval *eval)
 {
@@ -359,7 +362,7 @@ void cmd_xsetid(struct eval *eval)
     uint64_t added_count = UINT64_MAX;
     for (uint32_t at = 3; at < eval->count; at += 2) {
         if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "entriesadded")) {
-            added_count = natural_at(eval, at + 1, "ERR entries_added must be positive");
+            added_count = read_unsigned(eval, at + 1, "ERR entries_added must be positive");
         } else if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "maxdeletedid")) {
             deleted = cmd_stream_id(eval, at + 1);
             if (stream_id_compare(last, deleted) < 0)

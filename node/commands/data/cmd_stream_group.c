@@ -2,7 +2,7 @@
 #include "node/commands/data/cmd_stream.h"
 #include "node/shard/shard.h"
 
-/* ---- what is shared --------------------------------------------------------------------------------------- */
+/* ---- shared helpers -------------------------------------------------------------------------------------- */
 
 _Noreturn void cmd_stream_misuse(struct eval *eval, const char *container)
 {
@@ -54,13 +54,13 @@ int64_t cmd_stream_idle(int64_t now_ms, int64_t then_ms)
 
 /* ---- XGROUP ----------------------------------------------------------------------------------------------- */
 
-/* Returns what ENTRIESREAD says. @makes: NULL if MKSTREAM is none of the options. */
-static int64_t read_options(struct eval *eval, bool *makes)
+/* Returns the ENTRIESREAD value. @creates is NULL if MKSTREAM is not allowed. */
+static int64_t read_options(struct eval *eval, bool *creates)
 {
     int64_t read_count = STREAM_READ_UNKNOWN;
     for (uint32_t at = 5; at < eval->count; at++) {
-        if (makes != NULL && slice_equal_fold(eval->args[at], "mkstream")) {
-            *makes = true;
+        if (creates != NULL && slice_equal_fold(eval->args[at], "mkstream")) {
+            *creates = true;
         } else if (at + 1 < eval->count && slice_equal_fold(eval->args[at], "entriesread")) {
             read_count = cmd_stream_int(eval, ++at, NULL);
             if (read_count < STREAM_READ_UNKNOWN)
@@ -83,10 +83,10 @@ static struct entries open_stream(struct eval *eval, bool may_be_absent)
 void cmd_xgroup_create(struct eval *eval)
 {
     struct group group;
-    bool makes = false;
-    const int64_t read_count = read_options(eval, &makes);
+    bool creates = false;
+    const int64_t read_count = read_options(eval, &creates);
     cmd_stream_need_room(eval);
-    const struct entries stream = open_stream(eval, makes);
+    const struct entries stream = open_stream(eval, creates);
     if (eval->count > 8) cmd_stream_misuse(eval, "XGROUP");
     const struct stream_id last = cmd_stream_is(eval->args[4], '$') ? stream.metadata->last
                                                                     : cmd_stream_id(eval, 4);
@@ -116,12 +116,12 @@ void cmd_xgroup_destroy(struct eval *eval)
 {
     struct group group;
     const struct entries stream = open_stream(eval, false);
-    const bool is_there = stream_groups_find(&stream, eval->args[3], &group);
-    if (is_there) {
+    const bool exists = stream_groups_find(&stream, eval->args[3], &group);
+    if (exists) {
         stream_entries_change(&stream, EVENT_XGROUP_DESTROY);
         stream_groups_remove(&group);
     }
-    resp_put_int(eval->out, is_there);
+    resp_put_int(eval->out, exists);
 }
 
 void cmd_xgroup_createconsumer(struct eval *eval)

@@ -30,7 +30,7 @@ static void put_if_known(struct eval *eval, const char *name, bool is_known, int
     if (!is_known) resp_put_null(eval->out, eval->protocol);
 }
 
-/* Three fields. */
+/* Writes three map fields. */
 static void put_progress(struct eval *eval, const struct group *group)
 {
     int64_t lag = 0;
@@ -81,7 +81,7 @@ void cmd_xinfo_consumers(struct eval *eval)
 
 /* ---- XINFO STREAM ----------------------------------------------------------------------------------------- */
 
-/* Two fields; of all consumers, if @consumer is 0. */
+/* Writes two map fields. A @consumer of 0 selects all consumers. */
 static void put_pending(struct eval *eval, const struct group *group, uint64_t consumer,
                         uint64_t limit)
 {
@@ -147,7 +147,7 @@ static void put_edge(const struct entries *stream, const char *name, uint32_t fl
     }
 }
 
-/* Of FULL: how many of each list. */
+/* Parses FULL [COUNT n] and returns the maximum length of each list. */
 static uint64_t read_limit(struct eval *eval)
 {
     const bool has_count = eval->count == 6 && slice_equal_fold(eval->args[4], "count");

@@ -3,9 +3,9 @@
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define AUTOCLAIM_COUNT 100
-#define AUTOCLAIM_LOOKS 10u /* for each entry that may be claimed */
+#define AUTOCLAIM_ATTEMPTS 10u /* Entries scanned per unit of COUNT. */
 
-/* args[2] of args[1]. */
+/* Looks up the group args[2] of the stream args[1]. */
 static struct group group_of(const struct entries *stream)
 {
     struct eval *eval = stream->eval;
@@ -133,20 +133,20 @@ struct claim {
     struct group group;
     struct consumer consumer;
     int64_t now_ms, idle_ms, delivered_ms;
-    int64_t delivery_count; /* below 0: it goes on counting */
+    int64_t delivery_count; /* Negative: RETRYCOUNT was not given. */
     bool is_forced, ids_only;
-    struct buf *taken; /* struct stream_id */
+    struct buf *claimed; /* struct stream_id */
 };
 
-static struct claim claim_of(struct eval *eval, const char *refusal)
+static struct claim claim_of(struct eval *eval, const char *error)
 {
     const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
     return (struct claim){.eval = eval,
                           .now_ms = now_ms,
-                          .idle_ms = cmd_stream_int(eval, 4, refusal),
+                          .idle_ms = cmd_stream_int(eval, 4, error),
                           .delivered_ms = now_ms,
                           .delivery_count = -1,
-                          .taken = task_buf(eval)};
+                          .claimed = task_buf(eval)};
 }
 
 static void find_consumer(struct claim *claim)
@@ -155,8 +155,8 @@ static void find_consumer(struct claim *claim)
         cmd_stream_add_consumer(&claim->consumer, claim->now_ms);
 }
 
-/* False: it has not been idle for long enough. */
-static bool take(struct claim *claim, struct pending *pending)
+/* Returns false if the entry has not been idle for long enough. */
+static bool claim_entry(struct claim *claim, struct pending *pending)
 {
     if (pending->is.consumer == 0) {
         pending->is.delivery_count = 1;
@@ -168,11 +168,11 @@ static bool take(struct claim *claim, struct pending *pending)
                                      ? (uint64_t)claim->delivery_count
                                      : pending->is.delivery_count + !claim->ids_only;
     stream_groups_assign(&claim->group, pending, claim->consumer.is.number);
-    buf_append(claim->taken, &pending->id, sizeof pending->id);
+    buf_append(claim->claimed, &pending->id, sizeof pending->id);
     return true;
 }
 
-/* @ids is a buf of them. */
+/* @ids is an array of struct stream_id. */
 static void put_ids(const struct entries *stream, const struct buf *ids, bool with_fields)
 {
     struct stream_entries_entry entry;
@@ -191,17 +191,17 @@ static void put_ids(const struct entries *stream, const struct buf *ids, bool wi
 
 static void end_claim(struct claim *claim)
 {
-    cmd_stream_see(&claim->consumer, claim->now_ms, claim->taken->size > 0);
-    put_ids(claim->group.stream, claim->taken, !claim->ids_only);
+    cmd_stream_see(&claim->consumer, claim->now_ms, claim->claimed->size > 0);
+    put_ids(claim->group.stream, claim->claimed, !claim->ids_only);
 }
 
-/* A time before 1970 or in the future is now. */
+/* A delivery time before 1970 or in the future is replaced by the current time. */
 static void set_age(struct claim *claim, int64_t age_ms, uint64_t wall_ms)
 {
     claim->delivered_ms = claim->now_ms - (age_ms < 0 || (uint64_t)age_ms > wall_ms ? 0 : age_ms);
 }
 
-/* Returns what LASTID says. */
+/* Returns the LASTID value. */
 static struct stream_id read_claim_options(struct claim *claim, uint32_t at)
 {
     struct eval *eval = claim->eval;
@@ -258,13 +258,13 @@ void cmd_xclaim(struct eval *eval)
         if (!stream_entries_get(&stream, ids[i], NULL)) {
             if (is_pending) stream_groups_remove_pending(&group, &pending);
         } else if (is_pending || claim.is_forced) {
-            (void)take(&claim, &pending); /* The reply tells. */
+            (void)claim_entry(&claim, &pending); /* The reply lists the claimed ids. */
         }
     }
     end_claim(&claim);
 }
 
-/* Returns what COUNT says. */
+/* Returns the COUNT value. */
 static uint64_t read_autoclaim_options(struct claim *claim)
 {
     struct eval *eval = claim->eval;
@@ -289,20 +289,20 @@ void cmd_xautoclaim(struct eval *eval)
     struct stream_groups_range range = stream_groups_all_pending(&claim.group, 0);
     range.low = cmd_stream_bound(eval, 5, false);
     uint64_t left = read_autoclaim_options(&claim);
-    uint64_t looks = left * AUTOCLAIM_LOOKS;
+    uint64_t attempts = left * AUTOCLAIM_ATTEMPTS;
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
-    struct buf *gone = task_buf(eval);
+    struct buf *deleted = task_buf(eval);
     struct pending pending;
     claim.group = group_of(&stream);
     find_consumer(&claim);
-    struct collection_raw_walk *walk = stream_groups_walk_pending(range, looks + 1, 0, NULL);
+    struct collection_raw_walk *walk = stream_groups_walk_pending(range, attempts + 1, 0, NULL);
     bool has_more = stream_groups_next_pending(&claim.group, walk, &pending);
-    for (; has_more && looks > 0 && left > 0; looks--) {
+    for (; has_more && attempts > 0 && left > 0; attempts--) {
         if (stream_entries_get(&stream, pending.id, NULL)) {
-            left -= take(&claim, &pending);
+            left -= claim_entry(&claim, &pending);
         } else {
             stream_groups_remove_pending(&claim.group, &pending);
-            buf_append(gone, &pending.id, sizeof pending.id);
+            buf_append(deleted, &pending.id, sizeof pending.id);
             left--;
         }
         has_more = stream_groups_next_pending(&claim.group, walk, &pending);
@@ -310,5 +310,5 @@ void cmd_xautoclaim(struct eval *eval)
     resp_put_array(eval->out, 3);
     cmd_stream_put_id(eval, has_more ? pending.id : (struct stream_id){0});
     end_claim(&claim);
-    put_ids(&stream, gone, false);
+    put_ids(&stream, deleted, false);
 }

@@ -5,22 +5,21 @@
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define ONLY_TEXT " option is only supported by XREADGROUP. You called XREAD instead."
-#define SEEN_STEP_MS 50 /* A consumer that polls in vain writes to the log so often at most. */
+#define SEEN_STEP_MS 50 /* The minimum interval between log writes for a consumer's empty polls. */
 
-/* One of the streams. */
 struct source {
     struct entries stream;
     struct group group;
-    struct stream_id after; /* STREAM_ID_MAX in a group: what nobody has got yet */
+    struct stream_id after; /* In a group, STREAM_ID_MAX stands for >: undelivered entries. */
 };
 
 struct read {
     struct eval *eval;
-    bool is_grouped, has_group, acknowledges, blocks;
+    bool is_grouped, has_group, is_noack, blocks;
     struct slice group, consumer;
     uint64_t limit, timeout_ms;
     int64_t now_ms;
-    const struct slice *keys; /* Their ids follow them. */
+    const struct slice *keys; /* The ids follow the keys. */
     uint32_t key_count;
     struct source *sources;
 };
@@ -43,7 +42,7 @@ static void read_timeout(struct read *read, uint32_t at)
     read->timeout_ms = (uint64_t)ms;
 }
 
-/* Returns where the keys begin. getkeys.c finds them in the same way. */
+/* Returns the position of the first key. getkeys.c uses the same rule. */
 static uint32_t read_options(struct read *read)
 {
     struct eval *eval = read->eval;
@@ -64,7 +63,7 @@ static uint32_t read_options(struct read *read)
             read_timeout(read, ++at);
         } else if (slice_equal_fold(word, "noack")) {
             if (!read->is_grouped) task_fail(eval, "ERR The NOACK" ONLY_TEXT);
-            read->acknowledges = true;
+            read->is_noack = true;
         } else {
             break;
         }
@@ -128,7 +127,7 @@ static void open_source(const struct read *read, uint32_t i)
     }
 }
 
-/* ---- one stream: each of these says whether it has replied ------------------------------------------------ */
+/* ---- one stream; the serve functions return whether they wrote a reply ----------------------------------- */
 
 static void put_head(const struct read *read, uint32_t i, uint64_t count)
 {
@@ -165,8 +164,8 @@ static struct consumer consumer_of(const struct read *read, const struct group *
     return consumer;
 }
 
-/* It got nothing. That is not worth the room that a full disk has left. */
-static void see_in_vain(const struct read *read, struct consumer *consumer)
+/* Updates the seen time after an empty read, unless the disk is full. */
+static void touch_after_empty_read(const struct read *read, struct consumer *consumer)
 {
     if (cmd_stream_idle(read->now_ms, consumer->is.seen_ms) >= SEEN_STEP_MS &&
         !store_nospace(read->eval->shard->store))
@@ -181,10 +180,10 @@ static bool serve_new(const struct read *read, uint32_t i)
     struct pending pending;
     uint64_t count = 0;
     struct collection_raw_walk *walk = walk_after(read, i, group->is.last, &count);
-    if (count == 0 && blocking_is_lined_up(read->eval)) return false; /* It was seen then. */
+    if (count == 0 && blocking_is_lined_up(read->eval)) return false; /* Seen when it blocked. */
     struct consumer consumer = consumer_of(read, group);
     if (count == 0) {
-        see_in_vain(read, &consumer);
+        touch_after_empty_read(read, &consumer);
         return false;
     }
     const struct stream_id deleted = stream_entries_deleted(&source->stream);
@@ -192,15 +191,15 @@ static bool serve_new(const struct read *read, uint32_t i)
     for (bool is_first = true; stream_entries_next(walk, &entry); is_first = false) {
         cmd_stream_put_entry(&source->stream, &entry);
         stream_groups_advance(group, entry.id, deleted, is_first);
-        if (read->acknowledges) continue;
+        if (read->is_noack) continue;
         (void)stream_groups_find_pending(group, entry.id,
-                                         &pending); /* It is, if the group was set back. */
+                                         &pending); /* Found only if the group was rewound. */
         pending.is.delivered_ms = read->now_ms;
         pending.is.delivery_count = 1;
         stream_groups_assign(group, &pending, consumer.is.number);
     }
     stream_groups_put(group);
-    cmd_stream_see(&consumer, read->now_ms, !read->acknowledges);
+    cmd_stream_see(&consumer, read->now_ms, !read->is_noack);
     return true;
 }
 
@@ -230,7 +229,7 @@ static bool serve_history(const struct read *read, uint32_t i)
         pending.is.delivery_count++;
         stream_groups_assign(&source->group, &pending, consumer.is.number);
     }
-    if (count == 0) see_in_vain(read, &consumer);
+    if (count == 0) touch_after_empty_read(read, &consumer);
     if (count > 0) cmd_stream_see(&consumer, read->now_ms, false);
     return true;
 }
@@ -245,9 +244,9 @@ static bool serve(const struct read *read, uint32_t i)
                                                                 : serve_history(read, i);
 }
 
-/* ---- all of them ------------------------------------------------------------------------------------------ */
+/* ---- all streams ----------------------------------------------------------------------------------------- */
 
-/* What $ has meant; empty: there is none. */
+/* Returns the start id of each stream, to preserve the meaning of $ while blocked. Empty if no id is $. */
 static struct slice marks_of(const struct read *read)
 {
     const uint64_t size = (uint64_t)read->key_count * STREAM_ID_SIZE;
@@ -260,19 +259,19 @@ static struct slice marks_of(const struct read *read)
     return slice_of(marks, is_needed ? size : 0);
 }
 
-static void await(const struct read *read)
+static void block_client(const struct read *read)
 {
-    const struct blocking_request wish = {.type = KEY_STREAM,
-                                          .keys = read->keys,
-                                          .key_count = read->key_count,
-                                          .timeout_ms = read->timeout_ms,
-                                          .group = read->is_grouped ? &read->group : NULL,
-                                          .marks = marks_of(read)};
-    /* A consumer is there while it waits. */
-    if (collection_settle(read->eval)) blocking_wait(read->eval, &wish);
+    const struct blocking_request request = {.type = KEY_STREAM,
+                                             .keys = read->keys,
+                                             .key_count = read->key_count,
+                                             .timeout_ms = read->timeout_ms,
+                                             .group = read->is_grouped ? &read->group : NULL,
+                                             .marks = marks_of(read)};
+    /* A newly created consumer must exist while the client is blocked. */
+    if (collection_settle(read->eval)) blocking_wait(read->eval, &request);
 }
 
-/* And XREADGROUP. */
+/* Also XREADGROUP. */
 void cmd_xread(struct eval *eval)
 {
     struct read read = {.eval = eval,
@@ -292,6 +291,6 @@ void cmd_xread(struct eval *eval)
         return;
     }
     eval->out->size = begin;
-    if (read.blocks) await(&read);
+    if (read.blocks) block_client(&read);
     resp_put_null_array(eval->out, eval->protocol);
 }

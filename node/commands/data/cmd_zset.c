@@ -48,7 +48,7 @@ void cmd_zset_reply_member(struct eval *eval, struct slice name, double score, b
 
 static uint32_t flag_of(struct slice word)
 {
-    static const char *const names[] = {"nx", "xx", "ch", "gt", "lt", "incr"}; /* by their bits */
+    static const char *const names[] = {"nx", "xx", "ch", "gt", "lt", "incr"}; /* In bit order. */
     for (uint32_t bit = 0; bit < sizeof names / sizeof names[0]; bit++) {
         if (slice_equal_fold(word, names[bit])) return 1u << bit;
     }
@@ -67,19 +67,19 @@ uint32_t cmd_zset_flags(struct eval *eval, uint32_t allowed, uint32_t *next)
     return flags;
 }
 
-enum outcome { REFUSED, UNCHANGED, UPDATED, ADDED };
+enum outcome { SKIPPED, UNCHANGED, UPDATED, ADDED };
 
-/* What becomes of @member. An increment is replaced by the sum. */
+/* Decides the outcome for @member. With INCR, replaces its score with the sum. */
 static enum outcome decide(struct eval *eval, struct collection *zset, uint32_t flags,
                            struct zset_member *member)
 {
     struct element old;
-    if (!collection_has(zset, member->name, &old)) return (flags & ZADD_XX) != 0 ? REFUSED : ADDED;
-    if ((flags & ZADD_NX) != 0) return REFUSED;
+    if (!collection_has(zset, member->name, &old)) return (flags & ZADD_XX) != 0 ? SKIPPED : ADDED;
+    if ((flags & ZADD_NX) != 0) return SKIPPED;
     if ((flags & ZADD_INCR) != 0) member->score += old.score;
     if (isnan(member->score)) task_fail(eval, "ERR resulting score is not a number (NaN)");
-    if ((flags & ZADD_GT) != 0 && member->score <= old.score) return REFUSED;
-    if ((flags & ZADD_LT) != 0 && member->score >= old.score) return REFUSED;
+    if ((flags & ZADD_GT) != 0 && member->score <= old.score) return SKIPPED;
+    if ((flags & ZADD_LT) != 0 && member->score >= old.score) return SKIPPED;
     return member->score == old.score ? UNCHANGED : UPDATED;
 }
 
@@ -87,7 +87,7 @@ static void increment(struct eval *eval, uint32_t flags, struct zset_member memb
 {
     struct collection *zset = collection_open(eval, eval->args[1], KEY_ZSET);
     collection_event(zset, EVENT_ZINCR);
-    if (decide(eval, zset, flags, &member) == REFUSED) {
+    if (decide(eval, zset, flags, &member) == SKIPPED) {
         resp_put_null(eval->out, eval->protocol);
         return;
     }
@@ -104,7 +104,7 @@ void cmd_zset_add(struct eval *eval, uint32_t flags, const struct zset_member *m
     uint64_t changed_count = 0;
     for (uint32_t i = 0; i < count; i++) {
         struct zset_member member = members[i];
-        /* Without a flag nothing depends on the old score, which saves a look-up. */
+        /* Without flags the old score is irrelevant, which saves a lookup. */
         if (flags != 0 && decide(eval, zset, flags, &member) < UPDATED) continue;
         cmd_zset_put(zset, member.name, member.score);
         changed_count++;

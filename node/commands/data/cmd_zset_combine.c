@@ -7,7 +7,7 @@
 #include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_zset.h"
 
-#define PROBES_PER_MERGED 8u /* So many look-ups cost as much as one member more to sort. */
+#define PROBES_PER_MERGED 8u /* Sorting one more member costs about this many lookups. */
 
 enum operation { UNION, INTERSECTION, DIFFERENCE };
 enum aggregate { AGGREGATE_SUM, AGGREGATE_MIN, AGGREGATE_MAX };
@@ -25,7 +25,7 @@ struct combination {
     enum output output;
     struct source *sources;
     uint32_t source_count;
-    uint64_t member_count; /* Of all sources. */
+    uint64_t member_count; /* The total over all sources. */
     enum aggregate aggregate;
     bool with_scores;
     uint64_t limit; /* 0: none */
@@ -45,7 +45,7 @@ static struct source open_source(struct eval *eval, struct slice key)
                            .weight = 1};
 }
 
-/* This and read_option() return how many arguments they take. */
+/* This and read_option() return the number of arguments consumed. */
 static uint32_t read_sources(struct combination *all, uint32_t at)
 {
     struct eval *eval = all->eval;
@@ -114,7 +114,7 @@ static struct combination read_combination(struct eval *eval, enum operation ope
 
 /* ---- scores --------------------------------------------------------------------------------------------- */
 
-/* Of infinity times zero, and of the sum of both infinities. */
+/* NaN results from infinity times zero and from adding opposite infinities. */
 static double zero_if_nan(double score)
 {
     return isnan(score) ? 0 : score;
@@ -153,9 +153,9 @@ static void probe_member(struct combination *all, const struct element *member)
     double score = zero_if_nan(weighted(&all->sources[0], member));
     for (uint32_t i = 1; i < all->source_count; i++) {
         struct element other;
-        const bool is_there = collection_has(all->sources[i].collection, member->name, &other);
-        if (is_there != (all->operation == INTERSECTION)) return;
-        if (is_there) score = aggregated(all->aggregate, score, weighted(&all->sources[i], &other));
+        const bool exists = collection_has(all->sources[i].collection, member->name, &other);
+        if (exists != (all->operation == INTERSECTION)) return;
+        if (exists) score = aggregated(all->aggregate, score, weighted(&all->sources[i], &other));
     }
     emit(all, member->name, score);
 }
@@ -169,7 +169,7 @@ static void probe(struct combination *all)
     }
 }
 
-/* The members of all sources. Those that a difference takes away have NaN as their score. */
+/* Returns the members of all sources. Members that a difference subtracts get the score NaN. */
 static struct zset_member *gather(const struct combination *all)
 {
     struct zset_member *members = task_alloc(all->eval, all->member_count * sizeof *members);
@@ -213,7 +213,7 @@ static void merge(struct combination *all)
 {
     struct zset_member *members = gather(all);
     task_sort(all->eval, members, all->member_count, sizeof *members, by_name, all->eval);
-    /* Each hands its score on to the next of its name. The sort is stable, so one that subtracts is the last. */
+    /* Each member passes its score to the next with the same name. The sort is stable, so a subtracted one is last. */
     for (uint64_t i = 0; i < all->member_count; i++) {
         task_work(all->eval, 1);
         struct zset_member *next = &members[i + 1];
@@ -235,7 +235,7 @@ static bool should_merge(const struct combination *all)
 
 static void combine(struct combination *all)
 {
-    /* An intersection begins with the smallest. Sums are rounded in this order in Redis, too. */
+    /* An intersection starts with the smallest source. Redis sums in this order too, which affects rounding. */
     if (all->operation != DIFFERENCE) {
         task_sort(all->eval, all->sources, all->source_count, sizeof *all->sources, by_count, NULL);
     }

@@ -5,7 +5,7 @@
 
 struct request {
     bool is_general; /* BYSCORE, BYLEX and REV are options, not a part of the command's name. */
-    bool stores;     /* The destination stands before the key. */
+    bool stores;     /* The destination precedes the key. */
     enum zrange_by by;
     bool is_reverse;
     bool with_scores;
@@ -17,7 +17,7 @@ struct selection {
     uint64_t count;
 };
 
-/* Returns how many arguments it takes. */
+/* Returns the number of arguments consumed. */
 static uint32_t read_option(struct eval *eval, uint32_t at, struct request *request)
 {
     const struct slice word = eval->args[at];
@@ -52,11 +52,11 @@ static void read_options(struct eval *eval, uint32_t at, struct request *request
     if (request->by == ZRANGE_BY_NAME && request->with_scores) {
         task_fail(eval, "ERR syntax error, WITHSCORES not supported in combination with BYLEX");
     }
-    /* As in Redis, "LIMIT 5 -1" passes with ranks and means nothing. */
+    /* As in Redis, "LIMIT 5 -1" is accepted with ranks and ignored. */
     if (request->by == ZRANGE_BY_RANK) request->offset = 0;
 }
 
-/* In reverse the upper end is named first, and ranks count from the other side. */
+/* A reverse range gives the upper bound first and counts ranks from the end. */
 static struct zrange read_range(struct eval *eval, uint32_t at, const struct request *request)
 {
     const struct slice from = eval->args[at];
@@ -68,7 +68,7 @@ static struct zrange read_range(struct eval *eval, uint32_t at, const struct req
     return range;
 }
 
-/* A negative @number is as good as all. */
+/* A negative @number means no limit. */
 static uint64_t at_most(int64_t number, uint64_t all)
 {
     return number >= 0 && (uint64_t)number < all ? (uint64_t)number : all;

@@ -29,7 +29,7 @@ static bool has_at_most(struct eval *eval, uint32_t count)
 }
 
 /* Takes @text. */
-static void put_taken(struct buf *out, struct buf *text)
+static void put_and_free(struct buf *out, struct buf *text)
 {
     resp_put_bulk(out, buf_slice(text));
     buf_close(text);
@@ -61,7 +61,7 @@ void cmd_acl_list(struct eval *eval)
         struct buf line = {0};
         buf_printf(&line, is_short ? "%s" : "user %s ", user->name);
         if (!is_short) buf_append(&line, user->rules.data, user->rules.size);
-        put_taken(&items, &line);
+        put_and_free(&items, &line);
     }
     put_items(eval, count, &items);
 }
@@ -95,7 +95,7 @@ void cmd_acl_getuser(struct eval *eval)
     for (uint32_t i = 0; i < user->password_count; i++) {
         struct buf text = {0};
         password_print(&user->passwords[i], &text);
-        put_taken(eval->out, &text);
+        put_and_free(eval->out, &text);
     }
     put_selector(eval, &user->selectors[0]);
     resp_put_text(eval->out, "selectors");
@@ -154,7 +154,7 @@ static void put_verdict(struct eval *eval, const struct user *user, struct acces
                verdict.reason == DENIAL_COMMAND ? "run" : "access");
     buf_append(&text, verdict.object.data, verdict.object.size);
     buf_printf(&text, "' %s", denials_word(verdict.reason));
-    put_taken(eval->out, &text);
+    put_and_free(eval->out, &text);
 }
 
 void cmd_acl_dryrun(struct eval *eval)

@@ -8,10 +8,10 @@
 #include "node/shard/eval.h"
 #include "storage/base/mem.h"
 
-#define NAMES_MAX 1024u                    /* of one DELUSER */
-#define PLAIN_MAX (2 * USER_PASSWORDS_MAX) /* passwords given and taken by one SETUSER */
+#define NAMES_MAX 1024u                    /* The most users in one DELUSER. */
+#define PLAIN_MAX (2 * USER_PASSWORDS_MAX) /* Passwords added or removed by one SETUSER. */
 
-/* ---- where the client is ---------------------------------------------------------------------------------- */
+/* ---- on the client's node -------------------------------------------------------------------------------- */
 
 static bool may_change(struct eval *eval, struct slice name)
 {
@@ -23,12 +23,12 @@ static bool may_change(struct eval *eval, struct slice name)
                        user->name);
 }
 
-static bool is_plain(struct slice rule)
+static bool is_plaintext(struct slice rule)
 {
     return rule.size > 0 && (rule.data[0] == '>' || rule.data[0] == '<');
 }
 
-/* False: an error was replied, or it comes back. */
+/* Returns false after an error reply, or if the command will be retried. */
 static bool hash(struct eval *eval, struct slice plain, struct password *password)
 {
     const enum passwords_state state = passwords_hash(&eval->core->passwords, plain,
@@ -42,27 +42,27 @@ static bool hash(struct eval *eval, struct slice plain, struct password *passwor
 struct change {
     struct eval *eval;
     struct slice name;
-    const struct user *user; /* NULL: a new one */
-    struct buf rules;        /* each sized */
+    const struct user *user; /* NULL for a new user. */
+    struct buf rules;        /* Length-prefixed rules. */
     uint32_t count;
-    bool has_given;
-    struct password given; /* the last one */
+    bool has_added;
+    struct password added; /* The last password added. */
 };
 
-static void put_hash(struct change *change, bool is_given, const struct password *password)
+static void put_hash(struct change *change, bool is_added, const struct password *password)
 {
     struct buf text = {0};
-    buf_u8(&text, is_given ? '#' : '!');
+    buf_u8(&text, is_added ? '#' : '!');
     password_print(password, &text);
     buf_sized(&change->rules, buf_slice(&text));
     buf_close(&text);
     change->count++;
-    change->has_given |= is_given;
-    if (is_given) change->given = *password;
+    change->has_added |= is_added;
+    if (is_added) change->added = *password;
 }
 
-/* A rule for each way in which the user has this password: two nodes may have salted it at once. One that it has not
- * gets the salt of its others. False as above. */
+/* Emits one rule for each stored hash of this password: two nodes may have salted it concurrently. A new password
+ * reuses the salt of the user's other passwords. Returns false like hash(). */
 static bool hash_rule(struct change *change, struct slice rule)
 {
     const struct slice plain = slice_of(rule.data + 1, rule.size - 1);
@@ -92,9 +92,9 @@ static bool hash_rules(struct change *change, const struct slice *rules, uint32_
             return eval_error(change->eval,
                               "ERR A user must not exceed 1024 rules or 16384 bytes of rules");
         }
-        if (!is_plain(rules[i]) || rules[i].size > RULES_PASSWORD_SIZE_MAX + 1) {
-            buf_sized(&change->rules,
-                      rules[i]); /* One that is too long is refused before it leaves. */
+        if (!is_plaintext(rules[i]) || rules[i].size > RULES_PASSWORD_SIZE_MAX + 1) {
+            /* An overlong password is rejected before the command is forwarded. */
+            buf_sized(&change->rules, rules[i]);
             change->count++;
         } else if (++plain_count > PLAIN_MAX) {
             return eval_error(change->eval, "ERR A user has at most 8 passwords");
@@ -105,8 +105,8 @@ static bool hash_rules(struct change *change, const struct slice *rules, uint32_
     return true;
 }
 
-/* What is no rule may be a mistyped password: it is refused here, and travels nowhere. */
-static void send_on(const struct change *change)
+/* An invalid rule may be a mistyped password, so it is rejected here and never sent to the leader. */
+static void forward_to_leader(const struct change *change)
 {
     struct eval *eval = change->eval;
     const struct slice name = change->name;
@@ -123,9 +123,9 @@ static void send_on(const struct change *change)
     if (after == NULL) {
         eval_errorf(eval, "ERR %s", message);
     } else {
-        /* Who closes the door is not shut out by that, as in Redis. */
-        if (change->has_given && change->user == eval->session->user)
-            login_claim(eval->session, &change->given);
+        /* As in Redis, a client that sets its own user's password stays authenticated. */
+        if (change->has_added && change->user == eval->session->user)
+            login_claim(eval->session, &change->added);
         resp_put_command(&eval->core->successor, args, count + 3);
         barrier_add(eval->session, &eval->core->successor);
     }
@@ -152,8 +152,8 @@ static void set_user(struct eval *eval, struct slice name, const struct slice *r
     if (!is_ready(eval) || !may_change(eval, name)) return;
     struct change change = {
         .eval = eval, .name = name, .user = users_find(&eval->core->users, name)};
-    (void)buf_reserve(&change.rules, 1); /* Also no rules lie somewhere. */
-    if (hash_rules(&change, rules, count)) send_on(&change);
+    (void)buf_reserve(&change.rules, 1); /* Avoids a NULL buffer if there are no rules. */
+    if (hash_rules(&change, rules, count)) forward_to_leader(&change);
     buf_close(&change.rules);
 }
 
@@ -207,10 +207,10 @@ void cmd_acl_save(struct eval *eval)
     eval_ok(eval);
 }
 
-/* ---- at the leader ---------------------------------------------------------------------------------------- */
+/* ---- on the leader --------------------------------------------------------------------------------------- */
 
-/* A program that knows no users would serve everybody. */
-static bool is_understood(struct eval *eval)
+/* A version without ACL support would serve unauthenticated clients. */
+static bool cluster_supports_users(struct eval *eval)
 {
     return cluster_version_has(eval->shard, WIRE_LEVEL_USERS) || eval_error(eval, ACL_TOO_OLD_TEXT);
 }
@@ -222,7 +222,7 @@ static void count_change(struct eval *eval)
     eval->batch = eval->shard->batches.open->number;
 }
 
-static void lead_setuser(struct eval *eval)
+static void leader_setuser(struct eval *eval)
 {
     char message[RULES_MESSAGE_SIZE];
     const struct users *users = &eval->core->users;
@@ -235,7 +235,7 @@ static void lead_setuser(struct eval *eval)
         eval_ok(eval);
     } else if (!users_have_room(users, before, after)) {
         eval_error(eval, "TOOBIG a cluster must not exceed 4096 users or 3 MiB of rules in total");
-    } else if (is_understood(eval)) {
+    } else if (cluster_supports_users(eval)) {
         users_propose(users, eval->shard, before, after);
         count_change(eval);
         eval_ok(eval);
@@ -243,7 +243,7 @@ static void lead_setuser(struct eval *eval)
     user_destroy(after);
 }
 
-static void lead_deluser(struct eval *eval)
+static void leader_deluser(struct eval *eval)
 {
     const struct users *users = &eval->core->users;
     const struct user *found[NAMES_MAX];
@@ -273,9 +273,9 @@ void cmd_acl_change(struct eval *eval)
     if (eval->core->users.is_ahead) {
         eval_error(eval, ACCESS_BEHIND_TEXT);
     } else if (slice_equal_fold(eval->args[1], "setuser")) {
-        lead_setuser(eval);
+        leader_setuser(eval);
     } else if (slice_equal_fold(eval->args[1], "deluser")) {
-        lead_deluser(eval);
+        leader_deluser(eval);
     } else {
         eval_syntax_error(eval);
     }

@@ -14,40 +14,40 @@
 #include "node/users/throttle.h"
 #include "storage/base/hash.h"
 
-#define PATIENCE_MS 3000u
+#define THROTTLE_WAIT_MS_MAX 3000u
 
 struct attempt {
     struct eval *eval;
     struct slice name, plain;
-    struct user *user; /* NULL: there is none, or it is off. */
-    uint64_t *paces
-        [2]; /* Until when failures are paid for: of the address and this name, of the address. */
+    struct user *user; /* NULL if the user is missing or disabled. */
+    /* The times until which failures are charged: per address and name, and per address. */
+    uint64_t *throttles[2];
 };
 
-static bool later(struct eval *eval)
+static bool retry_later(struct eval *eval)
 {
     eval->is_later = true;
     return false;
 }
 
-/* At the next of its paces. False: not yet, or an error was replied. */
-static bool has_turn(const struct attempt *attempt)
+/* Checks the next rate limit. Returns false if the command must be retried, or after an error reply. */
+static bool passes_throttle(const struct attempt *attempt)
 {
     struct eval *eval = attempt->eval;
     struct head_access *head = &eval->session->head.access;
     const uint64_t now_ms = eval->core->now_ms;
-    if (throttle_allows(*attempt->paces[head->paid], now_ms)) return true;
+    if (throttle_allows(*attempt->throttles[head->paid], now_ms)) return true;
     if (head->since_ms == 0) head->since_ms = now_ms;
-    if (now_ms - head->since_ms < PATIENCE_MS) return later(eval);
+    if (now_ms - head->since_ms < THROTTLE_WAIT_MS_MAX) return retry_later(eval);
     return eval_error(
         eval,
         "TRYAGAIN too many failed authentication attempts from this address: try again later");
 }
 
-static void pay(const struct attempt *attempt)
+static void charge_failure(const struct attempt *attempt)
 {
     const uint64_t now_ms = attempt->eval->core->now_ms;
-    throttle_charge(attempt->paces[attempt->eval->session->head.access.paid++], now_ms);
+    throttle_charge(attempt->throttles[attempt->eval->session->head.access.paid++], now_ms);
 }
 
 static bool admit(const struct attempt *attempt, enum login_way way)
@@ -55,8 +55,8 @@ static bool admit(const struct attempt *attempt, enum login_way way)
     struct core *core = attempt->eval->core;
     struct session *session = attempt->eval->session;
     for (uint32_t i = 0; i < 2 && i < session->head.access.paid; i++) {
-        *attempt->paces[i] -= THROTTLE_FAILURE_MS;
-        core->more = true; /* Others may wait for their turn. */
+        *attempt->throttles[i] -= THROTTLE_FAILURE_MS;
+        core->more = true; /* The refund may unblock other attempts. */
     }
     login_set(core, session, attempt->user, way);
     audit_log_login(core, session, attempt->name, way == LOGIN_NOPASS ? "nopass" : "password",
@@ -77,20 +77,20 @@ static bool reject(const struct attempt *attempt)
     return eval_error(eval, "WRONGPASS invalid username-password pair or user is disabled.");
 }
 
-static bool is_recognised(const struct attempt *attempt)
+static bool is_verified(const struct attempt *attempt)
 {
     const struct user *user = attempt->user;
-    bool is_right = false;
+    bool matches = false;
     for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
-        is_right |= passwords_recognise(&attempt->eval->core->passwords, &user->passwords[i],
-                                        attempt->plain);
+        matches |= passwords_recognise(&attempt->eval->core->passwords, &user->passwords[i],
+                                       attempt->plain);
     }
-    return is_right;
+    return matches;
 }
 
-/* DONE: a password of the user that is right has got its proof. They share one salt, and so one hash, unless they came
- * from several places. */
-static enum passwords_state prove(const struct attempt *attempt)
+/* Hashes the password. On PASSWORDS_DONE, a matching password of the user has received its proof. A user's passwords
+ * share one salt, and so one hash, unless they came from different sources. */
+static enum passwords_state verify_by_hash(const struct attempt *attempt)
 {
     struct core *core = attempt->eval->core;
     struct user *user = attempt->user;
@@ -108,17 +108,18 @@ static enum passwords_state prove(const struct attempt *attempt)
     return passwords_hash(&core->passwords, attempt->plain, core->now_ms, &given);
 }
 
-/* The user may have changed a moment ago. False: the command is evaluated again. */
+/* Waits for recent changes to the user. Returns false if the command will be retried. */
 static bool is_current(struct eval *eval)
 {
-    return txn_is_open(eval->session) || barrier_login(eval->core, eval->session) || later(eval);
+    return txn_is_open(eval->session) || barrier_login(eval->core, eval->session) ||
+           retry_later(eval);
 }
 
 bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
 {
     struct core *core = eval->core;
     struct session *session = eval->session;
-    /* What is longer is wrong all the same, and no burden. */
+    /* Truncation bounds the cost; an overlong value still fails to match. */
     if (name.size > USER_NAME_MAX) name.size = USER_NAME_MAX + 1;
     if (plain.size > RULES_SIZE_MAX) plain.size = RULES_SIZE_MAX + 1;
     const uint64_t host = session->login->host;
@@ -128,7 +129,7 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
         .name = name,
         .plain = plain,
         .user = user != NULL && user->is_on ? user : NULL,
-        .paces = {
+        .throttles = {
             &core->logins.failed_ms[0][hash64_seeded(name.data, name.size, host) % LOGIN_SLOTS],
             &core->logins.failed_ms[1][host % LOGIN_SLOTS]}};
     const bool is_open = attempt.user != NULL && login_is_open(core, session, user);
@@ -138,28 +139,28 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
         return eval_error(eval, "ERR the user cannot change inside a transaction");
     if (is_open) return admit(&attempt, LOGIN_NOPASS);
     const uint8_t *paid = &session->head.access.paid;
-    if (*paid == 0 && !has_turn(&attempt)) return false;
-    if (is_recognised(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_PROVEN);
-    if (*paid == 0) pay(&attempt);
-    if (*paid == 1 && !has_turn(&attempt)) return false;
-    if (*paid == 1) pay(&attempt);
+    if (*paid == 0 && !passes_throttle(&attempt)) return false;
+    if (is_verified(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_PROVEN);
+    if (*paid == 0) charge_failure(&attempt);
+    if (*paid == 1 && !passes_throttle(&attempt)) return false;
+    if (*paid == 1) charge_failure(&attempt);
     if (!is_current(eval)) return false;
-    const enum passwords_state state = prove(&attempt);
-    if (state == PASSWORDS_WAITS) return later(eval);
+    const enum passwords_state state = verify_by_hash(&attempt);
+    if (state == PASSWORDS_WAITS) return retry_later(eval);
     if (state == PASSWORDS_FULL) return eval_error(eval, PASSWORDS_FULL_TEXT);
-    if (is_recognised(&attempt)) return admit(&attempt, LOGIN_PROVEN);
+    if (is_verified(&attempt)) return admit(&attempt, LOGIN_PROVEN);
     /* The user or the password may be newer than what this node has applied, so a rejection waits longer. */
-    return access_catch_up(core, session) ? reject(&attempt) : later(eval);
+    return access_catch_up(core, session) ? reject(&attempt) : retry_later(eval);
 }
 
 void cmd_auth(struct eval *eval)
 {
     const struct slice name = eval->count == 2 ? slice_text(USER_DEFAULT) : eval->args[1];
     const struct user *user = users_find(&eval->core->users, name);
-    const bool is_needless = user != NULL && user->is_nopass;
+    const bool is_nopass = user != NULL && user->is_nopass;
     if (eval->count > 3) {
         eval_syntax_error(eval);
-    } else if (is_needless && eval->count == 2) {
+    } else if (is_nopass && eval->count == 2) {
         if (!is_current(eval)) return;
         eval_error(eval, "ERR AUTH <password> called without any password configured for the "
                          "default user. Are you sure your configuration is correct?");

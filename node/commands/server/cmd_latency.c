@@ -14,9 +14,9 @@
 void cmd_latency_commands(struct core *core, struct buf *out)
 {
     const struct commandstats *commandstats = &core->commandstats;
-    char room[48];
+    char name_buffer[48];
     const char *name = NULL;
-    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, name_buffer)) != NULL; i++) {
         const struct commandstats_row *row = &commandstats->rows[i];
         if (row->calls + row->rejected == 0) continue;
         const uint64_t ns = commandstats_sum_ns(row);
@@ -39,7 +39,7 @@ void cmd_latency_errors(struct core *core, struct buf *out)
     }
 }
 
-/* The duration that so many thousandths of the calls do not exceed. */
+/* Returns the duration that @thousandths of the calls do not exceed. */
 static uint64_t percentile_ns(const uint64_t *counts, uint32_t thousandths)
 {
     return histogram_fine
@@ -50,9 +50,9 @@ static uint64_t percentile_ns(const uint64_t *counts, uint32_t thousandths)
 void cmd_latency_percentiles(struct core *core, struct buf *out)
 {
     const struct commandstats *commandstats = &core->commandstats;
-    char room[48];
+    char name_buffer[48];
     const char *name = NULL;
-    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, name_buffer)) != NULL; i++) {
         uint64_t counts[HISTOGRAM_FINE_BUCKETS];
         if (commandstats_counts(&commandstats->rows[i], counts) == 0) continue;
         const uint64_t half = percentile_ns(counts, 500);
@@ -68,8 +68,8 @@ void cmd_latency_percentiles(struct core *core, struct buf *out)
 
 /* ---- HISTOGRAM ------------------------------------------------------------------------------------------------- */
 
-/* "config" means all of its subcommands, too. */
-static bool is_asked(const struct eval *eval, const char *name)
+/* A container name such as "config" also selects its subcommands. */
+static bool is_requested(const struct eval *eval, const char *name)
 {
     const char *end = strchr(name, '|');
     if (eval->count == 2) return true;
@@ -82,23 +82,23 @@ static bool is_asked(const struct eval *eval, const char *name)
     return false;
 }
 
-/* Counts of all that took at most 1, 2, 4 ... µs, where they grow: powers of two of 1024 ns, as in Redis. */
+/* Writes cumulative counts for 1, 2, 4 ... µs, omitting empty buckets. As in Redis, a µs is 1024 ns here. */
 static void put_histogram(struct eval *eval, const uint64_t *counts, uint64_t count)
 {
     struct buf pairs = {0};
     uint64_t bound_ns = 1024;
     uint64_t below = 0;
-    uint64_t told = 0;
+    uint64_t reported = 0;
     uint64_t steps = 0;
     for (uint32_t i = 0; i < HISTOGRAM_FINE_BUCKETS; i++) {
         below += counts[i];
         if (histogram_fine.bounds[i] + 1 < bound_ns) continue;
-        if (below > told) {
+        if (below > reported) {
             resp_put_int(&pairs, (int64_t)(bound_ns / 1000));
             resp_put_int(&pairs, (int64_t)below);
             steps++;
         }
-        told = below;
+        reported = below;
         bound_ns *= 2;
     }
     resp_put_map(eval->out, 2, eval->protocol);
@@ -114,14 +114,14 @@ void cmd_latency_histogram(struct eval *eval)
     const struct commandstats *commandstats = &eval->core->commandstats;
     struct buf *out = eval->out;
     struct buf rows = {0};
-    char room[48];
+    char name_buffer[48];
     const char *name = NULL;
     uint64_t shown = 0;
     eval->out = &rows;
-    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, room)) != NULL; i++) {
+    for (uint32_t i = 0; (name = commandstats_name(commandstats, i, name_buffer)) != NULL; i++) {
         uint64_t counts[HISTOGRAM_FINE_BUCKETS];
         const uint64_t count = commandstats_counts(&commandstats->rows[i], counts);
-        if (count == 0 || !is_asked(eval, name)) continue;
+        if (count == 0 || !is_requested(eval, name)) continue;
         resp_put_text(&rows, name);
         put_histogram(eval, counts, count);
         shown++;
@@ -179,11 +179,11 @@ void cmd_latency_reset(struct eval *eval)
     int64_t count = 0;
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
         struct spike_series *series = &eval->core->latency_monitor.series[i];
-        bool is_meant = eval->count == 2;
+        bool is_selected = eval->count == 2;
         for (uint32_t at = 2; at < eval->count; at++) {
-            is_meant = is_meant || series_of(eval, eval->args[at]) == series;
+            is_selected = is_selected || series_of(eval, eval->args[at]) == series;
         }
-        if (!is_meant || series->count == 0) continue;
+        if (!is_selected || series->count == 0) continue;
         *series = (struct spike_series){.count = 0};
         count++;
     }
@@ -201,7 +201,7 @@ static void put_ago(struct buf *text, uint64_t s)
     buf_printf(text, "%" PRIu64 "%c", s / units[i].s, units[i].name);
 }
 
-/* Each column is a time, as high as it was long; below it stands how long ago that was, read downwards. */
+/* Draws one column per sample, scaled to its latency, with the sample's age written vertically below. */
 static void put_columns(struct buf *text, const struct spike_series *series, uint64_t now_s)
 {
     const uint32_t shown = series->count < GRAPH_COLUMNS ? series->count : GRAPH_COLUMNS;

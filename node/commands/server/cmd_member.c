@@ -16,15 +16,15 @@
 
 #define DAY_SIZE 11u
 
-struct wish {
+struct request {
     struct eval *eval;
     struct core *core;
     struct member_reconcile_view view;
-    struct guard_configuration next; /* the members if it were fulfilled */
-    struct buf text;                 /* what people are told */
-    bool is_dry;                     /* It is only asked for. */
+    struct guard_configuration next; /* The configuration after the change. */
+    struct buf text;                 /* The human-readable message. */
+    bool is_dry_run;                 /* DRYRUN: validate only. */
     bool is_learner;
-    uint64_t leaver; /* Who is to go; 0: nobody. */
+    uint64_t leaving_id; /* The id of the member being removed, or 0. */
     char intent[NAME_SIZE_MAX + 32];
     char removed[DAY_SIZE];
 };
@@ -32,14 +32,14 @@ struct wish {
 /* ---- arguments ------------------------------------------------------------------------------------------- */
 
 /* LEARNER and DRYRUN, from argument @at on. */
-static bool read_options(struct wish *wish, uint32_t at, bool may_learn)
+static bool read_options(struct request *request, uint32_t at, bool allows_learner)
 {
-    struct eval *eval = wish->eval;
+    struct eval *eval = request->eval;
     for (; at < eval->count; at++) {
         if (slice_equal_fold(eval->args[at], "dryrun")) {
-            wish->is_dry = true;
-        } else if (may_learn && slice_equal_fold(eval->args[at], "learner")) {
-            wish->is_learner = true;
+            request->is_dry_run = true;
+        } else if (allows_learner && slice_equal_fold(eval->args[at], "learner")) {
+            request->is_learner = true;
         } else {
             return eval_syntax_error(eval);
         }
@@ -47,13 +47,13 @@ static bool read_options(struct wish *wish, uint32_t at, bool may_learn)
     return true;
 }
 
-/* So much of what somebody typed is repeated. */
-static int shown(struct slice text)
+/* Returns how much of an argument an error message quotes. */
+static int quoted_size(struct slice text)
 {
     return text.size < NAME_SIZE_MAX ? (int)text.size : (int)NAME_SIZE_MAX;
 }
 
-/* @name and @address as one that may be written in the option cluster. */
+/* Validates @name and @address like an entry of the cluster option. */
 static bool read_member(struct eval *eval, struct slice name, struct slice address,
                         struct config_member *member)
 {
@@ -61,108 +61,109 @@ static bool read_member(struct eval *eval, struct slice name, struct slice addre
     buf_append(&text, name.data, name.size);
     buf_u8(&text, '=');
     buf_append(&text, address.data, address.size);
-    const char *wrong = config_parse_member(buf_slice(&text), member);
+    const char *error = config_parse_member(buf_slice(&text), member);
     buf_close(&text);
-    return wrong == NULL || eval_errorf(eval, "REFUSED invalid %.*s at %.*s: %s", shown(name),
-                                        name.data, shown(address), address.data, wrong);
+    return error == NULL || eval_errorf(eval, "REFUSED invalid %.*s at %.*s: %s", quoted_size(name),
+                                        name.data, quoted_size(address), address.data, error);
 }
 
-/* ---- the wish -------------------------------------------------------------------------------------------- */
+/* ---- the request ----------------------------------------------------------------------------------------- */
 
-static void begin(struct wish *wish, struct eval *eval)
+static void begin(struct request *request, struct eval *eval)
 {
     struct core *core = eval->core;
-    *wish = (struct wish){.eval = eval, .core = core};
-    member_reconcile_look(core, &wish->view);
-    wish->next = wish->view.members;
-    /* What all members understand now is logged with the first wish. */
-    wish->view.member_check.level = peers_level(&core->peers, wish->view.member_check.level, 0);
+    *request = (struct request){.eval = eval, .core = core};
+    member_reconcile_look(core, &request->view);
+    request->next = request->view.members;
+    /* The level that all members now support is logged with the first change. */
+    request->view.member_check.level = peers_level(&core->peers, request->view.member_check.level,
+                                                   0);
 }
 
-static void end(struct wish *wish)
+static void end(struct request *request)
 {
-    buf_close(&wish->text);
+    buf_close(&request->text);
 }
 
-/* One member leaves at a time. */
-static void note_intent(struct wish *wish, uint64_t but)
+/* Only one member may be removed at a time. */
+static void note_intent(struct request *request, uint64_t except_id)
 {
-    for (uint32_t i = 0; i < wish->view.count; i++) {
-        const struct member_intent *row = &wish->view.rows[i];
-        if (row->state != MEMBER_INTENT_LEAVING || row->id == but) continue;
-        (void)snprintf(wish->intent, sizeof wish->intent, "%s is being removed", row->name);
-        wish->view.member_check.intent = wish->intent;
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        const struct member_intent *row = &request->view.rows[i];
+        if (row->state != MEMBER_INTENT_LEAVING || row->id == except_id) continue;
+        (void)snprintf(request->intent, sizeof request->intent, "%s is being removed", row->name);
+        request->view.member_check.intent = request->intent;
     }
 }
 
-static bool refuse(struct wish *wish, const char *code)
+static bool reject(struct request *request, const char *code)
 {
-    return eval_errorf(wish->eval, "REFUSED %s %.*s", code, (int)wish->text.size,
-                       (const char *)wish->text.data);
+    return eval_errorf(request->eval, "REFUSED %s %.*s", code, (int)request->text.size,
+                       (const char *)request->text.data);
 }
 
-static void put(struct wish *wish, const struct member_intent *row)
+static void put_intent(struct request *request, const struct member_intent *row)
 {
     struct buf key = {0};
     struct buf value = {0};
-    member_intent_encode(wish->core, row, &key, &value);
-    const struct item before = eval_find(wish->eval, buf_slice(&key));
-    eval_put(wish->eval, buf_slice(&key), buf_slice(&value), 0, &before);
+    member_intent_encode(request->core, row, &key, &value);
+    const struct item before = eval_find(request->eval, buf_slice(&key));
+    eval_put(request->eval, buf_slice(&key), buf_slice(&value), 0, &before);
     buf_close(&key);
     buf_close(&value);
 }
 
-static void drop(struct wish *wish, const struct member_intent *row)
+static void delete_intent(struct request *request, const struct member_intent *row)
 {
     struct buf key = {0};
     struct buf value = {0};
-    member_intent_encode(wish->core, row, &key, &value);
-    const struct item before = eval_find(wish->eval, buf_slice(&key));
-    if (before.exists) eval_delete(wish->eval, buf_slice(&key), &before);
+    member_intent_encode(request->core, row, &key, &value);
+    const struct item before = eval_find(request->eval, buf_slice(&key));
+    if (before.exists) eval_delete(request->eval, buf_slice(&key), &before);
     buf_close(&key);
     buf_close(&value);
 }
 
-/* The answer: a word for programs and a sentence for people. */
-static void reply(struct wish *wish, enum member_check_answer answer)
+/* Replies with a machine-readable code and a human-readable message. */
+static void reply(struct request *request, enum member_check_answer answer)
 {
-    resp_put_array(wish->eval->out, 2);
-    resp_put_text(wish->eval->out, member_check_code(answer));
-    resp_put_bulk(wish->eval->out, buf_slice(&wish->text));
+    resp_put_array(request->eval->out, 2);
+    resp_put_text(request->eval->out, member_check_code(answer));
+    resp_put_bulk(request->eval->out, buf_slice(&request->text));
 }
 
-/* All members understand what now goes into the log. */
-static bool is_for_real(struct wish *wish)
+/* Returns whether the change may be written: this is no dry run, and all members support membership changes. */
+static bool may_write(struct request *request)
 {
-    return !wish->is_dry &&
-           cluster_version_has_without(&wish->core->shard, WIRE_LEVEL_MEMBERS, wish->leaver);
+    return !request->is_dry_run &&
+           cluster_version_has_without(&request->core->shard, WIRE_LEVEL_MEMBERS,
+                                       request->leaving_id);
 }
 
-/* A wish that goes into the log is for members that all understand it. True: one may not, and that was replied. */
-static bool is_too_early(struct wish *wish)
+/* Rejects the change and returns true if a member may not support membership changes. A dry run always passes. */
+static bool reject_if_unsupported(struct request *request)
 {
     const char *name = "a member";
-    if (wish->is_dry || is_for_real(wish)) return false;
-    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
-        const struct member_check_node *node = &wish->view.member_check.nodes[i];
-        if (node->level < WIRE_LEVEL_MEMBERS && node->id != wish->leaver) name = node->name;
+    if (request->is_dry_run || may_write(request)) return false;
+    for (uint32_t i = 0; i < request->view.member_check.count; i++) {
+        const struct member_check_node *node = &request->view.member_check.nodes[i];
+        if (node->level < WIRE_LEVEL_MEMBERS && node->id != request->leaving_id) name = node->name;
     }
-    wish->text.size = 0;
+    request->text.size = 0;
     buf_printf(
-        &wish->text,
+        &request->text,
         "%s has not yet reported whether it supports membership changes: start it, or upgrade it",
         name);
-    (void)refuse(wish, member_check_code(MEMBER_CHECK_TOO_OLD));
+    (void)reject(request, member_check_code(MEMBER_CHECK_TOO_OLD));
     return true;
 }
 
-/* ---- who is who ------------------------------------------------------------------------------------------ */
+/* ---- member lookup --------------------------------------------------------------------------------------- */
 
-/* The member of this name; NULL: there is none. Capitals make no difference, unless they are all that tells two members
- * apart. */
-static const struct member_check_node *find_member(const struct wish *wish, struct slice name)
+/* Returns the member with this name, or NULL. Case is ignored unless it alone distinguishes two members. */
+static const struct member_check_node *find_member(const struct request *request, struct slice name)
 {
-    const struct member_check_view *member_check = &wish->view.member_check;
+    const struct member_check_view *member_check = &request->view.member_check;
     const struct member_check_node *found = NULL;
     uint32_t count = 0;
     for (uint32_t i = 0; i < member_check->count; i++) {
@@ -175,9 +176,9 @@ static const struct member_check_node *find_member(const struct wish *wish, stru
     return count == 1 ? found : NULL;
 }
 
-static const struct guard_member *find_address(const struct wish *wish, struct slice address)
+static const struct guard_member *find_address(const struct request *request, struct slice address)
 {
-    const struct guard_configuration *members = &wish->view.members;
+    const struct guard_configuration *members = &request->view.members;
     for (uint32_t i = 0; i < members->count; i++) {
         if (slice_equal(address, slice_text(members->members[i].address))) {
             return &members->members[i];
@@ -186,21 +187,22 @@ static const struct guard_member *find_address(const struct wish *wish, struct s
     return NULL;
 }
 
-static const char *name_of(const struct wish *wish, uint64_t id)
+static const char *name_of(const struct request *request, uint64_t id)
 {
-    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
-        if (wish->view.member_check.nodes[i].id == id) return wish->view.member_check.nodes[i].name;
+    for (uint32_t i = 0; i < request->view.member_check.count; i++) {
+        if (request->view.member_check.nodes[i].id == id)
+            return request->view.member_check.nodes[i].name;
     }
     return "another member";
 }
 
-/* The newest row of this name that is none of a member. */
-static const struct member_intent *find_other(const struct wish *wish, struct slice name)
+/* Returns the intent of a non-member with this name: the one in the earliest state, and of those the newest. */
+static const struct member_intent *find_non_member(const struct request *request, struct slice name)
 {
     const struct member_intent *found = NULL;
-    for (uint32_t i = 0; i < wish->view.count; i++) {
-        const struct member_intent *row = &wish->view.rows[i];
-        if (guard_role(&wish->view.members, row->id) != GUARD_NO_MEMBER) continue;
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        const struct member_intent *row = &request->view.rows[i];
+        if (guard_role(&request->view.members, row->id) != GUARD_NO_MEMBER) continue;
         if (!slice_equal_fold(name, row->name)) continue;
         const bool is_better = found == NULL || row->state < found->state ||
                                (row->state == found->state && row->revision > found->revision);
@@ -209,24 +211,25 @@ static const struct member_intent *find_other(const struct wish *wish, struct sl
     return found;
 }
 
-/* Is to be a member, and is none yet. */
-static bool is_coming(const struct wish *wish, const struct member_intent *row)
+/* Returns whether @row describes a node that is to join but is not yet a member. */
+static bool is_joining(const struct request *request, const struct member_intent *row)
 {
     return (row->state == MEMBER_INTENT_EXPECTED || row->state == MEMBER_INTENT_MEMBER) &&
-           guard_role(&wish->view.members, row->id) == GUARD_NO_MEMBER;
+           guard_role(&request->view.members, row->id) == GUARD_NO_MEMBER;
 }
 
-/* What was agreed about a member; the first ones have no row yet. */
-static struct member_intent row_of(const struct wish *wish, const struct member_check_node *node)
+/* Returns a member's intent. Founding members have no stored intent, so one is derived from the configuration. */
+static struct member_intent row_of(const struct request *request,
+                                   const struct member_check_node *node)
 {
     struct member_intent row = {
         .id = node->id, .state = MEMBER_INTENT_MEMBER, .level = node->level};
-    for (uint32_t i = 0; i < wish->view.count; i++) {
-        if (wish->view.rows[i].id == node->id) return wish->view.rows[i];
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        if (request->view.rows[i].id == node->id) return request->view.rows[i];
     }
     (void)snprintf(row.name, sizeof row.name, "%s", node->name);
-    for (uint32_t i = 0; i < wish->view.members.count; i++) {
-        const struct guard_member *member = &wish->view.members.members[i];
+    for (uint32_t i = 0; i < request->view.members.count; i++) {
+        const struct guard_member *member = &request->view.members.members[i];
         if (member->id != node->id) continue;
         (void)snprintf(row.address, sizeof row.address, "%s", member->address);
         row.shall_vote = member->role == GUARD_VOTER;
@@ -234,63 +237,63 @@ static struct member_intent row_of(const struct wish *wish, const struct member_
     return row;
 }
 
-/* Its connection is open, but nothing has arrived on it for an election timeout, and for at least a second. */
-static bool is_hung(const struct wish *wish, const struct member_check_node *node)
+/* The node's connection is open, but has been silent for an election timeout and for at least a second. */
+static bool is_hung(const struct request *request, const struct member_check_node *node)
 {
     return node->is_connected && node->silent_ms != UINT64_MAX && node->silent_ms >= 1000 &&
-           node->silent_ms > wish->view.member_check.election_ms;
+           node->silent_ms > request->view.member_check.election_ms;
 }
 
-static bool refuse_unknown(struct wish *wish, struct slice name)
+static bool reject_unknown(struct request *request, struct slice name)
 {
-    const struct member_intent *row = find_other(wish, name);
+    const struct member_intent *row = find_non_member(request, name);
     if (row != NULL && row->state == MEMBER_INTENT_GONE) {
-        buf_printf(&wish->text, "%s was removed already", row->name);
+        buf_printf(&request->text, "%s was removed already", row->name);
     } else if (row != NULL && row->state == MEMBER_INTENT_EXPECTED) {
         buf_printf(
-            &wish->text,
+            &request->text,
             "%s has not joined yet: run `kvctl member add` again to change its address or role",
             row->name);
     } else {
-        buf_text(&wish->text, "no member has this name: `kvctl member list` shows them");
+        buf_text(&request->text, "no member has this name: `kvctl member list` shows them");
     }
-    return refuse(wish, "not_found");
+    return reject(request, "not_found");
 }
 
-static uint64_t new_id(struct wish *wish)
+static uint64_t new_id(struct request *request)
 {
-    const uint64_t id = shard_random(&wish->core->shard) & INT64_MAX; /* fits every client */
+    const uint64_t id = shard_random(&request->core->shard) & INT64_MAX; /* fits every client */
     return id != 0 ? id : 1;
 }
 
-/* Who goes is remembered at the address that it has now. That is a part of the row's key, and stays what it was when a
- * member moves. */
-static void put_leaving(struct wish *wish, struct member_intent *row)
+/* Records a leaving member at its current address. The address is part of the intent's key, which is not updated
+ * when a member moves. */
+static void put_leaving(struct request *request, struct member_intent *row)
 {
-    const struct guard_member *member = member_reconcile_member(&wish->view.members, row->id);
+    const struct guard_member *member = member_reconcile_member(&request->view.members, row->id);
     if (strcmp(member->address, row->address) != 0) {
-        drop(wish, row);
+        delete_intent(request, row);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
     row->state = MEMBER_INTENT_LEAVING;
-    put(wish, row);
+    put_intent(request, row);
 }
 
-static const char *day_of(struct wish *wish, uint64_t ms)
+static const char *day_of(struct request *request, uint64_t ms)
 {
     const time_t seconds = (time_t)(ms / 1000);
     struct tm moment;
     if (gmtime_r(&seconds, &moment) == NULL ||
-        strftime(wish->removed, sizeof wish->removed, "%Y-%m-%d", &moment) == 0) {
-        (void)snprintf(wish->removed, sizeof wish->removed, "a day");
+        strftime(request->removed, sizeof request->removed, "%Y-%m-%d", &moment) == 0) {
+        (void)snprintf(request->removed, sizeof request->removed, "a day");
     }
-    return wish->removed;
+    return request->removed;
 }
 
 /* ---- KV.MEMBER ADD --------------------------------------------------------------------------------------- */
 
-/* The others have to do with @row as with a member already. What is only too early now passes by itself. */
-static bool is_lasting(enum member_check_answer answer)
+/* Returns whether @answer is a permanent rejection. The others resolve by themselves. */
+static bool is_permanent(enum member_check_answer answer)
 {
     switch (answer) {
     case MEMBER_CHECK_TOO_OLD:
@@ -302,306 +305,312 @@ static bool is_lasting(enum member_check_answer answer)
     }
 }
 
-static enum member_check_answer ask_to_add(struct wish *wish, const struct member_intent *row,
-                                           const struct member_intent *before)
+static enum member_check_answer check_add(struct request *request, const struct member_intent *row,
+                                          const struct member_intent *before)
 {
-    member_reconcile_introduce(&wish->view, row);
+    member_reconcile_introduce(&request->view, row);
     struct member_check_node *node =
-        &wish->view.member_check.nodes[wish->view.member_check.count - 1];
-    node->level = WIRE_LEVEL_MEMBERS; /* It tells when it comes. */
+        &request->view.member_check.nodes[request->view.member_check.count - 1];
+    node->level = WIRE_LEVEL_MEMBERS; /* The node reports its real level when it joins. */
     if (before != NULL && before->state == MEMBER_INTENT_GONE) {
-        node->removed = day_of(wish, before->removed_ms);
+        node->removed = day_of(request, before->removed_ms);
     }
-    wish->next.members[wish->next.count++] = (struct guard_member){
+    request->next.members[request->next.count++] = (struct guard_member){
         .id = row->id, .address = row->address, .role = GUARD_STANDBY};
-    return member_check_ask(&wish->view.member_check, &wish->view.members, &wish->next,
-                            &wish->text);
+    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
+                            &request->text);
 }
 
-/* There is a row for each of them. */
-static bool has_room(struct wish *wish)
+/* Checks that the intent table has room for another node. */
+static bool has_room(struct request *request)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < wish->view.count; i++) {
-        count += wish->view.rows[i].state != MEMBER_INTENT_GONE;
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        count += request->view.rows[i].state != MEMBER_INTENT_GONE;
     }
     if (count + MEMBER_INTENT_GONE_MAX + 2 <= MEMBER_INTENT_MAX) return true;
-    wish->text.size = 0;
-    buf_text(&wish->text, "too many nodes are waiting to join: remove one that will not join");
-    return refuse(wish, member_check_code(MEMBER_CHECK_FULL));
+    request->text.size = 0;
+    buf_text(&request->text, "too many nodes are waiting to join: remove one that will not join");
+    return reject(request, member_check_code(MEMBER_CHECK_FULL));
 }
 
-/* Who is let in at the address of another one never becomes a member. The gate sees that only then, and knows nobody
- * who is expected. True: that was replied. */
-static bool is_address_used(struct wish *wish, const struct config_member *member)
+/* A node admitted at another node's address can never become a member. member_check detects that only when the node
+ * joins, and does not see expected nodes. Returns true after an error reply. */
+static bool is_address_used(struct request *request, const struct config_member *member)
 {
     const struct slice name = slice_text(member->name);
-    const struct guard_member *owner = find_address(wish, slice_text(member->address));
-    const char *other = owner != NULL ? name_of(wish, owner->id) : member->name;
-    for (uint32_t i = 0; i < wish->view.count && slice_equal_fold(name, other); i++) {
-        const struct member_intent *row = &wish->view.rows[i];
-        if (is_coming(wish, row) && strcmp(row->address, member->address) == 0) other = row->name;
+    const struct guard_member *owner = find_address(request, slice_text(member->address));
+    const char *other = owner != NULL ? name_of(request, owner->id) : member->name;
+    for (uint32_t i = 0; i < request->view.count && slice_equal_fold(name, other); i++) {
+        const struct member_intent *row = &request->view.rows[i];
+        if (is_joining(request, row) && strcmp(row->address, member->address) == 0)
+            other = row->name;
     }
     if (slice_equal_fold(name, other)) return false;
-    wish->text.size = 0;
-    buf_printf(&wish->text, "%s is the address of %s: name another one, or remove %s first",
+    request->text.size = 0;
+    buf_printf(&request->text, "%s is the address of %s: name another one, or remove %s first",
                member->address, other, other);
-    (void)refuse(wish, member_check_code(MEMBER_CHECK_ADDRESS_USED));
+    (void)reject(request, member_check_code(MEMBER_CHECK_ADDRESS_USED));
     return true;
 }
 
-static void expect(struct wish *wish, const struct member_intent *row)
+static void expect_node(struct request *request, const struct member_intent *row)
 {
-    if (wish->text.size > 0) buf_text(&wish->text, ". ");
-    buf_printf(&wish->text,
-               wish->is_dry ? "%s would be expected at %s"
-                            : "%s is expected at %s: start it there with --join",
+    if (request->text.size > 0) buf_text(&request->text, ". ");
+    buf_printf(&request->text,
+               request->is_dry_run ? "%s would be expected at %s"
+                                   : "%s is expected at %s: start it there with --join",
                row->name, row->address);
-    if (is_for_real(wish)) put(wish, row);
+    if (may_write(request)) put_intent(request, row);
 }
 
-static void add(struct wish *wish, const struct config_member *member)
+static void add(struct request *request, const struct config_member *member)
 {
-    const struct member_intent *before = find_other(wish, slice_text(member->name));
+    const struct member_intent *before = find_non_member(request, slice_text(member->name));
     const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
-    struct member_intent row = {.state = MEMBER_INTENT_EXPECTED, .shall_vote = !wish->is_learner};
+    struct member_intent row = {.state = MEMBER_INTENT_EXPECTED,
+                                .shall_vote = !request->is_learner};
     if (before != NULL && before->state == MEMBER_INTENT_MEMBER) {
-        buf_printf(&wish->text, "%s has connected and is about to become a member", before->name);
-        reply(wish, MEMBER_CHECK_OPEN);
+        buf_printf(&request->text, "%s has connected and is about to become a member",
+                   before->name);
+        reply(request, MEMBER_CHECK_OPEN);
         return;
     }
-    if (!is_expected && !has_room(wish)) return;
-    row.id = is_expected ? before->id : new_id(wish);
+    if (!is_expected && !has_room(request)) return;
+    row.id = is_expected ? before->id : new_id(request);
     row.replaces = is_expected ? before->replaces : 0;
     (void)snprintf(row.name, sizeof row.name, "%s", member->name);
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-    const enum member_check_answer answer = ask_to_add(wish, &row, before);
-    if (is_lasting(answer)) {
-        (void)refuse(wish, member_check_code(answer));
+    const enum member_check_answer answer = check_add(request, &row, before);
+    if (is_permanent(answer)) {
+        (void)reject(request, member_check_code(answer));
         return;
     }
-    if (is_address_used(wish, member) || is_too_early(wish)) return;
-    if (answer != MEMBER_CHECK_OPEN) wish->text.size = 0; /* It passes until the node comes. */
-    /* Another address or spelling than it was said to have: both are in the key of its row. */
+    if (is_address_used(request, member) || reject_if_unsupported(request)) return;
+    if (answer != MEMBER_CHECK_OPEN)
+        request->text.size = 0; /* A transient obstacle is not reported. */
+    /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
     const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
                                               strcmp(before->name, row.name) != 0);
-    if (is_corrected && !wish->is_dry) drop(wish, before);
-    expect(wish, &row);
-    reply(wish, MEMBER_CHECK_OPEN);
+    if (is_corrected && !request->is_dry_run) delete_intent(request, before);
+    expect_node(request, &row);
+    reply(request, MEMBER_CHECK_OPEN);
 }
 
 void cmd_member_add(struct eval *eval)
 {
-    struct wish wish;
+    struct request request;
     struct config_member member;
-    begin(&wish, eval);
-    if (read_options(&wish, 4, true) && read_member(eval, eval->args[2], eval->args[3], &member)) {
-        add(&wish, &member);
+    begin(&request, eval);
+    if (read_options(&request, 4, true) &&
+        read_member(eval, eval->args[2], eval->args[3], &member)) {
+        add(&request, &member);
     }
-    end(&wish);
+    end(&request);
 }
 
 /* ---- KV.MEMBER REMOVE ------------------------------------------------------------------------------------ */
 
-/* Nobody comes under @row any more. Who was let in already, and is no member yet, hears that it was removed. */
-static void call_off(struct wish *wish, const struct member_intent *row)
+/* Cancels a pending join. A node that was admitted but is not yet a member learns that it was removed. */
+static void cancel_join(struct request *request, const struct member_intent *row)
 {
     struct member_intent leaving = *row;
     leaving.state = MEMBER_INTENT_LEAVING;
-    if (row->state == MEMBER_INTENT_EXPECTED) drop(wish, row);
-    if (row->state == MEMBER_INTENT_MEMBER) put(wish, &leaving);
+    if (row->state == MEMBER_INTENT_EXPECTED) delete_intent(request, row);
+    if (row->state == MEMBER_INTENT_MEMBER) put_intent(request, &leaving);
 }
 
-static void remove_expected(struct wish *wish, struct slice name)
+static void remove_expected(struct request *request, struct slice name)
 {
-    const struct member_intent *row = find_other(wish, name);
+    const struct member_intent *row = find_non_member(request, name);
     if (row == NULL || row->state == MEMBER_INTENT_GONE) {
-        (void)refuse_unknown(wish, name);
+        (void)reject_unknown(request, name);
         return;
     }
-    if (is_too_early(wish)) return;
-    if (!wish->is_dry) buf_printf(&wish->text, "%s is no longer expected", row->name);
-    if (is_for_real(wish)) call_off(wish, row);
-    reply(wish, MEMBER_CHECK_OPEN);
+    if (reject_if_unsupported(request)) return;
+    if (!request->is_dry_run) buf_printf(&request->text, "%s is no longer expected", row->name);
+    if (may_write(request)) cancel_join(request, row);
+    reply(request, MEMBER_CHECK_OPEN);
 }
 
-static enum member_check_answer ask_without(struct wish *wish, uint64_t id)
+static enum member_check_answer check_remove(struct request *request, uint64_t id)
 {
-    const struct core *core = wish->core;
-    wish->leaver = id;
-    wish->view.member_check.level = peers_level(&core->peers, cluster_version_logged(&core->shard),
-                                                id);
-    note_intent(wish, id);
-    member_reconcile_remove(&wish->next, member_reconcile_member(&wish->next, id));
-    return member_check_ask(&wish->view.member_check, &wish->view.members, &wish->next,
-                            &wish->text);
+    const struct core *core = request->core;
+    request->leaving_id = id;
+    request->view.member_check.level = peers_level(&core->peers,
+                                                   cluster_version_logged(&core->shard), id);
+    note_intent(request, id);
+    member_reconcile_remove(&request->next, member_reconcile_member(&request->next, id));
+    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
+                            &request->text);
 }
 
-static void remove_one(struct wish *wish, const struct member_check_node *node)
+static void remove_one(struct request *request, const struct member_check_node *node)
 {
-    struct member_intent row = row_of(wish, node);
-    const enum member_check_answer answer = ask_without(wish, node->id);
+    struct member_intent row = row_of(request, node);
+    const enum member_check_answer answer = check_remove(request, node->id);
     if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_HAND_OVER) {
-        (void)refuse(wish, member_check_code(answer));
+        (void)reject(request, member_check_code(answer));
         return;
     }
-    if (is_too_early(wish)) return;
-    if (is_for_real(wish)) put_leaving(wish, &row);
-    reply(wish, answer);
+    if (reject_if_unsupported(request)) return;
+    if (may_write(request)) put_leaving(request, &row);
+    reply(request, answer);
 }
 
 void cmd_member_remove(struct eval *eval)
 {
-    struct wish wish;
-    begin(&wish, eval);
-    const struct member_check_node *node = find_member(&wish, eval->args[2]);
-    if (!read_options(&wish, 3, false)) {
-        end(&wish);
+    struct request request;
+    begin(&request, eval);
+    const struct member_check_node *node = find_member(&request, eval->args[2]);
+    if (!read_options(&request, 3, false)) {
+        end(&request);
         return;
     }
     if (node != NULL) {
-        remove_one(&wish, node);
+        remove_one(&request, node);
     } else {
-        remove_expected(&wish, eval->args[2]);
+        remove_expected(&request, eval->args[2]);
     }
-    end(&wish);
+    end(&request);
 }
 
 /* ---- KV.MEMBER REPLACE ----------------------------------------------------------------------------------- */
 
-/* Who is replaced goes at once. Its vote is one that nobody gets any more, so there is nothing to lose by it. */
-static bool remove_dead(struct wish *wish, const struct member_check_node *node,
+/* The replaced member is removed immediately. It no longer votes, so removing it costs no availability. */
+static bool remove_dead(struct request *request, const struct member_check_node *node,
                         struct member_intent *gone)
 {
-    if (is_hung(wish, node)) {
-        buf_printf(&wish->text,
+    if (is_hung(request, node)) {
+        buf_printf(&request->text,
                    "%s has not answered for %" PRIu64 " s, but its connection is still open, so it "
                    "may be hung and resume: kill its process, or run `kvctl member remove %s`, "
                    "then replace it",
                    node->name, node->silent_ms / 1000, node->name);
-        return refuse(wish, "alive");
+        return reject(request, "alive");
     }
     if (node->is_connected) {
-        buf_printf(&wish->text, "%s is still running: stop it first, or `kvctl member remove %s`",
-                   node->name, node->name);
-        return refuse(wish, "alive");
+        buf_printf(&request->text,
+                   "%s is still running: stop it first, or `kvctl member remove %s`", node->name,
+                   node->name);
+        return reject(request, "alive");
     }
-    const enum member_check_answer answer = ask_without(wish, node->id);
-    if (answer != MEMBER_CHECK_OPEN) return refuse(wish, member_check_code(answer));
-    *gone = row_of(wish, node);
+    const enum member_check_answer answer = check_remove(request, node->id);
+    if (answer != MEMBER_CHECK_OPEN) return reject(request, member_check_code(answer));
+    *gone = row_of(request, node);
     return true;
 }
 
-static void replace(struct wish *wish, struct slice name, struct slice address)
+static void replace(struct request *request, struct slice name, struct slice address)
 {
     struct member_intent gone = {0};
     struct config_member member;
-    const struct member_check_node *node = find_member(wish, name);
-    const struct member_intent *other = find_other(wish, name);
+    const struct member_check_node *node = find_member(request, name);
+    const struct member_intent *other = find_non_member(request, name);
     if (node != NULL) {
-        if (!remove_dead(wish, node, &gone)) return;
+        if (!remove_dead(request, node, &gone)) return;
     } else if (other != NULL && other->state == MEMBER_INTENT_GONE) {
         gone = *other;
     } else if (other == NULL) {
-        (void)refuse_unknown(wish, name);
+        (void)reject_unknown(request, name);
         return;
     } else {
-        gone = *other; /* It is expected: so it stays, or gets another address. */
+        gone = *other; /* The node is still expected, possibly at a new address. */
     }
-    if (is_too_early(wish) || !has_room(wish)) return;
+    if (reject_if_unsupported(request) || !has_room(request)) return;
     if (address.size == 0) {
-        const struct guard_member *old = member_reconcile_member(&wish->view.members, gone.id);
+        const struct guard_member *old = member_reconcile_member(&request->view.members, gone.id);
         address = slice_text(old != NULL ? old->address : gone.address);
     }
-    if (!read_member(wish->eval, slice_text(gone.name), address, &member)) return;
-    if (is_address_used(wish, &member)) return;
-    struct member_intent row = {.id = new_id(wish),
+    if (!read_member(request->eval, slice_text(gone.name), address, &member)) return;
+    if (is_address_used(request, &member)) return;
+    struct member_intent row = {.id = new_id(request),
                                 .state = MEMBER_INTENT_EXPECTED,
                                 .shall_vote = gone.shall_vote,
                                 .replaces = gone.id};
     (void)snprintf(row.name, sizeof row.name, "%s", member.name);
     (void)snprintf(row.address, sizeof row.address, "%s", member.address);
-    const bool is_real = is_for_real(wish);
-    if (is_real && node != NULL) put_leaving(wish, &gone);
-    /* Also when it was asked for before: one node comes, not two. */
-    if (is_real && other != NULL) call_off(wish, other);
-    expect(wish, &row);
-    if (!wish->is_dry) buf_text(&wish->text, ", with an empty data directory");
-    reply(wish, MEMBER_CHECK_OPEN);
+    const bool writes = may_write(request);
+    if (writes && node != NULL) put_leaving(request, &gone);
+    /* Cancel any earlier request, so that only one node joins. */
+    if (writes && other != NULL) cancel_join(request, other);
+    expect_node(request, &row);
+    if (!request->is_dry_run) buf_text(&request->text, ", with an empty data directory");
+    reply(request, MEMBER_CHECK_OPEN);
 }
 
 void cmd_member_replace(struct eval *eval)
 {
-    struct wish wish;
+    struct request request;
     const bool has_address = eval->count > 3 && !slice_equal_fold(eval->args[3], "dryrun");
-    begin(&wish, eval);
-    if (read_options(&wish, has_address ? 4 : 3, false)) {
-        replace(&wish, eval->args[2], has_address ? eval->args[3] : (struct slice){0});
+    begin(&request, eval);
+    if (read_options(&request, has_address ? 4 : 3, false)) {
+        replace(&request, eval->args[2], has_address ? eval->args[3] : (struct slice){0});
     }
-    end(&wish);
+    end(&request);
 }
 
 /* ---- KV.MEMBER PROMOTE, ADDRESS -------------------------------------------------------------------------- */
 
 void cmd_member_promote(struct eval *eval)
 {
-    struct wish wish;
-    begin(&wish, eval);
-    const struct member_check_node *node = find_member(&wish, eval->args[2]);
-    if (!read_options(&wish, 3, false)) {
-        end(&wish);
+    struct request request;
+    begin(&request, eval);
+    const struct member_check_node *node = find_member(&request, eval->args[2]);
+    if (!read_options(&request, 3, false)) {
+        end(&request);
         return;
     }
     if (node == NULL) {
-        (void)refuse_unknown(&wish, eval->args[2]);
-        end(&wish);
+        (void)reject_unknown(&request, eval->args[2]);
+        end(&request);
         return;
     }
-    struct member_intent row = row_of(&wish, node);
+    struct member_intent row = row_of(&request, node);
     if (row.state == MEMBER_INTENT_LEAVING) {
-        buf_printf(&wish.text, "%s is being removed", row.name);
-        (void)refuse(&wish, member_check_code(MEMBER_CHECK_BUSY));
-        end(&wish);
+        buf_printf(&request.text, "%s is being removed", row.name);
+        (void)reject(&request, member_check_code(MEMBER_CHECK_BUSY));
+        end(&request);
         return;
     }
     row.shall_vote = true;
-    for (uint32_t i = 0; i < wish.view.member_check.count; i++) {
-        if (wish.view.member_check.nodes[i].id == row.id)
-            wish.view.member_check.nodes[i].shall_vote = true;
+    for (uint32_t i = 0; i < request.view.member_check.count; i++) {
+        if (request.view.member_check.nodes[i].id == row.id)
+            request.view.member_check.nodes[i].shall_vote = true;
     }
-    member_reconcile_member(&wish.next, row.id)->role = GUARD_VOTER;
+    member_reconcile_member(&request.next, row.id)->role = GUARD_VOTER;
     const enum member_check_answer answer = member_check_ask(
-        &wish.view.member_check, &wish.view.members, &wish.next, &wish.text);
-    if (is_lasting(answer)) {
-        (void)refuse(&wish, member_check_code(answer));
-    } else if (!is_too_early(&wish)) {
-        if (is_for_real(&wish)) put(&wish, &row);
-        reply(&wish, answer);
+        &request.view.member_check, &request.view.members, &request.next, &request.text);
+    if (is_permanent(answer)) {
+        (void)reject(&request, member_check_code(answer));
+    } else if (!reject_if_unsupported(&request)) {
+        if (may_write(&request)) put_intent(&request, &row);
+        reply(&request, answer);
     }
-    end(&wish);
+    end(&request);
 }
 
 void cmd_member_address(struct eval *eval)
 {
-    struct wish wish;
+    struct request request;
     struct config_member member;
-    begin(&wish, eval);
-    const struct member_check_node *node = find_member(&wish, eval->args[2]);
+    begin(&request, eval);
+    const struct member_check_node *node = find_member(&request, eval->args[2]);
     if (node == NULL) {
-        (void)refuse_unknown(&wish, eval->args[2]);
-    } else if (read_options(&wish, 4, false) &&
+        (void)reject_unknown(&request, eval->args[2]);
+    } else if (read_options(&request, 4, false) &&
                read_member(eval, slice_text(node->name), eval->args[3], &member)) {
-        member_reconcile_member(&wish.next, node->id)->address = member.address;
+        member_reconcile_member(&request.next, node->id)->address = member.address;
         const enum member_check_answer answer = member_check_ask(
-            &wish.view.member_check, &wish.view.members, &wish.next, &wish.text);
+            &request.view.member_check, &request.view.members, &request.next, &request.text);
         if (answer != MEMBER_CHECK_OPEN) {
-            (void)refuse(&wish, member_check_code(answer));
+            (void)reject(&request, member_check_code(answer));
         } else {
-            if (is_for_real(&wish)) member_reconcile_move(wish.core, node->id, member.address);
-            reply(&wish, answer);
+            if (may_write(&request)) member_reconcile_move(request.core, node->id, member.address);
+            reply(&request, answer);
         }
     }
-    end(&wish);
+    end(&request);
 }
 
 /* ---- KV.MEMBER LIST -------------------------------------------------------------------------------------- */
@@ -621,28 +630,29 @@ static void put_row(struct eval *eval, const struct member_intent *row, const ch
     resp_put_text(eval->out, note);
 }
 
-/* The gate describes the newest configuration, which lacks a member whose removal is not committed yet. */
-static struct member_check_node node_of(const struct wish *wish, const struct guard_member *member)
+/* member_check describes the newest configuration, which lacks a member whose removal is not committed yet. */
+static struct member_check_node node_of(const struct request *request,
+                                        const struct guard_member *member)
 {
-    for (uint32_t i = 0; i < wish->view.member_check.count; i++) {
-        if (wish->view.member_check.nodes[i].id == member->id)
-            return wish->view.member_check.nodes[i];
+    for (uint32_t i = 0; i < request->view.member_check.count; i++) {
+        if (request->view.member_check.nodes[i].id == member->id)
+            return request->view.member_check.nodes[i];
     }
     return (struct member_check_node){.id = member->id, .name = member->address};
 }
 
-static void put_member(struct wish *wish, const struct guard_member *member)
+static void put_member(struct request *request, const struct guard_member *member)
 {
-    struct core *core = wish->core;
+    struct core *core = request->core;
     const struct peer *peer = peers_find(&core->peers, member->id);
     const bool is_self = member->id == core->identity.node_id;
-    const struct member_check_node node = node_of(wish, member);
-    struct member_intent row = row_of(wish, &node);
+    const struct member_check_node node = node_of(request, member);
+    struct member_intent row = row_of(request, &node);
     const char *note = member_reconcile_why(core, row.id);
     const char *client = peer != NULL ? status_client(&peer->identity, false) : "";
     if (row.state == MEMBER_INTENT_LEAVING && note[0] == 0) note = "is being removed";
     char silence[128];
-    if (note[0] == 0 && is_hung(wish, &node)) {
+    if (note[0] == 0 && is_hung(request, &node)) {
         (void)snprintf(silence, sizeof silence,
                        "has not answered for %" PRIu64
                        " s, but its connection is still open: it may be hung",
@@ -650,62 +660,64 @@ static void put_member(struct wish *wish, const struct guard_member *member)
         note = silence;
     }
     (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-    put_row(wish->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
+    put_row(request->eval, &row, is_self ? status_client(&core->peers.self, false) : client,
             member->role == GUARD_VOTER ? "voter" : "learner", node.is_connected, note);
 }
 
 /* An uncommitted configuration may still be lost with its leader, so the list shows the one before it. */
-static void use_committed_members(struct wish *wish)
+static void use_committed_members(struct request *request)
 {
     struct replica_change newest;
     struct replica_change committed;
     struct guard_configuration members;
-    if (!wish->view.member_check.is_changing) return;
-    if (!replica_changes(wish->core->shard.replica, &newest, &committed)) return;
-    if (guard_decode_configuration(committed.payload, &members) == OK) wish->view.members = members;
+    if (!request->view.member_check.is_changing) return;
+    if (!replica_changes(request->core->shard.replica, &newest, &committed)) return;
+    if (guard_decode_configuration(committed.payload, &members) == OK)
+        request->view.members = members;
 }
 
 void cmd_member_list(struct eval *eval)
 {
-    struct wish wish;
-    begin(&wish, eval);
-    use_committed_members(&wish);
-    uint32_t count = wish.view.members.count;
-    for (uint32_t i = 0; i < wish.view.count; i++) count += is_coming(&wish, &wish.view.rows[i]);
+    struct request request;
+    begin(&request, eval);
+    use_committed_members(&request);
+    uint32_t count = request.view.members.count;
+    for (uint32_t i = 0; i < request.view.count; i++)
+        count += is_joining(&request, &request.view.rows[i]);
     resp_put_array(eval->out, count);
-    for (uint32_t i = 0; i < wish.view.members.count; i++) {
-        put_member(&wish, &wish.view.members.members[i]);
+    for (uint32_t i = 0; i < request.view.members.count; i++) {
+        put_member(&request, &request.view.members.members[i]);
     }
-    for (uint32_t i = 0; i < wish.view.count; i++) {
-        const struct member_intent *row = &wish.view.rows[i];
-        const char *note = member_reconcile_why(wish.core, row->id);
-        if (!is_coming(&wish, row)) continue;
+    for (uint32_t i = 0; i < request.view.count; i++) {
+        const struct member_intent *row = &request.view.rows[i];
+        const char *note = member_reconcile_why(request.core, row->id);
+        if (!is_joining(&request, row)) continue;
         if (note[0] == 0) note = "start it with --join";
         put_row(eval, row, "", "expected", false, note);
     }
-    end(&wish);
+    end(&request);
 }
 
 /* ---- KV.JOIN --------------------------------------------------------------------------------------------- */
 
-static void meet(struct roster *roster, const struct peer_identity *identity)
+static void add_to_roster(struct roster *roster, const struct peer_identity *identity)
 {
     if (identity->node_id == 0) return;
     (void)roster_meet(roster, identity->node_id, identity->directory_id, identity->name);
 }
 
-/* Whose cluster it is in, who it is there, and who the others are. */
-static void admit(struct wish *wish, const struct member_intent *row)
+/* Replies with the cluster's ids, the joining node's id and the roster. */
+static void admit(struct request *request, const struct member_intent *row)
 {
-    const struct core *core = wish->core;
+    const struct core *core = request->core;
     const struct roster_change *change = roster_committed(&core->roster);
     struct roster roster = {.is_kept = true};
     struct buf members = {0};
     struct buf bytes = {0};
     (void)roster_hear(&roster, change->index, buf_slice(&change->payload));
-    meet(&roster, &core->peers.self);
+    add_to_roster(&roster, &core->peers.self);
     for (uint32_t i = 0; i < core->peers.count; i++) {
-        meet(&roster, &core->peers.list[i].identity);
+        add_to_roster(&roster, &core->peers.list[i].identity);
     }
     roster_encode(core->identity.cluster_id, &roster, &members);
     admission_encode(&(struct admission){.cluster_id = core->identity.cluster_id,
@@ -713,19 +725,19 @@ static void admit(struct wish *wish, const struct member_intent *row)
                                          .node_id = row->id,
                                          .members = buf_slice(&members)},
                      &bytes);
-    resp_put_bulk(wish->eval->out, buf_slice(&bytes));
+    resp_put_bulk(request->eval->out, buf_slice(&bytes));
     buf_close(&members);
     buf_close(&bytes);
     roster_close(&roster);
 }
 
-/* It is asked again and again until somebody has let it in. */
-static void let_wait(struct wish *wish, struct slice name, struct slice address,
-                     const struct member_intent *row)
+/* Replies with WAIT and the reason. The joining node retries until it is admitted. */
+static void reply_wait(struct request *request, struct slice name, struct slice address,
+                       const struct member_intent *row)
 {
-    struct eval *eval = wish->eval;
-    const struct member_check_node *node = find_member(wish, name);
-    const struct guard_member *neighbour = find_address(wish, address);
+    struct eval *eval = request->eval;
+    const struct member_check_node *node = find_member(request, name);
+    const struct guard_member *neighbour = find_address(request, address);
     if (node != NULL || (row != NULL && row->state == MEMBER_INTENT_MEMBER)) {
         eval_errorf(eval,
                     "WAIT %.*s is a member with another data directory: if that is lost, run "
@@ -736,10 +748,10 @@ static void let_wait(struct wish *wish, struct slice name, struct slice address,
         eval_errorf(eval,
                     "WAIT %s was removed on %s: run `kvctl member replace %s`, or give this node "
                     "another name",
-                    row->name, day_of(wish, row->removed_ms), row->name);
+                    row->name, day_of(request, row->removed_ms), row->name);
     } else if (neighbour != NULL) {
         eval_errorf(eval, "WAIT %s is the address of %s: start this node with another peer address",
-                    neighbour->address, name_of(wish, neighbour->id));
+                    neighbour->address, name_of(request, neighbour->id));
     } else {
         eval_errorf(eval, "WAIT it is not expected yet: run `kvctl member add %.*s %.*s`",
                     (int)name.size, (const char *)name.data, (int)address.size,
@@ -749,7 +761,7 @@ static void let_wait(struct wish *wish, struct slice name, struct slice address,
 
 void cmd_join(struct eval *eval)
 {
-    struct wish wish;
+    struct request request;
     struct config_member member;
     uint64_t directory_id = 0;
     uint64_t level = 0;
@@ -761,19 +773,19 @@ void cmd_join(struct eval *eval)
         (void)eval_error(eval, "REFUSED too_old this version does not support membership changes");
         return;
     }
-    begin(&wish, eval);
+    begin(&request, eval);
     const struct member_intent *row = NULL;
-    for (uint32_t i = 0; i < wish.view.count; i++) {
-        const struct member_intent *one = &wish.view.rows[i];
-        const bool is_its_own = one->state == MEMBER_INTENT_MEMBER &&
-                                one->directory_id == directory_id;
+    for (uint32_t i = 0; i < request.view.count; i++) {
+        const struct member_intent *one = &request.view.rows[i];
+        const bool is_same_directory = one->state == MEMBER_INTENT_MEMBER &&
+                                       one->directory_id == directory_id;
         if (!slice_equal(name, slice_text(one->name))) continue;
-        if (is_its_own || one->state == MEMBER_INTENT_EXPECTED) row = one;
+        if (is_same_directory || one->state == MEMBER_INTENT_EXPECTED) row = one;
     }
     if (row == NULL) {
-        let_wait(&wish, name, address, find_other(&wish, name));
-    } else if (row->state == MEMBER_INTENT_EXPECTED && !is_for_real(&wish)) {
-        /* A claim that is not in the log would be nobody's. */
+        reply_wait(&request, name, address, find_non_member(&request, name));
+    } else if (row->state == MEMBER_INTENT_EXPECTED && !may_write(&request)) {
+        /* A claim is valid only if it can be written to the log. */
         (void)eval_error(
             eval, "WAIT a member has not yet reported whether it supports membership changes");
     } else {
@@ -781,9 +793,9 @@ void cmd_join(struct eval *eval)
         claimed.state = MEMBER_INTENT_MEMBER;
         claimed.directory_id = directory_id;
         claimed.level = (uint8_t)level;
-        /* Only one of two that have the same name. */
-        if (row->state == MEMBER_INTENT_EXPECTED) put(&wish, &claimed);
-        admit(&wish, &claimed);
+        /* The claim admits only one of two nodes with the same name. */
+        if (row->state == MEMBER_INTENT_EXPECTED) put_intent(&request, &claimed);
+        admit(&request, &claimed);
     }
-    end(&wish);
+    end(&request);
 }

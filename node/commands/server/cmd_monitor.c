@@ -11,7 +11,7 @@ void cmd_monitor(struct eval *eval)
 {
     if (session_is_proxy(eval->session)) {
         eval_error(eval, "ERR MONITOR is not forwarded");
-    } else if (!push_is_monitor(eval->session->push)) { /* Redis does not answer a second one. */
+    } else if (!push_is_monitor(eval->session->push)) { /* Redis ignores a second MONITOR. */
         monitors_add(eval->core, eval->session);
         eval_ok(eval);
     }
@@ -31,8 +31,8 @@ void cmd_monitor_part(struct core *core, struct monitors_lines *lines,
                       uint32_t count)
 {
     const uint64_t start = lines->text.size;
-    const char *who = session != NULL ? slowlog_address(core, session) : "lua";
-    if (is_hidden(core, args, count) || !monitors_begin(lines, database, who)) return;
+    const char *client = session != NULL ? slowlog_address(core, session) : "lua";
+    if (is_hidden(core, args, count) || !monitors_begin(lines, database, client)) return;
     const uint32_t tail = audited_secret_tail(args, count);
     for (uint32_t i = 0; i < count; i++) {
         const bool is_secret = i >= tail || audited_is_secret(args, i);
@@ -42,7 +42,7 @@ void cmd_monitor_part(struct core *core, struct monitors_lines *lines,
     monitors_end(lines);
 }
 
-/* One that waits for an element or a lock is shown when it begins to, by the node where it waits. */
+/* A command that blocks on an element or a lock is shown when it starts to wait, by the node where it waits. */
 static bool is_due(const struct core *core, const struct head *head, bool is_over)
 {
     if (head->is_shown) return false;
@@ -51,7 +51,7 @@ static bool is_due(const struct core *core, const struct head *head, bool is_ove
     return (core->commandstats.seen & COMMANDSTATS_RAN) != 0;
 }
 
-/* How the client spelled it does not travel: it is spelled as the first command of the transaction was. */
+/* The client's spelling of EXEC is not forwarded, so its case follows the transaction's first command. */
 static struct slice exec_of(const struct monitors_lines *within)
 {
     const uint8_t *quote = within->text.size > 0 ? memchr(within->text.data, '"', within->text.size)
@@ -74,7 +74,7 @@ void cmd_monitor_note(struct core *core, struct session *session, const struct c
         monitors_move(&lines, within);
         monitors_show(core, &lines);
     }
-    /* What is left was undone, and comes again. */
+    /* Any remaining lines belong to commands that were rolled back and will run again. */
     within->text.size = 0;
     within->lost_count = 0;
 }

@@ -7,9 +7,9 @@
 #include "node/core_inner.h"
 #include "node/scripting/cmd_script.h"
 
-/* So that an operator can log in and end a pause of everything. */
-#define OF_LOGIN "auth hello quit reset"
-/* What Redis' clients expect to wait as writes do. */
+/* Exempt from a pause, so that an operator can authenticate and end PAUSE ALL. */
+#define AUTH_COMMANDS "auth hello quit reset"
+/* Commands that Redis clients expect to be paused like writes. */
 #define LIKE_WRITES "pfcount publish " TXN_PUBLISH
 
 void cmd_client_pause(struct eval *eval)
@@ -27,7 +27,7 @@ void cmd_client_pause(struct eval *eval)
     } else if (ms < 0) {
         eval_error(eval, "ERR timeout is negative");
     } else {
-        /* A part of this millisecond is over. */
+        /* Round up: the current millisecond has already begun. */
         const uint64_t until_ms = core->now_ms + (uint64_t)ms + 1;
         if (until_ms > pause->until_ms) pause->until_ms = until_ms;
         pause->is_all = pause->is_all || is_all;
@@ -44,7 +44,7 @@ static void end_pause(struct core *core)
     LIST_EACH(struct session, session, &core->sessions, all) {
         if (!session->head.is_paused) continue;
         session->head.is_paused = false;
-        session->active_ms = core->now_ms; /* It was not idle. */
+        session->active_ms = core->now_ms; /* Paused time is not idle time. */
         sessions_mark_ready(core, session);
     }
 }
@@ -61,7 +61,7 @@ void cmd_pause_turn(struct core *core)
     if (core->now_ms >= core->pause.until_ms || core->stage != CORE_RUNNING) end_pause(core);
 }
 
-/* Others may be waiting for it, or for what it holds. */
+/* A command in progress is never paused: others may be waiting for it or its resources. */
 static bool has_begun(const struct head *head)
 {
     return head->blocked != NULL || head->lock != NULL || head->query != NULL ||
@@ -74,7 +74,7 @@ static bool writes(struct core *core, struct session *session, const struct comm
                    const struct getkeys_part *part)
 {
     if (manual_lists(LIKE_WRITES, slice_text(command->name))) return true;
-    if (strcmp(command->name, "script") == 0) return false; /* It changes no key. */
+    if (strcmp(command->name, "script") == 0) return false; /* SCRIPT changes no key. */
     if (!cmd_kv_txn_may_write(command, part->args, part->count)) return false;
     if (command->kind != COMMAND_SCRIPT) return true;
     struct eval eval = eval_begin(&core->shard, session, command, part->args, part->count);
@@ -102,14 +102,14 @@ bool cmd_pause_holds(struct core *core, struct session *session, const struct co
     const struct cmd_pause *pause = &core->pause;
     if (session_is_proxy(session) || has_begun(&session->head)) return false;
     if (core->stage != CORE_RUNNING || command->kind == COMMAND_ACL_CHANGE) return false;
-    /* What EXEC becomes, and then what it publishes. */
+    /* Exempt the internal commands for the pausing transaction: its EXEC and its publishes. */
     if (command->name[0] == '\r' && session->id == pause->session &&
         session->command_count <= pause->command_count + 1)
         return false;
     if (pause->is_all) {
-        const bool ends_it = strcmp(command->name, "client") == 0 &&
-                             slice_equal_fold(args[1], "unpause");
-        session->head.is_paused = !ends_it && !manual_lists(OF_LOGIN, args[0]);
+        const bool is_unpause = strcmp(command->name, "client") == 0 &&
+                                slice_equal_fold(args[1], "unpause");
+        session->head.is_paused = !is_unpause && !manual_lists(AUTH_COMMANDS, args[0]);
     } else {
         session->head.is_paused = !txn_is_open(session) &&
                                   any_writes(core, session, command, args, count);

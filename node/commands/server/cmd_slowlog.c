@@ -3,14 +3,14 @@
 #include "node/shard/eval.h"
 #include "storage/base/check.h"
 
-#define ENTRIES_USUAL 10
+#define ENTRIES_DEFAULT 10
 
 static void put_field(struct eval *eval, const char *name, bool is_named)
 {
     if (is_named) resp_put_text(eval->out, name);
 }
 
-/* Programs rely on the six fields of Redis, so the others come only where all have names. */
+/* Clients rely on Redis' six fields, so the extra fields appear only in the map form. */
 static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool is_named)
 {
     struct slowlog_facts facts;
@@ -42,11 +42,11 @@ static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool
     }
 }
 
-/* As many as the argument at @place says, if there is one. */
+/* Writes the newest entries. The optional argument @place limits their number. */
 static void put_entries(struct eval *eval, uint32_t place, bool is_named)
 {
     const struct slowlog *slowlog = &eval->core->commandstats.slowlog;
-    int64_t wanted = ENTRIES_USUAL;
+    int64_t wanted = ENTRIES_DEFAULT;
     if (eval->count > place && (!slice_int64(eval->args[place], &wanted) || wanted < -1)) {
         eval_error(eval, "ERR count should be greater than or equal to -1");
         return;

@@ -7,20 +7,20 @@
 #include "node/session/sessions.h"
 #include "node/shard/shard.h"
 
-#define SHOWN_SIZE 64u /* of a prefix in an error */
+#define SHOWN_SIZE 64u /* The most bytes of a prefix quoted in an error. */
 
 /* ---- reads --------------------------------------------------------------------------------------------------- */
 
-/* By OPTIN, OPTOUT and CLIENT CACHING: the reads of the head command count. */
-static bool is_wanted(const struct tracker *tracker)
+/* Returns whether the head command's reads are tracked, given OPTIN, OPTOUT and CLIENT CACHING. */
+static bool should_track(const struct tracker *tracker)
 {
-    const bool is_meant = tracker->caching_number == tracking_number(tracker->session);
-    if ((tracker->flags & TRACKING_OPTIN) != 0) return is_meant;
-    return (tracker->flags & TRACKING_OPTOUT) == 0 || !is_meant;
+    const bool caching_applies = tracker->caching_number == tracking_number(tracker->session);
+    if ((tracker->flags & TRACKING_OPTIN) != 0) return caching_applies;
+    return (tracker->flags & TRACKING_OPTOUT) == 0 || !caching_applies;
 }
 
-/* CLIENT CACHING is meant for the next command but CLIENT, and for all of a transaction. */
-static void pass_caching_on(struct tracker *tracker, const struct command *command)
+/* CLIENT CACHING applies to the next command other than CLIENT, or to a whole transaction. */
+static void advance_caching(struct tracker *tracker, const struct command *command)
 {
     const bool is_queued = txn_is_open(tracker->session);
     if (tracker->caching_number != tracking_number(tracker->session)) return;
@@ -59,8 +59,8 @@ void cmd_tracking_note(struct core *core, struct session *session, const struct 
     struct getkeys_part part;
     if (noted <= tracker->noted) return;
     tracker->noted = noted;
-    pass_caching_on(tracker, command);
-    if (txn_is_open(session) || !is_wanted(tracker)) return;
+    advance_caching(tracker, command);
+    if (txn_is_open(session) || !should_track(tracker)) return;
     within_init(&within, command, args, count);
     while ((command = within_next(&within, &part)) != NULL) {
         if (is_read(command) || (is_forwarded && command->kind == COMMAND_SCRIPT))
@@ -74,62 +74,62 @@ void cmd_tracking_note_call(const struct eval *part)
     struct tracker *tracker = tracking_of(part->session);
     const struct getkeys_part call = {.args = part->args, .count = part->count};
     const bool reads = is_read(part->command) || part->command->kind == COMMAND_SCRIPT;
-    if (tracker != NULL && reads && is_wanted(tracker))
+    if (tracker != NULL && reads && should_track(tracker))
         note_keys(part->core, tracker, part->command, &call);
 }
 
 /* ---- TRACKING ------------------------------------------------------------------------------------------------ */
 
-struct wish {
+struct options {
     uint32_t flags;
     uint64_t redirect;
     struct slice prefixes[TRACKING_PREFIXES_MAX];
     uint32_t prefix_count;
 };
 
-static bool refuse_prefixes(struct eval *eval)
+static bool reject_prefixes(struct eval *eval)
 {
     return eval_errorf(eval, "TOOBIG a connection tracks at most %u prefixes of %u bytes each",
                        TRACKING_PREFIXES_MAX, TRACKING_PREFIX_SIZE_MAX);
 }
 
-static bool read_redirect(struct eval *eval, uint32_t at, struct wish *wish)
+static bool read_redirect(struct eval *eval, uint32_t at, struct options *options)
 {
     int64_t id = 0;
-    if (wish->redirect != 0)
+    if (options->redirect != 0)
         return eval_error(eval, "ERR A client can only redirect to a single other client");
     if (!eval_int(eval, at, &id)) return false;
     const struct session *other = sessions_find(eval->core, (uint64_t)id);
     if (other == NULL)
         return eval_error(eval, "ERR The client ID you want redirect to does not exist");
-    /* Messages that it does not expect could put it out of step. */
+    /* Unexpected messages could desynchronize another user's connection. */
     if (other->user != eval->session->user && !eval->session->is_unrestricted)
         return eval_error(eval, "NOPERM invalidations can go only to a connection of this user");
-    wish->redirect = (uint64_t)id;
+    options->redirect = (uint64_t)id;
     return true;
 }
 
-static bool read_wish(struct eval *eval, struct wish *wish)
+static bool read_options(struct eval *eval, struct options *options)
 {
     for (uint32_t at = 3; at < eval->count; at++) {
         const struct slice word = eval->args[at];
         const bool has_more = at + 1 < eval->count;
         if (slice_equal_fold(word, "redirect") && has_more) {
-            if (!read_redirect(eval, ++at, wish)) return false;
+            if (!read_redirect(eval, ++at, options)) return false;
         } else if (slice_equal_fold(word, "prefix") && has_more) {
             const struct slice prefix = eval->args[++at];
-            if (wish->prefix_count == TRACKING_PREFIXES_MAX ||
+            if (options->prefix_count == TRACKING_PREFIXES_MAX ||
                 prefix.size > TRACKING_PREFIX_SIZE_MAX)
-                return refuse_prefixes(eval);
-            wish->prefixes[wish->prefix_count++] = prefix;
+                return reject_prefixes(eval);
+            options->prefixes[options->prefix_count++] = prefix;
         } else if (slice_equal_fold(word, "bcast")) {
-            wish->flags |= TRACKING_BCAST;
+            options->flags |= TRACKING_BCAST;
         } else if (slice_equal_fold(word, "optin")) {
-            wish->flags |= TRACKING_OPTIN;
+            options->flags |= TRACKING_OPTIN;
         } else if (slice_equal_fold(word, "optout")) {
-            wish->flags |= TRACKING_OPTOUT;
+            options->flags |= TRACKING_OPTOUT;
         } else if (slice_equal_fold(word, "noloop")) {
-            wish->flags |= TRACKING_NOLOOP;
+            options->flags |= TRACKING_NOLOOP;
         } else {
             return eval_syntax_error(eval);
         }
@@ -137,29 +137,30 @@ static bool read_wish(struct eval *eval, struct wish *wish)
     return true;
 }
 
-/* @tracker NULL: tracking is off. NULL: the modes go together. */
-static const char *mode_refusal(const struct tracker *tracker, const struct wish *wish)
+/* Returns an error message if the modes conflict, or NULL. @tracker is NULL if tracking is off. */
+static const char *mode_error(const struct tracker *tracker, const struct options *options)
 {
     const uint32_t opts = TRACKING_OPTIN | TRACKING_OPTOUT;
-    const uint32_t before = tracker != NULL ? tracker->flags : wish->flags;
-    const bool is_bcast = (wish->flags & TRACKING_BCAST) != 0;
-    if (!is_bcast && wish->prefix_count > 0)
+    const uint32_t before = tracker != NULL ? tracker->flags : options->flags;
+    const bool is_bcast = (options->flags & TRACKING_BCAST) != 0;
+    if (!is_bcast && options->prefix_count > 0)
         return "ERR PREFIX option requires BCAST mode to be enabled";
-    if (((before ^ wish->flags) & TRACKING_BCAST) != 0) {
+    if (((before ^ options->flags) & TRACKING_BCAST) != 0) {
         return "ERR You can't switch BCAST mode on/off before disabling tracking for this client, "
                "and then re-enabling it with a different mode.";
     }
-    if (is_bcast && (wish->flags & opts) != 0)
+    if (is_bcast && (options->flags & opts) != 0)
         return "ERR OPTIN and OPTOUT are not compatible with BCAST";
-    if ((wish->flags & opts) == opts)
+    if ((options->flags & opts) == opts)
         return "ERR You can't specify both OPTIN mode and OPTOUT mode";
-    if (((before | wish->flags) & opts) != opts) return NULL;
+    if (((before | options->flags) & opts) != opts) return NULL;
     return "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and "
            "then re-enabling it with a different mode.";
 }
 
-/* False: one begins with the other (an error was replied). */
-static bool are_apart(struct eval *eval, struct slice prefix, struct slice other, const char *whose)
+/* Replies with an error and returns false if one prefix starts with the other. */
+static bool are_disjoint(struct eval *eval, struct slice prefix, struct slice other,
+                         const char *whose)
 {
     const uint64_t size = prefix.size < other.size ? prefix.size : other.size;
     if (size > 0 && memcmp(prefix.data, other.data, size) != 0) return true;
@@ -175,53 +176,54 @@ static bool are_apart(struct eval *eval, struct slice prefix, struct slice other
 static bool is_new(struct eval *eval, const struct tracker *tracker, struct slice wanted)
 {
     LIST_EACH(const struct tracking_prefix, prefix, &tracker->prefixes, of_tracker) {
-        if (!are_apart(eval, wanted, buf_slice(&prefix->span.from), "an existing")) return false;
+        if (!are_disjoint(eval, wanted, buf_slice(&prefix->span.from), "an existing")) return false;
     }
     return true;
 }
 
-static bool prefixes_fit(struct eval *eval, const struct tracker *tracker, const struct wish *wish)
+static bool prefixes_fit(struct eval *eval, const struct tracker *tracker,
+                         const struct options *options)
 {
-    if (tracker != NULL && tracker->prefix_count + wish->prefix_count > TRACKING_PREFIXES_MAX)
-        return refuse_prefixes(eval);
-    for (uint32_t i = 0; i < wish->prefix_count; i++) {
-        if (tracker != NULL && !is_new(eval, tracker, wish->prefixes[i])) return false;
-        for (uint32_t j = i + 1; j < wish->prefix_count; j++) {
-            if (!are_apart(eval, wish->prefixes[i], wish->prefixes[j], "another provided"))
+    if (tracker != NULL && tracker->prefix_count + options->prefix_count > TRACKING_PREFIXES_MAX)
+        return reject_prefixes(eval);
+    for (uint32_t i = 0; i < options->prefix_count; i++) {
+        if (tracker != NULL && !is_new(eval, tracker, options->prefixes[i])) return false;
+        for (uint32_t j = i + 1; j < options->prefix_count; j++) {
+            if (!are_disjoint(eval, options->prefixes[i], options->prefixes[j], "another provided"))
                 return false;
         }
-        budget_charge(&eval->shard->budget, 1 + wish->prefix_count / 16);
+        budget_charge(&eval->shard->budget, 1 + options->prefix_count / 16);
     }
     return true;
 }
 
-static void turn_on(struct eval *eval, const struct wish *wish)
+static void enable_tracking(struct eval *eval, const struct options *options)
 {
     struct tracker *tracker = tracking_of(eval->session);
-    const char *refusal = mode_refusal(tracker, wish);
-    if (refusal != NULL) {
-        eval_error(eval, refusal);
+    const char *error = mode_error(tracker, options);
+    if (error != NULL) {
+        eval_error(eval, error);
         return;
     }
-    if (!prefixes_fit(eval, tracker, wish)) return;
+    if (!prefixes_fit(eval, tracker, options)) return;
     tracker = tracking_start(eval->core, eval->session);
-    tracker->flags = wish->flags;
-    tracker->redirect = wish->redirect;
+    tracker->flags = options->flags;
+    tracker->redirect = options->redirect;
     tracker->is_broken = false;
-    for (uint32_t i = 0; i < wish->prefix_count; i++) {
-        tracking_add_prefix(eval->core, tracker, wish->prefixes[i]);
+    for (uint32_t i = 0; i < options->prefix_count; i++) {
+        tracking_add_prefix(eval->core, tracker, options->prefixes[i]);
     }
-    if ((wish->flags & TRACKING_BCAST) != 0 && wish->prefix_count == 0)
+    if ((options->flags & TRACKING_BCAST) != 0 && options->prefix_count == 0)
         tracking_take_all_keys(eval->core, tracker);
     eval_ok(eval);
 }
 
 void cmd_client_tracking(struct eval *eval)
 {
-    struct wish wish = {0};
-    if (!read_wish(eval, &wish)) return;
+    struct options options = {0};
+    if (!read_options(eval, &options)) return;
     if (slice_equal_fold(eval->args[2], "on")) {
-        turn_on(eval, &wish);
+        enable_tracking(eval, &options);
     } else if (slice_equal_fold(eval->args[2], "off")) {
         tracking_stop(eval->core, eval->session);
         eval_ok(eval);
@@ -246,7 +248,7 @@ void cmd_client_caching(struct eval *eval)
                     "ERR CLIENT CACHING %s is only valid when tracking is enabled in %s mode.",
                     is_yes ? "YES" : "NO", is_yes ? "OPTIN" : "OPTOUT");
     } else {
-        /* Within a transaction, which is the next command, it cannot be meant for a part alone: rather too many. */
+        /* Inside a transaction, CACHING cannot apply to a single command, so err towards tracking more keys. */
         const bool is_queued = txn_is_open(eval->session);
         tracker->caching_number = tracking_number(eval->session) + (is_queued ? 0 : 1);
         if (is_queued && !is_yes) tracker->caching_number = 0;
@@ -264,16 +266,16 @@ void cmd_client_getredir(struct eval *eval)
 static void put_flags(struct eval *eval, const struct tracker *tracker)
 {
     const uint32_t flags = tracker != NULL ? tracker->flags : 0;
-    const bool is_meant = tracker != NULL &&
-                          tracker->caching_number >= tracking_number(eval->session);
+    const bool caching_applies = tracker != NULL &&
+                                 tracker->caching_number >= tracking_number(eval->session);
     const char *words[8];
     uint32_t count = 0;
     words[count++] = tracker != NULL ? "on" : "off";
     if ((flags & TRACKING_BCAST) != 0) words[count++] = "bcast";
     if ((flags & TRACKING_OPTIN) != 0) words[count++] = "optin";
     if ((flags & TRACKING_OPTOUT) != 0) words[count++] = "optout";
-    if ((flags & TRACKING_OPTIN) != 0 && is_meant) words[count++] = "caching-yes";
-    if ((flags & TRACKING_OPTOUT) != 0 && is_meant) words[count++] = "caching-no";
+    if ((flags & TRACKING_OPTIN) != 0 && caching_applies) words[count++] = "caching-yes";
+    if ((flags & TRACKING_OPTOUT) != 0 && caching_applies) words[count++] = "caching-no";
     if ((flags & TRACKING_NOLOOP) != 0) words[count++] = "noloop";
     if (tracker != NULL && tracker->is_broken) words[count++] = "broken_redirect";
     resp_put_set(eval->out, count, eval->protocol);
