@@ -160,18 +160,6 @@ static struct window open_window(struct eval *eval, const struct plan *plan)
     return window;
 }
 
-static void reply_results(struct eval *eval, const struct plan *plan)
-{
-    resp_put_array(eval->out, plan->count);
-    for (uint32_t i = 0; i < plan->count; i++) {
-        if (plan->steps[i].has_failed) {
-            resp_put_null(eval->out, eval->protocol);
-        } else {
-            resp_put_int(eval->out, plan->steps[i].result);
-        }
-    }
-}
-
 void cmd_bitfield(struct eval *eval)
 {
     struct item item;
@@ -190,5 +178,12 @@ void cmd_bitfield(struct eval *eval)
         const struct slice bytes = slice_of(window.bytes, plan.write_end - window.offset);
         if (!cmd_overwrite(eval, &item, old, window.offset, bytes)) task_abort(eval);
     }
-    reply_results(eval, &plan);
+    resp_put_array(eval->out, plan.count);
+    for (uint32_t i = 0; i < plan.count; i++) {
+        if (plan.steps[i].has_failed) {
+            resp_put_null(eval->out, eval->protocol);
+        } else {
+            resp_put_int(eval->out, plan.steps[i].result);
+        }
+    }
 }

@@ -225,18 +225,24 @@ void cmd_zpopmax(struct eval *eval)
 
 /* ---- multi-key pops -------------------------------------------------------------------------------------- */
 
-static void blocking_pop(struct eval *eval, enum key_type type, enum pop_end end)
+/* Pops for a multi-key command. @collection is NULL if no key exists. The *MPOP commands nest the elements. */
+static void reply_keyed(struct eval *eval, struct collection *collection, const struct pop *pop)
 {
-    struct pop pop = pop_of(eval, type, end);
-    pop.key_count = eval->count - 2;
-    struct collection *collection = open_first_or_block(eval, &pop, eval->count - 1);
     if (collection == NULL) {
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
-    resp_put_array(eval->out, type == KEY_LIST ? 2 : 3);
-    resp_put_bulk(eval->out, pop.keys[0]);
-    pop_elements(eval, collection, &pop);
+    resp_put_array(eval->out, pop->is_paired || pop->type == KEY_LIST ? 2 : 3);
+    resp_put_bulk(eval->out, pop->keys[0]);
+    if (pop->is_paired) resp_put_array(eval->out, pop->count);
+    pop_elements(eval, collection, pop);
+}
+
+static void blocking_pop(struct eval *eval, enum key_type type, enum pop_end end)
+{
+    struct pop pop = pop_of(eval, type, end);
+    pop.key_count = eval->count - 2;
+    reply_keyed(eval, open_first_or_block(eval, &pop, eval->count - 1), &pop);
 }
 
 void cmd_blpop(struct eval *eval)
@@ -265,14 +271,7 @@ static void pop_many(struct eval *eval, enum key_type type)
     struct collection *collection = blocking_is_pop(eval->command)
                                         ? open_first_or_block(eval, &pop, 1)
                                         : open_first(eval, &pop);
-    if (collection == NULL) {
-        resp_put_null_array(eval->out, eval->protocol);
-        return;
-    }
-    resp_put_array(eval->out, 2);
-    resp_put_bulk(eval->out, pop.keys[0]);
-    resp_put_array(eval->out, pop.count);
-    pop_elements(eval, collection, &pop);
+    reply_keyed(eval, collection, &pop);
 }
 
 /* Also BLMPOP. */

@@ -34,8 +34,9 @@ struct group cmd_stream_named_group(const struct entries *stream);
 
 /* Aborts the task if the disk or the index is too full for a new group or consumer. */
 void cmd_stream_need_room(struct eval *eval);
-/* Creates @consumer, which was not found, with @now_ms as its seen time. */
-void cmd_stream_add_consumer(struct consumer *consumer, int64_t now_ms);
+/* Finds the consumer @name, or creates it with @now_ms as its seen time. Returns whether it was created. */
+bool cmd_stream_open_consumer(const struct group *group, struct slice name, int64_t now_ms,
+                              struct consumer *consumer);
 /* Records a request by @consumer at @now_ms. @is_active: it received entries that are now pending. */
 void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active);
 /* Returns the time from @then_ms to @now_ms, at least 0. */

@@ -28,13 +28,15 @@ void cmd_stream_need_room(struct eval *eval)
     if (refusal != NULL) task_fail(eval, refusal);
 }
 
-void cmd_stream_add_consumer(struct consumer *consumer, int64_t now_ms)
+bool cmd_stream_open_consumer(const struct group *group, struct slice name, int64_t now_ms,
+                              struct consumer *consumer)
 {
-    const struct entries *stream = consumer->group->stream;
-    cmd_stream_need_room(stream->eval);
-    stream_entries_change(stream, EVENT_XGROUP_CREATECONSUMER);
+    if (stream_groups_find_consumer(group, name, consumer)) return false;
+    cmd_stream_need_room(group->stream->eval);
+    stream_entries_change(group->stream, EVENT_XGROUP_CREATECONSUMER);
     consumer->is.seen_ms = now_ms;
     stream_groups_add_consumer(consumer);
+    return true;
 }
 
 void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active)
@@ -129,8 +131,8 @@ void cmd_xgroup_createconsumer(struct eval *eval)
     struct consumer consumer;
     const struct entries stream = open_stream(eval, false);
     const struct group group = cmd_stream_named_group(&stream);
-    const bool is_new = !stream_groups_find_consumer(&group, eval->args[4], &consumer);
-    if (is_new) cmd_stream_add_consumer(&consumer, (int64_t)eval_now(eval).log_ms);
+    const int64_t now_ms = (int64_t)eval_now(eval).log_ms;
+    const bool is_new = cmd_stream_open_consumer(&group, eval->args[4], now_ms, &consumer);
     resp_put_int(eval->out, is_new);
 }
 

@@ -149,12 +149,6 @@ static struct claim claim_of(struct eval *eval, const char *error)
                           .claimed = task_buf(eval)};
 }
 
-static void find_consumer(struct claim *claim)
-{
-    if (!stream_groups_find_consumer(&claim->group, claim->eval->args[3], &claim->consumer))
-        cmd_stream_add_consumer(&claim->consumer, claim->now_ms);
-}
-
 /* Returns false if the entry has not been idle for long enough. */
 static bool claim_entry(struct claim *claim, struct pending *pending)
 {
@@ -252,7 +246,7 @@ void cmd_xclaim(struct eval *eval)
         claim.group.is.last = last;
         stream_groups_put(&claim.group);
     }
-    find_consumer(&claim);
+    (void)cmd_stream_open_consumer(&claim.group, eval->args[3], claim.now_ms, &claim.consumer);
     for (uint32_t i = 0; i < count; i++) {
         const bool is_pending = stream_groups_find_pending(&group, ids[i], &pending);
         if (!stream_entries_get(&stream, ids[i], NULL)) {
@@ -294,7 +288,7 @@ void cmd_xautoclaim(struct eval *eval)
     struct buf *deleted = task_buf(eval);
     struct pending pending;
     claim.group = group_of(&stream);
-    find_consumer(&claim);
+    (void)cmd_stream_open_consumer(&claim.group, eval->args[3], claim.now_ms, &claim.consumer);
     struct collection_raw_walk *walk = stream_groups_walk_pending(range, attempts + 1, 0, NULL);
     bool has_more = stream_groups_next_pending(&claim.group, walk, &pending);
     for (; has_more && attempts > 0 && left > 0; attempts--) {

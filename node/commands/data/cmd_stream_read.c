@@ -156,14 +156,6 @@ static bool serve_plain(const struct read *read, uint32_t i)
     return true;
 }
 
-static struct consumer consumer_of(const struct read *read, const struct group *group)
-{
-    struct consumer consumer;
-    if (!stream_groups_find_consumer(group, read->consumer, &consumer))
-        cmd_stream_add_consumer(&consumer, read->now_ms);
-    return consumer;
-}
-
 /* Updates the seen time after an empty read, unless the disk is full. */
 static void touch_after_empty_read(const struct read *read, struct consumer *consumer)
 {
@@ -181,7 +173,8 @@ static bool serve_new(const struct read *read, uint32_t i)
     uint64_t count = 0;
     struct collection_raw_walk *walk = walk_after(read, i, group->is.last, &count);
     if (count == 0 && blocking_is_lined_up(read->eval)) return false; /* Seen when it blocked. */
-    struct consumer consumer = consumer_of(read, group);
+    struct consumer consumer;
+    (void)cmd_stream_open_consumer(group, read->consumer, read->now_ms, &consumer);
     if (count == 0) {
         touch_after_empty_read(read, &consumer);
         return false;
@@ -207,7 +200,8 @@ static bool serve_history(const struct read *read, uint32_t i)
 {
     struct eval *eval = read->eval;
     const struct source *source = &read->sources[i];
-    struct consumer consumer = consumer_of(read, &source->group);
+    struct consumer consumer;
+    (void)cmd_stream_open_consumer(&source->group, read->consumer, read->now_ms, &consumer);
     struct stream_groups_range range = stream_groups_all_pending(&source->group,
                                                                  consumer.is.number);
     struct pending pending;

@@ -160,15 +160,6 @@ static void probe_member(struct combination *all, const struct element *member)
     emit(all, member->name, score);
 }
 
-static void probe(struct combination *all)
-{
-    struct collection_walk *walk = walk_of(&all->sources[0]);
-    for (struct element member; collection_next(walk, &member);) {
-        probe_member(all, &member);
-        if (all->limit != 0 && all->count == all->limit) return;
-    }
-}
-
 /* Returns the members of all sources. Members that a difference subtracts get the score NaN. */
 static struct zset_member *gather(const struct combination *all)
 {
@@ -241,8 +232,12 @@ static void combine(struct combination *all)
     }
     if (should_merge(all)) {
         merge(all);
-    } else {
-        probe(all);
+        return;
+    }
+    struct collection_walk *walk = walk_of(&all->sources[0]);
+    for (struct element member; collection_next(walk, &member);) {
+        probe_member(all, &member);
+        if (all->limit != 0 && all->count == all->limit) return;
     }
 }
 

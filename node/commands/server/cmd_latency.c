@@ -39,12 +39,13 @@ void cmd_latency_errors(struct core *core, struct buf *out)
     }
 }
 
-/* Returns the duration that @thousandths of the calls do not exceed. */
-static uint64_t percentile_ns(const uint64_t *counts, uint32_t thousandths)
+/* Writes @label and the duration in µs that @thousandths of the calls do not exceed. */
+static void put_percentile(struct buf *out, const char *label, const uint64_t *counts,
+                           uint32_t thousandths)
 {
-    return histogram_fine
-               .bounds[histogram_quantile(&histogram_fine, counts, thousandths, 1000, NULL)] +
-           1;
+    const uint64_t bucket = histogram_quantile(&histogram_fine, counts, thousandths, 1000, NULL);
+    const uint64_t ns = histogram_fine.bounds[bucket] + 1;
+    buf_printf(out, "%s=%" PRIu64 ".%03u", label, ns / 1000, (unsigned)(ns % 1000));
 }
 
 void cmd_latency_percentiles(struct core *core, struct buf *out)
@@ -55,14 +56,11 @@ void cmd_latency_percentiles(struct core *core, struct buf *out)
     for (uint32_t i = 0; (name = commandstats_name(commandstats, i, name_buffer)) != NULL; i++) {
         uint64_t counts[HISTOGRAM_FINE_BUCKETS];
         if (commandstats_counts(&commandstats->rows[i], counts) == 0) continue;
-        const uint64_t half = percentile_ns(counts, 500);
-        const uint64_t most = percentile_ns(counts, 990);
-        const uint64_t nearly_all = percentile_ns(counts, 999);
-        buf_printf(out,
-                   "latency_percentiles_usec_%s:p50=%" PRIu64 ".%03u,p99=%" PRIu64
-                   ".%03u,p99.9=%" PRIu64 ".%03u\r\n",
-                   name, half / 1000, (unsigned)(half % 1000), most / 1000, (unsigned)(most % 1000),
-                   nearly_all / 1000, (unsigned)(nearly_all % 1000));
+        buf_printf(out, "latency_percentiles_usec_%s:", name);
+        put_percentile(out, "p50", counts, 500);
+        put_percentile(out, ",p99", counts, 990);
+        put_percentile(out, ",p99.9", counts, 999);
+        buf_text(out, "\r\n");
     }
 }
 

@@ -16,6 +16,8 @@
 
 #define DAY_SIZE 11u
 
+enum write { PUT, DELETE };
+
 struct request {
     struct eval *eval;
     struct core *core;
@@ -69,20 +71,23 @@ static bool read_member(struct eval *eval, struct slice name, struct slice addre
 
 /* ---- the request ----------------------------------------------------------------------------------------- */
 
-static void begin(struct request *request, struct eval *eval)
+/* Runs @handler on a snapshot of the membership. */
+static void run(struct eval *eval, void (*handler)(struct request *request))
 {
     struct core *core = eval->core;
-    *request = (struct request){.eval = eval, .core = core};
-    member_reconcile_look(core, &request->view);
-    request->next = request->view.members;
+    struct request request = {.eval = eval, .core = core};
+    member_reconcile_look(core, &request.view);
+    request.next = request.view.members;
     /* The level that all members now support is logged with the first change. */
-    request->view.member_check.level = peers_level(&core->peers, request->view.member_check.level,
-                                                   0);
+    request.view.member_check.level = peers_level(&core->peers, request.view.member_check.level, 0);
+    handler(&request);
+    buf_close(&request.text);
 }
 
-static void end(struct request *request)
+static enum member_check_answer check_change(struct request *request)
 {
-    buf_close(&request->text);
+    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
+                            &request->text);
 }
 
 /* Only one member may be removed at a time. */
@@ -102,24 +107,14 @@ static bool reject(struct request *request, const char *code)
                        (const char *)request->text.data);
 }
 
-static void put_intent(struct request *request, const struct member_intent *row)
+static void write_intent(struct request *request, const struct member_intent *row, enum write kind)
 {
     struct buf key = {0};
     struct buf value = {0};
     member_intent_encode(request->core, row, &key, &value);
     const struct item before = eval_find(request->eval, buf_slice(&key));
-    eval_put(request->eval, buf_slice(&key), buf_slice(&value), 0, &before);
-    buf_close(&key);
-    buf_close(&value);
-}
-
-static void delete_intent(struct request *request, const struct member_intent *row)
-{
-    struct buf key = {0};
-    struct buf value = {0};
-    member_intent_encode(request->core, row, &key, &value);
-    const struct item before = eval_find(request->eval, buf_slice(&key));
-    if (before.exists) eval_delete(request->eval, buf_slice(&key), &before);
+    if (kind == PUT) eval_put(request->eval, buf_slice(&key), buf_slice(&value), 0, &before);
+    if (kind == DELETE && before.exists) eval_delete(request->eval, buf_slice(&key), &before);
     buf_close(&key);
     buf_close(&value);
 }
@@ -272,11 +267,11 @@ static void put_leaving(struct request *request, struct member_intent *row)
 {
     const struct guard_member *member = member_reconcile_member(&request->view.members, row->id);
     if (strcmp(member->address, row->address) != 0) {
-        delete_intent(request, row);
+        write_intent(request, row, DELETE);
         (void)snprintf(row->address, sizeof row->address, "%s", member->address);
     }
     row->state = MEMBER_INTENT_LEAVING;
-    put_intent(request, row);
+    write_intent(request, row, PUT);
 }
 
 static const char *day_of(struct request *request, uint64_t ms)
@@ -317,8 +312,7 @@ static enum member_check_answer check_add(struct request *request, const struct 
     }
     request->next.members[request->next.count++] = (struct guard_member){
         .id = row->id, .address = row->address, .role = GUARD_STANDBY};
-    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
-                            &request->text);
+    return check_change(request);
 }
 
 /* Checks that the intent table has room for another node. */
@@ -361,12 +355,16 @@ static void expect_node(struct request *request, const struct member_intent *row
                request->is_dry_run ? "%s would be expected at %s"
                                    : "%s is expected at %s: start it there with --join",
                row->name, row->address);
-    if (may_write(request)) put_intent(request, row);
+    if (may_write(request)) write_intent(request, row, PUT);
 }
 
-static void add(struct request *request, const struct config_member *member)
+static void add(struct request *request)
 {
-    const struct member_intent *before = find_non_member(request, slice_text(member->name));
+    struct eval *eval = request->eval;
+    struct config_member member;
+    if (!read_options(request, 4, true)) return;
+    if (!read_member(eval, eval->args[2], eval->args[3], &member)) return;
+    const struct member_intent *before = find_non_member(request, slice_text(member.name));
     const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
     struct member_intent row = {.state = MEMBER_INTENT_EXPECTED,
                                 .shall_vote = !request->is_learner};
@@ -379,34 +377,27 @@ static void add(struct request *request, const struct config_member *member)
     if (!is_expected && !has_room(request)) return;
     row.id = is_expected ? before->id : new_id(request);
     row.replaces = is_expected ? before->replaces : 0;
-    (void)snprintf(row.name, sizeof row.name, "%s", member->name);
-    (void)snprintf(row.address, sizeof row.address, "%s", member->address);
+    (void)snprintf(row.name, sizeof row.name, "%s", member.name);
+    (void)snprintf(row.address, sizeof row.address, "%s", member.address);
     const enum member_check_answer answer = check_add(request, &row, before);
     if (is_permanent(answer)) {
         (void)reject(request, member_check_code(answer));
         return;
     }
-    if (is_address_used(request, member) || reject_if_unsupported(request)) return;
+    if (is_address_used(request, &member) || reject_if_unsupported(request)) return;
     if (answer != MEMBER_CHECK_OPEN)
         request->text.size = 0; /* A transient obstacle is not reported. */
     /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
     const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
                                               strcmp(before->name, row.name) != 0);
-    if (is_corrected && !request->is_dry_run) delete_intent(request, before);
+    if (is_corrected && !request->is_dry_run) write_intent(request, before, DELETE);
     expect_node(request, &row);
     reply(request, MEMBER_CHECK_OPEN);
 }
 
 void cmd_member_add(struct eval *eval)
 {
-    struct request request;
-    struct config_member member;
-    begin(&request, eval);
-    if (read_options(&request, 4, true) &&
-        read_member(eval, eval->args[2], eval->args[3], &member)) {
-        add(&request, &member);
-    }
-    end(&request);
+    run(eval, add);
 }
 
 /* ---- KV.MEMBER REMOVE ------------------------------------------------------------------------------------ */
@@ -416,8 +407,8 @@ static void cancel_join(struct request *request, const struct member_intent *row
 {
     struct member_intent leaving = *row;
     leaving.state = MEMBER_INTENT_LEAVING;
-    if (row->state == MEMBER_INTENT_EXPECTED) delete_intent(request, row);
-    if (row->state == MEMBER_INTENT_MEMBER) put_intent(request, &leaving);
+    if (row->state == MEMBER_INTENT_EXPECTED) write_intent(request, row, DELETE);
+    if (row->state == MEMBER_INTENT_MEMBER) write_intent(request, &leaving, PUT);
 }
 
 static void remove_expected(struct request *request, struct slice name)
@@ -441,12 +432,18 @@ static enum member_check_answer check_remove(struct request *request, uint64_t i
                                                    cluster_version_logged(&core->shard), id);
     note_intent(request, id);
     member_reconcile_remove(&request->next, member_reconcile_member(&request->next, id));
-    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
-                            &request->text);
+    return check_change(request);
 }
 
-static void remove_one(struct request *request, const struct member_check_node *node)
+static void remove_member(struct request *request)
 {
+    const struct slice name = request->eval->args[2];
+    const struct member_check_node *node = find_member(request, name);
+    if (!read_options(request, 3, false)) return;
+    if (node == NULL) {
+        remove_expected(request, name);
+        return;
+    }
     struct member_intent row = row_of(request, node);
     const enum member_check_answer answer = check_remove(request, node->id);
     if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_HAND_OVER) {
@@ -460,19 +457,7 @@ static void remove_one(struct request *request, const struct member_check_node *
 
 void cmd_member_remove(struct eval *eval)
 {
-    struct request request;
-    begin(&request, eval);
-    const struct member_check_node *node = find_member(&request, eval->args[2]);
-    if (!read_options(&request, 3, false)) {
-        end(&request);
-        return;
-    }
-    if (node != NULL) {
-        remove_one(&request, node);
-    } else {
-        remove_expected(&request, eval->args[2]);
-    }
-    end(&request);
+    run(eval, remove_member);
 }
 
 /* ---- KV.MEMBER REPLACE ----------------------------------------------------------------------------------- */
@@ -501,21 +486,24 @@ static bool remove_dead(struct request *request, const struct member_check_node 
     return true;
 }
 
-static void replace(struct request *request, struct slice name, struct slice address)
+static void replace(struct request *request)
 {
+    const struct eval *eval = request->eval;
+    const bool has_address = eval->count > 3 && !slice_equal_fold(eval->args[3], "dryrun");
+    if (!read_options(request, has_address ? 4 : 3, false)) return;
+    const struct slice name = eval->args[2];
+    struct slice address = has_address ? eval->args[3] : (struct slice){0};
     struct member_intent gone = {0};
     struct config_member member;
     const struct member_check_node *node = find_member(request, name);
     const struct member_intent *other = find_non_member(request, name);
     if (node != NULL) {
         if (!remove_dead(request, node, &gone)) return;
-    } else if (other != NULL && other->state == MEMBER_INTENT_GONE) {
-        gone = *other;
     } else if (other == NULL) {
         (void)reject_unknown(request, name);
         return;
     } else {
-        gone = *other; /* The node is still expected, possibly at a new address. */
+        gone = *other; /* The node was removed already, or is still expected. */
     }
     if (reject_if_unsupported(request) || !has_room(request)) return;
     if (address.size == 0) {
@@ -541,76 +529,69 @@ static void replace(struct request *request, struct slice name, struct slice add
 
 void cmd_member_replace(struct eval *eval)
 {
-    struct request request;
-    const bool has_address = eval->count > 3 && !slice_equal_fold(eval->args[3], "dryrun");
-    begin(&request, eval);
-    if (read_options(&request, has_address ? 4 : 3, false)) {
-        replace(&request, eval->args[2], has_address ? eval->args[3] : (struct slice){0});
-    }
-    end(&request);
+    run(eval, replace);
 }
 
 /* ---- KV.MEMBER PROMOTE, ADDRESS -------------------------------------------------------------------------- */
 
-void cmd_member_promote(struct eval *eval)
+static void promote(struct request *request)
 {
-    struct request request;
-    begin(&request, eval);
-    const struct member_check_node *node = find_member(&request, eval->args[2]);
-    if (!read_options(&request, 3, false)) {
-        end(&request);
-        return;
-    }
+    struct eval *eval = request->eval;
+    const struct member_check_node *node = find_member(request, eval->args[2]);
+    if (!read_options(request, 3, false)) return;
     if (node == NULL) {
-        (void)reject_unknown(&request, eval->args[2]);
-        end(&request);
+        (void)reject_unknown(request, eval->args[2]);
         return;
     }
-    struct member_intent row = row_of(&request, node);
+    struct member_intent row = row_of(request, node);
     if (row.state == MEMBER_INTENT_LEAVING) {
-        buf_printf(&request.text, "%s is being removed", row.name);
-        (void)reject(&request, member_check_code(MEMBER_CHECK_BUSY));
-        end(&request);
+        buf_printf(&request->text, "%s is being removed", row.name);
+        (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
         return;
     }
     row.shall_vote = true;
-    for (uint32_t i = 0; i < request.view.member_check.count; i++) {
-        if (request.view.member_check.nodes[i].id == row.id)
-            request.view.member_check.nodes[i].shall_vote = true;
+    for (uint32_t i = 0; i < request->view.member_check.count; i++) {
+        if (request->view.member_check.nodes[i].id == row.id)
+            request->view.member_check.nodes[i].shall_vote = true;
     }
-    member_reconcile_member(&request.next, row.id)->role = GUARD_VOTER;
-    const enum member_check_answer answer = member_check_ask(
-        &request.view.member_check, &request.view.members, &request.next, &request.text);
+    member_reconcile_member(&request->next, row.id)->role = GUARD_VOTER;
+    const enum member_check_answer answer = check_change(request);
     if (is_permanent(answer)) {
-        (void)reject(&request, member_check_code(answer));
-    } else if (!reject_if_unsupported(&request)) {
-        if (may_write(&request)) put_intent(&request, &row);
-        reply(&request, answer);
+        (void)reject(request, member_check_code(answer));
+    } else if (!reject_if_unsupported(request)) {
+        if (may_write(request)) write_intent(request, &row, PUT);
+        reply(request, answer);
     }
-    end(&request);
+}
+
+void cmd_member_promote(struct eval *eval)
+{
+    run(eval, promote);
+}
+
+static void change_address(struct request *request)
+{
+    struct eval *eval = request->eval;
+    struct config_member member;
+    const struct member_check_node *node = find_member(request, eval->args[2]);
+    if (node == NULL) {
+        (void)reject_unknown(request, eval->args[2]);
+    } else if (read_options(request, 4, false) &&
+               read_member(eval, slice_text(node->name), eval->args[3], &member)) {
+        member_reconcile_member(&request->next, node->id)->address = member.address;
+        const enum member_check_answer answer = check_change(request);
+        if (answer != MEMBER_CHECK_OPEN) {
+            (void)reject(request, member_check_code(answer));
+        } else {
+            if (may_write(request)) member_reconcile_move(request->core, node->id, member.address);
+            reply(request, answer);
+        }
+    }
 }
 
 void cmd_member_address(struct eval *eval)
 {
-    struct request request;
-    struct config_member member;
-    begin(&request, eval);
-    const struct member_check_node *node = find_member(&request, eval->args[2]);
-    if (node == NULL) {
-        (void)reject_unknown(&request, eval->args[2]);
-    } else if (read_options(&request, 4, false) &&
-               read_member(eval, slice_text(node->name), eval->args[3], &member)) {
-        member_reconcile_member(&request.next, node->id)->address = member.address;
-        const enum member_check_answer answer = member_check_ask(
-            &request.view.member_check, &request.view.members, &request.next, &request.text);
-        if (answer != MEMBER_CHECK_OPEN) {
-            (void)reject(&request, member_check_code(answer));
-        } else {
-            if (may_write(&request)) member_reconcile_move(request.core, node->id, member.address);
-            reply(&request, answer);
-        }
-    }
-    end(&request);
+    run(eval, change_address);
 }
 
 /* ---- KV.MEMBER LIST -------------------------------------------------------------------------------------- */
@@ -676,26 +657,29 @@ static void use_committed_members(struct request *request)
         request->view.members = members;
 }
 
-void cmd_member_list(struct eval *eval)
+static void list_members(struct request *request)
 {
-    struct request request;
-    begin(&request, eval);
-    use_committed_members(&request);
-    uint32_t count = request.view.members.count;
-    for (uint32_t i = 0; i < request.view.count; i++)
-        count += is_joining(&request, &request.view.rows[i]);
+    struct eval *eval = request->eval;
+    use_committed_members(request);
+    uint32_t count = request->view.members.count;
+    for (uint32_t i = 0; i < request->view.count; i++)
+        count += is_joining(request, &request->view.rows[i]);
     resp_put_array(eval->out, count);
-    for (uint32_t i = 0; i < request.view.members.count; i++) {
-        put_member(&request, &request.view.members.members[i]);
+    for (uint32_t i = 0; i < request->view.members.count; i++) {
+        put_member(request, &request->view.members.members[i]);
     }
-    for (uint32_t i = 0; i < request.view.count; i++) {
-        const struct member_intent *row = &request.view.rows[i];
-        const char *note = member_reconcile_why(request.core, row->id);
-        if (!is_joining(&request, row)) continue;
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        const struct member_intent *row = &request->view.rows[i];
+        const char *note = member_reconcile_why(request->core, row->id);
+        if (!is_joining(request, row)) continue;
         if (note[0] == 0) note = "start it with --join";
         put_row(eval, row, "", "expected", false, note);
     }
-    end(&request);
+}
+
+void cmd_member_list(struct eval *eval)
+{
+    run(eval, list_members);
 }
 
 /* ---- KV.JOIN --------------------------------------------------------------------------------------------- */
@@ -759,9 +743,9 @@ static void reply_wait(struct request *request, struct slice name, struct slice 
     }
 }
 
-void cmd_join(struct eval *eval)
+static void join(struct request *request)
 {
-    struct request request;
+    struct eval *eval = request->eval;
     struct config_member member;
     uint64_t directory_id = 0;
     uint64_t level = 0;
@@ -773,18 +757,17 @@ void cmd_join(struct eval *eval)
         (void)eval_error(eval, "REFUSED too_old this version does not support membership changes");
         return;
     }
-    begin(&request, eval);
     const struct member_intent *row = NULL;
-    for (uint32_t i = 0; i < request.view.count; i++) {
-        const struct member_intent *one = &request.view.rows[i];
+    for (uint32_t i = 0; i < request->view.count; i++) {
+        const struct member_intent *one = &request->view.rows[i];
         const bool is_same_directory = one->state == MEMBER_INTENT_MEMBER &&
                                        one->directory_id == directory_id;
         if (!slice_equal(name, slice_text(one->name))) continue;
         if (is_same_directory || one->state == MEMBER_INTENT_EXPECTED) row = one;
     }
     if (row == NULL) {
-        reply_wait(&request, name, address, find_non_member(&request, name));
-    } else if (row->state == MEMBER_INTENT_EXPECTED && !may_write(&request)) {
+        reply_wait(request, name, address, find_non_member(request, name));
+    } else if (row->state == MEMBER_INTENT_EXPECTED && !may_write(request)) {
         /* A claim is valid only if it can be written to the log. */
         (void)eval_error(
             eval, "WAIT a member has not yet reported whether it supports membership changes");
@@ -794,8 +777,12 @@ void cmd_join(struct eval *eval)
         claimed.directory_id = directory_id;
         claimed.level = (uint8_t)level;
         /* The claim admits only one of two nodes with the same name. */
-        if (row->state == MEMBER_INTENT_EXPECTED) put_intent(&request, &claimed);
-        admit(&request, &claimed);
+        if (row->state == MEMBER_INTENT_EXPECTED) write_intent(request, &claimed, PUT);
+        admit(request, &claimed);
     }
-    end(&request);
+}
+
+void cmd_join(struct eval *eval)
+{
+    run(eval, join);
 }
