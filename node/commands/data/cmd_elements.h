@@ -4,6 +4,14 @@
 
 #include "node/types/collection.h"
 
+/* Defines the command handler @name as a call of @function with the eval and the remaining arguments. */
+#define CMD_VARIANT(name, function, ...)                                                           \
+    void name(struct eval *eval)                                                                   \
+    {                                                                                              \
+        function(eval, __VA_ARGS__);                                                               \
+    }                                                                                              \
+    struct eval
+
 /* ---- complete commands; the first argument is the key --------------------------------------------------- */
 
 /* HSCAN, SSCAN, ZSCAN. */

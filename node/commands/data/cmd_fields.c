@@ -165,25 +165,10 @@ static void reply_times(struct eval *eval, enum expiry_kind kind)
     }
 }
 
-void cmd_httl(struct eval *eval)
-{
-    reply_times(eval, EXPIRY_EX);
-}
-
-void cmd_hpttl(struct eval *eval)
-{
-    reply_times(eval, EXPIRY_PX);
-}
-
-void cmd_hexpiretime(struct eval *eval)
-{
-    reply_times(eval, EXPIRY_EXAT);
-}
-
-void cmd_hpexpiretime(struct eval *eval)
-{
-    reply_times(eval, EXPIRY_PXAT);
-}
+CMD_VARIANT(cmd_httl, reply_times, EXPIRY_EX);
+CMD_VARIANT(cmd_hpttl, reply_times, EXPIRY_PX);
+CMD_VARIANT(cmd_hexpiretime, reply_times, EXPIRY_EXAT);
+CMD_VARIANT(cmd_hpexpiretime, reply_times, EXPIRY_PXAT);
 
 /* ---- changing expiry times ------------------------------------------------------------------------------- */
 
@@ -238,25 +223,10 @@ static void expire_fields(struct eval *eval, enum expiry_kind kind)
     change_fields(eval, hash, read_request(eval, FORM_HEXPIRE), expiry_ms);
 }
 
-void cmd_hexpire(struct eval *eval)
-{
-    expire_fields(eval, EXPIRY_EX);
-}
-
-void cmd_hpexpire(struct eval *eval)
-{
-    expire_fields(eval, EXPIRY_PX);
-}
-
-void cmd_hexpireat(struct eval *eval)
-{
-    expire_fields(eval, EXPIRY_EXAT);
-}
-
-void cmd_hpexpireat(struct eval *eval)
-{
-    expire_fields(eval, EXPIRY_PXAT);
-}
+CMD_VARIANT(cmd_hexpire, expire_fields, EXPIRY_EX);
+CMD_VARIANT(cmd_hpexpire, expire_fields, EXPIRY_PX);
+CMD_VARIANT(cmd_hexpireat, expire_fields, EXPIRY_EXAT);
+CMD_VARIANT(cmd_hpexpireat, expire_fields, EXPIRY_PXAT);
 
 void cmd_hpersist(struct eval *eval)
 {

@@ -60,25 +60,10 @@ static void reply_column(struct eval *eval, enum cmd_show show)
     cmd_elements_all(eval, hash, show);
 }
 
-void cmd_hkeys(struct eval *eval)
-{
-    reply_column(eval, SHOW_NAME);
-}
-
-void cmd_hvals(struct eval *eval)
-{
-    reply_column(eval, SHOW_VALUE);
-}
-
-void cmd_hscan(struct eval *eval)
-{
-    cmd_elements_scan(eval, KEY_HASH);
-}
-
-void cmd_hrandfield(struct eval *eval)
-{
-    cmd_elements_random(eval, KEY_HASH);
-}
+CMD_VARIANT(cmd_hkeys, reply_column, SHOW_NAME);
+CMD_VARIANT(cmd_hvals, reply_column, SHOW_VALUE);
+CMD_VARIANT(cmd_hscan, cmd_elements_scan, KEY_HASH);
+CMD_VARIANT(cmd_hrandfield, cmd_elements_random, KEY_HASH);
 
 /* ---- writing -------------------------------------------------------------------------------------------- */
 
@@ -120,10 +105,7 @@ void cmd_hsetnx(struct eval *eval)
     }
 }
 
-void cmd_hdel(struct eval *eval)
-{
-    cmd_elements_remove(eval, KEY_HASH, EVENT_HDEL);
-}
+CMD_VARIANT(cmd_hdel, cmd_elements_remove, KEY_HASH, EVENT_HDEL);
 
 /* Returns the field to increment, with its expiry. A missing field has the value 0. */
 static struct element counter_of(struct collection *hash, struct slice name)

@@ -35,25 +35,10 @@ static void push(struct eval *eval, enum pop_end end, bool creates)
     reply_count(eval, list);
 }
 
-void cmd_lpush(struct eval *eval)
-{
-    push(eval, POP_FRONT, true);
-}
-
-void cmd_rpush(struct eval *eval)
-{
-    push(eval, POP_BACK, true);
-}
-
-void cmd_lpushx(struct eval *eval)
-{
-    push(eval, POP_FRONT, false);
-}
-
-void cmd_rpushx(struct eval *eval)
-{
-    push(eval, POP_BACK, false);
-}
+CMD_VARIANT(cmd_lpush, push, POP_FRONT, true);
+CMD_VARIANT(cmd_rpush, push, POP_BACK, true);
+CMD_VARIANT(cmd_lpushx, push, POP_FRONT, false);
+CMD_VARIANT(cmd_rpushx, push, POP_BACK, false);
 
 /* ---- by index --------------------------------------------------------------------------------------------- */
 

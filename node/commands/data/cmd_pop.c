@@ -203,25 +203,10 @@ static void pop_zset(struct eval *eval, enum pop_end end)
     pop_elements(eval, zset, &pop);
 }
 
-void cmd_lpop(struct eval *eval)
-{
-    pop_list(eval, POP_FRONT);
-}
-
-void cmd_rpop(struct eval *eval)
-{
-    pop_list(eval, POP_BACK);
-}
-
-void cmd_zpopmin(struct eval *eval)
-{
-    pop_zset(eval, POP_FRONT);
-}
-
-void cmd_zpopmax(struct eval *eval)
-{
-    pop_zset(eval, POP_BACK);
-}
+CMD_VARIANT(cmd_lpop, pop_list, POP_FRONT);
+CMD_VARIANT(cmd_rpop, pop_list, POP_BACK);
+CMD_VARIANT(cmd_zpopmin, pop_zset, POP_FRONT);
+CMD_VARIANT(cmd_zpopmax, pop_zset, POP_BACK);
 
 /* ---- multi-key pops -------------------------------------------------------------------------------------- */
 
@@ -245,25 +230,10 @@ static void blocking_pop(struct eval *eval, enum key_type type, enum pop_end end
     reply_keyed(eval, open_first_or_block(eval, &pop, eval->count - 1), &pop);
 }
 
-void cmd_blpop(struct eval *eval)
-{
-    blocking_pop(eval, KEY_LIST, POP_FRONT);
-}
-
-void cmd_brpop(struct eval *eval)
-{
-    blocking_pop(eval, KEY_LIST, POP_BACK);
-}
-
-void cmd_bzpopmin(struct eval *eval)
-{
-    blocking_pop(eval, KEY_ZSET, POP_FRONT);
-}
-
-void cmd_bzpopmax(struct eval *eval)
-{
-    blocking_pop(eval, KEY_ZSET, POP_BACK);
-}
+CMD_VARIANT(cmd_blpop, blocking_pop, KEY_LIST, POP_FRONT);
+CMD_VARIANT(cmd_brpop, blocking_pop, KEY_LIST, POP_BACK);
+CMD_VARIANT(cmd_bzpopmin, blocking_pop, KEY_ZSET, POP_FRONT);
+CMD_VARIANT(cmd_bzpopmax, blocking_pop, KEY_ZSET, POP_BACK);
 
 static void pop_many(struct eval *eval, enum key_type type)
 {
@@ -274,17 +244,8 @@ static void pop_many(struct eval *eval, enum key_type type)
     reply_keyed(eval, collection, &pop);
 }
 
-/* Also BLMPOP. */
-void cmd_lmpop(struct eval *eval)
-{
-    pop_many(eval, KEY_LIST);
-}
-
-/* Also BZMPOP. */
-void cmd_zmpop(struct eval *eval)
-{
-    pop_many(eval, KEY_ZSET);
-}
+CMD_VARIANT(cmd_lmpop, pop_many, KEY_LIST); /* Also BLMPOP. */
+CMD_VARIANT(cmd_zmpop, pop_many, KEY_ZSET); /* Also BZMPOP. */
 
 /* ---- from one list to another ----------------------------------------------------------------------------- */
 
@@ -318,8 +279,4 @@ void cmd_lmove(struct eval *eval)
     move(eval, read_end(eval, 3, KEY_LIST), read_end(eval, 4, KEY_LIST));
 }
 
-/* Also BRPOPLPUSH. */
-void cmd_rpoplpush(struct eval *eval)
-{
-    move(eval, POP_BACK, POP_FRONT);
-}
+CMD_VARIANT(cmd_rpoplpush, move, POP_BACK, POP_FRONT); /* Also BRPOPLPUSH. */

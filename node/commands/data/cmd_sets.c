@@ -49,15 +49,8 @@ void cmd_smembers(struct eval *eval)
     cmd_elements_all(eval, set, SHOW_NAME);
 }
 
-void cmd_sscan(struct eval *eval)
-{
-    cmd_elements_scan(eval, KEY_SET);
-}
-
-void cmd_srandmember(struct eval *eval)
-{
-    cmd_elements_random(eval, KEY_SET);
-}
+CMD_VARIANT(cmd_sscan, cmd_elements_scan, KEY_SET);
+CMD_VARIANT(cmd_srandmember, cmd_elements_random, KEY_SET);
 
 /* ---- writing --------------------------------------------------------------------------------------------- */
 
@@ -70,10 +63,7 @@ void cmd_sadd(struct eval *eval)
     resp_put_int(eval->out, count);
 }
 
-void cmd_srem(struct eval *eval)
-{
-    cmd_elements_remove(eval, KEY_SET, EVENT_SREM);
-}
+CMD_VARIANT(cmd_srem, cmd_elements_remove, KEY_SET, EVENT_SREM);
 
 void cmd_smove(struct eval *eval)
 {
@@ -238,35 +228,12 @@ static void store_combined(struct eval *eval, void (*combine)(struct combination
     resp_put_int(eval->out, (int64_t)all.count);
 }
 
-void cmd_sinter(struct eval *eval)
-{
-    reply_combined(eval, set_intersection);
-}
-
-void cmd_sinterstore(struct eval *eval)
-{
-    store_combined(eval, set_intersection, EVENT_SINTERSTORE);
-}
-
-void cmd_sunion(struct eval *eval)
-{
-    reply_combined(eval, set_union);
-}
-
-void cmd_sunionstore(struct eval *eval)
-{
-    store_combined(eval, set_union, EVENT_SUNIONSTORE);
-}
-
-void cmd_sdiff(struct eval *eval)
-{
-    reply_combined(eval, set_difference);
-}
-
-void cmd_sdiffstore(struct eval *eval)
-{
-    store_combined(eval, set_difference, EVENT_SDIFFSTORE);
-}
+CMD_VARIANT(cmd_sinter, reply_combined, set_intersection);
+CMD_VARIANT(cmd_sinterstore, store_combined, set_intersection, EVENT_SINTERSTORE);
+CMD_VARIANT(cmd_sunion, reply_combined, set_union);
+CMD_VARIANT(cmd_sunionstore, store_combined, set_union, EVENT_SUNIONSTORE);
+CMD_VARIANT(cmd_sdiff, reply_combined, set_difference);
+CMD_VARIANT(cmd_sdiffstore, store_combined, set_difference, EVENT_SDIFFSTORE);
 
 void cmd_sintercard(struct eval *eval)
 {

@@ -148,20 +148,9 @@ static void add_with(struct eval *eval, uint32_t flags)
     cmd_zset_add(eval, flags, members, count);
 }
 
-void cmd_zadd(struct eval *eval)
-{
-    add_with(eval, 0);
-}
-
-void cmd_zincrby(struct eval *eval)
-{
-    add_with(eval, ZADD_INCR);
-}
-
-void cmd_zrem(struct eval *eval)
-{
-    cmd_elements_remove(eval, KEY_ZSET, EVENT_ZREM);
-}
+CMD_VARIANT(cmd_zadd, add_with, 0);
+CMD_VARIANT(cmd_zincrby, add_with, ZADD_INCR);
+CMD_VARIANT(cmd_zrem, cmd_elements_remove, KEY_ZSET, EVENT_ZREM);
 
 /* ---- reading -------------------------------------------------------------------------------------------- */
 
@@ -212,22 +201,7 @@ static void reply_rank(struct eval *eval, bool is_reverse)
     if (with_score) score_reply(eval->out, member.score, eval->protocol);
 }
 
-void cmd_zrank(struct eval *eval)
-{
-    reply_rank(eval, false);
-}
-
-void cmd_zrevrank(struct eval *eval)
-{
-    reply_rank(eval, true);
-}
-
-void cmd_zscan(struct eval *eval)
-{
-    cmd_elements_scan(eval, KEY_ZSET);
-}
-
-void cmd_zrandmember(struct eval *eval)
-{
-    cmd_elements_random(eval, KEY_ZSET);
-}
+CMD_VARIANT(cmd_zrank, reply_rank, false);
+CMD_VARIANT(cmd_zrevrank, reply_rank, true);
+CMD_VARIANT(cmd_zscan, cmd_elements_scan, KEY_ZSET);
+CMD_VARIANT(cmd_zrandmember, cmd_elements_random, KEY_ZSET);

@@ -265,35 +265,12 @@ static void store_combined(struct eval *eval, enum operation operation, enum met
     resp_put_int(eval->out, (int64_t)all.count);
 }
 
-void cmd_zunion(struct eval *eval)
-{
-    reply_combined(eval, UNION);
-}
-
-void cmd_zunionstore(struct eval *eval)
-{
-    store_combined(eval, UNION, EVENT_ZUNIONSTORE);
-}
-
-void cmd_zinter(struct eval *eval)
-{
-    reply_combined(eval, INTERSECTION);
-}
-
-void cmd_zinterstore(struct eval *eval)
-{
-    store_combined(eval, INTERSECTION, EVENT_ZINTERSTORE);
-}
-
-void cmd_zdiff(struct eval *eval)
-{
-    reply_combined(eval, DIFFERENCE);
-}
-
-void cmd_zdiffstore(struct eval *eval)
-{
-    store_combined(eval, DIFFERENCE, EVENT_ZDIFFSTORE);
-}
+CMD_VARIANT(cmd_zunion, reply_combined, UNION);
+CMD_VARIANT(cmd_zunionstore, store_combined, UNION, EVENT_ZUNIONSTORE);
+CMD_VARIANT(cmd_zinter, reply_combined, INTERSECTION);
+CMD_VARIANT(cmd_zinterstore, store_combined, INTERSECTION, EVENT_ZINTERSTORE);
+CMD_VARIANT(cmd_zdiff, reply_combined, DIFFERENCE);
+CMD_VARIANT(cmd_zdiffstore, store_combined, DIFFERENCE, EVENT_ZDIFFSTORE);
 
 void cmd_zintercard(struct eval *eval)
 {

@@ -1,5 +1,6 @@
 /* cmd_zset_range.c - range commands on sorted sets. Each resolves its range to ranks first (node/types/zrange.h), so
  * counting and the LIMIT offset need no iteration. */
+#include "node/commands/data/cmd_elements.h"
 #include "node/commands/data/cmd_zset.h"
 #include "node/types/zrange.h"
 
@@ -99,35 +100,14 @@ static void reply_range(struct eval *eval, struct request request)
     }
 }
 
-void cmd_zrange(struct eval *eval)
-{
-    reply_range(eval, (struct request){.is_general = true});
-}
-
-void cmd_zrevrange(struct eval *eval)
-{
-    reply_range(eval, (struct request){.by = ZRANGE_BY_RANK, .is_reverse = true});
-}
-
-void cmd_zrangebyscore(struct eval *eval)
-{
-    reply_range(eval, (struct request){.by = ZRANGE_BY_SCORE});
-}
-
-void cmd_zrevrangebyscore(struct eval *eval)
-{
-    reply_range(eval, (struct request){.by = ZRANGE_BY_SCORE, .is_reverse = true});
-}
-
-void cmd_zrangebylex(struct eval *eval)
-{
-    reply_range(eval, (struct request){.by = ZRANGE_BY_NAME});
-}
-
-void cmd_zrevrangebylex(struct eval *eval)
-{
-    reply_range(eval, (struct request){.by = ZRANGE_BY_NAME, .is_reverse = true});
-}
+CMD_VARIANT(cmd_zrange, reply_range, (struct request){.is_general = true});
+CMD_VARIANT(cmd_zrevrange, reply_range, (struct request){.by = ZRANGE_BY_RANK, .is_reverse = true});
+CMD_VARIANT(cmd_zrangebyscore, reply_range, (struct request){.by = ZRANGE_BY_SCORE});
+CMD_VARIANT(cmd_zrevrangebyscore, reply_range,
+            (struct request){.by = ZRANGE_BY_SCORE, .is_reverse = true});
+CMD_VARIANT(cmd_zrangebylex, reply_range, (struct request){.by = ZRANGE_BY_NAME});
+CMD_VARIANT(cmd_zrevrangebylex, reply_range,
+            (struct request){.by = ZRANGE_BY_NAME, .is_reverse = true});
 
 void cmd_zrangestore(struct eval *eval)
 {
@@ -149,15 +129,8 @@ static void count_range(struct eval *eval, enum zrange_by by)
     resp_put_int(eval->out, (int64_t)zrange_find(zset, &range).count);
 }
 
-void cmd_zcount(struct eval *eval)
-{
-    count_range(eval, ZRANGE_BY_SCORE);
-}
-
-void cmd_zlexcount(struct eval *eval)
-{
-    count_range(eval, ZRANGE_BY_NAME);
-}
+CMD_VARIANT(cmd_zcount, count_range, ZRANGE_BY_SCORE);
+CMD_VARIANT(cmd_zlexcount, count_range, ZRANGE_BY_NAME);
 
 static void remove_range(struct eval *eval, enum zrange_by by, enum metadata_event event)
 {
@@ -169,17 +142,6 @@ static void remove_range(struct eval *eval, enum zrange_by by, enum metadata_eve
     resp_put_int(eval->out, (int64_t)ranks.count);
 }
 
-void cmd_zremrangebyrank(struct eval *eval)
-{
-    remove_range(eval, ZRANGE_BY_RANK, EVENT_ZREMRANGEBYRANK);
-}
-
-void cmd_zremrangebyscore(struct eval *eval)
-{
-    remove_range(eval, ZRANGE_BY_SCORE, EVENT_ZREMRANGEBYSCORE);
-}
-
-void cmd_zremrangebylex(struct eval *eval)
-{
-    remove_range(eval, ZRANGE_BY_NAME, EVENT_ZREMRANGEBYLEX);
-}
+CMD_VARIANT(cmd_zremrangebyrank, remove_range, ZRANGE_BY_RANK, EVENT_ZREMRANGEBYRANK);
+CMD_VARIANT(cmd_zremrangebyscore, remove_range, ZRANGE_BY_SCORE, EVENT_ZREMRANGEBYSCORE);
+CMD_VARIANT(cmd_zremrangebylex, remove_range, ZRANGE_BY_NAME, EVENT_ZREMRANGEBYLEX);
