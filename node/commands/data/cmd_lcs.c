@@ -167,8 +167,8 @@ void cmd_lcs(struct eval *eval)
     if (table.a.size * table.b.size > CELLS_MAX) {
         eval_errorf(
             eval,
-            "TOOBIG the product of the sizes of both values is at most %u, these have %" PRIu64
-            " and %" PRIu64 " bytes: compare shorter ones",
+            "TOOBIG the product of the value sizes must not exceed %u; the values have %" PRIu64
+            " and %" PRIu64 " bytes: compare shorter values",
             CELLS_MAX, table.a.size, table.b.size);
         return;
     }

@@ -385,8 +385,8 @@ static void add(struct request *request)
         return;
     }
     if (is_address_used(request, &member) || reject_if_unsupported(request)) return;
-    if (answer != MEMBER_CHECK_OPEN)
-        request->text.size = 0; /* A transient obstacle is not reported. */
+    /* A transient obstacle is not reported. */
+    if (answer != MEMBER_CHECK_OPEN) request->text.size = 0;
     /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
     const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
                                               strcmp(before->name, row.name) != 0);
@@ -737,7 +737,7 @@ static void reply_wait(struct request *request, struct slice name, struct slice 
         eval_errorf(eval, "WAIT %s is the address of %s: start this node with another peer address",
                     neighbour->address, name_of(request, neighbour->id));
     } else {
-        eval_errorf(eval, "WAIT it is not expected yet: run `kvctl member add %.*s %.*s`",
+        eval_errorf(eval, "WAIT this node is not expected yet: run `kvctl member add %.*s %.*s`",
                     (int)name.size, (const char *)name.data, (int)address.size,
                     (const char *)address.data);
     }
