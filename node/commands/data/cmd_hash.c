@@ -60,29 +60,14 @@ static void reply_column(struct eval *eval, enum cmd_show show)
     cmd_elements_all(eval, hash, show);
 }
 
-void cmd_hkeys(struct eval *eval)
-{
-    reply_column(eval, SHOW_NAME);
-}
-
-void cmd_hvals(struct eval *eval)
-{
-    reply_column(eval, SHOW_VALUE);
-}
-
-void cmd_hscan(struct eval *eval)
-{
-    cmd_elements_scan(eval, KEY_HASH);
-}
-
-void cmd_hrandfield(struct eval *eval)
-{
-    cmd_elements_random(eval, KEY_HASH);
-}
+CMD_VARIANT(cmd_hkeys, reply_column, SHOW_NAME);
+CMD_VARIANT(cmd_hvals, reply_column, SHOW_VALUE);
+CMD_VARIANT(cmd_hscan, cmd_elements_scan, KEY_HASH);
+CMD_VARIANT(cmd_hrandfield, cmd_elements_random, KEY_HASH);
 
 /* ---- writing -------------------------------------------------------------------------------------------- */
 
-/* Returns how many fields are new. None of them expires afterwards. */
+/* Sets the fields and clears their expiry. Returns the number of new fields. */
 static int64_t put_pairs(struct eval *eval)
 {
     int64_t count = 0;
@@ -120,12 +105,9 @@ void cmd_hsetnx(struct eval *eval)
     }
 }
 
-void cmd_hdel(struct eval *eval)
-{
-    cmd_elements_remove(eval, KEY_HASH, EVENT_HDEL);
-}
+CMD_VARIANT(cmd_hdel, cmd_elements_remove, KEY_HASH, EVENT_HDEL);
 
-/* The field that is to be added to; it keeps its expiry. */
+/* Returns the field to increment, with its expiry. A missing field has the value 0. */
 static struct element counter_of(struct collection *hash, struct slice name)
 {
     struct element field;
