@@ -62,8 +62,8 @@ void clock_lead(struct clock *clock, uint64_t term, uint64_t stamp_ms, uint64_t 
 {
     uint64_t log_ms = clock_estimate(clock, now_ms);
     if (log_ms < stamp_ms) log_ms = stamp_ms;
-    const bool is_told = clock->has_offset[0] && !clock->is_resumed;
-    if (!is_told && log_ms < wall_ms && wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;
+    const bool is_reported = clock->has_offset[0] && !clock->is_resumed;
+    if (!is_reported && log_ms < wall_ms && wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;
     if (log_ms == 0) log_ms = 1;
     begin(clock, term, (int64_t)(log_ms - now_ms), now_ms);
     clock->leads = true;

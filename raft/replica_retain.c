@@ -12,8 +12,8 @@ static struct replica_retained *retain_of(struct replica *replica, const struct 
     return &replica->retained[peer - replica->peers->list];
 }
 
-/* The base that the peer has, or will have when it is done. */
-static uint64_t base_of(const struct replica_retained *retained)
+/* Returns the index of the snapshot that the peer has or is receiving. */
+static uint64_t snapshot_index_of(const struct replica_retained *retained)
 {
     return retained->taken != 0 && retained->taken < retained->offered ? retained->taken
                                                                        : retained->offered;
@@ -21,7 +21,7 @@ static uint64_t base_of(const struct replica_retained *retained)
 
 static void retain_begin(struct replica *replica, struct replica_retained *retained)
 {
-    retained->index = base_of(retained);
+    retained->index = snapshot_index_of(retained);
     retained->ms = replica->now_ms;
     retained->pin = store_pin(replica->store);
 }
@@ -46,7 +46,7 @@ void replica_retain_offered(struct replica *replica, const struct peer *peer, ui
     struct replica_retained *retained = retain_of(replica, peer);
     retained->offered = base;
     retained->offer_ms = replica->now_ms;
-    /* A peer that is at work on an older base drops this offer: what it will need follows the older one. */
+    /* A peer that is still receiving an older snapshot drops this offer, and will need the log after the older one. */
     if (retained->index == 0 && !retained->is_vain && peer->is_connected)
         retain_begin(replica, retained);
 }
@@ -57,9 +57,9 @@ void replica_retain_asked(struct replica *replica, const struct peer *peer)
     const uint64_t last = store_last_index(replica->store);
     retained->ms = replica->now_ms;
     if (retained->index != 0 || retained->offered == 0) return;
-    /* Too late: it will need another base. */
-    if (base_of(retained) + 1 < store_first_index(replica->store)) return;
-    if (last - base_of(retained) > RETAIN_ENTRIES_MAX) return;
+    /* The log after the snapshot is gone, so the peer will need another snapshot. */
+    if (snapshot_index_of(retained) + 1 < store_first_index(replica->store)) return;
+    if (last - snapshot_index_of(retained) > RETAIN_ENTRIES_MAX) return;
     retained->is_vain = false;
     retain_begin(replica, retained);
 }
@@ -69,11 +69,12 @@ bool replica_retain_rejected(struct replica *replica, const struct peer *peer,
 {
     struct replica_retained *retained = retain_of(replica, peer);
     const uint64_t base = retained->index != 0 ? retained->index : retained->offered;
-    /* While it receives a base it holds nothing, and its log begins behind that base; when it has it, it holds it. */
+    /* While a peer receives a snapshot, its held_index is 0 and its log starts after that snapshot. Once the
+     * snapshot is installed, held_index covers it. */
     retained->taken = message->held_index == 0 ? message->last_index : 0;
     if (retained->taken != 0) {
-        const bool is_there = retained->taken + 1 >= store_first_index(replica->store);
-        if (retained->index > retained->taken && is_there) retained->index = retained->taken;
+        const bool is_in_log = retained->taken + 1 >= store_first_index(replica->store);
+        if (retained->index > retained->taken && is_in_log) retained->index = retained->taken;
         return false;
     }
     if (base == 0 || message->held_index >= base) return false;
@@ -88,8 +89,8 @@ void replica_retain_drop(struct replica *replica, uint32_t place)
     *retained = (struct replica_retained){0};
 }
 
-/* Follows the peer at @place, which was offered a base. */
-static COLD void follow(struct replica *replica, uint32_t place)
+/* Tracks the progress of the peer at @place, which was offered a snapshot. */
+static COLD void track_progress(struct replica *replica, uint32_t place)
 {
     struct replica_retained *retained = &replica->retained[place];
     const uint64_t match = replica_match(replica, replica->peers->list[place].identity.node_id);
@@ -97,9 +98,9 @@ static COLD void follow(struct replica *replica, uint32_t place)
         retained->index = match;
         retained->ms = replica->now_ms;
     }
-    const bool is_over = replica->now_ms - retained->ms >= RETAIN_MS ||
-                         store_last_index(replica->store) - retained->index > RETAIN_ENTRIES_MAX;
-    if (retained->index != 0 && is_over) retain_end(replica, retained);
+    const bool is_expired = replica->now_ms - retained->ms >= RETAIN_MS ||
+                            store_last_index(replica->store) - retained->index > RETAIN_ENTRIES_MAX;
+    if (retained->index != 0 && is_expired) retain_end(replica, retained);
     if (replica_role(replica) != REPLICA_LEADER || match >= store_base(replica->store).index) {
         replica_retain_drop(replica, place);
     }
@@ -111,7 +112,7 @@ void replica_retain_turn(struct replica *replica)
     for (uint32_t i = 0; i < replica->peers->count; i++) {
         const struct replica_retained *retained = &replica->retained[i];
         if (retained->offered == 0) continue;
-        follow(replica, i);
+        track_progress(replica, i);
         if (retained->index != 0 && retained->index < lowest) lowest = retained->index;
     }
     store_retain(replica->store, lowest);

@@ -24,9 +24,9 @@ struct element_id element_id_at(const uint8_t *bytes)
     return id;
 }
 
-/* Returns where the @gap bytes between section and @rest are. */
-static uint8_t *lay_out(struct buf *key, const struct element_id *id, uint8_t section, uint64_t gap,
-                        struct slice rest)
+/* Returns a pointer to the @gap bytes between the section and @rest, for the caller to fill. */
+static uint8_t *build_key(struct buf *key, const struct element_id *id, uint8_t section,
+                          uint64_t gap, struct slice rest)
 {
     key->size = 0;
     uint8_t *at = buf_extend(key, ELEMENT_PREFIX_SIZE + gap + rest.size);
@@ -38,7 +38,7 @@ static uint8_t *lay_out(struct buf *key, const struct element_id *id, uint8_t se
 
 struct slice element_prefix(struct buf *key, const struct element_id *id, uint8_t section)
 {
-    (void)lay_out(key, id, section, 0, (struct slice){0});
+    (void)build_key(key, id, section, 0, (struct slice){0});
     return buf_slice(key);
 }
 
@@ -46,14 +46,14 @@ struct slice element_key_name(struct buf *key, const struct element_id *id, uint
                               struct slice name)
 {
     const uint32_t hash = (uint32_t)hash64_seeded(name.data, name.size, seed);
-    put_u32(lay_out(key, id, ELEMENT_NAME, 4, name), __builtin_bswap32(hash));
+    put_u32(build_key(key, id, ELEMENT_NAME, 4, name), __builtin_bswap32(hash));
     return buf_slice(key);
 }
 
 struct slice element_key(struct buf *key, const struct element_id *id, uint8_t section,
                          uint64_t number, struct slice rest)
 {
-    put_u64(lay_out(key, id, section, 8, rest), __builtin_bswap64(number));
+    put_u64(build_key(key, id, section, 8, rest), __builtin_bswap64(number));
     return buf_slice(key);
 }
 

@@ -18,7 +18,7 @@
  * GC tasks (node/shard/gc.h) start with a byte that no slot starts with:
  *
  *   MERGE     id of a delta                  id of the collection to merge it into
- *   TRASH     id                             none: the elements are garbage
+ *   GARBAGE   id                             none: the elements are garbage
  *   TIMER     u64 expiry, key of a hash      none: the hash's first field expires at that time */
 #ifndef KV_STORAGE_ELEMENT_H
 #define KV_STORAGE_ELEMENT_H

@@ -9,7 +9,7 @@
 #define EMBEDDED_HEADER_SIZE 4u
 
 STATIC_CHECK(METADATA_STREAM_SIZE <= VALUE_INLINE_MAX,
-             "whoever deletes a key finds its elements without the disk");
+             "deleting a key must find its elements without a disk read");
 
 static bool has_name(enum key_type type)
 {

@@ -5,7 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/reserved.h"
 
-STATIC_CHECK(sizeof OFFSETS_KEY - 1 == OFFSETS_KEY_SIZE, "the key is as long as it says");
+STATIC_CHECK(sizeof OFFSETS_KEY - 1 == OFFSETS_KEY_SIZE, "OFFSETS_KEY_SIZE matches the key");
 
 void offsets_encode(int64_t offset_ms, int64_t before_ms, struct buf *value)
 {

@@ -3,17 +3,16 @@
 #include "storage/base/check.h"
 #include "storage/hint_build.h"
 
-#define EFFECT_USUAL 256u /* bytes, for a guess how many there are */
+#define EFFECT_SIZE_TYPICAL 256u /* Used to estimate the number of effects. */
 
 void store_partitions_begin(struct store_partitions *partitions, struct store *store)
 {
-    const uint32_t processors = store->config.disk->processors;
+    const uint32_t cpu_count = store->config.disk->processors;
     uint64_t expected = 0;
-    *partitions = (struct store_partitions){.store = store,
-                                            .count = processors > 0 ? processors : 1};
+    *partitions = (struct store_partitions){.store = store, .count = cpu_count > 0 ? cpu_count : 1};
     if (partitions->count > STORE_PARTITIONS_MAX) partitions->count = STORE_PARTITIONS_MAX;
     for (uint32_t i = 0; i < store->manifest.file_count; i++) {
-        expected += store->manifest.files[i].used / EFFECT_USUAL / partitions->count;
+        expected += store->manifest.files[i].used / EFFECT_SIZE_TYPICAL / partitions->count;
     }
     for (uint32_t i = 0; i < partitions->count; i++) {
         struct store_partition *partition = &partitions->list[i];
@@ -30,7 +29,7 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
     }
 }
 
-/* ---- on the threads: nothing of this may touch what others do ------------------------------------------------- */
+/* ---- on parallel threads: a partition must not touch another partition's data ------------------------------ */
 
 static void apply_one(struct store_partition *partition, struct shelf_file *file,
                       const struct hint_entry *entry)
@@ -39,19 +38,19 @@ static void apply_one(struct store_partition *partition, struct shelf_file *file
         store_apply_entry(partition->store, file, entry);
     } else if (entry->kind != EFFECT_FLUSH) {
         store_apply_to(partition->spaces, partition->shelf, file, entry);
-        /* What is noted is one key each, so one partition alone does it. */
+        /* Each tracked value belongs to one key, so only one partition writes it. */
         if (reserved_in(entry->space, entry->key)) store_note_reserved(partition->store, entry);
-    } else { /* The rest of it is the first partition's. */
+    } else { /* The first partition applies the rest of the flush. */
         spaces_flush(partition->spaces, space_database(entry->space));
         shelf_flush(partition->shelf, space_database(entry->space));
     }
 }
 
-static void apply_part(void *context)
+static void apply_partition(void *context)
 {
     struct store_partition *partition = context;
     struct hint_entry entries[KEYDIR_WARM_MAX * STORE_PARTITIONS_MAX];
-    const struct keydir *any = partition->spaces->keydirs[0]; /* All have one seed. */
+    const struct keydir *any = partition->spaces->keydirs[0]; /* All keydirs share a seed. */
     struct shelf_file *file = shelf_find(partition->shelf, partition->file);
     uint32_t count = 0;
     while ((partition->err = hint_reader_some(&partition->reader, entries,
@@ -76,13 +75,13 @@ static void apply_part(void *context)
     if (partition->err == ERR_NOT_FOUND) partition->err = OK;
 }
 
-static void sort_part(void *context)
+static void sort_partition(void *context)
 {
     const struct spaces *spaces = ((struct store_partition *)context)->spaces;
     SPACES_EACH(space, spaces->made) keydir_bulk_sort(spaces->keydirs[space]);
 }
 
-static void build_part(void *context)
+static void build_partition(void *context)
 {
     const struct store_partition *partition = context;
     const struct spaces *spaces = &partition->store->spaces;
@@ -91,9 +90,9 @@ static void build_part(void *context)
     }
 }
 
-/* ---- on the caller's ------------------------------------------------------------------------------------------ */
+/* ---- on the calling thread --------------------------------------------------------------------------------- */
 
-static void share(struct store_partitions *partitions, void (*work)(void *partition))
+static void run_parallel(struct store_partitions *partitions, void (*work)(void *partition))
 {
     void *list[STORE_PARTITIONS_MAX];
     for (uint32_t i = 0; i < partitions->count; i++) list[i] = &partitions->list[i];
@@ -105,8 +104,8 @@ static void store_ahead_done(struct disk_op *op)
     ((struct store_ahead *)op->owner)->is_done = true;
 }
 
-/* Begins to read the hint of @file. */
-static enum err ahead_begin(struct store_partitions *partitions, const struct log_file *file)
+/* Starts reading the hint of @file. */
+static enum err readahead_begin(struct store_partitions *partitions, const struct log_file *file)
 {
     struct disk *disk = partitions->store->config.disk;
     struct store_ahead *ahead = &partitions->ahead;
@@ -117,7 +116,7 @@ static enum err ahead_begin(struct store_partitions *partitions, const struct lo
     enum err err = disk->open(disk->context, name, false, &ahead->handle);
     if (err != OK) return err;
     err = disk->size(disk->context, ahead->handle, &size);
-    if (err == OK && size > UINT32_MAX) err = ERR_CORRUPT; /* It has an entry for each effect. */
+    if (err == OK && size > UINT32_MAX) err = ERR_CORRUPT; /* Too large for one entry per effect. */
     if (err != OK) {
         disk->close(disk->context, ahead->handle);
         return err;
@@ -135,8 +134,8 @@ static enum err ahead_begin(struct store_partitions *partitions, const struct lo
     return OK;
 }
 
-/* @bytes receives what was read, and is to be closed. */
-static enum err ahead_end(struct store_partitions *partitions, struct buf *bytes)
+/* Waits for the read. The caller must close @bytes. */
+static enum err readahead_end(struct store_partitions *partitions, struct buf *bytes)
 {
     struct disk *disk = partitions->store->config.disk;
     struct store_ahead *ahead = &partitions->ahead;
@@ -153,7 +152,7 @@ static enum err apply(struct store_partitions *partitions, const struct log_file
     struct shelf_file *shelved = shelf_find(&partitions->store->shelf, file->number);
     shelved->items = partitions->list[0].reader.entry_count;
     shelved->hint_size = partitions->list[0].reader.file_size;
-    share(partitions, apply_part);
+    run_parallel(partitions, apply_partition);
     enum err err = OK;
     for (uint32_t i = 0; i < partitions->count; i++) {
         hint_reader_close(&partitions->list[i].reader);
@@ -168,10 +167,11 @@ enum err store_partitions_file(struct store_partitions *partitions, const struct
     const struct hint_segment segment = hint_build_segment(partitions->store->config.cluster_id,
                                                            file);
     struct buf bytes = {0};
-    enum err err = partitions->ahead.number == file->number ? OK : ahead_begin(partitions, file);
-    if (err == OK) err = ahead_end(partitions, &bytes);
+    enum err err = partitions->ahead.number == file->number ? OK
+                                                            : readahead_begin(partitions, file);
+    if (err == OK) err = readahead_end(partitions, &bytes);
     /* An error in the next hint is reported when that hint is applied. */
-    if (next != NULL) (void)ahead_begin(partitions, next);
+    if (next != NULL) (void)readahead_begin(partitions, next);
     for (uint32_t i = 0; i < partitions->count && err == OK; i++) {
         struct store_partition *partition = &partitions->list[i];
         partition->file = file->number;
@@ -190,7 +190,7 @@ void store_partitions_hint(struct store_partitions *partitions, const struct log
         hint_reader_memory(&partitions->list[i].reader, hint);
     }
     const enum err err = apply(partitions, file);
-    CHECK(err == OK); /* It was made just now. */
+    CHECK(err == OK); /* The hint was just built. */
 }
 
 static void add_counts(struct shelf *shelf, const struct shelf *partition)
@@ -205,7 +205,7 @@ static void add_counts(struct shelf *shelf, const struct shelf *partition)
     }
 }
 
-/* The first partition takes what the others have of @space. */
+/* Merges the other partitions' keydirs for @space into the first partition. */
 static void join_space(struct store_partitions *partitions, uint16_t space)
 {
     struct keydir *others[STORE_PARTITIONS_MAX];
@@ -226,9 +226,9 @@ static void join(struct store_partitions *partitions)
         SPACES_EACH(space, partition->spaces->made) (void)spaces_keydir(spaces, space);
         add_counts(&partitions->store->shelf, &partition->own);
     }
-    share(partitions, sort_part);
+    run_parallel(partitions, sort_partition);
     SPACES_EACH(space, spaces->made) join_space(partitions, space);
-    share(partitions, build_part);
+    run_parallel(partitions, build_partition);
     spaces_bulk_end(spaces);
 }
 
@@ -236,7 +236,7 @@ void store_partitions_end(struct store_partitions *partitions, bool is_good)
 {
     struct buf bytes = {0};
     if (partitions->ahead.number != 0)
-        (void)ahead_end(partitions, &bytes); /* The start is refused. */
+        (void)readahead_end(partitions, &bytes); /* Startup has already failed. */
     buf_close(&bytes);
     if (is_good) join(partitions);
     for (uint32_t i = 1; i < partitions->count; i++) {

@@ -6,7 +6,7 @@
 
 STATIC_CHECK(sizeof(struct stream_notes) == 24 && sizeof(struct stream_group) == 32 &&
                  sizeof(struct stream_consumer) == 24 && sizeof(struct stream_pending) == 24,
-             "they are stored as they lie in memory");
+             "these structs are stored in their in-memory layout");
 
 bool stream_id_next(struct stream_id *id)
 {
@@ -18,7 +18,7 @@ bool stream_id_previous(struct stream_id *id)
     return id->sequence-- != 0 || id->ms-- != 0;
 }
 
-/* Returns where it begins. */
+/* Writes @number so that it ends at @end, and returns its start. */
 static char *digits_before(char *end, uint64_t number)
 {
     do {
@@ -37,7 +37,7 @@ struct slice stream_id_text(struct stream_id id, char text[STREAM_ID_TEXT_SIZE])
     return slice_of(at, (uint64_t)(end - at));
 }
 
-/* Redis takes what strtoull() takes: blanks, a plus and zeros in front. */
+/* Redis uses strtoull(), which accepts leading white space, a plus sign and leading zeros. */
 static bool parse_number(const uint8_t *at, const uint8_t *end, uint64_t *number)
 {
     while (at < end && (*at == ' ' || (*at >= '\t' && *at <= '\r'))) at++;
@@ -92,7 +92,7 @@ void stream_put_string(struct buf *out, struct slice string)
     buf_append(out, string.data, string.size);
 }
 
-/* No count and no size is above that of the bytes behind it. */
+/* A valid count or size never exceeds the number of remaining bytes. */
 bool stream_take_count(struct slice *value, uint64_t *count)
 {
     *count = 0;

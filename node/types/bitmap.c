@@ -34,11 +34,11 @@ uint64_t bitmap_count(const uint8_t *bytes, uint64_t first, uint64_t end)
 
 uint64_t bitmap_find(const uint8_t *bytes, uint64_t first, uint64_t end, bool bit)
 {
-    const uint64_t without = bit ? 0 : UINT64_MAX;
+    const uint64_t skipped_word = bit ? 0 : UINT64_MAX;
     uint64_t at = first;
     while (at < end && bit_at(bytes, at) != bit) {
         at++;
-        while (at % 8 == 0 && at + 64 <= end && get_u64(bytes + at / 8) == without) at += 64;
+        while (at % 8 == 0 && at + 64 <= end && get_u64(bytes + at / 8) == skipped_word) at += 64;
     }
     return at;
 }

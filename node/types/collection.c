@@ -7,9 +7,9 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 
-#define CHAIN_COUNT 8u /* open ones in a chain of the table, on average, before it grows */
+#define CHAIN_COUNT 8u /* Average chain length at which the table grows. */
 
-/* Those of one task. */
+/* The collections that one task has opened or changed. */
 struct collections {
     struct hashtable open; /* Opened collections by key: SORT opens one for each element. */
     uint64_t open_count;
@@ -32,7 +32,7 @@ static struct slice encode(const struct collection *collection)
 }
 
 /* Unmarks the shadow or delta as garbage, in the same entry as the metadata. */
-static void keep_shadows(const struct collection *collection)
+static void commit_shadows(const struct collection *collection)
 {
     struct shard *shard = collection->eval->shard;
     const struct metadata *metadata = &collection->metadata;
@@ -48,8 +48,9 @@ static void keep_shadows(const struct collection *collection)
     }
 }
 
-/* Recomputes the earliest field expiry of a hash. A timer that finds nothing would change the key for its watchers. */
-static void find_dues(struct collection *collection)
+/* Recomputes the earliest field expiry of a hash. A timer that fires with no field to expire would still count as a
+ * change for the key's watchers. */
+static void recompute_field_expiry(struct collection *collection)
 {
     struct metadata *metadata = &collection->metadata;
     struct eval *eval = collection->eval;
@@ -71,7 +72,7 @@ static void find_dues(struct collection *collection)
     }
 }
 
-/* Deliveries, claims and acknowledgements have no event, and leave the key as it is. */
+/* Deliveries, claims and acknowledgements have no event and do not rewrite the stream's metadata. */
 static bool is_metadata_kept(const struct collection *collection)
 {
     const struct metadata *metadata = &collection->metadata;
@@ -84,33 +85,35 @@ static void write_metadata(struct collection *collection)
     struct eval *eval = collection->eval;
     const struct metadata *metadata = &collection->metadata;
     const bool has_expiry = type_table[collection->type].has_expiry;
-    const bool is_gone = !collection_exists(collection);
+    const bool is_deleted = !collection_exists(collection);
     const uint16_t space = space_of_keys(collection->database);
     const struct item before = view_find(eval->shard, space, collection->key, false);
-    if (is_gone && !before.exists) return;
-    if (is_gone && !element_id_is_none(&metadata->delta)) collection_clear(collection);
-    if (has_expiry && !is_gone && (metadata->dues[0] | metadata->dues[1]) != 0)
-        find_dues(collection);
+    if (is_deleted && !before.exists) return;
+    if (is_deleted && !element_id_is_none(&metadata->delta)) collection_clear(collection);
+    if (has_expiry && !is_deleted && (metadata->dues[0] | metadata->dues[1]) != 0)
+        recompute_field_expiry(collection);
 
-    struct effect effect = {.kind = is_gone ? EFFECT_DELETE : EFFECT_PUT,
+    struct effect effect = {.kind = is_deleted ? EFFECT_DELETE : EFFECT_PUT,
                             .flags = EFFECT_FLAGS_OF(collection->type),
                             .space = space,
-                            .expiry_ms = is_gone ? get_u16(metadata->events)
-                                                 : collection->expiry_ms,
+                            .expiry_ms = is_deleted ? get_u16(metadata->events)
+                                                    : collection->expiry_ms,
                             .previous_revision = before.previous,
                             .key = collection->key};
-    if (!is_gone) effect.value = encode(collection);
-    if (is_gone && collection->is_created)
+    if (!is_deleted) effect.value = encode(collection);
+    if (is_deleted && collection->is_created)
         effect.expiry_ms = 0; /* An empty result is a plain delete. */
     eval_add(eval, effect, collection->replaces && before.type != KEY_STRING);
     if (eval->overflows) task_abort(eval);
     if (has_expiry) {
         gc_retime(eval->shard, collection->database, collection->key,
-                  collection->replaces ? NULL : collection->dues, is_gone ? NULL : metadata->dues);
+                  collection->replaces ? NULL : collection->dues,
+                  is_deleted ? NULL : metadata->dues);
     }
-    if (!is_gone && eval->job != NULL) keep_shadows(collection);
-    if (collection->type == KEY_STREAM ? metadata->events[0] != EVENT_XGROUP_CREATECONSUMER
-                                       : !is_gone && type_table[collection->type].has_blocking_pop)
+    if (!is_deleted && eval->job != NULL) commit_shadows(collection);
+    if (collection->type == KEY_STREAM
+            ? metadata->events[0] != EVENT_XGROUP_CREATECONSUMER
+            : !is_deleted && type_table[collection->type].has_blocking_pop)
         blocking_signal(eval->shard, collection->database, collection->key);
 }
 
@@ -121,7 +124,7 @@ static void finish(struct eval *eval)
         if (!collection->is_changed) continue;
         if (!is_metadata_kept(collection)) {
             write_metadata(collection);
-        } else if (eval->write_set == NULL) { /* Else its own job holds the key. */
+        } else if (eval->write_set == NULL) { /* Otherwise this task's job holds the key. */
             jobs->is_hit |= jobs_hold(jobs, eval->job, collection->database, collection->key);
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
@@ -134,7 +137,7 @@ bool collection_settle(struct eval *eval)
     finish(eval);
     eval->task->finish = NULL;
     if (eval->shard->jobs.is_hit) return false;
-    eval->wrote = false; /* As with the delete of a key that has expired: no reply depends on it. */
+    eval->wrote = false; /* As with deleting an expired key, no reply depends on the write. */
     return true;
 }
 
@@ -173,7 +176,7 @@ static void grow_table(struct eval *eval, struct collections *all)
     }
 }
 
-static struct collection *make(struct eval *eval, struct slice key, enum key_type type)
+static struct collection *new_collection(struct eval *eval, struct slice key, enum key_type type)
 {
     if (!eval_key_fits(eval, key)) task_abort(eval);
     struct collection *collection = task_alloc(eval, sizeof *collection);
@@ -183,7 +186,8 @@ static struct collection *make(struct eval *eval, struct slice key, enum key_typ
     return collection;
 }
 
-/* The garbage collector must run first. Only the leader can speed it up, or knows that it will run. */
+/* Suspends the task until the garbage collector has run. Only the leader can speed up the GC, or knows that it will
+ * run. */
 _Noreturn static void wait_for_gc(struct eval *eval)
 {
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
@@ -191,13 +195,13 @@ _Noreturn static void wait_for_gc(struct eval *eval)
             eval,
             "NOSPACE the disk is full, and an earlier change of this key has to be written first");
     }
-    /* It does nothing before what is in flight is applied. */
+    /* The GC does not start until the batches in flight are applied. */
     if (!eval->is_local) eval->session->head.applied_batch = eval->shard->batches.open->number - 1;
     eval->waits = true;
     task_exit(eval, eval->is_local && eval->whole == NULL ? TASK_LONG : TASK_WAITS);
 }
 
-/* False: there is no such key. */
+/* Returns false if the key does not exist. */
 static bool read_metadata(struct collection *collection)
 {
     struct eval *eval = collection->eval;
@@ -248,7 +252,7 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
     HASHTABLE_EACH(struct collection, at, &all->open, hash, link) {
         if (at->type == type && slice_equal(at->key, key)) return at;
     }
-    struct collection *collection = make(eval, key, type);
+    struct collection *collection = new_collection(eval, key, type);
     struct metadata *metadata = &collection->metadata;
     if (read_metadata(collection) &&
         (!has_expired_fields(collection) || expire_fields(collection))) {
@@ -271,8 +275,8 @@ struct collection *collection_open(struct eval *eval, struct slice key, enum key
 struct collection *collection_create(struct eval *eval, struct slice key, enum key_type type,
                                      uint64_t expiry_ms)
 {
-    struct collection *collection = make(eval, key, type);
-    (void)eval_peek(eval, key); /* A job holds it from here on. */
+    struct collection *collection = new_collection(eval, key, type);
+    (void)eval_peek(eval, key); /* A job holds the key from here on. */
     collection->expiry_ms = expiry_ms;
     collection->is_created = true;
     collection_change(collection);
@@ -303,7 +307,7 @@ bool collection_is_embedded(const struct collection *collection)
 
 /* ---- changes --------------------------------------------------------------------------------------------- */
 
-static void list_last(struct collection *collection)
+static void move_to_tail(struct collection *collection)
 {
     list_remove(&collection->listed);
     list_append(&collections_of(collection->eval)->listed, &collection->listed);
@@ -313,18 +317,18 @@ void collection_event(struct collection *collection, enum metadata_event event)
 {
     uint8_t *events = collection->metadata.events;
     if (events[0] == event) return;
-    if (events[0] == EVENT_NONE) list_last(collection);
+    if (events[0] == EVENT_NONE) move_to_tail(collection);
     events[events[0] != EVENT_NONE] = (uint8_t)event;
 }
 
 void collection_change(struct collection *collection)
 {
     if (collection->is_changed) return;
-    /* One that exists is proof that all members can read it. */
+    /* An existing collection proves that all members support the format. */
     if (collection->replaces && !databases_have_level(collection->eval))
         task_abort(collection->eval);
     collection->is_changed = true;
-    if (list_empty(&collection->listed)) list_last(collection);
+    if (list_empty(&collection->listed)) move_to_tail(collection);
 }
 
 void collection_clear(struct collection *collection)

@@ -35,7 +35,7 @@ uint64_t collection_embedded_find(const struct collection *collection, struct sl
 }
 
 /* Redis keeps a small set of integers sorted, and applications have come to rely on it. */
-static uint64_t place_in_set(const struct collection *set, struct slice name)
+static uint64_t rank_in_set(const struct collection *set, struct slice name)
 {
     int64_t number = 0;
     int64_t other = 0;
@@ -52,7 +52,7 @@ uint64_t collection_embedded_place(const struct collection *collection,
                                    const struct element *element)
 {
     uint64_t rank = 0;
-    if (collection->type == KEY_SET) return place_in_set(collection, element->name);
+    if (collection->type == KEY_SET) return rank_in_set(collection, element->name);
     if (!type_table[collection->type].has_score) return collection->metadata.count;
     for (; rank < collection->metadata.count; rank++) {
         const struct element *other = &collection->elements[rank];
@@ -62,7 +62,7 @@ uint64_t collection_embedded_place(const struct collection *collection,
     return rank;
 }
 
-static void subkeys(struct collection *collection)
+static void convert_to_subkeys(struct collection *collection)
 {
     const uint64_t count = collection->metadata.count;
     collection_subkeys_begin(collection);
@@ -87,7 +87,7 @@ void collection_embedded_insert(struct collection *collection, uint64_t rank,
     collection->size += metadata_element_size(collection->type, element);
     if (count == METADATA_EMBEDDED_COUNT_MAX || collection->size > METADATA_EMBEDDED_SIZE_MAX ||
         element->expiry_ms != 0) {
-        subkeys(collection);
+        convert_to_subkeys(collection);
         return;
     }
     at->name = task_copy(collection->eval, element->name);

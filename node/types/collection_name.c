@@ -1,12 +1,12 @@
-/* collection_name.c - fields and members by their names. */
+/* collection_name.c - access to fields and members by name. */
 #include <inttypes.h>
 
 #include "node/types/collection_inner.h"
 #include "node/types/type.h"
 
-static const uint64_t absent = 0; /* as a previous revision */
+static const uint64_t absent = 0; /* The previous revision of a new key. */
 
-static void count_work(const struct collection *collection, struct slice name)
+static void charge_work(const struct collection *collection, struct slice name)
 {
     task_work(collection->eval, 2 + name.size / 512);
 }
@@ -31,16 +31,16 @@ static struct item find(const struct collection *collection, struct slice name,
 
 bool collection_has(struct collection *collection, struct slice name, struct element *element)
 {
-    struct element unwanted;
+    struct element unused;
     bool has_kind = false;
-    if (element == NULL) element = &unwanted;
-    count_work(collection, name);
+    if (element == NULL) element = &unused;
+    charge_work(collection, name);
     if (collection_has_subkeys(collection))
         return find(collection, name, element, &has_kind).exists;
     const uint64_t rank = collection_embedded_find(collection, name);
-    const bool is_there = rank < collection->metadata.count;
-    *element = is_there ? collection->elements[rank] : (struct element){.name = name};
-    return is_there;
+    const bool is_found = rank < collection->metadata.count;
+    *element = is_found ? collection->elements[rank] : (struct element){.name = name};
+    return is_found;
 }
 
 bool collection_get(struct collection *collection, struct slice name, struct element *element)
@@ -50,7 +50,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
     bool has_kind = false;
     if (!type_table[collection->type].has_expiry || !collection_has_subkeys(collection))
         return collection_has(collection, name, element);
-    count_work(collection, name);
+    charge_work(collection, name);
     for (;; task_await(eval)) {
         struct item item = find(collection, name, element, &has_kind);
         if (!item.exists) return false;
@@ -64,7 +64,7 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
 }
 
 /* Builds the secondary key of @element, by score or by expiry. False if it has none. */
-static bool second_key(const struct collection *collection, const struct element *element)
+static bool secondary_key(const struct collection *collection, const struct element *element)
 {
     const bool by_score = type_table[collection->type].has_score;
     if (!by_score && element->expiry_ms == 0) return false;
@@ -80,18 +80,20 @@ bool collection_name_put(struct collection *collection, const struct element *el
     struct element old;
     bool has_kind = false;
     const struct item item = find(collection, element->name, &old, &has_kind);
-    const double score = element->score == 0 ? 0 : element->score; /* as the order has it */
-    const bool stays = item.exists && old.score == score && old.expiry_ms == element->expiry_ms;
-    if (stays && collection->type != KEY_HASH) return false;
+    /* Normalizes -0, as the score index does. */
+    const double score = element->score == 0 ? 0 : element->score;
+    const bool is_order_unchanged = item.exists && old.score == score &&
+                                    old.expiry_ms == element->expiry_ms;
+    if (is_order_unchanged && collection->type != KEY_HASH) return false;
 
     collection_change(collection);
     collection_subkeys_put(collection,
                            type_table[collection->type].has_score ? slice_of(&score, sizeof score)
                                                                   : element->value,
                            element->expiry_ms, &item.previous);
-    if (stays) return false;
-    if (item.exists && second_key(collection, &old)) collection_subkeys_delete(collection, NULL);
-    if (second_key(collection, element))
+    if (is_order_unchanged) return false;
+    if (item.exists && secondary_key(collection, &old)) collection_subkeys_delete(collection, NULL);
+    if (secondary_key(collection, element))
         collection_subkeys_put(collection, (struct slice){0}, 0, &absent);
     uint64_t *due = &collection->metadata.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
     if (element->expiry_ms != 0 && (*due == 0 || element->expiry_ms < *due))
@@ -116,7 +118,7 @@ static bool put_embedded(struct collection *collection, const struct element *el
 
 bool collection_put(struct collection *collection, const struct element *element)
 {
-    /* It may come from a collection of another type. */
+    /* The element may come from a collection of another type. */
     struct element own = {.name = element->name};
     if (type_table[collection->type].has_score) own.score = element->score;
     if (collection->type == KEY_HASH) {
@@ -130,7 +132,7 @@ bool collection_put(struct collection *collection, const struct element *element
                     ELEMENT_NAME_SIZE_MAX, own.name.size);
         task_abort(collection->eval);
     }
-    count_work(collection, own.name);
+    charge_work(collection, own.name);
     return collection_has_subkeys(collection) ? collection_name_put(collection, &own)
                                               : put_embedded(collection, &own);
 }
@@ -139,7 +141,7 @@ bool collection_remove(struct collection *collection, struct slice name)
 {
     struct element old;
     bool has_kind = false;
-    count_work(collection, name);
+    charge_work(collection, name);
     if (!collection_has_subkeys(collection)) {
         const uint64_t rank = collection_embedded_find(collection, name);
         if (rank == collection->metadata.count) return false;
@@ -151,7 +153,7 @@ bool collection_remove(struct collection *collection, struct slice name)
     if (!item.exists) return false;
     collection_change(collection);
     collection_subkeys_delete(collection, &item.previous);
-    if (second_key(collection, &old)) collection_subkeys_delete(collection, NULL);
+    if (secondary_key(collection, &old)) collection_subkeys_delete(collection, NULL);
     collection->metadata.count--;
     return true;
 }

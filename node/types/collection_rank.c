@@ -5,14 +5,14 @@
  * changes are made in place or buffered in a delta. */
 #include "node/types/collection_inner.h"
 
-#define POSITION_SIZE_MAX 256u /* at which a list is renumbered */
+#define POSITION_SIZE_MAX 256u /* A list is renumbered at this position size. */
 #define DIGIT_END (UINT64_C(1) << 32)
 #define DIGIT_STEP 4096u
 #define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted directly, not by the garbage collector. */
 
-static const uint64_t absent = 0; /* as a previous revision */
+static const uint64_t absent = 0; /* The previous revision of a new key. */
 
-static void take_position(const struct collection *list, struct slice position)
+static void build_position_key(const struct collection *list, struct slice position)
 {
     struct buf *key = &list->eval->shard->element_key;
     (void)element_prefix(key, &list->metadata.id, ELEMENT_POSITION);
@@ -21,13 +21,12 @@ static void take_position(const struct collection *list, struct slice position)
 
 /* ---- removing -------------------------------------------------------------------------------------------- */
 
-/* Ends that are removed take the bounds along, so that a queue has no gaps, or loses them. */
+/* Removing elements at either end also moves that bound, so a list used as a queue stays or becomes dense. */
 static void remove_positions(struct collection *list, struct collection_walk *walk)
 {
     struct metadata *metadata = &list->metadata;
     struct element element;
-    const uint64_t shared = (metadata->flags & METADATA_FRACTIONS) !=
-                            0; /* Others may have its number. */
+    const uint64_t shared = (metadata->flags & METADATA_FRACTIONS) != 0;
     const bool is_front = walk->rank + 1 == walk->left;
     const bool is_back = walk->rank + 1 == metadata->count;
     uint64_t highest = 0;
@@ -35,7 +34,7 @@ static void remove_positions(struct collection *list, struct collection_walk *wa
     while (collection_next(walk, &element)) {
         lowest = element_number(element.name.data);
         if (highest == 0) highest = lowest;
-        take_position(list, element.name);
+        build_position_key(list, element.name);
         collection_subkeys_delete(list, NULL);
         metadata->count--;
     }
@@ -139,7 +138,7 @@ static uint64_t digit_at(struct slice position, uint64_t offset)
     return offset + 4 <= position.size ? __builtin_bswap32(get_u32(position.data + offset)) : 0;
 }
 
-/* Insertions that follow each other in one direction take small steps, so that one digit lasts for many. */
+/* Consecutive insertions in one direction take small steps, so that one digit lasts for many insertions. */
 static uint64_t digit_between(uint64_t low, uint64_t high)
 {
     const uint64_t half = (high - low) / 2;
@@ -148,14 +147,15 @@ static uint64_t digit_between(uint64_t low, uint64_t high)
     return low == 0 ? high - step : low + step;
 }
 
-/* Digits stand behind the point, and the last one is never 0. Returns the size of @between; 0: it is too long. */
+/* Computes a position between @low and @high. The u32 digits are the fractional part, and the last one is never 0.
+ * Returns the size of @between, or 0 if it would be too long. */
 static uint64_t position_between(struct slice low, struct slice high,
                                  uint8_t between[POSITION_SIZE_MAX])
 {
     const uint64_t gap = element_number(high.data) - element_number(low.data);
     put_u64(between, __builtin_bswap64(element_number(low.data) + gap / 2));
     if (gap >= 2) return 8;
-    bool is_bounded = gap == 0; /* So far it begins as @high does. */
+    bool is_bounded = gap == 0; /* So far, @between is a prefix of @high. */
     for (uint64_t size = 8; size < POSITION_SIZE_MAX; size += 4) {
         const uint64_t from = digit_at(low, size);
         const uint64_t to = is_bounded ? digit_at(high, size) : DIGIT_END;
@@ -167,7 +167,7 @@ static uint64_t position_between(struct slice low, struct slice high,
     return 0;
 }
 
-/* False: there is no position left at this rank. */
+/* Returns false if no position is free at @rank. */
 static bool try_insert(struct collection *list, uint64_t rank, struct slice value)
 {
     uint8_t between[POSITION_SIZE_MAX];
@@ -180,7 +180,7 @@ static bool try_insert(struct collection *list, uint64_t rank, struct slice valu
         const uint64_t size = position_between(low, position_at(list, rank), between);
         if (size == 0) return false;
         if (size > 8) list->metadata.flags |= METADATA_FRACTIONS;
-        take_position(list, slice_of(between, size));
+        build_position_key(list, slice_of(between, size));
         collection_subkeys_put(list, value, 0, &absent);
         list->metadata.count++;
     }
@@ -201,7 +201,7 @@ void collection_set(struct collection *collection, uint64_t rank, struct slice v
     collection_check_value(collection, value);
     collection_change(collection);
     if (collection_has_subkeys(collection)) {
-        take_position(collection, position_at(collection, rank));
+        build_position_key(collection, position_at(collection, rank));
         collection_subkeys_put(collection, value, 0, NULL);
     } else {
         collection_embedded_remove(collection, rank, 1);

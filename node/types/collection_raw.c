@@ -7,8 +7,8 @@
 
 struct collection_raw_walk {
     struct collection *collection;
-    struct collection_span span; /* What lies behind the run, */
-    uint64_t left;               /* and how many of that are wanted. */
+    struct collection_span span; /* The keys after the current run. */
+    uint64_t left;               /* Keys still to read from `span`. */
     uint32_t flags;
     struct collection_pair *run; /* Copies, as in struct collection_walk. */
     uint32_t run_at, run_count;
@@ -31,14 +31,14 @@ _Noreturn void collection_raw_fail(const struct collection *collection)
     task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
 }
 
-static struct slice take_key(const struct collection *collection, struct slice key)
+static struct slice build_key(const struct collection *collection, struct slice key)
 {
-    struct buf *hand = &collection->eval->shard->element_key;
-    hand->size = 0;
-    uint8_t *at = buf_extend(hand, ELEMENT_ID_SIZE + key.size);
+    struct buf *buffer = &collection->eval->shard->element_key;
+    buffer->size = 0;
+    uint8_t *at = buf_extend(buffer, ELEMENT_ID_SIZE + key.size);
     memcpy(at, collection->metadata.id.bytes, ELEMENT_ID_SIZE);
     memcpy(at + ELEMENT_ID_SIZE, key.data, key.size);
-    return buf_slice(hand);
+    return buf_slice(buffer);
 }
 
 /* The metadata does not cover in-flight changes to groups, so the reply waits for them explicitly. */
@@ -58,7 +58,7 @@ static bool find(struct collection *collection, struct slice key, struct slice *
     if (!collection_has_subkeys(collection) || ELEMENT_ID_SIZE + key.size > KEY_SIZE_MAX)
         return false;
     for (;; task_await(eval)) {
-        (void)take_key(collection, key);
+        (void)build_key(collection, key);
         struct item item = collection_subkeys_find(collection, &has_kind);
         depend_on(eval, item.flight);
         if (!item.exists || value == NULL) return item.exists;
@@ -95,7 +95,7 @@ void collection_raw_put(struct collection *collection, struct slice key, struct 
     if (key.data[0] == ELEMENT_ENTRY) collection_check_value(collection, value);
     task_work(collection->eval, 1);
     collection_change(collection);
-    (void)take_key(collection, key);
+    (void)build_key(collection, key);
     collection_subkeys_put(collection, value, 0, is_new ? &absent : NULL);
 }
 
@@ -103,7 +103,7 @@ void collection_raw_delete(struct collection *collection, struct slice key)
 {
     task_work(collection->eval, 1);
     collection_change(collection);
-    (void)take_key(collection, key);
+    (void)build_key(collection, key);
     collection_subkeys_delete(collection, NULL);
 }
 
@@ -114,7 +114,7 @@ static bool is_empty(const struct collection *collection, struct collection_span
     return !collection_has_subkeys(collection) || slice_compare(span.low, span.end) >= 0;
 }
 
-/* Returns how many there are; the first has the rank *@first in *@range. */
+/* Returns the number of keys in @span. *@first receives the rank of the first one in *@range. */
 static uint64_t locate(const struct collection *collection, struct collection_span span,
                        struct order_range *range, uint64_t *first)
 {
@@ -123,10 +123,10 @@ static uint64_t locate(const struct collection *collection, struct collection_sp
     if (section != ELEMENT_ENTRY && !collection_is_applied_in(collection, section))
         depend_on(eval, view_newest_batch(eval->shard));
     *range = collection_subkeys_range(collection, section);
-    *first = span.low.size == 1 ? 0 : order_rank(range, take_key(collection, span.low));
+    *first = span.low.size == 1 ? 0 : order_rank(range, build_key(collection, span.low));
     const uint64_t end = span.end.data[0] != section
                              ? order_count(range)
-                             : order_rank(range, take_key(collection, span.end));
+                             : order_rank(range, build_key(collection, span.end));
     return end - *first;
 }
 
@@ -144,7 +144,7 @@ static struct slice key_of(const struct keydir_entry *entry)
     return slice_of(key.data + ELEMENT_ID_SIZE, key.size - ELEMENT_ID_SIZE);
 }
 
-/* One descent, where ranks take five. */
+/* Needs one tree descent, whereas access by rank needs five. */
 static uint32_t list_applied(const struct collection_raw_walk *walk, uint32_t wanted,
                              const struct keydir_entry **entries)
 {
@@ -153,8 +153,8 @@ static uint32_t list_applied(const struct collection_raw_walk *walk, uint32_t wa
     uint32_t count = 0;
     const struct keydir_entry *entry = keydir_seek(
         store_keydir(collection->eval->shard->store, collection_space(collection)),
-        take_key(collection, walk->span.low), &cursor);
-    const struct slice end = take_key(collection, walk->span.end);
+        build_key(collection, walk->span.low), &cursor);
+    const struct slice end = build_key(collection, walk->span.end);
     while (entry != NULL && slice_compare(keydir_info(entry).key, end) < 0) {
         entries[count++] = entry;
         entry = count < wanted ? keydir_next(&cursor) : NULL;
@@ -162,9 +162,9 @@ static uint32_t list_applied(const struct collection_raw_walk *walk, uint32_t wa
     return count;
 }
 
-/* The next few, ascending whichever way the walk goes. */
-static uint32_t list(const struct collection_raw_walk *walk, uint32_t wanted,
-                     const struct keydir_entry **entries)
+/* Lists up to @wanted next entries, in ascending order even for a reverse walk. */
+static uint32_t list_entries(const struct collection_raw_walk *walk, uint32_t wanted,
+                             const struct keydir_entry **entries)
 {
     struct order_range range;
     uint64_t first = 0;
@@ -178,7 +178,7 @@ static uint32_t list(const struct collection_raw_walk *walk, uint32_t wanted,
     return count;
 }
 
-/* False: its value is not to be had now. */
+/* Returns false if the value cannot be read yet, or on error. */
 static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entry *entry,
                       struct collection_pair *pair)
 {
@@ -197,8 +197,8 @@ static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entr
     return true;
 }
 
-/* The span goes on behind the run. */
-static void pass_run(struct collection_raw_walk *walk)
+/* Shrinks the span to the keys that follow the current run. */
+static void advance_span(struct collection_raw_walk *walk)
 {
     struct eval *eval = walk->collection->eval;
     const struct slice last = walk->run[walk->run_count - 1].key;
@@ -215,14 +215,14 @@ static void pass_run(struct collection_raw_walk *walk)
     }
 }
 
-/* False: values are missing, which were asked for together. */
+/* Returns false if values are missing; their disk reads have been requested together. */
 static bool try_run(struct collection_raw_walk *walk)
 {
     const struct keydir_entry *entries[COLLECTION_RUN_MAX];
     struct eval *eval = walk->collection->eval;
     const uint32_t wanted = walk->left < COLLECTION_RUN_MAX ? (uint32_t)walk->left
                                                             : COLLECTION_RUN_MAX;
-    const uint32_t count = list(walk, wanted, entries);
+    const uint32_t count = list_entries(walk, wanted, entries);
     uint64_t size = 0;
     bool is_whole = true;
     walk->room.used = walk->run_at = walk->run_count = 0;
@@ -253,7 +253,7 @@ static void read_run(struct collection_raw_walk *walk)
     task_release_values(eval);
     eval->task->units -= walk->run_count;
     walk->left -= walk->run_count;
-    if (walk->left > 0) pass_run(walk);
+    if (walk->left > 0) advance_span(walk);
 }
 
 struct collection_raw_walk *collection_raw_walk(struct collection *collection,
@@ -316,7 +316,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
 }
 
 /* True if copying what remains, and leaving the old stream to the garbage collector, takes fewer effects. */
-static bool is_rebuilt(struct collection *collection, uint64_t count)
+static bool should_rebuild(struct collection *collection, uint64_t count)
 {
     uint64_t rest = collection->metadata.count - count;
     if (count <= TASK_EFFECTS_MAX / 2 || collection->is_changed) return false;
@@ -332,7 +332,7 @@ void collection_raw_trim(struct collection *collection, uint64_t count)
     static const uint8_t bounds[] = {ELEMENT_ENTRY, ELEMENT_ENTRY + 1};
     struct collection_pair pair;
     CHECK(count <= collection->metadata.count);
-    if (is_rebuilt(collection, count)) {
+    if (should_rebuild(collection, count)) {
         struct collection old = *collection;
         collection_clear(collection);
         collection_raw_copy(collection, &old, old.metadata.count - count);

@@ -9,8 +9,8 @@
 
 #define POSITION_FIRST (UINT64_C(1) << 63)
 
-/* The revision that the next effect would have if the open batch became the next entry. That effect follows at once,
- * and the entry has this index or a higher one: so no other id in the log is the same. */
+/* Allocates an id from the revision that the next effect would have if the open batch became the next entry. That
+ * effect follows immediately, and its entry has this index or a higher one, so the id is unique in the log. */
 static struct element_id new_id(const struct collection *collection)
 {
     struct eval *eval = collection->eval;
@@ -50,8 +50,8 @@ struct order_range collection_subkeys_range(const struct collection *collection,
                        &collection->metadata.id, section, is_applied);
 }
 
-/* The key in shard.element_key, under @id. */
-static struct slice key_under(const struct collection *collection, const struct element_id *id)
+/* Returns the key in shard.element_key, with its id replaced by @id. */
+static struct slice key_with_id(const struct collection *collection, const struct element_id *id)
 {
     const struct buf *key = &collection->eval->shard->element_key;
     memcpy(key->data, id->bytes, ELEMENT_ID_SIZE);
@@ -65,18 +65,18 @@ struct item collection_subkeys_find(const struct collection *collection, bool *h
     const uint16_t space = collection_space(collection);
     *has_kind = false;
     if (!element_id_is_none(&metadata->delta)) {
-        const struct item staged = view_find(shard, space, key_under(collection, &metadata->delta),
-                                             false);
-        *has_kind = staged.exists;
-        if (staged.has_value && staged.value.data[0] == EFFECT_DELETE) return (struct item){0};
-        if (staged.exists) return staged;
+        const struct item in_delta = view_find(shard, space,
+                                               key_with_id(collection, &metadata->delta), false);
+        *has_kind = in_delta.exists;
+        if (in_delta.has_value && in_delta.value.data[0] == EFFECT_DELETE) return (struct item){0};
+        if (in_delta.exists) return in_delta;
     }
     return view_find(
-        shard, space, key_under(collection, &metadata->id),
+        shard, space, key_with_id(collection, &metadata->id),
         collection_is_applied_in(collection, shard->element_key.data[ELEMENT_ID_SIZE]));
 }
 
-static void stage(struct collection *collection, struct effect effect)
+static void write_to_delta(struct collection *collection, struct effect effect)
 {
     struct shard *shard = collection->eval->shard;
     struct metadata *metadata = &collection->metadata;
@@ -86,21 +86,22 @@ static void stage(struct collection *collection, struct effect effect)
     buf_u8(&shard->packed, effect.kind);
     buf_append(&shard->packed, effect.value.data, effect.value.size);
     effect.kind = EFFECT_PUT;
-    effect.key = key_under(collection, &metadata->delta);
+    effect.key = key_with_id(collection, &metadata->delta);
     effect.value = buf_slice(&shard->packed);
     effect.previous_revision = view_find(shard, effect.space, effect.key, false).previous;
     task_add(collection->eval, effect, true);
 }
 
-static void change(struct collection *collection, struct effect effect, const uint64_t *previous)
+static void write_subkey(struct collection *collection, struct effect effect,
+                         const uint64_t *previous)
 {
     struct eval *eval = collection->eval;
     effect.space = collection_space(collection);
     if (eval->task->uses_delta && !collection->is_fresh) {
-        stage(collection, effect);
+        write_to_delta(collection, effect);
         return;
     }
-    effect.key = key_under(collection, &collection->metadata.id);
+    effect.key = key_with_id(collection, &collection->metadata.id);
     effect.previous_revision =
         previous != NULL ? *previous
                          : view_find(eval->shard, effect.space, effect.key, false).previous;
@@ -113,11 +114,12 @@ static void change(struct collection *collection, struct effect effect, const ui
 void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
                             const uint64_t *previous)
 {
-    change(collection, (struct effect){.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms},
-           previous);
+    write_subkey(collection,
+                 (struct effect){.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms},
+                 previous);
 }
 
 void collection_subkeys_delete(struct collection *collection, const uint64_t *previous)
 {
-    change(collection, (struct effect){.kind = EFFECT_DELETE}, previous);
+    write_subkey(collection, (struct effect){.kind = EFFECT_DELETE}, previous);
 }

@@ -36,8 +36,8 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
     return walk;
 }
 
-/* Copies the element @key; @applied is its entry, if nothing of the collection is in flight. False: its value is not
- * to be had now. */
+/* Copies the element at @key. @applied is its keydir entry if no change to the collection is in flight. Returns
+ * false if the value cannot be read yet, or on error. */
 static bool copy_element(struct collection_walk *walk, struct slice key,
                          const struct keydir_entry *applied, struct element *element)
 {
@@ -66,7 +66,7 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
     return true;
 }
 
-/* False: values are missing, which were asked for together. */
+/* Returns false if values are missing; their disk reads have been requested together. */
 static bool read_run(struct collection_walk *walk)
 {
     const struct keydir_entry *entries[COLLECTION_RUN_MAX];
@@ -78,7 +78,7 @@ static bool read_run(struct collection_walk *walk)
     const uint32_t count = walk->left < COLLECTION_RUN_MAX ? (uint32_t)walk->left
                                                            : COLLECTION_RUN_MAX;
     const uint64_t low = is_reverse ? walk->rank + 1 - count : walk->rank;
-    /* Neighbours in the tree are cheaper than look-ups, once the first is found. */
+    /* After the first descent, scanning the tree is cheaper than separate lookups. */
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
     if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
@@ -159,7 +159,7 @@ uint64_t collection_rank(struct collection *collection, double score, struct sli
                                   ELEMENT_SCORE, element_score_order(score), name));
 }
 
-/* How many names have a hash below @cursor. */
+/* Returns the number of names whose hash is below @cursor. */
 static uint64_t rank_of_cursor(const struct collection *collection, const struct order_range *range,
                                uint64_t cursor)
 {
@@ -180,7 +180,7 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     const uint64_t first = rank_of_cursor(collection, &range, cursor);
     uint64_t end = order_count(&range);
     if (count > 0 && count < end - first) {
-        /* Names with the same hash come together. */
+        /* Names with the same hash are returned in the same call. */
         const struct keydir_entry *last = NULL;
         order_list(&range, first + count - 1, 1, &last);
         cursor = (uint64_t)__builtin_bswap32(

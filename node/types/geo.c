@@ -1,4 +1,3 @@
-/* geo.c - see geo.h. */
 #include "node/types/geo.h"
 
 #include <math.h>
@@ -13,7 +12,7 @@
 
 /* ---- along one axis, from -max to max ------------------------------------------------------------------- */
 
-/* Max itself is in a cell beyond the last. */
+/* The coordinate @max maps to the cell after the last. */
 static uint64_t cell_of(double degrees, double max, int32_t depth)
 {
     return (uint64_t)((degrees + max) / (2 * max) * (1 << depth));
@@ -99,54 +98,54 @@ double geo_distance(struct geo_point from, struct geo_point to)
     const double north = sin((to.latitude * DEGREE - from.latitude * DEGREE) / 2);
     const double narrowing = cos(from.latitude * DEGREE) * cos(to.latitude * DEGREE);
     const double haversine = north * north + narrowing * east * east;
-    /* Between antipodes rounding may pass 1. */
+    /* For antipodal points, rounding may push the value above 1. */
     return 2 * EARTH_RADIUS * asin(sqrt(fmin(haversine, 1)));
 }
 
 bool geo_contains(const struct geo_shape *shape, struct geo_point point, double *distance)
 {
     if (shape->is_box) {
-        const struct geo_point abreast = {shape->centre.longitude, point.latitude};
+        const struct geo_point same_latitude = {shape->centre.longitude, point.latitude};
         if (along_meridian(point, shape->centre) > shape->half_height) return false;
-        if (geo_distance(point, abreast) > shape->half_width) return false;
+        if (geo_distance(point, same_latitude) > shape->half_width) return false;
     }
     *distance = geo_distance(shape->centre, point);
     return shape->is_box || *distance <= shape->half_width;
 }
 
-/* ---- searches: the cell of the centre and its neighbours, in a grid so coarse that these hold the shape -- */
+/* ---- searches: the centre's cell and its neighbours, in a grid coarse enough to cover the shape ------------ */
 
 /* A shape along one axis, in degrees. */
 struct extent {
     double centre, reach, max;
 };
 
-/* The cell of the centre, or that on its @side, -1 or 1, around the map. */
-static uint64_t cell_beside(const struct extent *extent, int32_t side, int32_t depth)
+/* Returns the centre's cell (@side 0) or its neighbour (-1 or 1), wrapping around the map. */
+static uint64_t neighbour_cell(const struct extent *extent, int32_t side, int32_t depth)
 {
     const uint64_t cell = cell_of(extent->centre, extent->max, depth);
     return side == 0 ? cell : (cell + (uint64_t)side) % (UINT64_C(1) << depth);
 }
 
-/* How far the shape goes beyond @cell on that @side. */
+/* Returns how far the shape extends beyond @cell on @side. */
 static double overhang(const struct extent *extent, uint64_t cell, int32_t side, int32_t depth)
 {
     const double border = start_of(cell + (side > 0), extent->max, depth);
     return side * (extent->centre + side * extent->reach - border);
 }
 
-static bool passes_neighbours(const struct extent *extent, int32_t depth)
+static bool exceeds_neighbours(const struct extent *extent, int32_t depth)
 {
-    return overhang(extent, cell_beside(extent, -1, depth), -1, depth) > 0 ||
-           overhang(extent, cell_beside(extent, 1, depth), 1, depth) > 0;
+    return overhang(extent, neighbour_cell(extent, -1, depth), -1, depth) > 0 ||
+           overhang(extent, neighbour_cell(extent, 1, depth), 1, depth) > 0;
 }
 
 static bool stops_before(const struct extent *extent, int32_t side, int32_t depth)
 {
-    return depth > 1 && overhang(extent, cell_beside(extent, 0, depth), side, depth) < 0;
+    return depth > 1 && overhang(extent, neighbour_cell(extent, 0, depth), side, depth) < 0;
 }
 
-static int32_t likely_depth(const struct geo_shape *shape)
+static int32_t estimate_depth(const struct geo_shape *shape)
 {
     const double radius = shape->is_box ? hypot(shape->half_width, shape->half_height)
                                         : shape->half_width;
@@ -183,16 +182,16 @@ uint32_t geo_cover(const struct geo_shape *shape, struct geo_range ranges[GEO_RA
     const struct extent columns = {.centre = shape->centre.longitude,
                                    .reach = shape->half_width / EARTH_RADIUS / narrowest / DEGREE,
                                    .max = LONGITUDE_MAX};
-    int32_t depth = likely_depth(shape);
-    if (depth > 1 && (passes_neighbours(&rows, depth) || passes_neighbours(&columns, depth)))
+    int32_t depth = estimate_depth(shape);
+    if (depth > 1 && (exceeds_neighbours(&rows, depth) || exceeds_neighbours(&columns, depth)))
         depth--;
 
     uint32_t count = 0;
     for (uint32_t i = 0; i < GEO_RANGES_MAX; i++) {
         if (stops_before(&columns, sides[i].east, depth)) continue;
         if (stops_before(&rows, sides[i].north, depth)) continue;
-        const uint64_t bits = interleave(cell_beside(&columns, sides[i].east, depth),
-                                         cell_beside(&rows, sides[i].north, depth));
+        const uint64_t bits = interleave(neighbour_cell(&columns, sides[i].east, depth),
+                                         neighbour_cell(&rows, sides[i].north, depth));
         count = add_once(ranges, count, bits, depth);
     }
     return count;

@@ -6,7 +6,7 @@
 #define RANK_MAX (64u - INDEX_BITS + 1u)
 #define REGISTER_BITS 6u
 #define REGISTER_MASK 63u
-#define GROUP_REGISTERS 8u /* which fill whole bytes */
+#define GROUP_REGISTERS 8u /* Eight registers fill whole bytes. */
 
 #define MAGIC "HYLL"
 #define SPARSE_OFFSET 4u
@@ -19,7 +19,7 @@
 #define RUN_VALUES_MAX 4u
 #define RUN_RANK_MAX 32u
 
-/* The eight registers from @at on, that one in the lowest bits. */
+/* Returns the eight registers starting at @at, the first in the lowest bits. */
 static uint64_t group_at(const struct hll *hll, uint32_t at)
 {
     const uint32_t bit = at * REGISTER_BITS;
@@ -32,7 +32,7 @@ static uint32_t rank_at(const struct hll *hll, uint32_t at)
     return group_at(hll, at) & REGISTER_MASK;
 }
 
-/* The first register from @at on that is not zero, or their end. */
+/* Returns the first nonzero register from @at on, or HLL_REGISTERS. */
 static uint32_t skip_zeros(const struct hll *hll, uint32_t at)
 {
     for (; at < HLL_REGISTERS; at += GROUP_REGISTERS) {
@@ -98,7 +98,7 @@ bool hll_decode(struct slice value, struct hll *hll)
     return true;
 }
 
-/* False: it has to be dense. */
+/* Returns false if the registers need the dense encoding. */
 static bool encode_runs(const struct hll *hll, struct buf *out)
 {
     uint32_t count = 0;
@@ -173,7 +173,7 @@ bool hll_merge(struct hll *hll, const struct hll *other)
 
 /* ---- counting: Otmar Ertl's improved estimator; both series run to double precision ---------- */
 
-/* Corrects for the share @x, below 1, of registers that are empty. */
+/* Corrects for empty registers; @x is their fraction, below 1. */
 static double sigma(double x)
 {
     double sum = x;
@@ -186,7 +186,7 @@ static double sigma(double x)
     return sum;
 }
 
-/* Corrects for those that are full; @x is the share of the others. */
+/* Corrects for saturated registers; @x is the fraction that is not saturated. */
 static double tau(double x)
 {
     double sum = 1 - x;
@@ -213,7 +213,7 @@ int64_t hll_count(const struct hll *hll)
     double sum = all * tau(1 - counts[RANK_MAX] / all);
     for (uint32_t rank = RANK_MAX - 1; rank > 0; rank--) sum = (sum + counts[rank]) / 2;
     sum += all * sigma(counts[0] / all);
-    /* Only registers that somebody has made up count beyond an integer. */
+    /* Only forged registers give an estimate that overflows an int64. */
     const double estimate = sum > 0 ? M_LOG2E / 2 * all * all / sum : HUGE_VAL;
     return estimate < 0x1p63 ? llround(estimate) : INT64_MAX;
 }

@@ -3,7 +3,7 @@
 #include "node/shard/shard.h"
 #include "storage/base/hash.h"
 
-#define SLOTS_PER_UNIT 32u /* that are cleared; also those of the first table */
+#define SLOTS_PER_UNIT 32u /* Slots cleared per work unit; also the initial table size. */
 
 struct name {
     uint32_t hash;
@@ -17,7 +17,7 @@ static uint32_t hash_of(const struct names *names, struct slice bytes)
     return (uint32_t)hash64_seeded(bytes.data, bytes.size, names->seed);
 }
 
-/* Where it is, or would be. */
+/* Returns the slot that holds @bytes, or the empty slot for inserting them. */
 static const struct name **slot_of(const struct names *names, uint32_t hash, struct slice bytes)
 {
     for (uint64_t at = hash;; at++) {

@@ -12,34 +12,34 @@
 
 /* ---- payloads ------------------------------------------------------------------------------------------- */
 
-/* [n][byte]: the checksum of that byte with n zeros behind it. */
-static uint64_t sums[8][256];
+/* [n][byte]: the CRC of that byte followed by n zero bytes. */
+static uint64_t crc_table[8][256];
 
-__attribute__((constructor)) static void make_sums(void)
+__attribute__((constructor)) static void init_crc_table(void)
 {
     for (uint32_t byte = 0; byte < 256; byte++) {
         uint64_t sum = byte;
         for (uint32_t bit = 0; bit < 64; bit++) {
             sum = sum >> 1 ^ (sum & 1) * POLYNOMIAL;
-            sums[bit / 8][byte] = sum;
+            crc_table[bit / 8][byte] = sum;
         }
     }
 }
 
-static uint64_t sum_on(uint64_t sum, struct slice bytes)
+static uint64_t crc_update(uint64_t sum, struct slice bytes)
 {
     uint64_t at = 0;
     for (; at + 8 <= bytes.size; at += 8) {
         const uint64_t word = sum ^ get_u64(bytes.data + at);
         sum = 0;
-        for (uint32_t i = 0; i < 8; i++) sum ^= sums[7 - i][word >> 8 * i & 0xFF];
+        for (uint32_t i = 0; i < 8; i++) sum ^= crc_table[7 - i][word >> 8 * i & 0xFF];
     }
-    for (; at < bytes.size; at++) sum = sum >> 8 ^ sums[0][(sum ^ bytes.data[at]) & 0xFF];
+    for (; at < bytes.size; at++) sum = sum >> 8 ^ crc_table[0][(sum ^ bytes.data[at]) & 0xFF];
     return sum;
 }
 
-/* Takes the next step off @bytes. */
-static struct slice step_of(struct slice *bytes, const struct rdb_room *room)
+/* Consumes up to RDB_STEP_SIZE of @bytes and reports them as work. */
+static struct slice next_chunk(struct slice *bytes, const struct rdb_room *room)
 {
     const uint64_t size = bytes->size < RDB_STEP_SIZE ? bytes->size : RDB_STEP_SIZE;
     const struct slice step = slice_of(bytes->data, size);
@@ -51,7 +51,7 @@ static struct slice step_of(struct slice *bytes, const struct rdb_room *room)
 uint64_t rdb_checksum(struct slice bytes, const struct rdb_room *room)
 {
     uint64_t sum = 0;
-    while (bytes.size > 0) sum = sum_on(sum, step_of(&bytes, room));
+    while (bytes.size > 0) sum = crc_update(sum, next_chunk(&bytes, room));
     return sum;
 }
 
@@ -98,7 +98,7 @@ void rdb_put_string(const struct rdb_writer *writer, struct slice text)
 {
     rdb_put_length(writer->out, text.size);
     while (text.size > 0) {
-        const struct slice step = step_of(&text, writer->room);
+        const struct slice step = next_chunk(&text, writer->room);
         buf_append(writer->out, step.data, step.size);
     }
 }

@@ -1,7 +1,7 @@
 /* rdb.h - the serialization format of Redis and Valkey, used in DUMP and RESTORE payloads and in RDB files.
  *
  *   payload   u8 code of the encoding, body, u16 version, u64 CRC-64 of all preceding bytes
- *   file      "REDIS0011" or "VALKEY080"; notes and keys (u8 code, key, body); 0xFF, u64 CRC-64 of all preceding bytes;
+ *   file      "REDIS0011" or "VALKEY080"; opcodes, keys (u8 code, key, body); 0xFF, u64 CRC-64 of all preceding bytes;
  *             if it came by diskless replication, possibly the EOF mark of 40 hexadecimal digits
  *
  * All encodings of the six types can be read; rdb_stream.h handles streams. The writer uses the oldest encoding that

@@ -2,28 +2,28 @@
  * (rdb_inner.h). */
 #include "node/types/rdb_inner.h"
 
-#define HEAD_SIZE 9u
-#define VERSION_CHECKSUM 5u /* the first that has one */
+#define HEADER_SIZE 9u
+#define VERSION_CHECKSUM 5u /* The first version with a checksum. */
 #define EOF_MARK_SIZE 40u
-#define DEPTH_MAX 3u /* of the parentheses of a layout */
+#define DEPTH_MAX 3u /* Nesting depth of parentheses in a layout. */
 
-/* What may stand in the place of a value's code. */
-enum note {
-    NOTE_EXTRA = 243, /* Redis: what modules keep with a key. Valkey: slots on their way. */
-    NOTE_SLOT,
-    NOTE_FUNCTION,
-    NOTE_MODULE = 247,
-    NOTE_IDLE,
-    NOTE_FREQUENCY,
-    NOTE_PROPERTY,
-    NOTE_SIZES,
-    NOTE_EXPIRY_MS,
-    NOTE_EXPIRY_S,
-    NOTE_DATABASE,
-    NOTE_END,
+/* Opcodes that can appear in place of a value's type code. */
+enum opcode {
+    OPCODE_EXTRA = 243, /* Redis: module metadata of a key. Valkey: slots being migrated. */
+    OPCODE_SLOT_INFO,
+    OPCODE_FUNCTION,
+    OPCODE_MODULE_AUX = 247,
+    OPCODE_IDLE,
+    OPCODE_FREQ,
+    OPCODE_AUX,
+    OPCODE_RESIZEDB,
+    OPCODE_EXPIRETIME_MS,
+    OPCODE_EXPIRETIME,
+    OPCODE_SELECTDB,
+    OPCODE_EOF,
 };
 
-static void pass_simple(struct reader *in, char part)
+static void skip_simple(struct reader *in, char part)
 {
     if (strchr("snv", part) != NULL) {
         (void)rdb_string_take(in);
@@ -37,52 +37,52 @@ static void pass_simple(struct reader *in, char part)
     }
 }
 
-/* The one of @parts that the input chose by @tag. */
-static void pass_tagged(struct reader *in, uint64_t tag, const char *parts)
+/* Skips the one of @parts that @tag selects. */
+static void skip_tagged(struct reader *in, uint64_t tag, const char *parts)
 {
     if (tag < strlen(parts)) {
-        pass_simple(in, parts[tag]);
+        skip_simple(in, parts[tag]);
     } else {
         in->bad = true;
     }
 }
 
-static void pass_module(struct reader *in)
+static void skip_module(struct reader *in)
 {
     for (uint64_t tag = rdb_length(in); tag != 0 && !in->bad; tag = rdb_length(in)) {
-        pass_tagged(in, tag - 1, "ll48s");
+        skip_tagged(in, tag - 1, "ll48s");
     }
 }
 
-/* A count; whether a cursor follows; for each element its index, a tag and the value. */
-static void pass_array(struct reader *in)
+/* Layout: a count, a flag for an optional cursor, then each element's index, tag and value. */
+static void skip_array(struct reader *in)
 {
     uint64_t left = rdb_length(in);
     if (rdb_length(in) != 0) (void)rdb_length(in);
     for (; left > 0 && !in->bad; left--) {
         (void)rdb_length(in);
-        pass_tagged(in, rdb_length(in), "s88s");
+        skip_tagged(in, rdb_length(in), "s88s");
     }
 }
 
-static void pass_part(struct reader *in, char part, const struct rdb_room *room)
+static void skip_part(struct reader *in, char part, const struct rdb_room *room)
 {
     const uint8_t *begin = in->at;
     if (part == 'm') {
-        pass_module(in);
+        skip_module(in);
     } else if (part == 'a') {
-        pass_array(in);
+        skip_array(in);
     } else {
-        pass_simple(in, part);
+        skip_simple(in, part);
     }
     rdb_work(room, (uint64_t)(in->at - begin));
 }
 
-static void pass(struct reader *in, const char *layout, const struct rdb_room *room)
+static void skip(struct reader *in, const char *layout, const struct rdb_room *room)
 {
     struct loop {
         const char *begin;
-        uint64_t left; /* rounds, this one included; 0: its parts are not there */
+        uint64_t left; /* Iterations left, including this one; 0: the parts are absent. */
     } loops[1 + DEPTH_MAX] = {{.left = 1}};
     struct loop *loop = loops;
     for (const char *at = layout; *at != 0 && !in->bad; at++) {
@@ -91,7 +91,7 @@ static void pass(struct reader *in, const char *layout, const struct rdb_room *r
             loop[1] = (struct loop){.begin = at, .left = loop->left > 0 ? rdb_length(in) : 0};
             loop++;
         } else if (*at != ')') {
-            if (loop->left > 0) pass_part(in, *at, room);
+            if (loop->left > 0) skip_part(in, *at, room);
         } else if (loop->left > 1) {
             loop->left--;
             at = loop->begin;
@@ -102,12 +102,12 @@ static void pass(struct reader *in, const char *layout, const struct rdb_room *r
     }
 }
 
-/* The digits behind @magic; 0: there is something else. */
+/* Returns the version number after @magic, or 0 if the header does not match. */
 static uint16_t version_of(struct slice head, const char *magic)
 {
     uint32_t version = 0;
-    if (head.size != HEAD_SIZE || memcmp(head.data, magic, strlen(magic)) != 0) return 0;
-    for (uint64_t i = strlen(magic); i < HEAD_SIZE; i++) {
+    if (head.size != HEADER_SIZE || memcmp(head.data, magic, strlen(magic)) != 0) return 0;
+    for (uint64_t i = strlen(magic); i < HEADER_SIZE; i++) {
         if (head.data[i] < '0' || head.data[i] > '9') return 0;
         version = version * 10 + head.data[i] - '0';
     }
@@ -127,21 +127,21 @@ static bool has_commands(struct slice bytes)
     return bytes.size >= 2 && bytes.data[0] == '*' && bytes.data[1] >= '0' && bytes.data[1] <= '9';
 }
 
-static void refuse_aof(struct rdb_file *file, const char *wrong)
+static void reject_aof(struct rdb_file *file, const char *error)
 {
-    file->wrong = wrong;
+    file->wrong = error;
     file->is_aof = true;
 }
 
 #define COMPRESSED(tool, how)                                                                      \
     "it is compressed with " tool "; pipe it through " how " into kvctl import -"
 
-/* Names what it is instead of an RDB file. */
-static void refuse_head(struct rdb_file *file, struct slice bytes)
+/* Reports the actual format of a file that has no RDB header. */
+static void reject_header(struct rdb_file *file, struct slice bytes)
 {
     static const struct {
         uint64_t offset;
-        const char *magic, *wrong;
+        const char *magic, *error;
     } formats[] = {
         {0, "\x1f\x8b", COMPRESSED("gzip", "gzip -dc")},
         {0, "\x28\xb5\x2f\xfd", COMPRESSED("zstd", "zstd -dc")},
@@ -153,22 +153,22 @@ static void refuse_head(struct rdb_file *file, struct slice bytes)
     };
     file->wrong = "it has no RDB file header";
     for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
-        if (has_at(bytes, formats[i].offset, formats[i].magic)) file->wrong = formats[i].wrong;
+        if (has_at(bytes, formats[i].offset, formats[i].magic)) file->wrong = formats[i].error;
     }
-    if (has_commands(bytes)) refuse_aof(file, "it is an append-only file");
-    if (has_at(bytes, 0, "file ")) refuse_aof(file, "it is the manifest of an append-only file");
+    if (has_commands(bytes)) reject_aof(file, "it is an append-only file");
+    if (has_at(bytes, 0, "file ")) reject_aof(file, "it is the manifest of an append-only file");
 }
 
 void rdb_file_begin(struct rdb_file *file, struct slice bytes)
 {
     *file = (struct rdb_file){.in = reader_of(bytes)};
-    const struct slice head = reader_bytes(&file->in, HEAD_SIZE);
+    const struct slice head = reader_bytes(&file->in, HEADER_SIZE);
     file->version = version_of(head, "REDIS") | version_of(head, "VALKEY");
-    if (file->version == 0) refuse_head(file, bytes);
+    if (file->version == 0) reject_header(file, bytes);
 }
 
 /* Redis 7 sets aof-base, Redis 4 to 6 aof-preamble. The value is the text or the number 0 in an RDB file. */
-static void take_property(struct rdb_file *file, const struct rdb_room *room)
+static void read_aux_field(struct rdb_file *file, const struct rdb_room *room)
 {
     const struct rdb_string name = rdb_string_take(&file->in);
     const struct rdb_string value = rdb_string_take(&file->in);
@@ -176,15 +176,15 @@ static void take_property(struct rdb_file *file, const struct rdb_room *room)
     const char one = value.first == RDB_STRING_INT ? 1 : '1';
     if (file->in.bad || !slice_equal(value.bytes, slice_of(&one, 1))) return;
     if (slice_equal_fold(name.bytes, "aof-base") || slice_equal_fold(name.bytes, "aof-preamble"))
-        refuse_aof(file, "it is the base or the RDB preamble of an append-only file");
+        reject_aof(file, "it is the base or the RDB preamble of an append-only file");
 }
 
-static void take_function(struct rdb_file *file, const struct rdb_room *room)
+static void read_function(struct rdb_file *file, const struct rdb_room *room)
 {
     const uint8_t *begin = file->in.at;
-    pass(&file->in, "s", room);
+    skip(&file->in, "s", room);
     if (file->functions == NULL || file->in.bad) return;
-    buf_u8(file->functions, NOTE_FUNCTION);
+    buf_u8(file->functions, OPCODE_FUNCTION);
     buf_append(file->functions, begin, (uint64_t)(file->in.at - begin));
 }
 
@@ -196,38 +196,40 @@ static void check_trailer(struct rdb_file *file)
         is_mark = rest.data[i] != 0 && strchr("0123456789abcdef", rest.data[i]) != NULL;
     if (rest.size == 0 || is_mark) return;
     file->wrong = "unknown data follows its end; make a new copy of the file";
-    if (has_commands(rest)) refuse_aof(file, "it is an append-only file with an RDB preamble");
+    if (has_commands(rest)) reject_aof(file, "it is an append-only file with an RDB preamble");
 }
 
-/* 0 and what is below are in the past, too. */
+/* Zero and negative times are in the past; they must not mean "never". */
 static uint64_t expiry_of(int64_t unix_ms)
 {
     return unix_ms > 0 ? (uint64_t)unix_ms : 1;
 }
 
-/* False: @code is no note. */
-static bool take_note(struct rdb_file *file, uint8_t code, const struct rdb_room *room,
-                      struct rdb_entry *entry)
+/* Returns false if @code is not an opcode, or is the EOF opcode. */
+static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_room *room,
+                        struct rdb_entry *entry)
 {
     struct reader *in = &file->in;
     switch (code) {
-    case NOTE_EXTRA: pass(in, file->version >= RDB_VERSION_VALKEY ? "s(ll)" : "(4m)", room); break;
-    case NOTE_SLOT: pass(in, "lll", room); break;
-    case NOTE_FUNCTION: take_function(file, room); break;
-    case NOTE_MODULE: pass(in, "lm", room); break;
-    case NOTE_IDLE: pass(in, "l", room); break;
-    case NOTE_FREQUENCY: pass(in, "1", room); break;
-    case NOTE_PROPERTY: take_property(file, room); break;
-    case NOTE_SIZES: pass(in, "ll", room); break;
-    case NOTE_EXPIRY_MS: entry->expiry_ms = expiry_of((int64_t)reader_u64(in)); break;
-    case NOTE_EXPIRY_S: entry->expiry_ms = expiry_of((int64_t)reader_u32(in) * 1000); break;
-    case NOTE_DATABASE: file->database = rdb_length(in); break;
+    case OPCODE_EXTRA:
+        skip(in, file->version >= RDB_VERSION_VALKEY ? "s(ll)" : "(4m)", room);
+        break;
+    case OPCODE_SLOT_INFO: skip(in, "lll", room); break;
+    case OPCODE_FUNCTION: read_function(file, room); break;
+    case OPCODE_MODULE_AUX: skip(in, "lm", room); break;
+    case OPCODE_IDLE: skip(in, "l", room); break;
+    case OPCODE_FREQ: skip(in, "1", room); break;
+    case OPCODE_AUX: read_aux_field(file, room); break;
+    case OPCODE_RESIZEDB: skip(in, "ll", room); break;
+    case OPCODE_EXPIRETIME_MS: entry->expiry_ms = expiry_of((int64_t)reader_u64(in)); break;
+    case OPCODE_EXPIRETIME: entry->expiry_ms = expiry_of((int64_t)reader_u32(in) * 1000); break;
+    case OPCODE_SELECTDB: file->database = rdb_length(in); break;
     default: return false;
     }
     return true;
 }
 
-static void take_key(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry)
+static void read_key(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry)
 {
     const char *layout = rdb_format_of(&entry->value)->body;
     if (layout == NULL) {
@@ -237,7 +239,7 @@ static void take_key(struct rdb_file *file, const struct rdb_room *room, struct 
     struct rdb_string key = rdb_string_take(&file->in);
     if (rdb_string_unpack(&key, room, room->name, file->digits) != RDB_OK) file->in.bad = true;
     const uint8_t *begin = file->in.at;
-    pass(&file->in, layout, room);
+    skip(&file->in, layout, room);
     entry->key = key.bytes;
     entry->value.body = slice_of(begin, (uint64_t)(file->in.at - begin));
 }
@@ -248,14 +250,14 @@ bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rd
     if (file->wrong != NULL) return false;
     do {
         entry->value.code = reader_u8(&file->in);
-    } while (!file->in.bad && take_note(file, entry->value.code, room, entry));
+    } while (!file->in.bad && read_opcode(file, entry->value.code, room, entry));
     if (file->is_aof) return false;
-    if (entry->value.code != NOTE_END) {
-        take_key(file, room, entry);
+    if (entry->value.code != OPCODE_EOF) {
+        read_key(file, room, entry);
     } else if (file->version >= VERSION_CHECKSUM) {
         file->checksum = reader_u64(&file->in);
     }
     if (file->in.bad) file->wrong = "it is truncated or corrupt";
-    if (file->wrong == NULL && entry->value.code == NOTE_END) check_trailer(file);
-    return file->wrong == NULL && entry->value.code != NOTE_END;
+    if (file->wrong == NULL && entry->value.code == OPCODE_EOF) check_trailer(file);
+    return file->wrong == NULL && entry->value.code != OPCODE_EOF;
 }

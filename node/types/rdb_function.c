@@ -3,8 +3,8 @@
 #include "node/types/rdb_inner.h"
 
 #define CODE_FUNCTION 245u
-#define CODE_FUNCTION_EARLY 246u /* of candidates for Redis 7.0 */
-#define VERSION 10u              /* Redis 7.0 */
+#define CODE_FUNCTION_PRE_GA 246u /* Used by Redis 7.0 release candidates. */
+#define VERSION 10u               /* Redis 7.0 */
 #define FOOTER_SIZE 10u
 
 static const struct rdb_room no_room;
@@ -40,8 +40,8 @@ bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *r
     if (functions->error != NULL || functions->in.at == functions->in.end) return false;
     const uint8_t kind = reader_u8(&functions->in);
     if (kind != CODE_FUNCTION) {
-        functions->error = kind == CODE_FUNCTION_EARLY ? "ERR Pre-GA function format not supported"
-                                                       : "ERR given type is not a function";
+        functions->error = kind == CODE_FUNCTION_PRE_GA ? "ERR Pre-GA function format not supported"
+                                                        : "ERR given type is not a function";
         return false;
     }
     struct rdb_string string = rdb_string_take(&functions->in);

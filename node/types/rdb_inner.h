@@ -35,7 +35,7 @@ struct rdb_format {
     enum key_type type;
     enum rdb_pack_kind pack; /* Format of the strings in the body. */
     const char *foreign;
-    uint32_t edition; /* Stream encoding. */
+    uint32_t stream_encoding;
 };
 /* Returns a format without a body if the code is unknown. */
 const struct rdb_format *rdb_format_of(const struct rdb_value *value);

@@ -43,7 +43,7 @@ static struct slice zipmap_entry(struct reader *in, bool is_value)
 
 static struct slice ziplist_entry(struct reader *in, char *digits)
 {
-    (void)zip_size(in); /* For walks from the end. */
+    (void)zip_size(in); /* Previous entry's size, for reverse iteration. */
     const uint32_t tag = reader_u8(in);
     if (tag < 0x40) return reader_bytes(in, tag);
     if (tag < 0x80) return reader_bytes(in, (tag & 0x3F) << 8 | reader_u8(in));
@@ -75,15 +75,17 @@ static struct slice listpack_data(struct reader *in, char *digits)
     return rdb_pack_number(reader_bytes(in, number_sizes[tag - 0xF1]), digits);
 }
 
-/* The size behind an entry has seven bits a byte, the highest first. Some, such as 16383, get a zero in front. */
+/* The backlen after an entry has seven bits per byte, most significant first. Some sizes, such as 16383, have a
+ * leading zero byte. */
 static struct slice listpack_entry(struct reader *in, char *digits)
 {
     const uint8_t *begin = in->at;
     const struct slice entry = listpack_data(in, digits);
     const uint64_t size = (uint64_t)(in->at - begin);
-    uint64_t told = 0;
-    for (uint32_t i = 0; i < 5 && told < size; i++) told = told << 7 | (reader_u8(in) & 0x7Fu);
-    return told == size ? entry : malformed(in);
+    uint64_t backlen = 0;
+    for (uint32_t i = 0; i < 5 && backlen < size; i++)
+        backlen = backlen << 7 | (reader_u8(in) & 0x7Fu);
+    return backlen == size ? entry : malformed(in);
 }
 
 static void check_count(struct rdb_pack *pack)

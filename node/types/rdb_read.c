@@ -1,12 +1,12 @@
-/* rdb_read.c - the elements of a value, whatever its encoding. */
+/* rdb_read.c - reads the elements of a value in any encoding. */
 #include "node/types/rdb_inner.h"
 
 #include <math.h>
 
 #include "node/types/score.h"
 
-#define LZF_RATIO_MAX 88u /* Three bytes stand for 264 at most. */
-#define CODE_VALKEY 22u   /* From here on Valkey has codes of its own. */
+#define LZF_RATIO_MAX 88u /* Three bytes expand to at most 264. */
+#define CODE_VALKEY 22u   /* Valkey's own type codes start here. */
 enum { NODE_PLAIN = 1, NODE_PACKED };
 
 /* ---- encodings ------------------------------------------------------------------------------------------ */
@@ -113,7 +113,8 @@ struct rdb_string rdb_string_take(struct reader *in)
     return string;
 }
 
-/* One run of LZF behind @out, which is to have @size bytes: literal bytes, or a repetition that may overlap itself. */
+/* Appends one LZF run to @out, whose final size is @size: literal bytes, or a back-reference that may overlap
+ * itself. */
 static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
 {
     const uint32_t tag = reader_u8(in);
@@ -135,18 +136,18 @@ static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
 }
 
 /* liblzf decompresses in one call, which would block the event loop on a large value. */
-static bool lzf_unpack(const struct rdb_string *string, const struct rdb_room *room,
-                       struct buf *out)
+static bool lzf_decompress(const struct rdb_string *string, const struct rdb_room *room,
+                           struct buf *out)
 {
     struct reader in = reader_of(string->bytes);
-    uint64_t told_size = 0;
+    uint64_t reported_size = 0;
     out->size = 0;
     (void)buf_reserve_exact(out, string->size + 1);
     while (in.at != in.end) {
         if (!lzf_run(&in, out, string->size)) return false;
-        if (out->size - told_size < RDB_STEP_SIZE && in.at != in.end) continue;
-        rdb_work(room, out->size - told_size);
-        told_size = out->size;
+        if (out->size - reported_size < RDB_STEP_SIZE && in.at != in.end) continue;
+        rdb_work(room, out->size - reported_size);
+        reported_size = out->size;
     }
     return out->size == string->size;
 }
@@ -158,7 +159,7 @@ enum rdb_status rdb_string_unpack(struct rdb_string *string, const struct rdb_ro
     if (string->first != RDB_STRING_LZF) return RDB_OK;
     if (string->size > string->bytes.size * LZF_RATIO_MAX) return RDB_BAD;
     if (string->size > room->size_max) return RDB_TOO_LONG;
-    if (!lzf_unpack(string, room, buf)) return RDB_BAD;
+    if (!lzf_decompress(string, room, buf)) return RDB_BAD;
     string->bytes = buf_slice(buf);
     return RDB_OK;
 }
@@ -187,7 +188,7 @@ static double score_of(struct slice text)
     return score_parse(text, &score) ? score : (double)NAN;
 }
 
-static double take_score(struct reader *in)
+static double read_score(struct reader *in)
 {
     const uint8_t size = reader_u8(in);
     if (size < RDB_SCORE_NAN) return score_of(reader_bytes(in, size));
@@ -195,13 +196,13 @@ static double take_score(struct reader *in)
     return size == RDB_SCORE_HIGHEST ? HUGE_VAL : -HUGE_VAL;
 }
 
-static void take_plain(struct rdb_reader *reader, char part, char *digits, struct element *element)
+static void read_plain(struct rdb_reader *reader, char part, char *digits, struct element *element)
 {
     uint64_t number = 0;
     switch (part) {
     case 'n': element->name = rdb_take_string(reader, reader->room->name, digits); break;
     case 'v': element->value = rdb_take_string(reader, reader->room->value, digits); break;
-    case 't': element->score = take_score(&reader->in); break;
+    case 't': element->score = read_score(&reader->in); break;
     case 'f':
         number = reader_u64(&reader->in);
         memcpy(&element->score, &number, sizeof number);
@@ -216,7 +217,7 @@ static void take_plain(struct rdb_reader *reader, char part, char *digits, struc
     }
 }
 
-static void take_packed(struct rdb_reader *reader, char part, char *digits, struct element *element)
+static void read_packed(struct rdb_reader *reader, char part, char *digits, struct element *element)
 {
     const struct slice text = rdb_pack_next(&reader->pack, digits);
     int64_t number = 0;
@@ -244,8 +245,9 @@ void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
     reader->left = strchr(format->body, '(') != NULL ? rdb_length(&reader->in) : 1;
 }
 
-/* Whether a pack comes next. The newest lists say so for each node: a large element has one of its own. */
-static bool take_node(struct rdb_reader *reader)
+/* Returns whether a pack comes next. The newest list encoding flags each node, because a large element is stored as
+ * a plain node. */
+static bool read_node_kind(struct rdb_reader *reader)
 {
     if (reader->format->body[1] != 'l') return reader->format->pack != RDB_PACK_NONE;
     const uint64_t node = rdb_length(&reader->in);
@@ -253,13 +255,13 @@ static bool take_node(struct rdb_reader *reader)
     return node == NODE_PACKED;
 }
 
-/* Goes to the next element, which is in reader.pack if that has more. */
+/* Advances to the next element, which is in reader.pack unless the pack is exhausted. */
 static bool advance(struct rdb_reader *reader)
 {
     while (rdb_is_sound(reader) && !rdb_pack_has_more(&reader->pack)) {
         if (reader->left == 0) return false;
         reader->left--;
-        if (!take_node(reader)) break;
+        if (!read_node_kind(reader)) break;
         const struct slice bytes = rdb_take_string(reader, reader->room->value, reader->digits[0]);
         reader->pack = rdb_pack_of(reader->format->pack, bytes);
         rdb_work(reader->room, 0); /* Any number of packs may be empty. */
@@ -274,7 +276,7 @@ bool rdb_read(struct rdb_reader *reader, struct element *element)
     const bool is_packed = rdb_pack_has_more(&reader->pack);
     const char *parts = reader->format->element;
     for (uint32_t i = 0; parts[i] != 0; i++) {
-        (is_packed ? take_packed : take_plain)(reader, parts[i], reader->digits[i], element);
+        (is_packed ? read_packed : read_plain)(reader, parts[i], reader->digits[i], element);
     }
     if (isnan(element->score) || element->expiry_ms > INT64_MAX) reader->in.bad = true;
     reader->count++;

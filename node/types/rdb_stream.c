@@ -7,11 +7,12 @@ enum { CODE_PLAIN = 19, VERSION_PLAIN = 10 };     /* Redis 7.0 */
 enum { CODE_GROUPED = 21, VERSION_GROUPED = 11 }; /* Redis 7.2 */
 
 #define PACK_COUNT 100u
-/* Each entry gets the fields of its pack. Redis puts a hundred into one; a forged one could fill the disk. */
+/* Limits how much a pack may expand. Each entry gets a copy of its pack's field names. Redis puts 100 entries in a
+ * pack, but a forged pack could fill the disk. */
 #define GROWTH_MAX 256u
 
-/* One in rdb_stream.index. */
-struct indexed {
+/* An item of rdb_stream.index. */
+struct pending_entry {
     struct stream_id id;
     int64_t time_ms;
     uint64_t count;
@@ -24,29 +25,29 @@ static bool fail(struct rdb_stream *stream, enum rdb_status status)
     return false;
 }
 
-static uint32_t edition_of(const struct rdb_stream *stream)
+static uint32_t encoding_of(const struct rdb_stream *stream)
 {
-    return stream->reader->format->edition;
+    return stream->reader->format->stream_encoding;
 }
 
 bool rdb_stream_is_old(const struct rdb_reader *reader)
 {
-    return reader->format->edition == RDB_STREAM_5_0;
+    return reader->format->stream_encoding == RDB_STREAM_5_0;
 }
 
-static struct stream_id take_id(struct reader *in)
+static struct stream_id read_id(struct reader *in)
 {
     const uint64_t ms = rdb_length(in);
     return (struct stream_id){ms, rdb_length(in)};
 }
 
-static struct stream_id take_raw_id(struct reader *in)
+static struct stream_id read_raw_id(struct reader *in)
 {
     const uint64_t ms = __builtin_bswap64(reader_u64(in));
     return (struct stream_id){ms, __builtin_bswap64(reader_u64(in))};
 }
 
-static struct slice take_name(struct rdb_reader *reader)
+static struct slice read_name(struct rdb_reader *reader)
 {
     return rdb_take_string(reader, reader->room->name, reader->digits[0]);
 }
@@ -64,17 +65,17 @@ static uint64_t pack_number(struct rdb_reader *reader)
 static void begin_pack(struct rdb_stream *stream)
 {
     struct rdb_reader *reader = stream->reader;
-    struct reader base = reader_of(take_name(reader));
+    struct reader base = reader_of(read_name(reader));
     reader->left--;
     if (!rdb_is_sound(reader)) return;
-    stream->base = take_raw_id(&base);
+    stream->base = read_raw_id(&base);
     if (base.bad || base.at != base.end) reader->in.bad = true;
     const struct slice bytes = rdb_take_string(reader, reader->room->value, reader->digits[0]);
     if (!rdb_is_sound(reader)) return;
     reader->pack = rdb_pack_of(RDB_LISTPACK, bytes);
     stream->size_left = bytes.size * GROWTH_MAX;
     stream->live_left = pack_number(reader);
-    (void)pack_number(reader); /* Deleted ones say so themselves. */
+    (void)pack_number(reader); /* Deleted count; each entry has its own flag. */
     stream->field_count = pack_number(reader);
     stream->fields = reader->pack;
     for (uint64_t i = 0; i < stream->field_count && rdb_is_sound(reader); i++)
@@ -83,39 +84,39 @@ static void begin_pack(struct rdb_stream *stream)
     rdb_work(reader->room, 0);
 }
 
-/* Its fields and values, into room.name. */
-static bool take_fields(struct rdb_stream *stream, bool has_own)
+/* Encodes the entry's fields and values into room.name. */
+static bool read_fields(struct rdb_stream *stream, bool has_own_fields)
 {
     struct rdb_reader *reader = stream->reader;
     struct buf *value = reader->room->name;
     struct rdb_pack fields = stream->fields;
-    const uint64_t count = has_own ? pack_number(reader) : stream->field_count;
+    const uint64_t count = has_own_fields ? pack_number(reader) : stream->field_count;
     if (count == 0 || count > UINT32_MAX) return fail(stream, RDB_BAD);
     value->size = 0;
     stream_put_count(value, 2 * count);
     for (uint64_t i = 0; i < 2 * count && rdb_is_sound(reader); i++) {
-        const struct slice string = rdb_pack_next(has_own || i % 2 == 1 ? &reader->pack : &fields,
-                                                  reader->digits[1]);
+        const struct slice string = rdb_pack_next(
+            has_own_fields || i % 2 == 1 ? &reader->pack : &fields, reader->digits[1]);
         if (value->size + string.size > reader->room->size_max) return fail(stream, RDB_TOO_LONG);
         rdb_work(reader->room, string.size);
         stream_put_string(value, string);
     }
     if (value->size > stream->size_left ||
-        pack_number(reader) != (has_own ? 2 * count + 4 : count + 3))
+        pack_number(reader) != (has_own_fields ? 2 * count + 4 : count + 3))
         return fail(stream, RDB_BAD);
     stream->size_left -= value->size;
     return rdb_is_sound(reader);
 }
 
-/* False: it is deleted, or malformed. */
-static bool take_entry(struct rdb_stream *stream, struct rdb_stream_item *item)
+/* Returns false if the entry is deleted or malformed. */
+static bool read_entry(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct rdb_reader *reader = stream->reader;
     const uint64_t flags = pack_number(reader);
     struct stream_id id = stream->base;
     id.ms += pack_number(reader);
     id.sequence += pack_number(reader);
-    if (!take_fields(stream, (flags & FLAG_SAME_FIELDS) == 0) || (flags & FLAG_DELETED) != 0)
+    if (!read_fields(stream, (flags & FLAG_SAME_FIELDS) == 0) || (flags & FLAG_DELETED) != 0)
         return false;
     if (stream->live_left == 0 || stream_id_compare(id, stream->top) <= 0)
         return fail(stream, RDB_BAD);
@@ -126,14 +127,14 @@ static bool take_entry(struct rdb_stream *stream, struct rdb_stream_item *item)
     return true;
 }
 
-static bool take_head(struct rdb_stream *stream, struct rdb_stream_item *item)
+static bool read_head(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct reader *in = &stream->reader->in;
     const uint64_t count = rdb_length(in);
-    *item = (struct rdb_stream_item){.kind = RDB_STREAM_HEAD, .id = take_id(in), .count = count};
-    if (edition_of(stream) >= RDB_STREAM_7_0) {
-        (void)take_id(in); /* That of the first entry. */
-        item->deleted = take_id(in);
+    *item = (struct rdb_stream_item){.kind = RDB_STREAM_HEAD, .id = read_id(in), .count = count};
+    if (encoding_of(stream) >= RDB_STREAM_7_0) {
+        (void)read_id(in); /* The id of the first entry. */
+        item->deleted = read_id(in);
         item->count = rdb_length(in);
     }
     stream->has_head = true;
@@ -147,21 +148,21 @@ static bool take_head(struct rdb_stream *stream, struct rdb_stream_item *item)
 
 /* ---- groups ---------------------------------------------------------------------------------------------- */
 
-static bool take_group(struct rdb_stream *stream, struct rdb_stream_item *item)
+static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct rdb_reader *reader = stream->reader;
     struct reader *in = &reader->in;
     struct stream_id before = {0};
-    *item = (struct rdb_stream_item){.kind = RDB_STREAM_GROUP, .bytes = take_name(reader)};
-    item->id = take_id(in);
-    item->count = edition_of(stream) >= RDB_STREAM_7_0 ? rdb_length(in)
-                                                       : (uint64_t)STREAM_READ_UNKNOWN;
+    *item = (struct rdb_stream_item){.kind = RDB_STREAM_GROUP, .bytes = read_name(reader)};
+    item->id = read_id(in);
+    item->count = encoding_of(stream) >= RDB_STREAM_7_0 ? rdb_length(in)
+                                                        : (uint64_t)STREAM_READ_UNKNOWN;
     stream->groups_left--;
     stream->is_in_group = true;
     stream->index->size = 0;
     stream->unowned_count = rdb_length(in);
     for (uint64_t i = 0; i < stream->unowned_count && rdb_is_sound(reader); i++) {
-        struct indexed pending = {.id = take_raw_id(in)};
+        struct pending_entry pending = {.id = read_raw_id(in)};
         pending.time_ms = (int64_t)reader_u64(in);
         pending.count = rdb_length(in);
         if (i > 0 && stream_id_compare(pending.id, before) <= 0) return fail(stream, RDB_BAD);
@@ -173,23 +174,23 @@ static bool take_group(struct rdb_stream *stream, struct rdb_stream_item *item)
     return true;
 }
 
-static bool take_consumer(struct rdb_stream *stream, struct rdb_stream_item *item)
+static bool read_consumer(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct reader *in = &stream->reader->in;
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_CONSUMER,
-                                     .bytes = take_name(stream->reader)};
+                                     .bytes = read_name(stream->reader)};
     item->time_ms = (int64_t)reader_u64(in);
-    item->active_ms = edition_of(stream) >= RDB_STREAM_7_2 ? (int64_t)reader_u64(in)
-                                                           : item->time_ms;
+    item->active_ms = encoding_of(stream) >= RDB_STREAM_7_2 ? (int64_t)reader_u64(in)
+                                                            : item->time_ms;
     stream->consumers_left--;
     stream->owned_left = rdb_length(in);
     return true;
 }
 
-static bool take_pending(struct rdb_stream *stream, struct rdb_stream_item *item)
+static bool read_pending(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    const struct stream_id id = take_raw_id(&stream->reader->in);
-    struct indexed pending;
+    const struct stream_id id = read_raw_id(&stream->reader->in);
+    struct pending_entry pending;
     stream->owned_left--;
     for (uint64_t low = 0, end = stream->index->size / sizeof pending; low < end;) {
         const uint64_t middle = low + (end - low) / 2;
@@ -212,42 +213,42 @@ static bool take_pending(struct rdb_stream *stream, struct rdb_stream_item *item
     return fail(stream, RDB_BAD);
 }
 
-/* Redis 8.8 lists the entries that were given back to the group. */
+/* Redis 8.8 lists the pending entries that were released to the group. */
 static void end_group(struct rdb_stream *stream)
 {
     stream->is_in_group = false;
-    if (edition_of(stream) >= RDB_STREAM_8_8 && rdb_length(&stream->reader->in) != 0)
+    if (encoding_of(stream) >= RDB_STREAM_8_8 && rdb_length(&stream->reader->in) != 0)
         (void)fail(stream, RDB_FOREIGN);
     if (stream->unowned_count != 0) (void)fail(stream, RDB_BAD);
 }
 
-/* Redis 8.6 has two options for idempotent producers, those themselves, and two counters. */
+/* Redis 8.6 stores two options for idempotent producers, the producers, and two counters. */
 static void end_stream(struct rdb_stream *stream)
 {
     stream->is_over = true;
-    for (uint32_t i = 0; i < 5 && edition_of(stream) >= RDB_STREAM_8_6; i++) {
+    for (uint32_t i = 0; i < 5 && encoding_of(stream) >= RDB_STREAM_8_6; i++) {
         if (rdb_length(&stream->reader->in) != 0 && i == 2) (void)fail(stream, RDB_FOREIGN);
     }
 }
 
-/* False: this step has no item. */
+/* Returns false if this step produced no item. */
 static bool step(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
     struct rdb_reader *reader = stream->reader;
     if (!stream->has_head) {
-        if (rdb_pack_has_more(&reader->pack)) return take_entry(stream, item);
+        if (rdb_pack_has_more(&reader->pack)) return read_entry(stream, item);
         if (stream->live_left != 0) return fail(stream, RDB_BAD);
-        if (reader->left == 0) return take_head(stream, item);
+        if (reader->left == 0) return read_head(stream, item);
         begin_pack(stream);
         return false;
     }
-    if (stream->owned_left > 0) return take_pending(stream, item);
-    if (stream->consumers_left > 0) return take_consumer(stream, item);
+    if (stream->owned_left > 0) return read_pending(stream, item);
+    if (stream->consumers_left > 0) return read_consumer(stream, item);
     if (stream->is_in_group) {
         end_group(stream);
         return false;
     }
-    if (stream->groups_left > 0) return take_group(stream, item);
+    if (stream->groups_left > 0) return read_group(stream, item);
     end_stream(stream);
     return false;
 }
@@ -271,7 +272,7 @@ void rdb_stream_put_groups(const struct rdb_reader *reader, struct slice groups,
 
 /* ---- writing --------------------------------------------------------------------------------------------- */
 
-/* The item from @begin on is whole: its size follows, as rdb_pack.c reads it. */
+/* Appends the backlen of the listpack item that starts at @begin, as rdb_pack.c reads it. */
 static void end_item(struct rdb_stream_writer *writer, uint64_t begin)
 {
     const uint64_t size = writer->pack->size - begin;
@@ -297,7 +298,7 @@ static void put_number(struct rdb_stream_writer *writer, uint64_t number)
     end_item(writer, begin);
 }
 
-/* In the shortest form: Redis reckons with that when it passes over one. */
+/* Uses the shortest encoding, which Redis assumes when it skips an item. */
 static void put_text(struct rdb_stream_writer *writer, struct slice text)
 {
     const uint64_t begin = writer->pack->size;
@@ -314,7 +315,7 @@ static void put_text(struct rdb_stream_writer *writer, struct slice text)
     end_item(writer, begin);
 }
 
-/* It has no fields of its own: each entry names its. */
+/* Starts a pack without master fields: each entry lists its own. */
 static void open_pack(struct rdb_stream_writer *writer, struct stream_id id)
 {
     writer->pack_left = writer->left < PACK_COUNT ? writer->left : PACK_COUNT;

@@ -1,4 +1,3 @@
-/* score.c - see score.h. */
 #include "node/types/score.h"
 
 #include <ctype.h>
@@ -31,9 +30,9 @@ static enum reading read_double(struct slice text, double *score)
     errno = 0;
     *score = strtod(copy, &end);
     if (*end != 0 || isnan(*score)) return READ_NO_NUMBER;
-    const bool is_beyond = errno == ERANGE && (isinf(*score) || *score == 0);
+    const bool is_out_of_range = errno == ERANGE && (isinf(*score) || *score == 0);
     const bool is_bare = text.size > 0 && !isspace(text.data[0]) && end == copy + text.size;
-    return is_bare && !is_beyond ? READ_STRICTLY : READ_LOOSELY;
+    return is_bare && !is_out_of_range ? READ_STRICTLY : READ_LOOSELY;
 }
 
 bool score_parse(struct slice text, double *score)

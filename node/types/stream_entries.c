@@ -27,7 +27,7 @@ void stream_entries_change(const struct entries *stream, enum metadata_event eve
     if (!stream_entries_exist(stream)) collection_raw_begin(stream->collection);
 }
 
-/* One byte more is the least key above it. */
+/* Also writes a trailing zero byte: including it gives the key's immediate successor. */
 static struct slice key_of(uint8_t key[KEY_SIZE + 1], struct stream_id id)
 {
     key[0] = ELEMENT_ENTRY;
@@ -57,7 +57,7 @@ struct collection_raw_walk *stream_entries_walk(const struct entries *stream, st
     return collection_raw_walk(stream->collection, span, limit, flags, count);
 }
 
-/* No key of another size lies in the section. */
+/* All keys in the entry section have KEY_SIZE bytes. */
 bool stream_entries_next(struct collection_raw_walk *walk, struct stream_entries_entry *entry)
 {
     struct collection_pair pair;
@@ -72,7 +72,7 @@ struct stream_id stream_entries_edge(const struct entries *stream, uint32_t flag
     struct stream_entries_entry entry = {0};
     (void)stream_entries_next(stream_entries_walk(stream, (struct stream_id){0}, STREAM_ID_MAX, 1,
                                                   flags | WALK_NAMES, NULL),
-                              &entry); /* Without one it stays 0-0. */
+                              &entry); /* The id stays 0-0 if the stream is empty. */
     return entry.id;
 }
 

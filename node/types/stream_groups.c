@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#define NUMBERED_SIZE 9u /* of a section and a number */
+#define NUMBERED_SIZE 9u /* A section byte and a number. */
 #define ID_KEY_SIZE (NUMBERED_SIZE + STREAM_ID_SIZE)
 #define SHORT_SIZE 64u
 
@@ -20,7 +20,7 @@ static struct slice numbered_key(struct key *key, uint8_t section, uint64_t numb
     return slice_of(key->bytes, NUMBERED_SIZE);
 }
 
-/* One byte more is the least key above it. */
+/* Also writes a trailing zero byte: including it gives the key's immediate successor. */
 static struct slice id_key(struct key *key, uint8_t section, uint64_t number, struct stream_id id)
 {
     (void)numbered_key(key, section, number);
@@ -61,7 +61,8 @@ static void check_name(struct eval *eval, struct slice name)
     task_abort(eval);
 }
 
-/* The next pair of @walk: its value has @size bytes, and @rest is its key but for @skip bytes. */
+/* Reads the next pair of @walk. The value must have @size bytes. @rest receives the key without its first @skip
+ * bytes. */
 static bool next_record(const struct entries *stream, struct collection_raw_walk *walk,
                         uint64_t skip, struct slice *rest, void *value, uint64_t size)
 {
@@ -130,16 +131,16 @@ bool stream_groups_next(const struct entries *stream, struct collection_raw_walk
     return next_record(stream, walk, 1, &group->name, &group->is, sizeof group->is);
 }
 
-/* ---- how far a group has come ---------------------------------------------------------------------------- */
+/* ---- group progress and lag -------------------------------------------------------------------------------- */
 
-/* XDEL took an entry from @id on. */
+/* Returns whether XDEL deleted an entry at or after @id. */
 static bool has_hole_from(struct stream_id id, struct stream_id deleted)
 {
     return !stream_id_is_zero(deleted) && stream_id_compare(id, deleted) <= 0;
 }
 
-/* Of a stream that has entries. One that is there needs no search. */
-static bool is_before_all(const struct entries *stream, struct stream_id id)
+/* The stream must not be empty. If @id exists, the search for the first entry is skipped. */
+static bool is_before_first_entry(const struct entries *stream, struct stream_id id)
 {
     return !stream_entries_get(stream, id, NULL) &&
            stream_id_compare(id, stream_entries_edge(stream, 0)) < 0;
@@ -166,7 +167,7 @@ void stream_groups_advance(struct group *group, struct stream_id id, struct stre
 {
     int64_t *count = &group->is.read_count;
     if (*count != STREAM_READ_UNKNOWN && !has_hole_from(group->is.last, deleted) &&
-        !(is_first && is_before_all(group->stream, group->is.last))) {
+        !(is_first && is_before_first_entry(group->stream, group->is.last))) {
         *count = (int64_t)((uint64_t)*count + 1);
     } else if (group->stream->metadata->added_count > 0) {
         *count = stream_groups_place_of(group->stream, id);

@@ -1,28 +1,27 @@
-/* zrange.c - see zrange.h. */
 #include "node/types/zrange.h"
 
 #include <math.h>
 
 #include "node/types/score.h"
 
-static bool take_mark(struct slice *text, uint8_t mark)
+static bool consume_prefix(struct slice *text, uint8_t prefix)
 {
-    if (text->size == 0 || text->data[0] != mark) return false;
+    if (text->size == 0 || text->data[0] != prefix) return false;
     *text = slice_of(text->data + 1, text->size - 1);
     return true;
 }
 
 static bool parse_end(enum zrange_by by, struct slice text, bool is_max, struct zrange_end *end)
 {
-    const bool is_open = by != ZRANGE_BY_RANK && take_mark(&text, '(');
-    end->is_behind = is_max != is_open;
+    const bool is_open = by != ZRANGE_BY_RANK && consume_prefix(&text, '(');
+    end->is_after = is_max != is_open;
     if (by == ZRANGE_BY_RANK) return slice_int64(text, &end->rank);
     if (by == ZRANGE_BY_SCORE) return score_parse_bound(text, &end->score);
-    if (is_open || take_mark(&text, '[')) {
+    if (is_open || consume_prefix(&text, '[')) {
         end->name = text;
         return true;
     }
-    /* "-" is the place before the empty name. */
+    /* "-" is the position before the empty name. */
     *end = (struct zrange_end){.name = slice_text(""), .is_last = slice_equal_fold(text, "+")};
     return end->is_last || slice_equal_fold(text, "-");
 }
@@ -41,20 +40,20 @@ struct zrange zrange_parse(struct eval *eval, enum zrange_by by, struct slice mi
     return range;
 }
 
-/* ---- how many members come before an end ---------------------------------------------------------------- */
+/* ---- counting the members before a bound ------------------------------------------------------------------- */
 
 static uint64_t before_rank(const struct collection *zset, const struct zrange_end *end)
 {
     const int64_t count = (int64_t)collection_count(zset);
     const int64_t rank = end->rank < 0 ? end->rank + count : end->rank;
     if (rank < 0) return 0;
-    return (uint64_t)(rank < count ? rank + end->is_behind : count);
+    return (uint64_t)(rank < count ? rank + end->is_after : count);
 }
 
 static uint64_t before_score(struct collection *zset, const struct zrange_end *end)
 {
-    if (end->is_behind && end->score == HUGE_VAL) return collection_count(zset);
-    const double score = end->is_behind ? nextafter(end->score, HUGE_VAL) : end->score;
+    if (end->is_after && end->score == HUGE_VAL) return collection_count(zset);
+    const double score = end->is_after ? nextafter(end->score, HUGE_VAL) : end->score;
     return collection_rank(zset, score, slice_text(""));
 }
 
@@ -65,7 +64,7 @@ static uint64_t before_name_of_any_score(struct collection *zset, const struct z
     while (low < high) {
         const uint64_t middle = low + (high - low) / 2;
         const int order = slice_compare(collection_at(zset, middle).name, end->name);
-        if (order < 0 || (order == 0 && end->is_behind)) {
+        if (order < 0 || (order == 0 && end->is_after)) {
             low = middle + 1;
         } else {
             high = middle;
@@ -82,8 +81,8 @@ static uint64_t before_name(struct collection *zset, const struct zrange_end *en
     if (score != collection_at(zset, count - 1).score || end->name.size > ELEMENT_NAME_SIZE_MAX) {
         return before_name_of_any_score(zset, end);
     }
-    const bool passes_one = end->is_behind && collection_has(zset, end->name, NULL);
-    return collection_rank(zset, score, end->name) + passes_one;
+    const bool skips_match = end->is_after && collection_has(zset, end->name, NULL);
+    return collection_rank(zset, score, end->name) + skips_match;
 }
 
 static uint64_t before(struct collection *zset, enum zrange_by by, const struct zrange_end *end)

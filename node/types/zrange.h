@@ -11,8 +11,8 @@ struct zrange_end {
     int64_t rank; /* Negative ranks count from the end. */
     double score;
     struct slice name;
-    bool is_behind; /* The position is after a member with exactly this rank, score or name. */
-    bool is_last;   /* The position is after every name. */
+    bool is_after; /* The position is after a member with exactly this rank, score or name. */
+    bool is_last;  /* The position is after every name. */
 };
 
 struct zrange {

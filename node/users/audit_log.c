@@ -9,7 +9,7 @@
 #include "raft/peer.h"
 #include "storage/base/json.h"
 
-#define TEXT_SIZE_MAX 1100u /* of one string: any rule fits */
+#define TEXT_SIZE_MAX 1100u /* Limit per string; any ACL rule fits. */
 
 /* Starts a record in @out. The record is printable ASCII, so no text can end the line or control a terminal. */
 static struct json begin(struct core *core, const struct session *session, const char *event,

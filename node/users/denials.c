@@ -1,9 +1,9 @@
 #include "node/users/denials.h"
 
-#define TOGETHER_MS 60000u
+#define GROUPING_MS 60000u
 #define TEXT_SIZE_MAX 256u
 
-static void forget_last(struct denials *denials)
+static void drop_oldest(struct denials *denials)
 {
     struct denial *last = &denials->list[--denials->count];
     buf_close(&last->object);
@@ -13,7 +13,7 @@ static void forget_last(struct denials *denials)
 
 void denials_clear(struct denials *denials)
 {
-    while (denials->count > 0) forget_last(denials);
+    while (denials->count > 0) drop_oldest(denials);
 }
 
 const char *denials_word(enum denial_reason reason)
@@ -30,15 +30,16 @@ struct denial *denials_add(struct denials *denials, enum denial_reason reason, c
     if (name.size > TEXT_SIZE_MAX) name.size = TEXT_SIZE_MAX;
     denials->totals[reason]++;
     for (; at < denials->count; at++) {
-        const struct denial *one = &denials->list[at];
-        if (one->reason == reason && wall_ms - one->first_ms < TOGETHER_MS &&
-            strcmp(one->context, context) == 0 && slice_equal(buf_slice(&one->object), object) &&
-            slice_equal(buf_slice(&one->name), name)) {
+        const struct denial *entry = &denials->list[at];
+        if (entry->reason == reason && wall_ms - entry->first_ms < GROUPING_MS &&
+            strcmp(entry->context, context) == 0 &&
+            slice_equal(buf_slice(&entry->object), object) &&
+            slice_equal(buf_slice(&entry->name), name)) {
             break;
         }
     }
     if (at == denials->count) {
-        if (denials->count == DENIALS_MAX) forget_last(denials);
+        if (denials->count == DENIALS_MAX) drop_oldest(denials);
         at = denials->count++;
         denials->list[at] = (struct denial){
             .reason = reason, .context = context, .id = denials->next_id++, .first_ms = wall_ms};

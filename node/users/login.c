@@ -12,17 +12,17 @@
 static void set_unauthenticated(struct core *core, struct login *login, bool is_unauthenticated)
 {
     struct logins *logins = &core->logins;
-    uint32_t *of_host = &logins->unauthenticated_of[login->host % LOGIN_SLOTS];
+    uint32_t *host_count = &logins->unauthenticated_of[login->host % LOGIN_SLOTS];
     if (is_unauthenticated != list_empty(&login->unauthenticated)) return;
     if (is_unauthenticated) {
         list_append(&logins->unauthenticated, &login->unauthenticated);
-        login->unauthenticated_ms = 0; /* The next tick knows the time. */
+        login->unauthenticated_ms = 0; /* The next tick sets the time. */
         logins->unauthenticated_count++;
-        ++*of_host;
+        ++*host_count;
     } else {
         list_remove(&login->unauthenticated);
         logins->unauthenticated_count--;
-        --*of_host;
+        --*host_count;
     }
 }
 
@@ -35,7 +35,7 @@ void login_open(struct core *core, struct session *session)
                                 port != NULL ? (uint64_t)(port - session->address) : 0, core->seed);
     list_init(&login->unauthenticated);
     session->login = login;
-    (void)login_resolve(core, session); /* default is never gone. */
+    (void)login_resolve(core, session); /* The default user cannot be deleted. */
 }
 
 void login_close(struct core *core, struct session *session)
@@ -64,32 +64,32 @@ static void set_name(struct login *login, struct slice name)
     memcpy(login->name, name.data, name.size);
 }
 
-static void choose(struct login *login, const struct user *user, enum login_way way)
+static void set_user(struct login *login, const struct user *user, enum login_way way)
 {
     set_name(login, slice_text(user != NULL ? user->name : USER_DEFAULT));
     mem_free(login->claim);
     login->claim = NULL;
     login->way = way;
     login->is_chosen = user != NULL;
-    login->born = user != NULL ? user->born : 0;
+    login->created_version = user != NULL ? user->created_version : 0;
     login->is_configured = user != NULL && user->is_configured;
 }
 
 void login_set(struct core *core, struct session *session, const struct user *user,
                enum login_way way)
 {
-    choose(session->login, user, way);
-    (void)login_resolve(core, session); /* It is there. */
+    set_user(session->login, user, way);
+    (void)login_resolve(core, session); /* The user exists. */
 }
 
 bool login_is_open(const struct core *core, const struct session *session, const struct user *user)
 {
     const struct config *config = core->config;
-    /* Who is named by its certificate must not gain by the loss of its user. */
+    /* A client identified by a certificate must not gain permissions when its user is deleted. */
     if (!user->is_nopass || session->certified != NULL) return false;
     if (config->insecure || session_is_proxy(session)) return true;
     if (session->is_tls && config->tls_auth_clients == CONFIG_CERTIFY_YES) return true;
-    /* Not by its address: a proxy on this machine makes everybody come from loopback. */
+    /* The listener decides, not the client's address: behind a local proxy, every client connects from loopback. */
     const enum config_listener listener = config_listener_for(
         config, session->face == CORE_FACE_CLUSTER, session->is_tls);
     return (config->public_listeners >> listener & 1) == 0;
@@ -101,11 +101,11 @@ const struct user *login_find_enabled(const struct core *core, const char *name)
     return user != NULL && user->is_on ? user : NULL;
 }
 
-static void choose_certified(struct core *core, struct session *session)
+static void authenticate_certificate(struct core *core, struct session *session)
 {
     const struct user *user = login_find_enabled(core, session->certified);
     if (user == NULL || session->login->is_delayed) return;
-    choose(session->login, user, LOGIN_PROVEN);
+    set_user(session->login, user, LOGIN_PROVEN);
     audit_log_login(core, session, slice_text(user->name), "certificate", "ok");
 }
 
@@ -116,10 +116,10 @@ void login_claim(struct session *session, const struct password *password)
     session->login->is_told = false;
 }
 
-static void redeem(struct login *login, const struct user *user)
+static void verify_claim(struct login *login, const struct user *user)
 {
     for (uint32_t i = 0; login->claim != NULL && i < user->password_count; i++) {
-        if (password_equal(login->claim, &user->passwords[i])) choose(login, user, LOGIN_PROVEN);
+        if (password_equal(login->claim, &user->passwords[i])) set_user(login, user, LOGIN_PROVEN);
     }
 }
 
@@ -127,21 +127,22 @@ bool login_resolve(struct core *core, struct session *session)
 {
     struct login *login = session->login;
     const bool is_proxy = session_is_proxy(session);
-    if (!login->is_chosen && session->certified != NULL) choose_certified(core, session);
+    if (!login->is_chosen && session->certified != NULL) authenticate_certificate(core, session);
     const struct slice name = slice_text(login_name(session));
     const struct user *user = is_proxy ? users_find_logged(&core->users, name)
                                        : users_find(&core->users, name);
     if (login->own != NULL) user = login->own;
-    const bool is_same = user != NULL && user->born == login->born &&
+    const bool is_same = user != NULL && user->created_version == login->created_version &&
                          (!login->is_chosen || user->is_configured == login->is_configured);
-    if (is_same) redeem(login, user);
-    const bool holds = is_same && user->is_on &&
-                       (login->way == LOGIN_PROVEN || login_is_open(core, session, user));
-    session->user = holds ? user : NULL;
-    login->rules_hash = holds ? user->rules_hash : 0;
-    session->is_unrestricted = holds && user->is_unrestricted;
+    if (is_same) verify_claim(login, user);
+    const bool is_authenticated = is_same && user->is_on &&
+                                  (login->way == LOGIN_PROVEN ||
+                                   login_is_open(core, session, user));
+    session->user = is_authenticated ? user : NULL;
+    login->rules_hash = is_authenticated ? user->rules_hash : 0;
+    session->is_unrestricted = is_authenticated && user->is_unrestricted;
     login->is_told = false;
-    set_unauthenticated(core, login, !holds && !is_proxy);
+    set_unauthenticated(core, login, !is_authenticated && !is_proxy);
     return is_same || !login->is_chosen;
 }
 
@@ -152,7 +153,7 @@ void login_encode(const struct session *session, struct buf *out)
     if (user == NULL) buf_text(&rules, "off");
     if (user != NULL && user->is_configured) rules_describe(user, false, &rules);
     buf_u8(out, (uint8_t)session->login->way);
-    buf_u64(out, session->login->born);
+    buf_u64(out, session->login->created_version);
     buf_sized(out, slice_text(login_name(session)));
     buf_sized(out, slice_text(session->address));
     buf_sized(out, buf_slice(&rules));
@@ -163,18 +164,18 @@ void login_encode(const struct session *session, struct buf *out)
     buf_close(&claim);
 }
 
-/* Our options close a door that those of the proxy's node leave open. */
-static void note_open_member(struct core *core, const struct session *proxy)
+/* Logs a warning if the origin node allows access without a password and this node does not. */
+static void warn_open_member(struct core *core, const struct session *proxy)
 {
     char text[ERR_MESSAGE_SIZE];
     const struct login *login = proxy->login;
     if (proxy->user == NULL || login->way != LOGIN_NOPASS || login->name != NULL ||
         users_are_open(&core->users))
         return;
-    const bool is_said = login_warning(core, text);
+    const bool was_warned = login_warning(core, text);
     core->logins.open_member = proxy->origin_node;
     core->logins.open_until_ms = core->now_ms + OPEN_MEMBER_MS;
-    if (!is_said && login_warning(core, text))
+    if (!was_warned && login_warning(core, text))
         logger_write(core, CONFIG_WARN, "member_open", "%s", text);
 }
 
@@ -192,7 +193,7 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
 {
     struct login *login = proxy->login;
     const uint8_t way = reader_u8(reader);
-    const uint64_t born = reader_u64(reader);
+    const uint64_t created_version = reader_u64(reader);
     const struct slice name = reader_sized(reader);
     const struct slice address = reader_sized(reader);
     const struct slice rules = reader_sized(reader);
@@ -205,12 +206,12 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     user_destroy(login->own);
     login->own = own;
     login->way = (enum login_way)way;
-    login->born = born;
+    login->created_version = created_version;
     set_name(login, name);
     login_claim(proxy, password_parse(claim, &password) ? &password : NULL);
     (void)snprintf(proxy->address, sizeof proxy->address, "%.*s", (int)address.size,
                    (const char *)address.data);
-    (void)login_resolve(core, proxy); /* Its origin closes the connection. */
-    note_open_member(core, proxy);
+    (void)login_resolve(core, proxy); /* The origin node closes the connection. */
+    warn_open_member(core, proxy);
     return true;
 }

@@ -4,8 +4,8 @@
  * A session starts as the default user without a password, which is valid as long as that user requires none. A proxy
  * session (node/cluster/proxy.h) receives its client's login and looks the user up among the leader's users:
  *
- *     u8 way    u64 born    u32 size, name    u32 size, address    u32 size, rules of a user from the origin's options
- *     u32 size, claimed password hash */
+ *     u8 way    u64 created_version    u32 size, name    u32 size, address
+ *     u32 size, rules of a user from the origin's options    u32 size, claimed password hash */
 #ifndef KV_USERS_LOGIN_H
 #define KV_USERS_LOGIN_H
 
@@ -25,8 +25,9 @@ enum login_way {
 struct login {
     struct session *session;
     enum login_way way;
-    char *name;    /* NULL: the default user. */
-    uint64_t born; /* user.born, which distinguishes a re-created user of the same name. */
+    char *name; /* NULL: the default user. */
+    uint64_t
+        created_version; /* user.created_version, which distinguishes a re-created user of the same name. */
     bool is_configured;
     bool is_told;           /* The login has been sent to the leader in this epoch. */
     bool is_chosen;         /* The user was chosen by AUTH or by a certificate. */
@@ -34,8 +35,8 @@ struct login {
     struct user *own;       /* For a proxy: a user defined in the origin node's options. */
     uint64_t rules_hash;    /* Copied from session.user, which is freed when it changes; 0: none. */
     uint64_t host;          /* Hash of the client's address without the port. */
-    struct list unauthenticated; /* In logins.strangers while unauthenticated. */
-    uint64_t unauthenticated_ms; /* When the session was added to logins.strangers. */
+    struct list unauthenticated; /* Link in logins.unauthenticated. */
+    uint64_t unauthenticated_ms; /* When the session was added to that list. */
     bool has_barrier;      /* The session's input holds a barrier (node/commands/barrier.h). */
     bool is_delayed;       /* The certificate does not count until the barrier has run. */
     struct buf held_reply; /* The reply to an ACL change, sent after the barrier. */

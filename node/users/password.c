@@ -6,27 +6,27 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define ARGON_HEAD "$argon2id$v=19$m=19456,t=2,p=1$"
+#define ARGON_PREFIX "$argon2id$v=19$m=19456,t=2,p=1$"
 #define BASE64 sodium_base64_VARIANT_ORIGINAL_NO_PADDING
-#define SALT_LETTERS 22u
-#define HASH_LETTERS 43u
+#define SALT_CHARS 22u
+#define HASH_CHARS 43u
 
-STATIC_CHECK(PASSWORD_HASH_KIB == 19456 && PASSWORD_HASH_PASSES == 2, "ARGON_HEAD names them");
+STATIC_CHECK(PASSWORD_HASH_KIB == 19456 && PASSWORD_HASH_PASSES == 2, "ARGON_PREFIX names them");
 STATIC_CHECK(PASSWORD_HASH_SIZE == crypto_hash_sha256_BYTES, "both kinds fit");
 
 /* ---- as text ---------------------------------------------------------------------------------------------- */
 
-static bool from_base64(const char *text, size_t letters, uint8_t *bytes, size_t size)
+static bool from_base64(const char *text, size_t chars, uint8_t *bytes, size_t size)
 {
     size_t got = 0;
-    return sodium_base642bin(bytes, size, text, letters, NULL, &got, NULL, BASE64) == 0 &&
+    return sodium_base642bin(bytes, size, text, chars, NULL, &got, NULL, BASE64) == 0 &&
            got == size;
 }
 
 bool password_parse(struct slice text, struct password *password)
 {
     const char *at = (const char *)text.data;
-    const size_t head = sizeof ARGON_HEAD - 1;
+    const size_t head = sizeof ARGON_PREFIX - 1;
     *password = (struct password){.is_argon = text.size != 2 * PASSWORD_HASH_SIZE};
     if (!password->is_argon) {
         for (uint64_t i = 0; i < text.size; i++) {
@@ -35,11 +35,10 @@ bool password_parse(struct slice text, struct password *password)
         return sodium_hex2bin(password->hash, PASSWORD_HASH_SIZE, at, text.size, NULL, NULL,
                               NULL) == 0;
     }
-    if (text.size != head + SALT_LETTERS + 1 + HASH_LETTERS) return false;
-    return memcmp(at, ARGON_HEAD, head) == 0 && at[head + SALT_LETTERS] == '$' &&
-           from_base64(at + head, SALT_LETTERS, password->salt, PASSWORD_SALT_SIZE) &&
-           from_base64(at + head + SALT_LETTERS + 1, HASH_LETTERS, password->hash,
-                       PASSWORD_HASH_SIZE);
+    if (text.size != head + SALT_CHARS + 1 + HASH_CHARS) return false;
+    return memcmp(at, ARGON_PREFIX, head) == 0 && at[head + SALT_CHARS] == '$' &&
+           from_base64(at + head, SALT_CHARS, password->salt, PASSWORD_SALT_SIZE) &&
+           from_base64(at + head + SALT_CHARS + 1, HASH_CHARS, password->hash, PASSWORD_HASH_SIZE);
 }
 
 void password_print(const struct password *password, struct buf *out)
@@ -49,7 +48,7 @@ void password_print(const struct password *password, struct buf *out)
         buf_text(out, sodium_bin2hex(text, sizeof text, password->hash, PASSWORD_HASH_SIZE));
         return;
     }
-    buf_text(out, ARGON_HEAD);
+    buf_text(out, ARGON_PREFIX);
     buf_text(out, sodium_bin2base64(text, sizeof text, password->salt, PASSWORD_SALT_SIZE, BASE64));
     buf_u8(out, '$');
     buf_text(out, sodium_bin2base64(text, sizeof text, password->hash, PASSWORD_HASH_SIZE, BASE64));
@@ -68,19 +67,19 @@ bool password_equal(const struct password *a, const struct password *b)
 
 void password_wipe(struct slice plain)
 {
-    /* Arguments are borrowed from the input of a session, which is ours. */
+    /* Arguments point into the session's input buffer, which is writable. */
     void *bytes = NULL;
     memcpy(&bytes, &plain.data, sizeof bytes);
     if (plain.size > 0) sodium_memzero(bytes, plain.size);
 }
 
-/* ---- what rests on the secret of this process ------------------------------------------------------------- */
+/* ---- hashes keyed with the per-process secret -------------------------------------------------------------- */
 
 enum purpose { FOR_RANDOM, FOR_SALT, FOR_PROOF };
 
-/* BLAKE2b. For each purpose @head has one size. */
-static void keyed(const struct passwords *passwords, uint8_t purpose, struct slice head,
-                  struct slice text, uint8_t *out, size_t size)
+/* Keyed BLAKE2b. @head has a fixed size for each @purpose. */
+static void keyed_hash(const struct passwords *passwords, uint8_t purpose, struct slice head,
+                       struct slice text, uint8_t *out, size_t size)
 {
     crypto_generichash_state state;
     CHECK(crypto_generichash_init(&state, passwords->key, sizeof passwords->key, size) == 0);
@@ -107,20 +106,21 @@ void passwords_random(struct passwords *passwords, uint8_t *bytes, uint64_t size
     uint8_t seed[randombytes_SEEDBYTES];
     uint8_t count[8];
     put_u64(count, ++passwords->random_count);
-    keyed(passwords, FOR_RANDOM, slice_of(count, sizeof count), slice_text(""), seed, sizeof seed);
+    keyed_hash(passwords, FOR_RANDOM, slice_of(count, sizeof count), slice_text(""), seed,
+               sizeof seed);
     randombytes_buf_deterministic(bytes, size, seed);
 }
 
 void passwords_salt(const struct passwords *passwords, struct slice name, uint8_t *salt)
 {
-    keyed(passwords, FOR_SALT, slice_text(""), name, salt, PASSWORD_SALT_SIZE);
+    keyed_hash(passwords, FOR_SALT, slice_text(""), name, salt, PASSWORD_SALT_SIZE);
 }
 
-static void prove(const struct passwords *passwords, const uint8_t *salt, struct slice plain,
-                  uint8_t *proof)
+static void compute_proof(const struct passwords *passwords, const uint8_t *salt,
+                          struct slice plain, uint8_t *proof)
 {
-    keyed(passwords, FOR_PROOF, slice_of(salt, PASSWORD_SALT_SIZE), plain, proof,
-          PASSWORD_PROOF_SIZE);
+    keyed_hash(passwords, FOR_PROOF, slice_of(salt, PASSWORD_SALT_SIZE), plain, proof,
+               PASSWORD_PROOF_SIZE);
 }
 
 bool passwords_recognise(const struct passwords *passwords, const struct password *password,
@@ -131,7 +131,7 @@ bool passwords_recognise(const struct passwords *passwords, const struct passwor
         password_sha256(plain, &given);
         return password_equal(password, &given);
     }
-    prove(passwords, password->salt, plain, given.proof);
+    compute_proof(passwords, password->salt, plain, given.proof);
     return password->has_proof &&
            sodium_memcmp(password->proof, given.proof, PASSWORD_PROOF_SIZE) == 0;
 }
@@ -147,7 +147,7 @@ static struct password_job *find_job(struct passwords *passwords, const uint8_t 
     return NULL;
 }
 
-/* The one whose result nobody has asked for the longest. NULL: the queue is full. */
+/* Returns an unused job, or a finished one that was not polled recently. Returns NULL if the queue is full. */
 static struct password_job *spare_job(struct passwords *passwords)
 {
     struct password_job *spare = NULL;
@@ -166,7 +166,7 @@ static struct password_job *spare_job(struct passwords *passwords)
 enum passwords_state passwords_hash(struct passwords *passwords, struct slice plain,
                                     uint64_t now_ms, struct password *password)
 {
-    prove(passwords, password->salt, plain, password->proof);
+    compute_proof(passwords, password->salt, plain, password->proof);
     struct password_job *job = find_job(passwords, password->proof);
     if (job == NULL) {
         job = spare_job(passwords);

@@ -7,14 +7,14 @@
 #include "storage/base/mem.h"
 
 #define SYNTAX "Syntax error"
-#define SHOWN_MAX 64u /* of a rule, in a message */
+#define SHOWN_MAX 64u /* Bytes of a rule quoted in an error message. */
 
-/* A user in the making. Functions that give a text give NULL, or why the rule is wrong. */
-struct maker {
+/* A user under construction. Functions that return a string return NULL on success, or why the rule is invalid. */
+struct builder {
     const struct rules_words *words;
     struct user *user;
-    bool is_lenient;     /* Any command may be named. */
-    bool is_in_brackets; /* Rules are for the last selector. */
+    bool is_lenient;   /* Unknown command names are accepted. */
+    bool is_in_parens; /* Rules apply to the last selector. */
 };
 
 static const char *const categories[] = {
@@ -50,7 +50,7 @@ static bool has_blank(struct slice text)
     return false;
 }
 
-static struct slice behind(struct slice text, uint64_t size)
+static struct slice skip_bytes(struct slice text, uint64_t size)
 {
     return slice_of(text.data + size, text.size - size);
 }
@@ -65,11 +65,11 @@ const char *rules_name_refusal(struct slice name)
 
 bool rules_next(struct slice *rest, struct slice *word)
 {
-    while (rest->size > 0 && is_blank(rest->data[0])) *rest = behind(*rest, 1);
+    while (rest->size > 0 && is_blank(rest->data[0])) *rest = skip_bytes(*rest, 1);
     if (rest->size == 0) return false;
     *word = slice_of(rest->data, 0);
     while (word->size < rest->size && !is_blank(rest->data[word->size])) word->size++;
-    *rest = behind(*rest, word->size);
+    *rest = skip_bytes(*rest, word->size);
     return true;
 }
 
@@ -85,8 +85,8 @@ static void add_rule(struct buf *rules, const char *sign, struct slice text)
     buf_u8(rules, ' ');
 }
 
-/* @rule lies in @rules. */
-static void cut_rule(struct buf *rules, struct slice rule)
+/* @rule must point into @rules. */
+static void remove_rule(struct buf *rules, struct slice rule)
 {
     const uint64_t at = (uint64_t)(rule.data - rules->data);
     rules->size -= rule.size + 1;
@@ -95,7 +95,7 @@ static void cut_rule(struct buf *rules, struct slice rule)
 
 /* ---- keys and channels ------------------------------------------------------------------------------------ */
 
-/* ~text, %R~text, &text. It grants nothing if it is malformed. */
+/* Parses ~text, %R~text or &text. A malformed pattern grants nothing. */
 static struct user_pattern pattern_of(struct slice rule)
 {
     struct user_pattern pattern = {.grants = USER_BOTH};
@@ -107,14 +107,14 @@ static struct user_pattern pattern_of(struct slice rule)
         }
         if (at == rule.size || rule.data[at] != '~') return (struct user_pattern){0};
     }
-    pattern.text = behind(rule, at + 1);
+    pattern.text = skip_bytes(rule, at + 1);
     at = 0;
     while (at < pattern.text.size && memchr("*?[\\", pattern.text.data[at], 4) == NULL) at++;
     pattern.is_prefix = at + 1 == pattern.text.size && pattern.text.data[at] == '*';
     return pattern;
 }
 
-static bool is_everything(const struct buf *rules)
+static bool allows_all(const struct buf *rules)
 {
     return rules->size == 3 && rules->data[1] == '*';
 }
@@ -128,7 +128,7 @@ static const char *add_pattern(struct buf *rules, struct slice rule)
     if (pattern.grants == 0) return SYNTAX;
     if (pattern.text.size > PATTERN_SIZE_MAX) return "A pattern must not exceed 1024 bytes";
     const bool is_star = slice_equal(pattern.text, slice_text("*"));
-    if (is_everything(rules) && !(is_star && pattern.grants == USER_BOTH)) {
+    if (allows_all(rules) && !(is_star && pattern.grants == USER_BOTH)) {
         return is_channel ? "Adding a pattern after the * pattern (or the 'allchannels' flag) is "
                             "not valid and does not have any effect. Try 'resetchannels' to start "
                             "with an empty list of channels"
@@ -142,7 +142,7 @@ static const char *add_pattern(struct buf *rules, struct slice rule)
         if (!slice_equal(other.text, pattern.text)) continue;
         if ((other.grants & pattern.grants) == pattern.grants) return NULL;
         pattern.grants |= other.grants;
-        cut_rule(rules, word);
+        remove_rule(rules, word);
         break;
     }
     if (is_star && pattern.grants == USER_BOTH) rules->size = 0;
@@ -163,12 +163,12 @@ static struct user_pattern *compile_patterns(const struct buf *rules, uint32_t *
 
 /* ---- commands --------------------------------------------------------------------------------------------- */
 
-/* Sets or clears the bits of what @name, in small letters, stands for. False: for nothing that is known. */
-static bool mark(const struct rules_words *words, struct slice name, bool is_allowed,
-                 uint64_t *bits)
+/* Sets or clears the bits of the commands that the lowercase @name selects. Returns false if @name is unknown. */
+static bool set_command_bits(const struct rules_words *words, struct slice name, bool is_allowed,
+                             uint64_t *bits)
 {
     const bool is_all = slice_equal(name, slice_text("@all"));
-    const uint32_t category = name.data[0] == '@' ? rules_category_bit(behind(name, 1)) : 0;
+    const uint32_t category = name.data[0] == '@' ? rules_category_bit(skip_bytes(name, 1)) : 0;
     bool is_known = category != 0;
     for (uint32_t at = 0; at < words->count; at++) {
         const struct rules_word *word = &words->list[at];
@@ -184,27 +184,27 @@ static bool mark(const struct rules_words *words, struct slice name, bool is_all
     return is_known;
 }
 
-static const char *add_command(struct maker *maker, struct user_selector *selector,
+static const char *add_command(struct builder *builder, struct user_selector *selector,
                                struct slice rule)
 {
-    uint8_t small[SHOWN_MAX];
+    uint8_t lowercase[SHOWN_MAX];
     struct buf *rules = &selector->command_rules;
     const bool is_allowed = rule.data[0] == '+';
     const char *unknown = "Unknown command or category name in ACL";
-    if (rule.size < 2 || rule.size > sizeof small) return unknown;
+    if (rule.size < 2 || rule.size > sizeof lowercase) return unknown;
     for (uint64_t i = 1; i < rule.size; i++) {
         const uint8_t byte = rule.data[i];
-        small[i - 1] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
+        lowercase[i - 1] = byte >= 'A' && byte <= 'Z' ? (uint8_t)(byte + 32) : byte;
     }
-    const struct slice name = slice_of(small, rule.size - 1);
-    const bool is_known = mark(maker->words, name, is_allowed, selector->commands);
-    if (!is_known && !maker->is_lenient && !maker->words->missing(name)) return unknown;
+    const struct slice name = slice_of(lowercase, rule.size - 1);
+    const bool is_known = set_command_bits(builder->words, name, is_allowed, selector->commands);
+    if (!is_known && !builder->is_lenient && !builder->words->missing(name)) return unknown;
     if (slice_equal(name, slice_text("@all"))) rules->size = 0;
-    /* An earlier rule for the same has no effect any more. */
+    /* This rule supersedes an earlier rule for the same name. */
     struct slice word;
     for (struct slice rest = buf_slice(rules); rules_next(&rest, &word);) {
-        if (!slice_equal(behind(word, 1), name)) continue;
-        cut_rule(rules, word);
+        if (!slice_equal(skip_bytes(word, 1), name)) continue;
+        remove_rule(rules, word);
         break;
     }
     add_rule(rules, is_allowed ? "+" : "-", name);
@@ -213,14 +213,14 @@ static const char *add_command(struct maker *maker, struct user_selector *select
 
 /* ---- selectors -------------------------------------------------------------------------------------------- */
 
-/* Rules of Valkey. To ignore them would grant more than they say. */
+/* Valkey's per-database rules. Ignoring them would grant more permissions than intended. */
 static bool limits_databases(struct slice rule)
 {
     return slice_equal_fold(rule, "resetdbs") ||
            (rule.size >= 3 && slice_equal_fold(slice_of(rule.data, 3), "db="));
 }
 
-static const char *apply_to_selector(struct maker *maker, struct user_selector *selector,
+static const char *apply_to_selector(struct builder *builder, struct user_selector *selector,
                                      struct slice rule)
 {
     static const char *const aliases[][2] = {{"allkeys", "~*"},
@@ -234,7 +234,7 @@ static const char *apply_to_selector(struct maker *maker, struct user_selector *
     const uint8_t sign = rule.data[0];
     if (sign == '~' || sign == '%') return add_pattern(&selector->key_rules, rule);
     if (sign == '&') return add_pattern(&selector->channel_rules, rule);
-    if (sign == '+' || sign == '-') return add_command(maker, selector, rule);
+    if (sign == '+' || sign == '-') return add_command(builder, selector, rule);
     if (slice_equal_fold(rule, "resetkeys")) {
         selector->key_rules.size = 0;
     } else if (slice_equal_fold(rule, "resetchannels")) {
@@ -242,7 +242,7 @@ static const char *apply_to_selector(struct maker *maker, struct user_selector *
     } else if (limits_databases(rule)) {
         return "Users cannot be limited to some databases here: remove db= and resetdbs, and "
                "limit the user by key patterns";
-    } else if (!slice_equal_fold(rule, "alldbs")) { /* Valkey writes it; it is always so here. */
+    } else if (!slice_equal_fold(rule, "alldbs")) { /* A no-op that Valkey writes. */
         return SYNTAX;
     }
     return NULL;
@@ -253,30 +253,30 @@ static void add_selector(struct user *user)
     buf_text(&user->selectors[user->selector_count++].command_rules, "-@all ");
 }
 
-static void cut_selectors(struct user *user, uint32_t count)
+static void truncate_selectors(struct user *user, uint32_t count)
 {
     while (user->selector_count > count)
         user_selector_close(&user->selectors[--user->selector_count]);
 }
 
-/* All or a part of "(rule rule)". */
-static const char *apply_in_brackets(struct maker *maker, struct slice text)
+/* Applies a selector, "(rule rule)", or a fragment of one. */
+static const char *apply_in_parens(struct builder *builder, struct slice text)
 {
-    struct user *user = maker->user;
-    if (!maker->is_in_brackets) {
+    struct user *user = builder->user;
+    if (!builder->is_in_parens) {
         if (user->selector_count == USER_SELECTORS_MAX) return "A user has at most 7 selectors";
         add_selector(user);
-        text = behind(text, 1);
+        text = skip_bytes(text, 1);
     }
-    maker->is_in_brackets = text.size == 0 || text.data[text.size - 1] != ')';
-    if (!maker->is_in_brackets) text.size--;
-    const char *wrong = NULL;
-    for (struct slice rule; wrong == NULL && rules_next(&text, &rule);) {
-        /* It would end the selector when the rules are read again. */
+    builder->is_in_parens = text.size == 0 || text.data[text.size - 1] != ')';
+    if (!builder->is_in_parens) text.size--;
+    const char *error = NULL;
+    for (struct slice rule; error == NULL && rules_next(&text, &rule);) {
+        /* The ')' would end the selector when the stored rules are parsed again. */
         if (rule.data[rule.size - 1] == ')') return SYNTAX;
-        wrong = apply_to_selector(maker, &user->selectors[user->selector_count - 1], rule);
+        error = apply_to_selector(builder, &user->selectors[user->selector_count - 1], rule);
     }
-    return wrong;
+    return error;
 }
 
 /* ---- the user --------------------------------------------------------------------------------------------- */
@@ -287,8 +287,8 @@ static const char *apply_password(struct user *user, struct slice rule)
     const uint8_t sign = rule.data[0];
     if (rule.size > RULES_PASSWORD_SIZE_MAX + 1) return "A password must not exceed 1024 bytes";
     if (sign == '>' || sign == '<') {
-        password_sha256(behind(rule, 1), &password);
-    } else if (!password_parse(behind(rule, 1), &password)) {
+        password_sha256(skip_bytes(rule, 1), &password);
+    } else if (!password_parse(skip_bytes(rule, 1), &password)) {
         return "The password hash must be exactly 64 characters and contain only lowercase "
                "hexadecimal characters";
     }
@@ -306,11 +306,11 @@ static const char *apply_password(struct user *user, struct slice rule)
     return NULL;
 }
 
-static const char *apply(struct maker *maker, struct slice rule)
+static const char *apply(struct builder *builder, struct slice rule)
 {
-    struct user *user = maker->user;
+    struct user *user = builder->user;
     if (rule.size == 0) return NULL;
-    if (maker->is_in_brackets || rule.data[0] == '(') return apply_in_brackets(maker, rule);
+    if (builder->is_in_parens || rule.data[0] == '(') return apply_in_parens(builder, rule);
     if (rules_is_secret(rule)) return apply_password(user, rule);
     if (slice_equal_fold(rule, "on") || slice_equal_fold(rule, "off")) {
         user->is_on = slice_equal_fold(rule, "on");
@@ -318,35 +318,35 @@ static const char *apply(struct maker *maker, struct slice rule)
         user->is_nopass = slice_equal_fold(rule, "nopass");
         user->password_count = 0;
     } else if (slice_equal_fold(rule, "clearselectors")) {
-        cut_selectors(user, 1);
+        truncate_selectors(user, 1);
     } else if (slice_equal_fold(rule, "reset")) {
         user->is_on = user->is_nopass = false;
         user->password_count = 0;
-        cut_selectors(user, 0);
+        truncate_selectors(user, 0);
         add_selector(user);
     } else if (!slice_equal_fold(rule, "sanitize-payload") &&
                !slice_equal_fold(rule, "skip-sanitize-payload")) {
-        /* Those two stand in the files that Redis writes, and concern its RESTORE. */
-        return apply_to_selector(maker, &user->selectors[0], rule);
+        /* Redis writes these two flags to ACL files; they affect only its RESTORE. */
+        return apply_to_selector(builder, &user->selectors[0], rule);
     }
     return NULL;
 }
 
-/* Begins with what @text describes. False: nonsense. */
-static bool begin(struct maker *maker, struct slice name, struct slice text)
+/* Creates the user from the stored rules in @text. Returns false if they are malformed. */
+static bool begin(struct builder *builder, struct slice name, struct slice text)
 {
-    bool is_fine = true;
-    maker->user = mem_zero(sizeof *maker->user);
-    memcpy(maker->user->name, name.data, name.size);
-    add_selector(maker->user);
-    maker->is_lenient = true;
-    for (struct slice rule; is_fine && rules_next(&text, &rule);)
-        is_fine = apply(maker, rule) == NULL;
-    maker->is_lenient = false;
-    return is_fine && !maker->is_in_brackets;
+    bool is_valid = true;
+    builder->user = mem_zero(sizeof *builder->user);
+    memcpy(builder->user->name, name.data, name.size);
+    add_selector(builder->user);
+    builder->is_lenient = true;
+    for (struct slice rule; is_valid && rules_next(&text, &rule);)
+        is_valid = apply(builder, rule) == NULL;
+    builder->is_lenient = false;
+    return is_valid && !builder->is_in_parens;
 }
 
-/* False: it has too many rules. */
+/* Compiles the rules. Returns false if the user has too many. */
 static bool finish(struct user *user)
 {
     const struct user_selector *root = &user->selectors[0];
@@ -357,8 +357,7 @@ static bool finish(struct user *user)
         selector->channels = compile_patterns(&selector->channel_rules, &selector->channel_count);
         count += selector->key_count + selector->channel_count;
     }
-    user->is_unrestricted = is_everything(&root->key_rules) &&
-                            is_everything(&root->channel_rules) &&
+    user->is_unrestricted = allows_all(&root->key_rules) && allows_all(&root->channel_rules) &&
                             slice_equal(buf_slice(&root->command_rules), slice_text("+@all "));
     rules_describe(user, true, &user->rules);
     user->rules_hash = hash64(user->rules.data, user->rules.size);
@@ -367,17 +366,17 @@ static bool finish(struct user *user)
 
 struct user *rules_read(const struct rules_words *words, struct slice name, struct slice text)
 {
-    struct maker maker = {.words = words};
+    struct builder builder = {.words = words};
     if (rules_name_refusal(name) != NULL || text.size > RULES_SIZE_MAX) return NULL;
-    if (begin(&maker, name, text) && finish(maker.user)) return maker.user;
-    user_destroy(maker.user);
+    if (begin(&builder, name, text) && finish(builder.user)) return builder.user;
+    user_destroy(builder.user);
     return NULL;
 }
 
-static struct user *refuse(struct maker *maker, char *message, const char *why)
+static struct user *reject(struct builder *builder, char *message, const char *why)
 {
     (void)snprintf(message, RULES_MESSAGE_SIZE, "%s", why);
-    user_destroy(maker->user);
+    user_destroy(builder->user);
     return NULL;
 }
 
@@ -386,25 +385,27 @@ struct user *rules_apply(const struct rules_words *words, struct slice name,
                          char *message)
 {
     const char *too_many = "A user must not exceed 1024 rules or 16384 bytes of rules";
-    struct maker maker = {.words = words};
+    struct builder builder = {.words = words};
     uint64_t size = 0;
     for (uint32_t i = 0; i < count; i++) size += rules[i].size;
-    if (rules_name_refusal(name) != NULL) return refuse(&maker, message, rules_name_refusal(name));
-    if (count > RULES_COUNT_MAX || size > RULES_SIZE_MAX) return refuse(&maker, message, too_many);
-    CHECK(begin(&maker, name, before != NULL ? buf_slice(&before->rules) : slice_text("")));
+    if (rules_name_refusal(name) != NULL)
+        return reject(&builder, message, rules_name_refusal(name));
+    if (count > RULES_COUNT_MAX || size > RULES_SIZE_MAX)
+        return reject(&builder, message, too_many);
+    CHECK(begin(&builder, name, before != NULL ? buf_slice(&before->rules) : slice_text("")));
     for (uint32_t i = 0; i < count; i++) {
         char text[RULES_MESSAGE_SIZE];
-        const char *wrong = apply(&maker, rules[i]);
-        if (wrong == NULL) continue;
+        const char *error = apply(&builder, rules[i]);
+        if (error == NULL) continue;
         const struct slice shown = rules_is_secret(rules[i]) ? slice_text("(password)") : rules[i];
         (void)snprintf(text, sizeof text, "Error in ACL SETUSER modifier '%.*s': %s",
                        (int)(shown.size < SHOWN_MAX ? shown.size : SHOWN_MAX),
-                       (const char *)shown.data, wrong);
-        return refuse(&maker, message, text);
+                       (const char *)shown.data, error);
+        return reject(&builder, message, text);
     }
-    if (maker.is_in_brackets)
-        return refuse(&maker, message, "Unmatched parenthesis in acl selector");
-    return finish(maker.user) ? maker.user : refuse(&maker, message, too_many);
+    if (builder.is_in_parens)
+        return reject(&builder, message, "Unmatched parenthesis in acl selector");
+    return finish(builder.user) ? builder.user : reject(&builder, message, too_many);
 }
 
 void rules_describe(const struct user *user, bool with_passwords, struct buf *out)
@@ -420,7 +421,7 @@ void rules_describe(const struct user *user, bool with_passwords, struct buf *ou
         const struct user_selector *selector = &user->selectors[i];
         if (i > 0) buf_text(out, " (");
         buf_append(out, selector->key_rules.data, selector->key_rules.size);
-        if (!is_everything(&selector->channel_rules)) buf_text(out, "resetchannels ");
+        if (!allows_all(&selector->channel_rules)) buf_text(out, "resetchannels ");
         buf_append(out, selector->channel_rules.data, selector->channel_rules.size);
         buf_append(out, selector->command_rules.data, selector->command_rules.size - 1);
         if (i > 0) buf_u8(out, ')');

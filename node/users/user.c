@@ -23,7 +23,7 @@ void user_destroy(struct user *user)
     mem_free(user);
 }
 
-static bool has_beginning(const struct user_pattern *pattern, struct slice text)
+static bool matches_prefix(const struct user_pattern *pattern, struct slice text)
 {
     const uint64_t size = pattern->text.size - 1;
     if (!pattern->is_prefix || text.size < size) return false;
@@ -33,7 +33,7 @@ static bool has_beginning(const struct user_pattern *pattern, struct slice text)
 static bool matches(const struct user_pattern *pattern, struct slice text, uint64_t *steps)
 {
     *steps += STEPS_PER_PATTERN;
-    return pattern->is_prefix ? has_beginning(pattern, text)
+    return pattern->is_prefix ? matches_prefix(pattern, text)
                               : glob_match_counting(pattern->text, text, steps);
 }
 
@@ -51,12 +51,12 @@ bool user_has_prefix(const struct user_selector *selector, struct slice prefix, 
 {
     for (uint32_t i = 0; i < selector->key_count; i++) {
         const struct user_pattern *pattern = &selector->keys[i];
-        if ((pattern->grants & need) == need && has_beginning(pattern, prefix)) return true;
+        if ((pattern->grants & need) == need && matches_prefix(pattern, prefix)) return true;
     }
     return false;
 }
 
-/* No key before @to lies behind those that begin with @prefix. */
+/* Returns whether no key below @to sorts after all keys that start with @prefix. */
 static bool ends_within(struct slice prefix, struct slice to)
 {
     while (prefix.size > 0 && prefix.data[prefix.size - 1] == 0xff) prefix.size--;
@@ -72,12 +72,12 @@ static bool ends_within(struct slice prefix, struct slice to)
 
 bool user_has_range(const struct user_selector *selector, struct slice from, struct slice to)
 {
-    const bool is_one = to.size == from.size + 1 && to.data[from.size] == 0 &&
-                        slice_equal(from, slice_of(to.data, from.size));
-    if (is_one) return user_has_key(selector, from, USER_READ, &(uint64_t){0});
+    const bool is_single_key = to.size == from.size + 1 && to.data[from.size] == 0 &&
+                               slice_equal(from, slice_of(to.data, from.size));
+    if (is_single_key) return user_has_key(selector, from, USER_READ, &(uint64_t){0});
     for (uint32_t i = 0; i < selector->key_count; i++) {
         const struct user_pattern *pattern = &selector->keys[i];
-        if ((pattern->grants & USER_READ) == 0 || !has_beginning(pattern, from)) continue;
+        if ((pattern->grants & USER_READ) == 0 || !matches_prefix(pattern, from)) continue;
         if (ends_within(slice_of(pattern->text.data, pattern->text.size - 1), to)) return true;
     }
     return false;

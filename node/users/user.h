@@ -38,7 +38,7 @@ struct user_selector {
 struct user {
     char name[USER_NAME_MAX + 1];
     /* The ACL version (users.h) that created the user; 0 for default and for users from this node's options. */
-    uint64_t born;
+    uint64_t created_version;
     bool is_configured; /* The user is defined in this node's options. */
     bool is_on;
     bool is_nopass;

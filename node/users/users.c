@@ -6,15 +6,15 @@
 #include "storage/base/mem.h"
 #include "storage/reserved.h"
 
-#define FAMILY_SIZE (sizeof RESERVED_USER - 1)
+#define PREFIX_SIZE (sizeof RESERVED_USER - 1)
 #define VERSION_KEY RESERVED_PREFIX "users"
 #define MAGIC 0x315352455355564bull /* "KVUSERS1" */
-#define SAVE_AGAIN_MS 1000u
+#define SAVE_RETRY_MS 1000u
 
 /* ---- tables ----------------------------------------------------------------------------------------------- */
 
-/* Of the first one whose name is not before @name. */
-static uint32_t place_of(const struct users_table *table, struct slice name)
+/* Returns the index of the first user whose name is not less than @name. */
+static uint32_t lower_bound(const struct users_table *table, struct slice name)
 {
     uint32_t low = 0;
     uint32_t high = table->count;
@@ -31,7 +31,7 @@ static uint32_t place_of(const struct users_table *table, struct slice name)
 
 static struct user *find(const struct users_table *table, struct slice name)
 {
-    const uint32_t at = place_of(table, name);
+    const uint32_t at = lower_bound(table, name);
     return at < table->count && slice_equal(slice_text(table->list[at]->name), name)
                ? table->list[at]
                : NULL;
@@ -40,7 +40,7 @@ static struct user *find(const struct users_table *table, struct slice name)
 bool users_table_add(struct users_table *table, struct user *user)
 {
     const size_t size = sizeof(struct user *);
-    const uint32_t at = place_of(table, slice_text(user->name));
+    const uint32_t at = lower_bound(table, slice_text(user->name));
     if (at < table->count && strcmp(table->list[at]->name, user->name) == 0) return false;
     if (table->count % 64 == 0) table->list = mem_resize(table->list, (table->count + 64) * size);
     memmove(table->list + at + 1, table->list + at, (table->count++ - at) * size);
@@ -95,7 +95,7 @@ const struct user *users_next(const struct users *users, const char *name)
                                   ? users_find(users, slice_text(USER_DEFAULT))
                                   : NULL;
     for (uint32_t i = 0; i < 2; i++) {
-        const uint32_t at = place_of(tables[i], slice_of(name, strlen(name) + 1));
+        const uint32_t at = lower_bound(tables[i], slice_of(name, strlen(name) + 1));
         if (at == tables[i]->count) continue;
         if (next == NULL || strcmp(tables[i]->list[at]->name, next->name) <= 0)
             next = tables[i]->list[at];
@@ -105,7 +105,7 @@ const struct user *users_next(const struct users *users, const char *name)
 
 /* ---- the file --------------------------------------------------------------------------------------------- */
 
-/* Rules that are not understood allow nothing. NULL: that is no name. */
+/* A user with unparsable rules is disabled. Returns NULL if @name is invalid. */
 static struct user *read_user(const struct users *users, struct slice name, struct slice rules)
 {
     struct user *user = rules_read(users->words, name, rules);
@@ -117,7 +117,7 @@ static bool decode(struct users *users, struct slice body)
     struct reader reader = reader_of(body);
     users->version = reader_u64(&reader);
     while (!reader.bad && reader.at != reader.end) {
-        const uint64_t born = reader_u64(&reader);
+        const uint64_t created_version = reader_u64(&reader);
         const struct slice name = reader_sized(&reader);
         const struct slice rules = reader_sized(&reader);
         struct user *user = reader.bad ? NULL : read_user(users, name, rules);
@@ -125,7 +125,7 @@ static bool decode(struct users *users, struct slice body)
             user_destroy(user);
             return false;
         }
-        user->born = born;
+        user->created_version = created_version;
     }
     return !reader.bad;
 }
@@ -150,7 +150,7 @@ enum err users_save(struct disk *disk, uint64_t version, const struct users_tabl
     sealed_begin(&bytes, MAGIC, 1);
     buf_u64(&bytes, version);
     for (uint32_t i = 0; i < table->count; i++) {
-        buf_u64(&bytes, table->list[i]->born);
+        buf_u64(&bytes, table->list[i]->created_version);
         buf_sized(&bytes, slice_text(table->list[i]->name));
         buf_sized(&bytes, buf_slice(&table->list[i]->rules));
     }
@@ -167,7 +167,7 @@ static void save(struct users *users, struct disk *disk, uint64_t now_ms)
     if (err == ERR_IO || err == ERR_READ_ONLY)
         fatal(EXIT_DISK, "file " USERS_FILE ": %s", err_name(err));
     if (err == OK) users->saved = users->version;
-    if (err != OK) users->save_ms = now_ms + SAVE_AGAIN_MS;
+    if (err != OK) users->save_ms = now_ms + SAVE_RETRY_MS;
 }
 
 /* ---- the log ---------------------------------------------------------------------------------------------- */
@@ -179,14 +179,14 @@ static uint64_t number_of(const struct keydir_entry *entry)
     return info.is_inline && info.inline_value.size == 8 ? get_u64(info.inline_value.data) : 0;
 }
 
-/* The user of @key: as it is known, when it has not changed. */
+/* Returns the user stored in @key, reusing the loaded user if its rules are unchanged. */
 static struct user *user_of(const struct users *users, struct slice key)
 {
-    const uint8_t *begin = key.data + FAMILY_SIZE;
-    const uint8_t *end = memchr(begin, 0, key.size - FAMILY_SIZE);
+    const uint8_t *begin = key.data + PREFIX_SIZE;
+    const uint8_t *end = memchr(begin, 0, key.size - PREFIX_SIZE);
     if (end == NULL) return NULL;
     const struct slice name = slice_of(begin, (uint64_t)(end - begin));
-    const struct slice rules = slice_of(end + 1, key.size - FAMILY_SIZE - name.size - 1);
+    const struct slice rules = slice_of(end + 1, key.size - PREFIX_SIZE - name.size - 1);
     struct user *user = find(&users->logged, name);
     if (user != NULL && slice_equal(buf_slice(&user->rules), rules)) return user;
     return read_user(users, name, rules);
@@ -196,13 +196,13 @@ static void load(struct users *users, const struct keydir *keys)
 {
     struct users_table table = {0};
     struct keydir_cursor cursor;
-    const struct keydir_entry *entry = keydir_seek(keys, slice_of(RESERVED_USER, FAMILY_SIZE),
+    const struct keydir_entry *entry = keydir_seek(keys, slice_of(RESERVED_USER, PREFIX_SIZE),
                                                    &cursor);
     for (; entry != NULL && reserved_is_user(keydir_info(entry).key);
          entry = keydir_next(&cursor)) {
         struct user *user = user_of(users, keydir_info(entry).key);
         if (user == NULL) continue;
-        user->born = number_of(entry);
+        user->created_version = number_of(entry);
         if (!users_table_add(&table, user) && find(&users->logged, slice_text(user->name)) != user)
             user_destroy(user);
     }
@@ -221,21 +221,22 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
         keydir_find(keys, slice_of(VERSION_KEY, sizeof VERSION_KEY - 1)));
     const bool was_ahead = users->is_ahead;
     users->is_ahead = version < users->version && !is_current;
-    const bool is_taken = !users->is_ahead && (was_ahead || version != users->version);
-    if (is_taken) {
+    const bool is_reloaded = !users->is_ahead && (was_ahead || version != users->version);
+    if (is_reloaded) {
         load(users, keys);
         users->version = version;
         users->read = (struct head_read){0};
     }
     save(users, shard->disk, now_ms);
-    return is_taken;
+    return is_reloaded;
 }
 
 bool users_have_room(const struct users *users, const struct user *before, const struct user *after)
 {
     uint64_t size = after->rules.size;
     if (before == NULL && users->logged.count >= USERS_MAX) return false;
-    if (before != NULL && size <= before->rules.size + 1) return true; /* off is a letter more */
+    /* "off" is longer than "on". */
+    if (before != NULL && size <= before->rules.size + 1) return true;
     for (uint32_t i = 0; i < users->logged.count; i++) {
         if (users->logged.list[i] != before) size += users->logged.list[i]->rules.size;
     }
@@ -255,10 +256,10 @@ void users_propose(const struct users *users, struct shard *shard, const struct 
     struct buf key = {0};
     struct keydir_cursor cursor;
     const char *name = before != NULL ? before->name : after->name;
-    buf_append(&key, RESERVED_USER, FAMILY_SIZE);
+    buf_append(&key, RESERVED_USER, PREFIX_SIZE);
     buf_append(&key, name, strlen(name) + 1);
     if (before != NULL && before != users->open) {
-        /* Its key as it is: another program may have written the rules otherwise. */
+        /* Look up the stored key: another version may have formatted the rules differently. */
         const struct keydir_entry *entry = keydir_seek(store_keys(shard->store), buf_slice(&key),
                                                        &cursor);
         CHECK(entry != NULL);
@@ -267,7 +268,8 @@ void users_propose(const struct users *users, struct shard *shard, const struct 
     }
     if (after != NULL) {
         buf_append(&key, after->rules.data, after->rules.size);
-        put_number(shard, buf_slice(&key), before != NULL ? before->born : users->version + 1);
+        put_number(shard, buf_slice(&key),
+                   before != NULL ? before->created_version : users->version + 1);
     }
     buf_close(&key);
 }

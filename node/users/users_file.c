@@ -3,9 +3,9 @@
 #include "storage/base/input.h"
 #include "storage/base/mem.h"
 
-/* Why the line is wrong, which may lie in @room; NULL: it is not. */
+/* Returns NULL on success, or why @line is invalid. The reason may point into @buffer. */
 static const char *add_line(const struct users *users, struct users_table *table, struct slice line,
-                            char *room)
+                            char *buffer)
 {
     struct slice word;
     struct slice name;
@@ -17,18 +17,18 @@ static const char *add_line(const struct users *users, struct users_table *table
     if (line.size > 0 && memmem(line.data, line.size, "\xc2\xa0", 2) != NULL)
         return "the line contains a no-break space; use a plain space";
     struct slice *rules = mem_alloc((RULES_COUNT_MAX + 1) * sizeof *rules);
-    /* A # that stands alone is no hash: a comment begins. */
+    /* A lone # starts a comment, not a password hash. */
     while (count <= RULES_COUNT_MAX && rules_next(&line, &word) &&
            !slice_equal(word, slice_text("#")))
         rules[count++] = word;
-    struct user *user = rules_apply(users->words, name, NULL, rules, count, room);
+    struct user *user = rules_apply(users->words, name, NULL, rules, count, buffer);
     mem_free(rules);
     if (user == NULL) {
-        /* The word that is no rule is often a password without its >, and this goes to the log. */
-        const bool is_unknown = strstr(room, "': Syntax error") != NULL;
+        /* An unknown rule is often a password without its >, so the logged error must not quote it. */
+        const bool is_unknown = strstr(buffer, "': Syntax error") != NULL;
         return is_unknown
                    ? "unknown rule; a password needs the prefix > and takes no quotes or spaces"
-                   : room;
+                   : buffer;
     }
     user->is_configured = true;
     if (users_table_add(table, user)) return NULL;
@@ -38,19 +38,19 @@ static const char *add_line(const struct users *users, struct users_table *table
 
 static void add_default(const struct users *users, struct users_table *table, const char *password)
 {
-    char room[RULES_MESSAGE_SIZE];
+    char buffer[RULES_MESSAGE_SIZE];
     struct buf text = {0};
     buf_printf(&text, ">%s", password);
     const struct slice rule = buf_slice(&text);
     struct user *user = rules_apply(users->words, slice_text(USER_DEFAULT), users->open, &rule, 1,
-                                    room);
+                                    buffer);
     user->is_configured = true;
-    (void)users_table_add(table, user); /* It is the first. */
+    (void)users_table_add(table, user); /* The table is still empty. */
     password_wipe(rule);
     buf_close(&text);
 }
 
-/* Takes @table. A file that was cut off while it was copied must not open the node. */
+/* Takes ownership of @table. A file truncated during a copy must not disable authentication. */
 static enum err replace(struct users *users, struct users_table table, char *message)
 {
     struct users next = *users;
@@ -70,21 +70,21 @@ static enum err replace(struct users *users, struct users_table table, char *mes
 enum err users_configure(struct users *users, struct slice file, const char *requirepass,
                          char *message)
 {
-    char room[RULES_MESSAGE_SIZE];
+    char buffer[RULES_MESSAGE_SIZE];
     struct users_table table = {0};
     struct buf decoded = {0};
     struct slice text = {0};
     uint32_t number = 1;
     if (requirepass[0] != 0) add_default(users, &table, requirepass);
-    const char *wrong = file.size > 0 ? input_decode(file, &decoded, &text) : NULL;
-    for (struct slice line; wrong == NULL && input_line(&text, &line); number += wrong == NULL) {
-        wrong = add_line(users, &table, input_trim(line), room);
+    const char *error = file.size > 0 ? input_decode(file, &decoded, &text) : NULL;
+    for (struct slice line; error == NULL && input_line(&text, &line); number += error == NULL) {
+        error = add_line(users, &table, input_trim(line), buffer);
     }
     password_wipe(buf_slice(&decoded));
     buf_close(&decoded);
-    if (wrong != NULL) {
+    if (error != NULL) {
         users_table_close(&table);
-        return err_say(ERR_INVALID, message, "line %u: %s", number, wrong);
+        return err_say(ERR_INVALID, message, "line %u: %s", number, error);
     }
     return replace(users, table, message);
 }

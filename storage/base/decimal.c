@@ -1,4 +1,3 @@
-/* decimal.c - see decimal.h. */
 #include "storage/base/decimal.h"
 
 #include <math.h>
@@ -10,7 +9,7 @@
 #define INTEGER_MAX 0x1p62 /* Up to here all digits of an integer are written. */
 #define FRACTION_BITS 52
 #define EXPONENT_BIAS 1075
-#define POINT_MAX 60 /* Bits behind the point, so that ten times a fraction fits in 64. */
+#define POINT_MAX 60 /* Fraction bits, so that ten times a fraction fits in 64 bits. */
 
 /* The first 64 bits, rounded, of 10^-300, 10^-292 ... 10^324. */
 #define POWER_FIRST (-300)
@@ -38,7 +37,7 @@ static const uint64_t powers[] = {
     0x8E679C2F5E44FF8F, 0xD433179D9C8CB841, 0x9E19DB92B4E31BA9,
 };
 
-/* The numbers that are read as one double. Each is a multiple of 2^exponent. */
+/* The numbers that round to one double. Each field is in units of 2^exponent. */
 struct interval {
     uint64_t low, exact, high;
     int32_t exponent;
@@ -66,14 +65,14 @@ static uint64_t upper_product(uint64_t a, uint64_t b)
     return (uint64_t)(product >> 64) + ((uint64_t)product >> 63);
 }
 
-/* How many bits 10^@power has before the point. The factor is log2(10) * 2^19. */
+/* Returns the number of integer bits of 10^@power. The factor is log2(10) * 2^19. */
 static int32_t power_bits(int32_t power)
 {
     return ((power * 1741647) >> 19) + 1;
 }
 
-/* Multiplies by the least of the powers that leaves at most POINT_MAX bits behind the point, and returns which. The
- * interval shrinks by what rounding may have added. */
+/* Multiplies by the smallest cached power that leaves at most POINT_MAX fraction bits, and returns its exponent. The
+ * interval shrinks by the possible rounding error. */
 static int32_t scale(struct interval *interval)
 {
     const int32_t wanted_bits = -POINT_MAX - interval->exponent;
@@ -87,10 +86,10 @@ static int32_t scale(struct interval *interval)
     return power;
 }
 
-/* The upper end of an interval, cut off behind some digit. All distances go down from that end. */
+/* The upper bound of an interval, truncated after some digit. Distances are measured down from the bound. */
 struct cut {
     struct decimal decimal;
-    uint64_t unit; /* What the last digit is worth. */
+    uint64_t unit; /* The weight of the last digit. */
     uint64_t to_decimal, to_exact, to_low;
 };
 
@@ -157,7 +156,7 @@ static char *put_integer(char *at, uint64_t value)
     return mempcpy(at, digits + first, DIGITS_MAX - first);
 }
 
-/* The point stands behind @whole of the @count digits. Zeros fill the gap if that is outside of them. */
+/* Puts the decimal point after @whole of the @count digits, padding with zeros if it falls outside them. */
 static char *put_with_point(char *at, const char *digits, int32_t count, int32_t whole)
 {
     for (int32_t i = whole > 0 ? 0 : whole - 1; i < count || i < whole; i++) {
@@ -172,7 +171,7 @@ static char *put_decimal(char *at, struct decimal decimal)
     char digits[DIGITS_MAX];
     const int32_t count = (int32_t)(put_integer(digits, decimal.digits) - digits);
     const int32_t magnitude = count - 1 + decimal.exponent;
-    /* Where Redis changes between the two notations. */
+    /* Redis switches between plain and scientific notation at these limits. */
     const bool is_plain = (decimal.exponent >= -6 && decimal.exponent <= 7) || abs(magnitude) <= 3;
     if (is_plain) return put_with_point(at, digits, count, magnitude + 1);
     at = put_with_point(at, digits, count, 1);

@@ -7,7 +7,7 @@
 
 /* ---- encodings ---------------------------------------------------------------------------------------------- */
 
-static bool begins(struct slice text, const char *with, uint64_t size)
+static bool starts_with(struct slice text, const char *with, uint64_t size)
 {
     return text.size >= size && memcmp(text.data, with, size) == 0;
 }
@@ -26,13 +26,13 @@ static void put_utf8(struct buf *out, uint32_t point)
     }
 }
 
-static const char *decode_utf16(struct slice bytes, bool is_big, struct buf *out)
+static const char *decode_utf16(struct slice bytes, bool is_big_endian, struct buf *out)
 {
-    uint32_t high = 0; /* the first half of a pair */
+    uint32_t high = 0; /* A pending high surrogate. */
     if (bytes.size % 2 != 0) return "it is UTF-16 with half a character at its end";
     for (uint64_t i = 0; i < bytes.size; i += 2) {
-        const uint32_t unit = is_big ? (uint32_t)bytes.data[i] << 8 | bytes.data[i + 1]
-                                     : (uint32_t)bytes.data[i + 1] << 8 | bytes.data[i];
+        const uint32_t unit = is_big_endian ? (uint32_t)bytes.data[i] << 8 | bytes.data[i + 1]
+                                            : (uint32_t)bytes.data[i + 1] << 8 | bytes.data[i];
         const bool is_low = unit >= 0xdc00 && unit < 0xe000;
         if (is_low != (high != 0)) return "it is UTF-16 with broken characters";
         if (unit >= 0xd800 && unit < 0xdc00) {
@@ -49,21 +49,21 @@ static const char *decode_utf16(struct slice bytes, bool is_big, struct buf *out
 bool input_is_wide(struct slice bytes)
 {
     if (bytes.size < 2) return false;
-    return begins(bytes, "\xff\xfe", 2) || begins(bytes, "\xfe\xff", 2) ||
-           (bytes.data[0] == 0) != (bytes.data[1] == 0) || begins(bytes, "\0\0\xfe\xff", 4);
+    return starts_with(bytes, "\xff\xfe", 2) || starts_with(bytes, "\xfe\xff", 2) ||
+           (bytes.data[0] == 0) != (bytes.data[1] == 0) || starts_with(bytes, "\0\0\xfe\xff", 4);
 }
 
 const char *input_decode(struct slice bytes, struct buf *room, struct slice *text)
 {
     *text = bytes;
     if (!input_is_wide(bytes)) return NULL;
-    if (begins(bytes, "\xff\xfe\0\0", 4) || begins(bytes, "\0\0\xfe\xff", 4)) {
+    if (starts_with(bytes, "\xff\xfe\0\0", 4) || starts_with(bytes, "\0\0\xfe\xff", 4)) {
         return "it is UTF-32; save it as UTF-8";
     }
-    const bool is_big = bytes.data[0] == 0 || bytes.data[0] == 0xfe;
-    const char *wrong = decode_utf16(bytes, is_big, room);
+    const bool is_big_endian = bytes.data[0] == 0 || bytes.data[0] == 0xfe;
+    const char *error = decode_utf16(bytes, is_big_endian, room);
     *text = buf_slice(room);
-    return wrong;
+    return error;
 }
 
 bool input_line(struct slice *rest, struct slice *line)
@@ -89,7 +89,7 @@ static const struct mark {
              {"\xe2\x80\x9d", 3}, {"\xe2\x80\x9e", 3}, {"\xc2\xab", 2},     {"\xc2\xbb", 2}};
 #define MARKS 8u
 
-/* The size of the one of @marks with which @text begins, or ends; 0: with none. */
+/* Returns the size of the one of @marks that @text starts with (or ends with, if @at_end), or 0. */
 static uint64_t mark_size(const struct mark *marks, struct slice text, bool at_end)
 {
     for (uint32_t i = 0; i < MARKS; i++) {
@@ -131,7 +131,7 @@ static bool is_quoted(struct slice text)
     return text.size > 0 && (text.data[0] == '"' || text.data[0] == '\'');
 }
 
-/* Where the quote ends with which @text begins; its size when it does not. */
+/* Returns the offset of the closing quote, or the size of @text if there is none. */
 static uint64_t quote_end(struct slice text)
 {
     uint64_t at = 1;
@@ -171,23 +171,23 @@ uint64_t input_value_size(struct slice line)
 /* ---- numbers with units ------------------------------------------------------------------------------------- */
 
 struct unit {
-    const char *names; /* each between spaces */
+    const char *names; /* Separated by spaces. */
     uint64_t factor;
 };
 
-static uint8_t folded(uint8_t byte)
+static uint8_t to_lower(uint8_t byte)
 {
     return byte >= 'A' && byte <= 'Z' ? byte | 0x20 : byte;
 }
 
-/* Is @name one of @names? */
+/* Returns whether @name is one of the space-separated @names, ignoring case. */
 static bool is_among(const char *names, struct slice name)
 {
     while (*names != 0) {
         const uint64_t size = strcspn(names, " ");
         if (size == name.size) {
             uint64_t i = 0;
-            while (i < size && folded(name.data[i]) == (uint8_t)names[i]) i++;
+            while (i < size && to_lower(name.data[i]) == (uint8_t)names[i]) i++;
             if (i == size) return true;
         }
         names += size + (names[size] == ' ');
@@ -200,8 +200,8 @@ static bool is_digit(struct slice text, uint64_t at)
     return at < text.size && text.data[at] >= '0' && text.data[at] <= '9';
 }
 
-/* Digits at *@at, which goes behind them. False: there are none, or too many. */
-static bool take_digits(struct slice text, uint64_t *at, uint64_t *number)
+/* Parses the digits at *@at and advances past them. Returns false if there are none, or on overflow. */
+static bool parse_digits(struct slice text, uint64_t *at, uint64_t *number)
 {
     const uint64_t begin = *at;
     *number = 0;
@@ -213,16 +213,16 @@ static bool take_digits(struct slice text, uint64_t *at, uint64_t *number)
     return *at > begin;
 }
 
-/* What stands behind a point at *@at, as @part of @whole: 25 of 100. */
-static const char *take_fraction(struct slice text, uint64_t *at, uint64_t number, uint64_t *part,
-                                 uint64_t *whole)
+/* Parses an optional fraction at *@at as @part / @whole: ".25" is 25 / 100. */
+static const char *parse_fraction(struct slice text, uint64_t *at, uint64_t number, uint64_t *part,
+                                  uint64_t *whole)
 {
     const uint64_t begin = *at + 1;
     *part = 0;
     *whole = 1;
     if (*at == text.size || text.data[*at] != '.') return NULL;
     *at = begin;
-    if (!take_digits(text, at, part) || *at - begin > FRACTION_DIGITS_MAX) return "";
+    if (!parse_digits(text, at, part) || *at - begin > FRACTION_DIGITS_MAX) return "";
     if (*at - begin == 3 && number > 0) {
         return "three digits after a point may be thousands or a fraction; write it without them";
     }
@@ -230,26 +230,26 @@ static const char *take_fraction(struct slice text, uint64_t *at, uint64_t numbe
     return NULL;
 }
 
-/* Beyond ASCII there is the sign for micro. */
-static bool is_of_unit(uint8_t byte)
+/* Non-ASCII bytes are accepted for the micro sign. */
+static bool is_unit_char(uint8_t byte)
 {
-    return (folded(byte) >= 'a' && folded(byte) <= 'z') || byte >= 0x80;
+    return (to_lower(byte) >= 'a' && to_lower(byte) <= 'z') || byte >= 0x80;
 }
 
-/* One number with its unit at *@at, which goes behind it; *@value grows by it. */
-static const char *take_amount(struct slice text, uint64_t *at, const struct unit *units,
-                               uint64_t *value, bool *has_unit)
+/* Parses one number and its unit at *@at, advances past them, and adds the amount to *@value. */
+static const char *parse_amount(struct slice text, uint64_t *at, const struct unit *units,
+                                uint64_t *value, bool *has_unit)
 {
     uint64_t number;
     uint64_t part;
     uint64_t whole;
     if (is_digit(text, *at) && text.data[*at] == '0' && is_digit(text, *at + 1)) return "";
-    if (!take_digits(text, at, &number)) return "";
-    const char *wrong = take_fraction(text, at, number, &part, &whole);
-    if (wrong != NULL) return wrong;
+    if (!parse_digits(text, at, &number)) return "";
+    const char *error = parse_fraction(text, at, number, &part, &whole);
+    if (error != NULL) return error;
     struct slice rest = input_trim(slice_of(text.data + *at, text.size - *at));
     uint64_t size = 0;
-    while (size < rest.size && is_of_unit(rest.data[size])) size++;
+    while (size < rest.size && is_unit_char(rest.data[size])) size++;
     *has_unit = size > 0;
     if (size == 0 && whole > 1) return "a fraction needs a unit";
     const struct slice name = slice_of(rest.data, size);
@@ -273,14 +273,14 @@ const char *input_size(struct slice text, uint64_t *size)
     uint64_t sum = 0;
     bool has_unit;
     text = input_trim(text);
-    const char *wrong = take_amount(text, &at, units, &sum, &has_unit);
-    if (wrong != NULL) return wrong;
+    const char *error = parse_amount(text, &at, units, &sum, &has_unit);
+    if (error != NULL) return error;
     if (at < text.size) return "";
     *size = sum;
     return NULL;
 }
 
-static const char *take_time(struct slice text, const struct unit *units, uint64_t *time)
+static const char *parse_duration(struct slice text, const struct unit *units, uint64_t *time)
 {
     uint64_t at = 0;
     uint64_t sum = 0;
@@ -288,8 +288,8 @@ static const char *take_time(struct slice text, const struct unit *units, uint64
     text = input_trim(text);
     do {
         const bool is_first = at == 0;
-        const char *wrong = take_amount(text, &at, units, &sum, &has_unit);
-        if (wrong != NULL) return wrong;
+        const char *error = parse_amount(text, &at, units, &sum, &has_unit);
+        if (error != NULL) return error;
         if (!has_unit && !is_first) return "a number in it has no unit";
         while (at < text.size && text.data[at] == ' ') at++;
     } while (at < text.size && has_unit);
@@ -306,7 +306,7 @@ const char *input_ms(struct slice text, uint64_t *ms)
                                         {"h hour hours", 3600000},
                                         {"d day days", 86400000},
                                         {NULL, 0}};
-    return take_time(text, units, ms);
+    return parse_duration(text, units, ms);
 }
 
 const char *input_us(struct slice text, uint64_t *us)
@@ -318,7 +318,7 @@ const char *input_us(struct slice text, uint64_t *us)
                                         {"h hour hours", 3600000000},
                                         {"d day days", 86400000000},
                                         {NULL, 0}};
-    return take_time(text, units, us);
+    return parse_duration(text, units, us);
 }
 
 bool input_flag(struct slice text, bool *flag)
@@ -330,28 +330,29 @@ bool input_flag(struct slice text, bool *flag)
 
 /* ---- did you mean ------------------------------------------------------------------------------------------- */
 
-static uint32_t least(uint32_t a, uint32_t b)
+static uint32_t min_u32(uint32_t a, uint32_t b)
 {
     return a < b ? a : b;
 }
 
-/* How many letters must be inserted, removed, replaced or swapped with the next to make @a of @b, in any case. */
-static uint32_t distance(struct slice a, struct slice b)
+/* Returns the case-insensitive edit distance, counting insertions, deletions, substitutions and adjacent
+ * transpositions. */
+static uint32_t edit_distance(struct slice a, struct slice b)
 {
-    uint32_t lines[3][GUESS_SIZE_MAX + 1]; /* that of i, and the two before it, in turns */
+    uint32_t lines[3][GUESS_SIZE_MAX + 1]; /* Row i and the two before it, as a ring. */
     CHECK(b.size <= GUESS_SIZE_MAX);
     for (uint32_t j = 0; j <= b.size; j++) lines[0][j] = j;
     for (uint32_t i = 1; i <= a.size; i++) {
         uint32_t *line = lines[i % 3];
         const uint32_t *above = lines[(i + 2) % 3];
-        const uint8_t letter = folded(a.data[i - 1]);
+        const uint8_t letter = to_lower(a.data[i - 1]);
         line[0] = i;
         for (uint32_t j = 1; j <= b.size; j++) {
-            const uint8_t other = folded(b.data[j - 1]);
-            line[j] = least(above[j - 1] + (letter != other), least(above[j], line[j - 1]) + 1);
-            if (i > 1 && j > 1 && letter == folded(b.data[j - 2]) &&
-                folded(a.data[i - 2]) == other) {
-                line[j] = least(line[j], lines[(i + 1) % 3][j - 2] + 1);
+            const uint8_t other = to_lower(b.data[j - 1]);
+            line[j] = min_u32(above[j - 1] + (letter != other), min_u32(above[j], line[j - 1]) + 1);
+            if (i > 1 && j > 1 && letter == to_lower(b.data[j - 2]) &&
+                to_lower(a.data[i - 2]) == other) {
+                line[j] = min_u32(line[j], lines[(i + 1) % 3][j - 2] + 1);
             }
         }
     }
@@ -362,8 +363,9 @@ void input_guess(struct input_guess *guess, struct slice name, const char *word)
 {
     const struct slice candidate = slice_text(word);
     if (name.size < 2 || name.size > GUESS_SIZE_MAX || candidate.size > GUESS_SIZE_MAX) return;
-    const uint32_t most = least(3, (uint32_t)(name.size + 2) / 4); /* farther is another word */
-    const uint32_t apart = distance(name, candidate);
-    if (apart > most || (guess->word != NULL && apart >= guess->apart)) return;
-    *guess = (struct input_guess){.word = word, .apart = apart};
+    const uint32_t distance_max = min_u32(3, (uint32_t)(name.size + 2) /
+                                                 4); /* More edits are not a typo. */
+    const uint32_t distance = edit_distance(name, candidate);
+    if (distance > distance_max || (guess->word != NULL && distance >= guess->distance)) return;
+    *guess = (struct input_guess){.word = word, .distance = distance};
 }

@@ -47,7 +47,7 @@ bool input_flag(struct slice text, bool *flag);
  * a zeroed guess. */
 struct input_guess {
     const char *word; /* NULL: no word is close enough. */
-    uint32_t apart;
+    uint32_t distance;
 };
 void input_guess(struct input_guess *guess, struct slice name, const char *word);
 

@@ -29,7 +29,7 @@ void btree_check(const struct btree *tree)
     if (first != NULL) CHECK(tree->height == first->level + 1u);
     if (first == NULL) CHECK(tree->height == 0);
     while (first != NULL) {
-        /* The children of a level, read from left to right, are the level below it in its links. */
+        /* The children of a level, from left to right, must match the linked list of the level below. */
         struct btree_node *below = first->level > 0 ? first->child[0] : NULL;
         const struct btree_node *child = below;
         const struct btree_node *previous = NULL;

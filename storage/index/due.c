@@ -11,8 +11,8 @@ void due_changed(struct due *due, struct slice key, uint64_t expiry, int sign)
     due->kind[kind].count += sign > 0 ? 1 : UINT64_MAX;
 }
 
-/* The server's own among the @count keys that expire later than @after and not later than @until. It looks at those,
- * or at all @reserved of the server's own, whichever are fewer. */
+/* Counts the reserved keys among the @count keys that expire in (@after, @until]. Scans those keys or all @reserved
+ * keys, whichever are fewer. */
 static uint64_t reserved_due(const struct btree *by_expiry, const struct btree *by_key,
                              uint64_t reserved, uint64_t count, uint64_t after, uint64_t until)
 {

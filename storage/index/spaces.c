@@ -3,7 +3,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 
-#define MEMORY_STEP (2u * MIB) /* Memory comes in steps of up to half of this: slab.h. */
+#define MEMORY_STEP (2u * MIB) /* Slabs grow in steps of up to half of this (slab.h). */
 
 STATIC_CHECK(SPACE_COUNT == 32, "a mask has a bit for each space");
 
@@ -125,15 +125,15 @@ uint64_t spaces_key_count(struct spaces *spaces, struct moment now)
 NOINLINE uint64_t spaces_load(const struct spaces *spaces)
 {
     uint64_t used = 0;
-    uint64_t taken = 0;
+    uint64_t allocated = 0;
     SPACES_EACH(space, spaces->made) {
         const struct keydir *keydir = spaces->keydirs[space];
         const uint64_t memory = keydir_memory(keydir);
         if (keydir_full(keydir)) return UINT64_MAX;
         used += keydir_used(keydir);
-        if (memory > MEMORY_STEP) taken += memory - MEMORY_STEP;
+        if (memory > MEMORY_STEP) allocated += memory - MEMORY_STEP;
     }
-    return used > taken / 3 * 2 ? used : taken / 3 * 2;
+    return used > allocated / 3 * 2 ? used : allocated / 3 * 2;
 }
 
 /* ---- state hash ------------------------------------------------------------------------------ */
