@@ -1,6 +1,7 @@
 #include "storage/stream.h"
 
 #include "storage/base/limits.h"
+#include "storage/base/decimal.h"
 
 #define ID_INPUT_SIZE_MAX 127u /* as in Redis */
 
@@ -18,22 +19,12 @@ bool stream_id_previous(struct stream_id *id)
     return id->sequence-- != 0 || id->ms-- != 0;
 }
 
-/* Writes @number so that it ends at @end, and returns its start. */
-static char *digits_before(char *end, uint64_t number)
-{
-    do {
-        *--end = (char)('0' + number % 10);
-        number /= 10;
-    } while (number != 0);
-    return end;
-}
-
 struct slice stream_id_text(struct stream_id id, char text[STREAM_ID_TEXT_SIZE])
 {
     char *end = text + STREAM_ID_TEXT_SIZE;
-    char *at = digits_before(end, id.sequence);
+    char *at = decimal_digits_before(end, id.sequence);
     *--at = '-';
-    at = digits_before(at, id.ms);
+    at = decimal_digits_before(at, id.ms);
     return slice_of(at, (uint64_t)(end - at));
 }
 

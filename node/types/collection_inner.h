@@ -94,6 +94,7 @@ void collection_subkeys_begin(struct collection *collection);
 struct order_range collection_subkeys_range(const struct collection *collection, uint8_t section);
 /* These operate on the key in shard.element_key, and do not pause. @has_kind: the value comes from a delta. */
 struct item collection_subkeys_find(const struct collection *collection, bool *has_kind);
+#define COLLECTION_NEW_KEY (&(const uint64_t){0}) /* @previous of a key that does not exist. */
 /* @previous: as in struct item; NULL: it is looked up. */
 void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
                             const uint64_t *previous);
@@ -111,6 +112,7 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
 
 /* collection_walk.c */
 #define COLLECTION_RUN_MAX 64u
+#define COLLECTION_RUN_SIZE (256u * KIB) /* A run ends after this many bytes. */
 struct collection_walk {
     struct collection *collection;
     uint64_t rank; /* Rank of the next element that is not in the run. */
@@ -126,5 +128,7 @@ struct collection_walk {
 /* Like collection_walk(), in the caller's memory. @run must hold @count or COLLECTION_RUN_MAX elements. */
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run);
+/* Call when a value of a run was not read; an error ends the task. True: request the run's next value too. */
+bool collection_walk_may_prefetch(struct eval *eval);
 
 #endif

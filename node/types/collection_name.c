@@ -4,8 +4,6 @@
 #include "node/types/collection_inner.h"
 #include "node/types/type.h"
 
-static const uint64_t absent = 0; /* The previous revision of a new key. */
-
 static void charge_work(const struct collection *collection, struct slice name)
 {
     task_work(collection->eval, 2 + name.size / 512);
@@ -94,7 +92,7 @@ bool collection_name_put(struct collection *collection, const struct element *el
     if (is_order_unchanged) return false;
     if (item.exists && secondary_key(collection, &old)) collection_subkeys_delete(collection, NULL);
     if (secondary_key(collection, element))
-        collection_subkeys_put(collection, (struct slice){0}, 0, &absent);
+        collection_subkeys_put(collection, (struct slice){0}, 0, COLLECTION_NEW_KEY);
     uint64_t *due = &collection->metadata.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
     if (element->expiry_ms != 0 && (*due == 0 || element->expiry_ms < *due))
         *due = element->expiry_ms;

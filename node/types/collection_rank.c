@@ -10,8 +10,6 @@
 #define DIGIT_STEP 4096u
 #define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted directly, not by the garbage collector. */
 
-static const uint64_t absent = 0; /* The previous revision of a new key. */
-
 static void build_position_key(const struct collection *list, struct slice position)
 {
     struct buf *key = &list->eval->shard->element_key;
@@ -122,7 +120,7 @@ void collection_rank_push(struct collection *list, bool is_front, struct slice v
     struct metadata *metadata = &list->metadata;
     (void)element_key(&list->eval->shard->element_key, &metadata->id, ELEMENT_POSITION,
                       is_front ? --metadata->first : metadata->end++, (struct slice){0});
-    collection_subkeys_put(list, value, 0, &absent);
+    collection_subkeys_put(list, value, 0, COLLECTION_NEW_KEY);
     metadata->count++;
 }
 
@@ -181,7 +179,7 @@ static bool try_insert(struct collection *list, uint64_t rank, struct slice valu
         if (size == 0) return false;
         if (size > 8) list->metadata.flags |= METADATA_FRACTIONS;
         build_position_key(list, slice_of(between, size));
-        collection_subkeys_put(list, value, 0, &absent);
+        collection_subkeys_put(list, value, 0, COLLECTION_NEW_KEY);
         list->metadata.count++;
     }
     return true;

@@ -3,8 +3,6 @@
 #include "node/types/collection_inner.h"
 #include "storage/base/limits.h"
 
-#define RUN_SIZE (256u * KIB) /* of keys and values, after which a run ends */
-
 struct collection_raw_walk {
     struct collection *collection;
     struct collection_span span; /* The keys after the current run. */
@@ -91,12 +89,11 @@ bool collection_raw_read(struct collection *collection, struct slice key, void *
 void collection_raw_put(struct collection *collection, struct slice key, struct slice value,
                         bool is_new)
 {
-    static const uint64_t absent = 0;
     if (key.data[0] == ELEMENT_ENTRY) collection_check_value(collection, value);
     task_work(collection->eval, 1);
     collection_change(collection);
     (void)build_key(collection, key);
-    collection_subkeys_put(collection, value, 0, is_new ? &absent : NULL);
+    collection_subkeys_put(collection, value, 0, is_new ? COLLECTION_NEW_KEY : NULL);
 }
 
 void collection_raw_delete(struct collection *collection, struct slice key)
@@ -227,7 +224,7 @@ static bool try_run(struct collection_raw_walk *walk)
     bool is_whole = true;
     walk->room.used = walk->run_at = walk->run_count = 0;
     if (walk->run == NULL) walk->run = task_alloc(eval, count * sizeof *walk->run);
-    while (walk->run_count < count && size < RUN_SIZE) {
+    while (walk->run_count < count && size < COLLECTION_RUN_SIZE) {
         const uint32_t at = (walk->flags & WALK_REVERSE) != 0 ? count - 1 - walk->run_count
                                                               : walk->run_count;
         struct collection_pair *pair = &walk->run[walk->run_count++];
@@ -235,10 +232,8 @@ static bool try_run(struct collection_raw_walk *walk)
             size += pair->key.size + pair->value.size;
             continue;
         }
-        if (!eval->waits) task_abort(eval);
         is_whole = false;
-        if (!eval_wants_more(eval)) break;
-        eval->waits = false; /* So that an error of the next one can be distinguished. */
+        if (!collection_walk_may_prefetch(eval)) break;
     }
     eval->waits = !is_whole;
     if (count < wanted) walk->left = count;

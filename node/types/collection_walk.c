@@ -3,8 +3,6 @@
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
-#define RUN_SIZE (256u * KIB) /* of names and values, after which a run ends */
-
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run)
 {
@@ -66,6 +64,14 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
     return true;
 }
 
+bool collection_walk_may_prefetch(struct eval *eval)
+{
+    if (!eval->waits) task_abort(eval);
+    if (!eval_wants_more(eval)) return false;
+    eval->waits = false; /* So that an error of the next read can be distinguished. */
+    return true;
+}
+
 /* Returns false if values are missing; their disk reads have been requested together. */
 static bool read_run(struct collection_walk *walk)
 {
@@ -88,7 +94,7 @@ static bool read_run(struct collection_walk *walk)
     uint64_t size = 0;
     bool is_whole = true;
     walk->room.used = walk->run_at = walk->run_count = 0;
-    while (walk->run_count < count && size < RUN_SIZE) {
+    while (walk->run_count < count && size < COLLECTION_RUN_SIZE) {
         const uint32_t at = is_reverse ? count - 1 - walk->run_count : walk->run_count;
         struct element *element = &walk->run[walk->run_count++];
         const struct slice key = is_listed
@@ -100,10 +106,8 @@ static bool read_run(struct collection_walk *walk)
             size += element->name.size + element->value.size;
             continue;
         }
-        if (!eval->waits) task_abort(eval);
         is_whole = false;
-        if (!eval_wants_more(eval)) break;
-        eval->waits = false; /* So that an error of the next one can be distinguished. */
+        if (!collection_walk_may_prefetch(eval)) break;
     }
     eval->waits = !is_whole;
     return is_whole;

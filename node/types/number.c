@@ -1,5 +1,6 @@
 #include "node/types/number.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <inttypes.h>
 #include <math.h>
@@ -15,16 +16,11 @@ struct slice number_int_text(int64_t value, char text[NUMBER_INT_SIZE])
     return slice_of(text, (uint64_t)size);
 }
 
-static bool is_space(uint8_t byte)
-{
-    return byte == ' ' || (byte >= '\t' && byte <= '\r');
-}
-
 bool number_float_parse(struct slice bytes, long double *value)
 {
     char text[NUMBER_FLOAT_SIZE];
     char *end = NULL;
-    if (bytes.size == 0 || bytes.size >= sizeof text || is_space(bytes.data[0])) return false;
+    if (bytes.size == 0 || bytes.size >= sizeof text || isspace(bytes.data[0])) return false;
     memcpy(text, bytes.data, bytes.size);
     text[bytes.size] = 0;
     errno = 0;

@@ -11,10 +11,7 @@ enum { NODE_PLAIN = 1, NODE_PACKED };
 
 /* ---- encodings ------------------------------------------------------------------------------------------ */
 
-#define PLAIN(key_type, head, layout)                                                              \
-    {                                                                                              \
-        head "(" layout ")", layout, key_type, RDB_PACK_NONE, NULL, 0                              \
-    }
+#define PLAIN(key_type, head, layout) PACKED(key_type, head "(" layout ")", RDB_PACK_NONE, layout)
 #define PACKED(key_type, body, pack, layout)                                                       \
     {                                                                                              \
         body, layout, key_type, pack, NULL, 0                                                      \

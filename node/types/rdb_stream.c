@@ -25,11 +25,6 @@ static bool fail(struct rdb_stream *stream, enum rdb_status status)
     return false;
 }
 
-static uint32_t encoding_of(const struct rdb_stream *stream)
-{
-    return stream->reader->format->stream_encoding;
-}
-
 bool rdb_stream_is_old(const struct rdb_reader *reader)
 {
     return reader->format->stream_encoding == RDB_STREAM_5_0;
@@ -132,7 +127,7 @@ static bool read_head(struct rdb_stream *stream, struct rdb_stream_item *item)
     struct reader *in = &stream->reader->in;
     const uint64_t count = rdb_length(in);
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_HEAD, .id = read_id(in), .count = count};
-    if (encoding_of(stream) >= RDB_STREAM_7_0) {
+    if (stream->reader->format->stream_encoding >= RDB_STREAM_7_0) {
         (void)read_id(in); /* The id of the first entry. */
         item->deleted = read_id(in);
         item->count = rdb_length(in);
@@ -155,8 +150,9 @@ static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
     struct stream_id before = {0};
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_GROUP, .bytes = read_name(reader)};
     item->id = read_id(in);
-    item->count = encoding_of(stream) >= RDB_STREAM_7_0 ? rdb_length(in)
-                                                        : (uint64_t)STREAM_READ_UNKNOWN;
+    item->count = stream->reader->format->stream_encoding >= RDB_STREAM_7_0
+                      ? rdb_length(in)
+                      : (uint64_t)STREAM_READ_UNKNOWN;
     stream->groups_left--;
     stream->is_in_group = true;
     stream->index->size = 0;
@@ -180,8 +176,9 @@ static bool read_consumer(struct rdb_stream *stream, struct rdb_stream_item *ite
     *item = (struct rdb_stream_item){.kind = RDB_STREAM_CONSUMER,
                                      .bytes = read_name(stream->reader)};
     item->time_ms = (int64_t)reader_u64(in);
-    item->active_ms = encoding_of(stream) >= RDB_STREAM_7_2 ? (int64_t)reader_u64(in)
-                                                            : item->time_ms;
+    item->active_ms = stream->reader->format->stream_encoding >= RDB_STREAM_7_2
+                          ? (int64_t)reader_u64(in)
+                          : item->time_ms;
     stream->consumers_left--;
     stream->owned_left = rdb_length(in);
     return true;
@@ -217,7 +214,8 @@ static bool read_pending(struct rdb_stream *stream, struct rdb_stream_item *item
 static void end_group(struct rdb_stream *stream)
 {
     stream->is_in_group = false;
-    if (encoding_of(stream) >= RDB_STREAM_8_8 && rdb_length(&stream->reader->in) != 0)
+    if (stream->reader->format->stream_encoding >= RDB_STREAM_8_8 &&
+        rdb_length(&stream->reader->in) != 0)
         (void)fail(stream, RDB_FOREIGN);
     if (stream->unowned_count != 0) (void)fail(stream, RDB_BAD);
 }
@@ -226,7 +224,7 @@ static void end_group(struct rdb_stream *stream)
 static void end_stream(struct rdb_stream *stream)
 {
     stream->is_over = true;
-    for (uint32_t i = 0; i < 5 && encoding_of(stream) >= RDB_STREAM_8_6; i++) {
+    for (uint32_t i = 0; i < 5 && stream->reader->format->stream_encoding >= RDB_STREAM_8_6; i++) {
         if (rdb_length(&stream->reader->in) != 0 && i == 2) (void)fail(stream, RDB_FOREIGN);
     }
 }

@@ -11,8 +11,6 @@
 
 STATIC_CHECK(SCORE_TEXT_SIZE == DECIMAL_TEXT_SIZE, "a score is any double");
 
-/* ---- reading -------------------------------------------------------------------------------------------- */
-
 enum reading { READ_NO_NUMBER, READ_LOOSELY, READ_STRICTLY };
 
 static enum reading read_double(struct slice text, double *score)
@@ -44,8 +42,6 @@ bool score_parse_bound(struct slice text, double *score)
 {
     return read_double(text, score) != READ_NO_NUMBER;
 }
-
-/* ---- writing -------------------------------------------------------------------------------------------- */
 
 uint32_t score_text(double score, char text[SCORE_TEXT_SIZE])
 {

@@ -148,20 +148,19 @@ bool login_resolve(struct core *core, struct session *session)
 
 void login_encode(const struct session *session, struct buf *out)
 {
-    struct buf rules = {0};
+    struct buf text = {0};
     const struct user *user = session->user;
-    if (user == NULL) buf_text(&rules, "off");
-    if (user != NULL && user->is_configured) rules_describe(user, false, &rules);
+    if (user == NULL) buf_text(&text, "off");
+    if (user != NULL && user->is_configured) rules_describe(user, false, &text);
     buf_u8(out, (uint8_t)session->login->way);
     buf_u64(out, session->login->created_version);
     buf_sized(out, slice_text(login_name(session)));
     buf_sized(out, slice_text(session->address));
-    buf_sized(out, buf_slice(&rules));
-    buf_close(&rules);
-    struct buf claim = {0};
-    if (session->login->claim != NULL) password_print(session->login->claim, &claim);
-    buf_sized(out, buf_slice(&claim));
-    buf_close(&claim);
+    buf_sized(out, buf_slice(&text));
+    text.size = 0;
+    if (session->login->claim != NULL) password_print(session->login->claim, &text);
+    buf_sized(out, buf_slice(&text));
+    buf_close(&text);
 }
 
 /* Logs a warning if the origin node allows access without a password and this node does not. */

@@ -148,12 +148,8 @@ struct decimal decimal_of(double value)
 static char *put_integer(char *at, uint64_t value)
 {
     char digits[DIGITS_MAX];
-    uint32_t first = DIGITS_MAX;
-    do {
-        digits[--first] = (char)('0' + value % 10);
-        value /= 10;
-    } while (value > 0);
-    return mempcpy(at, digits + first, DIGITS_MAX - first);
+    const char *first = decimal_digits_before(digits + DIGITS_MAX, value);
+    return mempcpy(at, first, (size_t)(digits + DIGITS_MAX - first));
 }
 
 /* Puts the decimal point after @whole of the @count digits, padding with zeros if it falls outside them. */

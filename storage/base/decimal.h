@@ -21,4 +21,14 @@ struct decimal decimal_of(double value);
 /* Formats any double as Redis 7.2 does, and returns the size. The text is not NUL-terminated. */
 uint32_t decimal_text(double value, char text[DECIMAL_TEXT_SIZE]);
 
+/* Writes @number so that it ends at @end, and returns its start. */
+static inline char *decimal_digits_before(char *end, uint64_t number)
+{
+    do {
+        *--end = (char)('0' + number % 10);
+        number /= 10;
+    } while (number != 0);
+    return end;
+}
+
 #endif

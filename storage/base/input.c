@@ -264,23 +264,8 @@ static const char *parse_amount(struct slice text, uint64_t *at, const struct un
     return NULL;
 }
 
-const char *input_size(struct slice text, uint64_t *size)
-{
-    static const struct unit units[] = {{"b byte bytes", 1},      {"k kb kib", 1ull << 10},
-                                        {"m mb mib", 1ull << 20}, {"g gb gib", 1ull << 30},
-                                        {"t tb tib", 1ull << 40}, {NULL, 0}};
-    uint64_t at = 0;
-    uint64_t sum = 0;
-    bool has_unit;
-    text = input_trim(text);
-    const char *error = parse_amount(text, &at, units, &sum, &has_unit);
-    if (error != NULL) return error;
-    if (at < text.size) return "";
-    *size = sum;
-    return NULL;
-}
-
-static const char *parse_duration(struct slice text, const struct unit *units, uint64_t *time)
+static const char *parse_sum(struct slice text, const struct unit *units, bool allows_several,
+                             uint64_t *value)
 {
     uint64_t at = 0;
     uint64_t sum = 0;
@@ -292,10 +277,18 @@ static const char *parse_duration(struct slice text, const struct unit *units, u
         if (error != NULL) return error;
         if (!has_unit && !is_first) return "a number in it has no unit";
         while (at < text.size && text.data[at] == ' ') at++;
-    } while (at < text.size && has_unit);
+    } while (at < text.size && has_unit && allows_several);
     if (at < text.size) return "";
-    *time = sum;
+    *value = sum;
     return NULL;
+}
+
+const char *input_size(struct slice text, uint64_t *size)
+{
+    static const struct unit units[] = {{"b byte bytes", 1},      {"k kb kib", 1ull << 10},
+                                        {"m mb mib", 1ull << 20}, {"g gb gib", 1ull << 30},
+                                        {"t tb tib", 1ull << 40}, {NULL, 0}};
+    return parse_sum(text, units, false, size);
 }
 
 const char *input_ms(struct slice text, uint64_t *ms)
@@ -306,7 +299,7 @@ const char *input_ms(struct slice text, uint64_t *ms)
                                         {"h hour hours", 3600000},
                                         {"d day days", 86400000},
                                         {NULL, 0}};
-    return parse_duration(text, units, ms);
+    return parse_sum(text, units, true, ms);
 }
 
 const char *input_us(struct slice text, uint64_t *us)
@@ -318,7 +311,7 @@ const char *input_us(struct slice text, uint64_t *us)
                                         {"h hour hours", 3600000000},
                                         {"d day days", 86400000000},
                                         {NULL, 0}};
-    return parse_duration(text, units, us);
+    return parse_sum(text, units, true, us);
 }
 
 bool input_flag(struct slice text, bool *flag)
