@@ -238,7 +238,7 @@ static void free_entries(struct raft_entry *entries, uint64_t count, bool array_
 
 static enum err refuse(char *message, const char *why)
 {
-    snprintf(message, MESSAGE_SIZE, "the log cannot be given to the consensus library: %s", why);
+    snprintf(message, MESSAGE_SIZE, "the log cannot be loaded into libraft: %s", why);
     return ERR_CORRUPT;
 }
 

@@ -78,7 +78,7 @@ static enum err items_add(struct hint_build *build, const struct record *record,
         const uint64_t index = revision_index(item.revision);
         if (index < build->file.first_index || index > build->file.last_index) {
             return wrong(build, ERR_CORRUPT,
-                         "an item is of an entry that the manifest does not name");
+                         "an item belongs to an entry that the manifest does not name");
         }
         const uint32_t at = offset + RECORD_HEADER_SIZE + item.offset;
         hint_build_effect(&build->hint, item.revision, at, &item.effect);
@@ -89,7 +89,7 @@ static enum err items_add(struct hint_build *build, const struct record *record,
 static enum err record_add(struct hint_build *build, const struct record *record, uint32_t offset)
 {
     if ((record->type == RECORD_TABLE) != build->file.is_table) {
-        return wrong(build, ERR_CORRUPT, "a record has no place in a file of this kind");
+        return wrong(build, ERR_CORRUPT, "a record type is invalid in this kind of file");
     }
     if (build->file.is_table) return items_add(build, record, offset);
     if (record->type != RECORD_CUT) return entry_add(build, record, offset);

@@ -298,7 +298,7 @@ static void log_spare_done(struct disk_op *op)
         return;
     }
     if (op->result != OK) {
-        fatal(EXIT_DISK, "%s: cannot make the next segment: %s", log->spare_name,
+        fatal(EXIT_DISK, "%s: cannot create the next segment: %s", log->spare_name,
               err_name(op->result));
     }
     log->nospace = false;

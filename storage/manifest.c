@@ -104,9 +104,9 @@ static const char *file_contradiction(const struct log_file *file)
 {
     if (file->number == 0) return "a file has no number";
     if (file->first_index == 0) return "a file begins before the first entry";
-    if (file->last_index >= INDEX_END) return "a file ends too far behind";
+    if (file->last_index >= INDEX_END) return "a file's last index is too large";
     if (file->last_index + 1 < file->first_index) return "a file ends before it begins";
-    if (file->is_table && file->last_index < file->first_index) return "a table is of no entries";
+    if (file->is_table && file->last_index < file->first_index) return "a table covers no entries";
     if (file->used > UINT32_MAX) return "a file is too long";
     if (file->used < SEGMENT_BLOCK_SIZE) return "a file is shorter than its header";
     if (file->used % SEGMENT_BLOCK_SIZE != 0) return "a file ends inside a block";

@@ -327,19 +327,19 @@ static const char *replay(struct recover *recover, struct log_segment *segment,
 {
     struct log *log = recover->log;
     if (record->shard != recover->config->shard) return "an entry of another shard";
-    if (record->type == RECORD_TABLE) return "a record that belongs into a table";
+    if (record->type == RECORD_TABLE) return "a table record in a segment";
     if (record->index <= recover->floor) return "an index that is too low";
     /* The first record behind a sealed file may be void, its cut follows: then there is a gap
      * before it. Or it follows the last entry that counts, although void ones stand in between,
      * because a start found them void already. Links vouch that nothing is missing. */
     if (!recover->is_placed) {
-        if (record->index <= log->last_index) return "an index that goes back";
+        if (record->index <= log->last_index) return "an index that does not increase";
         recover->physical = record->index - 1;
         recover->is_placed = true;
     }
 
     if (record->type == RECORD_CUT) {
-        if (record->index > recover->physical + 1) return "a cut behind the end";
+        if (record->index > recover->physical + 1) return "a truncation past the end of the log";
         recover->physical = record->index - 1;
         if (record->index > log->last_index + 1) return NULL;
         if (segment == NULL) {
@@ -352,7 +352,7 @@ static const char *replay(struct recover *recover, struct log_segment *segment,
     if (record->index != recover->physical + 1) return "an index out of order";
     recover->physical = record->index;
     if (record->index != log->last_index + 1) return NULL; /* Void: a cut comes. */
-    if (record->term < log_term_at(log, log->last_index)) return "a term that goes back";
+    if (record->term < log_term_at(log, log->last_index)) return "a term that decreases";
     if (record->term == 0) return "an entry without a term";
     if (segment == NULL) {
         log_append(log, bytes);

@@ -61,7 +61,7 @@ static void reserve_done(struct disk_op *op)
         return;
     }
     if (op->result != OK) {
-        fatal(EXIT_DISK, "%s: the space kept for a full disk cannot be %s: %s", reserve->name,
+        fatal(EXIT_DISK, "%s: the reserved disk space cannot be %s: %s", reserve->name,
               op->kind == DISK_CREATE ? "reserved" : "given back", err_name(op->result));
     }
 }

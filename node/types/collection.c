@@ -193,7 +193,7 @@ _Noreturn static void wait_for_gc(struct eval *eval)
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
         task_fail(
             eval,
-            "NOSPACE the disk is full, and an earlier change of this key has to be written first");
+            "NOSPACE the disk is full, and an earlier change of this key must be written first");
     }
     /* The GC does not start until the batches in flight are applied. */
     if (!eval->is_local) eval->session->head.applied_batch = eval->shard->batches.open->number - 1;

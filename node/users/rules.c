@@ -264,7 +264,7 @@ static const char *apply_in_parens(struct builder *builder, struct slice text)
 {
     struct user *user = builder->user;
     if (!builder->is_in_parens) {
-        if (user->selector_count == USER_SELECTORS_MAX) return "A user has at most 7 selectors";
+        if (user->selector_count == USER_SELECTORS_MAX) return "A user must not exceed 7 selectors";
         add_selector(user);
         text = skip_bytes(text, 1);
     }

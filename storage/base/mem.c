@@ -11,7 +11,7 @@ static _Atomic uint64_t used_size;
 
 static void *counted(void *pointer, size_t size)
 {
-    if (pointer == NULL) fatal(EXIT_BUG, "out of memory: %zu bytes were refused", size);
+    if (pointer == NULL) fatal(EXIT_BUG, "out of memory: cannot allocate %zu bytes", size);
     atomic_fetch_add_explicit(&used_size, malloc_usable_size(pointer), memory_order_relaxed);
     return pointer;
 }
