@@ -102,8 +102,8 @@ struct metadata {
     struct element_id delta;
     union {
         struct {
-            uint64_t first,
-                end; /* Every position in a list starts with a number in [first, end). */
+            /* Every position in a list starts with a number in [first, end). */
+            uint64_t first, end;
         };
         /* Lower bounds on a hash's field expiries, by log time and by wall clock; 0: no field expires. */
         uint64_t dues[2];

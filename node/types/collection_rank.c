@@ -24,6 +24,7 @@ static void remove_positions(struct collection *list, struct collection_walk *wa
 {
     struct metadata *metadata = &list->metadata;
     struct element element;
+    /* With fractions, a remaining position may have the same integer part as a removed one. */
     const uint64_t shared = (metadata->flags & METADATA_FRACTIONS) != 0;
     const bool is_front = walk->rank + 1 == walk->left;
     const bool is_back = walk->rank + 1 == metadata->count;

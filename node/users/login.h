@@ -26,8 +26,8 @@ struct login {
     struct session *session;
     enum login_way way;
     char *name; /* NULL: the default user. */
-    uint64_t
-        created_version; /* user.created_version, which distinguishes a re-created user of the same name. */
+    /* user.created_version, which distinguishes a re-created user of the same name. */
+    uint64_t created_version;
     bool is_configured;
     bool is_told;           /* The login has been sent to the leader in this epoch. */
     bool is_chosen;         /* The user was chosen by AUTH or by a certificate. */
