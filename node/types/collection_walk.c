@@ -3,8 +3,6 @@
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
-#define RUN_SIZE (256u * KIB) /* of names and values, after which a run ends */
-
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,
                                             uint64_t count, uint32_t flags, struct element *run)
 {
@@ -36,8 +34,8 @@ struct collection_walk *collection_walk(struct collection *collection, uint64_t 
     return walk;
 }
 
-/* Copies the element @key; @applied is its entry, if nothing of the collection is in flight. False: its value is not
- * to be had now. */
+/* Copies the element at @key. @applied is its keydir entry if no change to the collection is in flight. Returns
+ * false if the value cannot be read yet, or on error. */
 static bool copy_element(struct collection_walk *walk, struct slice key,
                          const struct keydir_entry *applied, struct element *element)
 {
@@ -66,7 +64,15 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
     return true;
 }
 
-/* False: values are missing, which were asked for together. */
+bool collection_walk_may_prefetch(struct eval *eval)
+{
+    if (!eval->waits) task_abort(eval);
+    if (!eval_wants_more(eval)) return false;
+    eval->waits = false; /* So that an error of the next read can be distinguished. */
+    return true;
+}
+
+/* Returns false if values are missing; their disk reads have been requested together. */
 static bool read_run(struct collection_walk *walk)
 {
     const struct keydir_entry *entries[COLLECTION_RUN_MAX];
@@ -78,7 +84,7 @@ static bool read_run(struct collection_walk *walk)
     const uint32_t count = walk->left < COLLECTION_RUN_MAX ? (uint32_t)walk->left
                                                            : COLLECTION_RUN_MAX;
     const uint64_t low = is_reverse ? walk->rank + 1 - count : walk->rank;
-    /* Neighbours in the tree are cheaper than look-ups, once the first is found. */
+    /* After the first descent, scanning the tree is cheaper than separate lookups. */
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
     if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
@@ -88,7 +94,7 @@ static bool read_run(struct collection_walk *walk)
     uint64_t size = 0;
     bool is_whole = true;
     walk->room.used = walk->run_at = walk->run_count = 0;
-    while (walk->run_count < count && size < RUN_SIZE) {
+    while (walk->run_count < count && size < COLLECTION_RUN_SIZE) {
         const uint32_t at = is_reverse ? count - 1 - walk->run_count : walk->run_count;
         struct element *element = &walk->run[walk->run_count++];
         const struct slice key = is_listed
@@ -100,10 +106,8 @@ static bool read_run(struct collection_walk *walk)
             size += element->name.size + element->value.size;
             continue;
         }
-        if (!eval->waits) task_abort(eval);
         is_whole = false;
-        if (!eval_wants_more(eval)) break;
-        eval->waits = false; /* So that an error of the next one can be distinguished. */
+        if (!collection_walk_may_prefetch(eval)) break;
     }
     eval->waits = !is_whole;
     return is_whole;
@@ -159,7 +163,7 @@ uint64_t collection_rank(struct collection *collection, double score, struct sli
                                   ELEMENT_SCORE, element_score_order(score), name));
 }
 
-/* How many names have a hash below @cursor. */
+/* Returns the number of names whose hash is below @cursor. */
 static uint64_t rank_of_cursor(const struct collection *collection, const struct order_range *range,
                                uint64_t cursor)
 {
@@ -180,7 +184,7 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     const uint64_t first = rank_of_cursor(collection, &range, cursor);
     uint64_t end = order_count(&range);
     if (count > 0 && count < end - first) {
-        /* Names with the same hash come together. */
+        /* Names with the same hash are returned in the same call. */
         const struct keydir_entry *last = NULL;
         order_list(&range, first + count - 1, 1, &last);
         cursor = (uint64_t)__builtin_bswap32(
