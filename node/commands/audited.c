@@ -40,11 +40,6 @@ bool audited_is_secret(const struct slice *args, uint32_t at)
     return !manual_lists("auth setname", args[at]) && !slice_equal_fold(args[at - 1], "setname");
 }
 
-static bool is_letter(uint8_t byte)
-{
-    return (byte | 0x20) >= 'a' && (byte | 0x20) <= 'z';
-}
-
 /* It has call or pcall with a literal name of a command that takes passwords. Scripts may call none of them. */
 static bool calls_with_secret(struct slice script)
 {
@@ -56,7 +51,7 @@ static bool calls_with_secret(struct slice script)
         while (at < end && memchr("( \t\r\n", *at, 5) != NULL) at++;
         if (at == end || (*at != '\'' && *at != '"')) continue;
         const uint8_t *name = ++at;
-        while (at < end && is_letter(*at)) at++;
+        while (at < end && (*at | 0x20) >= 'a' && (*at | 0x20) <= 'z') at++;
         if (manual_lists("acl auth config hello migrate", slice_of(name, (uint64_t)(at - name))))
             return true;
     }

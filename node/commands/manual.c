@@ -1,5 +1,7 @@
 #include "node/commands/manual.h"
 
+#include <string.h>
+
 #define LOCAL "Local: served by the receiving node, about itself or this connection."
 #define MAP "Local: served by the receiving node, once it knows a leader."
 #define READ "Linearizable read: sees every write that was acknowledged before it began."
@@ -18,10 +20,10 @@ const char *manual_guarantee(const struct command *command)
 
 const char *manual_usual_kind(const struct command *command)
 {
-    const struct slice guarantee = slice_text(manual_guarantee(command));
-    if (slice_equal(guarantee, slice_text(WRITE))) return "Write";
-    if (slice_equal(guarantee, slice_text(READ))) return "Read";
-    return slice_equal(guarantee, slice_text(LOCAL)) ? "Local" : NULL;
+    const char *guarantee = manual_guarantee(command);
+    if (strcmp(guarantee, WRITE) == 0) return "Write";
+    if (strcmp(guarantee, READ) == 0) return "Read";
+    return strcmp(guarantee, LOCAL) == 0 ? "Local" : NULL;
 }
 
 const char *manual_errors(const struct command *command)
@@ -40,11 +42,8 @@ const char *manual_errors(const struct command *command)
 
 const char *manual_origin(const struct command *command)
 {
-    const struct slice name = slice_text(command->name);
-    if (name.size > 3 && slice_equal(slice_of(command->name, 3), slice_text("kv."))) {
-        return "FlashKV";
-    }
-    return slice_equal(name, slice_text("delifeq")) ? "Valkey" : "Redis";
+    if (strncmp(command->name, "kv.", 3) == 0) return "FlashKV";
+    return strcmp(command->name, "delifeq") == 0 ? "Valkey" : "Redis";
 }
 
 /* ---- unsupported commands -------------------------------------------------------------------------------- */

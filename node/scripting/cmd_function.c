@@ -156,15 +156,6 @@ void cmd_function_dump(struct eval *eval)
     resp_put_bulk(eval->out, buf_slice(payload));
 }
 
-static uint64_t function_count(const struct library *library)
-{
-    struct library_function function;
-    uint64_t count = 0;
-    for (struct slice rest = library->functions; libraries_next_function(&rest, &function);)
-        count++;
-    return count;
-}
-
 static void put_function(struct eval *eval, const struct library_function *function)
 {
     resp_put_map(eval->out, 3, eval->protocol);
@@ -192,7 +183,7 @@ static void put_library(struct eval *eval, const struct library *library, bool w
     resp_put_bulk(eval->out, library->name);
     eval_field(eval, "engine", ENGINE);
     resp_put_text(eval->out, "functions");
-    resp_put_array(eval->out, function_count(library));
+    resp_put_array(eval->out, libraries_function_count(library));
     for (struct slice rest = library->functions; libraries_next_function(&rest, &function);)
         put_function(eval, &function);
     task_work(eval, library->outline.size / 8);
@@ -278,7 +269,7 @@ void cmd_function_stats(struct eval *eval)
     uint64_t count = 0;
     uint64_t functions = 0;
     for (; libraries_at(&libraries, count) != NULL; count++)
-        functions += function_count(libraries_at(&libraries, count));
+        functions += libraries_function_count(libraries_at(&libraries, count));
     resp_put_map(eval->out, 2, eval->protocol);
     resp_put_text(eval->out, "running_script");
     put_running(eval);

@@ -387,12 +387,10 @@ static void run_slice(struct eval *eval)
 {
     struct head_task *head = &eval->session->head.task;
     job_run(eval, eval->command->function);
-    if (head->job == NULL) return;
-    if (!head->is_told && job_age_ms(head->job) > TELL_MS) {
-        head->is_told = true;
-        tell(eval, "has been running for a second, and SCRIPT KILL would end it");
-    }
-    if (job_age_ms(head->job) > TELL_MS) tell_doctor(eval, false);
+    if (head->job == NULL || job_age_ms(head->job) <= TELL_MS) return;
+    if (!head->is_told) tell(eval, "has been running for a second, and SCRIPT KILL would end it");
+    head->is_told = true;
+    tell_doctor(eval, false);
 }
 
 bool eval_script_goes_on(struct eval *eval)

@@ -6,7 +6,7 @@
 #include "node/shard/task_run.h"
 #include "raft/replica.h"
 
-#define LIST_KEY RESERVED_PREFIX "libraries"
+#define LIST_KEY slice_of(RESERVED_PREFIX "libraries", sizeof RESERVED_PREFIX "libraries" - 1)
 #define CODE_KEY RESERVED_PREFIX "code:"
 #define FUNCTION_KEY RESERVED_PREFIX "function:"
 #define FUNCTION_SIZE (SHA1_TEXT_SIZE + 4)
@@ -17,11 +17,6 @@
 struct key {
     uint8_t bytes[sizeof FUNCTION_KEY + LIBRARIES_NAME_SIZE_MAX];
 };
-
-static struct slice list_key(void)
-{
-    return slice_of(LIST_KEY, sizeof LIST_KEY - 1);
-}
 
 static struct slice code_key(struct key *key, const char *sha)
 {
@@ -52,6 +47,15 @@ bool libraries_next_function(struct slice *functions, struct library_function *f
     if (reader.bad) return false;
     *functions = slice_of(reader.at, (uint64_t)(reader.end - reader.at));
     return true;
+}
+
+uint64_t libraries_function_count(const struct library *library)
+{
+    struct library_function function;
+    uint64_t count = 0;
+    for (struct slice rest = library->functions; libraries_next_function(&rest, &function);)
+        count++;
+    return count;
 }
 
 bool libraries_find_function(struct eval *eval, struct slice name, char sha[SHA1_TEXT_SIZE + 1],
@@ -106,7 +110,7 @@ void libraries_add(struct libraries *libraries, const struct library *library)
 struct libraries libraries_read(struct eval *eval)
 {
     struct libraries libraries = {.list = task_buf(eval)};
-    struct reader reader = reader_of(read_value(eval, list_key()));
+    struct reader reader = reader_of(read_value(eval, LIST_KEY));
     while (reader.at != reader.end) {
         const struct slice sha = reader_bytes(&reader, SHA1_TEXT_SIZE);
         const uint32_t code_size = reader_u32(&reader);
@@ -195,15 +199,13 @@ static void put_library(struct eval *eval, const struct library *library)
 static struct slice encode(struct eval *eval, const struct libraries *libraries)
 {
     struct buf *list = task_buf(eval);
-    struct library_function function;
     const struct library *library = NULL;
     uint64_t count = 0;
     uint64_t size = 0;
     uint64_t new_size = 0;
     for (uint64_t at = 0; (library = libraries_at(libraries, at)) != NULL; at++) {
         if (library->is_dropped) continue;
-        for (struct slice rest = library->functions; libraries_next_function(&rest, &function);)
-            count++;
+        count += libraries_function_count(library);
         size += library->code_size;
         new_size += library->code.size;
         buf_append(list, library->sha, SHA1_TEXT_SIZE);
@@ -233,8 +235,8 @@ void libraries_write(struct eval *eval, const struct libraries *libraries)
         if (!library->is_dropped && library->code.data != NULL) put_library(eval, library);
     }
     if (list.size > 0) {
-        put(eval, list_key(), list);
+        put(eval, LIST_KEY, list);
     } else {
-        drop(eval, list_key());
+        drop(eval, LIST_KEY);
     }
 }

@@ -35,6 +35,7 @@ struct library_function {
 
 /* Consumes the next function from @functions. False at the end. */
 bool libraries_next_function(struct slice *functions, struct library_function *function);
+uint64_t libraries_function_count(const struct library *library);
 
 /* Jobs do not lock the keys that these two read. False if no function has this name (case-insensitive). */
 bool libraries_find_function(struct eval *eval, struct slice name, char sha[SHA1_TEXT_SIZE + 1],

@@ -39,22 +39,19 @@ static void drop_least_recent(struct recency *recency)
     memmove(entries + oldest, entries + oldest + 1, (recency->count - oldest) * sizeof *entries);
 }
 
-static struct recency_entry *add(struct recency *recency, uint64_t id)
-{
-    if (recency->entries == NULL)
-        recency->entries = mem_alloc(RECENCY_COUNT_MAX * sizeof *recency->entries);
-    if (recency->count == RECENCY_COUNT_MAX) drop_least_recent(recency);
-    const uint32_t at = position_of(recency, id);
-    struct recency_entry *entry = &recency->entries[at];
-    memmove(entry + 1, entry, (recency->count++ - at) * sizeof *entry);
-    *entry = (struct recency_entry){.id = id};
-    return entry;
-}
-
 struct recency_entry *recency_use(struct recency *recency, const char *sha)
 {
     struct recency_entry *entry = recency_find(recency, sha);
-    if (entry == NULL) entry = add(recency, hash64(sha, SHA1_TEXT_SIZE));
+    if (entry == NULL) {
+        const uint64_t id = hash64(sha, SHA1_TEXT_SIZE);
+        if (recency->entries == NULL)
+            recency->entries = mem_alloc(RECENCY_COUNT_MAX * sizeof *entry);
+        if (recency->count == RECENCY_COUNT_MAX) drop_least_recent(recency);
+        const uint32_t at = position_of(recency, id);
+        entry = &recency->entries[at];
+        memmove(entry + 1, entry, (recency->count++ - at) * sizeof *entry);
+        *entry = (struct recency_entry){.id = id};
+    }
     entry->serial = ++recency->serial;
     return entry;
 }

@@ -21,7 +21,6 @@ STATIC_CHECK(RECENCY_COUNT_MAX >= 2 * SCRIPTS_COUNT_MAX,
 /* One of the three kinds, in the caller's memory. */
 struct key {
     uint8_t bytes[RESERVED_PREFIX_SIZE + sizeof "loaded:" + SHA1_TEXT_SIZE];
-    uint64_t size;
 };
 
 struct queue {
@@ -40,11 +39,11 @@ static struct slice key_of(struct key *key, enum scripts_queue queue, char mark,
     const struct slice name = queue == SCRIPTS_LOADED ? slice_text("loaded") : slice_text("seen");
     memcpy(key->bytes, RESERVED_PREFIX, RESERVED_PREFIX_SIZE);
     memcpy(key->bytes + RESERVED_PREFIX_SIZE, name.data, name.size);
-    key->size = RESERVED_PREFIX_SIZE + name.size;
-    if (mark == 0) return slice_of(key->bytes, key->size);
-    key->bytes[key->size++] = (uint8_t)mark;
-    memcpy(key->bytes + key->size, rest.data, rest.size);
-    return slice_of(key->bytes, key->size + rest.size);
+    uint64_t size = RESERVED_PREFIX_SIZE + name.size;
+    if (mark == 0) return slice_of(key->bytes, size);
+    key->bytes[size++] = (uint8_t)mark;
+    memcpy(key->bytes + size, rest.data, rest.size);
+    return slice_of(key->bytes, size + rest.size);
 }
 
 static struct item find_text(struct eval *eval, enum scripts_queue queue, const char *sha)
@@ -229,12 +228,6 @@ void scripts_close(struct scripts *scripts)
 
 /* ---- changes --------------------------------------------------------------------------------------------- */
 
-static void put(struct eval *eval, struct slice key, struct slice value)
-{
-    const struct item before = eval_reserved_find(eval, key);
-    eval_put(eval, key, value, 0, &before);
-}
-
 static void drop(struct eval *eval, struct slice key)
 {
     const struct item before = eval_reserved_find(eval, key);
@@ -315,7 +308,9 @@ bool scripts_add(struct eval *eval, enum scripts_queue which, const char *sha, s
     recency->is_changed |= recency->count > 0;
     memcpy(ticket, sha, SHA1_TEXT_SIZE);
     put_u32(ticket + SHA1_TEXT_SIZE, (uint32_t)text.size);
-    put(eval, key_of(&key, which, ':', slice_of(sha, SHA1_TEXT_SIZE)), text);
+    const struct slice text_key = key_of(&key, which, ':', slice_of(sha, SHA1_TEXT_SIZE));
+    const struct item before = eval_reserved_find(eval, text_key);
+    eval_put(eval, text_key, text, 0, &before);
     put_short(eval, key_of(&key, which, '#', slice_of(&queue.end, sizeof queue.end)),
               slice_of(ticket, sizeof ticket));
     queue.end++;

@@ -27,11 +27,6 @@ static uint32_t swept_spaces(const struct shard *shard)
     return store_spaces(shard->store)->made & SPACES_OF_KEYS;
 }
 
-static bool has_expiring(const struct shard *shard)
-{
-    return spaces_have_expiry(store_spaces(shard->store));
-}
-
 /* As keydir_expiry_first(), of all databases. */
 static NOINLINE uint64_t first_expiry(const struct shard *shard, bool by_wall)
 {
@@ -176,12 +171,11 @@ static COLD bool settle_wall(struct shard *shard)
         if (!hit.is_flying || !hit.exists || !moment_passed(now, hit.expiry_ms)) continue;
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }
-    bool is_done = reader.at == reader.end;
+    const bool is_done = reader.at == reader.end;
     buf_close(&flying);
     struct gone gone = gone_first(shard, now);
     for (uint32_t i = 0; is_done && gone.entry != NULL; i++) {
-        is_done = i < SWEEP_EFFECTS_MAX && !shard_is_full(shard);
-        if (!is_done) break;
+        if (i == SWEEP_EFFECTS_MAX || shard_is_full(shard)) return false;
         delete_applied(shard, &gone);
         gone_next(shard, &gone);
     }
@@ -216,7 +210,7 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_due = expiry->noted_ms == 0 || now_ms - expiry->noted_ms >= OFFSET_REPEAT_MS;
     const bool is_moved = is_due && (moved_ms > (int64_t)OFFSET_STEP_MS ||
                                      moved_ms < -(int64_t)OFFSET_STEP_MS);
-    const bool is_expiring = has_expiring(shard);
+    const bool is_expiring = spaces_have_expiry(store_spaces(shard->store));
     const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
                                              store_last_stamp(shard->store) + QUIET_MS;
     const bool is_dated = !expiry->is_logged && is_expiring;
@@ -236,7 +230,7 @@ void expiry_mark(struct shard *shard, bool is_alone)
 
 uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms)
 {
-    if (!has_expiring(shard)) return UINT64_MAX;
+    if (!spaces_have_expiry(store_spaces(shard->store))) return UINT64_MAX;
     const uint64_t age_ms = shard->now.log_ms - store_last_stamp(shard->store);
     uint64_t deadline = now_ms + (age_ms < QUIET_MS ? QUIET_MS - age_ms : OFFSET_REPEAT_MS);
     for (int by_wall = 0; by_wall <= 1; by_wall++) {

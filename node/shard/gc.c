@@ -274,15 +274,6 @@ static bool next_merge(const struct gc_slice *work, struct alike *gc_tasks)
     return false;
 }
 
-/* Each of the @count gets a share: a small one does not wait for a huge one. */
-static void merge_stages(struct gc_slice *work, uint64_t count)
-{
-    struct alike gc_tasks = {0};
-    while (has_room(work) && next_merge(work, &gc_tasks))
-        merge_some(work, &gc_tasks.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / count);
-    work->has_gc_tasks = true;
-}
-
 /* The ids of the collections into which a delta is being merged; NULL: none. */
 static struct keydir *merge_targets(const struct gc_slice *work)
 {
@@ -365,7 +356,11 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     give_share(work, end, 1u + (merge_count > 0));
     if (has_garbage) collect_garbage(work);
     work->end = end;
-    if (merge_count > 0) merge_stages(work, merge_count);
+    if (merge_count == 0) return;
+    /* Each delta gets a share, so a small one does not wait for a huge one. */
+    for (struct alike gc_tasks = {0}; has_room(work) && next_merge(work, &gc_tasks);)
+        merge_some(work, &gc_tasks.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / merge_count);
+    work->has_gc_tasks = true;
 }
 
 /* While there is garbage, clients may create only a bounded number of elements more than are reclaimed. */

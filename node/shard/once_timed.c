@@ -1,4 +1,3 @@
-/* once_timed.c - see once_timed.h. */
 #include "node/shard/once_timed.h"
 
 #include <inttypes.h>
@@ -10,6 +9,7 @@
 #include "storage/base/limits.h"
 #include "storage/reserved.h"
 
+#define FLOOR_KEY slice_of(RESERVED_PREFIX "once-floor", sizeof RESERVED_PREFIX "once-floor" - 1)
 #define FLOOR_FORM 1u
 #define AHEAD_MS 1000u     /* that a client's clock may be */
 #define OFFSET_STEP_MS 250 /* A wall clock that moved by less is followed later. */
@@ -41,14 +41,10 @@ static uint64_t larger(uint64_t a, uint64_t b)
 /* False: its value is not here yet, or an error was replied. */
 static bool read_floor(struct eval *eval, struct floor *floor)
 {
-    struct buf key = {0};
     struct slice value = {0};
-    *floor = (struct floor){0};
-    eval_reserved_key(&key, "once-floor", (struct slice){0});
-    floor->item = eval_find(eval, buf_slice(&key));
-    const bool known = !floor->item.exists || eval_value(eval, &floor->item, &value);
-    buf_close(&key);
-    if (!known || !floor->item.exists) return known;
+    *floor = (struct floor){.item = eval_find(eval, FLOOR_KEY)};
+    if (!floor->item.exists) return true;
+    if (!eval_value(eval, &floor->item, &value)) return false;
     struct reader reader = reader_of(value);
     const uint8_t form = reader_u8(&reader);
     floor->sequence = reader_u64(&reader);
@@ -62,16 +58,13 @@ static bool read_floor(struct eval *eval, struct floor *floor)
 
 static void write_floor(struct eval *eval, struct floor *floor)
 {
-    struct buf key = {0};
     struct buf value = {0};
-    eval_reserved_key(&key, "once-floor", (struct slice){0});
     buf_u8(&value, FLOOR_FORM);
     buf_u64(&value, floor->sequence);
     buf_u64(&value, floor->retention_ms);
     buf_u64(&value, (uint64_t)floor->offset_ms);
-    eval_put(eval, buf_slice(&key), buf_slice(&value), 0, &floor->item);
+    eval_put(eval, FLOOR_KEY, buf_slice(&value), 0, &floor->item);
     buf_close(&value);
-    buf_close(&key);
 }
 
 /* The time of sequences. */
@@ -136,14 +129,13 @@ uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence)
 
 /* ---- eviction -------------------------------------------------------------------------------- */
 
-static const struct keydir_entry *of_client(const struct keydir_entry *entry, struct slice prefix,
-                                            struct keydir_info *info)
+/* False if @entry is NULL or its key lacks @prefix. */
+static bool read_client(const struct keydir_entry *entry, struct slice prefix,
+                        struct keydir_info *info)
 {
-    if (entry == NULL) return NULL;
+    if (entry == NULL) return false;
     *info = keydir_info(entry);
-    const bool is_one = info->key.size >= prefix.size &&
-                        memcmp(info->key.data, prefix.data, prefix.size) == 0;
-    return is_one ? entry : NULL;
+    return info->key.size >= prefix.size && memcmp(info->key.data, prefix.data, prefix.size) == 0;
 }
 
 /* Of all clients the eighth of time that is the longest ago: until when they are remembered; 0: there are none. */
@@ -153,9 +145,8 @@ static uint64_t oldest_until(const struct keydir *keydir, struct slice prefix)
     struct keydir_info info;
     uint64_t first = UINT64_MAX;
     uint64_t last = 0;
-    const struct keydir_entry *entry = of_client(keydir_seek(keydir, prefix, &cursor), prefix,
-                                                 &info);
-    for (; entry != NULL; entry = of_client(keydir_next(&cursor), prefix, &info)) {
+    const struct keydir_entry *entry = keydir_seek(keydir, prefix, &cursor);
+    for (; read_client(entry, prefix, &info); entry = keydir_next(&cursor)) {
         if (info.expiry_ms < first) first = info.expiry_ms;
         if (info.expiry_ms > last) last = info.expiry_ms;
     }
@@ -168,10 +159,9 @@ static void forget_until(struct eval *eval, struct slice prefix, uint64_t until_
     struct keydir_info info;
     uint32_t count = 0;
     const struct keydir *keydir = store_keys(eval->shard->store);
-    const struct keydir_entry *entry = of_client(keydir_seek(keydir, prefix, &cursor), prefix,
-                                                 &info);
-    for (; entry != NULL && count < FORGOTTEN_MAX;
-         entry = of_client(keydir_next(&cursor), prefix, &info)) {
+    const struct keydir_entry *entry = keydir_seek(keydir, prefix, &cursor);
+    for (; read_client(entry, prefix, &info) && count < FORGOTTEN_MAX;
+         entry = keydir_next(&cursor)) {
         if (info.expiry_ms > until_ms) continue;
         const struct item item = eval_find(eval, info.key); /* It may have written since. */
         if (!item.exists || item.expiry_ms > until_ms) continue;

@@ -15,13 +15,11 @@ void shard_log_leader(struct shard *shard)
     if (leader == shard->said_leader && shard->term == shard->said_term) return;
     shard->said_leader = leader;
     shard->said_term = shard->term;
+    const char *name = peers_name(&shard->core->peers, leader);
     const struct net_field fields[] = {
-        {.name = "leader", .text = peers_name(&shard->core->peers, leader)},
-        {.name = "term", .number = shard->term},
-        {0}};
-    logger_metrics(shard->core, CONFIG_INFO, "leader", fields, "%s%s leads (term %llu)",
-                   is_own ? "this node" : "", is_own ? "" : peers_name(&shard->core->peers, leader),
-                   (unsigned long long)shard->term);
+        {.name = "leader", .text = name}, {.name = "term", .number = shard->term}, {0}};
+    logger_metrics(shard->core, CONFIG_INFO, "leader", fields, "%s leads (term %llu)",
+                   is_own ? "this node" : name, (unsigned long long)shard->term);
 }
 
 /* Says once that the disk hangs, and once that it works again. */
