@@ -14,7 +14,7 @@
 
 #define ALLOWED ((struct access_verdict){.reason = DENIAL_NONE})
 
-/* One command, without those within it. */
+/* One command, excluding its nested commands. */
 struct call {
     const struct command *command;
     const struct slice *args;
@@ -23,9 +23,10 @@ struct call {
     uint64_t *steps;
 };
 
-static struct access_verdict denied_unless(bool may, enum denial_reason reason, struct slice object)
+static struct access_verdict denied_unless(bool is_allowed, enum denial_reason reason,
+                                           struct slice object)
 {
-    return (struct access_verdict){.reason = may ? DENIAL_NONE : reason, .object = object};
+    return (struct access_verdict){.reason = is_allowed ? DENIAL_NONE : reason, .object = object};
 }
 
 /* ---- one selector ----------------------------------------------------------------------------------------- */
@@ -41,7 +42,7 @@ static bool has_key(const struct user_selector *selector, const struct call *cal
     return *call->steps <= ACCESS_STEPS_MAX && user_has_key(selector, key, need, call->steps);
 }
 
-/* @need: of the first of them. */
+/* @need applies to the first key of @run. */
 static inline struct access_verdict check_run(const struct user_selector *selector,
                                               const struct call *call, struct getkeys_run run,
                                               uint8_t need)
@@ -76,8 +77,8 @@ static bool has_feed(const struct user_selector *selector, const struct call *ca
     return user_has_prefix(selector, args[2], USER_READ);
 }
 
-/* Clients of Sentinel learn there who leads. */
-static bool is_of_sentinel(struct slice channel)
+/* Sentinel clients discover the leader through these channels. */
+static bool is_sentinel_channel(struct slice channel)
 {
     return manual_lists("+switch-master +replica-reconf-done +slave-reconf-done +sentinel +slave "
                         "switch-master [-+]sdown [-+]odown",
@@ -89,7 +90,7 @@ static struct access_verdict check_channels(const struct user_selector *selector
 {
     const uint32_t end = call->row.reach == CATALOG_CHANNEL ? 2 : call->count;
     for (uint32_t at = 1; at < end; at++) {
-        if (call->row.reach != CATALOG_CHANNEL && is_of_sentinel(call->args[at])) continue;
+        if (call->row.reach != CATALOG_CHANNEL && is_sentinel_channel(call->args[at])) continue;
         if (*call->steps <= ACCESS_STEPS_MAX &&
             user_has_channel(selector, call->args[at], call->row.reach == CATALOG_PATTERNS,
                              call->steps))
@@ -99,7 +100,7 @@ static struct access_verdict check_channels(const struct user_selector *selector
     return ALLOWED;
 }
 
-static struct access_verdict check_reach(const struct user_selector *selector,
+static struct access_verdict check_scope(const struct user_selector *selector,
                                          const struct call *call)
 {
     const struct slice *args = call->args;
@@ -125,8 +126,8 @@ static struct access_verdict check_reach(const struct user_selector *selector,
 
 /* ---- a user ----------------------------------------------------------------------------------------------- */
 
-/* The place whose rule counts for @call, whose command has @place. */
-static uint32_t ruling_place(const struct catalog *catalog, const struct call *call, uint32_t place)
+/* Returns the catalog index whose rule applies to @call. @place is the index of its command. */
+static uint32_t rule_index(const struct catalog *catalog, const struct call *call, uint32_t place)
 {
     int64_t database = 0;
     if (call->row.reach != CATALOG_DATABASE || !slice_int64(call->args[1], &database)) return place;
@@ -139,7 +140,7 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
                                        const struct command *command, const struct slice *args,
                                        uint32_t count, uint64_t *steps)
 {
-    /* What a command has become on its way needs what that one did. */
+    /* An internal command needs the permissions of the command that it replaces. */
     if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
     if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
     const uint32_t place = catalog_place(command,
@@ -156,13 +157,13 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
     if (call.row.open == CATALOG_TO_USERS) return ALLOWED;
     verdict.reason = DENIAL_COMMAND;
     for (uint32_t i = 0; i < user->selector_count && verdict.reason != DENIAL_NONE; i++) {
-        if (user_has_command(&user->selectors[i], ruling_place(catalog, &call, place)))
-            verdict = check_reach(&user->selectors[i], &call);
+        if (user_has_command(&user->selectors[i], rule_index(catalog, &call, place)))
+            verdict = check_scope(&user->selectors[i], &call);
     }
     return verdict;
 }
 
-/* A condition reads its key, by a selector that has KV.TXN. */
+/* A condition needs read permission on its key, from a selector that allows KV.TXN. */
 static bool may_compare(const struct user *user, struct slice key, uint64_t *steps)
 {
     for (uint32_t i = 0; i < user->selector_count && *steps <= ACCESS_STEPS_MAX; i++) {
@@ -173,8 +174,8 @@ static bool may_compare(const struct user *user, struct slice key, uint64_t *ste
     return false;
 }
 
-/* Both branches of KV.TXN, whichever is taken: a refusal tells nothing of the conditions, and changes nothing. */
-static struct access_verdict check_within(const struct catalog *catalog, const struct user *user,
+/* Checks both branches of KV.TXN, so a denial reveals nothing about the conditions and changes nothing. */
+static struct access_verdict check_nested(const struct catalog *catalog, const struct user *user,
                                           const struct slice *args, uint32_t count, uint64_t *steps)
 {
     struct buf conditions = {0};
@@ -186,7 +187,7 @@ static struct access_verdict check_within(const struct catalog *catalog, const s
         memcpy(&part, parts.data + at, sizeof part);
         const struct command *command = command_find(part.args[0]);
         if (command == NULL || !command_arity_fits(command, part.count))
-            continue; /* It never runs. */
+            continue; /* The command never runs. */
         verdict = check_one(catalog, user, command, part.args, part.count, steps);
         getkeys_within(&part, command, &conditions, &parts);
     }
@@ -206,7 +207,7 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
 {
     const uint32_t place = (uint32_t)(command - catalog->first);
     const struct catalog_row row = catalog->rows[place];
-    /* Nearly all that comes: one key, which the first selector allows. */
+    /* Fast path: one key, which the first selector allows. */
     const bool is_plain = command->key_last == 1 &&
                           (row.reach == CATALOG_KEYS || (row.reach == CATALOG_SET && count == 3));
     if (is_plain && user != NULL && user_has_command(user->selectors, place) &&
@@ -214,7 +215,7 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
         return ALLOWED;
     }
     struct access_verdict verdict = row.reach == CATALOG_NESTED && user != NULL
-                                        ? check_within(catalog, user, args, count, steps)
+                                        ? check_nested(catalog, user, args, count, steps)
                                         : check_one(catalog, user, command, args, count, steps);
     verdict.is_costly = *steps > ACCESS_STEPS_MAX;
     return verdict;
@@ -240,7 +241,7 @@ bool access_reads_all(const struct eval *eval)
     return false;
 }
 
-/* ---- refusals --------------------------------------------------------------------------------------------- */
+/* ---- denials --------------------------------------------------------------------------------- */
 
 void access_note(struct core *core, const struct session *session, struct access_verdict verdict,
                  const char *context, struct slice name)
@@ -248,7 +249,7 @@ void access_note(struct core *core, const struct session *session, struct access
     struct denial *denial = denials_add(&core->denials, verdict.reason, context, verdict.object,
                                         name, core->wall_ms);
     cmd_client_describe(core, session, &denial->client);
-    denial->client.size--; /* the end of its line */
+    denial->client.size--; /* Drops the trailing newline. */
 }
 
 const char *access_refuse(struct core *core, const struct session *session,
@@ -287,7 +288,7 @@ bool access_catch_up(struct core *core, struct session *session)
     struct head_access *head = &session->head.access;
     if (head->is_caught_up) return true;
     if (session->wait_count > 0 || session->forward_count > 0)
-        return false; /* It may be such a change. */
+        return false; /* A pending command may be an ACL change. */
     /* A new leader has not applied what its predecessor committed last. */
     const bool is_new_leader = replica_role(core->shard.replica) == REPLICA_LEADER &&
                                !core->shard.was_ready;
@@ -300,7 +301,7 @@ bool access_catch_up(struct core *core, struct session *session)
     return true;
 }
 
-/* ---- what goes on by itself ------------------------------------------------------------------------------- */
+/* ---- push messages --------------------------------------------------------------------------- */
 
 static bool may_watch(const struct user *user, struct slice from, struct slice to)
 {
@@ -316,7 +317,8 @@ static bool may_subscribe(const struct user *user, struct slice name, bool is_pa
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         const struct user_selector *selector = &user->selectors[i];
         if (has_command(selector, is_pattern ? "psubscribe" : "subscribe") &&
-            (is_of_sentinel(name) || user_has_channel(selector, name, is_pattern, &(uint64_t){0})))
+            (is_sentinel_channel(name) ||
+             user_has_channel(selector, name, is_pattern, &(uint64_t){0})))
             return true;
     }
     return false;
@@ -346,7 +348,7 @@ bool access_may_listen(const struct session *session)
 void access_dismiss(struct core *core, struct session *session)
 {
     push_drop(core, session);
-    barrier_release(session); /* It may have removed its own user. */
+    barrier_release(session); /* The session may have deleted its own user. */
     session->closing = true;
     sessions_mark_dirty(core, session);
 }

@@ -12,11 +12,11 @@
 
 #define ARGS_MAX (RULES_COUNT_MAX + 3)
 /* Commands whose arguments may be other commands, or scripts. */
-#define CARRIERS                                                                                   \
+#define CONTAINER_COMMANDS                                                                         \
     "command eval eval_ro evalsha evalsha_ro fcall fcall_ro function kv.once kv.txn script"
 #define BEFORE_SCRIPTS "eval eval_ro load replace"
 
-static bool names_secret(struct slice option)
+static bool is_secret_option(struct slice option)
 {
     for (uint64_t at = 0; at + 4 <= option.size && at < 64; at++) {
         if (manual_lists("pass auth", slice_of(option.data + at, 4))) return true;
@@ -32,7 +32,7 @@ bool audited_is_secret(const struct slice *args, uint32_t at)
         return (at > 2 && !slice_equal_fold(args[1], "deluser")) || rules_is_secret(args[at]);
     if (slice_equal_fold(args[0], ACL_CHANGE))
         return at > 2 && slice_equal_fold(args[1], "setuser") && rules_is_secret(args[at]);
-    if (manual_lists("config sentinel", args[0])) return at > 2 && names_secret(args[at - 1]);
+    if (manual_lists("config sentinel", args[0])) return at > 2 && is_secret_option(args[at - 1]);
     if (!slice_equal_fold(args[0], "hello") || at == 1) return false;
     if (slice_equal_fold(args[at - 1], "auth") || slice_equal_fold(args[at - 2], "auth"))
         return true;
@@ -40,7 +40,8 @@ bool audited_is_secret(const struct slice *args, uint32_t at)
     return !manual_lists("auth setname", args[at]) && !slice_equal_fold(args[at - 1], "setname");
 }
 
-/* It has call or pcall with a literal name of a command that takes passwords. Scripts may call none of them. */
+/* True if @script has a call or pcall with the literal name of a command that accepts passwords. Scripts may not
+ * call any of these commands. */
 static bool calls_with_secret(struct slice script)
 {
     const uint8_t *end = script.data + script.size;
@@ -64,7 +65,7 @@ static bool precedes_secret(const struct slice *args, uint32_t at)
     const struct slice before = args[at - 1];
     if (manual_lists("auth auth2 hello requirepass setuser", args[at])) {
         const struct command *command = command_find(before);
-        return command == NULL || command->key_first != 1; /* Otherwise it is a key. */
+        return command == NULL || command->key_first != 1; /* Otherwise the word is a key. */
     }
     if (slice_equal_fold(before, "acl")) return slice_equal_fold(args[at], "dryrun");
     return manual_lists("config sentinel", before) && manual_lists("config set", args[at]);
@@ -72,8 +73,8 @@ static bool precedes_secret(const struct slice *args, uint32_t at)
 
 uint32_t audited_secret_tail(const struct slice *args, uint32_t count)
 {
-    if (!manual_lists(CARRIERS, args[0]) && command_find(args[0]) != NULL) return count;
-    /* Words are searched, not parsed: a command that is malformed has its password, too. */
+    if (!manual_lists(CONTAINER_COMMANDS, args[0]) && command_find(args[0]) != NULL) return count;
+    /* Arguments are searched, not parsed, because a malformed command may also contain a password. */
     for (uint32_t at = 1; at < count; at++) {
         if (manual_lists(BEFORE_SCRIPTS, args[at - 1]) && calls_with_secret(args[at])) return at;
         if (precedes_secret(args, at)) return at + 1;
@@ -88,7 +89,7 @@ void audited_wipe(const struct slice *args, uint32_t count)
     }
 }
 
-/* NULL: it changes nothing. */
+/* Returns the audit event of a command, or NULL if the command changes nothing. */
 static const char *event_of(const struct slice *args, uint32_t count)
 {
     static const struct {
@@ -117,8 +118,8 @@ void audited_note(struct core *core, const struct session *session, const struct
     if (event == NULL || slice_equal(reply, slice_text("+QUEUED\r\n"))) return;
     if (reply.size > 0 && reply.data[0] == '-') {
         struct slice rest = slice_of(reply.data + 1, reply.size - 1);
-        (void)rules_next(&rest, &outcome); /* Its code: the rest may repeat what was sent. */
-        if (session->user == NULL) return; /* Strangers do not fill the disk. */
+        (void)rules_next(&rest, &outcome); /* Only the error code: the rest may echo arguments. */
+        if (session->user == NULL) return; /* Unauthenticated clients must not fill the disk. */
         if (count > 3) count = 3;
     }
     if (count > ARGS_MAX) count = ARGS_MAX;

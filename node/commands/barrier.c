@@ -76,7 +76,8 @@ bool barrier_run(struct core *core, struct session *session)
     if (login->is_delayed) {
         if (!barrier_login(core, session)) return false;
         login->is_delayed = false;
-        (void)login_resolve(core, session); /* It has no user yet that could be gone. */
+        /* The session has no user yet that could have been deleted. */
+        (void)login_resolve(core, session);
     } else if (login->held_reply.size > 0) {
         const enum readindex_state state = readindex_ready(core, &session->head.read);
         if (state == READINDEX_WAITS) return false;

@@ -10,29 +10,30 @@
 #include "storage/base/check.h"
 #include "storage/space.h"
 
-/* They are in no category that an application is given, whatever they read or write. */
-#define OF_OPERATORS "kv.backup kv.check kv.compact kv.disk kv.doctor kv.join kv.member kv.transfer"
-/* Rules may name these commands and categories of Redis 8 and Valkey 9, which stand for nothing here. Other unknown
- * names are refused: with a misspelled -flushall a user would keep that command. */
-#define OF_OTHER_SERVERS                                                                           \
+/* Operator commands are in no category that an application is granted, whatever they read or write. */
+#define OPERATOR_COMMANDS                                                                          \
+    "kv.backup kv.check kv.compact kv.disk kv.doctor kv.join kv.member kv.transfer"
+/* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
+ * names are rejected: with a misspelled -flushall, a user would keep that command. */
+#define FOREIGN_NAMES                                                                              \
     "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk @vectorset "              \
     "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget "   \
     "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys msetex "         \
     "trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem "      \
     "vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack"
-#define PARTS_OF_OTHER_SERVERS                                                                     \
+#define FOREIGN_SUBCOMMANDS                                                                        \
     "client|import-source cluster|cancelslotmigrations cluster|flushslot "                         \
     "cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats "         \
     "cluster|syncslots config|rewrite memory|doctor memory|malloc-stats memory|purge "             \
     "memory|stats script|show"
-/* What stands before the dot in the commands of their modules. */
+/* Command prefixes (before the dot) of Redis and Valkey modules. */
 #define MODULES "_ft bf cf cms ft json search tdigest timeseries topk ts"
 #define DANGEROUS "flushall flushdb info keys kv.overview restore sort sort_ro swapdb"
-#define COMBINERS                                                                                  \
+#define STORE_COMMANDS                                                                             \
     "bitop geosearchstore sdiffstore sunionstore zdiffstore zinterstore zrangestore zunionstore"
-#define MOVERS "blmove brpoplpush lmove rpoplpush smove"
-#define OF_STRANGERS "auth hello quit reset"
-#define OF_ALL_USERS                                                                               \
+#define MOVE_COMMANDS "blmove brpoplpush lmove rpoplpush smove"
+#define NO_AUTH_COMMANDS "auth hello quit reset"
+#define ANY_USER_COMMANDS                                                                          \
     "ping role asking readonly readwrite kv.leader kv.members kv.status kv.once kv.unwatch "       \
     "acl|whoami client|capa "                                                                      \
     "client|setinfo cluster|info cluster|myid cluster|nodes cluster|shards cluster|slots "         \
@@ -44,13 +45,13 @@ static bool is_any(const struct command *command, const char *names)
     return manual_lists(names, slice_text(command->name));
 }
 
-static uint32_t category_if(bool is_so, const char *name)
+static uint32_t category_if(bool condition, const char *name)
 {
-    return is_so ? rules_category_bit(slice_text(name)) : 0;
+    return condition ? rules_category_bit(slice_text(name)) : 0;
 }
 
-/* That of the command's kind. */
-static uint32_t kind_of(const struct command *command, const struct subcommand *part)
+/* Returns the categories that follow from the command's group. */
+static uint32_t group_categories(const struct command *command, const struct subcommand *part)
 {
     const struct slice group = slice_text(command->group);
     if (is_any(command, "asking command readonly readwrite wait waitaof"))
@@ -71,22 +72,22 @@ static uint32_t kind_of(const struct command *command, const struct subcommand *
 static uint32_t categories_of(const struct command *command, const struct subcommand *part)
 {
     const bool is_plain = part == NULL && !subcommand_has(command);
-    /* Scripts come with @scripting alone; what they call is judged by itself. */
+    /* Script commands get no category from their flags: each command that a script calls is checked separately. */
     const uint32_t flags = is_plain && command->kind != COMMAND_SCRIPT ? command->flags : 0;
     const uint32_t speed = category_if(true, (flags & CMD_FAST) != 0 ? "fast" : "slow");
     const uint32_t admin = category_if(true, "admin") | category_if(true, "dangerous");
-    if (is_any(command, OF_OPERATORS)) return admin | speed;
+    if (is_any(command, OPERATOR_COMMANDS)) return admin | speed;
     const bool is_admin = part != NULL
                               ? (part->flags & SUBCOMMAND_ADMIN) != 0
                               : is_any(command, "kv.slowlog monitor pfdebug pfselftest role");
-    const bool is_like_whole = part != NULL && ((part->flags & SUBCOMMAND_KEY) != 0 ||
-                                                ((part->flags & SUBCOMMAND_READS) == 0 &&
-                                                 is_any(command, "function")));
-    const uint32_t access = is_like_whole ? command->flags : flags;
+    const bool inherits_access = part != NULL && ((part->flags & SUBCOMMAND_KEY) != 0 ||
+                                                  ((part->flags & SUBCOMMAND_READS) == 0 &&
+                                                   is_any(command, "function")));
+    const uint32_t access = inherits_access ? command->flags : flags;
     const bool reads = (access & (CMD_READ | CMD_LEADER)) == CMD_READ ||
                        is_any(command, "kv.index kv.watch");
-    return kind_of(command, part) | speed | (is_admin ? admin : 0) | category_if(reads, "read") |
-           category_if((access & CMD_WRITE) != 0, "write") |
+    return group_categories(command, part) | speed | (is_admin ? admin : 0) |
+           category_if(reads, "read") | category_if((access & CMD_WRITE) != 0, "write") |
            category_if((flags & CMD_BLOCKS) != 0, "blocking") |
            category_if(is_any(command, DANGEROUS), "dangerous");
 }
@@ -95,12 +96,12 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
 {
     static const struct manual_group writes[] = {
         {"OW insert", "msetnx setnx"},
-        {"OW update", "mset psetex restore setex " COMBINERS},
+        {"OW update", "mset psetex restore setex " STORE_COMMANDS},
         {"RM delete", "del delex delifeq kv.unlock unlink"},
         {"RO access", "copy georadius georadiusbymember sort xreadgroup"},
         {"RW access", "pfcount pfdebug"},
         {"RW access delete", "blmpop blpop brpop bzmpop bzpopmax bzpopmin getdel hgetdel lmpop "
-                             "lpop rename renamenx rpop spop zmpop zpopmax zpopmin " MOVERS},
+                             "lpop rename renamenx rpop spop zmpop zpopmax zpopmin " MOVE_COMMANDS},
         {"RW access insert", "pfmerge"},
         {"RW access update variable_flags", "bitfield set"},
         {"RW delete", "hdel lrem ltrim srem xautoclaim xdel xtrim zrem "
@@ -121,9 +122,9 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
     static const struct manual_group others[] = {
         {"OW insert", "renamenx"},
         {"OW update", "copy georadius georadiusbymember rename sort"},
-        {"RO access", "pfmerge sinterstore " COMBINERS},
-        {"RW insert", MOVERS},
-        {NULL, NULL}, /* as the first */
+        {"RO access", "pfmerge sinterstore " STORE_COMMANDS},
+        {"RW insert", MOVE_COMMANDS},
+        {NULL, NULL}, /* Same as the first key. */
     };
     const char *flags = is_other ? manual_words(others, command) : NULL;
     if (flags != NULL) return flags;
@@ -162,12 +163,12 @@ const char *catalog_call_flags(const struct command *command, bool is_other,
     return is_set ? "OW update" : "RO access";
 }
 
-/* Without any option. */
+/* Returns the key permissions that the command needs without options. */
 static uint8_t need_of(const struct command *command, bool is_other)
 {
     const char *flags = catalog_call_flags(command, is_other, NULL, 0);
     if (is_any(command, "flushall flushdb swapdb")) return USER_WRITE;
-    /* Who may compare a value can find it out. */
+    /* A user who may compare a value can infer it. */
     const bool reads = strstr(flags, "access") != NULL ||
                        is_any(command, "delex delifeq kv.renew kv.unlock");
     const bool writes = strstr(flags, "insert") != NULL || strstr(flags, "update") != NULL ||
@@ -175,7 +176,7 @@ static uint8_t need_of(const struct command *command, bool is_other)
     return (reads ? USER_READ : 0) | (writes ? USER_WRITE : 0);
 }
 
-static uint8_t reach_of(const struct command *command)
+static uint8_t scope_of(const struct command *command)
 {
     static const char *const names[] = {[CATALOG_SET] = "set",
                                         [CATALOG_BITFIELD] = "bitfield",
@@ -195,9 +196,9 @@ static uint8_t reach_of(const struct command *command)
 
 static uint8_t open_of(const struct command *command, const char *name)
 {
-    /* The messages of a transaction have no reply, nor a refusal: each is checked when it goes out. */
-    if (is_any(command, OF_STRANGERS " " TXN_PUBLISH)) return CATALOG_TO_ALL;
-    return manual_lists(OF_ALL_USERS, slice_text(name)) ? CATALOG_TO_USERS : CATALOG_BY_RULE;
+    /* A PUBLISH in a transaction has no reply to carry a denial: each message is checked when it is sent. */
+    if (is_any(command, NO_AUTH_COMMANDS " " TXN_PUBLISH)) return CATALOG_TO_ALL;
+    return manual_lists(ANY_USER_COMMANDS, slice_text(name)) ? CATALOG_TO_USERS : CATALOG_BY_RULE;
 }
 
 uint32_t catalog_place(const struct command *command, const struct subcommand *part)
@@ -219,7 +220,7 @@ static void add(struct catalog *catalog, const struct command *command,
                               part != NULL ? "|" : "", part != NULL ? part->name : "");
     CHECK(size < (int)sizeof word->name);
     word->categories = is_hidden ? 0 : categories_of(command, part);
-    catalog->rows[place] = (struct catalog_row){.reach = reach_of(command),
+    catalog->rows[place] = (struct catalog_row){.reach = scope_of(command),
                                                 .open = open_of(command, word->name),
                                                 .need = need_of(command, false),
                                                 .other = need_of(command, true)};
@@ -237,22 +238,22 @@ static void add_databases(struct catalog *catalog)
     }
 }
 
-static bool is_missing(struct slice name)
+static bool is_unsupported(struct slice name)
 {
     const uint8_t *bar = memchr(name.data, '|', name.size);
     const struct slice command = slice_of(name.data,
                                           bar != NULL ? (uint64_t)(bar - name.data) : name.size);
-    if (slice_equal_fold(command, "select")) return true; /* a database beyond ours */
-    if (command_find(command) != NULL) return manual_lists(PARTS_OF_OTHER_SERVERS, name);
+    if (slice_equal_fold(command, "select")) return true; /* A database number above our range. */
+    if (command_find(command) != NULL) return manual_lists(FOREIGN_SUBCOMMANDS, name);
     const uint8_t *dot = memchr(command.data, '.', command.size);
     if (dot != NULL) return manual_lists(MODULES, slice_of(name.data, (uint64_t)(dot - name.data)));
-    return manual_missing(command) != NULL || manual_lists(OF_OTHER_SERVERS, command);
+    return manual_missing(command) != NULL || manual_lists(FOREIGN_NAMES, command);
 }
 
-static void make(struct catalog *catalog)
+static void build(struct catalog *catalog)
 {
     catalog->first = command_at(0);
-    catalog->words.missing = is_missing;
+    catalog->words.missing = is_unsupported;
     catalog->words.count = 0;
     for (uint32_t at = 0; at < command_all(); at++) add(catalog, &catalog->first[at], NULL);
     for (uint32_t at = 0; subcommand_row(at) != NULL; at++) {
@@ -264,7 +265,8 @@ static void make(struct catalog *catalog)
 
 void catalog_init(struct catalog *catalog)
 {
-    static struct catalog made; /* It takes milliseconds, and is the same for every core. */
-    if (made.first == NULL) make(&made);
-    *catalog = made;
+    /* Cached: building takes milliseconds, and every core gets the same result. */
+    static struct catalog cached;
+    if (cached.first == NULL) build(&cached);
+    *catalog = cached;
 }

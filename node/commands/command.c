@@ -16,7 +16,7 @@ static struct command table[] = {
 #define COMMAND(name_, function_, ...) {.name = (name_), .function = (function_), __VA_ARGS__},
 #include "node/commands/commands.def"
 };
-#define HIDDEN_COUNT 5u /* the last ones */
+#define HIDDEN_COUNT 5u /* Internal commands, at the end of the table. */
 
 uint32_t command_all(void)
 {
@@ -77,7 +77,7 @@ NOINLINE const struct command *command_find(struct slice name)
 
 const struct command *command_find_again(struct slice name, const struct command *guess)
 {
-    /* The hidden ones are looked for as they are written. */
+    /* Internal commands are matched case-sensitively. */
     const bool is_visible = guess != NULL && guess->name[0] != '\r';
     if (is_visible && compare_fold(name, guess->name) == 0) return guess;
     return command_find(name);

@@ -13,7 +13,7 @@ struct flush {
     uint64_t term, batch;
     uint32_t ordinal;
     bool is_swap;
-    uint8_t stored_database; /* one that a flush empties */
+    uint8_t stored_database; /* The database that a flush empties. */
     struct audit_log_flush line;
 };
 
@@ -57,7 +57,7 @@ void flushes_note(const struct eval *eval, uint32_t ordinal)
 {
     struct commandstats *commandstats = &eval->core->commandstats;
     struct list *noted = &commandstats->flushes.noted;
-    /* Those whose place in the batch is taken again were rolled back. */
+    /* Flushes whose ordinal in the batch is reused were rolled back. */
     while (!list_empty(noted) && LIST_ITEM(noted->prev, struct flush, all)->ordinal >= ordinal)
         drop(LIST_ITEM(noted->prev, struct flush, all));
     struct flush *flush = mem_zero(sizeof *flush);
@@ -95,7 +95,7 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
 /* @line has no revision if leadership was lost before its batch was applied: the next leader may commit it. */
 static void write_lines(struct core *core, const struct audit_log_flush *line)
 {
-    char outcome[80] = "may have taken effect: this node lost leadership meanwhile";
+    char outcome[80] = "may have taken effect: this node lost leadership";
     const struct net_field fields[] = {
         {.name = "command", .text = line->command},
         {.name = "database", .number = line->database},
@@ -110,7 +110,7 @@ static void write_lines(struct core *core, const struct audit_log_flush *line)
     audit_log_flush(core, line);
 }
 
-/* Of the entry of a batch in flight; UINT64_MAX: it is not proposed yet. */
+/* Returns the log index of a batch in flight, or UINT64_MAX if the batch is not proposed yet. */
 static uint64_t index_of(const struct batches *batches, uint64_t number)
 {
     LIST_EACH(const struct batch, batch, &batches->flying, all) {
@@ -123,7 +123,7 @@ void flushes_report(struct core *core)
 {
     const struct shard *shard = &core->shard;
     LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
-        if (flush->batch > shard->batches.retired_number) { /* Otherwise it was dropped. */
+        if (flush->batch > shard->batches.retired_number) { /* Otherwise the batch was dropped. */
             const uint64_t index = index_of(&shard->batches, flush->batch);
             if (index > store_applied_index(shard->store)) return;
             if (store_term_at(shard->store, index) == flush->term)

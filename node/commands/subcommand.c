@@ -15,13 +15,13 @@ static const struct subcommand table[] = {
 };
 #define ROWS ((uint32_t)(sizeof table / sizeof table[0]))
 
-/* What a syntax begins with, as %.*s wants it. */
+/* The uppercase command name that starts the syntax, as arguments for %.*s. */
 #define NAME_IN_CAPITALS(command) (int)strlen((command)->name), (command)->syntax
 
 static uint32_t first_of(const struct command *command)
 {
     uint32_t at = 0;
-    if ((command->flags & CMD_SUBCOMMANDS) == 0) return ROWS; /* as most, every time they come */
+    if ((command->flags & CMD_SUBCOMMANDS) == 0) return ROWS; /* Fast path for most commands. */
     while (at < ROWS && strcmp(table[at].container, command->name) != 0) at++;
     return at;
 }

@@ -19,7 +19,7 @@ void within_close(struct within *within)
     resp_parser_close(&within->parser);
 }
 
-/* What EXEC becomes: txn.h. */
+/* Queues the commands of the internal form of EXEC (txn.h). */
 static void open_transaction(struct within *within, const struct getkeys_part *whole)
 {
     struct eval eval = {.args = whole->args, .count = whole->count};

@@ -37,7 +37,7 @@ static struct libraries begin_loading(struct eval *eval)
     return libraries;
 }
 
-/* Keeps @code. False: an error was replied, or eval.overflows. */
+/* @library borrows @code. False after an error reply, or if eval.overflows is set. */
 static bool load(struct eval *eval, struct slice code, struct buf *outline, struct library *library)
 {
     char sha[SHA1_TEXT_SIZE + 1];
@@ -55,7 +55,7 @@ static void drop_all(const struct libraries *libraries)
         libraries_at(libraries, at)->is_dropped = true;
 }
 
-static void refuse_count(struct eval *eval)
+static void reply_arity_error(struct eval *eval)
 {
     eval_errorf(
         eval, "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try FUNCTION HELP.",
@@ -77,7 +77,7 @@ void cmd_function_load(struct eval *eval)
         eval_errorf(eval, "ERR Library '%.*s' already exists", TEXT(library.name));
         return;
     }
-    /* Programs load theirs whenever they start. */
+    /* Applications reload their libraries at every start, so identical code is not written again. */
     if (old == NULL || strcmp(old->sha, library.sha) != 0) {
         if (old != NULL) old->is_dropped = true;
         libraries_add(&libraries, &library);
@@ -99,7 +99,7 @@ void cmd_function_delete(struct eval *eval)
 void cmd_function_flush(struct eval *eval)
 {
     if (eval->count > 3) {
-        refuse_count(eval);
+        reply_arity_error(eval);
     } else if (cmd_script_flush_fits(eval, "ERR FUNCTION FLUSH only supports SYNC|ASYNC option")) {
         const struct libraries libraries = libraries_read(eval);
         drop_all(&libraries);
@@ -117,7 +117,7 @@ void cmd_function_restore(struct eval *eval)
     struct library library;
     struct slice code;
     if (eval->count > 4) {
-        refuse_count(eval);
+        reply_arity_error(eval);
         return;
     }
     if (!replaces && !slice_equal_fold(policy, "append") && !slice_equal_fold(policy, "flush")) {
@@ -144,7 +144,7 @@ void cmd_function_restore(struct eval *eval)
     eval_ok(eval);
 }
 
-/* ---- what there is --------------------------------------------------------------------------------------- */
+/* ---- introspection --------------------------------------------------------------------------- */
 
 void cmd_function_dump(struct eval *eval)
 {
@@ -193,9 +193,9 @@ static void put_library(struct eval *eval, const struct library *library, bool w
     resp_put_bulk(eval->out, code);
 }
 
-/* Those whose name does not fit @pattern, in any case of its letters, are dropped. Gives how many stay. */
-static uint64_t choose(struct eval *eval, const struct libraries *libraries,
-                       const struct slice *pattern)
+/* Marks libraries whose name does not match @pattern (case-insensitive) as dropped. Returns how many remain. */
+static uint64_t filter_libraries(struct eval *eval, const struct libraries *libraries,
+                                 const struct slice *pattern)
 {
     struct buf *name = task_buf(eval);
     struct library *library = NULL;
@@ -231,14 +231,14 @@ void cmd_function_list(struct eval *eval)
         }
     }
     const struct libraries libraries = libraries_read(eval);
-    resp_put_array(eval->out, choose(eval, &libraries, pattern));
+    resp_put_array(eval->out, filter_libraries(eval, &libraries, pattern));
     for (uint64_t at = 0; libraries_at(&libraries, at) != NULL; at++) {
         const struct library *library = libraries_at(&libraries, at);
         if (!library->is_dropped) put_library(eval, library, with_code);
     }
 }
 
-/* The one that has been running for the longest time. */
+/* Replies with the longest-running function. */
 static void put_running(struct eval *eval)
 {
     const struct jobs *jobs = &eval->shard->jobs;
@@ -253,7 +253,7 @@ static void put_running(struct eval *eval)
         return;
     }
     const struct eval *call = job_eval(oldest);
-    /* Its keys and arguments may be what this user must not see. */
+    /* A restricted user must not see the keys and arguments of the call. */
     const uint32_t count = eval->session->is_unrestricted ? call->count : 2;
     resp_put_map(eval->out, 3, eval->protocol);
     resp_put_text(eval->out, "name");

@@ -43,7 +43,7 @@ bool cmd_script_text_fits(struct eval *eval, uint64_t size)
                        SCRIPTS_TEXT_SIZE_MAX, size);
 }
 
-/* In small letters. False: it has another length. */
+/* Copies @given to @sha in lowercase. False if the length is wrong. */
 static bool read_sha(struct slice given, char sha[SHA1_TEXT_SIZE + 1])
 {
     if (given.size != SHA1_TEXT_SIZE) return false;
@@ -61,8 +61,8 @@ static bool read_call(struct eval *eval, struct script_call *call)
     return eval_int(eval, 2, &key_count) && cmd_script_arguments(eval, key_count, call);
 }
 
-/* In a shebang line these letters are the flag, or a fault that keeps the script from running. */
-static bool says_no_writes(struct slice text)
+/* In a shebang line, this substring is either the flag or an error that prevents the script from running. */
+static bool declares_no_writes(struct slice text)
 {
     const char *flag = script_flag_name(SCRIPT_NO_WRITES);
     if (text.size < 2 || memcmp(text.data, "#!", 2) != 0) return false;
@@ -75,7 +75,7 @@ bool cmd_script_has_no_writes(struct eval *eval)
     struct script_machine *machine = eval->shard->machine;
     char sha[SHA1_TEXT_SIZE + 1];
     uint32_t flags = 0;
-    if (strcmp(eval->command->name, "eval") == 0) return says_no_writes(eval->args[1]);
+    if (strcmp(eval->command->name, "eval") == 0) return declares_no_writes(eval->args[1]);
     if (strcmp(eval->command->name, "fcall") == 0)
         return libraries_find_function(eval, eval->args[1], sha, &flags) &&
                (flags & SCRIPT_NO_WRITES) != 0;
@@ -83,7 +83,7 @@ bool cmd_script_has_no_writes(struct eval *eval)
     if (machine != NULL && script_is_compiled(machine, sha, false, &flags))
         return (flags & SCRIPT_NO_WRITES) != 0;
     const struct item item = scripts_find(eval, sha);
-    return item.has_value && !item.is_packed && says_no_writes(item.value);
+    return item.has_value && !item.is_packed && declares_no_writes(item.value);
 }
 
 void cmd_eval(struct eval *eval)
@@ -115,16 +115,16 @@ void cmd_evalsha(struct eval *eval)
     }
 }
 
-/* False: an error was replied, or eval.overflows. */
+/* False after an error reply, or if eval.overflows is set. */
 static bool load(struct eval *eval, const char *sha, struct slice text)
 {
     if (eval->whole == NULL) eval->shard->budget.work_left = BUDGET_TRANSACTION_UNITS;
     if (!eval_script_load(eval, sha, text, NULL)) return false;
-    /* Whoever has it can still delete keys with it. */
-    const char *refusal = replica_nospace(eval->shard->replica)
-                              ? shard_refusal(eval->shard, CMD_WRITE)
-                              : NULL;
-    if (refusal != NULL) return scripts_find(eval, sha).exists || eval_error(eval, refusal);
+    /* With a full disk, a stored script still loads, so that clients can use it to delete keys. */
+    const char *rejection = replica_nospace(eval->shard->replica)
+                                ? shard_refusal(eval->shard, CMD_WRITE)
+                                : NULL;
+    if (rejection != NULL) return scripts_find(eval, sha).exists || eval_error(eval, rejection);
     return scripts_add(eval, SCRIPTS_LOADED, sha, text) || eval_error(eval, SCRIPTS_FULL_TEXT);
 }
 
@@ -146,7 +146,7 @@ void cmd_script_exists(struct eval *eval)
     }
 }
 
-/* redis-cli --ldb does not look at the answer, and would go on to run the script for good. */
+/* redis-cli --ldb ignores the reply, and would then run the script with permanent effects. */
 void cmd_script_debug(struct eval *eval)
 {
     const struct slice mode = eval->args[2];

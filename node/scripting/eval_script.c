@@ -15,9 +15,9 @@
 #include "node/shard/task_run.h"
 #include "node/shard/write_set.h"
 
-#define AT_ONCE_UNITS (2 * BUDGET_SLICE_UNITS)
-#define TELL_MS 1000u
-#define FETCHES_MAX 4u /* each of which restarted the script */
+#define INLINE_UNITS (2 * BUDGET_SLICE_UNITS)
+#define WARN_AFTER_MS 1000u
+#define FETCHES_MAX 4u /* Each fetch restarts the script. */
 
 static bool is_library(const struct eval_script *script)
 {
@@ -31,13 +31,13 @@ static struct script_machine *machine_of(struct shard *shard)
 }
 
 /* Throttles back-to-back long scripts that cannot be time-sliced. */
-static bool rests(struct eval *eval)
+static bool is_throttled(struct eval *eval)
 {
     eval->waits = eval->session->head.task.is_heavy && eval->shard->rest_ms != 0;
     return eval->waits;
 }
 
-static void tell_doctor(const struct eval *eval, bool is_ended)
+static void report_to_doctor(const struct eval *eval, bool is_ended)
 {
     const struct session *session = eval->session;
     const struct stalls_command script = {.name = eval->command->name,
@@ -47,8 +47,8 @@ static void tell_doctor(const struct eval *eval, bool is_ended)
     doctor_note_script(eval->core, &script, is_ended);
 }
 
-/* For operators: which script @what. */
-static void tell(const struct eval *eval, const char *what)
+/* Logs a warning that identifies the script and its client. @what describes the event. */
+static void log_warning(const struct eval *eval, const char *what)
 {
     const struct session *session = eval->session;
     const bool is_proxy = session_is_proxy(session);
@@ -59,15 +59,15 @@ static void tell(const struct eval *eval, const char *what)
         is_proxy ? peers_name(&eval->core->peers, session->origin_node) : session->address);
 }
 
-static void tell_limit(const struct eval *eval, const char *what)
+static void report_limit(const struct eval *eval, const char *what)
 {
-    tell(eval, what);
-    tell_doctor(eval, true);
+    log_warning(eval, what);
+    report_to_doctor(eval, true);
 }
 
-/* ---- how it ends ----------------------------------------------------------------------------------------- */
+/* ---- completion ------------------------------------------------------------------------------ */
 
-/* Its reply begins at @begin, and may be an error that no command has noted. */
+/* The script's reply starts at @begin, and may be an error that no command has counted. */
 static void note_error(struct eval *eval, const struct eval_script_run *run, uint64_t begin)
 {
     char code[sizeof eval->core->errors.codes[0].code];
@@ -84,7 +84,7 @@ static void note_error(struct eval *eval, const struct eval_script_run *run, uin
 }
 
 /* Replies with the reason why the script had no effect. */
-static void refuse(struct eval *eval, const struct eval_script_run *run, enum script_end end)
+static void reply_aborted(struct eval *eval, const struct eval_script_run *run, enum script_end end)
 {
     const struct config *config = eval->shard->config;
     eval->overflows = false;
@@ -110,8 +110,8 @@ static void refuse(struct eval *eval, const struct eval_script_run *run, enum sc
     }
 }
 
-/* So that EVALSHA finds it. That is no change that a reader would have to answer for. */
-static void keep(struct eval *eval, const struct eval_script *script)
+/* Stores the script for EVALSHA. For a read-only command, this does not count as a write. */
+static void store_script(struct eval *eval, const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
     if (script->text.data == NULL || eval->is_local || eval->is_applied) return;
@@ -120,7 +120,8 @@ static void keep(struct eval *eval, const struct eval_script *script)
     if (replica_nospace(shard->replica) || (!writes && shard_is_full(shard))) return;
     struct eval writer = *eval;
     writer.command = command_find(slice_text("eval"));
-    (void)scripts_add(&writer, SCRIPTS_SEEN, script->call.sha, script->text); /* else NOSCRIPT */
+    /* On failure, EVALSHA returns NOSCRIPT. */
+    (void)scripts_add(&writer, SCRIPTS_SEEN, script->call.sha, script->text);
     eval->batch = writer.batch;
     eval->overflows = writer.overflows;
     if (writes) eval->wrote = writer.wrote;
@@ -131,7 +132,7 @@ static bool outbox_is_full(const struct shard *shard)
     return shard->outbox.bytes.size - shard->outbox.start >= OUTBOX_SIZE_MAX;
 }
 
-/* ---- before it runs -------------------------------------------------------------------------------------- */
+/* ---- compilation and admission --------------------------------------------------------------- */
 
 /* False: as eval_value(). */
 static bool stored_text(struct eval *eval, const struct eval_script *script, struct slice *text)
@@ -154,7 +155,7 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
 {
     struct eval_script_run run = {.whole = eval, .is_unsliced = true};
     const uint64_t begin = eval->out->size;
-    if (rests(eval)) return false;
+    if (is_throttled(eval)) return false;
     const enum script_end end = compile(machine_of(eval->shard), &run, sha, text, outline,
                                         eval->out);
     budget_charge(&eval->shard->budget, (run.units + text.size / 16) / BUDGET_UNITS_PER_COMMAND);
@@ -165,12 +166,12 @@ bool eval_script_load(struct eval *eval, const char *sha, struct slice text, str
                                         "library may load for about 100 ms"
                                       : "TOOBIG the script takes too long to compile";
     }
-    if (end == SCRIPT_NO_MEMORY || run.refusal != NULL) refuse(eval, &run, end);
+    if (end == SCRIPT_NO_MEMORY || run.refusal != NULL) reply_aborted(eval, &run, end);
     eval_script_close(&run, !eval->waits);
     return end == SCRIPT_DONE && !eval->waits && !eval->overflows;
 }
 
-/* What its flags say. False: an error was replied. */
+/* Enforces the script's flags. False after an error reply. */
 static bool admit(struct eval *eval, struct eval_script_run *run, const struct eval_script *script,
                   uint32_t flags)
 {
@@ -191,7 +192,7 @@ static bool admit(struct eval *eval, struct eval_script_run *run, const struct e
     return refusal == NULL || eval_error(eval, refusal);
 }
 
-/* Compiled, and admitted. Of a run that took too long there is no reply. */
+/* Admits and runs a compiled script. A run that is stopped leaves no reply. */
 static enum script_end execute(struct script_machine *machine, struct eval *eval,
                                struct eval_script_run *run, const struct eval_script *script)
 {
@@ -214,10 +215,10 @@ static enum script_end execute(struct script_machine *machine, struct eval *eval
     return end;
 }
 
-/* ---- at once --------------------------------------------------------------------------------------------- */
+/* ---- inline execution ------------------------------------------------------------------------ */
 
-/* False: not now, or an error was replied. */
-static bool have_compiled(struct eval *eval, const struct eval_script *script)
+/* Compiles the script if needed. False if the command must wait, or after an error reply. */
+static bool ensure_compiled(struct eval *eval, const struct eval_script *script)
 {
     uint32_t flags = 0;
     struct slice text = script->text;
@@ -231,8 +232,8 @@ static bool have_compiled(struct eval *eval, const struct eval_script *script)
     return ok;
 }
 
-/* It was undone. True: it will be a job. */
-static bool turns_long(struct eval *eval)
+/* Call after a rollback. True if the script will be restarted as a job. */
+static bool promote_to_job(struct eval *eval)
 {
     struct head *head = &eval->session->head;
     const bool is_long = eval->waits
@@ -246,47 +247,48 @@ static bool turns_long(struct eval *eval)
     return true;
 }
 
-static void run_at_once(struct eval *eval, const struct eval_script *script)
+static void run_inline(struct eval *eval, const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
     const struct head_task *head = &eval->session->head.task;
     struct eval_mark mark;
-    const bool is_alone = eval->whole == NULL;
-    const bool may_turn_long = is_alone && !head->is_unsliced;
-    struct eval_script_run run = {.whole = eval, .is_unsliced = !may_turn_long};
+    const bool is_top_level = eval->whole == NULL;
+    const bool may_become_job = is_top_level && !head->is_unsliced;
+    struct eval_script_run run = {.whole = eval, .is_unsliced = !may_become_job};
     const uint64_t begin = eval->out->size;
-    if (rests(eval)) return;
+    if (is_throttled(eval)) return;
     eval_mark(eval, &mark);
     enum script_end end = SCRIPT_DONE;
-    if (have_compiled(eval, script)) {
-        if (!run.is_unsliced) shard->budget.work_left = AT_ONCE_UNITS;
+    if (ensure_compiled(eval, script)) {
+        if (!run.is_unsliced) shard->budget.work_left = INLINE_UNITS;
         end = execute(shard->machine, eval, &run, script);
         budget_charge(&eval->shard->budget, run.units / BUDGET_UNITS_PER_COMMAND);
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {
-            eval->waits = is_alone;
+            eval->waits = is_top_level;
             run.refusal = "TRYAGAIN the script publish queue is full: nothing was changed";
             end = SCRIPT_STOPPED;
         }
-        if (is_alone) eval->root = NULL; /* To keep it is not among its changes. */
-        if (end <= SCRIPT_FAILED) keep(eval, script);
+        /* Storing the script is not one of the script's own changes. */
+        if (is_top_level) eval->root = NULL;
+        if (end <= SCRIPT_FAILED) store_script(eval, script);
     }
     if (end <= SCRIPT_FAILED) {
         buf_append(&shard->outbox.bytes, run.messages.data, run.messages.size);
     } else {
         eval_rollback(eval, &mark);
         eval->out->size = begin;
-        const bool comes_again = (may_turn_long && turns_long(eval)) || eval->waits;
-        if (!comes_again && budget_work_is_exceeded(&shard->budget))
-            tell_limit(eval, "that cannot be time-sliced took too long");
-        /* A transaction that has too much is undone as a whole. */
-        if (!comes_again && (is_alone || !eval->overflows)) refuse(eval, &run, end);
+        const bool will_retry = (may_become_job && promote_to_job(eval)) || eval->waits;
+        if (!will_retry && budget_work_is_exceeded(&shard->budget))
+            report_limit(eval, "that cannot be time-sliced took too long");
+        /* A transaction that exceeds its limits is rolled back as a whole. */
+        if (!will_retry && (is_top_level || !eval->overflows)) reply_aborted(eval, &run, end);
     }
     eval_script_close(&run, !eval->waits);
 }
 
 /* ---- as a job -------------------------------------------------------------------------------------------- */
 
-struct long_run {
+struct script_job {
     struct eval_script_run run;
     struct eval whole;
     struct eval_mark root;
@@ -294,41 +296,41 @@ struct long_run {
     struct script_machine *machine;
 };
 
-static void close_long(void *context)
+static void close_job(void *context)
 {
-    struct long_run *own = context;
-    const enum task_end end = own->write_set.job->task->end;
-    script_destroy(own->machine);
-    write_set_close(&own->write_set);
-    eval_script_close(&own->run, end == TASK_DONE || end == TASK_FAILED);
+    struct script_job *state = context;
+    const enum task_end end = state->write_set.job->task->end;
+    script_destroy(state->machine);
+    write_set_close(&state->write_set);
+    eval_script_close(&state->run, end == TASK_DONE || end == TASK_FAILED);
 }
 
-static struct long_run *open_long(struct eval *eval, const struct script_call *call)
+static struct script_job *open_job(struct eval *eval, const struct script_call *call)
 {
-    struct long_run *own = task_alloc(eval, sizeof *own);
-    *own = (struct long_run){.run = {.whole = &own->whole, .write_set = &own->write_set},
-                             .machine = script_create()};
-    job_own(eval->job, close_long, own);
-    own->whole = *eval;
-    write_set_open(&own->write_set, eval);
-    /* Holding the declared keys from the start spares most scripts a conflict. */
+    struct script_job *state = task_alloc(eval, sizeof *state);
+    *state = (struct script_job){.run = {.whole = &state->whole, .write_set = &state->write_set},
+                                 .machine = script_create()};
+    job_own(eval->job, close_job, state);
+    state->whole = *eval;
+    write_set_open(&state->write_set, eval);
+    /* Locking the declared keys from the start spares most scripts a conflict. */
     for (uint32_t i = 0; i < call->key_count; i++) {
         job_declare(eval->job, eval->database, call->keys[i]);
         job_exit_if_aborted(eval->job);
         task_work(eval, 1);
     }
     job_prepare(eval->job);
-    /* A flush or a SWAPDB that is on its way concerns keys that it cannot know yet. */
+    /* A flush or SWAPDB in flight may affect keys that the script has not named yet. */
     job_await_applied(eval->job);
-    own->whole = *eval;
-    own->whole.task = NULL;
-    own->whole.job = NULL;
-    own->whole.root = &own->root;
-    own->root.batches = batches_mark(&own->write_set.batches);
-    return own;
+    state->whole = *eval;
+    state->whole.task = NULL;
+    state->whole.job = NULL;
+    state->whole.root = &state->root;
+    state->root.batches = batches_mark(&state->write_set.batches);
+    return state;
 }
 
-/* Once FUNCTION LOAD or DELETE is answered, the code that was there changes nothing any more. */
+/* Once FUNCTION LOAD or DELETE is acknowledged, the old code must not change anything. */
 static bool is_replaced(struct eval *eval, const struct eval_script *script)
 {
     char sha[SHA1_TEXT_SIZE + 1];
@@ -338,7 +340,7 @@ static bool is_replaced(struct eval *eval, const struct eval_script *script)
            strcmp(sha, script->call.sha) != 0;
 }
 
-static void run_long(struct eval *eval, const struct eval_script *script)
+static void run_as_job(struct eval *eval, const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
     struct slice text = script->text;
@@ -348,38 +350,38 @@ static void run_long(struct eval *eval, const struct eval_script *script)
     }
     text = task_copy(eval, text);
     task_release_values(eval);
-    struct long_run *own = open_long(eval, &script->call);
-    struct eval_script_run *run = &own->run;
-    enum script_end end = compile(own->machine, run, script->call.sha, text,
+    struct script_job *state = open_job(eval, &script->call);
+    struct eval_script_run *run = &state->run;
+    enum script_end end = compile(state->machine, run, script->call.sha, text,
                                   is_library(script) ? task_buf(eval) : NULL, eval->out);
-    if (end == SCRIPT_DONE) end = execute(own->machine, eval, run, script);
+    if (end == SCRIPT_DONE) end = execute(state->machine, eval, run, script);
     if (run->flushes) {
         eval->session->head.task.is_unsliced = true;
         task_exit(eval, TASK_WAITS);
     }
     if (end > SCRIPT_FAILED) {
-        if (end == SCRIPT_NO_MEMORY) tell_limit(eval, "was ended by script-memory-limit");
-        refuse(eval, run, end);
+        if (end == SCRIPT_NO_MEMORY) report_limit(eval, "was ended by script-memory-limit");
+        reply_aborted(eval, run, end);
         return;
     }
     while (shard_is_full(shard) || (run->messages.size > 0 && outbox_is_full(shard)))
         job_pause(eval->job, true);
     if (is_replaced(eval, script)) task_exit(eval, TASK_WAITS);
-    write_set_commit(&own->write_set);
+    write_set_commit(&state->write_set);
     eval->task->is_script = true;
-    eval->wrote = own->whole.wrote;
-    eval->hits = own->whole.hits;
-    eval->misses = own->whole.misses;
+    eval->wrote = state->whole.wrote;
+    eval->hits = state->whole.hits;
+    eval->misses = state->whole.misses;
     buf_append(&shard->outbox.bytes, run->messages.data, run->messages.size);
-    keep(eval, script);
+    store_script(eval, script);
 }
 
 void eval_script_run(struct eval *eval, const struct eval_script *script)
 {
     if (eval->job != NULL) {
-        run_long(eval, script);
+        run_as_job(eval, script);
     } else {
-        run_at_once(eval, script);
+        run_inline(eval, script);
     }
 }
 
@@ -387,10 +389,11 @@ static void run_slice(struct eval *eval)
 {
     struct head_task *head = &eval->session->head.task;
     job_run(eval, eval->command->function);
-    if (head->job == NULL || job_age_ms(head->job) <= TELL_MS) return;
-    if (!head->is_told) tell(eval, "has been running for a second, and SCRIPT KILL would end it");
+    if (head->job == NULL || job_age_ms(head->job) <= WARN_AFTER_MS) return;
+    if (!head->is_told)
+        log_warning(eval, "has been running for a second (use SCRIPT KILL to stop it)");
     head->is_told = true;
-    tell_doctor(eval, false);
+    report_to_doctor(eval, false);
 }
 
 bool eval_script_goes_on(struct eval *eval)
@@ -404,7 +407,7 @@ bool eval_script_goes_on(struct eval *eval)
         eval_error(eval, "ERR Script killed by user with SCRIPT KILL: nothing was changed");
     } else if (head->job != NULL && job_age_ms(head->job) > limit_ms) {
         job_drop(head->job);
-        tell_limit(eval, "was ended by script-time-limit");
+        report_limit(eval, "was ended by script-time-limit");
         eval_errorf(eval,
                     "TOOBIG the script ran for more than %" PRIu64
                     " ms (script-time-limit): nothing was changed",

@@ -16,17 +16,17 @@
 #include "node/shard/write_set.h"
 
 #define CALL_UNITS 4u
-#define SLOW_CALL_UNITS 256u       /* of one about the node, such as INFO */
-#define COUNT_STEPS_MAX (1u * MIB) /* of comparing channels with patterns */
+#define SLOW_CALL_UNITS 256u       /* For a slow local command, such as INFO. */
+#define COUNT_STEPS_MAX (1u * MIB) /* For matching channels against patterns. */
 #define TIMED_NS 500000u
 #define UNIT_NS 250u
-#define HEAVY_UNITS 80000 /* some 20 ms */
+#define HEAVY_UNITS 80000 /* About 20 ms. */
 #define LINES_MAX 100u
 #define LINE_SIZE_MAX 900u
 
-/* Of the commands that the node answers by itself, and of those that look at all keys. */
-#define LOCAL_ONES "time publish select ping echo info cluster command pubsub slowlog"
-#define WALKS "keys scan dbsize randomkey"
+/* The local commands and the keyspace scans that scripts may call. */
+#define LOCAL_COMMANDS "time publish select ping echo info cluster command pubsub slowlog"
+#define SCAN_COMMANDS "keys scan dbsize randomkey"
 #define UNSLICED "flushall flushdb swapdb"
 
 static bool work(struct eval_script_run *run, uint64_t units)
@@ -59,7 +59,7 @@ static uint64_t uncounted_units(struct eval_script_run *run)
         run->timed_busy_ns = 0;
     }
     if (now_ns - run->timed_ns < TIMED_NS) return 0;
-    /* It costs a system call, but does not count what the system gave to others. */
+    /* Reading CPU time costs a system call, but excludes time that the kernel gave to other threads. */
     const uint64_t busy_ns = net->busy_ns(net->context);
     const uint64_t spent = run->timed_busy_ns != 0 ? (busy_ns - run->timed_busy_ns) / UNIT_NS : 0;
     const uint64_t counted = run->units - run->timed_units;
@@ -70,39 +70,39 @@ static uint64_t uncounted_units(struct eval_script_run *run)
     return more;
 }
 
-static bool work_of_lua(void *context, uint64_t units)
+static bool charge_lua(void *context, uint64_t units)
 {
     return work(context, units + uncounted_units(context));
 }
 
-/* ---- what may be called ---------------------------------------------------------------------------------- */
+/* ---- call checks ----------------------------------------------------------------------------- */
 
 static bool is_any(const struct command *command, const char *names)
 {
     return manual_lists(names, slice_text(command->name));
 }
 
-/* NULL: it is one. */
-static const char *no_command(const struct command *command, const struct slice *args,
-                              uint32_t count, const char *unknown, const char *miscounted)
+/* Returns @unknown or @bad_arity for an invalid call, otherwise NULL. */
+static const char *call_error(const struct command *command, const struct slice *args,
+                              uint32_t count, const char *unknown, const char *bad_arity)
 {
     char text[192];
     if (command == NULL || command->name[0] == '\r') return unknown;
-    if (!command_arity_fits(command, count)) return miscounted;
+    if (!command_arity_fits(command, count)) return bad_arity;
     if ((command->flags & CMD_SUBCOMMANDS) == 0 || count < 2) return NULL;
     if (subcommand_find(command, args[1]) == NULL) return unknown;
-    return subcommand_refusal(command, args, count, text, sizeof text) != NULL ? miscounted : NULL;
+    return subcommand_refusal(command, args, count, text, sizeof text) != NULL ? bad_arity : NULL;
 }
 
-static bool is_for_scripts(const struct eval *part)
+static bool is_scriptable(const struct eval *part)
 {
     const struct command *command = part->command;
     const uint32_t flags = command->flags;
     if ((flags & CMD_SUBCOMMANDS) != 0 && part->count > 1 &&
         (subcommand_find(command, part->args[1])->flags & SUBCOMMAND_REFUSED) != 0)
         return false;
-    if ((flags & CMD_LOCAL) != 0) return is_any(command, LOCAL_ONES);
-    if ((flags & CMD_WALKS) != 0) return is_any(command, WALKS);
+    if ((flags & CMD_LOCAL) != 0) return is_any(command, LOCAL_COMMANDS);
+    if ((flags & CMD_WALKS) != 0) return is_any(command, SCAN_COMMANDS);
     return (flags & (CMD_ALONE | CMD_FORWARDED)) == 0 && command->kind == COMMAND_ORDINARY;
 }
 
@@ -120,16 +120,16 @@ static bool has_one_slot(struct eval_script_run *run, const struct eval *part)
     return true;
 }
 
-/* False: an error was replied. */
+/* False after an error reply. */
 static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *steps)
 {
     char text[ACCESS_TEXT_SIZE];
     const struct command *command = part->command;
-    const char *error = no_command(command, part->args, part->count,
+    const char *error = call_error(command, part->args, part->count,
                                    "ERR Unknown Redis command called from script",
                                    "ERR Wrong number of args calling Redis command from script");
     if (error != NULL) return eval_error(part, error);
-    if (!is_for_scripts(part))
+    if (!is_scriptable(part))
         return eval_error(part, "ERR This Redis command is not allowed from script");
     error = access_part_refusal(part->core, part->session, part->args, part->count, "lua", steps,
                                 text);
@@ -154,7 +154,7 @@ static void publish(struct eval_script_run *run, struct eval *part)
         run->refusal = "TOOBIG a script may publish at most 4 MiB: nothing was changed";
     resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->args[1], COUNT_STEPS_MAX,
                                                       &run->steps));
-    /* The call ends with more of that. */
+    /* call() charges more work afterwards and checks the result. */
     (void)work(run, (run->steps - steps) / BUDGET_STEPS_PER_UNIT);
 }
 
@@ -173,9 +173,9 @@ static void run_local(struct eval_script_run *run, struct eval *part)
     CHECK(!part->is_later);
 }
 
-/* A rejection promises that nothing was changed. So it ends a script that has begun to write, and undoes it. Corruption
- * ends any script: one that caught the error would go on as if the key had no value. */
-static void note_refusal(struct eval_script_run *run, const struct eval *part)
+/* A rejection promises that nothing was changed, so it stops and rolls back a script that has written. Corruption
+ * stops any script: a script that caught the error would continue as if the key had no value. */
+static void note_rejection(struct eval_script_run *run, const struct eval *part)
 {
     const struct buf *reply = &run->reply;
     if (part->failure == EVAL_NO_FAILURE || reply->size == 0 || reply->data[0] != '-') return;
@@ -219,7 +219,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
         }
         if (part.core->monitors != NULL && !part.waits)
             cmd_monitor_part(part.core, &run->calls, NULL, run->whole->selected, args, count);
-        if (!part.waits) note_refusal(run, &part);
+        if (!part.waits) note_rejection(run, &part);
         part.overflows |= run->whole->overflows;
         if (!eval_part_end(run->whole, &part, 0) || run->refusal != NULL || run->flushes)
             return false;
@@ -235,7 +235,7 @@ static const char *check(void *context, const struct slice *args, uint32_t count
     const struct eval *eval = ((struct eval_script_run *)context)->whole;
     const struct command *command = command_find(args[0]);
     uint64_t steps = 0;
-    const char *error = no_command(command, args, count,
+    const char *error = call_error(command, args, count,
                                    "Invalid command passed to redis.acl_check_cmd()",
                                    "Wrong number of args for redis.acl_check_cmd()");
     if (error != NULL) return error;
@@ -243,14 +243,14 @@ static const char *check(void *context, const struct slice *args, uint32_t count
                   access_check(&eval->core->catalog, eval->session->user, command, args, count,
                                &steps)
                           .reason == DENIAL_NONE;
-    /* If that was too much, the next work says so. */
+    /* The next charge detects an exceeded budget. */
     (void)work(context, steps / BUDGET_STEPS_PER_UNIT);
     return NULL;
 }
 
 /* ---- the log --------------------------------------------------------------------------------------------- */
 
-static void note_line(void *context, int level, struct slice text)
+static void buffer_log_line(void *context, int level, struct slice text)
 {
     static const uint8_t levels[] = {CONFIG_DEBUG, CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN};
     struct eval_script_run *run = context;
@@ -282,10 +282,10 @@ struct script_host eval_script_host(struct eval_script_run *run)
     const uint64_t limit = shard->config->output_limit_size;
     return (struct script_host){
         .context = run,
-        .work = work_of_lua,
+        .work = charge_lua,
         .call = call,
         .check = check,
-        .log = note_line,
+        .log = buffer_log_line,
         .memory_max = shard->config->script_memory_size,
         .reply_size_max = limit < FORWARD_REPLY_SIZE_MAX ? limit : FORWARD_REPLY_SIZE_MAX,
         .seed = shard_random(shard)};

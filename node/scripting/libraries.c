@@ -79,7 +79,7 @@ struct item libraries_find_code(struct eval *eval, const char *sha)
 
 /* ---- reading --------------------------------------------------------------------------------------------- */
 
-/* Empty when there is no such key. */
+/* Returns an empty slice if the key does not exist. */
 static struct slice read_value(struct eval *eval, struct slice key)
 {
     struct slice value = {0};
@@ -186,7 +186,7 @@ static void put_library(struct eval *eval, const struct library *library)
             task_abort(eval);
         }
         put_u32(value + SHA1_TEXT_SIZE, function.flags);
-        /* Never packed, so that it is in the keydir. */
+        /* Never compressed, so that the value stays in the keydir. */
         eval_add(eval,
                  (struct effect){
                      .kind = EFFECT_PUT, .key = name, .value = slice_of(value, sizeof value)},
@@ -195,7 +195,7 @@ static void put_library(struct eval *eval, const struct library *library)
     put(eval, code_key(&key, library->sha), library->code);
 }
 
-/* The value that lists those which stay. */
+/* Encodes the list of remaining libraries. Fails the task if a limit is exceeded. */
 static struct slice encode(struct eval *eval, const struct libraries *libraries)
 {
     struct buf *list = task_buf(eval);

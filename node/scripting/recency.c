@@ -6,7 +6,7 @@
 #include "storage/base/mem.h"
 #include "storage/base/sha1.h"
 
-/* Of the first entry whose id is not smaller. */
+/* Returns the position of the first entry whose id is at least @id. */
 static uint32_t position_of(const struct recency *recency, uint64_t id)
 {
     uint32_t low = 0;

@@ -10,15 +10,15 @@
 
 #define TICKET_SIZE (SHA1_TEXT_SIZE + 4)
 #define SORT_INTERVAL_MS 100u
-#define REPORT_INTERVAL_MS 1000u /* of one script, while no other is added */
-/* A report is a VITALS frame with this one field, which releases without it skip. */
+#define REPORT_INTERVAL_MS 1000u /* Per script, while no other script is added. */
+/* A report is a VITALS frame with this single field, which older releases skip. */
 #define REPORT_TAG 11u
 #define REPORT_HEAD_SIZE 6u
 
 STATIC_CHECK(RECENCY_COUNT_MAX >= 2 * SCRIPTS_COUNT_MAX,
              "evicted scripts displace none that is kept");
 
-/* One of the three kinds, in the caller's memory. */
+/* Buffer for any of the three kinds of key in scripts.h. */
 struct key {
     uint8_t bytes[RESERVED_PREFIX_SIZE + sizeof "loaded:" + SHA1_TEXT_SIZE];
 };
@@ -30,7 +30,7 @@ struct queue {
 struct ticket {
     uint8_t bytes[TICKET_SIZE];
     uint64_t number;
-    uint64_t used_end, serial; /* Its last use, as in recency.h; its insertion counts as one. */
+    uint64_t used_end, serial; /* The last use, as in recency.h. Insertion counts as a use. */
 };
 
 /* @mark: 0, '#' or ':'. */
@@ -58,7 +58,7 @@ struct item scripts_find(struct eval *eval, const char *sha)
     return item.exists ? item : find_text(eval, SCRIPTS_SEEN, sha);
 }
 
-/* Short values are in the keydir, so none of this waits. */
+/* Short values are stored in the keydir, so reading a queue never waits for the disk. */
 static struct queue queue_of(struct item item)
 {
     struct queue queue = {0};
@@ -83,7 +83,7 @@ static struct queue peek_queue(const struct shard *shard, enum scripts_queue whi
     return queue_of(peek(shard, which, 0, (struct slice){0}));
 }
 
-/* False: it is missing. */
+/* False if the ticket is missing. */
 static bool read_ticket(const struct core *core, enum scripts_queue which,
                         const struct queue *queue, uint64_t number, struct ticket *ticket)
 {
@@ -93,7 +93,7 @@ static bool read_ticket(const struct core *core, enum scripts_queue which,
     memcpy(ticket->bytes, item.value.data, TICKET_SIZE);
     const struct recency_entry *use = recency_find(&core->scripts.recency[which],
                                                    (const char *)ticket->bytes);
-    /* One beyond the end is from before a SCRIPT FLUSH under another leader. */
+    /* A use beyond the queue's end predates a SCRIPT FLUSH under another leader. */
     if (use != NULL && use->used_end > number && use->used_end <= queue->end) {
         ticket->used_end = use->used_end;
         ticket->serial = use->serial;
@@ -101,7 +101,7 @@ static bool read_ticket(const struct core *core, enum scripts_queue which,
     return true;
 }
 
-/* The less recently used one first. */
+/* Orders the least recently used ticket first. */
 static int compare_tickets(const void *left, const void *right)
 {
     const struct ticket *a = left;
@@ -110,11 +110,11 @@ static int compare_tickets(const void *left, const void *right)
     return (a->serial > b->serial) - (a->serial < b->serial);
 }
 
-static void report(struct core *core, struct recency_entry *use, const char *sha, bool is_news)
+static void report(struct core *core, struct recency_entry *use, const char *sha, bool is_new_use)
 {
     uint8_t body[REPORT_HEAD_SIZE + SHA1_TEXT_SIZE];
     const uint64_t term = replica_term(core->shard.replica);
-    if (!is_news && use->reported_term == term &&
+    if (!is_new_use && use->reported_term == term &&
         core->now_ms - use->reported_ms < REPORT_INTERVAL_MS)
         return;
     struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
@@ -138,12 +138,12 @@ void scripts_use(struct core *core, const char *sha)
     struct recency *recency = &core->scripts.recency[which];
     struct recency_entry *use = recency_use(recency, sha);
     const uint64_t end = peek_queue(&core->shard, which).end;
-    const bool is_news = use->used_end != end;
+    const bool is_new_use = use->used_end != end;
     use->used_end = end;
-    recency->is_changed |= is_news;
+    recency->is_changed |= is_new_use;
     if (!core->shard.was_ready) {
-        report(core, use, sha, is_news);
-    } else if (is_news && core->now_ms >= core->scripts.sort_ms) {
+        report(core, use, sha, is_new_use);
+    } else if (is_new_use && core->now_ms >= core->scripts.sort_ms) {
         core->tick_ms = core->now_ms; /* Leadership may move before the next tick. */
     }
 }
@@ -159,7 +159,8 @@ bool scripts_take_report(struct core *core, const struct wire_frame *frame)
     return true;
 }
 
-/* In the sorted @tickets a script moves from the older half to the newer one, and has not just done so. */
+/* True if the sorted @tickets move a script from the older half to the newer half, and that script has not moved
+ * recently. */
 static bool is_worth_storing(const struct recency *recency, const struct queue *queue,
                              const struct ticket *tickets)
 {
@@ -255,7 +256,7 @@ static void drop_first(struct eval *eval, enum scripts_queue which, struct queue
     if (++queue->first == queue->end) queue->size = 0;
 }
 
-/* Whatever compress-above says: a value that is packed is not in the keydir. */
+/* Ignores compress-above, because a compressed value is not stored in the keydir. */
 static void put_short(struct eval *eval, struct slice key, struct slice value)
 {
     eval_add(eval,
@@ -275,7 +276,7 @@ static void bring_victim_forward(struct eval *eval, enum scripts_queue which,
     struct ticket next;
     if (!read_ticket(eval->core, which, queue, queue->first, &first)) return;
     struct ticket victim = first;
-    /* Those from there on were added after the victim's last use. */
+    /* Tickets from victim.used_end on were added after the victim's last use. */
     for (uint64_t number = queue->first + 1; number < victim.used_end; number++) {
         budget_charge(&eval->shard->budget, number % BUDGET_TICKETS_PER_COMMAND == 0);
         if (read_ticket(eval->core, which, queue, number, &next) &&

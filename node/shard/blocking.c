@@ -7,28 +7,29 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
-#define DRY_COUNT 4u
-#define ONCE_DATABASE SPACE_DATABASES /* of lines that are for no key: join_repetitions() */
+#define DRAINED_COUNT 4u
+#define ONCE_DATABASE SPACE_DATABASES /* For queues without a key; see join_retries(). */
 
-/* The clients that wait for one key. Never empty. */
-struct blocking_line {
+/* The wait queue of one key. Never empty. */
+struct blocking_queue {
     struct hashtable_node link;
     struct list state;              /* In blocking.quiet or blocking.signalled. */
-    struct list for_list, for_zset; /* struct blocking_place, in the order of their arrival */
-    struct list for_stream, due;    /* The same: those that the round has passed, and the others. */
-    uint64_t dry[DRY_COUNT];        /* Some groups that have nothing to read since it began. */
-    uint32_t grouped_count;         /* of places */
+    struct list for_list, for_zset; /* struct blocking_waiter, in arrival order. */
+    /* Stream readers that the current pass has visited, and those still to visit. */
+    struct list for_stream, due;
+    uint64_t drained[DRAINED_COUNT]; /* Cache of consumer groups that found nothing in this pass. */
+    uint32_t grouped_count;          /* Waiters that belong to a consumer group. */
     bool is_signalled;
-    uint32_t database; /* As clients name it: they stay with it through SWAPDB. */
+    uint32_t database; /* The number that clients use; waiters keep it across SWAPDB. */
     uint32_t key_size;
     uint8_t key[];
 };
 
-struct blocking_place {
-    struct list in_line;
-    struct blocking_line *line;
+struct blocking_waiter {
+    struct list in_queue;
+    struct blocking_queue *queue;
     struct blocked *blocked;
-    uint64_t group; /* A hash of its name; 0: none. */
+    uint64_t group; /* Hash of the consumer group's name; 0: none. */
 };
 
 void blocking_init(struct blocking *blocking)
@@ -36,7 +37,7 @@ void blocking_init(struct blocking *blocking)
     *blocking = (struct blocking){0};
     list_init(&blocking->quiet);
     list_init(&blocking->signalled);
-    list_init(&blocking->lined_up);
+    list_init(&blocking->queued);
 }
 
 void blocking_close(struct blocking *blocking)
@@ -44,11 +45,11 @@ void blocking_close(struct blocking *blocking)
     CHECK(blocking->place_count == 0);
 }
 
-/* ---- lines ---------------------------------------------------------------------------------------------- */
+/* ---- wait queues ----------------------------------------------------------------------------- */
 
-static struct slice key_of(const struct blocking_line *line)
+static struct slice key_of(const struct blocking_queue *queue)
 {
-    return slice_of(line->key, line->key_size);
+    return slice_of(queue->key, queue->key_size);
 }
 
 static uint64_t hash_of(const struct core *core, uint32_t database, struct slice key)
@@ -56,41 +57,41 @@ static uint64_t hash_of(const struct core *core, uint32_t database, struct slice
     return hash64_seeded(key.data, key.size, core->seed + database);
 }
 
-static struct blocking_line *find(struct core *core, uint32_t database, struct slice key)
+static struct blocking_queue *find(struct core *core, uint32_t database, struct slice key)
 {
     const uint64_t hash = hash_of(core, database, key);
-    HASHTABLE_EACH(struct blocking_line, line, &core->blocking.lines, hash, link) {
-        if (line->database == database && slice_equal(key_of(line), key)) return line;
+    HASHTABLE_EACH(struct blocking_queue, queue, &core->blocking.queues, hash, link) {
+        if (queue->database == database && slice_equal(key_of(queue), key)) return queue;
     }
     return NULL;
 }
 
-static void set_signal(struct blocking *blocking, struct blocking_line *line, bool is_signalled)
+static void set_signal(struct blocking *blocking, struct blocking_queue *queue, bool is_signalled)
 {
-    if (line->is_signalled == is_signalled) return;
-    line->is_signalled = is_signalled;
-    list_remove(&line->state);
-    list_append(is_signalled ? &blocking->signalled : &blocking->quiet, &line->state);
+    if (queue->is_signalled == is_signalled) return;
+    queue->is_signalled = is_signalled;
+    list_remove(&queue->state);
+    list_append(is_signalled ? &blocking->signalled : &blocking->quiet, &queue->state);
 }
 
-/* With a SWAPDB that is on its way. */
+/* Returns the stored database number, taking a SWAPDB in flight into account. */
 static uint32_t stored_of(struct shard *shard, uint32_t name)
 {
     return databases_resolve(&(struct eval){.shard = shard}, name);
 }
 
-static void begin_round(struct blocking *blocking, struct blocking_line *line)
+static void begin_pass(struct blocking *blocking, struct blocking_queue *queue)
 {
-    struct list *passed = &line->for_stream;
-    if (!list_empty(passed)) { /* All of them go in front of those that are due. */
-        passed->prev->next = line->due.next;
-        line->due.next->prev = passed->prev;
-        line->due.next = passed->next;
-        passed->next->prev = &line->due;
+    struct list *passed = &queue->for_stream;
+    if (!list_empty(passed)) { /* Moves the visited readers in front of the unvisited ones. */
+        passed->prev->next = queue->due.next;
+        queue->due.next->prev = passed->prev;
+        queue->due.next = passed->next;
+        passed->next->prev = &queue->due;
         list_init(passed);
     }
-    memset(line->dry, 0, sizeof line->dry);
-    set_signal(blocking, line, true);
+    memset(queue->drained, 0, sizeof queue->drained);
+    set_signal(blocking, queue, true);
 }
 
 void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
@@ -99,48 +100,49 @@ void blocking_signal(struct shard *shard, uint32_t database, struct slice key)
     if (core->blocking.place_count == 0) return;
     uint32_t name = database;
     while (stored_of(shard, name) != database) name = stored_of(shard, name); /* A permutation. */
-    struct blocking_line *line = find(core, name, key);
-    if (line != NULL) begin_round(&core->blocking, line);
+    struct blocking_queue *queue = find(core, name, key);
+    if (queue != NULL) begin_pass(&core->blocking, queue);
 }
 
 void blocking_signal_all(struct shard *shard)
 {
     struct blocking *blocking = &shard->core->blocking;
-    LIST_EACH(struct blocking_line, line, &blocking->signalled, state) begin_round(blocking, line);
-    LIST_EACH(struct blocking_line, line, &blocking->quiet, state) begin_round(blocking, line);
+    LIST_EACH(struct blocking_queue, queue, &blocking->signalled, state)
+        begin_pass(blocking, queue);
+    LIST_EACH(struct blocking_queue, queue, &blocking->quiet, state) begin_pass(blocking, queue);
 }
 
 static void join(struct blocked *blocked, uint32_t database, struct slice key, enum key_type type,
                  uint64_t group)
 {
     struct blocking *blocking = &blocked->core->blocking;
-    struct blocking_line *line = find(blocked->core, database, key);
-    if (line == NULL) {
-        line = mem_zero(sizeof *line + key.size);
-        hashtable_insert(&blocking->lines, &line->link, hash_of(blocked->core, database, key));
-        line->database = database;
-        line->key_size = (uint32_t)key.size;
-        memcpy(line->key, key.data, key.size);
-        list_init(&line->for_list);
-        list_init(&line->for_zset);
-        list_init(&line->for_stream);
-        list_init(&line->due);
-        list_append(&blocking->quiet, &line->state);
+    struct blocking_queue *queue = find(blocked->core, database, key);
+    if (queue == NULL) {
+        queue = mem_zero(sizeof *queue + key.size);
+        hashtable_insert(&blocking->queues, &queue->link, hash_of(blocked->core, database, key));
+        queue->database = database;
+        queue->key_size = (uint32_t)key.size;
+        memcpy(queue->key, key.data, key.size);
+        list_init(&queue->for_list);
+        list_init(&queue->for_zset);
+        list_init(&queue->for_stream);
+        list_init(&queue->due);
+        list_append(&blocking->quiet, &queue->state);
         blocking->key_count += database != ONCE_DATABASE;
     }
-    struct blocking_place *place = &blocked->places[blocked->place_count++];
-    *place = (struct blocking_place){.blocked = blocked, .line = line, .group = group};
-    if (group != 0 && line->grouped_count++ == 0) blocking->grouped_count++;
-    struct list *places = type == KEY_LIST ? &line->for_list : &line->for_zset;
-    if (type == KEY_STREAM) places = list_empty(&line->due) ? &line->for_stream : &line->due;
-    list_append(places, &place->in_line);
+    struct blocking_waiter *waiter = &blocked->places[blocked->place_count++];
+    *waiter = (struct blocking_waiter){.blocked = blocked, .queue = queue, .group = group};
+    if (group != 0 && queue->grouped_count++ == 0) blocking->grouped_count++;
+    struct list *places = type == KEY_LIST ? &queue->for_list : &queue->for_zset;
+    if (type == KEY_STREAM) places = list_empty(&queue->due) ? &queue->for_stream : &queue->due;
+    list_append(places, &waiter->in_queue);
     blocking->place_count++;
 }
 
 static struct blocked *first_of(const struct list *places)
 {
     return list_empty(places) ? NULL
-                              : LIST_ITEM(places->next, struct blocking_place, in_line)->blocked;
+                              : LIST_ITEM(places->next, struct blocking_waiter, in_queue)->blocked;
 }
 
 static void wake(struct blocked *blocked)
@@ -150,23 +152,23 @@ static void wake(struct blocked *blocked)
     blocked->core->more = true;
 }
 
-static void leave(struct blocking_place *place)
+static void leave(struct blocking_waiter *waiter)
 {
-    struct core *core = place->blocked->core;
-    struct blocking_line *line = place->line;
-    list_remove(&place->in_line);
+    struct core *core = waiter->blocked->core;
+    struct blocking_queue *queue = waiter->queue;
+    list_remove(&waiter->in_queue);
     core->blocking.place_count--;
-    if (place->group != 0 && --line->grouped_count == 0) core->blocking.grouped_count--;
-    if (list_empty(&line->for_list) && list_empty(&line->for_zset) &&
-        list_empty(&line->for_stream) && list_empty(&line->due)) {
-        hashtable_remove(&core->blocking.lines, &line->link);
-        list_remove(&line->state);
-        core->blocking.key_count -= line->database != ONCE_DATABASE;
-        mem_free(line);
-    } else if (line->database == ONCE_DATABASE) {
-        wake(first_of(&line->for_list));
-    } else if (!place->blocked->is_asleep) {
-        set_signal(&core->blocking, line, true); /* It may have kept the next one waiting. */
+    if (waiter->group != 0 && --queue->grouped_count == 0) core->blocking.grouped_count--;
+    if (list_empty(&queue->for_list) && list_empty(&queue->for_zset) &&
+        list_empty(&queue->for_stream) && list_empty(&queue->due)) {
+        hashtable_remove(&core->blocking.queues, &queue->link);
+        list_remove(&queue->state);
+        core->blocking.key_count -= queue->database != ONCE_DATABASE;
+        mem_free(queue);
+    } else if (queue->database == ONCE_DATABASE) {
+        wake(first_of(&queue->for_list));
+    } else if (!waiter->blocked->is_asleep) {
+        set_signal(&core->blocking, queue, true); /* This waiter may have held up the next one. */
     }
 }
 
@@ -174,7 +176,7 @@ void blocking_leave_lines(struct blocked *blocked)
 {
     struct blocking_marks *marks = &blocked->marks;
     const struct shard *shard = &blocked->core->shard;
-    /* With places, it has not seen another leadership than that of its marks. */
+    /* A command that is still queued has seen no leader change since it saved its marks. */
     if (blocked->place_count > 0 && marks->bytes.size > 0 && shard->retired_seen >= marks->batch &&
         shard->confirmed_seen >= marks->read)
         marks->is_sure = true;
@@ -183,10 +185,10 @@ void blocking_leave_lines(struct blocked *blocked)
     blocked->places = NULL;
     blocked->place_count = 0;
     blocked->is_asleep = false;
-    list_remove(&blocked->lined_up);
+    list_remove(&blocked->queued);
 }
 
-/* ---- a command that waits --------------------------------------------------------------------------------- */
+/* ---- blocked commands ------------------------------------------------------------------------ */
 
 bool blocking_is_pop(const struct command *command)
 {
@@ -207,10 +209,10 @@ struct blocked *blocking_begin(struct core *core, struct session *session)
     blocked->core = core;
     blocked->session = session;
     blocked->since_ms = core->now_ms;
-    list_init(&blocked->lined_up);
+    list_init(&blocked->queued);
     list_init(&blocked->asked);
     session->head.blocked = blocked;
-    session->begun_ms = 0; /* All of the command has come. */
+    session->begun_ms = 0; /* The command has been received in full. */
     return blocked;
 }
 
@@ -223,16 +225,16 @@ void blocking_end(struct blocked *blocked)
     mem_free(blocked);
 }
 
-static bool is_over(const struct blocked *blocked)
+static bool is_timed_out(const struct blocked *blocked)
 {
     const uint64_t earlier_ms = blocked->is_relayed ? blocked->order.waited_ms : 0;
     const uint64_t waited_ms = earlier_ms + blocked->core->now_ms - blocked->since_ms;
     return blocked->timeout_ms > 0 && waited_ms > blocked->timeout_ms;
 }
 
-/* A client may send a KV.ONCE again while its former connection seems alive. When that one is served, the repetition
- * has an answer, too: so they share a line. */
-static void join_repetitions(struct blocked *blocked, const struct eval *once)
+/* A client may retry a KV.ONCE while its old connection still seems alive. Once one attempt is served, the retry has
+ * a reply too, so they share a queue. */
+static void join_retries(struct blocked *blocked, const struct eval *once)
 {
     const struct slice id = once->args[1];
     const struct slice sequence = once->args[2];
@@ -240,10 +242,10 @@ static void join_repetitions(struct blocked *blocked, const struct eval *once)
     join(blocked, ONCE_DATABASE, slice_of(&name, sizeof name), KEY_LIST, 0);
 }
 
-static void line_up(struct eval *eval, const struct blocking_request *wish)
+static void enqueue(struct eval *eval, const struct blocking_request *request)
 {
-    const uint32_t count = wish->key_count;
-    const struct slice *name = wish->group;
+    const uint32_t count = request->key_count;
+    const struct slice *name = request->group;
     const uint64_t group = name != NULL
                                ? hash64_seeded(name->data, name->size, eval->core->seed) | 1
                                : 0;
@@ -254,9 +256,9 @@ static void line_up(struct eval *eval, const struct blocking_request *wish)
     }
     blocked->places = mem_alloc((count + 1) * sizeof *blocked->places);
     for (uint32_t i = 0; i < count; i++)
-        join(blocked, eval->selected, wish->keys[i], wish->type, group);
-    if (eval->whole != NULL) join_repetitions(blocked, eval->whole);
-    list_append(&blocking->lined_up, &blocked->lined_up);
+        join(blocked, eval->selected, request->keys[i], request->type, group);
+    if (eval->whole != NULL) join_retries(blocked, eval->whole);
+    list_append(&blocking->queued, &blocked->queued);
 }
 
 bool blocking_is_lined_up(const struct eval *eval)
@@ -274,7 +276,7 @@ struct slice blocking_marks(const struct eval *eval)
     return holds ? buf_slice(&marks->bytes) : (struct slice){0};
 }
 
-static void keep_marks(struct eval *eval, struct slice bytes)
+static void save_marks(struct eval *eval, struct slice bytes)
 {
     struct blocking_marks *marks = &eval->session->head.blocked->marks;
     if (bytes.size == 0 || blocking_marks(eval).size > 0) return;
@@ -285,25 +287,25 @@ static void keep_marks(struct eval *eval, struct slice bytes)
     marks->read = replica_read_request(eval->shard->replica);
 }
 
-void blocking_wait(struct eval *eval, const struct blocking_request *wish)
+void blocking_wait(struct eval *eval, const struct blocking_request *request)
 {
     if (!blocking_is_allowed(eval)) return;
-    if (eval->is_local) task_exit(eval, TASK_LONG); /* Only the leader has lines. */
+    if (eval->is_local) task_exit(eval, TASK_LONG); /* Only the leader has wait queues. */
     struct blocked *blocked = blocking_begin(eval->core, eval->session);
-    blocked->timeout_ms = wish->timeout_ms;
-    if (is_over(blocked)) return;
-    if (blocked->places == NULL) line_up(eval, wish);
-    keep_marks(eval, wish->marks);
+    blocked->timeout_ms = request->timeout_ms;
+    if (is_timed_out(blocked)) return;
+    if (blocked->places == NULL) enqueue(eval, request);
+    save_marks(eval, request->marks);
     for (uint32_t i = 0; i < blocked->place_count; i++) {
-        struct blocking_line *line = blocked->places[i].line;
+        struct blocking_queue *queue = blocked->places[i].queue;
         const uint64_t group = blocked->places[i].group;
-        if (group != 0) line->dry[group / 2 % DRY_COUNT] = group;
-        set_signal(&eval->core->blocking, line, !list_empty(&line->due));
+        if (group != 0) queue->drained[group / 2 % DRAINED_COUNT] = group;
+        set_signal(&eval->core->blocking, queue, !list_empty(&queue->due));
     }
     blocked->has_waited = true;
     blocked->is_asleep = true;
     if (blocking_is_cancelled(blocked)) wake(blocked);
-    budget_charge(&eval->shard->budget, wish->key_count);
+    budget_charge(&eval->shard->budget, request->key_count);
     eval->waits = true;
     task_abort(eval);
 }
@@ -351,7 +353,7 @@ enum blocking_step blocking_resume(struct blocked *blocked)
                        "(max-inflight): none of it was executed, the connection is closed");
         session->closing = true;
         break;
-    case BLOCKING_GOES_ON: session->closing = true; break; /* It has hung up. */
+    case BLOCKING_GOES_ON: session->closing = true; break; /* The client has disconnected. */
     }
     blocked->core->commandstats.seen |= COMMANDSTATS_RAN;
     session_add_wait(session, (struct session_wait){0});
@@ -361,30 +363,33 @@ enum blocking_step blocking_resume(struct blocked *blocked)
 /* ---- the event loop -------------------------------------------------------------------------- */
 
 /* The key's type, including effects in flight. A missing key counts as a string: no client waits for either. */
-static enum key_type type_of(struct shard *shard, const struct blocking_line *line)
+static enum key_type type_of(struct shard *shard, const struct blocking_queue *queue)
 {
-    if (line->database == ONCE_DATABASE) return KEY_STRING;
-    const uint16_t space = space_of_keys(stored_of(shard, line->database));
-    const struct batch_hit hit = batches_find(&shard->batches, space, key_of(line));
+    if (queue->database == ONCE_DATABASE) return KEY_STRING;
+    const uint16_t space = space_of_keys(stored_of(shard, queue->database));
+    const struct batch_hit hit = batches_find(&shard->batches, space, key_of(queue));
     if (hit.is_hidden || (hit.is_flying && !hit.exists)) return KEY_STRING;
     if (hit.is_flying && !hit.is_expiry_only) return hit.type;
-    const struct keydir_entry *entry = keydir_find(store_keydir(shard->store, space), key_of(line));
+    const struct keydir_entry *entry = keydir_find(store_keydir(shard->store, space),
+                                                   key_of(queue));
     return entry != NULL ? keydir_info(entry).type : KEY_STRING;
 }
 
-/* The next of the round for whom the key, which has @type, may have news. One that is awake will look anyway. */
-static struct blocked *next_reader(struct core *core, struct blocking_line *line,
+/* Returns the next reader in this pass for which the key, of @type, may have new data. Skips readers that are awake,
+ * because they check the key anyway. */
+static struct blocked *next_reader(struct core *core, struct blocking_queue *queue,
                                    enum key_type type)
 {
-    for (uint32_t passed = 1; !list_empty(&line->due); passed++) {
-        struct blocking_place *place = LIST_ITEM(line->due.next, struct blocking_place, in_line);
-        const uint64_t group = place->group;
-        list_remove(&place->in_line);
-        list_append(&line->for_stream, &place->in_line);
+    for (uint32_t passed = 1; !list_empty(&queue->due); passed++) {
+        struct blocking_waiter *waiter = LIST_ITEM(queue->due.next, struct blocking_waiter,
+                                                   in_queue);
+        const uint64_t group = waiter->group;
+        list_remove(&waiter->in_queue);
+        list_append(&queue->for_stream, &waiter->in_queue);
         budget_charge(&core->shard.budget, passed % BUDGET_READERS_PER_COMMAND == 0);
-        if (!place->blocked->is_asleep) continue;
-        if (group == 0 ? type == KEY_STREAM : line->dry[group / 2 % DRY_COUNT] != group)
-            return place->blocked;
+        if (!waiter->blocked->is_asleep) continue;
+        if (group == 0 ? type == KEY_STREAM : queue->drained[group / 2 % DRAINED_COUNT] != group)
+            return waiter->blocked;
     }
     return NULL;
 }
@@ -393,19 +398,19 @@ struct session *blocking_next(struct core *core)
 {
     struct blocking *blocking = &core->blocking;
     if (!blocking_is_due(core)) return NULL;
-    LIST_EACH(struct blocking_line, line, &blocking->signalled, state) {
+    LIST_EACH(struct blocking_queue, queue, &blocking->signalled, state) {
         const bool is_spent = budget_is_spent(&core->shard.budget);
         budget_charge(&core->shard.budget, 1);
         if (is_spent) break;
-        const enum key_type type = type_of(&core->shard, line);
-        struct blocked *first = next_reader(core, line, type);
-        if (first == NULL && type == KEY_LIST) first = first_of(&line->for_list);
-        if (first == NULL && type == KEY_ZSET) first = first_of(&line->for_zset);
+        const enum key_type type = type_of(&core->shard, queue);
+        struct blocked *first = next_reader(core, queue, type);
+        if (first == NULL && type == KEY_LIST) first = first_of(&queue->for_list);
+        if (first == NULL && type == KEY_ZSET) first = first_of(&queue->for_zset);
         if (first != NULL && first->is_asleep) {
             first->is_asleep = false;
             return first->session;
         }
-        set_signal(blocking, line, false); /* One that is awake signals when it leaves. */
+        set_signal(blocking, queue, false); /* An awake waiter signals the queue when it leaves. */
     }
     return NULL;
 }
@@ -419,7 +424,7 @@ bool blocking_is_due(const struct core *core)
 void blocking_turn(struct core *core)
 {
     if (core->blocking.place_count == 0 || shard_ready(&core->shard)) return;
-    LIST_EACH(struct blocked, blocked, &core->blocking.lined_up, lined_up) {
+    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
         blocking_leave_lines(blocked);
         wake(blocked);
     }
@@ -427,7 +432,7 @@ void blocking_turn(struct core *core)
 
 void blocking_tick(struct core *core)
 {
-    LIST_EACH(struct blocked, blocked, &core->blocking.lined_up, lined_up) {
-        if (blocked->is_asleep && is_over(blocked)) wake(blocked);
+    LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
+        if (blocked->is_asleep && is_timed_out(blocked)) wake(blocked);
     }
 }

@@ -1,7 +1,7 @@
 /* blocking.h - clients blocked on a list, sorted set or stream: BLPOP and similar commands.
  *
  * A blocked command stays at the head of its session's input, and is evaluated again when woken, with the
- * permissions, keys and leader of that moment. The leader keeps an in-memory wait queue (a "line") for each key.
+ * permissions, keys and leader of that moment. The leader keeps an in-memory wait queue for each key.
  * When a key receives elements, its queue is served from the front, one client at a time, before any other command
  * runs. Clients further back cost nothing. A follower relays the command for its client (node/cluster/relay.h).
  *
@@ -25,10 +25,10 @@ struct session;
 struct shard;
 
 struct blocking {
-    struct hashtable lines; /* Queues by database and key. */
-    struct list quiet;      /* Queues that are not signalled. */
-    struct list signalled;  /* Queues whose key may have elements. */
-    struct list lined_up;   /* Each struct blocked that has queue places, in arrival order. */
+    struct hashtable queues; /* Queues by database and key. */
+    struct list quiet;       /* Queues that are not signalled. */
+    struct list signalled;   /* Queues whose key may have elements. */
+    struct list queued;      /* Each struct blocked that has queue places, in arrival order. */
     uint64_t place_count;
     /* Number of key queues, and of those in which a consumer group waits. */
     uint64_t key_count, grouped_count;
@@ -91,8 +91,8 @@ struct blocked {
     struct blocking_marks marks;
     /* State while the command is in this node's wait queues. */
     bool is_asleep;
-    struct list lined_up;
-    struct blocking_place *places;
+    struct list queued;
+    struct blocking_waiter *places;
     uint32_t place_count;
     uint64_t timeout_ms; /* 0: none */
     /* State of relaying between nodes. */
@@ -132,7 +132,7 @@ struct blocking_request {
 };
 /* Call when none of the keys has data. Ends the task (task.h) until a key may have some. Returns if the command must
  * not block, or has timed out. */
-void blocking_wait(struct eval *eval, const struct blocking_request *wish);
+void blocking_wait(struct eval *eval, const struct blocking_request *request);
 /* True if the command has waited on this node and is being evaluated again. */
 bool blocking_is_lined_up(const struct eval *eval);
 /* Returns the command's saved marks; empty if there are none or they are no longer valid. */

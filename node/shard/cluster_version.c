@@ -5,7 +5,7 @@
 #include "node/shard/shard.h"
 #include "storage/base/bytes.h"
 
-#define LEVEL_KEY "\0kv\0level" /* see storage/reserved.h; its value: decimal digits */
+#define LEVEL_KEY "\0kv\0level" /* See storage/reserved.h. The value is decimal text. */
 
 uint8_t cluster_version_logged(const struct shard *shard)
 {
@@ -25,9 +25,10 @@ bool cluster_version_has(struct shard *shard, uint8_t level)
 bool cluster_version_has_without(struct shard *shard, uint8_t level, uint64_t leaver)
 {
     if (shard->level < level) shard->level = cluster_version_logged(shard);
-    const bool is_had = peers_level(shard->peers, shard->level, leaver) >= level;
-    if (is_had && shard->level < level && shard->level_wanted < level) shard->level_wanted = level;
-    return is_had;
+    const bool is_supported = peers_level(shard->peers, shard->level, leaver) >= level;
+    if (is_supported && shard->level < level && shard->level_wanted < level)
+        shard->level_wanted = level;
+    return is_supported;
 }
 
 void cluster_version_turn(struct shard *shard)

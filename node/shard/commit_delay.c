@@ -17,7 +17,7 @@ bool commit_delay_holds(struct commit_delay *commit_delay, uint64_t now_ms)
 {
     if (!commit_delay_is_short(commit_delay, now_ms) || now_ms != commit_delay->proposed_ms)
         return false;
-    if (commit_delay->open_count == 0) return false; /* It is the node's own work. */
+    if (commit_delay->open_count == 0) return false; /* The batch has only internal writes. */
     if (2 * (commit_delay->open_count + commit_delay->last_count) > commit_delay->recent_count)
         return false;
     commit_delay->is_holding = true;

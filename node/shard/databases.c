@@ -9,7 +9,7 @@ uint8_t databases_stored(const struct shard *shard, uint32_t name)
     return store_databases(shard->store)[name];
 }
 
-/* Borrowed until the next effect. */
+/* Returns the mapping as @eval sees it, borrowed until the next effect. */
 static const uint8_t *table_of(struct eval *eval)
 {
     const struct shard *shard = eval->shard;
@@ -18,8 +18,8 @@ static const uint8_t *table_of(struct eval *eval)
     }
     const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE,
                                               reserved_databases());
-    if (!hit.is_flying) return store_databases(shard->store); /* It was undone. */
-    CHECK(hit.value.size == SPACE_DATABASES); /* Bytes that all differ are never packed. */
+    if (!hit.is_flying) return store_databases(shard->store); /* The swap was rolled back. */
+    CHECK(hit.value.size == SPACE_DATABASES); /* Distinct bytes are never compressed. */
     if (hit.number > eval->batch) eval->batch = hit.number;
     return hit.value.data;
 }

@@ -11,15 +11,16 @@
 #define SWEEP_REPEAT_GENTLE_MS 10u
 #define SWEEP_EFFECTS_MAX 1000u
 #define SWEEP_REPEAT_MS 5u
-#define SWEEP_SKIPS_MAX 32768u /* keys that it passes over while a job pauses expiry */
+#define SWEEP_SKIPS_MAX 32768u /* Keys skipped per run while a job pauses expiry. */
 #define SWEEP_LAG_MS 30000u
-#define SWEEP_IDLE_MS 100u /* after the last command */
+#define SWEEP_IDLE_MS 100u /* The node is idle this long after the last command. */
 
-#define OFFSET_STEP_MS 50u     /* The wall clock is in order as long as it moves by less */
-#define OFFSET_REPEAT_MS 1000u /* and is looked at again after so long. */
-#define QUIET_MS 60000u        /* The log's newest stamp is not older while keys expire. */
+#define OFFSET_STEP_MS 50u     /* Smaller wall clock steps are ignored. */
+#define OFFSET_REPEAT_MS 1000u /* Minimum interval between offset changes. */
+/* Maximum age of the log's newest stamp while keys have an expiry. */
+#define QUIET_MS 60000u
 
-/* ---- what is gone ------------------------------------------------------------------------------------ */
+/* ---- active expiry --------------------------------------------------------------------------- */
 
 /* Expired elements are left to the garbage collector (gc.h). */
 static uint32_t swept_spaces(const struct shard *shard)
@@ -27,7 +28,7 @@ static uint32_t swept_spaces(const struct shard *shard)
     return store_spaces(shard->store)->made & SPACES_OF_KEYS;
 }
 
-/* As keydir_expiry_first(), of all databases. */
+/* Like keydir_expiry_first(), over all databases. */
 static NOINLINE uint64_t first_expiry(const struct shard *shard, bool by_wall)
 {
     const uint32_t spaces = swept_spaces(shard);
@@ -39,36 +40,37 @@ static NOINLINE uint64_t first_expiry(const struct shard *shard, bool by_wall)
     return first;
 }
 
-/* Goes through the applied keys that are gone, database by database. */
-struct gone {
+/* Iterator over the expired applied keys, database by database. */
+struct expired {
     struct moment now;
-    uint32_t spaces; /* not begun yet */
+    uint32_t spaces; /* Spaces not yet visited. */
     uint16_t space;
     struct keydir_cursor cursor;
     const struct keydir_entry *entry; /* NULL: the end */
 };
 
-static void gone_next(const struct shard *shard, struct gone *gone)
+static void expired_next(const struct shard *shard, struct expired *expired)
 {
     struct keydir *const *keydirs = store_spaces(shard->store)->keydirs;
-    if (gone->entry != NULL) {
-        gone->entry = keydir_expired_next(keydirs[gone->space], gone->now, &gone->cursor);
+    if (expired->entry != NULL) {
+        expired->entry = keydir_expired_next(keydirs[expired->space], expired->now,
+                                             &expired->cursor);
     }
-    while (gone->entry == NULL && gone->spaces != 0) {
-        gone->space = spaces_from(gone->spaces, gone->space + 1u);
-        if (gone->space == SPACE_COUNT) gone->space = spaces_from(gone->spaces, 0);
-        gone->spaces &= ~(1u << gone->space);
-        gone->entry = keydir_expired(keydirs[gone->space], gone->now, &gone->cursor);
+    while (expired->entry == NULL && expired->spaces != 0) {
+        expired->space = spaces_from(expired->spaces, expired->space + 1u);
+        if (expired->space == SPACE_COUNT) expired->space = spaces_from(expired->spaces, 0);
+        expired->spaces &= ~(1u << expired->space);
+        expired->entry = keydir_expired(keydirs[expired->space], expired->now, &expired->cursor);
     }
 }
 
 /* Starts after the database in which the last run stopped, so that no database starves. */
-static struct gone gone_first(const struct shard *shard, struct moment now)
+static struct expired expired_first(const struct shard *shard, struct moment now)
 {
-    struct gone gone = {
+    struct expired expired = {
         .now = now, .spaces = swept_spaces(shard), .space = shard->expiry.swept_space};
-    gone_next(shard, &gone);
-    return gone;
+    expired_next(shard, &expired);
+    return expired;
 }
 
 static void delete_expired(struct shard *shard, uint16_t space, struct slice key,
@@ -83,15 +85,15 @@ static void delete_expired(struct shard *shard, uint16_t space, struct slice key
     shard->expired_count++;
 }
 
-/* An applied key that is gone, unless something newer is on its way. */
-static void delete_applied(struct shard *shard, const struct gone *gone)
+/* Deletes an expired applied key, unless a newer effect is in flight or a job pauses its expiry. */
+static void delete_applied(struct shard *shard, const struct expired *expired)
 {
-    const struct keydir_info info = keydir_info(gone->entry);
-    const struct batch_hit hit = batches_find(&shard->batches, gone->space, info.key);
+    const struct keydir_info info = keydir_info(expired->entry);
+    const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
     if (hit.is_flying || hit.is_hidden) return;
-    if (jobs_pause_expiry(&shard->jobs, space_database(gone->space), info.key, info.expiry_ms))
+    if (jobs_pause_expiry(&shard->jobs, space_database(expired->space), info.key, info.expiry_ms))
         return;
-    delete_expired(shard, gone->space, info.key, info.expiry_ms, info.revision);
+    delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
 
 uint64_t expiry_lag(const struct shard *shard)
@@ -108,10 +110,10 @@ uint64_t expiry_lag(const struct shard *shard)
 static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
-    const uint64_t asked = shard->read_count + shard->write_count;
-    if (asked != expiry->swept_asked) expiry->asked_ms = now_ms;
-    expiry->swept_asked = asked;
-    return now_ms < expiry->asked_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
+    const uint64_t command_count = shard->read_count + shard->write_count;
+    if (command_count != expiry->swept_command_count) expiry->active_ms = now_ms;
+    expiry->swept_command_count = command_count;
+    return now_ms < expiry->active_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
 NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
@@ -121,20 +123,21 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
     uint32_t skips = 0;
     expiry->sweep_ms = now_ms + SWEEP_INTERVAL_MS;
     if (!shard_may_delete(shard)) return;
-    struct gone gone = gone_first(shard, shard->now);
+    struct expired expired = expired_first(shard, shard->now);
     const bool is_gentle = sweeps_gently(shard, now_ms);
     const uint32_t max = is_gentle ? SWEEP_EFFECTS_GENTLE : SWEEP_EFFECTS_MAX;
-    while (gone.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX && !shard_is_full(shard)) {
+    while (expired.entry != NULL && count < max && skips < SWEEP_SKIPS_MAX &&
+           !shard_is_full(shard)) {
         const uint64_t before = shard->expired_count;
-        delete_applied(shard, &gone);
+        delete_applied(shard, &expired);
         /* The job's keys stay at the front, and must not use up every slice. */
         const bool is_skipped = shard->jobs.paused_ms != 0 && shard->expired_count == before;
         skips += is_skipped;
         count += !is_skipped;
-        gone_next(shard, &gone);
+        expired_next(shard, &expired);
     }
-    if (gone.entry == NULL) return;
-    expiry->swept_space = gone.space;
+    if (expired.entry == NULL) return;
+    expiry->swept_space = expired.space;
     if (skips == SWEEP_SKIPS_MAX) return;
     expiry->sweep_ms = now_ms + (is_gentle ? SWEEP_REPEAT_GENTLE_MS : SWEEP_REPEAT_MS);
 }
@@ -142,28 +145,29 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
 uint64_t expiry_log(struct shard *shard, uint32_t keys_max)
 {
     struct batches *batches = &shard->batches;
-    struct gone gone = gone_first(shard, shard->now);
-    if (gone.entry == NULL) return 0;
-    /* What is on its way may be what says so. */
+    struct expired expired = expired_first(shard, shard->now);
+    if (expired.entry == NULL) return 0;
+    /* A batch in flight may be the one that records the expiry. */
     const uint64_t newest = batches->open->number - 1;
-    const bool is_said = shard->now.log_ms <= store_last_stamp(shard->store);
-    for (uint32_t i = 0; !is_said && shard_may_delete(shard) && batches_open_empty(batches); i++) {
-        if (gone.entry == NULL || i == keys_max) break;
-        delete_applied(shard, &gone);
-        gone_next(shard, &gone);
+    const bool is_stamped = shard->now.log_ms <= store_last_stamp(shard->store);
+    for (uint32_t i = 0; !is_stamped && shard_may_delete(shard) && batches_open_empty(batches);
+         i++) {
+        if (expired.entry == NULL || i == keys_max) break;
+        delete_applied(shard, &expired);
+        expired_next(shard, &expired);
     }
     return newest + (batches_open_empty(batches) ? 0 : 1);
 }
 
-/* ---- what the log says of time ----------------------------------------------------------------------- */
+/* ---- time in the log ------------------------------------------------------------------------- */
 
-/* Deletes what the wall clock has declared gone so far, changes in flight included. False: there is more. */
-static COLD bool settle_wall(struct shard *shard)
+/* Deletes the keys that have expired by the wall clock, including keys in flight. False if more remain. */
+static COLD bool delete_wall_expired(struct shard *shard)
 {
-    struct buf flying = {0};
-    const struct moment now = {.wall_ms = shard->now.wall_ms}; /* nothing by the log's time */
-    batches_keys(&shard->batches, true, &flying);
-    struct reader reader = reader_of(buf_slice(&flying));
+    struct buf in_flight = {0};
+    const struct moment now = {.wall_ms = shard->now.wall_ms}; /* Nothing expires by log time. */
+    batches_keys(&shard->batches, true, &in_flight);
+    struct reader reader = reader_of(buf_slice(&in_flight));
     while (reader.at != reader.end && !shard_is_full(shard)) {
         const struct slice key = reader_sized(&reader);
         const uint16_t space = reader_u16(&reader);
@@ -172,17 +176,17 @@ static COLD bool settle_wall(struct shard *shard)
         delete_expired(shard, space, key, hit.expiry_ms, batch_hit_revision(&hit));
     }
     const bool is_done = reader.at == reader.end;
-    buf_close(&flying);
-    struct gone gone = gone_first(shard, now);
-    for (uint32_t i = 0; is_done && gone.entry != NULL; i++) {
+    buf_close(&in_flight);
+    struct expired expired = expired_first(shard, now);
+    for (uint32_t i = 0; is_done && expired.entry != NULL; i++) {
         if (i == SWEEP_EFFECTS_MAX || shard_is_full(shard)) return false;
-        delete_applied(shard, &gone);
-        gone_next(shard, &gone);
+        delete_applied(shard, &expired);
+        expired_next(shard, &expired);
     }
     return is_done;
 }
 
-/* From here on the wall clock is @offset_ms from the log's time. */
+/* Logs that the wall clock is now @offset_ms ahead of log time. */
 static COLD void log_offset(struct shard *shard, int64_t offset_ms)
 {
     struct buf value = {0};
@@ -213,11 +217,12 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool is_expiring = spaces_have_expiry(store_spaces(shard->store));
     const bool is_quiet = is_expiring && jobs_stamp_ms(&shard->jobs, shard->now) >=
                                              store_last_stamp(shard->store) + QUIET_MS;
-    const bool is_dated = !expiry->is_logged && is_expiring;
-    if (!is_moved && !is_quiet && !is_dated) return;
+    const bool needs_offset = !expiry->is_logged && is_expiring;
+    if (!is_moved && !is_quiet && !needs_offset) return;
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
     if (is_moved) jobs_abort_timed(&shard->jobs);
-    if (is_moved && moved_ms < 0 && !settle_wall(shard)) return; /* The rest follows at once. */
+    /* If more keys remain, the next call continues. */
+    if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;
     if (is_moved) expiry->noted_ms = now_ms;
     log_offset(shard, is_moved ? offset_ms : expiry->offset_ms);
 }
@@ -238,7 +243,7 @@ uint64_t expiry_deadline(const struct shard *shard, uint64_t now_ms)
         if (first == 0) continue;
         const int64_t left_ms = moment_left(shard->now, first);
         uint64_t due = now_ms + (left_ms > 0 ? (uint64_t)left_ms : 0);
-        /* The wall clock may have been put right by then. */
+        /* The wall clock may be corrected before then. */
         if (by_wall == 1 && due > now_ms + OFFSET_REPEAT_MS) due = now_ms + OFFSET_REPEAT_MS;
         if (due < shard->expiry.sweep_ms) due = shard->expiry.sweep_ms;
         if (due < deadline) deadline = due;

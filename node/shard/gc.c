@@ -7,12 +7,12 @@
 #include "storage/base/limits.h"
 #include "storage/store_value.h"
 
-#define SLICE_EFFECTS 1024u /* and as many as clients made meanwhile, */
+#define SLICE_EFFECTS 1024u /* Plus the elements that clients created since the last slice. */
 #define SLICE_EFFECTS_MAX 3072u
-#define SHARE_EFFECTS_MIN 128u /* of which for one delta */
-#define DEBT_MAX 32768u        /* elements made beyond those reclaimed, at which writes stall */
-#define REPEAT_MS 5u           /* unless a command waits for a delta */
-#define TIMER_MS_MAX 1000      /* The wall clock may have been put right by then. */
+#define SHARE_EFFECTS_MIN 128u /* Minimum share of one delta. */
+#define DEBT_MAX 32768u        /* Writes stall above this gc.debt. */
+#define REPEAT_MS 5u           /* Pause between slices, except after a merge or with debt. */
+#define TIMER_MS_MAX 1000      /* The wall clock may be corrected before a timer is due. */
 #define TIMER_HEADER_SIZE 9u
 
 /* ---- GC tasks -------------------------------------------------------------------------------- */
@@ -61,7 +61,7 @@ NOINLINE void gc_replace(struct shard *shard, const struct effect *effect)
     gc_change_task(shard, database, EFFECT_PUT, ELEMENT_GARBAGE, &metadata.id, (struct slice){0});
     if (type == KEY_HASH) gc_retime(shard, database, effect->key, metadata.dues, NULL);
     if (type == KEY_STREAM)
-        blocking_signal(shard, database, effect->key); /* Its groups are gone. */
+        blocking_signal(shard, database, effect->key); /* The consumer groups are deleted too. */
 }
 
 bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata *metadata,
@@ -75,7 +75,8 @@ bool gc_is_merging(struct shard *shard, uint32_t database, const struct metadata
 
 /* ---- fields that expire ---------------------------------------------------------------------------------- */
 
-/* Appends keys of the section DUE that have passed by one of the clocks, and lets @metadata be without them. */
+/* Appends to @keys the ELEMENT_DUE keys that have expired by one clock, and removes them from the count and dues of
+ * @metadata. */
 static void list_due(struct shard *shard, uint16_t space, struct metadata *metadata,
                      uint32_t by_wall, struct moment now, struct buf *keys)
 {
@@ -171,45 +172,47 @@ struct gc_slice {
     uint64_t now_ms;
     uint16_t space;
     const struct keydir *keys;
-    uint32_t end; /* Count of effects in the open batch at which it is over. */
+    uint32_t end; /* The slice ends at this effect count in the open batch. */
     bool has_gc_tasks;
     bool has_merged;
-    bool has_garbage_left; /* that only the size of the slice kept it from deleting */
+    bool has_garbage_left; /* Garbage remains only because the slice was full. */
     uint64_t reclaimed_count;
 };
 
-/* The applied keys that begin alike. */
-struct alike {
+/* Iterator over the applied keys with a common prefix. */
+struct prefix_scan {
     struct slice prefix;
     struct keydir_cursor cursor;
     const struct keydir_entry *entry;
     struct keydir_info info;
 };
 
-static bool alike_next(const struct gc_slice *work, struct alike *alike)
+static bool prefix_scan_next(const struct gc_slice *work, struct prefix_scan *prefix_scan)
 {
-    alike->entry = alike->entry == NULL ? keydir_seek(work->keys, alike->prefix, &alike->cursor)
-                                        : keydir_next(&alike->cursor);
-    if (alike->entry == NULL) return false;
-    alike->info = keydir_info(alike->entry);
-    return alike->info.key.size >= alike->prefix.size &&
-           memcmp(alike->info.key.data, alike->prefix.data, alike->prefix.size) == 0;
+    prefix_scan->entry = prefix_scan->entry == NULL
+                             ? keydir_seek(work->keys, prefix_scan->prefix, &prefix_scan->cursor)
+                             : keydir_next(&prefix_scan->cursor);
+    if (prefix_scan->entry == NULL) return false;
+    prefix_scan->info = keydir_info(prefix_scan->entry);
+    return prefix_scan->info.key.size >= prefix_scan->prefix.size &&
+           memcmp(prefix_scan->info.key.data, prefix_scan->prefix.data, prefix_scan->prefix.size) ==
+               0;
 }
 
-static bool has_room(const struct gc_slice *work)
+static bool has_budget(const struct gc_slice *work)
 {
     const struct batches *batches = &work->shard->batches;
     return batches->open->effect_count < work->end &&
            batches_open_size(batches) < 2 * BATCH_SIZE_SOFT;
 }
 
-/* A GC task that no effect in flight deletes. */
-static bool stands(const struct gc_slice *work, struct slice key)
+/* True if no effect in flight touches the GC task @key. */
+static bool is_pending(const struct gc_slice *work, struct slice key)
 {
     return view_find(work->shard, work->space, key, false).flight == 0;
 }
 
-/* Ranks are never requested for these. */
+/* Bypasses order.h, because ranks are never requested for these keys. */
 static void delete_applied(const struct gc_slice *work, const struct keydir_info *info)
 {
     batches_add(&work->shard->batches, &(struct effect){.kind = EFFECT_DELETE,
@@ -218,41 +221,41 @@ static void delete_applied(const struct gc_slice *work, const struct keydir_info
                                                         .key = info->key});
 }
 
-/* False: its value is being read, or repaired. */
-static bool merge_one(struct gc_slice *work, const struct alike *staged, struct slice target)
+/* False if the element's value is still being read or repaired. */
+static bool merge_one(struct gc_slice *work, const struct prefix_scan *delta, struct slice target)
 {
     struct shard *shard = work->shard;
     struct gc *gc = &shard->gc;
     struct slice value;
-    enum err err = store_value_now(shard->store, staged->entry, &value);
+    enum err err = store_value_now(shard->store, delta->entry, &value);
     if (err == ERR_AGAIN)
-        err = fetch_value(&shard->fetches, &gc->fetch, shard->store, staged->entry,
-                          FETCH_AHEAD_SIZE, &value);
+        err = fetch_value(&shard->fetches, &gc->fetch, shard->store, delta->entry, FETCH_AHEAD_SIZE,
+                          &value);
     if (err != OK || value.size == 0) return false;
     const bool is_put = value.data[0] == EFFECT_PUT;
     gc->key.size = 0;
-    buf_append(&gc->key, staged->info.key.data, staged->info.key.size);
+    buf_append(&gc->key, delta->info.key.data, delta->info.key.size);
     memcpy(gc->key.data, target.data, ELEMENT_ID_SIZE);
     view_change(shard,
                 (struct effect){.kind = is_put ? EFFECT_PUT : EFFECT_DELETE,
                                 .space = work->space,
-                                .expiry_ms = staged->info.expiry_ms,
+                                .expiry_ms = delta->info.expiry_ms,
                                 .key = buf_slice(&gc->key),
                                 .value = slice_of(value.data + 1, is_put ? value.size - 1 : 0)});
-    delete_applied(work, &staged->info);
+    delete_applied(work, &delta->info);
     work->has_merged = true;
     return true;
 }
 
 static void merge_some(struct gc_slice *work, const struct keydir_info *gc_task, uint64_t effects)
 {
-    struct alike staged = {.prefix = slice_of(gc_task->key.data + 1, ELEMENT_ID_SIZE)};
-    bool is_whole = true;
-    for (uint64_t done = 0; alike_next(work, &staged); done += 2) {
-        if (done >= effects || !has_room(work)) return;
-        is_whole &= merge_one(work, &staged, gc_task->inline_value);
+    struct prefix_scan delta = {.prefix = slice_of(gc_task->key.data + 1, ELEMENT_ID_SIZE)};
+    bool is_complete = true;
+    for (uint64_t done = 0; prefix_scan_next(work, &delta); done += 2) {
+        if (done >= effects || !has_budget(work)) return;
+        is_complete &= merge_one(work, &delta, gc_task->inline_value);
     }
-    if (is_whole) delete_applied(work, gc_task);
+    if (is_complete) delete_applied(work, gc_task);
 }
 
 static uint64_t gc_task_count(const struct gc_slice *work, enum element_gc_task gc_task)
@@ -262,11 +265,11 @@ static uint64_t gc_task_count(const struct gc_slice *work, enum element_gc_task 
            keydir_rank(work->keys, slice_of(bounds, 1));
 }
 
-static bool next_merge(const struct gc_slice *work, struct alike *gc_tasks)
+static bool next_merge(const struct gc_slice *work, struct prefix_scan *gc_tasks)
 {
     static const uint8_t first = ELEMENT_MERGE;
     gc_tasks->prefix = slice_of(&first, 1);
-    while (alike_next(work, gc_tasks)) {
+    while (prefix_scan_next(work, gc_tasks)) {
         if (gc_tasks->info.key.size == 1 + ELEMENT_ID_SIZE &&
             gc_tasks->info.inline_value.size == ELEMENT_ID_SIZE)
             return true;
@@ -278,7 +281,7 @@ static bool next_merge(const struct gc_slice *work, struct alike *gc_tasks)
 static struct keydir *merge_targets(const struct gc_slice *work)
 {
     struct keydir *targets = NULL;
-    for (struct alike gc_tasks = {0}; next_merge(work, &gc_tasks);) {
+    for (struct prefix_scan gc_tasks = {0}; next_merge(work, &gc_tasks);) {
         if (targets == NULL) targets = keydir_create(0);
         keydir_put(targets, gc_tasks.info.inline_value, (struct slice){0}, 0, 0, 0,
                    (struct place){0}, NULL);
@@ -289,21 +292,22 @@ static struct keydir *merge_targets(const struct gc_slice *work)
 static void collect_garbage(struct gc_slice *work)
 {
     static const uint8_t first = ELEMENT_GARBAGE;
-    struct alike gc_tasks = {.prefix = slice_of(&first, 1)};
+    struct prefix_scan gc_tasks = {.prefix = slice_of(&first, 1)};
     struct keydir *targets = merge_targets(work);
     const uint32_t before = work->shard->batches.open->effect_count;
-    while (alike_next(work, &gc_tasks)) {
+    while (prefix_scan_next(work, &gc_tasks)) {
         const struct slice key = gc_tasks.info.key;
         if (key.size != 1 + ELEMENT_ID_SIZE) continue;
         const struct element_id id = element_id_at(key.data + 1);
-        struct alike elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
+        struct prefix_scan elements = {.prefix = slice_of(id.bytes, ELEMENT_ID_SIZE)};
         work->has_gc_tasks = true;
-        if (!stands(work, key) || jobs_shadow(&work->shard->jobs, &id)) continue;
-        /* The rest of its delta would be left behind. */
+        if (!is_pending(work, key) || jobs_shadow(&work->shard->jobs, &id)) continue;
+        /* Deleting a merge target would orphan the rest of its delta. */
         if (targets != NULL && keydir_find(targets, elements.prefix) != NULL) continue;
-        while (has_room(work) && alike_next(work, &elements)) delete_applied(work, &elements.info);
-        work->has_garbage_left |= !has_room(work);
-        if (!has_room(work)) break;
+        while (has_budget(work) && prefix_scan_next(work, &elements))
+            delete_applied(work, &elements.info);
+        work->has_garbage_left |= !has_budget(work);
+        if (!has_budget(work)) break;
         delete_applied(work, &gc_tasks.info);
         context_stats(work->shard->core)->reclaimed_total++;
     }
@@ -311,7 +315,7 @@ static void collect_garbage(struct gc_slice *work)
     keydir_destroy(targets);
 }
 
-/* Those of one clock, which begin at @from. */
+/* Fires the due timers of one clock, whose timers start at @from. */
 static void fire_timers(struct gc_slice *work, uint64_t from)
 {
     struct shard *shard = work->shard;
@@ -326,8 +330,8 @@ static void fire_timers(struct gc_slice *work, uint64_t from)
             return;
         }
         work->has_gc_tasks = true;
-        if (!has_room(work)) return;
-        if (stands(work, keydir_info(timer.entry).key) &&
+        if (!has_budget(work)) return;
+        if (is_pending(work, keydir_info(timer.entry).key) &&
             !jobs_hold(&shard->jobs, NULL, database, timer.key))
             gc_fields(shard, database, timer.key, shard->now, 0);
     }
@@ -347,7 +351,7 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     work->space = space;
     work->keys = store_keydir(work->shard->store, space);
     if (batches_flushed(&work->shard->batches, space) != 0) return;
-    if (has_room(work)) work->shard->gc.space = space;
+    if (has_budget(work)) work->shard->gc.space = space;
     const uint64_t merge_count = gc_task_count(work, ELEMENT_MERGE);
     const bool has_garbage = gc_task_count(work, ELEMENT_GARBAGE) > 0;
     give_share(work, end, 1u + has_garbage + (merge_count > 0));
@@ -358,7 +362,7 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     work->end = end;
     if (merge_count == 0) return;
     /* Each delta gets a share, so a small one does not wait for a huge one. */
-    for (struct alike gc_tasks = {0}; has_room(work) && next_merge(work, &gc_tasks);)
+    for (struct prefix_scan gc_tasks = {0}; has_budget(work) && next_merge(work, &gc_tasks);)
         merge_some(work, &gc_tasks.info, SHARE_EFFECTS_MIN + SLICE_EFFECTS / merge_count);
     work->has_gc_tasks = true;
 }
@@ -366,8 +370,8 @@ static void gc_space(struct gc_slice *work, uint16_t space)
 /* While there is garbage, clients may create only a bounded number of elements more than are reclaimed. */
 static void count_debt(struct gc *gc, const struct gc_slice *work)
 {
-    const uint64_t owed = gc->debt + gc->made_count;
-    gc->debt = work->has_garbage_left && owed > work->reclaimed_count ? owed - work->reclaimed_count
+    const uint64_t debt = gc->debt + gc->made_count;
+    gc->debt = work->has_garbage_left && debt > work->reclaimed_count ? debt - work->reclaimed_count
                                                                       : 0;
     gc->made_count = 0;
     gc->stalls_writes = gc->debt > DEBT_MAX;

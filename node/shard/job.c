@@ -7,14 +7,16 @@
 #include "node/util/fiber.h"
 #include "storage/base/mem.h"
 
-#define FLYING_EFFECTS_MAX 2048u /* beyond which it waits for its own to be applied, */
-#define FLYING_SIZE_MAX (4u * MIB)
-#define STALLED_MS 10000u /* Its session does not run: others get the keys back. */
-#define RESTARTS_MAX 8u   /* beyond those that exclude their cause */
+/* Above these limits, a job waits until its own effects are applied. */
+#define IN_FLIGHT_EFFECTS_MAX 2048u
+#define IN_FLIGHT_SIZE_MAX (4u * MIB)
+/* A job whose session does not run for this long is dropped, which unlocks its keys. */
+#define STALLED_MS 10000u
+#define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
 static void job_function(struct eval *eval)
 {
-    /* A script has work to do first, and calls it itself. */
+    /* A script locks its declared keys first, and then calls job_prepare() itself. */
     if (eval->command->kind != COMMAND_SCRIPT) job_prepare(eval->job);
     eval->job->function(eval);
 }
@@ -38,7 +40,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
         .ran_ms = context_now_ms(eval->core)};
     job_isolation_open(job);
     job->eval.waits = false;
-    job->eval.is_applied = false; /* What is in flight will be applied while it pauses. */
+    job->eval.is_applied = false; /* Effects in flight get applied while the job pauses. */
     job->eval.task = &job->task;
     job->eval.job = job;
     job->eval.out = arena_buf(&job->task.arena);
@@ -69,7 +71,7 @@ void job_drop(struct job *job)
     if (job->shadows->size > 0) shard->gc.batch = view_newest_batch(shard);
     if (job->close != NULL) job->close(job->context);
     job_isolation_close(job);
-    arena_close(&job->task.arena, &jobs->litter);
+    arena_close(&job->task.arena, &jobs->to_free);
     fiber_destroy(job->fiber);
     mem_free(job);
 }
@@ -83,7 +85,7 @@ static bool may_begin(const struct eval *eval)
     return context_stats(eval->core)->turns_total >= jobs->open_turn;
 }
 
-/* True: it has ended, as task.end says. */
+/* True if the job has ended; task.end gives the outcome. */
 static bool run_slice(struct job *job)
 {
     struct shard *shard = job->eval.shard;
@@ -94,7 +96,8 @@ static bool run_slice(struct job *job)
     job_validate(job);
     if (!job_is_aborted(job)) {
         if (job->eval.batch > batches->retired_number &&
-            (batches->node_count > FLYING_EFFECTS_MAX || batches->flying_size > FLYING_SIZE_MAX))
+            (batches->node_count > IN_FLIGHT_EFFECTS_MAX ||
+             batches->flying_size > IN_FLIGHT_SIZE_MAX))
             return false;
         job->task.mark = eval_here(&job->eval);
         job->task.units = BUDGET_SLICE_UNITS / shard->jobs.count;
@@ -109,7 +112,7 @@ static bool run_slice(struct job *job)
     return true;
 }
 
-static void hand_over(struct job *job, struct eval *eval)
+static void move_result(struct job *job, struct eval *eval)
 {
     struct buf *reply = job->eval.out;
     if (eval->out->size == 0) {
@@ -135,11 +138,12 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     if (head->job == NULL || !run_slice(head->job)) return;
 
     const enum task_end end = head->job->task.end;
-    if (end == TASK_DONE || end == TASK_FAILED) hand_over(head->job, eval);
+    if (end == TASK_DONE || end == TASK_FAILED) move_result(head->job, eval);
     if (end == TASK_WAITS)
-        head->is_long = false; /* Whether it still has to is found out more cheaply so. */
+        /* An inline attempt finds out more cheaply whether a job is still needed. */
+        head->is_long = false;
     if (end == TASK_LARGE) head->is_large = true;
-    /* It lets go of its own keys while it waits, so there is no deadlock. */
+    /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_HELD) head->ended_count = eval->shard->jobs.ended_count + 1;
     job_drop(head->job);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
@@ -203,13 +207,13 @@ void jobs_turn(struct shard *shard)
         if (!shard_ready(shard) || context_now_ms(shard->core) - jobs->list[i]->ran_ms > STALLED_MS)
             job_drop(jobs->list[i]);
     }
-    if (jobs->litter != NULL) arena_free_some(&jobs->litter);
+    if (jobs->to_free != NULL) arena_free_some(&jobs->to_free);
 }
 
 void jobs_close(struct jobs *jobs)
 {
     while (jobs->count > 0) job_drop(jobs->list[0]);
-    while (jobs->litter != NULL) arena_free_some(&jobs->litter);
+    while (jobs->to_free != NULL) arena_free_some(&jobs->to_free);
     buf_close(&jobs->reads);
 }
 

@@ -41,10 +41,10 @@ struct jobs {
     /* No job starts before this iteration, so commands that waited for the last job run first. */
     uint64_t open_turn;
     bool is_hit; /* The current command changed a locked key and must be rolled back. */
-    struct arena_block *litter; /* Task memory waiting to be freed. */
-    uint32_t write_set_count;   /* Number of jobs that are scripts (write_set.h). */
-    uint64_t write_set_id;      /* Next collection number for those scripts. */
-    uint64_t kill_count;        /* Number of requests to kill those scripts. */
+    struct arena_block *to_free; /* Task memory waiting to be freed. */
+    uint32_t write_set_count;    /* Number of jobs that are scripts (write_set.h). */
+    uint64_t write_set_id;       /* Next collection number for those scripts. */
+    uint64_t kill_count;         /* Number of requests to kill those scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
     /* A script of the current command has called TIME. */

@@ -28,13 +28,13 @@ static void abort_as(struct job *job, enum task_end end)
     if (job->abort == TASK_DONE) job->abort = end;
 }
 
-static void conflict_of_expiry(struct job *job)
+static void expiry_conflict(struct job *job)
 {
     job->eval.session->head.task.pauses_expiry = true;
     abort_as(job, TASK_CONFLICT);
 }
 
-static void conflict_in(struct job *job, uint32_t database)
+static void database_conflict(struct job *job, uint32_t database)
 {
     job->eval.session->head.task.held_databases |= (uint16_t)(1u << database);
     abort_as(job, TASK_CONFLICT);
@@ -61,7 +61,7 @@ static void check_expiries(struct job *job)
     const struct moment now = job->eval.shard->now;
     if (job->pauses_expiry) return;
     if (moment_passed(now, job->expiries[0]) || moment_passed(now, job->expiries[1]))
-        conflict_of_expiry(job);
+        expiry_conflict(job);
 }
 
 static void depend_on(struct job *job, uint64_t expiry_ms)
@@ -69,7 +69,7 @@ static void depend_on(struct job *job, uint64_t expiry_ms)
     uint64_t *first = &job->expiries[(expiry_ms & EXPIRY_WALL) != 0];
     if (expiry_ms == 0 || moment_passed(job->eval.gone, expiry_ms)) return;
     if (*first == 0 || expiry_ms < *first) *first = expiry_ms;
-    check_expiries(job); /* Its time may be in the past. */
+    check_expiries(job); /* The job's time may be in the past. */
 }
 
 void job_validate(struct job *job)
@@ -81,7 +81,7 @@ void job_validate(struct job *job)
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (batches->swap_changes[i] > job->change_count) abort_as(job, TASK_CONFLICT);
         if (holds_some(job, i) && batches->flushes[i].change > job->change_count)
-            conflict_in(job, i);
+            database_conflict(job, i);
     }
     if (job->is_time_fixed) return;
     job->eval.now = job->eval.gone = shard->now;
@@ -97,7 +97,7 @@ void jobs_abort_timed(struct jobs *jobs)
     }
 }
 
-/* ---- its beginning and end ------------------------------------------------------------------------------- */
+/* ---- life cycle ------------------------------------------------------------------------------ */
 
 void job_isolation_open(struct job *job)
 {
@@ -169,7 +169,7 @@ void jobs_make_wait(struct jobs *jobs)
     }
 }
 
-static bool is_flushed_since_its_time(const struct job *job, uint32_t database)
+static bool is_flushed_after_job_time(const struct job *job, uint32_t database)
 {
     return job->eval.shard->batches.flushes[database].change > job->time_change_count;
 }
@@ -178,15 +178,15 @@ static bool is_flushed_since_its_time(const struct job *job, uint32_t database)
 static void check_unchanged(struct job *job, uint32_t database, struct slice key)
 {
     const struct recent_keys *recent = job->eval.shard->batches.recent;
-    /* Scripts and libraries, the only keys of the server's own that jobs read, have no time in them. */
+    /* The only reserved keys that jobs read are scripts and libraries, which do not depend on time. */
     if (!job->is_time_fixed || reserved_key(key)) return;
     if (!has_bit(job->held_all, database)) {
         if (recent_keys_has(recent, database, key, job->time_change_count) ||
-            is_flushed_since_its_time(job, database))
-            conflict_in(job, database);
+            is_flushed_after_job_time(job, database))
+            database_conflict(job, database);
     } else if (!job->pauses_expiry &&
                recent_keys_has(recent, database, key, job->time_change_count)) {
-        conflict_of_expiry(job); /* Nothing else changes a database that is held. */
+        expiry_conflict(job); /* Only expiry changes a locked database. */
     }
 }
 
@@ -237,8 +237,8 @@ bool job_hold_all(struct job *job, uint32_t database)
     if (is_shared) return false;
     if (!has_bit(job->held_all, database) && job->is_time_fixed &&
         (recent_keys_has_any(job->eval.shard->batches.recent, database, job->time_change_count) ||
-         is_flushed_since_its_time(job, database)))
-        conflict_in(job, database);
+         is_flushed_after_job_time(job, database)))
+        database_conflict(job, database);
     job->held_all |= 1u << database;
     return !job_is_aborted(job);
 }
@@ -261,10 +261,10 @@ void job_observe_all(struct job *job, uint32_t database)
     struct shard *shard = job->eval.shard;
     const struct keydir *keys = store_keydir(shard->store, space_of_keys(database));
     const struct moment now = job->eval.gone;
-    /* Keys that expired after its time may have been deleted already. */
+    /* Keys that expired after the job's time may have been deleted already. */
     if (job->is_time_fixed && !job->pauses_expiry &&
         recent_keys_has_any(shard->batches.recent, database, job->time_change_count))
-        conflict_of_expiry(job);
+        expiry_conflict(job);
     depend_on(job, keydir_expiry_after(keys, now.log_ms));
     depend_on(job, keydir_expiry_after(keys, EXPIRY_WALL | now.wall_ms));
     struct gc_timer timers[] = {{.due = now.log_ms + 1}, {.due = EXPIRY_WALL | (now.wall_ms + 1)}};
@@ -339,8 +339,8 @@ static bool is_needed_by_earlier_job(const struct jobs *jobs, uint32_t database,
     return false;
 }
 
-/* A script that saw a key without the job's write precedes the job, and must not have the later time. So it waits for
- * a job that holds the key, and a job that comes to the key afterwards has a conflict. */
+/* A script that saw a key without the job's write is ordered before the job, and must not have a later time. So the
+ * script waits for a job that has locked the key, and a job that accesses the key afterwards has a conflict. */
 void jobs_order_reads(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;

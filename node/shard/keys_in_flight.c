@@ -4,14 +4,14 @@
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
 
-static bool sees_flight(const struct eval *eval)
+static bool sees_in_flight(const struct eval *eval)
 {
     return !eval->is_local && !eval->is_applied;
 }
 
 static bool is_flushed(const struct eval *eval)
 {
-    return sees_flight(eval) &&
+    return sees_in_flight(eval) &&
            batches_flushed(&eval->shard->batches, space_of_keys(eval->database)) != 0;
 }
 
@@ -23,7 +23,7 @@ void keys_in_flight_begin(struct eval *eval)
         eval_note_count(eval);
         jobs_note_read(eval->shard, eval->database, slice_text(""));
     }
-    if (sees_flight(eval) && eval->batch < view_newest_batch(eval->shard))
+    if (sees_in_flight(eval) && eval->batch < view_newest_batch(eval->shard))
         eval->batch = view_newest_batch(eval->shard);
 }
 
@@ -31,7 +31,7 @@ bool keys_in_flight_has(struct eval *eval, const struct keydir_info *info, enum 
 {
     const uint16_t space = space_of_keys(eval->database);
     if (is_flushed(eval)) return false;
-    if (sees_flight(eval) && batches_find(&eval->shard->batches, space, info->key).is_flying) {
+    if (sees_in_flight(eval) && batches_find(&eval->shard->batches, space, info->key).is_flying) {
         const struct item item = view_find(eval->shard, space, info->key, false);
         *type = item.type;
         return item.exists && !moment_passed(eval->gone, item.expiry_ms);
@@ -43,33 +43,33 @@ bool keys_in_flight_has(struct eval *eval, const struct keydir_info *info, enum 
 }
 
 /* A walk over the keys in flight. */
-struct flying {
+struct walk {
     struct eval *eval;
-    void (*visit)(void *context, struct slice key, enum key_type type); /* NULL: they are counted */
+    /* NULL: only count the keys. */
+    void (*visit)(void *context, struct slice key, enum key_type type);
     void *context;
-    int64_t more; /* than are applied */
+    int64_t count_delta; /* Key count minus the applied key count. */
 };
 
-static void meet(void *context, struct slice key)
+static void visit_key(void *context, struct slice key)
 {
-    struct flying *flying = context;
-    const struct eval *eval = flying->eval;
+    struct walk *walk = context;
+    const struct eval *eval = walk->eval;
     if (reserved_key(key)) return;
     const struct keydir_entry *entry = is_flushed(eval) ? NULL : keydir_find(eval_keys(eval), key);
     const struct item item = view_find(eval->shard, space_of_keys(eval->database), key, false);
     const bool exists = item.exists && !moment_passed(eval->gone, item.expiry_ms);
-    flying->more += exists;
-    flying->more -= entry != NULL && !moment_passed(eval->gone, keydir_info(entry).expiry_ms);
-    if (exists && entry == NULL && flying->visit != NULL)
-        flying->visit(flying->context, key, item.type);
+    walk->count_delta += exists;
+    walk->count_delta -= entry != NULL && !moment_passed(eval->gone, keydir_info(entry).expiry_ms);
+    if (exists && entry == NULL && walk->visit != NULL) walk->visit(walk->context, key, item.type);
 }
 
-static void walk_flying(struct flying *flying)
+static void walk_in_flight(struct walk *walk)
 {
-    struct eval *eval = flying->eval;
+    struct eval *eval = walk->eval;
     struct shard *shard = eval->shard;
-    if (!sees_flight(eval)) return;
-    batches_each(&shard->batches, space_of_keys(eval->database), meet, flying);
+    if (!sees_in_flight(eval)) return;
+    batches_each(&shard->batches, space_of_keys(eval->database), visit_key, walk);
     int64_t *left = eval->task != NULL ? &eval->task->units : &shard->budget.work_left;
     *left -= shard->batches.node_count;
 }
@@ -78,15 +78,15 @@ void keys_in_flight_new_keys(struct eval *eval,
                              void (*visit)(void *context, struct slice key, enum key_type type),
                              void *context)
 {
-    walk_flying(&(struct flying){.eval = eval, .visit = visit, .context = context});
+    walk_in_flight(&(struct walk){.eval = eval, .visit = visit, .context = context});
 }
 
 uint64_t keys_in_flight_count(struct eval *eval)
 {
     struct keydir *keys = eval_keys(eval);
-    struct flying flying = {.eval = eval};
+    struct walk walk = {.eval = eval};
     keys_in_flight_begin(eval);
-    walk_flying(&flying);
-    if (is_flushed(eval)) return (uint64_t)flying.more;
-    return keydir_visible(keys) - keydir_due(keys, eval->gone) + (uint64_t)flying.more;
+    walk_in_flight(&walk);
+    if (is_flushed(eval)) return (uint64_t)walk.count_delta;
+    return keydir_visible(keys) - keydir_due(keys, eval->gone) + (uint64_t)walk.count_delta;
 }

@@ -7,38 +7,38 @@ void lazy_replicate_turn(struct shard *shard)
     if (!shard_ready(shard)) return;
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
-        struct lazy_replicate_peer *known = &shard->lazy_replicate.peers[i];
+        struct lazy_replicate_peer *state = &shard->lazy_replicate.peers[i];
         if (!peer_exists(peer)) continue;
         const uint64_t match = replica_match(shard->replica, peer->identity.node_id);
-        if (match != known->match) known->turn = shard->core->stats.turns_total;
-        known->match = match;
+        if (match != state->match) state->turn = shard->core->stats.turns_total;
+        state->match = match;
     }
 }
 
-static bool is_quicker(const struct lazy_replicate_peer *one,
-                       const struct lazy_replicate_peer *other)
+static bool is_faster(const struct lazy_replicate_peer *one,
+                      const struct lazy_replicate_peer *other)
 {
     if (one->match != other->match) return one->match > other->match;
     return one->turn != other->turn ? one->turn < other->turn : one < other;
 }
 
 /* True if the leader and the peers faster than the one at @place form a quorum. */
-static bool is_spare(const struct shard *shard, uint64_t place)
+static bool is_outside_quorum(const struct shard *shard, uint64_t place)
 {
     uint32_t voter_count = 1;
-    uint32_t quicker_count = 0;
+    uint32_t faster_count = 0;
     for (uint32_t i = 0; i < shard->peers->count; i++) {
         const struct peer *peer = &shard->peers->list[i];
         if (!peer_exists(peer) || peer->votes == 0) continue;
         voter_count++;
         if (peer->is_connected &&
-            is_quicker(&shard->lazy_replicate.peers[i], &shard->lazy_replicate.peers[place]))
-            quicker_count++;
+            is_faster(&shard->lazy_replicate.peers[i], &shard->lazy_replicate.peers[place]))
+            faster_count++;
     }
-    return quicker_count >= voter_count / 2;
+    return faster_count >= voter_count / 2;
 }
 
-static bool may_wait(const struct shard *shard, const struct peer *peer)
+static bool may_delay(const struct shard *shard, const struct peer *peer)
 {
     if (peer->entries_size != peer->out.size || peer->out.size > LAZY_REPLICATE_SIZE_MAX)
         return false;
@@ -46,20 +46,20 @@ static bool may_wait(const struct shard *shard, const struct peer *peer)
     if (shard->core->stage != CORE_RUNNING || shard->replica == NULL || !shard_ready(shard))
         return false;
     return store_persisted_index(shard->store) >= replica_committed(shard->replica) &&
-           is_spare(shard, (uint64_t)(peer - shard->peers->list));
+           is_outside_quorum(shard, (uint64_t)(peer - shard->peers->list));
 }
 
 bool lazy_replicate_holds(struct shard *shard, struct peer *peer)
 {
     struct lazy_replicate *lazy_replicate = &shard->lazy_replicate;
-    struct lazy_replicate_peer *known = &lazy_replicate->peers[peer - shard->peers->list];
-    if ((known->until_ms != 0 && shard->core->now_ms >= known->until_ms) ||
-        !may_wait(shard, peer)) {
-        known->until_ms = 0;
+    struct lazy_replicate_peer *state = &lazy_replicate->peers[peer - shard->peers->list];
+    if ((state->until_ms != 0 && shard->core->now_ms >= state->until_ms) ||
+        !may_delay(shard, peer)) {
+        state->until_ms = 0;
         return false;
     }
-    if (known->until_ms == 0) lazy_replicate->held_count++;
-    known->until_ms = lazy_replicate->until_ms = (shard->core->now_ms / LAZY_REPLICATE_MS + 1) *
+    if (state->until_ms == 0) lazy_replicate->held_count++;
+    state->until_ms = lazy_replicate->until_ms = (shard->core->now_ms / LAZY_REPLICATE_MS + 1) *
                                                  LAZY_REPLICATE_MS;
     return true;
 }

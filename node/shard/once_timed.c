@@ -10,18 +10,18 @@
 #include "storage/reserved.h"
 
 #define FLOOR_KEY slice_of(RESERVED_PREFIX "once-floor", sizeof RESERVED_PREFIX "once-floor" - 1)
-#define FLOOR_FORM 1u
-#define AHEAD_MS 1000u     /* that a client's clock may be */
-#define OFFSET_STEP_MS 250 /* A wall clock that moved by less is followed later. */
+#define FLOOR_FORMAT 1u
+#define AHEAD_MS 1000u     /* Maximum lead of a client's clock. */
+#define OFFSET_STEP_MS 250 /* Smaller wall clock steps do not update the floor. */
 /* Space is low above this many records, one or two event loop iterations of commands short of the limits. */
 #define COUNT_FULL (RESERVED_COUNT_MAX - 2048u)
 #define SIZE_FULL (RESERVED_SIZE_MAX - MIB)
-#define FORGOTTEN_MAX 1024u /* clients at once */
+#define EVICTIONS_MAX 1024u /* Clients evicted per call. */
 
 struct floor {
-    uint64_t sequence; /* up to here clients may have been forgotten early */
+    uint64_t sequence; /* Clients up to this sequence may have been evicted early. */
     uint64_t retention_ms;
-    int64_t offset_ms; /* from the log's time to that of sequences */
+    int64_t offset_ms; /* Offset from log time to the clock of sequences. */
     struct item item;
 };
 
@@ -38,7 +38,7 @@ static uint64_t larger(uint64_t a, uint64_t b)
 
 /* ---- the floor ------------------------------------------------------------------------------------------ */
 
-/* False: its value is not here yet, or an error was replied. */
+/* False if the value must be fetched first, or after an error reply. */
 static bool read_floor(struct eval *eval, struct floor *floor)
 {
     struct slice value = {0};
@@ -46,11 +46,11 @@ static bool read_floor(struct eval *eval, struct floor *floor)
     if (!floor->item.exists) return true;
     if (!eval_value(eval, &floor->item, &value)) return false;
     struct reader reader = reader_of(value);
-    const uint8_t form = reader_u8(&reader);
+    const uint8_t format = reader_u8(&reader);
     floor->sequence = reader_u64(&reader);
     floor->retention_ms = reader_u64(&reader);
     floor->offset_ms = (int64_t)reader_u64(&reader);
-    if (form == FLOOR_FORM && !reader.bad && reader.at == reader.end) return true;
+    if (format == FLOOR_FORMAT && !reader.bad && reader.at == reader.end) return true;
     return eval_error(
         eval,
         "ERR the record of evicted KV.ONCE clients has an unknown format: nothing was executed");
@@ -59,7 +59,7 @@ static bool read_floor(struct eval *eval, struct floor *floor)
 static void write_floor(struct eval *eval, struct floor *floor)
 {
     struct buf value = {0};
-    buf_u8(&value, FLOOR_FORM);
+    buf_u8(&value, FLOOR_FORMAT);
     buf_u64(&value, floor->sequence);
     buf_u64(&value, floor->retention_ms);
     buf_u64(&value, (uint64_t)floor->offset_ms);
@@ -67,21 +67,21 @@ static void write_floor(struct eval *eval, struct floor *floor)
     buf_close(&value);
 }
 
-/* The time of sequences. */
+/* Returns the current time on the clock of sequences. */
 static uint64_t time_of(const struct eval *eval, const struct floor *floor)
 {
     return moment_of(eval->now.log_ms, floor->offset_ms).wall_ms;
 }
 
-/* No sequence was taken yet that is higher. */
+/* Returns an upper bound on the sequences accepted so far. */
 static uint64_t highest_now(const struct eval *eval, const struct floor *floor)
 {
     return (time_of(eval, floor) + AHEAD_MS) * 1000;
 }
 
-/* The retention and the offset of the wall clock in force are part of what was decided: under a shorter retention, or a
- * clock that was ahead, more was forgotten than what is in force now says. */
-static bool settle_floor(struct eval *eval, struct floor *floor)
+/* The floor records the retention and wall clock offset in effect. With a shorter retention, or a clock that was
+ * ahead, more records have expired than the current settings imply. */
+static bool update_floor(struct eval *eval, struct floor *floor)
 {
     const uint64_t retention_ms = eval->shard->config->once_retention_ms;
     const int64_t offset_ms = eval->shard->expiry.offset_ms;
@@ -98,7 +98,7 @@ static bool settle_floor(struct eval *eval, struct floor *floor)
     return true;
 }
 
-/* When the log's time is so much, a client is forgotten whose highest sequence is @sequence. */
+/* Returns the log time at which a client whose highest sequence is @sequence expires. */
 static uint64_t until_of(const struct eval *eval, const struct floor *floor, uint64_t sequence)
 {
     const uint64_t log_ms = moment_of(sequence / 1000, -floor->offset_ms).wall_ms;
@@ -108,7 +108,7 @@ static uint64_t until_of(const struct eval *eval, const struct floor *floor, uin
 bool once_timed_admits(struct eval *eval, uint64_t sequence)
 {
     struct floor floor;
-    if (!settle_floor(eval, &floor)) return false;
+    if (!update_floor(eval, &floor)) return false;
     const uint64_t now_ms = time_of(eval, &floor);
     if (sequence > floor.sequence && eval->now.log_ms < until_of(eval, &floor, sequence) &&
         sequence / 1000 <= now_ms + AHEAD_MS) {
@@ -123,7 +123,7 @@ bool once_timed_admits(struct eval *eval, uint64_t sequence)
 uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence)
 {
     struct floor floor;
-    CHECK(read_floor(eval, &floor)); /* Its value is small, and once_timed_admits() has read it. */
+    CHECK(read_floor(eval, &floor)); /* The value is small, and once_timed_admits() has read it. */
     return until_of(eval, &floor, sequence);
 }
 
@@ -138,8 +138,8 @@ static bool read_client(const struct keydir_entry *entry, struct slice prefix,
     return info->key.size >= prefix.size && memcmp(info->key.data, prefix.data, prefix.size) == 0;
 }
 
-/* Of all clients the eighth of time that is the longest ago: until when they are remembered; 0: there are none. */
-static uint64_t oldest_until(const struct keydir *keydir, struct slice prefix)
+/* Returns the end of the oldest eighth of the range of client expiries, or 0 if there are no clients. */
+static uint64_t eviction_cutoff(const struct keydir *keydir, struct slice prefix)
 {
     struct keydir_cursor cursor;
     struct keydir_info info;
@@ -153,17 +153,17 @@ static uint64_t oldest_until(const struct keydir *keydir, struct slice prefix)
     return last == 0 ? 0 : first + (last - first) / 8;
 }
 
-static void forget_until(struct eval *eval, struct slice prefix, uint64_t until_ms)
+static void evict_until(struct eval *eval, struct slice prefix, uint64_t until_ms)
 {
     struct keydir_cursor cursor;
     struct keydir_info info;
     uint32_t count = 0;
     const struct keydir *keydir = store_keys(eval->shard->store);
     const struct keydir_entry *entry = keydir_seek(keydir, prefix, &cursor);
-    for (; read_client(entry, prefix, &info) && count < FORGOTTEN_MAX;
+    for (; read_client(entry, prefix, &info) && count < EVICTIONS_MAX;
          entry = keydir_next(&cursor)) {
         if (info.expiry_ms > until_ms) continue;
-        const struct item item = eval_find(eval, info.key); /* It may have written since. */
+        const struct item item = eval_find(eval, info.key); /* The client may have written since. */
         if (!item.exists || item.expiry_ms > until_ms) continue;
         eval_delete(eval, info.key, &item);
         count++;
@@ -177,17 +177,17 @@ void once_timed_make_room(struct eval *eval)
     const struct keydir *keydir = store_keys(eval->shard->store);
     const struct keydir_reserved used = keydir_reserved(keydir);
     if (used.count < COUNT_FULL && used.size < SIZE_FULL) return;
-    /* While the last ones that were forgotten are on their way the keydir still has them. */
+    /* While the previous eviction is in flight, the keydir still has those clients. */
     if (!read_floor(eval, &floor) || floor.item.flight != 0) return;
     eval_reserved_key(&prefix, "once:", slice_text(ONCE_TIMED_PREFIX));
-    const uint64_t until_ms = oldest_until(keydir, buf_slice(&prefix));
+    const uint64_t until_ms = eviction_cutoff(keydir, buf_slice(&prefix));
     if (until_ms > 0) {
         const uint64_t last_ms = until_ms + 1 - floor.retention_ms;
         const uint64_t sequence = moment_of(last_ms, floor.offset_ms).wall_ms * 1000;
         const uint64_t highest = highest_now(eval, &floor);
         floor.sequence = larger(floor.sequence, sequence < highest ? sequence : highest);
         write_floor(eval, &floor);
-        forget_until(eval, buf_slice(&prefix), until_ms);
+        evict_until(eval, buf_slice(&prefix), until_ms);
     }
     buf_close(&prefix);
 }

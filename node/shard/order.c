@@ -4,12 +4,14 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 
-#define SKIPS_MAX 32u                  /* removed ones in a row, after which a search is faster */
-#define UNMERGED_SIZE_MAX (512u * KIB) /* of a journal: what one command may have to catch up on */
+/* After this many removed keys in a row, a seek is faster. */
+#define SKIPS_MAX 32u
+/* Bounds the journal backlog that one command may have to merge. */
+#define UNMERGED_SIZE_MAX (512u * KIB)
 #define JOURNAL_KEEP_SIZE (64u * KIB)
 
-/* In the journal it stands before its key, and again behind it. */
-struct line {
+/* A journal record is this header, the key, and the header again. */
+struct journal_record {
     uint64_t batch;
     uint32_t key_size;
     uint16_t ordinal;
@@ -21,21 +23,21 @@ static uint32_t overlay_of(const uint8_t *prefix)
     return (4u * prefix[ELEMENT_ID_SIZE - 1] + prefix[ELEMENT_ID_SIZE]) % ORDER_OVERLAYS;
 }
 
-static struct line line_at(const struct order_overlay *overlay, uint64_t offset)
+static struct journal_record record_at(const struct order_overlay *overlay, uint64_t offset)
 {
-    struct line line;
-    memcpy(&line, overlay->journal.data + offset, sizeof line);
-    return line;
+    struct journal_record record;
+    memcpy(&record, overlay->journal.data + offset, sizeof record);
+    return record;
 }
 
-static struct line last_line(const struct order_overlay *overlay)
+static struct journal_record last_record(const struct order_overlay *overlay)
 {
-    return line_at(overlay, overlay->journal.size - sizeof(struct line));
+    return record_at(overlay, overlay->journal.size - sizeof(struct journal_record));
 }
 
-static uint64_t line_size(struct line line)
+static uint64_t journal_record_size(struct journal_record record)
 {
-    return 2 * sizeof line + line.key_size;
+    return 2 * sizeof record + record.key_size;
 }
 
 static void set_member(struct keydir *keys, struct slice key, bool is_member)
@@ -47,21 +49,22 @@ static void set_member(struct keydir *keys, struct slice key, bool is_member)
     }
 }
 
-/* Lets the trees say what is true of the key at @offset; nothing at all unless it @is_wanted. */
+/* Updates the trees for the key at @offset. Unless @is_wanted, removes the key from both. */
 static void reconcile(struct shard *shard, struct order_overlay *overlay, uint64_t offset,
                       bool is_wanted)
 {
-    const struct line line = line_at(overlay, offset);
-    const struct slice key = slice_of(overlay->journal.data + offset + sizeof line, line.key_size);
+    const struct journal_record record = record_at(overlay, offset);
+    const struct slice key = slice_of(overlay->journal.data + offset + sizeof record,
+                                      record.key_size);
     struct batch_hit hit = {0};
-    if (is_wanted) hit = batches_find(&shard->batches, line.space, key);
+    if (is_wanted) hit = batches_find(&shard->batches, record.space, key);
     const bool is_applied = hit.is_flying &&
-                            keydir_find(store_keydir(shard->store, line.space), key) != NULL;
+                            keydir_find(store_keydir(shard->store, record.space), key) != NULL;
     set_member(overlay->added, key, hit.exists && !is_applied);
     set_member(overlay->removed, key, !hit.exists && is_applied);
 }
 
-/* Until at most @size bytes of the journal are unknown to the trees. */
+/* Merges records into the trees until at most @size bytes of the journal are unmerged. */
 static void merge(struct shard *shard, struct order_overlay *overlay, uint64_t size)
 {
     if (overlay->journal.size - overlay->merged <= size) return;
@@ -71,11 +74,11 @@ static void merge(struct shard *shard, struct order_overlay *overlay, uint64_t s
     }
     while (overlay->journal.size - overlay->merged > size) {
         reconcile(shard, overlay, overlay->merged, true);
-        overlay->merged += line_size(line_at(overlay, overlay->merged));
+        overlay->merged += journal_record_size(record_at(overlay, overlay->merged));
     }
 }
 
-static void empty(struct order *order, uint32_t at)
+static void clear_overlay(struct order *order, uint32_t at)
 {
     struct order_overlay *overlay = &order->overlays[at];
     keydir_destroy(overlay->added);
@@ -89,7 +92,7 @@ static void empty(struct order *order, uint32_t at)
 void order_close(struct order *order)
 {
     for (uint32_t at = 0; at < ORDER_OVERLAYS; at++) {
-        empty(order, at);
+        clear_overlay(order, at);
         buf_close(&order->overlays[at].journal);
     }
 }
@@ -99,26 +102,26 @@ void order_note(struct shard *shard, const struct effect *effect)
     const struct batch *open = shard->batches.open;
     const uint32_t at = overlay_of(effect->key.data);
     struct order_overlay *overlay = &shard->order.overlays[at];
-    const struct line line = {.batch = open->number,
-                              .key_size = (uint32_t)effect->key.size,
-                              .ordinal = (uint16_t)(open->effect_count - 1),
-                              .space = effect->space};
-    uint8_t *bytes = buf_extend(&overlay->journal, line_size(line));
-    memcpy(bytes, &line, sizeof line);
-    memcpy(bytes + sizeof line, effect->key.data, line.key_size);
-    memcpy(bytes + sizeof line + line.key_size, &line, sizeof line);
+    const struct journal_record record = {.batch = open->number,
+                                          .key_size = (uint32_t)effect->key.size,
+                                          .ordinal = (uint16_t)(open->effect_count - 1),
+                                          .space = effect->space};
+    uint8_t *bytes = buf_extend(&overlay->journal, journal_record_size(record));
+    memcpy(bytes, &record, sizeof record);
+    memcpy(bytes + sizeof record, effect->key.data, record.key_size);
+    memcpy(bytes + sizeof record + record.key_size, &record, sizeof record);
     shard->order.used |= UINT64_C(1) << at;
     merge(shard, overlay, UNMERGED_SIZE_MAX);
 }
 
-/* Its last line stays. */
-static void retire_lines(struct shard *shard, struct order_overlay *overlay)
+/* Drops the records of retired batches. The journal's last record must not be one of them. */
+static void retire_records(struct shard *shard, struct order_overlay *overlay)
 {
-    while (line_at(overlay, overlay->start).batch <= shard->batches.retired_number) {
-        /* Behind a line that was not merged all of its key are yet to be. */
+    while (record_at(overlay, overlay->start).batch <= shard->batches.retired_number) {
+        /* If this record is unmerged, so are all later records of its key. */
         if (overlay->added != NULL)
             reconcile(shard, overlay, overlay->start, overlay->start < overlay->merged);
-        overlay->start += line_size(line_at(overlay, overlay->start));
+        overlay->start += journal_record_size(record_at(overlay, overlay->start));
     }
     if (overlay->merged < overlay->start) overlay->merged = overlay->start;
     if (overlay->start < overlay->journal.size / 2) return;
@@ -132,10 +135,10 @@ void order_retire(struct shard *shard)
     for (uint64_t used = shard->order.used; used != 0; used &= used - 1) {
         const uint32_t at = (uint32_t)__builtin_ctzll(used);
         struct order_overlay *overlay = &shard->order.overlays[at];
-        if (last_line(overlay).batch <= shard->batches.retired_number) {
-            empty(&shard->order, at);
+        if (last_record(overlay).batch <= shard->batches.retired_number) {
+            clear_overlay(&shard->order, at);
         } else {
-            retire_lines(shard, overlay);
+            retire_records(shard, overlay);
         }
     }
 }
@@ -147,14 +150,14 @@ void order_rollback(struct shard *shard)
         const uint32_t at = (uint32_t)__builtin_ctzll(used);
         struct order_overlay *overlay = &shard->order.overlays[at];
         while (overlay->journal.size > overlay->start) {
-            const struct line line = last_line(overlay);
-            if (line.batch != open->number || line.ordinal < open->effect_count) break;
-            overlay->journal.size -= line_size(line);
-            /* Also when it was not merged: an older line of its key may have been, and have seen it. */
+            const struct journal_record record = last_record(overlay);
+            if (record.batch != open->number || record.ordinal < open->effect_count) break;
+            overlay->journal.size -= journal_record_size(record);
+            /* Needed for an unmerged record too: merging an older record of the key may have seen its effect. */
             if (overlay->added != NULL) reconcile(shard, overlay, overlay->journal.size, true);
         }
         if (overlay->merged > overlay->journal.size) overlay->merged = overlay->journal.size;
-        if (overlay->journal.size == overlay->start) empty(&shard->order, at);
+        if (overlay->journal.size == overlay->start) clear_overlay(&shard->order, at);
     }
 }
 
@@ -197,9 +200,9 @@ uint64_t order_rank(const struct order_range *range, struct slice key)
            part_rank(&range->removed, key);
 }
 
-/* A place in one part. */
+/* A cursor in one part. */
 struct run {
-    const struct keydir_entry *entry; /* NULL: its end */
+    const struct keydir_entry *entry; /* NULL: the end. */
     struct keydir_cursor cursor;
     uint64_t left;
 };
@@ -211,7 +214,7 @@ static struct run run_at(const struct order_part *part, uint64_t rank)
     return run;
 }
 
-static const struct keydir_entry *run_take(struct run *run)
+static const struct keydir_entry *run_next(struct run *run)
 {
     const struct keydir_entry *entry = run->entry;
     CHECK(entry != NULL);
@@ -225,8 +228,8 @@ static bool is_removed(const struct order_range *range, const struct keydir_entr
            keydir_find(range->removed.keys, keydir_info(entry).key) != NULL;
 }
 
-/* Where the applied and the added ones go on from @rank. It seeks the last applied one that has at most @rank before
- * it: first as far back as that can be, where pops from the front leave it. */
+/* Positions @applied and @added at @rank. Searches for the last applied key with at most @rank keys before it. The
+ * first probe is the highest candidate, which is the result after pops from the front. */
 static void seek(const struct order_range *range, uint64_t rank, struct run *applied,
                  struct run *added)
 {
@@ -268,7 +271,7 @@ void order_list(const struct order_range *range, uint64_t rank, uint32_t count,
                               (applied.entry == NULL ||
                                slice_compare(keydir_info(added.entry).key,
                                              keydir_info(applied.entry).key) < 0);
-        entries[done] = run_take(is_added ? &added : &applied);
+        entries[done] = run_next(is_added ? &added : &applied);
         skips = !is_added && is_removed(range, entries[done]) ? skips + 1 : 0;
         done += skips == 0;
     }

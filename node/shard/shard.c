@@ -205,7 +205,7 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
-    if (shard->jobs.count > 0 || shard->jobs.litter != NULL) jobs_turn(shard);
+    if (shard->jobs.count > 0 || shard->jobs.to_free != NULL) jobs_turn(shard);
 }
 
 bool shard_ready(const struct shard *shard)
@@ -578,7 +578,7 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);
     if (lazy_replicate < deadline) deadline = lazy_replicate;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
-    return shard->jobs.litter != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
+    return shard->jobs.to_free != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
 }
 
 void shard_check(const struct shard *shard)

@@ -22,7 +22,7 @@ void shard_log_leader(struct shard *shard)
                    is_own ? "this node" : name, (unsigned long long)shard->term);
 }
 
-/* Says once that the disk hangs, and once that it works again. */
+/* Logs once that the disk hangs, and once that it has recovered. */
 static void watch_disk(struct shard *shard)
 {
     const uint64_t stalled_ms = replica_stalled_ms(shard->replica);
@@ -31,8 +31,8 @@ static void watch_disk(struct shard *shard)
         if (stalled_ms > HANGS_MS && shard->stalled_ms <= HANGS_MS) {
             logger_write(
                 shard->core, CONFIG_WARN, "disk_hangs",
-                "the disk has not completed a write of the log for %u ms: this node neither leads "
-                "nor votes until it does, and exits after %u seconds; check the disk",
+                "the disk has not completed a write of the log for %u ms: this node cannot lead "
+                "or vote until it does, and exits after %u seconds; check the disk",
                 HANGS_MS, REPLICA_STALL_FATAL_MS / 1000);
         }
         shard->stalled_ms = stalled_ms;
@@ -45,8 +45,8 @@ static void watch_disk(struct shard *shard)
     }
 }
 
-/* Says at most once a minute that what the leader offers does not fit. */
-static void watch_room(struct shard *shard, uint64_t now_ms)
+/* Logs, at most once a minute, that the leader's snapshot cannot be stored. */
+static void watch_snapshot_space(struct shard *shard, uint64_t now_ms)
 {
     const uint64_t count = replica_stats(shard->replica).snapshots_refused;
     if (count == shard->no_room_count) return;
@@ -66,7 +66,7 @@ static void watch_room(struct shard *shard, uint64_t now_ms)
         "its current data: free or add space, and replication resumes automatically");
 }
 
-/* Says once that writes are refused for want of space or memory, and once that they are taken again. */
+/* Logs once that writes are rejected for lack of space or memory, and once that they are accepted again. */
 static void watch_limits(struct shard *shard)
 {
     const bool is_full = store_nospace(shard->store);
@@ -74,10 +74,11 @@ static void watch_limits(struct shard *shard)
     if (is_full != shard->said_full) {
         logger_write(
             shard->core, is_full ? CONFIG_WARN : CONFIG_INFO, "disk_space", "%s",
-            is_full ? "the disk is full: free or add space, but remove no file of the data "
-                      "directory; while this node leads, writes other than deletes are refused "
-                      "with NOSPACE"
-                    : "the disk has space again");
+            is_full
+                ? "the disk is full: free or add space, but remove no file of the data "
+                  "directory; while this node is the leader, writes other than deletes are refused "
+                  "with NOSPACE"
+                : "the disk has space again");
     }
     if (is_index_full != shard->said_keydir) {
         logger_write(shard->core, is_index_full ? CONFIG_WARN : CONFIG_INFO, "index_memory", "%s",
@@ -93,7 +94,7 @@ static void watch_limits(struct shard *shard)
 void shard_log(struct shard *shard, uint64_t now_ms)
 {
     watch_disk(shard);
-    watch_room(shard, now_ms);
+    watch_snapshot_space(shard, now_ms);
     watch_limits(shard);
 }
 

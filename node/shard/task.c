@@ -6,13 +6,13 @@
 #include "node/util/context.h"
 
 #define MEMORY_MAX (1024u * MIB)
-#define ROOM_SIZE 3072u          /* on the stack: most tasks allocate nothing else */
-#define UNPAUSED_UNITS_MAX 24576 /* beyond its slice, once it has changed something */
+#define STACK_ARENA_SIZE 3072u   /* Stack arena; most tasks allocate nothing else. */
+#define UNPAUSED_UNITS_MAX 24576 /* Work allowed beyond the slice once a task has written. */
 #define EFFECT_UNITS 4
 #define COPY_STEP_SIZE (256u * KIB)
-#define FETCHES_MAX 4u /* each of which restarted the task; a job resumes instead */
+#define FETCHES_MAX 4u /* Each fetch restarts the task; a job resumes instead. */
 
-/* ---- its end --------------------------------------------------------------------------------------------- */
+/* ---- completion ------------------------------------------------------------------------------ */
 
 _Noreturn void task_exit(struct eval *eval, enum task_end end)
 {
@@ -52,8 +52,8 @@ static void check_reply(struct eval *eval)
     }
 }
 
-/* An error still speaks of what it saw, and waits for that. */
-static void undo(struct eval *eval)
+/* Rolls back the task. An error reply still depends on the batches that the task read, and waits for them. */
+static void roll_back(struct eval *eval)
 {
     const struct task *task = eval->task;
     struct buf *out = eval->out;
@@ -69,7 +69,7 @@ static void undo(struct eval *eval)
     out->size = task->reply_begin + error_size;
 }
 
-static void carry_out(struct eval *eval)
+static void execute(struct eval *eval)
 {
     struct task *task = eval->task;
     task->function(eval);
@@ -89,18 +89,18 @@ enum task_end task_attempt(struct eval *eval)
     struct task *task = eval->task;
     task->exit = &exit;
     if (setjmp(exit) == 0) {
-        carry_out(eval);
+        execute(eval);
     } else {
-        undo(eval);
+        roll_back(eval);
     }
     task->exit = NULL;
     return task->end;
 }
 
-static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval *eval))
+static enum task_end run_inline(struct eval *eval, void (*function)(struct eval *eval))
 {
     struct shard *shard = eval->shard;
-    uint64_t room[ROOM_SIZE / sizeof(uint64_t)];
+    uint64_t room[STACK_ARENA_SIZE / sizeof(uint64_t)];
     const int64_t units = eval->whole != NULL ? shard->budget.work_left : BUDGET_SLICE_UNITS;
     struct task task = {.function = function,
                         .arena = {.room = (uint8_t *)room, .room_size = sizeof room},
@@ -110,10 +110,10 @@ static enum task_end run_at_once(struct eval *eval, void (*function)(struct eval
     eval->task = &task;
     const enum task_end end = task_attempt(eval);
     eval->task = NULL;
-    arena_close(&task.arena, &shard->jobs.litter);
+    arena_close(&task.arena, &shard->jobs.to_free);
     if (eval->whole != NULL) shard->budget.work_left = task.units;
     if (eval->write_set != NULL) return end;
-    /* What it asked for last may be work that it never did. */
+    /* The last charge may be for work that the task never did. */
     budget_charge(&eval->shard->budget, (uint64_t)((end == TASK_LONG ? units : units - task.units) /
                                                    BUDGET_UNITS_PER_COMMAND));
     return end;
@@ -131,7 +131,7 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
         job_run(eval, function);
         return;
     }
-    const enum task_end end = run_at_once(eval, function);
+    const enum task_end end = run_inline(eval, function);
     if (end != TASK_LONG && end != TASK_LARGE) return;
     head->is_long = true;
     head->is_large = end == TASK_LARGE;
@@ -208,7 +208,7 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
     if (eval->whole == NULL &&
         (open->effect_count - task->mark.batches.effect_count >= TASK_EFFECTS_MAX ||
          open->record.size - task->mark.batches.size + size > COMMAND_SIZE_MAX)) {
-        CHECK(!task->uses_delta); /* Long work comes before what is seen. */
+        CHECK(!task->uses_delta); /* Long work precedes the first visible effect. */
         task_exit(eval, TASK_LARGE);
     }
     eval_add(eval, effect, false);
@@ -223,7 +223,7 @@ void *task_alloc(struct eval *eval, uint64_t size)
     return arena_alloc(&eval->task->arena, size);
 }
 
-/* It does not pause: @bytes may be borrowed from the store. */
+/* Never pauses, because @bytes may be borrowed from the store. */
 struct slice task_copy(struct eval *eval, struct slice bytes)
 {
     uint8_t *copy = task_alloc(eval, bytes.size);
@@ -261,7 +261,7 @@ void task_append(struct eval *eval, struct buf *out, struct slice bytes)
     }
 }
 
-/* Merges runs that double, from one array to the other and back: so an even number of times. */
+/* Bottom-up merge sort between two arrays. The number of passes is even, so the result ends up in @items. */
 void task_sort(struct eval *eval, void *items, uint64_t count, uint64_t size,
                int (*compare)(const void *a, const void *b, void *context), void *context)
 {

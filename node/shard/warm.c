@@ -8,10 +8,10 @@
 #define COUNT_MAX 99999999u
 #define LINE_END ('\r' | '\n' << 8)
 
-/* Reads "<type><digits>\r\n" at @at, and gives the place behind it. NULL: it does not begin so, or not all of it is
+/* Parses "<type><digits>\r\n" at @at and returns the position after it. NULL if the input is malformed or incomplete
  * before @end. */
-static inline const uint8_t *take_count(const uint8_t *at, const uint8_t *end, uint8_t type,
-                                        uint64_t *count)
+static inline const uint8_t *parse_count(const uint8_t *at, const uint8_t *end, uint8_t type,
+                                         uint64_t *count)
 {
     if (end - at < 4 || at[0] != type) return NULL;
     uint64_t value = at[1] - (uint64_t)'0';
@@ -25,10 +25,10 @@ static inline const uint8_t *take_count(const uint8_t *at, const uint8_t *end, u
     return at + 2;
 }
 
-/* The same for a bulk string. */
-static inline const uint8_t *take_word(const uint8_t *at, const uint8_t *end, struct slice *word)
+/* Like parse_count(), for a bulk string. */
+static inline const uint8_t *parse_bulk(const uint8_t *at, const uint8_t *end, struct slice *word)
 {
-    at = take_count(at, end, '$', &word->size);
+    at = parse_count(at, end, '$', &word->size);
     if (at == NULL || (uint64_t)(end - at) < word->size + 2) return NULL;
     word->data = at;
     return at + word->size + 2;
@@ -42,14 +42,14 @@ FLATTEN NOINLINE bool warm_look(struct warm *warm, struct slice input)
         uint64_t words = 0;
         struct slice key;
         struct slice word;
-        at = take_count(at, end, '*', &words);
+        at = parse_count(at, end, '*', &words);
         if (at == NULL || words < 2 || words > WORDS_MAX) return true;
-        at = take_word(at, end, &word);
-        if (at != NULL) at = take_word(at, end, &key);
-        for (uint64_t i = 2; i < words && at != NULL; i++) at = take_word(at, end, &word);
+        at = parse_bulk(at, end, &word);
+        if (at != NULL) at = parse_bulk(at, end, &key);
+        for (uint64_t i = 2; i < words && at != NULL; i++) at = parse_bulk(at, end, &word);
         if (at == NULL || key.size > KEY_SIZE_MAX) return true;
         warm->keys[count] = key;
-        warm->reads[count] = words == 2; /* GET and its like: a name and a key. */
+        warm->reads[count] = words == 2; /* A name and a key, as in GET. */
     }
     return false;
 }
@@ -73,7 +73,8 @@ FLATTEN NOINLINE bool warm_look_preparse(struct warm *warm, struct slice input,
 
 void warm_fetch(const struct warm *warm, struct store *store, struct warm_guesses *guesses)
 {
-    guesses->count = warm->count < 2 ? 0 : warm->count; /* One has nothing to overlap with. */
+    /* A single lookup has nothing to overlap with. */
+    guesses->count = warm->count < 2 ? 0 : warm->count;
     if (guesses->count == 0) return;
     guesses->space = space_of_keys(store_databases(store)[warm->database]);
     store_warm(store, guesses->space, warm->keys, warm->reads, warm->count, guesses->entries);

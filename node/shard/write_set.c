@@ -4,12 +4,12 @@
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 
-#define TIMERS_MAX 256u /* fired in one attempt */
+#define TIMERS_MAX 256u /* Timers fired in one attempt. */
 
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
              "a command begins in a batch that is not full, and is bounded");
 
-static void change_places(struct write_set *write_set)
+static void swap_batches(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
     const struct batches batches = shard->batches;
@@ -20,7 +20,7 @@ static void change_places(struct write_set *write_set)
     write_set->order = order;
 }
 
-/* A list knows the address of its head: so the batches are made and closed where they are used. */
+/* List nodes point to their head, so the batches are initialized and closed while swapped into the shard. */
 void write_set_open(struct write_set *write_set, struct eval *job)
 {
     struct shard *shard = job->shard;
@@ -28,25 +28,25 @@ void write_set_open(struct write_set *write_set, struct eval *job)
     /* Numbers given to write sets that never committed can be reused. */
     if (shard->jobs.write_set_count++ == 0 && batches_open_empty(&shard->batches))
         shard->jobs.write_set_id = 0;
-    change_places(write_set);
+    swap_batches(write_set);
     batches_init(&shard->batches);
-    change_places(write_set);
+    swap_batches(write_set);
 }
 
 void write_set_close(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
-    if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.litter);
-    change_places(write_set);
+    if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
+    swap_batches(write_set);
     order_close(&shard->order);
     batches_close(&shard->batches);
-    change_places(write_set);
+    swap_batches(write_set);
     shard->jobs.write_set_count--;
 }
 
 /* ---- a part ---------------------------------------------------------------------------------------------- */
 
-static bool counts(const struct write_set *write_set)
+static bool is_valid(const struct write_set *write_set)
 {
     return !write_set->is_stale && !job_is_aborted(write_set->job->job);
 }
@@ -57,7 +57,7 @@ void write_set_set_time(const struct write_set *write_set, struct eval *eval)
     eval->gone = write_set->job->gone;
 }
 
-/* False: it is undone. */
+/* False if the part was rolled back. */
 static bool attempt(struct eval *part, void (*function)(struct eval *part))
 {
     struct write_set *write_set = part->write_set;
@@ -68,14 +68,14 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     write_set_set_time(write_set, part);
     shard->budget.work_left = whole->units;
     shard->budget.value_left = shard_value_size_max(shard);
-    change_places(write_set);
+    swap_batches(write_set);
     const struct eval_mark mark = eval_here(part);
     function(part);
-    const bool is_done = counts(write_set) && !part->waits;
+    const bool is_done = is_valid(write_set) && !part->waits;
     if (!is_done) eval_rollback(part, &mark);
-    change_places(write_set);
+    swap_batches(write_set);
     whole->units = shard->budget.work_left;
-    part->session->head.applied_batch = 0; /* It was a number among its own batches. */
+    part->session->head.applied_batch = 0; /* That number referred to the write set's batches. */
     if (!is_done) part->out->size = begin;
     return is_done;
 }
@@ -99,19 +99,21 @@ void write_set_pause(struct eval *part)
 {
     struct write_set *write_set = part->write_set;
     const uint64_t value_left = part->shard->budget.value_left;
-    if (!counts(write_set)) task_exit(part, TASK_WAITS); /* What it has seen may change. */
+    /* The data that the part read may change. */
+    if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
-    change_places(write_set);
+    swap_batches(write_set);
     job_pause(write_set->job->job, false);
-    change_places(write_set);
+    swap_batches(write_set);
     write_set->part = NULL;
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
     part->shard->budget.value_left = value_left;
 }
 
-/* The job itself, as it looks at what all share. Nothing ends its task there: the part has to be undone first. */
-static struct eval looker(const struct eval *part)
+/* Returns a copy of the job's eval for reading shared state. Its job is NULL so that no read ends the task: the part
+ * must be rolled back first. */
+static struct eval shared_eval(const struct eval *part)
 {
     struct eval look = *part->write_set->job;
     look.database = part->database;
@@ -136,39 +138,39 @@ static void expire_fields(const struct eval *part, struct eval *look, struct sli
     if (!moment_passed(part->gone, metadata.dues[0]) &&
         !moment_passed(part->gone, metadata.dues[1]))
         return;
-    if (!shard_may_delete_elements(part->shard)) return; /* Its command says so. */
+    if (!shard_may_delete_elements(part->shard)) return; /* The command reports the error. */
     part->write_set->is_stale = true;
     if (eval_expire_fields(look, key)) wait_for(part->write_set, view_newest_batch(part->shard));
 }
 
-static void look_at(const struct eval *part, uint32_t database, struct slice key)
+static void lock_key(const struct eval *part, uint32_t database, struct slice key)
 {
     struct write_set *write_set = part->write_set;
     struct job *job = write_set->job->job;
     const bool is_new = !jobs_hold(&part->shard->jobs, NULL, database, key);
     if (!job_hold(job, database, key)) return;
-    struct eval look = looker(part);
+    struct eval look = shared_eval(part);
     const struct item item = eval_peek(&look, key);
     job_observe(job, &item);
     /* The groups of a stream may be in flight without its key. */
     if (item.type == KEY_STREAM && is_new) look.batch = view_newest_batch(part->shard);
     wait_for(write_set, look.batch);
-    if (counts(write_set)) expire_fields(part, &look, key);
+    if (is_valid(write_set)) expire_fields(part, &look, key);
 }
 
 void write_set_look(const struct eval *part, struct slice key)
 {
     const uint16_t space = eval_space(part, key);
     if (batches_find(&part->shard->batches, space, key).is_flying) return;
-    change_places(part->write_set);
-    look_at(part, space_database(space), key);
-    change_places(part->write_set);
+    swap_batches(part->write_set);
+    lock_key(part, space_database(space), key);
+    swap_batches(part->write_set);
 }
 
 /* Hashes whose last field has expired must be gone before keys are listed or counted. @from: as gc_timer.due. */
 static void expire_all_fields(const struct eval *part, uint64_t from)
 {
-    struct eval look = looker(part);
+    struct eval look = shared_eval(part);
     struct gc_timer timer = {.due = from};
     for (uint32_t i = 0; i < TIMERS_MAX && gc_timer_next(part->shard, part->database, &timer);
          i++) {
@@ -180,7 +182,7 @@ static void expire_all_fields(const struct eval *part, uint64_t from)
     }
 }
 
-static void look_at_all(const struct eval *part)
+static void lock_database(const struct eval *part)
 {
     struct write_set *write_set = part->write_set;
     const uint32_t database = part->database;
@@ -203,18 +205,18 @@ static void look_at_all(const struct eval *part)
 void write_set_look_all(const struct eval *part)
 {
     if ((part->write_set->observed & 1u << part->database) != 0) return;
-    change_places(part->write_set);
-    look_at_all(part);
-    change_places(part->write_set);
+    swap_batches(part->write_set);
+    lock_database(part);
+    swap_batches(part->write_set);
 }
 
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info)
 {
     struct write_set *write_set = part->write_set;
-    struct eval look = looker(part);
-    change_places(write_set);
+    struct eval look = shared_eval(part);
+    swap_batches(write_set);
     eval_note_expired(&look, info);
-    change_places(write_set);
+    swap_batches(write_set);
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
@@ -232,7 +234,7 @@ uint64_t write_set_id(struct eval *part)
     return jobs->write_set_id++;
 }
 
-/* ---- the end --------------------------------------------------------------------------------------------- */
+/* ---- commit ---------------------------------------------------------------------------------- */
 
 void write_set_commit(struct write_set *write_set)
 {
@@ -249,7 +251,7 @@ void write_set_commit(struct write_set *write_set)
         CHECK(effect_decode_trusted(slice_of(own->record.data + at, own->record.size - at), &effect,
                                     &size) == OK);
         CHECK(effect.kind != EFFECT_FLUSH);
-        /* It names a place in the same entry. */
+        /* The revision is an ordinal in the same entry. */
         if (effect.previous_revision != 0 && revision_index(effect.previous_revision) == 0)
             effect.previous_revision += base;
         view_add(shard, &effect);
