@@ -110,9 +110,9 @@ uint64_t expiry_lag(const struct shard *shard)
 static bool sweeps_gently(struct shard *shard, uint64_t now_ms)
 {
     struct expiry *expiry = &shard->expiry;
-    const uint64_t command_count = shard->read_count + shard->write_count;
-    if (command_count != expiry->swept_command_count) expiry->active_ms = now_ms;
-    expiry->swept_command_count = command_count;
+    const uint64_t evaluated = shard->read_count + shard->write_count;
+    if (evaluated != expiry->swept_command_count) expiry->active_ms = now_ms;
+    expiry->swept_command_count = evaluated;
     return now_ms < expiry->active_ms + SWEEP_IDLE_MS && expiry_lag(shard) < SWEEP_LAG_MS;
 }
 
