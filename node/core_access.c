@@ -50,13 +50,6 @@ static void resolve_all(struct core *core)
     core->more = true;
 }
 
-/* Followers would otherwise learn of the commit with the next heartbeat. */
-static void announce_commit(struct core *core)
-{
-    for (uint32_t i = 0; i < core->peers.count; i++)
-        replica_tell_committed(core->shard.replica, core->peers.list[i].identity.node_id);
-}
-
 /* Whether what is applied here has all changes of users, whatever this node has seen before. */
 static bool is_current(struct core *core)
 {
@@ -70,7 +63,11 @@ static NOINLINE void follow_users(struct core *core)
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
     if (core->net->keep_secret != NULL) core->net->keep_secret(core->net->context);
     resolve_all(core);
-    if (shard_ready(&core->shard)) announce_commit(core);
+    if (shard_ready(&core->shard)) {
+        /* Followers would otherwise learn of the commit with the next heartbeat. */
+        for (uint32_t i = 0; i < core->peers.count; i++)
+            replica_tell_committed(core->shard.replica, core->peers.list[i].identity.node_id);
+    }
     char text[ERR_MESSAGE_SIZE];
     const bool is_opened = users_are_open(users) && !core->config->insecure &&
                            core->stats.turns_total > 0;

@@ -13,12 +13,6 @@
 #define GIVE_UP_MS 10000u         /* until a client is closed that cannot be given more, */
 #define GIVE_UP_WAITING_MS 30000u /* and one that waits for the room of others */
 
-/* What waits for it, each message in full. */
-static uint64_t size_of(const struct session *session)
-{
-    return session_end(session) - session->sent + push_held_size(session->push);
-}
-
 /* Its commands wait until it takes something, and so do those that it still writes. Queries pause at half of the room
  * and a leader lags behind by as much at most. */
 static bool is_stuck(const struct core *core, const struct session *session)
@@ -107,7 +101,7 @@ void output_stall_turn(struct core *core)
     LIST_EACH(struct session, session, &output_limits->clients, unread.all) {
         if (output_limit_all(core) <= most) return;
         if (!is_over && core->now_ms - session->unread.taken_ms < GIVE_UP_MS) return;
-        const uint64_t size = size_of(session);
+        const uint64_t size = session_end(session) - session->sent + push_held_size(session->push);
         if (size <= share) continue;
         core->stats.max_output_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",

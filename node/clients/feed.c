@@ -58,19 +58,6 @@ static void enter(struct feeds *feeds, struct feed *feed, enum feed_state state)
     if (state == FEED_BEHIND) list_append(&feeds->busy, &feed->busy);
 }
 
-static void want_keys(struct feeds *feeds, struct feed *feed, const struct feed_want *want)
-{
-    struct spans *spans = &feeds->spans[want->database];
-    feed->database = want->database;
-    if (want->is_key) {
-        spans_add_key(spans, &feed->span, want->from);
-    } else if (want->is_prefix) {
-        spans_add_prefix(spans, &feed->span, want->from);
-    } else {
-        spans_add(spans, &feed->span, want->from, want->to);
-    }
-}
-
 uint64_t feed_open(struct core *core, struct push *push, const struct feed_want *want)
 {
     struct feeds *feeds = &core->feeds;
@@ -83,7 +70,15 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     if (feeds->count == 0) look_from_now(core);
     feed->push = push;
     feed->id = ++push->last_watch;
-    want_keys(feeds, feed, want);
+    feed->database = want->database;
+    struct spans *spans = &feeds->spans[want->database];
+    if (want->is_key) {
+        spans_add_key(spans, &feed->span, want->from);
+    } else if (want->is_prefix) {
+        spans_add_prefix(spans, &feed->span, want->from);
+    } else {
+        spans_add(spans, &feed->span, want->from, want->to);
+    }
     feed->has_previous = want->has_previous;
     feed->progress_ms = want->progress_ms;
     feed_spoke(core, feed);
@@ -138,9 +133,7 @@ bool feed_all_pass(const struct push *push,
 
 void feed_drop_all(struct core *core, struct push *push)
 {
-    while (!list_empty(&push->watches)) {
-        feed_free(core, LIST_ITEM(push->watches.next, struct feed, own));
-    }
+    LIST_EACH(struct feed, feed, &push->watches, own) feed_free(core, feed);
 }
 
 /* ---- turns --------------------------------------------------------------------------------------------------- */
@@ -318,21 +311,18 @@ void feeds_turn(struct core *core)
     }
 }
 
-static void tick_marks(struct core *core, struct list *marks, uint64_t least_ms)
-{
-    LIST_EACH(struct feed, feed, marks, mark) {
-        const uint64_t age_ms = core->now_ms - feed->spoke_ms;
-        if (age_ms < least_ms) break; /* Those behind it were told something later. */
-        if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
-        struct buf *out = feed_message_begin(feed, 3, "kv.progress");
-        resp_put_int(out, (int64_t)told_of(&core->feeds, feed));
-        feed_message_end(core, feed);
-    }
-}
-
 void feeds_tick(struct core *core)
 {
-    for (uint32_t i = 0; i < FEED_MARKS; i++) tick_marks(core, &core->feeds.marks[i], 1ull << i);
+    for (uint32_t i = 0; i < FEED_MARKS; i++) {
+        LIST_EACH(struct feed, feed, &core->feeds.marks[i], mark) {
+            const uint64_t age_ms = core->now_ms - feed->spoke_ms;
+            if (age_ms < 1ull << i) break; /* The remaining feeds sent a message more recently. */
+            if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
+            struct buf *out = feed_message_begin(feed, 3, "kv.progress");
+            resp_put_int(out, (int64_t)told_of(&core->feeds, feed));
+            feed_message_end(core, feed);
+        }
+    }
 }
 
 void feeds_close(struct core *core)
@@ -361,8 +351,7 @@ uint64_t feeds_lag(const struct core *core)
     const struct feeds *feeds = &core->feeds;
     const uint64_t end = store_applied_index(core->shard.store) + 1;
     uint64_t next = feeds->count > 0 && feeds->next < end ? feeds->next : end;
-    for (const struct list *at = feeds->all.next; at != &feeds->all; at = at->next) {
-        const struct feed *feed = LIST_ITEM(at, const struct feed, all);
+    LIST_EACH(const struct feed, feed, &feeds->all, all) {
         if (feed->state == FEED_BEHIND && feed->next < next) next = feed->next;
     }
     return end - next;

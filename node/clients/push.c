@@ -209,11 +209,8 @@ void push_drop(struct core *core, struct session *session)
     list_remove(&push->monitor);
     list_remove(&push->holding);
     buf_close(&push->message);
-    while (push->held_count > 0) {
-        push_release(core, push->held[push->held_first]);
-        push->held_first = (push->held_first + 1) & (push->held_capacity - 1);
-        push->held_count--;
-    }
+    for (uint32_t i = 0; i < push->held_count; i++)
+        push_release(core, push->held[(push->held_first + i) & (push->held_capacity - 1)]);
     mem_free(push->held);
     mem_free(push);
     session->push = NULL;

@@ -11,9 +11,8 @@
 #include "storage/base/mem.h"
 #include "storage/reserved.h"
 
-#define OUT_PAUSE_SIZE                                                                             \
-    (512u *                                                                                        \
-     KIB) /* bytes that wait for the client at which a query pauses, unless it has more room */
+/* A query pauses at this much pending output, unless the client's allowance has grown. */
+#define OUT_PAUSE_SIZE (512u * KIB)
 #define LOOK_AHEAD_MAX 256u /* elements whose values are asked for at once */
 #define RESTARTS_MAX 5u
 
@@ -107,14 +106,6 @@ bool query_read_options(struct eval *eval, bool is_part, struct query_options *o
     return options->count_only && options->keys_only ? eval_syntax_error(eval) : true;
 }
 
-static bool parse_range(struct query *query, struct eval *eval)
-{
-    if (!query_read_options(eval, false, &query->options)) return false;
-    buf_append(&query->from, eval->args[1].data, eval->args[1].size);
-    buf_append(&query->to, eval->args[2].data, eval->args[2].size);
-    return true;
-}
-
 static bool parse_key(struct query *query, struct eval *eval)
 {
     const struct slice key = eval->args[1];
@@ -161,7 +152,11 @@ static bool parse(struct query *query, struct eval *eval)
     const struct slice first = eval->args[1];
     query->kind = eval->command->query;
     if (query->kind == QUERY_SLOT) return parse_slot(query, eval);
-    if (query->kind == QUERY_RANGE) return parse_range(query, eval);
+    if (query->kind == QUERY_RANGE) {
+        buf_append(&query->from, first.data, first.size);
+        buf_append(&query->to, eval->args[2].data, eval->args[2].size);
+        return query_read_options(eval, false, &query->options);
+    }
     if (query->kind == QUERY_KEYS) {
         if (!eval_pattern_fits(eval, first)) return false;
         query->options.keys_only = true;
@@ -184,9 +179,7 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
                                            ? READINDEX_OK
                                            : readindex_ready(core, &session->head.read);
     if (state == READINDEX_WAITS) return QUERY_MORE;
-    if (state == READINDEX_FAILED) {
-        return query_error(eval, READINDEX_FAILED_TEXT);
-    }
+    if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
     const uint64_t newest = store_newest_revision(store);
     query->database = eval->database;
     query->has_subkeys = false;
@@ -613,7 +606,6 @@ static struct query *query_begin(struct eval *eval)
     struct query *query = mem_zero(sizeof *query);
     query->core = eval->core;
     query->options.limit = UINT64_MAX;
-    query->count = 0;
     eval->core->query_count++;
     if (parse(query, eval)) return query;
     end(query);
@@ -702,10 +694,13 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     if (session_end(session) != before || result == QUERY_DONE) {
         session_add_wait(session, (struct session_wait){0});
     }
-    if (result == QUERY_DONE) shard->read_count++;
-    if (result == QUERY_DONE) core->commandstats.seen |= COMMANDSTATS_RAN;
-    if (result == QUERY_DONE) session->head.query = NULL;
-    if (result == QUERY_DONE && (session->closing || !keep_page(query))) end(query);
-    if (result != QUERY_DONE && !is_waiting(query, session)) core->more = true;
-    return result == QUERY_DONE;
+    if (result != QUERY_DONE) {
+        if (!is_waiting(query, session)) core->more = true;
+        return false;
+    }
+    shard->read_count++;
+    core->commandstats.seen |= COMMANDSTATS_RAN;
+    session->head.query = NULL;
+    if (session->closing || !keep_page(query)) end(query);
+    return true;
 }

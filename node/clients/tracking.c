@@ -294,17 +294,6 @@ void tracking_follow_user(struct core *core, const struct session *session)
 
 /* ---- the turn ------------------------------------------------------------------------------------------------ */
 
-/* False: there are more of them. */
-static bool free_void_reads(struct tracking *tracking, struct tracker *tracker)
-{
-    LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
-        if (read->number > tracker->void_number) break;
-        if (tracking->left-- <= 0) return false;
-        tracking_table_remove(tracking, read);
-    }
-    return true;
-}
-
 static void serve(struct core *core, struct tracker *tracker)
 {
     const bool has_prefixes = (tracker->flags & TRACKING_BCAST) != 0;
@@ -313,9 +302,15 @@ static void serve(struct core *core, struct tracker *tracker)
         tell_due(core, tracker, answered);
         if (has_prefixes && answered > tracker->void_number) tracker->void_number = answered;
     }
-    if (!free_void_reads(&core->tracking, tracker)) {
-        core->more = true;
-    } else if (tracker->session == NULL) {
+    LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
+        if (read->number > tracker->void_number) break;
+        if (core->tracking.left-- <= 0) {
+            core->more = true;
+            return;
+        }
+        tracking_table_remove(&core->tracking, read);
+    }
+    if (tracker->session == NULL) {
         list_remove(&tracker->busy);
         mem_free(tracker);
     } else if (tracker->due.size == 0 && tracker->all_number == 0 &&

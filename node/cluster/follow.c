@@ -53,20 +53,13 @@ static struct identity_member member_of(const struct core *core, const struct gu
     return member;
 }
 
-/* True if the log has the member's initial address. */
-static bool is_first(const struct core *core, const struct identity_member *member)
-{
-    for (uint32_t i = 0; i < core->identity.member_count; i++) {
-        const struct identity_member *first = &core->identity.members[i];
-        if (first->id == member->id) return strcmp(first->address, member->address) == 0;
-    }
-    return false;
-}
-
-/* The option cluster may have a newer address than the log. */
+/* While the log has a member's initial address, the option cluster may have a newer one. */
 static const char *address_of(struct core *core, const struct identity_member *member)
 {
-    if (!is_first(core, member)) return member->address;
+    const struct identity_member *first = core->identity.members;
+    const struct identity_member *end = first + core->identity.member_count;
+    while (first < end && first->id != member->id) first++;
+    if (first == end || strcmp(first->address, member->address) != 0) return member->address;
     const char *address = listed_address(core->config, member);
     if (!core->started && strcmp(address, member->address) != 0) {
         logger_write(core, CONFIG_INFO, "member_moved",
@@ -132,15 +125,6 @@ static void add_members(struct core *core, const struct guard_configuration *mem
     }
 }
 
-static const struct guard_member *self_in(const struct core *core,
-                                          const struct guard_configuration *members)
-{
-    for (uint32_t i = 0; i < members->count; i++) {
-        if (members->members[i].id == core->identity.node_id) return &members->members[i];
-    }
-    return NULL;
-}
-
 /* Makes handshakes carry the newest committed change, unless the cluster still has its initial members. */
 static void tell_change(struct core *core)
 {
@@ -166,8 +150,10 @@ void follow_list(struct core *core)
     add_members(core, &committed);
     add_members(core, &newest);
     peers_set_votes(&core->peers, &newest, &committed);
-    const struct guard_member *self = self_in(core, &newest);
-    if (self != NULL) introduce_self(core, self);
+    for (uint32_t i = 0; i < newest.count; i++) {
+        if (newest.members[i].id == core->identity.node_id)
+            introduce_self(core, &newest.members[i]);
+    }
     tell_change(core);
 }
 

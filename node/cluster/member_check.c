@@ -222,16 +222,17 @@ static enum member_check_answer check_leader(const struct wish *wish)
     const char *self = name_of(view, view->self);
     struct buf *text = wish->text;
     if (view->stalled_ms > 0) {
-        buf_printf(text, "the disk of %s, the leader, has hung for %" PRIu64 " s: ", self,
-                   view->stalled_ms / 1000);
-        buf_text(text, "try again when it works, or another node leads");
+        buf_printf(text,
+                   "the disk of %s, the leader, has hung for %" PRIu64
+                   " s: try again when it works, or another node leads",
+                   self, view->stalled_ms / 1000);
     } else if (view->is_transferring) {
         buf_printf(text, "%s is transferring leadership: try again in a moment", self);
     } else if (view->has_regressed) {
-        buf_printf(
-            text, "%s depends on entries that another voter has lost: try again when another node ",
-            self);
-        buf_text(text, "leads, in a moment");
+        buf_printf(text,
+                   "%s depends on entries that another voter has lost: try again when another node "
+                   "leads, in a moment",
+                   self);
     } else if (!view->is_ready || view->last_before == 0) {
         /* Rule A. A new leader must also measure the followers' progress again. */
         buf_printf(text, "%s has only just become the leader: try again in a moment", self);
@@ -387,12 +388,10 @@ static enum member_check_answer check_quarantine(const struct wish *wish)
         buf_printf(wish->text, "%s is in quarantine: try again when `kvctl status` shows ok",
                    quarantined->name);
     } else {
-        buf_printf(wish->text, "%s is in quarantine, and its recovery needs %s, ",
-                   quarantined->name, away->name);
         buf_printf(wish->text,
-                   "which is unreachable. Start it; if its disk is lost: `kvnode recover --force` "
-                   "on %s, which has all data",
-                   name_of(view, view->self));
+                   "%s is in quarantine, and its recovery needs %s, which is unreachable. Start "
+                   "it; if its disk is lost: `kvnode recover --force` on %s, which has all data",
+                   quarantined->name, away->name, name_of(view, view->self));
     }
     return MEMBER_CHECK_QUARANTINED;
 }

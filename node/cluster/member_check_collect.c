@@ -72,16 +72,6 @@ static uint64_t last_before(const struct core *core)
 
 /* ---- the current view ------------------------------------------------------------------------------------ */
 
-static void look_at_self(const struct core *core, struct member_check_node *node)
-{
-    node->name = core->peers.self.name;
-    node->is_connected = true;
-    node->silent_ms = 0;
-    node->nospace = core->peers.self_nospace;
-    node->quarantined = core->peers.self_quarantined;
-    node->level = core->peers.self_level;
-}
-
 static void look_at_peer(const struct core *core, uint32_t place, uint8_t level,
                          struct member_check_node *node)
 {
@@ -147,7 +137,14 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
         *node = (struct member_check_node){
             .id = list[i].id, .name = list[i].address, .why = "", .silent_ms = UINT64_MAX};
         node->match = replica_match(replica, node->id);
-        if (node->id == view->self) look_at_self(core, node);
+        if (node->id == view->self) {
+            node->name = core->peers.self.name;
+            node->is_connected = true;
+            node->silent_ms = 0;
+            node->nospace = core->peers.self_nospace;
+            node->quarantined = core->peers.self_quarantined;
+            node->level = core->peers.self_level;
+        }
         for (uint32_t place = 0; place < core->peers.count; place++) {
             if (core->peers.list[place].identity.node_id == node->id)
                 look_at_peer(core, place, view->level, node);

@@ -53,40 +53,34 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     return cluster_id == context_identity(core)->cluster_id && decode_key(info.key, row);
 }
 
-static bool is_family(struct slice key)
-{
-    return key.size >= FAMILY_SIZE && memcmp(key.data, FAMILY, FAMILY_SIZE) == 0;
-}
-
-uint32_t member_intent_list(const struct core *core, struct member_intent rows[MEMBER_INTENT_MAX])
+/* Decodes up to @max valid rows whose keys start with @prefix. Returns the count. */
+static uint32_t scan(const struct core *core, struct slice prefix, struct member_intent *rows,
+                     uint32_t max)
 {
     struct keydir_cursor cursor;
     uint32_t count = 0;
     if (context_shard(core)->store == NULL) return 0;
-    const struct keydir_entry *entry = keydir_seek(store_keys(context_shard(core)->store),
-                                                   slice_of(FAMILY, FAMILY_SIZE), &cursor);
-    for (; entry != NULL && count < MEMBER_INTENT_MAX; entry = keydir_next(&cursor)) {
-        if (!is_family(keydir_info(entry).key)) break;
+    const struct keydir_entry *entry = keydir_seek(store_keys(context_shard(core)->store), prefix,
+                                                   &cursor);
+    for (; entry != NULL && count < max; entry = keydir_next(&cursor)) {
+        const struct slice key = keydir_info(entry).key;
+        if (key.size < prefix.size || memcmp(key.data, prefix.data, prefix.size) != 0) break;
         count += decode(core, entry, &rows[count]);
     }
     return count;
 }
 
+uint32_t member_intent_list(const struct core *core, struct member_intent rows[MEMBER_INTENT_MAX])
+{
+    return scan(core, slice_of(FAMILY, FAMILY_SIZE), rows, MEMBER_INTENT_MAX);
+}
+
 bool member_intent_find(const struct core *core, uint64_t id, struct member_intent *row)
 {
-    struct keydir_cursor cursor;
-    uint8_t first[FAMILY_SIZE + ID_SIZE];
-    if (context_shard(core)->store == NULL) return false;
-    memcpy(first, FAMILY, FAMILY_SIZE);
-    put_u64(first + FAMILY_SIZE, id);
-    const struct keydir_entry *entry = keydir_seek(store_keys(context_shard(core)->store),
-                                                   slice_of(first, sizeof first), &cursor);
-    for (; entry != NULL; entry = keydir_next(&cursor)) {
-        const struct slice key = keydir_info(entry).key;
-        if (key.size < sizeof first || memcmp(key.data, first, sizeof first) != 0) return false;
-        if (decode(core, entry, row)) return true;
-    }
-    return false;
+    uint8_t prefix[FAMILY_SIZE + ID_SIZE];
+    memcpy(prefix, FAMILY, FAMILY_SIZE);
+    put_u64(prefix + FAMILY_SIZE, id);
+    return scan(core, slice_of(prefix, sizeof prefix), row, 1) == 1;
 }
 
 static void encode_key(const struct member_intent *row, struct buf *key)

@@ -93,15 +93,6 @@ void member_reconcile_introduce(struct member_reconcile_view *view, const struct
         .shall_vote = row->shall_vote};
 }
 
-static void note_held(struct core *core, uint64_t id, const struct buf *why)
-{
-    struct member_reconcile *member_reconcile = &core->member_reconcile;
-    char text[MEMBER_RECONCILE_WHY_SIZE];
-    (void)snprintf(text, sizeof text, "%.*s", (int)why->size, (const char *)why->data);
-    member_reconcile->held = id;
-    memcpy(member_reconcile->why, text, sizeof text);
-}
-
 /* Returns true if the change was submitted. */
 static bool take_step(struct core *core, struct member_reconcile_view *view, uint64_t id,
                       const char *name, const struct guard_configuration *next)
@@ -109,27 +100,19 @@ static bool take_step(struct core *core, struct member_reconcile_view *view, uin
     struct buf text = {0};
     const enum member_check_answer answer = member_check_ask(&view->member_check, &view->members,
                                                              next, &text);
-    bool is_taken = false;
-    if (answer == MEMBER_CHECK_OPEN) {
-        is_taken = replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
-    }
+    const bool is_taken = answer == MEMBER_CHECK_OPEN &&
+                          replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
     if (is_taken) {
         core->member_reconcile.held = 0;
         logger_write(core, CONFIG_INFO, "members_change", "membership change: %s%s%.*s", name,
                      text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
     } else if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_BUSY) {
-        note_held(core, id, &text);
+        core->member_reconcile.held = id;
+        (void)snprintf(core->member_reconcile.why, sizeof core->member_reconcile.why, "%.*s",
+                       (int)text.size, (const char *)text.data);
     }
     buf_close(&text);
     return is_taken;
-}
-
-/* A leaving leader transfers leadership, even if it was re-elected after draining its clients. */
-static void hand_over(struct core *core)
-{
-    struct shard *shard = &core->shard;
-    if (shard->transfer_wanted || replica_transferring(shard->replica)) return;
-    shard_want_transfer(shard, 0, core->now_ms);
 }
 
 /* True if the member's clients have moved to another node, or it cannot serve any. */
@@ -138,7 +121,10 @@ static bool may_go(struct core *core, const struct member_reconcile_view *view,
 {
     struct member_reconcile *member_reconcile = &core->member_reconcile;
     if (row->id == core->identity.node_id) {
-        if (core->is_leaving) hand_over(core);
+        /* A leaving leader transfers leadership, even if it was re-elected after draining its clients. */
+        struct shard *shard = &core->shard;
+        if (core->is_leaving && !shard->transfer_wanted && !replica_transferring(shard->replica))
+            shard_want_transfer(shard, 0, core->now_ms);
         return false;
     }
     if (member_reconcile->leaver != row->id) {

@@ -121,15 +121,6 @@ void outage_json(const struct core *core, struct json *json)
 
 /* ---- scheduling ----------------------------------------------------------------------------------------- */
 
-static void say(struct core *core, const char *head)
-{
-    struct buf text = {0};
-    outage_describe(core, &text);
-    logger_write(core, CONFIG_WARN, "outage", "%s%.*s", head, (int)text.size,
-                 (const char *)text.data);
-    buf_close(&text);
-}
-
 static void say_over(struct core *core)
 {
     const uint64_t seconds = (core->now_ms - core->outage.since_ms) / 1000;
@@ -189,7 +180,12 @@ void outage_turn(struct core *core)
         return;
     }
     outage->is_told = true;
-    say(core, is_leader ? "no leader, nothing is served: " : "");
+    struct buf text = {0};
+    outage_describe(core, &text);
+    logger_write(core, CONFIG_WARN, "outage", "%s%.*s",
+                 is_leader ? "no leader, nothing is served: " : "", (int)text.size,
+                 (const char *)text.data);
+    buf_close(&text);
 }
 
 uint64_t outage_deadline(const struct core *core)

@@ -141,8 +141,8 @@ uint32_t peering_refusal(const struct core *core, char *text, uint64_t size)
 
 bool peering_linked(const struct core *core, uint64_t node_id)
 {
-    for (const struct list *at = core->links.next; at != &core->links; at = at->next) {
-        if (LIST_ITEM(at, const struct core_link, all)->link.from == node_id) return true;
+    LIST_EACH(const struct core_link, link, &core->links, all) {
+        if (link->link.from == node_id) return true;
     }
     return false;
 }

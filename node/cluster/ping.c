@@ -13,12 +13,6 @@ static uint64_t clock_ns(const struct core *core)
     return net->clock_ns != NULL ? net->clock_ns(net->context) : core->now_ms * 1000000;
 }
 
-static bool understands(const struct core *core, const struct peer *peer)
-{
-    return peer->is_connected && peer->level >= WIRE_LEVEL_TYPES &&
-           core->peers.self_level >= WIRE_LEVEL_TYPES;
-}
-
 static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t number, bool flag)
 {
     uint8_t body[BODY_SIZE];
@@ -37,7 +31,9 @@ static void ask(struct core *core, struct peer *peer, struct ping_row *row)
                                 : waited_ms < (is_parting ? PARTING_MS : PING_MS)) {
         return;
     }
-    if (!understands(core, peer)) return;
+    if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES ||
+        core->peers.self_level < WIRE_LEVEL_TYPES)
+        return;
     if (!send(core, peer, WIRE_PING, ++core->pings.count, is_parting)) return;
     row->number = core->pings.count;
     row->sent_ms = core->now_ms;
@@ -101,19 +97,13 @@ void ping_tick(struct core *core)
     }
 }
 
-static bool has_at(const struct list *sessions, uint64_t node_id)
-{
-    for (const struct list *at = sessions->next; at != sessions; at = at->next) {
-        const struct session *session = LIST_ITEM(at, const struct session, waiting);
-        if (session->forward_node == node_id && session->retry_ms == 0) return true;
-    }
-    return false;
-}
-
 /* A relayed pop does not count, because it determines its own outcome (relay.h). */
 static bool lets_go(const struct core *core, uint64_t node_id)
 {
-    return replica_leader(core->shard.replica) != node_id && !has_at(&core->forwarding, node_id);
+    LIST_EACH(const struct session, session, &core->forwarding, waiting) {
+        if (session->forward_node == node_id && session->retry_ms == 0) return false;
+    }
+    return replica_leader(core->shard.replica) != node_id;
 }
 
 enum err ping_receive(struct core *core, const struct wire_frame *frame)

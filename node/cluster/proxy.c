@@ -46,20 +46,6 @@ void proxy_drop_all(struct core *core, uint64_t node)
     }
 }
 
-static struct session *make(struct core *core, uint64_t node, uint64_t id, uint32_t epoch)
-{
-    struct session *proxy = session_create(core->next_session_id++, NULL, core->now_ms);
-    proxy->origin_node = node;
-    proxy->origin_session = id;
-    proxy->origin_epoch = epoch;
-    proxy->origin_slow_us = UINT64_MAX;
-    hashtable_insert(&core->proxy_table, &proxy->link, hash_of(node, id));
-    list_append(&core->proxies, &proxy->all);
-    core->proxy_count++;
-    login_open(core, proxy);
-    return proxy;
-}
-
 /* Returns the proxy for requests from @number on, or NULL if the origin no longer waits for them. */
 static struct session *meet(struct core *core, const struct wire_frame *frame, uint64_t id,
                             uint32_t epoch, uint64_t number)
@@ -74,8 +60,16 @@ static struct session *meet(struct core *core, const struct wire_frame *frame, u
     if (proxy != NULL) drop(core, proxy);
     /* Earlier requests were lost with a connection, which the origin knows. */
     if (number != 0) return NULL;
-    proxy = make(core, frame->from, id, epoch);
+    proxy = session_create(core->next_session_id++, NULL, core->now_ms);
+    proxy->origin_node = frame->from;
+    proxy->origin_session = id;
+    proxy->origin_epoch = epoch;
     proxy->origin_incarnation = frame->incarnation;
+    proxy->origin_slow_us = UINT64_MAX;
+    hashtable_insert(&core->proxy_table, &proxy->link, hash_of(frame->from, id));
+    list_append(&core->proxies, &proxy->all);
+    core->proxy_count++;
+    login_open(core, proxy);
     return proxy;
 }
 

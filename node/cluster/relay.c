@@ -31,11 +31,6 @@ static bool begins_with(struct slice bytes, struct slice front)
     return bytes.size >= front.size && memcmp(bytes.data, front.data, front.size) == 0;
 }
 
-static struct slice ticket_of(const struct blocked *blocked)
-{
-    return slice_of(&blocked->order.ticket, sizeof blocked->order.ticket);
-}
-
 /* ---- the origin: requests --------------------------------------------------------------------------------- */
 
 static bool take_marks(struct blocked *blocked, struct slice reply)
@@ -156,7 +151,7 @@ static void take_receipt(struct core *core, struct slice receipt)
     const struct session *session = sessions_find(core, ticket.session);
     struct blocked *blocked = session != NULL ? session->head.blocked : NULL;
     if (blocked == NULL || blocked->away.fate != BLOCKING_OPEN) return;
-    if (!begins_with(receipt, ticket_of(blocked))) return;
+    if (!begins_with(receipt, slice_of(&blocked->order.ticket, sizeof ticket))) return;
     blocked->away.fate = BLOCKING_HAPPENED;
     buf_append(&blocked->reply, receipt.data + sizeof ticket, receipt.size - sizeof ticket);
 }

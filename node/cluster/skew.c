@@ -12,17 +12,6 @@
 #define FIRST_MS 60000u
 #define LAST_MS 3600000u
 
-static void compare(struct core *core)
-{
-    struct skew *skew = &core->skew;
-    const uint64_t here_ms = core->wall_ms;
-    const bool has_other = core->stage == CORE_RUNNING && core->shard.replica != NULL &&
-                           leader_peer(core) != NULL;
-    const uint64_t there_ms = has_other ? core->shard.now.wall_ms : here_ms;
-    skew->is_behind = here_ms < there_ms;
-    skew->apart_ms = skew->is_behind ? there_ms - here_ms : here_ms - there_ms;
-}
-
 void skew_describe(const struct core *core, char *text, uint64_t size)
 {
     const struct skew *skew = &core->skew;
@@ -39,7 +28,12 @@ void skew_turn(struct core *core)
     char text[160];
     if (core->now_ms < skew->look_ms) return;
     skew->look_ms = core->now_ms + LOOK_MS;
-    compare(core);
+    const uint64_t here_ms = core->wall_ms;
+    const bool has_other = core->stage == CORE_RUNNING && core->shard.replica != NULL &&
+                           leader_peer(core) != NULL;
+    const uint64_t there_ms = has_other ? core->shard.now.wall_ms : here_ms;
+    skew->is_behind = here_ms < there_ms;
+    skew->apart_ms = skew->is_behind ? there_ms - here_ms : here_ms - there_ms;
     if (skew->apart_ms < APART_MS) {
         if (skew->is_told)
             logger_write(core, CONFIG_WARN, "clocks_agree", "the clocks agree again");

@@ -73,13 +73,6 @@ void output_limit_count(struct core *core, struct session *session, uint64_t tak
 
 /* ---- large replies ------------------------------------------------------------------------------------------- */
 
-/* Where the bytes are counted that the clients of the node behind @proxy leave unread. */
-static uint64_t *output_limit_there(struct core *core, const struct session *proxy)
-{
-    const struct peer *peer = peers_find(&core->peers, proxy->origin_node);
-    return peer == NULL ? NULL : &core->proxy_unread[peer - core->peers.list];
-}
-
 /* Up to how many unread bytes of all a large value is read for @session. */
 static uint64_t room_for(const struct core *core, const struct session *session)
 {
@@ -94,7 +87,11 @@ bool output_limit_admits(struct core *core, struct session *session, uint64_t si
     struct unread *unread = &session->unread;
     struct output_limits *output_limits = &core->output_limits;
     const uint64_t room = room_for(core, session);
-    uint64_t *there = session_is_proxy(session) ? output_limit_there(core, session) : NULL;
+    /* For a proxy, the pending output of all clients of its origin node counts. */
+    const struct peer *origin = session_is_proxy(session)
+                                    ? peers_find(&core->peers, session->origin_node)
+                                    : NULL;
+    uint64_t *there = origin != NULL ? &core->proxy_unread[origin - core->peers.list] : NULL;
     const uint64_t used = there != NULL ? *there : output_limits->size + output_limits->admitted;
     if (unread->admitted > 0) return true;
     /* A single large one always fits in the end. */
