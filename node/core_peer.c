@@ -420,7 +420,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
 /* It may have nothing to say any more. But when it dials again it is told that it was removed. */
 static void part_with(struct core *core, struct core_link *link)
 {
-    handshake_refuse(&core->peers, link->link.from, "it is no member any more", HANDSHAKE_OTHER,
+    handshake_refuse(&core->peers, link->link.from, "it is no longer a member", HANDSHAKE_OTHER,
                      &link->link.out);
     send_answer(core, link);
     close_link(core, link);

@@ -340,12 +340,13 @@ void loss_turn(struct shard *shard, uint64_t now_ms)
         logger_write(shard->core, CONFIG_INFO, "files_repaired", "all corrupt files are repaired");
     }
     if (!shard->peers->self_damaged && damage->count > 0) {
-        logger_write(shard->core, CONFIG_WARN, "files_damaged",
-                     "data file %08u is corrupt at offset %" PRIu64 ": %s; check the disk",
-                     damage->spots[0].file, damage->spots[0].offset,
-                     peers_others(shard->peers) > 0
-                         ? "repairing it from the other nodes, one of which leads meanwhile"
-                         : "there is no other node that has its values, only a backup does");
+        logger_write(
+            shard->core, CONFIG_WARN, "files_damaged",
+            "data file %08u is corrupt at offset %" PRIu64 ": %s; check the disk",
+            damage->spots[0].file, damage->spots[0].offset,
+            peers_others(shard->peers) > 0
+                ? "repairing it from the other nodes; another node is the leader until then"
+                : "no other node has its values: restore from a backup");
     }
     shard->peers->self_damaged = damage->count > 0;
     advance_own(shard, now_ms);

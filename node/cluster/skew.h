@@ -24,7 +24,7 @@ struct skew {
 
 /* Call once per event loop iteration; cheap. Needs one iteration per second, which outage.h ensures. */
 void skew_turn(struct core *core);
-/* Writes a description such as "its clock is 3600 s ahead of that of node2, which leads". The text is empty if the
+/* Writes a description such as "its clock is 3600 s ahead of that of the leader, node2". The text is empty if the
  * clocks agree or the skew has not lasted long enough. */
 void skew_describe(const struct core *core, char *text, uint64_t size);
 
