@@ -5,8 +5,8 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
 
-/* For how long its command has been blocked. False: it is not. WAIT does not count: it takes nothing for its client,
- * and bulk loads rely on backpressure behind it. */
+/* Returns whether the session's command is blocked, and for how long. WAIT does not count: it acquires nothing for
+ * its client, and bulk loads rely on backpressure behind it. */
 static bool is_blocked(const struct core *core, const struct session *session, uint64_t *waited_ms)
 {
     if (session->closing) return false;
@@ -14,7 +14,7 @@ static bool is_blocked(const struct core *core, const struct session *session, u
         *waited_ms = core->now_ms - session->head.blocked->since_ms;
         return true;
     }
-    if (session->head.lock != NULL) { /* Somebody else has the lock: this is no round trip. */
+    if (session->head.lock != NULL) { /* Another client holds the lock: not just a round trip. */
         *waited_ms = UINT64_MAX;
         return true;
     }
@@ -24,21 +24,21 @@ static bool is_blocked(const struct core *core, const struct session *session, u
     return first->is_patient && first->is_write; /* KV.LOCK with WAIT */
 }
 
-/* By how much the backlog of @session may grow. */
-static uint64_t room_of(const struct core *core, const struct session *session)
+/* Returns the bytes by which the backlog of @session may grow. */
+static uint64_t growth_allowed(const struct core *core, const struct session *session)
 {
     uint64_t waited_ms = 0;
     if (!is_blocked(core, session, &waited_ms)) return 0;
     if (waited_ms >= BACKLOG_SHORT_WAIT_MS) return UINT64_MAX;
-    const uint64_t most = core->config->max_inflight_size / 4;
-    return core->backlog_size < most ? most - core->backlog_size : 0;
+    const uint64_t limit = core->config->max_inflight_size / 4;
+    return core->backlog_size < limit ? limit - core->backlog_size : 0;
 }
 
 bool backlog_update(struct core *core, struct session *session)
 {
     const uint64_t before = session->backlog_size;
     const uint64_t input = session_input(session);
-    const uint64_t room = room_of(core, session);
+    const uint64_t room = growth_allowed(core, session);
     const uint64_t wanted = input > SESSIONS_CROWDED_SIZE ? input - SESSIONS_CROWDED_SIZE : 0;
     const bool fits = wanted <= before || wanted - before <= room;
     session->backlog_size = fits ? wanted : before + room;
@@ -51,7 +51,7 @@ bool backlog_update(struct core *core, struct session *session)
 
 static void disconnect(struct core *core, struct session *session)
 {
-    /* A pop may be at the leader. It is recalled first, so that an element on its way is still delivered. */
+    /* A pop may be pending at the leader. Recall it first, so that an element in flight is still delivered. */
     if (session->head.blocked != NULL && !blocking_cancel(session, BLOCKING_AS_OVERFLOW)) return;
     logger_write(core, CONFIG_WARN, "client_closed",
                  "client %s has pipelined %" PRIu64 " bytes behind a blocking command: closed at "
@@ -69,7 +69,8 @@ void backlog_tick(struct core *core)
     LIST_EACH(const struct session, session, &core->sessions, all) {
         if (session->backlog_size > high) high = session->backlog_size;
     }
-    /* The largest first. Each pass takes those within an eighth of each other, so that there are few passes. */
+    /* Disconnect the largest backlogs first. Each pass covers sizes within an eighth of each other, which keeps the
+     * number of passes small. */
     while (total > budget && high > 0) {
         const uint64_t low = high - high / 8 - 1;
         LIST_EACH(struct session, session, &core->sessions, all) {

@@ -5,9 +5,9 @@
 #include "node/core_inner.h"
 #include "node/setup/exposure.h"
 
-#define UNAUTHENTICATED_SHARE 4u /* a quarter of all connections, */
-#define HOST_SHARE 8u            /* and an eighth from one address, */
-#define GRACE_MS 1000u /* but for those that have just come, as a pool of connections does */
+#define UNAUTHENTICATED_SHARE 4u /* Unauthenticated clients may use 1/4 of all connections. */
+#define HOST_SHARE 8u            /* Those from one address may use 1/8. */
+#define GRACE_MS 1000u /* Newer connections are spared, because pools open many at once. */
 
 void core_access_open(struct core *core)
 {
@@ -26,38 +26,38 @@ void core_access_close(struct core *core)
 
 /* ---- changes ---------------------------------------------------------------------------------------------- */
 
-/* The user of @session has other rules now. Commands that wait are checked again when they resume. */
-static void follow_user(struct core *core, struct session *session)
+/* Call when the rules of the session's user have changed. Waiting commands are checked again when they resume. */
+static void apply_user_change(struct core *core, struct session *session)
 {
     tracking_follow_user(core, session);
-    /* KEYS has gathered names by the old rules. */
+    /* KEYS has collected names under the old rules. */
     if (!query_has_begun(session)) query_drop(session);
-    /* The leader has only a copy of a user of our options, and a command may wait there for hours. */
+    /* The leader holds only a copy of a user from this node's options, and a command may block there for hours. */
     if (session->forward_count > 0) forward_update_login(core, session);
 }
 
 static void resolve_all(struct core *core)
 {
     LIST_EACH(struct session, proxy, &core->proxies, all) {
-        (void)login_resolve(core, proxy); /* Its origin closes the connection. */
+        (void)login_resolve(core, proxy); /* The origin node closes the connection. */
     }
     LIST_EACH(struct session, session, &core->sessions, all) {
         const uint64_t rules_hash = session->login->rules_hash;
         if (!login_resolve(core, session) || !access_may_listen(session))
             access_dismiss(core, session);
-        if (session->login->rules_hash != rules_hash) follow_user(core, session);
+        if (session->login->rules_hash != rules_hash) apply_user_change(core, session);
     }
     core->more = true;
 }
 
-/* Whether what is applied here has all changes of users, whatever this node has seen before. */
+/* Returns whether the applied state includes all user changes, regardless of what this node saw earlier. */
 static bool is_current(struct core *core)
 {
     if (!core->users.is_ahead || !leader_in_reach(core)) return false;
     return readindex_ready(core, &core->users.read) == READINDEX_OK;
 }
 
-static NOINLINE void follow_users(struct core *core)
+static NOINLINE void reload_users(struct core *core)
 {
     struct users *users = &core->users;
     if (!users_follow(users, &core->shard, is_current(core), core->now_ms)) return;
@@ -86,7 +86,7 @@ void core_access_turn(struct core *core)
     if (users->version == 0 && users->saved == 0 &&
         keydir_reserved(store_keys(core->shard.store)).count == 0)
         return;
-    follow_users(core);
+    reload_users(core);
 }
 
 enum err core_configure_users(struct core *core, struct slice file, char *message)
@@ -101,9 +101,9 @@ bool core_is_open(const struct core *core)
     return users_are_open(&core->users);
 }
 
-/* ---- strangers -------------------------------------------------------------------------------------------- */
+/* ---- unauthenticated clients ------------------------------------------------------------------------------ */
 
-static void turn_away(struct core *core, struct login *login)
+static void disconnect(struct core *core, struct login *login)
 {
     core->logins.closed_count++;
     cmd_client_close(core, login->session);
@@ -113,7 +113,7 @@ void core_access_make_room(struct core *core)
 {
     const struct logins *logins = &core->logins;
     if (logins->unauthenticated_count <= sessions_max(core) / UNAUTHENTICATED_SHARE) return;
-    turn_away(core, LIST_ITEM(logins->unauthenticated.next, struct login, unauthenticated));
+    disconnect(core, LIST_ITEM(logins->unauthenticated.next, struct login, unauthenticated));
 }
 
 void core_access_tick(struct core *core)
@@ -128,6 +128,6 @@ void core_access_tick(struct core *core)
                                 (logins->unauthenticated_count > max / UNAUTHENTICATED_SHARE ||
                                  of_host > max / HOST_SHARE);
         if (age_ms >= core->config->handshake_timeout_ms || (is_crowded && age_ms >= GRACE_MS))
-            turn_away(core, login);
+            disconnect(core, login);
     }
 }

@@ -25,15 +25,15 @@
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
 
-/* What a client sent. */
-struct ask {
-    const struct command *command; /* NULL: there is none of that name */
+/* One command as the client sent it. */
+struct call {
+    const struct command *command; /* NULL: unknown command */
     const struct slice *args;
     uint32_t count;
-    struct slice request; /* its bytes */
+    struct slice request; /* the raw request */
 };
 
-/* The group that serves a command. There is one; when there are several, its keys decide, here and nowhere else. */
+/* Returns the Raft group that serves a command. There is only one; with several, routing by key belongs here. */
 static struct shard *group_of(struct core *core)
 {
     return &core->shard;
@@ -44,7 +44,7 @@ static enum core_result done_if(bool is_done)
     return is_done ? CORE_DONE : CORE_LATER;
 }
 
-/* The reply is one error, once all before it is answered. */
+/* Replies with an error, once all forwarded commands are answered. */
 static COLD enum core_result fail(struct session *session, const char *text)
 {
     if (session->forward_count > 0) return CORE_LATER;
@@ -52,8 +52,8 @@ static COLD enum core_result fail(struct session *session, const char *text)
     return CORE_DONE;
 }
 
-/* Likewise; a transaction that is open fails with it. */
-static COLD enum core_result fail_all(struct session *session, const char *text)
+/* Like fail(), and also aborts an open transaction. */
+static COLD enum core_result fail_txn(struct session *session, const char *text)
 {
     txn_break(session);
     return fail(session, text);
@@ -61,17 +61,18 @@ static COLD enum core_result fail_all(struct session *session, const char *text)
 
 /* ---- where a command runs ---------------------------------------------------------------------------- */
 
-/* A map of the cluster is asked for, and no leader is known that it could show. */
-static bool is_lost(struct core *core, const struct session *session, const struct ask *ask)
+/* Returns true if the command requests the cluster topology and no leader is reachable. */
+static bool lacks_topology(struct core *core, const struct session *session,
+                           const struct call *call)
 {
-    if ((ask->command->flags & CMD_TOPOLOGY) == 0 || ask->count < 2) return false;
-    /* CLUSTER is refused at the other port. */
-    if (ask->command->query == QUERY_SLOT && session->face != CORE_FACE_CLUSTER) return false;
-    return (subcommand_find(ask->command, ask->args[1])->flags & SUBCOMMAND_MAP) != 0 &&
+    if ((call->command->flags & CMD_TOPOLOGY) == 0 || call->count < 2) return false;
+    /* CLUSTER is rejected on other ports. */
+    if (call->command->query == QUERY_SLOT && session->face != CORE_FACE_CLUSTER) return false;
+    return (subcommand_find(call->command, call->args[1])->flags & SUBCOMMAND_MAP) != 0 &&
            !leader_in_reach(core);
 }
 
-/* @state says so far what holds on any node. */
+/* Completes @state with the fields that matter only on a follower. */
 static NOINLINE enum where where_follower(struct core *core, const struct session *session,
                                           const struct command *command, struct where_state state)
 {
@@ -86,18 +87,18 @@ static NOINLINE enum where where_follower(struct core *core, const struct sessio
 }
 
 static enum where where_of(struct core *core, const struct shard *shard,
-                           const struct session *session, const struct ask *ask)
+                           const struct session *session, const struct call *call)
 {
     const struct where_state state = {
         .leads = shard_ready(shard),
         .is_proxy = session_is_proxy(session),
-        .is_sliced = query_takes(session, ask->command, ask->args, ask->count),
-        .is_lost = is_lost(core, session, ask)};
-    return state.leads ? where_runs(ask->command, &state)
-                       : where_follower(core, session, ask->command, state);
+        .is_sliced = query_takes(session, call->command, call->args, call->count),
+        .is_lost = lacks_topology(core, session, call)};
+    return state.leads ? where_runs(call->command, &state)
+                       : where_follower(core, session, call->command, state);
 }
 
-/* There is no leader to ask: the command waits, up to the option park. */
+/* Holds the command while there is no leader, up to the time in the option park. */
 static COLD enum core_result park(struct core *core, struct session *session)
 {
     session->head.applied_batch = 0;
@@ -109,29 +110,29 @@ static COLD enum core_result park(struct core *core, struct session *session)
     return fail(session, FORWARD_NO_LEADER_TEXT);
 }
 
-static bool is_blocking_pop(const struct ask *ask)
+static bool is_blocking_pop(const struct call *call)
 {
-    const uint32_t skip = ask->command->kind == COMMAND_KV_ONCE ? 3 : 0;
-    const struct command *command = skip > 0 ? command_find(ask->args[skip]) : ask->command;
+    const uint32_t skip = call->command->kind == COMMAND_KV_ONCE ? 3 : 0;
+    const struct command *command = skip > 0 ? command_find(call->args[skip]) : call->command;
     return blocking_is_pop(command) &&
-           getkeys_may_block(command, ask->args + skip, ask->count - skip);
+           getkeys_may_block(command, call->args + skip, call->count - skip);
 }
 
-/* To the leader, or the client is told to go there. */
-static NOINLINE enum core_result go_away(struct core *core, struct session *session,
-                                         const struct ask *ask, bool is_elsewhere)
+/* Forwards the command to the leader, or redirects the client there. */
+static NOINLINE enum core_result forward_or_redirect(struct core *core, struct session *session,
+                                                     const struct call *call, bool is_redirect)
 {
     const struct peer *leader = leader_peer(core);
-    struct slice request = ask->request;
+    struct slice request = call->request;
     session->head.applied_batch = 0;
-    if (session->wait_count > 0) return CORE_LATER; /* First what was begun here. */
+    if (session->wait_count > 0) return CORE_LATER; /* Local commands complete first. */
     session->parked_ms = 0;
-    if (is_elsewhere) {
+    if (is_redirect) {
         if (session->forward_count > 0) return CORE_LATER;
-        core_reply_elsewhere(core, session, ask->command, ask->args, ask->count, leader);
+        core_reply_elsewhere(core, session, call->command, call->args, call->count, leader);
         return CORE_DONE;
     }
-    /* Such a leader would take it for a command of default, which may do everything there. */
+    /* A leader without ACL support would run the command as the unrestricted user default. */
     if (leader->level < WIRE_LEVEL_USERS &&
         (!session->is_unrestricted || session->login->name != NULL)) {
         return fail(session, ACL_TOO_OLD_TEXT);
@@ -146,38 +147,38 @@ static NOINLINE enum core_result go_away(struct core *core, struct session *sess
         FORWARD_QUEUE_SIZE_MAX) {
         return CORE_LATER;
     }
-    if (is_blocking_pop(ask) && leader->level >= WIRE_LEVEL_TYPES) {
+    if (is_blocking_pop(call) && leader->level >= WIRE_LEVEL_TYPES) {
         if (session->forward_count > 0) return CORE_LATER;
-        relay_ask(core, session, leader->identity.node_id, ask->args, ask->count);
-        session->head.blocked->is_read = (ask->command->flags & CMD_WRITE) == 0;
+        relay_ask(core, session, leader->identity.node_id, call->args, call->count);
+        session->head.blocked->is_read = (call->command->flags & CMD_WRITE) == 0;
         return CORE_LATER;
     }
     struct buf encoded = {0};
-    if (request.data[0] != '*') { /* An inline command travels as an array. */
-        resp_put_command(&encoded, ask->args, ask->count);
+    if (request.data[0] != '*') { /* An inline command is forwarded as an array. */
+        resp_put_command(&encoded, call->args, call->count);
         request = buf_slice(&encoded);
     }
-    const bool is_write = cmd_kv_txn_may_write(ask->command, ask->args, ask->count);
-    const bool is_taken = forward_send(core, session, leader->identity.node_id, request,
-                                       ask->command, is_write);
+    const bool is_write = cmd_kv_txn_may_write(call->command, call->args, call->count);
+    const bool is_sent = forward_send(core, session, leader->identity.node_id, request,
+                                      call->command, is_write);
     buf_close(&encoded);
     /* A command that cannot block still owes its reply to a client that half-closes. */
-    if (is_taken && (ask->command->flags & CMD_BLOCKS) != 0 &&
-        !getkeys_may_block(ask->command, ask->args, ask->count))
+    if (is_sent && (call->command->flags & CMD_BLOCKS) != 0 &&
+        !getkeys_may_block(call->command, call->args, call->count))
         session_last_forward(session)->is_patient = false;
-    if (is_taken && ask->command->kind != COMMAND_ORDINARY) {
+    if (is_sent && call->command->kind != COMMAND_ORDINARY) {
         struct session_forward *forward = session_last_forward(session);
-        if (ask->command->kind == COMMAND_WATCH) forward->take = txn_watched;
-        if (ask->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
+        if (call->command->kind == COMMAND_WATCH) forward->take = txn_watched;
+        if (call->command->kind == COMMAND_ACL_CHANGE) forward->take = barrier_hold_reply;
     }
-    return done_if(is_taken);
+    return done_if(is_sent);
 }
 
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
-                                           const struct ask *ask)
+                                           const struct call *call)
 {
-    struct eval eval = eval_begin(shard, session, ask->command, ask->args, ask->count);
-    ask->command->function(&eval);
+    struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
+    call->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
     shard->core->commandstats.seen |= COMMANDSTATS_RAN;
     if (shard->core->successor.size > 0) return CORE_EXEC;
@@ -185,15 +186,15 @@ static NOINLINE enum core_result run_local(struct shard *shard, struct session *
     return CORE_DONE;
 }
 
-/* Whether what is applied here is new enough for a read. */
+/* Returns whether the applied state is recent enough for a linearizable read. */
 static enum readindex_state read_state(struct core *core, const struct shard *shard,
                                        struct session *session)
 {
     const uint64_t applied = store_applied_index(shard->store);
     const bool is_begun = session->head.read.ticket != 0;
     if (session->head.fetch != NULL)
-        return READINDEX_OK; /* It waited for that before its values. */
-    /* Reads in one pipeline, which had all arrived before the index was asked for, share it. */
+        return READINDEX_OK; /* The check passed before the fetch began. */
+    /* Pipelined reads that arrived before the read index was requested share that index. */
     if (!is_begun && session->indexed_size > 0 && applied >= session->indexed) return READINDEX_OK;
     if (!is_begun) session->indexed_size = session_input(session);
     session->indexed = UINT64_MAX;
@@ -203,9 +204,9 @@ static enum readindex_state read_state(struct core *core, const struct shard *sh
     return state;
 }
 
-/* From the applied keys; @is_indexed: once they are new enough. */
+/* Reads the applied state. With @is_indexed, waits for the read index first. */
 static NOINLINE enum core_result run_applied(struct shard *shard, struct session *session,
-                                             const struct ask *ask, bool is_indexed)
+                                             const struct call *call, bool is_indexed)
 {
     if (is_indexed) {
         if (session->wait_count > 0) return CORE_LATER;
@@ -214,26 +215,27 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
         if (state == READINDEX_FAILED) return fail(session, READINDEX_FAILED_TEXT);
     }
     return done_if(
-        shard_evaluate_local(shard, session, ask->command, ask->args, ask->count, is_indexed));
+        shard_evaluate_local(shard, session, call->command, call->args, call->count, is_indexed));
 }
 
-/* Large values that it sets are packed before it is evaluated (prepare.h). False: more of that in the next turn. */
+/* Compresses the command's large values before it is evaluated (prepare.h). Returns false if that must continue in
+ * the next iteration. */
 static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
-                                 const struct ask *ask)
+                                 const struct call *call)
 {
     struct core *core = shard->core;
-    const struct command *command = ask->command;
+    const struct command *command = call->command;
     const uint64_t max = core->config->max_value_size;
     const bool is_one = command->key_last == command->key_first; /* MSET sets several. */
     const struct prepare_rules rules = {.pack_above = core->config->compress_above_size,
                                         .value_arg = is_one ? command->value_arg : 0};
-    if (command->value_arg == 0) return true; /* What it is given does not become a value. */
-    if (ask->args[1].size > KEY_SIZE_MAX) return true; /* It is refused anyway. */
-    for (uint32_t i = 1; i < ask->count; i++) {
-        const uint64_t size = ask->args[i].size;
+    if (command->value_arg == 0) return true;           /* No argument is stored as a value. */
+    if (call->args[1].size > KEY_SIZE_MAX) return true; /* The command is rejected anyway. */
+    for (uint32_t i = 1; i < call->count; i++) {
+        const uint64_t size = call->args[i].size;
         if (size > max || (size > PREPARE_ABOVE && is_one && i != rules.value_arg)) return true;
     }
-    if (prepare_values(&session->head.prepare, &rules, ask->args, ask->count,
+    if (prepare_values(&session->head.prepare, &rules, call->args, call->count,
                        &shard->budget.prepare_left)) {
         return true;
     }
@@ -241,16 +243,16 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
     return false;
 }
 
-static enum core_result run_leading(struct shard *shard, struct session *session,
-                                    const struct ask *ask)
+static enum core_result run_on_leader(struct shard *shard, struct session *session,
+                                      const struct call *call)
 {
-    const struct command *command = ask->command;
-    if (ask->request.size > PREPARE_ABOVE && !is_prepared(shard, session, ask)) return CORE_LATER;
+    const struct command *command = call->command;
+    if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call)) return CORE_LATER;
     if ((command->flags & CMD_WRITE) != 0 && shard_is_full(shard)) return CORE_LATER;
     const uint64_t end = session_end(session);
     const uint64_t batch = shard->batches.open->number;
     const uint32_t effect_count = shard->batches.open->effect_count;
-    if (!shard_evaluate(shard, session, command, ask->args, ask->count))
+    if (!shard_evaluate(shard, session, command, call->args, call->count))
         return done_if(session->head.blocked != NULL && relay_answer_marks(session->head.blocked));
     if (session->push != NULL) tracking_wrote(shard->core, session, batch, effect_count);
     if (session->head.blocked != NULL) relay_add_receipt(session->head.blocked, end);
@@ -265,8 +267,8 @@ static enum core_result run_leading(struct shard *shard, struct session *session
     return CORE_DONE;
 }
 
-/* A request of another node that we cannot carry out: it goes back, and so does everything behind it. */
-static COLD enum core_result send_back(struct session *proxy)
+/* Returns a forwarded request that this node cannot execute to its origin, along with all later requests. */
+static COLD enum core_result return_to_origin(struct session *proxy)
 {
     proxy->moved = true;
     session_add_wait(proxy, (struct session_wait){.moved = true});
@@ -275,25 +277,25 @@ static COLD enum core_result send_back(struct session *proxy)
 
 static enum core_result result_of(struct session *session, enum blocking_step step)
 {
-    return step == BLOCKING_RETURNS ? send_back(session) : done_if(step == BLOCKING_DONE);
+    return step == BLOCKING_RETURNS ? return_to_origin(session) : done_if(step == BLOCKING_DONE);
 }
 
-static enum core_result carry_out(struct core *core, struct session *session, const struct ask *ask)
+static enum core_result execute(struct core *core, struct session *session, const struct call *call)
 {
     struct shard *shard = group_of(core);
-    const enum where where = where_of(core, shard, session, ask);
-    /* What runs here waits for what is still elsewhere. */
+    const enum where where = where_of(core, shard, session, call);
+    /* Local execution waits for forwarded commands. */
     if (where <= WHERE_INDEXED && session->forward_count > 0) return CORE_LATER;
     switch (where) {
-    case WHERE_LOCAL: return run_local(shard, session, ask);
+    case WHERE_LOCAL: return run_local(shard, session, call);
     case WHERE_SLICES:
-        return done_if(query_run(shard, session, ask->command, ask->args, ask->count));
-    case WHERE_LEADER: return run_leading(shard, session, ask);
-    case WHERE_APPLIED: return run_applied(shard, session, ask, false);
-    case WHERE_INDEXED: return run_applied(shard, session, ask, true);
-    case WHERE_FORWARDED: return go_away(core, session, ask, false);
-    case WHERE_ELSEWHERE: return go_away(core, session, ask, true);
-    case WHERE_RETURNED: return send_back(session);
+        return done_if(query_run(shard, session, call->command, call->args, call->count));
+    case WHERE_LEADER: return run_on_leader(shard, session, call);
+    case WHERE_APPLIED: return run_applied(shard, session, call, false);
+    case WHERE_INDEXED: return run_applied(shard, session, call, true);
+    case WHERE_FORWARDED: return forward_or_redirect(core, session, call, false);
+    case WHERE_ELSEWHERE: return forward_or_redirect(core, session, call, true);
+    case WHERE_RETURNED: return return_to_origin(session);
     case WHERE_PARKED: break;
     }
     return park(core, session);
@@ -301,7 +303,7 @@ static enum core_result carry_out(struct core *core, struct session *session, co
 
 /* ---- transactions --------------------------------------------------------------------------------------- */
 
-/* Commands that a transaction of the client concerns: all while one is open, and EXEC and WATCH. */
+/* Returns true for EXEC and WATCH, and for every command while a transaction is open. */
 static bool is_for_transaction(const struct session *session, const struct command *command)
 {
     if (session_is_proxy(session)) return false;
@@ -309,30 +311,30 @@ static bool is_for_transaction(const struct session *session, const struct comma
            command->kind == COMMAND_WATCH;
 }
 
-static enum core_result queue(struct core *core, struct session *session, const struct ask *ask)
+static enum core_result queue(struct core *core, struct session *session, const struct call *call)
 {
     char text[REFUSAL_SIZE_MAX];
-    const struct command *command = ask->command;
+    const struct command *command = call->command;
     const bool is_local = (command->flags & CMD_LOCAL) != 0;
-    /* It will run where EXEC does. What is wrong with that is said at once. */
-    const struct ask exec = {.command = command_find(slice_text(TXN_EXEC_WRITE))};
+    /* The command will run where EXEC does, so report routing errors for EXEC now. */
+    const struct call exec = {.command = command_find(slice_text(TXN_EXEC_WRITE))};
     const enum where where = where_of(core, group_of(core), session, &exec);
     if (!is_local && where == WHERE_ELSEWHERE) {
         txn_break(session);
-        core_reply_elsewhere(core, session, command, ask->args, ask->count, leader_peer(core));
+        core_reply_elsewhere(core, session, command, call->args, call->count, leader_peer(core));
         return CORE_DONE;
     }
     if ((command->flags & CMD_ALONE) != 0) {
         (void)snprintf(text, sizeof text, "ERR '%s' is not allowed inside a transaction",
                        command->name);
-        return fail_all(session, text);
+        return fail_txn(session, text);
     }
     const char *refusal = NULL;
     if (!is_local && where == WHERE_LEADER) {
         refusal = shard_refusal(group_of(core), command->flags);
     }
-    if (refusal == NULL) refusal = txn_queue(core, session, command, ask->args, ask->count);
-    if (refusal != NULL) return fail_all(session, refusal);
+    if (refusal == NULL) refusal = txn_queue(core, session, command, call->args, call->count);
+    if (refusal != NULL) return fail_txn(session, refusal);
     resp_put_simple(&session->out, "QUEUED");
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
@@ -362,21 +364,21 @@ static enum core_result exec(struct core *core, struct session *session)
 }
 
 static NOINLINE enum core_result in_transaction(struct core *core, struct session *session,
-                                                const struct ask *ask)
+                                                const struct call *call)
 {
-    const struct command *command = ask->command;
-    /* Whether a key is watched, or a transaction open, is known once what came before is answered. */
+    const struct command *command = call->command;
+    /* The watch and transaction state is known only after earlier commands are answered. */
     if (session->forward_count > 0) return CORE_LATER;
     if (command->kind == COMMAND_EXEC) return exec(core, session);
     if (command->kind == COMMAND_WATCH) {
-        const char *refusal = txn_watch_refusal(core, session, ask->args, ask->count);
-        return refusal != NULL ? fail(session, refusal) : carry_out(core, session, ask);
+        const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
+        return refusal != NULL ? fail(session, refusal) : execute(core, session, call);
     }
-    if ((command->flags & CMD_AT_ONCE) != 0) return run_local(group_of(core), session, ask);
-    return queue(core, session, ask);
+    if ((command->flags & CMD_AT_ONCE) != 0) return run_local(group_of(core), session, call);
+    return queue(core, session, call);
 }
 
-/* What follows a transaction with a SELECT waits to learn whether that took place. False: not known yet. */
+/* Commands after a transaction with a SELECT must wait for its outcome. Returns false while that is unknown. */
 static COLD bool settle_select(const struct shard *shard, struct session *session,
                                const struct command *command)
 {
@@ -391,60 +393,59 @@ static COLD bool settle_select(const struct shard *shard, struct session *sessio
 
 /* ---- any command ------------------------------------------------------------------------------------------ */
 
-/* A web page can make a browser send POST requests to this port, with commands in their body: nothing behind such a
- * request line, or behind a Host header, is read. */
+/* A web page can make a browser POST commands to this port. Nothing after such a request line or a Host header is
+ * read. */
 static bool is_http(struct slice name)
 {
     return slice_equal_fold(name, "post") || slice_equal_fold(name, "host:");
 }
 
-/* No such command, unless its name stands for an answer that is known already. */
-static COLD enum core_result refuse_unknown(struct core *core, struct session *session,
-                                            const struct ask *ask)
+/* Rejects an unknown command, unless its name is an internal placeholder. */
+static COLD enum core_result reject_unknown(struct core *core, struct session *session,
+                                            const struct call *call)
 {
-    const char *known = forward_known_answer(ask->args[0]);
+    const char *known = forward_known_answer(call->args[0]);
     if (known != NULL) return fail(session, known);
-    if (barrier_is_next(session, ask->args[0])) return done_if(barrier_run(core, session));
-    if (relay_is_recall(session, ask->args[0]))
+    if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
+    if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
     if (session->forward_count > 0) return CORE_LATER;
-    if (is_http(ask->args[0])) {
+    if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
         session->closing = true;
         return fail(session, "ERR this port serves the Redis protocol, not HTTP");
     }
     txn_break(session);
-    core_unknown_command(session, ask->args, ask->count);
+    core_unknown_command(session, call->args, call->count);
     return CORE_DONE;
 }
 
-/* Too few arguments, or too many. */
-static COLD enum core_result refuse_count(struct core *core, struct session *session,
+static COLD enum core_result reject_arity(struct core *core, struct session *session,
                                           const struct command *command)
 {
     char text[REFUSAL_SIZE_MAX];
     const bool is_exec = command->kind == COMMAND_EXEC;
     (void)snprintf(text, sizeof text, "%s wrong number of arguments for '%s' command",
                    is_exec ? "EXECABORT Transaction discarded because of:" : "ERR", command->name);
-    const enum core_result result = fail_all(session, text);
+    const enum core_result result = fail_txn(session, text);
     if (is_exec && result == CORE_DONE) txn_drop(core, session);
     return result;
 }
 
-/* Its user may not, as far as this node knows. */
-static COLD enum core_result deny(struct core *core, struct session *session, const struct ask *ask,
-                                  struct access_verdict verdict)
+/* Rejects a command that the locally known ACL rules deny. */
+static COLD enum core_result deny(struct core *core, struct session *session,
+                                  const struct call *call, struct access_verdict verdict)
 {
     char text[ACCESS_TEXT_SIZE];
     const bool is_behind = users_are_behind(&core->users);
-    const bool is_half_told = query_has_begun(session);
+    const bool is_partly_sent = query_has_begun(session);
     query_drop(session);
-    if (is_half_told) {
+    if (is_partly_sent) {
         access_dismiss(core, session);
         return CORE_DONE;
     }
     if (session_is_proxy(session)) {
-        if (!shard_ready(group_of(core))) return send_back(session);
+        if (!shard_ready(group_of(core))) return return_to_origin(session);
         /* A follower may apply an entry before the leader does. */
         if (group_of(core)->batches.retired_number < group_of(core)->own_number) return CORE_LATER;
     } else if (session->forward_count > 0 || ((session->user != NULL || session->login->is_chosen ||
@@ -452,76 +453,80 @@ static COLD enum core_result deny(struct core *core, struct session *session, co
                                               !access_catch_up(core, session))) {
         return CORE_LATER;
     }
-    if (ask->command->kind == COMMAND_EXEC) txn_drop(core, session);
-    return fail_all(session, access_refuse(core, session, verdict,
+    if (call->command->kind == COMMAND_EXEC) txn_drop(core, session);
+    return fail_txn(session, access_refuse(core, session, verdict,
                                            txn_is_open(session) ? "multi" : "toplevel", text));
 }
 
-static enum core_result dispatch(struct core *core, struct session *session, const struct ask *ask)
+static enum core_result dispatch(struct core *core, struct session *session,
+                                 const struct call *call)
 {
     char text[REFUSAL_SIZE_MAX];
-    const struct command *command = ask->command;
-    const struct subcommand *part = NULL;
-    if (session_is_proxy(session) && session->moved) return send_back(session);
+    const struct command *command = call->command;
+    const struct subcommand *subcommand = NULL;
+    if (session_is_proxy(session) && session->moved) return return_to_origin(session);
     if (session->head.blocked != NULL) {
         const enum blocking_step step = relay_resume(session->head.blocked);
         if (step != BLOCKING_RUNS) return result_of(session, step);
     }
-    if (command == NULL) return refuse_unknown(core, session, ask);
+    if (command == NULL) return reject_unknown(core, session, call);
     if (session->exec_selects && !settle_select(group_of(core), session, command))
         return CORE_LATER;
-    if (!command_arity_fits(command, ask->count)) return refuse_count(core, session, command);
+    if (!command_arity_fits(command, call->count)) return reject_arity(core, session, command);
     if (command->name[0] != '\r') {
         session->last_command = command->name;
         session->last_part = NULL;
     }
     if ((command->flags & CMD_SUBCOMMANDS) != 0) {
-        const char *unfit = subcommand_refusal(command, ask->args, ask->count, text, sizeof text);
-        if (unfit != NULL) return fail_all(session, unfit);
-        if (ask->count > 1) part = subcommand_find(command, ask->args[1]);
-        if (part != NULL) session->last_part = part->name;
+        const char *error = subcommand_refusal(command, call->args, call->count, text, sizeof text);
+        if (error != NULL) return fail_txn(session, error);
+        if (call->count > 1) subcommand = subcommand_find(command, call->args[1]);
+        if (subcommand != NULL) session->last_part = subcommand->name;
     }
     if (!session->is_unrestricted) {
         uint64_t steps = 0;
         const struct access_verdict verdict = access_check(&core->catalog, session->user, command,
-                                                           ask->args, ask->count, &steps);
+                                                           call->args, call->count, &steps);
         budget_charge(&core->shard.budget, steps / BUDGET_STEPS_PER_COMMAND);
-        if (verdict.reason != DENIAL_NONE) return deny(core, session, ask, verdict);
+        if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }
-    if (core->pause.until_ms != 0 && cmd_pause_holds(core, session, command, ask->args, ask->count))
+    if (core->pause.until_ms != 0 &&
+        cmd_pause_holds(core, session, command, call->args, call->count))
         return CORE_LATER;
     if (session->push != NULL) {
         const char *refusal = push_refusal(session, command, text);
         if (refusal != NULL) return fail(session, refusal);
         if (session->push->tracker != NULL) {
-            const bool is_away = where_of(core, group_of(core), session, ask) == WHERE_FORWARDED;
-            cmd_tracking_note(core, session, command, ask->args, ask->count, is_away);
+            const bool is_forwarded = where_of(core, group_of(core), session, call) ==
+                                      WHERE_FORWARDED;
+            cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded);
         }
     }
     if (session->debugs && command->kind == COMMAND_SCRIPT)
-        return fail_all(session, CMD_SCRIPT_DEBUGGER_TEXT);
-    if (is_for_transaction(session, command)) return in_transaction(core, session, ask);
-    if (part == NULL || (part->flags & SUBCOMMAND_LOCAL) == 0) return carry_out(core, session, ask);
-    return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, ask);
+        return fail_txn(session, CMD_SCRIPT_DEBUGGER_TEXT);
+    if (is_for_transaction(session, command)) return in_transaction(core, session, call);
+    if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
+        return execute(core, session, call);
+    return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, call);
 }
 
-/* It is over, and its reply begins at @end. */
-static NOINLINE void note_audited(struct core *core, struct session *session, const struct ask *ask,
-                                  uint64_t end, enum core_result result)
+/* Writes the audit record of a finished command whose reply starts at @end. */
+static NOINLINE void note_audited(struct core *core, struct session *session,
+                                  const struct call *call, uint64_t end, enum core_result result)
 {
     const uint64_t size = session_end(session) - end;
     const struct slice reply = size > 0
                                    ? slice_of(session->out.data + (end - session->out_base), size)
                                    : slice_text("");
     if (result == CORE_DONE && !session->moved)
-        audited_note(core, session, ask->args, ask->count, reply);
-    audited_wipe(ask->args, ask->count);
+        audited_note(core, session, call->args, call->count, reply);
+    audited_wipe(call->args, call->count);
 }
 
-/* Carries out a command, and notes that and how long it took. */
-static FLATTEN NOINLINE enum core_result run_noted(struct core *core, struct session *session,
-                                                   const struct slice *args, uint32_t count,
-                                                   struct slice request)
+/* Executes a command and records its statistics and latency. */
+static FLATTEN NOINLINE enum core_result run_with_stats(struct core *core, struct session *session,
+                                                        const struct slice *args, uint32_t count,
+                                                        struct slice request)
 {
     struct commandstats *commandstats = &core->commandstats;
     const struct command *command = command_find_again(args[0], session->guess);
@@ -530,34 +535,34 @@ static FLATTEN NOINLINE enum core_result run_noted(struct core *core, struct ses
         count -= RELAY_WRAP_COUNT;
         command = command_find_again(args[0], session->guess);
     }
-    const struct ask ask = {.command = command, .args = args, .count = count, .request = request};
+    const struct call call = {.command = command, .args = args, .count = count, .request = request};
     const uint64_t end = session_end(session);
-    struct commandstats_row *row = commandstats_row(commandstats, ask.command);
-    session->guess = ask.command;
+    struct commandstats_row *row = commandstats_row(commandstats, call.command);
+    session->guess = call.command;
     const bool is_timed = commandstats_begin(commandstats, row, session, count, request.size);
     const uint64_t begun_ns = is_timed ? commandstats_now(core) : 0;
-    const enum core_result result = dispatch(core, session, &ask);
+    const enum core_result result = dispatch(core, session, &call);
     if (core->monitors != NULL && result != CORE_EXEC)
         cmd_monitor_note(core, session, command, args, count, result == CORE_DONE);
     if (!is_timed && commandstats->seen == COMMANDSTATS_RAN &&
-        (ask.command->flags & CMD_AUDITED) == 0) {
+        (call.command->flags & CMD_AUDITED) == 0) {
         row->calls++;
         return result;
     }
-    const struct commandstats_call call = {.command = ask.command,
-                                           .args = args,
-                                           .count = count,
-                                           .size = request.size,
-                                           .end = end,
-                                           .begun_ns = begun_ns,
-                                           .is_done = result == CORE_DONE};
-    commandstats_end(core, session, &call);
-    if (result != CORE_LATER && ask.command != NULL && (ask.command->flags & CMD_AUDITED) != 0)
-        note_audited(core, session, &ask, end, result);
+    const struct commandstats_call stats = {.command = call.command,
+                                            .args = args,
+                                            .count = count,
+                                            .size = request.size,
+                                            .end = end,
+                                            .begun_ns = begun_ns,
+                                            .is_done = result == CORE_DONE};
+    commandstats_end(core, session, &stats);
+    if (result != CORE_LATER && call.command != NULL && (call.command->flags & CMD_AUDITED) != 0)
+        note_audited(core, session, &call, end, result);
     return result;
 }
 
-/* What was replied since is for nobody: CLIENT REPLY. */
+/* Discards the replies added since the given positions, for CLIENT REPLY. */
 static void drop_replies(struct session *session, uint64_t end, uint32_t waits, uint32_t forwards)
 {
     session_drop_replies(session, end, waits);
@@ -579,8 +584,8 @@ static NOINLINE enum core_result run_muted(struct core *core, struct session *se
     const uint32_t forwards = session->forward_count;
     const bool skips = session->mute == SESSION_SKIPS_NEXT;
     if (skips) session->mute = SESSION_SKIPS_THIS;
-    const enum core_result result = run_noted(core, session, args, count, request);
-    if (session->mute == SESSION_REPLIES) return result; /* CLIENT REPLY ON says so itself. */
+    const enum core_result result = run_with_stats(core, session, args, count, request);
+    if (session->mute == SESSION_REPLIES) return result; /* CLIENT REPLY ON gets its reply. */
     if (!has_flag(args[0], CMD_MESSAGES)) drop_replies(session, end, waits, forwards);
     if (skips && session->mute == SESSION_SKIPS_THIS) {
         session->mute = result == CORE_DONE ? SESSION_REPLIES : SESSION_SKIPS_NEXT;
@@ -594,7 +599,7 @@ enum core_result core_run(struct core *core, struct session *session, const stru
     if (push_held_size(session->push) > 0 && has_flag(args[0], CMD_SETTLES))
         push_settle(core, session);
     if (session->mute != SESSION_REPLIES) return run_muted(core, session, args, count, request);
-    return run_noted(core, session, args, count, request);
+    return run_with_stats(core, session, args, count, request);
 }
 
 COLD void core_refuse_big(struct core *core, struct session *session)

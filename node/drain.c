@@ -42,7 +42,8 @@ bool drain_expects_requests(const struct core *core)
 void drain_idle(struct core *core)
 {
     LIST_EACH(struct session, session, &core->sessions, all) {
-        if (session->login->held_reply.size > 0) { /* Its barrier would never be executed. */
+        if (session->login->held_reply.size >
+            0) { /* The reply's barrier would never be executed. */
             barrier_release(session);
             sessions_mark_dirty(core, session);
             core->more = true;

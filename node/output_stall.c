@@ -8,21 +8,21 @@
 #include "node/core_inner.h"
 #include "storage/base/check.h"
 
-#define ROOM_FACTOR 8u            /* by which the room of a client grows */
-#define STALL_MS 20u              /* without taking anything until it does */
-#define GIVE_UP_MS 10000u         /* until a client is closed that cannot be given more, */
-#define GIVE_UP_WAITING_MS 30000u /* and one that waits for the room of others */
+#define GROWTH_FACTOR 8u       /* growth factor of a client's allowance */
+#define STALL_MS 20u           /* time without reading before the allowance grows */
+#define TIMEOUT_MS 10000u      /* timeout of a client whose allowance is at the maximum */
+#define WAIT_TIMEOUT_MS 30000u /* timeout of a client that waits for a larger allowance */
 
-/* Its commands wait until it takes something, and so do those that it still writes. Queries pause at half of the room
- * and a leader lags behind by as much at most. */
-static bool is_stuck(const struct core *core, const struct session *session)
+/* Returns true if the client's commands are paused until it reads. Half of the allowance counts as full: queries
+ * pause there, and a leader lags by at most that much. */
+static bool is_stalled(const struct core *core, const struct session *session)
 {
     return session->paused && !list_empty(&session->unread.all) &&
            2 * (session_end(session) - session->sent) >= session->unread.room &&
            core->now_ms - session->unread.taken_ms >= STALL_MS;
 }
 
-static void close_stuck(struct core *core, struct session *session)
+static void close_stalled(struct core *core, struct session *session)
 {
     core->stats.output_limit_closed++;
     logger_write(core, CONFIG_WARN, "client_closed",
@@ -44,13 +44,13 @@ void output_stall_close_over(struct core *core)
     }
 }
 
-/* All get room step by step, and leave enough for one to get all that it may need: with a part each, they could wait
- * for each other for ever. False: there is none now. */
-static bool give_room(struct core *core, struct unread *unread, bool is_first)
+/* Allowances grow in steps and leave enough for one client to get the maximum. If each held only a part, clients
+ * could deadlock. Returns false if no space is available now. */
+static bool grow_allowance(struct core *core, struct unread *unread, bool is_first)
 {
     struct output_limits *output_limits = &core->output_limits;
     const uint64_t room_max = core->config->output_limit_size;
-    const uint64_t wanted = ROOM_FACTOR * unread->room;
+    const uint64_t wanted = GROWTH_FACTOR * unread->room;
     const uint64_t room = wanted < room_max ? wanted : room_max;
     const uint64_t promised = (uint64_t)output_limits->count * OUTPUT_PAUSE_SIZE +
                               output_limits->reserved;
@@ -72,18 +72,18 @@ void output_stall_tick(struct core *core, struct session *session, bool *first)
 {
     struct unread *unread = &session->unread;
     const uint64_t room_max = core->config->output_limit_size;
-    if (!is_stuck(core, session)) return;
-    const uint64_t stuck_ms = core->now_ms - unread->taken_ms;
+    if (!is_stalled(core, session)) return;
+    const uint64_t stalled_ms = core->now_ms - unread->taken_ms;
     if (unread->room >= room_max) {
-        if (stuck_ms >= GIVE_UP_MS) close_stuck(core, session);
+        if (stalled_ms >= TIMEOUT_MS) close_stalled(core, session);
         return;
     }
-    if (give_room(core, unread, *first)) {
+    if (grow_allowance(core, unread, *first)) {
         forward_credit(core, session);
         sessions_mark_ready(core, session);
         core->more = true;
-    } else if (stuck_ms >= GIVE_UP_WAITING_MS) {
-        close_stuck(core, session);
+    } else if (stalled_ms >= WAIT_TIMEOUT_MS) {
+        close_stalled(core, session);
         return;
     }
     *first = false;
@@ -95,12 +95,12 @@ void output_stall_turn(struct core *core)
     struct output_limits *output_limits = &core->output_limits;
     const bool is_wanted = output_limits->wanted_ms == core->now_ms;
     const bool is_over = output_limit_all(core) > output_limit_max(core);
-    const uint64_t most = is_over ? output_limit_max(core) : output_limits->wanted_size;
+    const uint64_t limit = is_over ? output_limit_max(core) : output_limits->wanted_size;
     if (!is_over && !is_wanted) return;
-    const uint64_t share = most / output_limits->count;
+    const uint64_t share = limit / output_limits->count;
     LIST_EACH(struct session, session, &output_limits->clients, unread.all) {
-        if (output_limit_all(core) <= most) return;
-        if (!is_over && core->now_ms - session->unread.taken_ms < GIVE_UP_MS) return;
+        if (output_limit_all(core) <= limit) return;
+        if (!is_over && core->now_ms - session->unread.taken_ms < TIMEOUT_MS) return;
         const uint64_t size = session_end(session) - session->sent + push_held_size(session->push);
         if (size <= share) continue;
         core->stats.max_output_closed++;

@@ -12,10 +12,11 @@ struct chain_link {
     struct element_id id;
     bool is_metadata;
     uint32_t offset;
-    uint32_t before; /* 0: none */
+    uint32_t previous; /* 0: none */
 };
 
-/* False: @effect is in no chain. Scores and expiries are known without the sections that sort by them. */
+/* Returns false if @effect is in no chain. The index sections for scores and expiries are redundant and are
+ * skipped. */
 static bool read_link(const struct effect *effect, struct chain_link *link)
 {
     const struct slice key = effect->key;
@@ -33,9 +34,9 @@ static bool read_link(const struct effect *effect, struct chain_link *link)
     return section == ELEMENT_NAME || section == ELEMENT_POSITION || section == ELEMENT_ENTRY;
 }
 
-/* Where the hash table @newest, which is never full, has the newest link with @id, or is to have it. */
-static uint32_t *place_of(uint32_t *newest, uint32_t size, const struct chain_link *links,
-                          const struct element_id *id)
+/* Returns the slot for @id in the hash table @newest, which holds the newest link of each id and is never full. */
+static uint32_t *find_slot(uint32_t *newest, uint32_t size, const struct chain_link *links,
+                           const struct element_id *id)
 {
     uint32_t at = (uint32_t)hash64_seeded(id->bytes, sizeof id->bytes, 0) % size;
     while (newest[at] != 0 && !element_id_equal(&links[newest[at]].id, id)) at = (at + 1) % size;
@@ -46,7 +47,7 @@ static enum err link_all(struct effect_walk *walk, struct chain_link *links)
 {
     const uint32_t size = 2 * walk->count + 1;
     uint32_t *newest = mem_zero(size * sizeof *newest);
-    uint32_t first = 1; /* of the command */
+    uint32_t first = 1; /* first link of the current command */
     struct effect effect;
     enum err err = OK;
     while ((err = effect_walk_next(walk, &effect)) == OK) {
@@ -55,9 +56,9 @@ static enum err link_all(struct effect_walk *walk, struct chain_link *links)
         *link = (struct chain_link){.offset = walk->offset};
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) first = number;
         if (!read_link(&effect, link)) continue;
-        uint32_t *place = place_of(newest, size, links, &link->id);
-        if (*place >= first && !links[*place].is_metadata) link->before = *place;
-        *place = number;
+        uint32_t *slot = find_slot(newest, size, links, &link->id);
+        if (*slot >= first && !links[*slot].is_metadata) link->previous = *slot;
+        *slot = number;
     }
     mem_free(newest);
     return err == ERR_NOT_FOUND ? OK : err;
@@ -68,7 +69,8 @@ static enum err fill(struct chains_entry *entry, struct slice payload, int64_t *
     struct effect_walk walk;
     effect_walk_open(&walk, payload);
     if (walk.count > BATCH_EFFECTS_MAX) return ERR_CORRUPT;
-    /* With nothing left, readers that push each other's entries out would tell one row for each filling. */
+    /* Leave half of the budget. Otherwise readers that evict each other's entries would send only one row per cache
+     * fill. */
     const int64_t units = walk.count / BUDGET_LINKS_PER_QUERY_UNIT;
     *budget -= units < *budget / 2 ? units : *budget / 2;
     mem_free(entry->links);
@@ -76,7 +78,7 @@ static enum err fill(struct chains_entry *entry, struct slice payload, int64_t *
     return link_all(&walk, entry->links);
 }
 
-/* The one that has @index, or else was not used for longest. */
+/* Returns the cache entry for @index, or else the least recently used one. */
 static struct chains_entry *entry_for(struct chains *chains, uint64_t index)
 {
     struct chains_entry *found = &chains->entries[0];
@@ -97,8 +99,8 @@ enum err chains_find(struct chains *chains, struct slice payload, uint64_t revis
     entry->index = err == OK ? index : 0;
     if (err != OK) return err;
     const struct chain_link *link = &entry->links[revision - revision_of(index, 0) + 1];
-    while (link->before != 0) {
-        link = &entry->links[link->before];
+    while (link->previous != 0) {
+        link = &entry->links[link->previous];
         buf_u32(offsets, link->offset);
     }
     return OK;

@@ -8,12 +8,12 @@
 #include "storage/base/check.h"
 #include "storage/moment.h"
 
-STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a byte is position enough");
+STATIC_CHECK(METADATA_EMBEDDED_COUNT_MAX <= UINT8_MAX, "a position fits in one byte");
 
 void contents_put_head(const struct contents *to, uint64_t revision, int64_t ttl_ms)
 {
     resp_put_array(to->out, 5);
-    resp_put_null(to->out, to->protocol); /* No program may take it for an empty string. */
+    resp_put_null(to->out, to->protocol); /* Clients must not mistake it for an empty string. */
     resp_put_int(to->out, (int64_t)revision);
     resp_put_int(to->out, ttl_ms);
     resp_put_text(to->out, type_table[to->type].name);
@@ -33,12 +33,12 @@ static void put_position(struct buf *out, struct slice position)
 
 static uint64_t header_size(uint64_t number)
 {
-    uint64_t size = 4; /* the sign, a digit, CR and LF */
+    uint64_t size = 4; /* the type byte, a digit, CR and LF */
     for (; number >= 10; number /= 10) size++;
     return size;
 }
 
-/* The strings that are whole: the effect's checksum has vouched for all. */
+/* Writes the complete strings in @value. The effect's checksum has already been verified. */
 static void put_fields(struct buf *out, struct slice value)
 {
     struct slice string;
@@ -70,7 +70,7 @@ void contents_put_element(const struct contents *to, const struct element *eleme
     } else if (to->type == KEY_STREAM) {
         put_fields(to->out, element->value);
     } else if (type_table[to->type].has_score) {
-        /* Text in any protocol, and one zero: the keys that give the order have no other. */
+        /* Scores are text in both protocols. -0 becomes 0, because the score index has only one zero. */
         score_reply(to->out, element->score == 0 ? 0 : element->score, 2);
     } else {
         resp_put_bulk(to->out, element->value);
@@ -109,7 +109,7 @@ void contents_put_row(struct buf *out, const struct keydir_info *info,
 {
     resp_put_array(out, 5);
     resp_put_bulk(out, info->key);
-    resp_put_text(out, ""); /* Programs that know only strings go on to the next row. */
+    resp_put_text(out, ""); /* Clients that know only strings continue with the next row. */
     resp_put_int(out, (int64_t)info->revision);
     resp_put_text(out, type_table[info->type].name);
     resp_put_int(out, (int64_t)metadata->count);

@@ -15,7 +15,7 @@ void feeds_init(struct feeds *feeds)
     for (uint32_t i = 0; i < FEED_MARKS; i++) list_init(&feeds->marks[i]);
 }
 
-/* ---- life ------------------------------------------------------------------------------------------------- */
+/* ---- lifecycle -------------------------------------------------------------------------------------------- */
 
 uint64_t feed_oldest(const struct core *core, uint32_t database)
 {
@@ -25,15 +25,15 @@ uint64_t feed_oldest(const struct core *core, uint32_t database)
     return kept > swapped ? kept : swapped;
 }
 
-/* Up to where all that is for it was told. */
-static uint64_t told_of(const struct feeds *feeds, const struct feed *feed)
+/* Returns the revision up to which all of the feed's events have been sent. */
+static uint64_t sent_revision(const struct feeds *feeds, const struct feed *feed)
 {
     const bool is_passed = feed->state == FEED_RESTS && feed->told < feeds->seen;
     return is_passed ? feeds->seen : feed->told;
 }
 
-/* What was applied is of no interest, or others look at it. */
-static void look_from_now(struct core *core)
+/* Moves the shared scan past the applied entries: no feed needs them, or the feeds read them on their own. */
+static void scan_from_now(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
     const uint64_t applied = store_applied_index(core->shard.store);
@@ -43,14 +43,14 @@ static void look_from_now(struct core *core)
     feeds->seen = store_newest_revision(core->shard.store);
 }
 
-/* The entry with the first change behind @revision. The first entry of all has number 1. */
-static uint64_t entry_behind(uint64_t revision)
+/* Returns the index of the entry with the first change after @revision. Log indexes start at 1. */
+static uint64_t entry_after(uint64_t revision)
 {
     const uint64_t index = revision_index(revision + 1);
     return index > 0 ? index : 1;
 }
 
-static void enter(struct feeds *feeds, struct feed *feed, enum feed_state state)
+static void set_state(struct feeds *feeds, struct feed *feed, enum feed_state state)
 {
     list_remove(&feed->busy);
     feed->state = state;
@@ -67,7 +67,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     list_init(&feed->busy);
     list_init(&feed->own);
     list_init(&feed->mark);
-    if (feeds->count == 0) look_from_now(core);
+    if (feeds->count == 0) scan_from_now(core);
     feed->push = push;
     feed->id = ++push->last_watch;
     feed->database = want->database;
@@ -85,10 +85,10 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     feed->told = want->revision;
     feed->until = want->revision;
     if (want->revision < feeds->seen) {
-        /* Also what is looked at just now was not looked at for it. */
+        /* The entry that is being scanned has not been matched against this feed either. */
         feed->until = revision_of(revision_index(feeds->seen), BATCH_EFFECTS_MAX);
-        feed->next = entry_behind(want->revision);
-        enter(feeds, feed, FEED_BEHIND);
+        feed->next = entry_after(want->revision);
+        set_state(feeds, feed, FEED_BEHIND);
         core->more = true;
     }
     list_append(&feeds->all, &feed->all);
@@ -136,7 +136,7 @@ void feed_drop_all(struct core *core, struct push *push)
     LIST_EACH(struct feed, feed, &push->watches, own) feed_free(core, feed);
 }
 
-/* ---- turns --------------------------------------------------------------------------------------------------- */
+/* ---- scheduling ---------------------------------------------------------------------------------------------- */
 
 static void advance(struct core *core, struct feed *feed, int64_t *budget)
 {
@@ -146,28 +146,28 @@ static void advance(struct core *core, struct feed *feed, int64_t *budget)
         feed_free(core, feed);
         return;
     }
-    enter(feeds, feed, outcome == OUTCOME_IDLE ? FEED_RESTS : FEED_BEHIND);
+    set_state(feeds, feed, outcome == OUTCOME_IDLE ? FEED_RESTS : FEED_BEHIND);
     if (outcome != OUTCOME_MORE) return;
     core->more = true;
     if (!feed->is_maker) return;
-    /* What is half made is finished first, in the next turn. */
+    /* A partly built message is finished first in the next iteration. */
     list_remove(&feed->busy);
     list_append(feeds->busy.next, &feed->busy);
 }
 
-/* ---- who is concerned ---------------------------------------------------------------------------------------- */
+/* ---- matching ------------------------------------------------------------------------------------------------ */
 
-/* The effect that is looked at, @revision, is for @feed. */
-static void concern(struct feeds *feeds, struct feed *feed, uint64_t revision)
+/* Records that the effect at @revision matches @feed. */
+static void match_feed(struct feeds *feeds, struct feed *feed, uint64_t revision)
 {
-    if (revision <= feed->told) return; /* It begins behind it. */
+    if (revision <= feed->told) return; /* The feed starts after this effect. */
     if (feed->state == FEED_BEHIND) {
-        /* It may get there before the whole command was looked at. */
+        /* The feed may catch up before the whole command has been scanned. */
         feed->until = revision_of(revision_index(revision), BATCH_EFFECTS_MAX);
         return;
     }
     if (feed->state == FEED_RESTS) {
-        enter(feeds, feed, FEED_CONCERNED);
+        set_state(feeds, feed, FEED_CONCERNED);
         feed->told = revision - 1;
         feed->next = feeds->next;
         feed->position = feeds->position;
@@ -176,39 +176,39 @@ static void concern(struct feeds *feeds, struct feed *feed, uint64_t revision)
     feed->until = revision;
 }
 
-/* A flush, or a new table of the databases' names, which may end feeds. */
-static void concern_databases(struct core *core, const struct effect *effect, uint64_t revision)
+/* Matches a flush, or a change of the database mapping (SWAPDB), which may end feeds. */
+static void match_databases(struct core *core, const struct effect *effect, uint64_t revision)
 {
     LIST_EACH(struct feed, feed, &core->feeds.all, all) {
-        const bool is_for_it = effect->kind == EFFECT_FLUSH
-                                   ? space_database(effect->space) == feed->database
-                                   : store_swap_revision(core->shard.store, feed->database) >=
-                                         revision;
-        if (is_for_it) concern(&core->feeds, feed, revision);
+        const bool is_match = effect->kind == EFFECT_FLUSH
+                                  ? space_database(effect->space) == feed->database
+                                  : store_swap_revision(core->shard.store, feed->database) >=
+                                        revision;
+        if (is_match) match_feed(&core->feeds, feed, revision);
     }
 }
 
-/* How many feeds were looked at for it. */
-static uint32_t concern_all(struct core *core, const struct effect *effect, uint64_t revision)
+/* Returns the number of feeds examined. */
+static uint32_t match_effect(struct core *core, const struct effect *effect, uint64_t revision)
 {
     struct feeds *feeds = &core->feeds;
     uint32_t count = 0;
     if (effect->kind == EFFECT_FLUSH ||
         (effect_is_internal(effect) && slice_equal(effect->key, reserved_databases()))) {
-        concern_databases(core, effect, revision);
+        match_databases(core, effect, revision);
         return feeds->count;
     }
     if (!feed_is_public(effect)) return 0;
     struct span *span = spans_first(&feeds->spans[space_database(effect->space)], effect->key);
     for (; span != NULL; span = spans_next(span, effect->key), count++) {
-        concern(feeds, LIST_ITEM(span, struct feed, span), revision);
+        match_feed(feeds, LIST_ITEM(span, struct feed, span), revision);
     }
     return count;
 }
 
-/* Goes on in the entry @record, up to the end of a command that concerns somebody. OK: the entry is done. ERR_MORE: it
- * is not. */
-static enum err look_at(struct core *core, const struct record *record, int64_t *budget)
+/* Continues scanning @record up to the end of a command that matches a feed. Returns OK at the end of the entry,
+ * and ERR_MORE before it. */
+static enum err scan_entry(struct core *core, const struct record *record, int64_t *budget)
 {
     struct feeds *feeds = &core->feeds;
     struct effect_walk walk;
@@ -224,13 +224,13 @@ static enum err look_at(struct core *core, const struct record *record, int64_t 
                           (effect.flags & EFFECT_FLAG_JOINED) == 0;
         if (feeds->is_whole || --*budget < 0) return ERR_MORE;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
-        *budget -= concern_all(core, &effect, revision) / BUDGET_FEEDS_PER_FEED_UNIT;
+        *budget -= match_effect(core, &effect, revision) / BUDGET_FEEDS_PER_FEED_UNIT;
         feeds->seen = revision;
     }
 }
 
-/* Those whom the last command concerns are told. False: some are left. */
-static bool tell_concerned(struct core *core, int64_t *budget)
+/* Runs the feeds that the last command matched. Returns false if some remain. */
+static bool notify_matched(struct core *core, int64_t *budget)
 {
     struct feeds *feeds = &core->feeds;
     while (!list_empty(&feeds->concerned) && *budget > 0) {
@@ -239,29 +239,29 @@ static bool tell_concerned(struct core *core, int64_t *budget)
     return list_empty(&feeds->concerned);
 }
 
-/* The log cannot be read here: each feed sees for itself what that means for it. */
-static void give_up_looking(struct core *core)
+/* Handles a log read error in the shared scan: each feed reads on its own and handles the error itself. */
+static void abort_scan(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
     LIST_EACH(struct feed, feed, &feeds->all, all) {
         if (feed->state == FEED_RESTS) {
-            feed->told = told_of(feeds, feed);
-            feed->next = entry_behind(feed->told);
+            feed->told = sent_revision(feeds, feed);
+            feed->next = entry_after(feed->told);
             feed->ordinal = 0;
         }
-        if (feed->state != FEED_BEHIND) enter(feeds, feed, FEED_BEHIND);
+        if (feed->state != FEED_BEHIND) set_state(feeds, feed, FEED_BEHIND);
         feed->until = store_newest_revision(core->shard.store);
     }
-    look_from_now(core);
+    scan_from_now(core);
 }
 
-/* Looks at what was applied, once for all feeds that are not behind. */
-static void look(struct core *core, int64_t *budget)
+/* Scans the applied entries once for all feeds that are caught up. */
+static void scan_log(struct core *core, int64_t *budget)
 {
     struct feeds *feeds = &core->feeds;
     struct store *store = core->shard.store;
     const uint64_t applied = store_applied_index(store);
-    while (!feeds->is_whole || tell_concerned(core, budget)) {
+    while (!feeds->is_whole || notify_matched(core, budget)) {
         struct record record;
         struct place place;
         feeds->is_whole = false;
@@ -270,10 +270,10 @@ static void look(struct core *core, int64_t *budget)
         enum err err = store_records_read(store, &feeds->records, feeds->next, applied, &record,
                                           &place);
         if (err == ERR_AGAIN) return;
-        if (err == OK && record.type == RECORD_COMMAND) err = look_at(core, &record, budget);
+        if (err == OK && record.type == RECORD_COMMAND) err = scan_entry(core, &record, budget);
         if (err == ERR_MORE) continue;
         if (err != OK) {
-            give_up_looking(core);
+            abort_scan(core);
             return;
         }
         --*budget;
@@ -285,15 +285,15 @@ static void look(struct core *core, int64_t *budget)
     core->more = true;
 }
 
-static NOINLINE void tell_feeds(struct core *core)
+static NOINLINE void run_feeds(struct core *core)
 {
     struct feeds *feeds = &core->feeds;
     int64_t budget = FEED_TURN_UNITS;
     uint32_t count = 0;
-    /* Neither those who are behind nor the others wait for each other. */
+    /* Split the budget, so that lagging and caught-up feeds do not starve each other. */
     const int64_t kept = list_empty(&feeds->busy) ? 0 : budget / 2;
     budget -= kept;
-    look(core, &budget);
+    scan_log(core, &budget);
     budget += kept;
     for (const struct list *at = feeds->busy.next; at != &feeds->busy; at = at->next) count++;
     for (; count > 0 && budget > 0; count--) {
@@ -305,9 +305,9 @@ static NOINLINE void tell_feeds(struct core *core)
 void feeds_turn(struct core *core)
 {
     if (core->feeds.count > 0) {
-        tell_feeds(core);
+        run_feeds(core);
     } else {
-        look_from_now(core);
+        scan_from_now(core);
     }
 }
 
@@ -319,7 +319,7 @@ void feeds_tick(struct core *core)
             if (age_ms < 1ull << i) break; /* The remaining feeds sent a message more recently. */
             if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
             struct buf *out = feed_message_begin(feed, 3, "kv.progress");
-            resp_put_int(out, (int64_t)told_of(&core->feeds, feed));
+            resp_put_int(out, (int64_t)sent_revision(&core->feeds, feed));
             feed_message_end(core, feed);
         }
     }

@@ -9,7 +9,7 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define GIVE_SIZE (128u * KIB) /* of what is held, in one turn for one client */
+#define FLUSH_SIZE (128u * KIB) /* bytes of queued messages sent per client and iteration */
 
 struct push *push_of(struct session *session)
 {
@@ -72,19 +72,20 @@ void push_release(struct core *core, struct push_text *text)
     mem_free(text);
 }
 
-/* A reply is leaving piece by piece, and nothing may come between them, or others wait already. */
+/* Returns true if a message must be queued: a reply is being streamed and must not be interrupted, or earlier
+ * messages are queued. */
 static bool is_busy(const struct push *push)
 {
     return push->session->head.query != NULL || push->held_count > 0;
 }
 
-static void count(struct core *core, const struct push *push)
+static void update_output_size(struct core *core, const struct push *push)
 {
     push->session->unread.beside = push->held_count * sizeof(struct push_text *);
     output_limit_count(core, push->session, 0);
 }
 
-static void hold(struct core *core, struct push *push, struct push_text *text)
+static void enqueue(struct core *core, struct push *push, struct push_text *text)
 {
     if (push->held_count == push->held_capacity) {
         push->held = mem_ring_grow(push->held, &push->held_capacity, &push->held_first,
@@ -98,27 +99,27 @@ static void hold(struct core *core, struct push *push, struct push_text *text)
     if ((push->is_over || push->session->head.query != NULL) && list_empty(&push->holding)) {
         list_append(&core->holding, &push->holding);
     }
-    count(core, push);
+    update_output_size(core, push);
 }
 
-/* A message stands in what leaves. */
+/* Call after a message was appended to the output buffer. */
 static void note_sent(struct core *core, struct session *session)
 {
     session_add_wait(session, (struct session_wait){0});
     sessions_mark_waiting(core, session);
     sessions_mark_dirty(core, session);
-    count(core, session->push);
+    update_output_size(core, session->push);
 }
 
-/* The first @size bytes of what is held, and one message in any case, leave. */
-static void give_held(struct core *core, struct push *push, uint64_t size)
+/* Moves queued messages to the output buffer until @size bytes are reached. */
+static void flush_held(struct core *core, struct push *push, uint64_t size)
 {
-    uint64_t given = 0;
+    uint64_t flushed = 0;
     if (push->held_count == 0) return;
-    while (push->held_count > 0 && given < size) {
+    while (push->held_count > 0 && flushed < size) {
         struct push_text *text = push->held[push->held_first];
         buf_append(&push->session->out, text->bytes, text->size);
-        given += text->size;
+        flushed += text->size;
         push->held_size -= text->size;
         push->held_first = (push->held_first + 1) & (push->held_capacity - 1);
         push->held_count--;
@@ -136,7 +137,7 @@ static void give_held(struct core *core, struct push *push, uint64_t size)
 void push_tell(struct core *core, struct push *push, struct push_text *text)
 {
     if (is_busy(push) || push->session->clogged) {
-        hold(core, push, text);
+        enqueue(core, push, text);
         return;
     }
     buf_append(&push->session->out, text->bytes, text->size);
@@ -156,7 +157,7 @@ void push_end(struct core *core, struct push *push)
     }
     struct push_text *text = push_make(core, buf_slice(&push->message));
     buf_close(&push->message);
-    hold(core, push, text);
+    enqueue(core, push, text);
     push_release(core, text);
 }
 
@@ -182,7 +183,7 @@ void push_resume(struct core *core, struct session *session)
 
 void push_settle(struct core *core, struct session *session)
 {
-    if (session->push != NULL) give_held(core, session->push, UINT64_MAX);
+    if (session->push != NULL) flush_held(core, session->push, UINT64_MAX);
 }
 
 void push_turn(struct core *core)
@@ -190,9 +191,9 @@ void push_turn(struct core *core)
     LIST_EACH(struct push, push, &core->holding, holding) {
         struct session *session = push->session;
         if (session->head.query != NULL) continue;
-        if (!session->clogged) give_held(core, push, GIVE_SIZE);
+        if (!session->clogged) flush_held(core, push, FLUSH_SIZE);
         if (session->clogged || push->held_count == 0) {
-            list_remove(&push->holding); /* push_resume() goes on. */
+            list_remove(&push->holding); /* push_resume() adds it again. */
         } else {
             core->more = true;
         }

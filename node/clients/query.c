@@ -13,14 +13,14 @@
 
 /* A query pauses at this much pending output, unless the client's allowance has grown. */
 #define OUT_PAUSE_SIZE (512u * KIB)
-#define LOOK_AHEAD_MAX 256u /* elements whose values are asked for at once */
+#define LOOK_AHEAD_MAX 256u /* values requested in one prefetch */
 #define RESTARTS_MAX 5u
 
 bool query_is_client_full(const struct session *session)
 {
     const uint64_t room = session->unread.room;
-    const uint64_t most = room > OUTPUT_PAUSE_SIZE ? room : OUT_PAUSE_SIZE;
-    return session_end(session) - session->sent >= most;
+    const uint64_t limit = room > OUTPUT_PAUSE_SIZE ? room : OUT_PAUSE_SIZE;
+    return session_end(session) - session->sent >= limit;
 }
 
 enum query_result query_error(struct eval *eval, const char *text)
@@ -32,7 +32,7 @@ enum query_result query_error(struct eval *eval, const char *text)
 enum query_result query_compacted(struct query *query, struct eval *eval)
 {
     uint64_t oldest = store_oldest_revision(eval->shard->store, query->database);
-    /* Its elements may have to be read as they were before that entry. */
+    /* The elements may have to be read at the revision before that entry. */
     if (query->has_subkeys) oldest = revision_of(revision_index(oldest), BATCH_EFFECTS_MAX);
     eval_errorf(eval,
                 "COMPACTED revision %" PRIu64 " is no longer retained: the oldest is %" PRIu64,
@@ -54,7 +54,7 @@ void query_close_pasts(struct query *query)
     query->staged = NULL;
 }
 
-static void end(struct query *query)
+static void query_free(struct query *query)
 {
     if (query == NULL) return;
     struct store *store = query->core->shard.store;
@@ -62,7 +62,7 @@ static void end(struct query *query)
     query_close_pasts(query);
     query_subkeys_close(&query->subkeys);
     change_close(&query->change);
-    /* What was asked of a store that was closed is gone with it. */
+    /* Closing a store has already cancelled its pending reads. */
     const bool is_same = query->epoch == query->core->shard.fetches.epoch;
     store_records_close(is_same ? store : NULL, &query->records);
     buf_close(&query->from);
@@ -72,7 +72,7 @@ static void end(struct query *query)
     mem_free(query);
 }
 
-/* ---- what is asked for --------------------------------------------------------------------------------- */
+/* ---- parsing ------------------------------------------------------------------------------------------- */
 
 bool query_read_options(struct eval *eval, bool is_part, struct query_options *options)
 {
@@ -112,7 +112,7 @@ static bool parse_key(struct query *query, struct eval *eval)
     if (!eval_key_fits(eval, key)) return false;
     buf_append(&query->from, key.data, key.size);
     buf_append(&query->to, key.data, key.size);
-    buf_u8(&query->to, 0); /* The smallest key behind it. */
+    buf_u8(&query->to, 0); /* The key's successor. */
     if (eval->count == 2) return true;
     const bool is_history = query->kind == QUERY_HISTORY;
     if (eval->count != 4 || !slice_equal_fold(eval->args[2], is_history ? "count" : "at")) {
@@ -195,8 +195,8 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
-/* Is @page the page before what @query asks for? */
-static bool goes_on(const struct query *query, const struct query *page)
+/* Returns whether @query requests the page that follows @page. */
+static bool is_next_page(const struct query *query, const struct query *page)
 {
     const struct past *past = &page->past->keys;
     const struct buf *from = query->options.is_reverse ? &query->to : &query->from;
@@ -211,24 +211,24 @@ static bool goes_on(const struct query *query, const struct query *page)
            slice_equal(buf_slice(end), page_end);
 }
 
-/* The keys of the page before, if they are still there. */
-static struct store_past *take_page(struct query *query)
+/* Takes over the reader of the previous page. Returns NULL if it is no longer cached. */
+static struct store_past *resume_page(struct query *query)
 {
     struct core *core = query->core;
     for (uint32_t i = 0; i < QUERY_PAGES_MAX; i++) {
         struct query *page = core->pages[i];
-        if (page == NULL || !goes_on(query, page)) continue;
+        if (page == NULL || !is_next_page(query, page)) continue;
         struct store_past *past = page->past;
         past_narrow(&past->keys, buf_slice(&query->from), buf_slice(&query->to));
         page->past = NULL;
         core->pages[i] = NULL;
-        end(page);
+        query_free(page);
         return past;
     }
     return NULL;
 }
 
-/* A page ended at its limit: its keys wait for the next one, in the place of the oldest if need be. */
+/* If a page ended at its limit, caches its reader for the next page, evicting the oldest if necessary. */
 static bool keep_page(struct query *query)
 {
     struct core *core = query->core;
@@ -243,7 +243,7 @@ static bool keep_page(struct query *query)
             at = i;
         }
     }
-    end(core->pages[at]);
+    query_free(core->pages[at]);
     core->pages[at] = query;
     core->query_count--;
     query->is_kept = true;
@@ -259,16 +259,16 @@ void query_tick(struct core *core, bool is_all)
         const bool is_lost = page->past->store == NULL;
         if (!is_all && !is_lost && core->now_ms - page->kept_ms < QUERY_PAGE_MS) continue;
         core->pages[i] = NULL;
-        end(page);
+        query_free(page);
     }
 }
 
-/* False: there is no room for it now. */
+/* Returns false if no reader slot is free. */
 static bool open_keys(struct query *query)
 {
     const bool wants_values = !query->options.keys_only && !query->options.count_only;
     const bool is_range = query->kind == QUERY_RANGE;
-    query->past = take_page(query);
+    query->past = resume_page(query);
     if (query->past == NULL) {
         query->past = store_past_open(query->core->shard.store, space_of_keys(query->database),
                                       query->revision, buf_slice(&query->from),
@@ -283,7 +283,7 @@ static bool open_keys(struct query *query)
 
 static enum query_result open_past(struct query *query, struct eval *eval)
 {
-    /* Without AT the walk finds that out, and begins anew. */
+    /* Without AT, the walk detects a compacted revision and restarts. */
     if (query->options.has_at && is_too_old(query)) return query_compacted(query, eval);
     if (query->has_subkeys ? query_subkeys_open(query) : open_keys(query)) return QUERY_AGAIN;
     query_tick(eval->core, true);
@@ -294,7 +294,7 @@ static enum query_result open_past(struct query *query, struct eval *eval)
     return QUERY_DONE;
 }
 
-/* The elements that are missing of what the header says: the first one is the error, the others are null. */
+/* Pads an aborted reply with nulls up to the count in its header. The error is the first missing element. */
 static enum query_result put_rest(struct query *query, struct eval *eval, int64_t *budget)
 {
     struct session *session = eval->session;
@@ -308,8 +308,8 @@ static enum query_result put_rest(struct query *query, struct eval *eval, int64_
     return QUERY_DONE;
 }
 
-/* Elements have left, and the others are gone. */
-static enum query_result break_off(struct query *query, struct eval *eval)
+/* Aborts a partly sent range whose remaining elements have been compacted. */
+static enum query_result abort_range(struct query *query, struct eval *eval)
 {
     logger_write(eval->core, CONFIG_WARN, "range_ended",
                  "client %s: the range at revision %" PRIu64
@@ -323,12 +323,12 @@ static enum query_result break_off(struct query *query, struct eval *eval)
     return QUERY_AGAIN;
 }
 
-/* What is needed is gone, or cannot be read. */
-static enum query_result give_up(struct query *query, struct eval *eval, enum err err)
+/* Handles data that is no longer retained or cannot be read. */
+static enum query_result handle_read_error(struct query *query, struct eval *eval, enum err err)
 {
-    if (query->has_begun && err == ERR_NOT_FOUND) return break_off(query, eval);
+    if (query->has_begun && err == ERR_NOT_FOUND) return abort_range(query, eval);
     if (query->has_begun) {
-        /* Another node can tell it: whoever asked is to go there. */
+        /* Close the connection, so that the client retries on another node. */
         logger_write(eval->core, CONFIG_WARN, "range_ended",
                      "client %s: the range at revision %" PRIu64
                      " was aborted by a disk read error; closing the connection",
@@ -341,7 +341,7 @@ static enum query_result give_up(struct query *query, struct eval *eval, enum er
                                  "disk; see the node's log");
     }
     if (query->options.has_at && !is_too_old(query)) {
-        /* Such as the hint of an old file that was damaged: it is kept, but not to be found at the moment. */
+        /* The revision is retained but temporarily unavailable, for example after a corrupt hint file. */
         return query_error(eval, "TRYAGAIN this node is rebuilding the data for this revision: "
                                  "retry, or use another node");
     }
@@ -409,7 +409,7 @@ static enum err put_collection(struct query *query, struct eval *eval,
     return OK;
 }
 
-/* One element goes out. ERR_AGAIN: not now, its value is on its way. */
+/* Writes one element. ERR_AGAIN: its value is still being read. */
 static enum err put_element(struct query *query, struct eval *eval,
                             const struct keydir_entry *entry, int64_t *budget)
 {
@@ -448,9 +448,9 @@ static enum err put_element(struct query *query, struct eval *eval,
     return OK;
 }
 
-/* Asks for the values of elements from @entry on, so that they are read together. */
-static void ask_ahead(struct query *query, struct eval *eval, struct store_past *past,
-                      struct past_walk *walk, int64_t *budget)
+/* Requests the values of the next elements of @walk, so that they are read together. */
+static void prefetch_values(struct query *query, struct eval *eval, struct store_past *past,
+                            struct past_walk *walk, int64_t *budget)
 {
     const struct keydir_entry *entry = NULL;
     for (uint32_t i = 0; i < LOOK_AHEAD_MAX && !fetch_is_full(eval->session->head.fetch); i++) {
@@ -465,13 +465,13 @@ static void ask_ahead(struct query *query, struct eval *eval, struct store_past 
     }
 }
 
-/* The value of the next element is not here. True: it was not asked for yet either, the next fetch may begin. @err:
- * ERR_TOO_BIG when the fetch holds so much already that it takes no more; this value is none of that. */
-static bool begins_fetch(struct session *session, bool has_sent, enum err err)
+/* Ends the current fetch if the next value is missing and needs a new one. Returns true if the caller should retry.
+ * @err is ERR_TOO_BIG if the fetch was too full to accept the value. */
+static bool restart_fetch(struct session *session, bool has_sent, enum err err)
 {
     if (session->head.fetch == NULL || fetch_waits(session->head.fetch)) return false;
     if (err != ERR_TOO_BIG && (err != ERR_AGAIN || !has_sent)) return false;
-    fetch_end(session->head.fetch); /* What it held was sent. */
+    fetch_end(session->head.fetch); /* Its values have been sent. */
     session->head.fetch = NULL;
     return true;
 }
@@ -480,15 +480,15 @@ enum err query_send(struct query *query, struct eval *eval, struct store_past *p
                     struct past_walk *walk, const struct keydir_entry *entry, int64_t *budget)
 {
     enum err err = put_element(query, eval, entry, budget);
-    if (begins_fetch(eval->session, query->has_sent, err))
+    if (restart_fetch(eval->session, query->has_sent, err))
         err = put_element(query, eval, entry, budget);
-    if (err == ERR_AGAIN) ask_ahead(query, eval, past, walk, budget);
+    if (err == ERR_AGAIN) prefetch_values(query, eval, past, walk, budget);
     if (err == OK) query->has_sent = true;
     return err == ERR_CORRUPT && !store_past_keeps(past, entry) ? ERR_NOT_FOUND : err;
 }
 
-/* The elements of one window. DONE: no more elements. AGAIN: the window is over. MORE: the slice is, or a value is on
- * its way. */
+/* Walks one window. QUERY_DONE: no elements remain. QUERY_AGAIN: the window has ended. QUERY_MORE: the time slice
+ * has ended, or a value is being read. */
 static enum query_result walk_window(struct query *query, struct eval *eval, int64_t *budget,
                                      enum err *err)
 {
@@ -540,11 +540,10 @@ void query_begin_sending(struct query *query)
     }
 }
 
-/* A stage is over. */
 static enum query_result next_stage(struct query *query, struct eval *eval)
 {
     if (query->stage == QUERY_COUNT && query->has_subkeys && query->count == 0) {
-        resp_put_null_array(eval->out, eval->protocol); /* All its fields have expired. */
+        resp_put_null_array(eval->out, eval->protocol); /* All fields have expired. */
         return QUERY_DONE;
     }
     if (query->stage == QUERY_COUNT) {
@@ -585,12 +584,12 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     enum err err = store_past_step(query->past, budget);
     if (err == OK && query->staged != NULL) err = store_past_step(query->staged, budget);
     if (err == ERR_AGAIN) return QUERY_MORE;
-    if (err != OK) return give_up(query, eval, err);
+    if (err != OK) return handle_read_error(query, eval, err);
     query->has_sent = false;
     const enum query_result result = query->has_subkeys
                                          ? query_subkeys_window(query, eval, budget, &err)
                                          : walk_window(query, eval, budget, &err);
-    if (err != OK && err != ERR_AGAIN) return give_up(query, eval, err);
+    if (err != OK && err != ERR_AGAIN) return handle_read_error(query, eval, err);
     query->is_blocked = err == ERR_AGAIN;
     if (query->gathered.size > eval->shard->config->output_limit_size) {
         return query_error(eval, "TOOBIG the reply would be longer than output-limit: use SCAN");
@@ -599,7 +598,7 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
     return result;
 }
 
-/* ---- turns ------------------------------------------------------------------------------------------------- */
+/* ---- scheduling -------------------------------------------------------------------------------------------- */
 
 static struct query *query_begin(struct eval *eval)
 {
@@ -608,7 +607,7 @@ static struct query *query_begin(struct eval *eval)
     query->options.limit = UINT64_MAX;
     eval->core->query_count++;
     if (parse(query, eval)) return query;
-    end(query);
+    query_free(query);
     return NULL;
 }
 
@@ -627,7 +626,7 @@ bool query_has_begun(const struct session *session)
 
 void query_drop(struct session *session)
 {
-    end(session->head.query);
+    query_free(session->head.query);
     session->head.query = NULL;
 }
 
@@ -641,7 +640,7 @@ static bool is_waiting(const struct query *query, const struct session *session)
     return query_is_client_full(session);
 }
 
-static enum query_result slice(struct query *query, struct eval *eval, int64_t *budget)
+static enum query_result run_slice(struct query *query, struct eval *eval, int64_t *budget)
 {
     enum query_result result = QUERY_AGAIN;
     while (result == QUERY_AGAIN && *budget > 0) {
@@ -661,7 +660,7 @@ bool query_takes(const struct session *session, const struct command *command,
                  const struct slice *args, uint32_t count)
 {
     if (command->query == QUERY_NONE || session_is_proxy(session)) return false;
-    /* Without AT the newest value is asked for, as GET does. */
+    /* Without AT, the command reads the newest value, like GET. */
     if (command->query == QUERY_POINT) return count > 2 || session->head.query != NULL;
     if (command->query != QUERY_SLOT) return true;
     return session->face == CORE_FACE_CLUSTER && count > 2 &&
@@ -675,7 +674,7 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     struct core *core = shard->core;
     struct eval eval = eval_begin(shard, session, command, args, count);
     eval.is_local = true;
-    if (session->forward_count > 0) return false; /* First what is still elsewhere. */
+    if (session->forward_count > 0) return false; /* Forwarded commands complete first. */
     if (session->head.query == NULL) session->head.query = query_begin(&eval);
     struct query *query = session->head.query;
     if (query == NULL) {
@@ -683,13 +682,13 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
         session_add_wait(session, (struct session_wait){0});
         return true;
     }
-    shard->budget.value_left = UINT64_MAX; /* It has a budget of its own. */
+    shard->budget.value_left = UINT64_MAX; /* A query has its own budget. */
     int64_t budget = BUDGET_QUERY_UNITS / core->query_count;
     if (budget < QUERY_SLICE_MIN) budget = QUERY_SLICE_MIN;
     if (budget > shard->budget.query_left) budget = shard->budget.query_left;
     const int64_t given = budget;
     const uint64_t before = session_end(session);
-    const enum query_result result = slice(query, &eval, &budget);
+    const enum query_result result = run_slice(query, &eval, &budget);
     shard->budget.query_left -= given - budget;
     if (session_end(session) != before || result == QUERY_DONE) {
         session_add_wait(session, (struct session_wait){0});
@@ -701,6 +700,6 @@ NOINLINE bool query_run(struct shard *shard, struct session *session, const stru
     shard->read_count++;
     core->commandstats.seen |= COMMANDSTATS_RAN;
     session->head.query = NULL;
-    if (session->closing || !keep_page(query)) end(query);
+    if (session->closing || !keep_page(query)) query_free(query);
     return true;
 }

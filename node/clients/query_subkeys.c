@@ -5,12 +5,12 @@
 #include "node/types/type.h"
 #include "node/util/context.h"
 
-/* The walk through the collection, or through its stage. */
+/* An iterator over the collection or over its delta. */
 struct side {
-    struct store_past *past; /* NULL: there is no stage */
+    struct store_past *past; /* NULL: there is no delta */
     struct past_walk walk;
     enum past_step step;
-    const struct keydir_entry *entry; /* the next one, unless step is an edge or the end */
+    const struct keydir_entry *entry; /* the next entry, unless step is PAST_EDGE or PAST_END */
 };
 
 void query_subkeys_note(struct query *query, const struct keydir_info *info,
@@ -30,24 +30,24 @@ void query_subkeys_note(struct query *query, const struct keydir_info *info,
                             : revision_of(index - 1, BATCH_EFFECTS_MAX);
 }
 
-static struct store_past *open_side(struct query *query, bool is_stage)
+static struct store_past *open_side(struct query *query, bool is_delta)
 {
     struct query_subkeys *subkeys = &query->subkeys;
-    const struct element_id *id = is_stage ? &subkeys->metadata.delta : &subkeys->metadata.id;
+    const struct element_id *id = is_delta ? &subkeys->metadata.delta : &subkeys->metadata.id;
     const uint8_t section = element_section_of(subkeys->to.type);
     return store_past_open(context_shard(query->core)->store, space_of_elements(query->database),
-                           subkeys->revision, element_prefix(&subkeys->from[is_stage], id, section),
-                           element_prefix(&subkeys->end[is_stage], id, (uint8_t)(section + 1)),
-                           false, is_stage || type_table[query->subkeys.to.type].has_value);
+                           subkeys->revision, element_prefix(&subkeys->from[is_delta], id, section),
+                           element_prefix(&subkeys->end[is_delta], id, (uint8_t)(section + 1)),
+                           false, is_delta || type_table[query->subkeys.to.type].has_value);
 }
 
 bool query_subkeys_open(struct query *query)
 {
     const struct metadata *metadata = &query->subkeys.metadata;
-    const bool has_stage = !element_id_is_none(&metadata->delta);
+    const bool has_delta = !element_id_is_none(&metadata->delta);
     query->past = open_side(query, false);
-    if (has_stage) query->staged = open_side(query, true);
-    if (query->past == NULL || (has_stage && query->staged == NULL)) {
+    if (has_delta) query->staged = open_side(query, true);
+    if (query->past == NULL || (has_delta && query->staged == NULL)) {
         query_close_pasts(query);
         return false;
     }
@@ -79,9 +79,9 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
                              ? eval_entry_try(eval, entry, &value)
                              : OK;
     if (err != OK) return err;
-    const bool is_staged = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
-                                  ELEMENT_ID_SIZE) != 0;
-    if (is_staged && value.size > 0) value = slice_of(value.data + 1, value.size - 1);
+    const bool in_delta = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
+                                 ELEMENT_ID_SIZE) != 0;
+    if (in_delta && value.size > 0) value = slice_of(value.data + 1, value.size - 1);
     if (!element_decode(query->subkeys.to.type, info.key, value, &element)) return ERR_CORRUPT;
     element.expiry_ms = info.expiry_ms;
     query_put_header(query, eval);
@@ -92,7 +92,7 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
     return OK;
 }
 
-/* ---- the two walks as one ---------------------------------------------------------------------------------- */
+/* ---- merging the two iterators ----------------------------------------------------------------------------- */
 
 static void side_begin(struct side *side, struct store_past *past)
 {
@@ -108,16 +108,16 @@ static void side_pass(struct side *side)
     side->step = past_next(&side->past->keys, &side->walk, &side->entry);
 }
 
-static struct slice key_behind_id(const struct side *side)
+static struct slice key_after_id(const struct side *side)
 {
     const struct slice key = keydir_info(side->entry).key;
     return slice_of(key.data + ELEMENT_ID_SIZE, key.size - ELEMENT_ID_SIZE);
 }
 
-static int compare(const struct side *own, const struct side *stage)
+static int compare(const struct side *base, const struct side *delta)
 {
-    if (stage->step == PAST_END) return -1;
-    return own->step == PAST_END ? 1 : slice_compare(key_behind_id(own), key_behind_id(stage));
+    if (delta->step == PAST_END) return -1;
+    return base->step == PAST_END ? 1 : slice_compare(key_after_id(base), key_after_id(delta));
 }
 
 static bool is_element(const struct query *query, const struct side *side)
@@ -129,21 +129,21 @@ static bool is_element(const struct query *query, const struct side *side)
            !slice_equal(info.inline_value, slice_of(&removal, 1));
 }
 
-/* Counts or sends what comes next. */
-static enum err take(struct query *query, struct eval *eval, struct side *own, struct side *stage,
-                     int64_t *budget)
+/* Counts or sends the next element in key order. */
+static enum err merge_next(struct query *query, struct eval *eval, struct side *base,
+                           struct side *delta, int64_t *budget)
 {
-    const int order = compare(own, stage);
-    const bool is_staged = order > 0 || (order == 0 && keydir_info(stage->entry).revision != 0);
-    struct side *side = is_staged ? stage : own;
+    const int order = compare(base, delta);
+    const bool in_delta = order > 0 || (order == 0 && keydir_info(delta->entry).revision != 0);
+    struct side *side = in_delta ? delta : base;
     if (query->stage == QUERY_COUNT) {
         query->count += is_element(query, side);
     } else if (is_element(query, side)) {
         const enum err err = query_send(query, eval, side->past, &side->walk, side->entry, budget);
         if (err != OK) return err;
     }
-    if (order <= 0) side_pass(own);
-    if (order >= 0) side_pass(stage);
+    if (order <= 0) side_pass(base);
+    if (order >= 0) side_pass(delta);
     return OK;
 }
 
@@ -151,19 +151,19 @@ enum query_result query_subkeys_window(struct query *query, struct eval *eval, i
                                        enum err *err)
 {
     const bool is_sending = query->stage == QUERY_ELEMENTS;
-    struct side own;
-    struct side stage;
-    side_begin(&own, query->past);
-    side_begin(&stage, query->staged);
+    struct side base;
+    struct side delta;
+    side_begin(&base, query->past);
+    side_begin(&delta, query->staged);
     while (*err == OK && --*budget >= 0) {
         if (is_sending && query->done == query->count) return QUERY_DONE;
         if (is_sending && query_is_client_full(eval->session)) break;
-        if (own.step == PAST_END && stage.step == PAST_END) return QUERY_DONE;
-        if (own.step == PAST_EDGE || stage.step == PAST_EDGE) {
-            past_pass_window(own.step == PAST_EDGE ? &own.past->keys : &stage.past->keys);
+        if (base.step == PAST_END && delta.step == PAST_END) return QUERY_DONE;
+        if (base.step == PAST_EDGE || delta.step == PAST_EDGE) {
+            past_pass_window(base.step == PAST_EDGE ? &base.past->keys : &delta.past->keys);
             return QUERY_AGAIN;
         }
-        *err = take(query, eval, &own, &stage, budget);
+        *err = merge_next(query, eval, &base, &delta, budget);
     }
     return QUERY_MORE;
 }

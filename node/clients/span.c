@@ -2,30 +2,30 @@
 
 #include "storage/base/check.h"
 
-/* ---- ends ---------------------------------------------------------------------------------------------------- */
+/* ---- bounds -------------------------------------------------------------------------------------------------- */
 
-static bool begins_behind(const struct span *span, struct slice key)
+static bool starts_after(const struct span *span, struct slice key)
 {
     return slice_compare(buf_slice(&span->from), key) > 0;
 }
 
-static bool ends_behind(const struct span *span, struct slice key)
+static bool ends_after(const struct span *span, struct slice key)
 {
     return span->is_open || slice_compare(buf_slice(&span->to), key) > 0;
 }
 
 bool span_has(const struct span *span, struct slice key)
 {
-    return !begins_behind(span, key) && ends_behind(span, key);
+    return !starts_after(span, key) && ends_after(span, key);
 }
 
 static const struct span *farther(const struct span *a, const struct span *b)
 {
     if (b == NULL || a->is_open) return a;
-    return ends_behind(b, buf_slice(&a->to)) ? b : a;
+    return ends_after(b, buf_slice(&a->to)) ? b : a;
 }
 
-static void renew(struct span *span)
+static void update_farthest(struct span *span)
 {
     span->farthest = span;
     if (span->left != NULL) span->farthest = farther(span->farthest, span->left->farthest);
@@ -34,42 +34,42 @@ static void renew(struct span *span)
 
 /* ---- the tree ------------------------------------------------------------------------------------------------ */
 
-/* Where the pointer to @span is. */
-static struct span **place_of(struct spans *spans, const struct span *span)
+/* Returns the address of the pointer to @span. */
+static struct span **link_to(struct spans *spans, const struct span *span)
 {
     if (span->parent == NULL) return &spans->root;
     return span->parent->left == span ? &span->parent->left : &span->parent->right;
 }
 
-/* @span takes the place of its parent, which goes below it. */
-static void rise(struct spans *spans, struct span *span)
+/* Rotates @span above its parent. */
+static void rotate_up(struct spans *spans, struct span *span)
 {
     struct span *parent = span->parent;
     const bool is_left = parent->left == span;
     struct span *moved = is_left ? span->right : span->left;
-    *place_of(spans, parent) = span;
+    *link_to(spans, parent) = span;
     span->parent = parent->parent;
     parent->parent = span;
     if (moved != NULL) moved->parent = parent;
     *(is_left ? &parent->left : &parent->right) = moved;
     *(is_left ? &span->right : &span->left) = parent;
-    renew(parent);
-    renew(span);
+    update_farthest(parent);
+    update_farthest(span);
 }
 
 static void insert(struct spans *spans, struct span *span)
 {
-    struct span **place = &spans->root;
+    struct span **link = &spans->root;
     span->rank = prng_next(&spans->prng);
     span->farthest = span;
-    while (*place != NULL) {
-        span->parent = *place;
-        place = begins_behind(*place, buf_slice(&span->from)) ? &(*place)->left : &(*place)->right;
+    while (*link != NULL) {
+        span->parent = *link;
+        link = starts_after(*link, buf_slice(&span->from)) ? &(*link)->left : &(*link)->right;
     }
-    *place = span;
-    while (span->parent != NULL && span->rank < span->parent->rank) rise(spans, span);
-    for (struct span *above = span->parent; above != NULL; above = above->parent) {
-        above->farthest = farther(above->farthest, span);
+    *link = span;
+    while (span->parent != NULL && span->rank < span->parent->rank) rotate_up(spans, span);
+    for (struct span *ancestor = span->parent; ancestor != NULL; ancestor = ancestor->parent) {
+        ancestor->farthest = farther(ancestor->farthest, span);
     }
 }
 
@@ -104,27 +104,28 @@ void spans_remove(struct spans *spans, struct span *span)
     while (span->left != NULL || span->right != NULL) {
         const bool is_left = span->right == NULL ||
                              (span->left != NULL && span->left->rank < span->right->rank);
-        rise(spans, is_left ? span->left : span->right);
+        rotate_up(spans, is_left ? span->left : span->right);
     }
-    *place_of(spans, span) = NULL;
-    for (struct span *above = span->parent; above != NULL; above = above->parent) renew(above);
+    *link_to(spans, span) = NULL;
+    for (struct span *ancestor = span->parent; ancestor != NULL; ancestor = ancestor->parent)
+        update_farthest(ancestor);
     buf_close(&span->from);
     buf_close(&span->to);
     *span = (struct span){0};
 }
 
-/* ---- who holds a key ----------------------------------------------------------------------------------------- */
+/* ---- lookup -------------------------------------------------------------------------------------------------- */
 
-/* When something on the left ends behind @key, it is there or nowhere: what begins behind @key on the left is followed
- * by nothing that does not. */
-static struct span *first_below(struct span *span, struct slice key)
+/* If a range in the left subtree ends after @key, the first match is in that subtree or nowhere: if that range
+ * starts after @key, so do all later ranges. */
+static struct span *first_in_subtree(struct span *span, struct slice key)
 {
-    while (span != NULL && ends_behind(span->farthest, key)) {
-        if (span->left != NULL && ends_behind(span->left->farthest, key)) {
+    while (span != NULL && ends_after(span->farthest, key)) {
+        if (span->left != NULL && ends_after(span->left->farthest, key)) {
             span = span->left;
-        } else if (begins_behind(span, key)) {
+        } else if (starts_after(span, key)) {
             return NULL;
-        } else if (ends_behind(span, key)) {
+        } else if (ends_after(span, key)) {
             return span;
         } else {
             span = span->right;
@@ -135,19 +136,19 @@ static struct span *first_below(struct span *span, struct slice key)
 
 struct span *spans_first(const struct spans *spans, struct slice key)
 {
-    return first_below(spans->root, key);
+    return first_in_subtree(spans->root, key);
 }
 
 struct span *spans_next(const struct span *span, struct slice key)
 {
-    struct span *found = first_below(span->right, key);
+    struct span *found = first_in_subtree(span->right, key);
     while (found == NULL && span->parent != NULL) {
-        struct span *above = span->parent;
-        const bool is_next = above->left == span;
-        span = above;
+        struct span *ancestor = span->parent;
+        const bool is_next = ancestor->left == span;
+        span = ancestor;
         if (!is_next) continue;
-        if (begins_behind(above, key)) return NULL;
-        found = ends_behind(above, key) ? above : first_below(above->right, key);
+        if (starts_after(ancestor, key)) return NULL;
+        found = ends_after(ancestor, key) ? ancestor : first_in_subtree(ancestor->right, key);
     }
     return found;
 }
@@ -160,14 +161,14 @@ void spans_check(const struct spans *spans)
     while (span->left != NULL) span = span->left;
     while (span != NULL) {
         const struct span *next = span->right;
-        const struct span *below[] = {span->left, span->right};
-        CHECK(!ends_behind(span, buf_slice(&span->farthest->to)) || span->farthest->is_open ||
+        const struct span *children[] = {span->left, span->right};
+        CHECK(!ends_after(span, buf_slice(&span->farthest->to)) || span->farthest->is_open ||
               span->farthest == span);
         for (uint32_t i = 0; i < 2; i++) {
-            if (below[i] == NULL) continue;
-            CHECK(below[i]->parent == span);
-            CHECK(below[i]->rank >= span->rank);
-            CHECK(farther(span->farthest, below[i]->farthest) == span->farthest);
+            if (children[i] == NULL) continue;
+            CHECK(children[i]->parent == span);
+            CHECK(children[i]->rank >= span->rank);
+            CHECK(farther(span->farthest, children[i]->farthest) == span->farthest);
         }
         while (next != NULL && next->left != NULL) next = next->left;
         if (next == NULL) {

@@ -5,10 +5,10 @@
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
 
-/* Work is counted in units of what it takes to look at an effect. */
+/* One work unit is the cost of examining one effect. */
 #define TURN_UNITS 8192
 #define MESSAGE_UNITS 2
-#define DUE_SIZE_MAX (256u * KIB) /* Beyond it a client is to drop everything instead. */
+#define DUE_SIZE_MAX (256u * KIB) /* Above this size, the client's whole cache is invalidated. */
 
 void tracking_init(struct tracking *tracking)
 {
@@ -95,21 +95,21 @@ uint64_t tracking_number(const struct session *session)
     return session->command_count - session->returned_count + 1;
 }
 
-/* The replies of the commands up to this number have left, or are first in what leaves. It may be too low for as long
- * as any wait. */
+/* Returns a command number up to which all replies are sent or precede any new output. The number may be too low
+ * while replies are pending. */
 static uint64_t answered_number(const struct session *session)
 {
-    /* What is away for a blocking pop stands for the head command (node/cluster/relay.h). */
-    const uint64_t away = session->head.blocked != NULL ? 0 : session->forward_count;
-    const uint64_t open = 1 + away + session->wait_count;
+    /* A request forwarded for a blocking pop represents the head command (node/cluster/relay.h). */
+    const uint64_t forwarded = session->head.blocked != NULL ? 0 : session->forward_count;
+    const uint64_t open = 1 + forwarded + session->wait_count;
     return tracking_number(session) > open ? tracking_number(session) - open : 0;
 }
 
 void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
 {
-    if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* There is no such key, ever. */
+    if (key.size == 0 || key.size > KEY_SIZE_MAX) return; /* Such a key cannot exist. */
     tracking_table_add(core, tracker, key, tracking_number(tracker->session));
-    /* With prefixes a read matters only until it is answered. */
+    /* In broadcast mode a read matters only until it is answered. */
     if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(&core->tracking, tracker);
 }
 
@@ -126,7 +126,7 @@ static void send_to(struct core *core, struct session *session, struct buf *mess
     buf_close(message);
 }
 
-/* Who is told for @tracker. NULL: nobody can be. */
+/* Returns the session that receives the invalidations of @tracker, or NULL if none can. */
 static struct session *listener_of(struct core *core, struct tracker *tracker)
 {
     struct session *own = tracker->session;
@@ -144,8 +144,9 @@ static struct session *listener_of(struct core *core, struct tracker *tracker)
     return NULL;
 }
 
-/* @keys are @count bulk strings; none stands for all. */
-static void tell(struct core *core, struct tracker *tracker, struct slice keys, uint64_t count)
+/* @keys holds @count bulk strings. A count of 0 invalidates all keys. */
+static void send_invalidation(struct core *core, struct tracker *tracker, struct slice keys,
+                              uint64_t count)
 {
     struct buf message = {0};
     struct session *listener = listener_of(core, tracker);
@@ -168,18 +169,18 @@ static void tell(struct core *core, struct tracker *tracker, struct slice keys, 
     send_to(core, listener, &message);
 }
 
-static void tell_key(struct core *core, struct tracker *tracker, struct slice key)
+static void invalidate_client_key(struct core *core, struct tracker *tracker, struct slice key)
 {
     struct buf bulk = {0};
     resp_put_bulk(&bulk, key);
-    tell(core, tracker, buf_slice(&bulk), 1);
+    send_invalidation(core, tracker, buf_slice(&bulk), 1);
     buf_close(&bulk);
 }
 
-/* ---- reads that are not answered yet ----------------------------------------------------------------------------- */
+/* ---- deferred invalidations -------------------------------------------------------------------------------------- */
 
-static void put_off(struct tracking *tracking, struct tracker *tracker, uint64_t number,
-                    struct slice key)
+static void defer(struct tracking *tracking, struct tracker *tracker, uint64_t number,
+                  struct slice key)
 {
     mark_busy(tracking, tracker);
     if (tracker->due.size + key.size > DUE_SIZE_MAX) {
@@ -192,11 +193,11 @@ static void put_off(struct tracking *tracking, struct tracker *tracker, uint64_t
     buf_sized(&tracker->due, key);
 }
 
-static void tell_due(struct core *core, struct tracker *tracker, uint64_t answered)
+static void send_deferred(struct core *core, struct tracker *tracker, uint64_t answered)
 {
     if (tracker->all_number != 0 && tracker->all_number <= answered) {
         tracker->all_number = tracker->all_last > answered ? tracker->all_last : 0;
-        tell(core, tracker, slice_text(""), 0);
+        send_invalidation(core, tracker, slice_text(""), 0);
     }
     if (tracker->due.size == 0 || tracker->due_number > answered) return;
     struct buf due = tracker->due;
@@ -205,9 +206,9 @@ static void tell_due(struct core *core, struct tracker *tracker, uint64_t answer
         const uint64_t number = reader_u64(&reader);
         const struct slice key = reader_sized(&reader);
         if (number <= answered) {
-            tell_key(core, tracker, key);
+            invalidate_client_key(core, tracker, key);
         } else {
-            put_off(&core->tracking, tracker, number, key);
+            defer(&core->tracking, tracker, number, key);
         }
     }
     buf_close(&due);
@@ -222,15 +223,15 @@ static void invalidate(struct core *core, struct tracking_read *read)
     core->tracking.left--;
     if (tracker->session != NULL && read->number > tracker->void_number) {
         const bool is_answered = read->number <= answered_number(tracker->session);
-        /* The copy of an earlier read does not wait for a command that may take long. */
+        /* A copy cached by an earlier read is invalidated at once, because the pending command may be slow. */
         if ((is_answered || read->is_again) && (tracker->flags & TRACKING_BCAST) == 0)
-            tell_key(core, tracker, key);
-        if (!is_answered) put_off(&core->tracking, tracker, read->number, key);
+            invalidate_client_key(core, tracker, key);
+        if (!is_answered) defer(&core->tracking, tracker, read->number, key);
     }
     tracking_table_remove(&core->tracking, read);
 }
 
-/* The read of @writer stays: it is told of the next change that is not its own. */
+/* The read of @writer stays tracked, so that another client's next change invalidates it. */
 static void invalidate_key(struct core *core, struct tracking_key *key, uint64_t writer)
 {
     LIST_EACH(struct tracking_read, read, &key->reads, of_key) {
@@ -239,7 +240,8 @@ static void invalidate_key(struct core *core, struct tracking_key *key, uint64_t
     }
 }
 
-static void gather(struct tracking *tracking, struct tracking_prefix *prefix, struct slice key)
+static void add_to_broadcast(struct tracking *tracking, struct tracking_prefix *prefix,
+                             struct slice key)
 {
     uint64_t steps = 0;
     const bool is_seen = user_sees_key(prefix->tracker->session->user, key, &steps);
@@ -258,19 +260,18 @@ void tracking_changed(struct core *core, struct slice key, uint64_t writer)
     for (struct span *span = spans_first(&tracking->prefixes, key); span != NULL;
          span = spans_next(span, key)) {
         struct tracking_prefix *prefix = LIST_ITEM(span, struct tracking_prefix, span);
-        if (prefix->tracker->session->id != writer) gather(tracking, prefix, key);
+        if (prefix->tracker->session->id != writer) add_to_broadcast(tracking, prefix, key);
     }
 }
 
-static void drop_everything(struct core *core, struct tracker *tracker)
+static void invalidate_all(struct core *core, struct tracker *tracker)
 {
     const uint64_t answered = answered_number(tracker->session);
-    tell(core, tracker, slice_text(""), 0);
+    send_invalidation(core, tracker, slice_text(""), 0);
     for (struct list *at = tracker->reads.prev; at != &tracker->reads; at = at->prev) {
         const struct tracking_read *read = LIST_ITEM(at, struct tracking_read, of_tracker);
         if (read->number <= answered) break;
-        put_off(&core->tracking, tracker, read->number,
-                slice_of(read->key->bytes, read->key->size));
+        defer(&core->tracking, tracker, read->number, slice_of(read->key->bytes, read->key->size));
         core->tracking.left--;
     }
     if (answered > tracker->void_number) tracker->void_number = answered;
@@ -279,27 +280,27 @@ static void drop_everything(struct core *core, struct tracker *tracker)
 
 void tracking_changed_all(struct core *core)
 {
-    if (core->tracking.is_all_told) return; /* No reply has come in between. */
+    if (core->tracking.is_all_told) return; /* No reply was sent since then. */
     core->tracking.is_all_told = true;
     LIST_EACH(struct tracker, tracker, &core->tracking.trackers, all) {
-        drop_everything(core, tracker);
+        invalidate_all(core, tracker);
     }
 }
 
 void tracking_follow_user(struct core *core, const struct session *session)
 {
     struct tracker *tracker = tracking_of(session);
-    if (tracker != NULL && !session->is_unrestricted) drop_everything(core, tracker);
+    if (tracker != NULL && !session->is_unrestricted) invalidate_all(core, tracker);
 }
 
-/* ---- the turn ------------------------------------------------------------------------------------------------ */
+/* ---- scheduling ---------------------------------------------------------------------------------------------- */
 
 static void serve(struct core *core, struct tracker *tracker)
 {
     const bool has_prefixes = (tracker->flags & TRACKING_BCAST) != 0;
     if (tracker->session != NULL) {
         const uint64_t answered = answered_number(tracker->session);
-        tell_due(core, tracker, answered);
+        send_deferred(core, tracker, answered);
         if (has_prefixes && answered > tracker->void_number) tracker->void_number = answered;
     }
     LIST_EACH(struct tracking_read, read, &tracker->reads, of_tracker) {
@@ -343,7 +344,7 @@ void tracking_turn(struct core *core)
     tracking->left = TURN_UNITS;
     if (tracking->client_count > 0) tracking_log_turn(core);
     LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {
-        tell(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
+        send_invalidation(core, prefix->tracker, buf_slice(&prefix->keys), prefix->key_count);
         buf_close(&prefix->keys);
         prefix->key_count = 0;
         list_remove(&prefix->gathering);

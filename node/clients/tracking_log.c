@@ -4,14 +4,14 @@
 #include "storage/base/mem.h"
 #include "storage/effect.h"
 
-#define OWNS_MAX 65536u /* Of further writes their clients are told. */
+#define OWNS_MAX 65536u /* Above this count, NOLOOP clients are notified of their own writes. */
 
 /* Effects of one command of a client with NOLOOP. */
 struct tracking_own {
     uint64_t session;
     uint64_t batch;
-    uint64_t term, index; /* They name an entry for good. */
-    uint32_t first, end;  /* Places in it. */
+    uint64_t term, index; /* These identify an entry permanently. */
+    uint32_t first, end;  /* The range of effect ordinals in the entry. */
 };
 
 static void skip_applied(struct core *core)
@@ -69,14 +69,14 @@ void tracking_proposed(struct core *core)
     for (; tracking->own_open > 0; tracking->own_open--) {
         struct tracking_own *own = own_at(tracking, tracking->own_count - tracking->own_open);
         if (own->batch == batches->open->number) return;
-        /* One that was dropped with the leadership keeps the index 0. */
+        /* A batch that was dropped on loss of leadership keeps index 0. */
         LIST_EACH(const struct batch, batch, &batches->flying, all) {
             if (batch->number == own->batch) own->index = batch->index;
         }
     }
 }
 
-/* The session with NOLOOP that made this effect; 0: none. Effects are asked for in their order. */
+/* Returns the NOLOOP session that wrote this effect, or 0. Calls must be in log order. */
 static uint64_t writer_of(struct tracking *tracking, const struct record *record, uint32_t ordinal)
 {
     for (; tracking->own_count > tracking->own_open; tracking->own_count--) {
@@ -91,8 +91,8 @@ static uint64_t writer_of(struct tracking *tracking, const struct record *record
 
 /* ---- entries ------------------------------------------------------------------------------------------------- */
 
-/* Whatever happens to the elements of a collection changes its key, too. */
-static void take_effect(struct core *core, const struct effect *effect, uint64_t writer)
+/* Element effects are skipped, because every change to a collection also changes its key. */
+static void process_effect(struct core *core, const struct effect *effect, uint64_t writer)
 {
     if (!effect_is_change(effect->kind) || space_has_elements(effect->space)) return;
     if (effect->kind == EFFECT_FLUSH) {
@@ -105,8 +105,8 @@ static void take_effect(struct core *core, const struct effect *effect, uint64_t
     }
 }
 
-/* False: the turn has done enough. */
-static bool take_entry(struct core *core, const struct record *record)
+/* Returns false if the budget is used up. */
+static bool process_entry(struct core *core, const struct record *record)
 {
     struct tracking *tracking = &core->tracking;
     struct effect_walk walk;
@@ -114,7 +114,7 @@ static bool take_entry(struct core *core, const struct record *record)
     if (record->type != RECORD_COMMAND) return true;
     effect_walk_resume(&walk, record->payload, tracking->position, tracking->ordinal);
     while (effect_walk_next(&walk, &effect) == OK) {
-        take_effect(core, &effect, writer_of(tracking, record, walk.ordinal));
+        process_effect(core, &effect, writer_of(tracking, record, walk.ordinal));
         if (--tracking->left > 0) continue;
         tracking->position = walk.position;
         tracking->ordinal = walk.ordinal + 1;
@@ -123,39 +123,39 @@ static bool take_entry(struct core *core, const struct record *record)
     return true;
 }
 
-/* Anything may have changed. */
-static void doubt(struct core *core)
+static void assume_all_changed(struct core *core)
 {
     core->tracking.doubts_total++;
     tracking_changed_all(core);
     skip_applied(core);
 }
 
-static void take_entries(struct core *core)
+static void process_entries(struct core *core)
 {
     struct tracking *tracking = &core->tracking;
     struct store *store = core->shard.store;
     const uint64_t applied = store_applied_index(store);
-    if (tracking->next > applied + 1) doubt(core); /* The state was opened again, further back. */
+    if (tracking->next > applied + 1)
+        assume_all_changed(core); /* The store was reopened at a lower index. */
     for (; tracking->next <= applied; tracking->next++, tracking->ordinal = 0) {
-        struct store_records records = {0}; /* It stays so for an entry that is in memory. */
+        struct store_records records = {0}; /* Stays zero for an entry that is in memory. */
         struct record record;
         struct place place;
         if (!store_records_near(store, tracking->next) ||
             store_records_read(store, &records, tracking->next, tracking->next, &record, &place) !=
                 OK) {
-            doubt(core);
+            assume_all_changed(core);
             return;
         }
-        if (!take_entry(core, &record)) {
+        if (!process_entry(core, &record)) {
             core->more = true;
             return;
         }
     }
 }
 
-/* A node that is cut off, deposed or slow applies nothing, and looks like one of a cluster in which nobody writes. So
- * it asks, as a read does. */
+/* A partitioned, deposed or slow node applies nothing, just like a node of an idle cluster. A read index request
+ * distinguishes the two cases. */
 static void probe(struct core *core)
 {
     struct tracking *tracking = &core->tracking;
@@ -168,7 +168,7 @@ static void probe(struct core *core)
     if (tracking->probe_index != 0 && tracking->probe_index < tracking->next) tracking->ticket = 0;
     const uint64_t age_ms = core->now_ms - tracking->probe_ms;
     if (age_ms < (tracking->ticket != 0 ? TRACKING_PATIENCE_MS : TRACKING_PROBE_MS)) return;
-    if (tracking->ticket != 0) doubt(core);
+    if (tracking->ticket != 0) assume_all_changed(core);
     tracking->ticket = readindex_want(core);
     tracking->probe_index = 0;
     tracking->probe_ms = core->now_ms;
@@ -176,6 +176,6 @@ static void probe(struct core *core)
 
 void tracking_log_turn(struct core *core)
 {
-    take_entries(core);
+    process_entries(core);
     probe(core);
 }

@@ -19,22 +19,22 @@ static void remove_peer(struct core *core, struct peer *peer)
 {
     struct integrity *integrity = &core->integrity;
     const uint64_t node_id = peer->identity.node_id;
-    const uint32_t place = (uint32_t)(peer - core->peers.list);
+    const uint32_t slot = (uint32_t)(peer - core->peers.list);
     logger_write(core, CONFIG_INFO, "member_gone", "%s is no longer a member", peer->identity.name);
     if (peer->is_connected) core->net->peer_close(core->net->context, node_id);
     peering_lost(core, node_id);
     replica_forget(core->shard.replica, peer);
-    repair_values_forget(&core->shard, place);
-    memset(&integrity->loss.present[place], 0, sizeof integrity->loss.present[place]);
-    memset(&integrity->audit.asked[place], 0, sizeof integrity->audit.asked[place]);
-    integrity->records.peers[place] = (struct repair_peer){.state = REPAIR_PEER_UNKNOWN};
-    core->readindex.asks[place] = (struct readindex_ask){0};
-    core->outage.members[place] = (struct outage_member){0};
-    core->link_said[place] = (struct core_said){0};
-    core->dial_said[place] = (struct core_said){0};
-    core->proxy_load[place] = 0;
-    core->proxy_size[place] = 0;
-    core->proxy_unread[place] = 0;
+    repair_values_forget(&core->shard, slot);
+    memset(&integrity->loss.present[slot], 0, sizeof integrity->loss.present[slot]);
+    memset(&integrity->audit.asked[slot], 0, sizeof integrity->audit.asked[slot]);
+    integrity->records.peers[slot] = (struct repair_peer){.state = REPAIR_PEER_UNKNOWN};
+    core->readindex.asks[slot] = (struct readindex_ask){0};
+    core->outage.members[slot] = (struct outage_member){0};
+    core->link_said[slot] = (struct core_said){0};
+    core->dial_said[slot] = (struct core_said){0};
+    core->proxy_load[slot] = 0;
+    core->proxy_size[slot] = 0;
+    core->proxy_unread[slot] = 0;
     core->peers_unsaved = true;
     peers_remove(&core->peers, peer);
 }
@@ -98,7 +98,7 @@ static void add_member(struct core *core, const struct guard_member *from)
 }
 
 /* Peers dial @listed. If the listener has another address, this node announces it, and peers try that too. */
-static void introduce_self(struct core *core, const struct guard_member *from)
+static void advertise_self(struct core *core, const struct guard_member *from)
 {
     char *address = core->peers.self.peer_address;
     const uint64_t size = sizeof core->peers.self.peer_address;
@@ -126,14 +126,14 @@ static void add_members(struct core *core, const struct guard_configuration *mem
 }
 
 /* Makes handshakes carry the newest committed change, unless the cluster still has its initial members. */
-static void tell_change(struct core *core)
+static void announce_change(struct core *core)
 {
-    struct peer_change *told = &core->peers.self_change;
+    struct peer_change *announced = &core->peers.self_change;
     const struct roster_change *change = roster_committed(&core->roster);
-    if (!core->roster.is_kept || told->index == change->index) return;
-    told->index = change->index;
-    told->payload.size = 0;
-    buf_append(&told->payload, change->payload.data, change->payload.size);
+    if (!core->roster.is_kept || announced->index == change->index) return;
+    announced->index = change->index;
+    announced->payload.size = 0;
+    buf_append(&announced->payload, change->payload.data, change->payload.size);
 }
 
 void follow_list(struct core *core)
@@ -152,9 +152,9 @@ void follow_list(struct core *core)
     peers_set_votes(&core->peers, &newest, &committed);
     for (uint32_t i = 0; i < newest.count; i++) {
         if (newest.members[i].id == core->identity.node_id)
-            introduce_self(core, &newest.members[i]);
+            advertise_self(core, &newest.members[i]);
     }
-    tell_change(core);
+    announce_change(core);
 }
 
 void follow_check(const struct core *core)
@@ -177,7 +177,7 @@ void follow_check(const struct core *core)
 /* ---- the file ------------------------------------------------------------------------------------------- */
 
 /* `identity` must record first that the membership has changed and that a log exists. */
-static enum err save_facts(struct core *core)
+static enum err save_identity(struct core *core)
 {
     struct identity *identity = &core->identity;
     const struct identity before = *identity;
@@ -193,7 +193,7 @@ static enum err save_facts(struct core *core)
 static void save(struct core *core)
 {
     const uint64_t cluster_id = core->identity.cluster_id;
-    enum err err = save_facts(core);
+    enum err err = save_identity(core);
     if (err == OK) err = roster_save(core->disk, cluster_id, &core->roster);
     if (err == ERR_NOSPACE && store_spend_reserve(core->shard.store)) {
         err = roster_save(core->disk, cluster_id, &core->roster);
@@ -217,7 +217,7 @@ void follow_meet(struct core *core)
 }
 
 /* Adopts a membership that a peer reported and that is newer than the local log's. */
-static void hear(struct core *core)
+static void adopt_peer_membership(struct core *core)
 {
     struct peer_change *heard = &core->peers.heard;
     if (roster_hear(&core->roster, heard->index, buf_slice(&heard->payload))) {
@@ -242,7 +242,7 @@ static bool is_settled(const struct core *core)
 static COLD void follow_changes(struct core *core)
 {
     struct replica *replica = core->shard.replica;
-    if (core->peers.heard.index > 0) hear(core);
+    if (core->peers.heard.index > 0) adopt_peer_membership(core);
     struct replica_change newest;
     struct replica_change committed;
     if (replica_changes(replica, &newest, &committed) &&

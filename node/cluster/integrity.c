@@ -52,7 +52,7 @@ void integrity_close(struct shard *shard)
     repair_records_close(&shard->integrity->records);
 }
 
-/* A received snapshot is the state on disk now (or its source is gone): start again from the disk. */
+/* Restarts from the state on disk, after a snapshot was installed or its source was lost. */
 static enum err reopen(struct shard *shard, uint64_t now_ms, char *message)
 {
     shard_stop(shard);

@@ -9,8 +9,8 @@
 /* ---- sampling -------------------------------------------------------------------------------------------- */
 
 /* @grown is the number of entries since the previous sample. */
-static void look_at(struct member_check_follower *follower, uint64_t id, uint64_t behind,
-                    uint64_t grown, uint64_t now_ms)
+static void sample_follower(struct member_check_follower *follower, uint64_t id, uint64_t behind,
+                            uint64_t grown, uint64_t now_ms)
 {
     if (follower->id != id) *follower = (struct member_check_follower){.id = id};
     if (behind >= MEMBER_CHECK_NEAR_COUNT && behind > grown) {
@@ -46,7 +46,8 @@ void member_check_turn(struct core *core)
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const uint64_t id = core->peers.list[i].identity.node_id;
         const uint64_t match = replica_match(replica, id);
-        look_at(&watch->followers[i], id, match < last ? last - match : 0, grown, core->now_ms);
+        sample_follower(&watch->followers[i], id, match < last ? last - match : 0, grown,
+                        core->now_ms);
     }
 }
 
@@ -57,7 +58,7 @@ static bool is_measured(const struct core *core)
            core->member_check.term == replica_term(replica);
 }
 
-/* The log's last index an election timeout ago; 0: not known. */
+/* Returns the last log index one election timeout ago, or 0 if unknown. */
 static uint64_t last_before(const struct core *core)
 {
     const struct member_check_watch *watch = &core->member_check;
@@ -72,14 +73,14 @@ static uint64_t last_before(const struct core *core)
 
 /* ---- the current view ------------------------------------------------------------------------------------ */
 
-static void look_at_peer(const struct core *core, uint32_t place, uint8_t level,
+static void collect_peer(const struct core *core, uint32_t slot, uint8_t level,
                          struct member_check_node *node)
 {
-    const struct peer *peer = &core->peers.list[place];
-    const struct member_check_follower *follower = &core->member_check.followers[place];
+    const struct peer *peer = &core->peers.list[slot];
+    const struct member_check_follower *follower = &core->member_check.followers[slot];
     node->name = peer->identity.name;
     node->is_connected = peer->is_connected && peering_linked(core, node->id);
-    if (!node->is_connected) node->why = core->outage.members[place].why;
+    if (!node->is_connected) node->why = core->outage.members[slot].why;
     node->nospace = peer->nospace;
     node->quarantined = peer->quarantined;
     node->level = peer->is_known ? peer->level : level;
@@ -90,12 +91,12 @@ static void look_at_peer(const struct core *core, uint32_t place, uint8_t level,
 }
 
 /* Fills in the connections of the node at @at, from local state or from the peer's report. */
-static void look_at_reach(const struct core *core, struct member_check_view *view, uint32_t at)
+static void collect_reach(const struct core *core, struct member_check_view *view, uint32_t at)
 {
     struct member_check_node *node = &view->nodes[at];
     const struct reach_row *row = NULL;
-    for (uint32_t place = 0; place < core->peers.count; place++) {
-        if (core->peers.list[place].identity.node_id == node->id) row = reach_told(core, place);
+    for (uint32_t slot = 0; slot < core->peers.count; slot++) {
+        if (core->peers.list[slot].identity.node_id == node->id) row = reach_told(core, slot);
     }
     const bool is_self = node->id == view->self;
     node->has_told_reach = is_self || row != NULL;
@@ -145,10 +146,10 @@ void member_check_collect(const struct core *core, struct guard_configuration *m
             node->quarantined = core->peers.self_quarantined;
             node->level = core->peers.self_level;
         }
-        for (uint32_t place = 0; place < core->peers.count; place++) {
-            if (core->peers.list[place].identity.node_id == node->id)
-                look_at_peer(core, place, view->level, node);
+        for (uint32_t slot = 0; slot < core->peers.count; slot++) {
+            if (core->peers.list[slot].identity.node_id == node->id)
+                collect_peer(core, slot, view->level, node);
         }
     }
-    for (uint32_t i = 0; i < view->count; i++) look_at_reach(core, view, i);
+    for (uint32_t i = 0; i < view->count; i++) collect_reach(core, view, i);
 }

@@ -5,13 +5,13 @@
 #include "node/util/context.h"
 #include "storage/reserved.h"
 
-#define FAMILY RESERVED_PREFIX "member:"
-#define FAMILY_SIZE (sizeof FAMILY - 1)
+#define KEY_PREFIX RESERVED_PREFIX "member:"
+#define KEY_PREFIX_SIZE (sizeof KEY_PREFIX - 1)
 #define ID_SIZE 8u
-#define FORM 1u
+#define FORMAT 1u
 #define VALUE_SIZE 36u
 
-static bool take_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_size)
+static bool copy_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_size)
 {
     if (size >= to_size) return false;
     memcpy(to, from, size);
@@ -21,14 +21,14 @@ static bool take_text(const uint8_t *from, uint64_t size, char *to, uint64_t to_
 
 static bool decode_key(struct slice key, struct member_intent *row)
 {
-    if (key.size <= FAMILY_SIZE + ID_SIZE) return false;
-    const uint8_t *name = key.data + FAMILY_SIZE + ID_SIZE;
+    if (key.size <= KEY_PREFIX_SIZE + ID_SIZE) return false;
+    const uint8_t *name = key.data + KEY_PREFIX_SIZE + ID_SIZE;
     const uint8_t *end = key.data + key.size;
     const uint8_t *address = memchr(name, 0, (size_t)(end - name));
     if (address == NULL) return false;
-    row->id = get_u64(key.data + FAMILY_SIZE);
-    return take_text(name, (uint64_t)(address - name), row->name, sizeof row->name) &&
-           take_text(address + 1, (uint64_t)(end - address - 1), row->address, sizeof row->address);
+    row->id = get_u64(key.data + KEY_PREFIX_SIZE);
+    return copy_text(name, (uint64_t)(address - name), row->name, sizeof row->name) &&
+           copy_text(address + 1, (uint64_t)(end - address - 1), row->address, sizeof row->address);
 }
 
 /* Returns false for a row that must be ignored. */
@@ -39,7 +39,7 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     *row = (struct member_intent){0};
     if (!info.is_inline || info.inline_value.size != VALUE_SIZE) return false;
     struct reader reader = reader_of(info.inline_value);
-    if (reader_u8(&reader) != FORM) return false;
+    if (reader_u8(&reader) != FORMAT) return false;
     const uint8_t state = reader_u8(&reader);
     if (state == MEMBER_INTENT_NONE || state > MEMBER_INTENT_GONE) return false;
     row->state = (enum member_intent_state)state;
@@ -72,20 +72,20 @@ static uint32_t scan(const struct core *core, struct slice prefix, struct member
 
 uint32_t member_intent_list(const struct core *core, struct member_intent rows[MEMBER_INTENT_MAX])
 {
-    return scan(core, slice_of(FAMILY, FAMILY_SIZE), rows, MEMBER_INTENT_MAX);
+    return scan(core, slice_of(KEY_PREFIX, KEY_PREFIX_SIZE), rows, MEMBER_INTENT_MAX);
 }
 
 bool member_intent_find(const struct core *core, uint64_t id, struct member_intent *row)
 {
-    uint8_t prefix[FAMILY_SIZE + ID_SIZE];
-    memcpy(prefix, FAMILY, FAMILY_SIZE);
-    put_u64(prefix + FAMILY_SIZE, id);
+    uint8_t prefix[KEY_PREFIX_SIZE + ID_SIZE];
+    memcpy(prefix, KEY_PREFIX, KEY_PREFIX_SIZE);
+    put_u64(prefix + KEY_PREFIX_SIZE, id);
     return scan(core, slice_of(prefix, sizeof prefix), row, 1) == 1;
 }
 
 static void encode_key(const struct member_intent *row, struct buf *key)
 {
-    buf_append(key, FAMILY, FAMILY_SIZE);
+    buf_append(key, KEY_PREFIX, KEY_PREFIX_SIZE);
     buf_u64(key, row->id);
     buf_append(key, row->name, strlen(row->name) + 1);
     buf_text(key, row->address);
@@ -95,7 +95,7 @@ void member_intent_encode(const struct core *core, const struct member_intent *r
                           struct buf *value)
 {
     encode_key(row, key);
-    buf_u8(value, FORM);
+    buf_u8(value, FORMAT);
     buf_u8(value, (uint8_t)row->state);
     buf_u8(value, row->shall_vote ? 1 : 0);
     buf_u8(value, row->level);

@@ -8,7 +8,7 @@
 #include "node/shard/cluster_version.h"
 #include "raft/guard.h"
 
-#define LOOK_MS 100u
+#define INTERVAL_MS 100u
 #define MOVE_MS 10000u  /* timeout of an address change */
 #define LEAVE_MS 10000u /* timeout for draining a leaving member's clients */
 
@@ -94,15 +94,15 @@ void member_reconcile_introduce(struct member_reconcile_view *view, const struct
 }
 
 /* Returns true if the change was submitted. */
-static bool take_step(struct core *core, struct member_reconcile_view *view, uint64_t id,
-                      const char *name, const struct guard_configuration *next)
+static bool submit_step(struct core *core, struct member_reconcile_view *view, uint64_t id,
+                        const char *name, const struct guard_configuration *next)
 {
     struct buf text = {0};
     const enum member_check_answer answer = member_check_ask(&view->member_check, &view->members,
                                                              next, &text);
-    const bool is_taken = answer == MEMBER_CHECK_OPEN &&
-                          replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
-    if (is_taken) {
+    const bool is_submitted = answer == MEMBER_CHECK_OPEN &&
+                              replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
+    if (is_submitted) {
         core->member_reconcile.held = 0;
         logger_write(core, CONFIG_INFO, "members_change", "membership change: %s%s%.*s", name,
                      text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
@@ -112,12 +112,12 @@ static bool take_step(struct core *core, struct member_reconcile_view *view, uin
                        (int)text.size, (const char *)text.data);
     }
     buf_close(&text);
-    return is_taken;
+    return is_submitted;
 }
 
 /* True if the member's clients have moved to another node, or it cannot serve any. */
-static bool may_go(struct core *core, const struct member_reconcile_view *view,
-                   const struct member_intent *row)
+static bool is_drained(struct core *core, const struct member_reconcile_view *view,
+                       const struct member_intent *row)
 {
     struct member_reconcile *member_reconcile = &core->member_reconcile;
     if (row->id == core->identity.node_id) {
@@ -140,7 +140,7 @@ static bool may_go(struct core *core, const struct member_reconcile_view *view,
 }
 
 /* Records the removal as final. The name stays reserved. */
-static void note_gone(struct core *core, const struct member_intent *row)
+static void record_removal(struct core *core, const struct member_intent *row)
 {
     struct member_intent gone = *row;
     gone.state = MEMBER_INTENT_GONE;
@@ -156,13 +156,13 @@ static bool advance(struct core *core, struct member_reconcile_view *view,
     struct guard_configuration next;
     if (next_step(view, row, &next)) {
         core->member_reconcile.is_busy = true;
-        if (row->state == MEMBER_INTENT_LEAVING && !may_go(core, view, row)) return false;
+        if (row->state == MEMBER_INTENT_LEAVING && !is_drained(core, view, row)) return false;
         member_reconcile_introduce(view, row);
-        return take_step(core, view, row->id, row->name, &next);
+        return submit_step(core, view, row->id, row->name, &next);
     }
     const bool is_out = row->state == MEMBER_INTENT_LEAVING && !view->member_check.is_changing;
     core->member_reconcile.is_busy |= is_out;
-    if (is_out) note_gone(core, row);
+    if (is_out) record_removal(core, row);
     return is_out;
 }
 
@@ -178,7 +178,7 @@ static bool advance_move(struct core *core, struct member_reconcile_view *view)
         return false;
     }
     member->address = member_reconcile->address;
-    return take_step(core, view, member_reconcile->mover, "another address", &next);
+    return submit_step(core, view, member_reconcile->mover, "another address", &next);
 }
 
 void member_reconcile_move(struct core *core, uint64_t id, const char *address)
@@ -192,7 +192,7 @@ void member_reconcile_move(struct core *core, uint64_t id, const char *address)
 /* ---- the periodic pass ----------------------------------------------------------------------------------- */
 
 /* Dropping one row per call is enough, because members are removed one at a time. */
-static void forget_oldest(struct core *core, const struct member_reconcile_view *view)
+static void prune_removed(struct core *core, const struct member_reconcile_view *view)
 {
     const struct member_intent *oldest = NULL;
     uint32_t count = 0;
@@ -205,11 +205,11 @@ static void forget_oldest(struct core *core, const struct member_reconcile_view 
     if (count > MEMBER_INTENT_GONE_MAX) member_intent_drop(core, oldest);
 }
 
-static void lead(struct core *core)
+static void reconcile(struct core *core)
 {
     struct member_reconcile_view view;
     member_reconcile_look(core, &view);
-    forget_oldest(core, &view);
+    prune_removed(core, &view);
     core->member_reconcile.is_busy = view.member_check.is_changing ||
                                      core->member_reconcile.mover != 0;
     if (view.member_check.is_changing) return;
@@ -226,14 +226,14 @@ void member_reconcile_turn(struct core *core)
     struct shard *shard = &core->shard;
     struct member_intent own;
     if (core->now_ms < member_reconcile->look_ms) return;
-    member_reconcile->look_ms = core->now_ms + LOOK_MS;
+    member_reconcile->look_ms = core->now_ms + INTERVAL_MS;
     const bool has_members = cluster_version_logged(shard) >= WIRE_LEVEL_MEMBERS;
     if (!has_members || loss_quarantined(shard)) return;
     if (member_intent_find(core, core->identity.node_id, &own)) {
         member_reconcile->is_leaving = own.state == MEMBER_INTENT_LEAVING ||
                                        own.state == MEMBER_INTENT_GONE;
     }
-    if (shard_ready(shard)) lead(core);
+    if (shard_ready(shard)) reconcile(core);
 }
 
 uint64_t member_reconcile_deadline(const struct core *core)

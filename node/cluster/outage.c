@@ -5,16 +5,16 @@
 
 #include "node/core_inner.h"
 
-#define LOOK_MS 1000u
+#define INTERVAL_MS 1000u
 #define SILENT_MS 3000u
-#define SILENT_BEATS 10u
-#define PATIENCE_MS 5000u /* longer than an election or a restart */
+#define SILENT_HEARTBEATS 10u
+#define GRACE_MS 5000u /* longer than an election or a restart */
 /* Intervals between log lines. Without a leader nothing is served; with a member missing, fault tolerance is lower. */
 #define LEADER_FIRST_MS 5000u
 #define LEADER_LAST_MS 60000u
 #define MEMBER_FIRST_MS 60000u
 #define MEMBER_LAST_MS 3600000u
-#define CALM_MS 60000u /* an outage that recurs later than this counts as new */
+#define BACKOFF_RESET_MS 60000u /* an outage that recurs later than this counts as new */
 
 void outage_note(struct core *core, uint64_t node_id, const char *why)
 {
@@ -31,7 +31,7 @@ void outage_note(struct core *core, uint64_t node_id, const char *why)
 /* A hung process keeps its connections open. Only the leader detects it, from unanswered heartbeats. */
 static bool is_silent(const struct core *core, const struct peer *peer)
 {
-    const uint64_t beats_ms = SILENT_BEATS * (uint64_t)core->config->heartbeat_ms;
+    const uint64_t beats_ms = SILENT_HEARTBEATS * (uint64_t)core->config->heartbeat_ms;
     const uint64_t silent_ms = beats_ms > SILENT_MS ? beats_ms : SILENT_MS;
     const uint64_t followed_ms = core->outage.followed_ms;
     const uint64_t since_ms = peer->heard_ms > followed_ms ? peer->heard_ms : followed_ms;
@@ -39,32 +39,32 @@ static bool is_silent(const struct core *core, const struct peer *peer)
            core->now_ms >= since_ms + silent_ms;
 }
 
-static bool is_in_reach(const struct core *core, uint32_t place)
+static bool is_reachable(const struct core *core, uint32_t slot)
 {
-    const struct peer *peer = &core->peers.list[place];
+    const struct peer *peer = &core->peers.list[slot];
     return peer->is_connected && peering_linked(core, peer->identity.node_id) &&
            !is_silent(core, peer);
 }
 
-static bool is_missing(const struct core *core, uint32_t place)
+static bool is_missing(const struct core *core, uint32_t slot)
 {
-    return peer_exists(&core->peers.list[place]) && !is_in_reach(core, place);
+    return peer_exists(&core->peers.list[slot]) && !is_reachable(core, slot);
 }
 
 uint32_t outage_in_reach(const struct core *core, uint32_t *needed)
 {
     uint32_t count = 1;
     *needed = peers_voters(&core->peers) / 2 + 1;
-    for (uint32_t i = 0; i < core->peers.count; i++) count += is_in_reach(core, i);
+    for (uint32_t i = 0; i < core->peers.count; i++) count += is_reachable(core, i);
     return count;
 }
 
 /* ---- reporting ------------------------------------------------------------------------------------------ */
 
-static void put_why(const struct core *core, uint32_t place, struct buf *text)
+static void put_cause(const struct core *core, uint32_t slot, struct buf *text)
 {
-    const struct peer *peer = &core->peers.list[place];
-    const char *why = core->outage.members[place].why;
+    const struct peer *peer = &core->peers.list[slot];
+    const char *why = core->outage.members[slot].why;
     if (peer->is_connected && peering_linked(core, peer->identity.node_id)) {
         buf_text(text, "it is connected, but does not answer: its process, machine or disk hangs");
     } else if (peer->is_connected) {
@@ -75,9 +75,9 @@ static void put_why(const struct core *core, uint32_t place, struct buf *text)
     }
 }
 
-static uint64_t missing_s(const struct core *core, uint32_t place)
+static uint64_t missing_s(const struct core *core, uint32_t slot)
 {
-    const uint64_t since = core->outage.members[place].since_ms;
+    const uint64_t since = core->outage.members[slot].since_ms;
     return since != 0 && since < core->now_ms ? (core->now_ms - since) / 1000 : 0;
 }
 
@@ -93,7 +93,7 @@ void outage_describe(const struct core *core, struct buf *text)
         if (!is_missing(core, i)) continue;
         buf_printf(text, "; %s is missing for %" PRIu64 " s: ", core->peers.list[i].identity.name,
                    missing_s(core, i));
-        put_why(core, i, text);
+        put_cause(core, i, text);
     }
 }
 
@@ -107,7 +107,7 @@ void outage_json(const struct core *core, struct json *json)
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if (!is_missing(core, i)) continue;
         struct buf why = {0};
-        put_why(core, i, &why);
+        put_cause(core, i, &why);
         json_map(json, NULL);
         json_text(json, "name", core->peers.list[i].identity.name);
         json_text(json, "peer", core->peers.list[i].identity.peer_address);
@@ -121,7 +121,7 @@ void outage_json(const struct core *core, struct json *json)
 
 /* ---- scheduling ----------------------------------------------------------------------------------------- */
 
-static void say_over(struct core *core)
+static void log_recovery(struct core *core)
 {
     const uint64_t seconds = (core->now_ms - core->outage.since_ms) / 1000;
     if (core->outage.state == OUTAGE_LEADER) {
@@ -134,7 +134,7 @@ static void say_over(struct core *core)
     }
 }
 
-static enum outage_state look(struct core *core)
+static enum outage_state update_members(struct core *core)
 {
     bool any_missing = false;
     for (uint32_t i = 0; i < core->peers.count; i++) {
@@ -150,12 +150,12 @@ static enum outage_state look(struct core *core)
     return any_missing ? OUTAGE_MEMBER : OUTAGE_NONE;
 }
 
-static void change(struct core *core, enum outage_state state)
+static void set_state(struct core *core, enum outage_state state)
 {
     struct outage *outage = &core->outage;
-    if (outage->is_told && state < outage->state) say_over(core);
+    if (outage->is_told && state < outage->state) log_recovery(core);
     outage->ended_ms[outage->state] = core->now_ms;
-    if (core->now_ms - outage->ended_ms[state] >= CALM_MS)
+    if (core->now_ms - outage->ended_ms[state] >= BACKOFF_RESET_MS)
         outage->paces[state] = (struct log_backoff){0};
     outage->state = state;
     outage->since_ms = core->now_ms;
@@ -166,13 +166,13 @@ void outage_turn(struct core *core)
 {
     struct outage *outage = &core->outage;
     if (peers_others(&core->peers) == 0 || core->now_ms < outage->look_ms) return;
-    outage->look_ms = core->now_ms + LOOK_MS;
+    outage->look_ms = core->now_ms + INTERVAL_MS;
     if (core->stage != CORE_RUNNING || core->shard.replica == NULL) return;
     if (replica_leader(core->shard.replica) != core->identity.node_id)
         outage->followed_ms = core->now_ms;
-    const enum outage_state state = look(core);
-    if (state != outage->state) change(core, state);
-    if (state == OUTAGE_NONE || core->now_ms < outage->since_ms + PATIENCE_MS) return;
+    const enum outage_state state = update_members(core);
+    if (state != outage->state) set_state(core, state);
+    if (state == OUTAGE_NONE || core->now_ms < outage->since_ms + GRACE_MS) return;
     const bool is_leader = state == OUTAGE_LEADER;
     if (!log_backoff_due(&outage->paces[state], core->now_ms,
                          is_leader ? LEADER_FIRST_MS : MEMBER_FIRST_MS,

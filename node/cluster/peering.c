@@ -51,27 +51,27 @@ enum err peering_remember(struct core *core, uint64_t before)
     return err;
 }
 
-/* Persists @fact about this node before it promises anything that an earlier copy of the directory would not know. */
-static enum err note(struct core *core, bool *fact)
+/* Persists @flag about this node before it promises anything that an earlier copy of the directory would not know. */
+static enum err persist_flag(struct core *core, bool *flag)
 {
-    if (*fact) return OK;
-    *fact = true;
+    if (*flag) return OK;
+    *flag = true;
     const enum err err = peering_save(core);
     if (err == ERR_IO || err == ERR_READ_ONLY) {
         fatal(EXIT_DISK, "file identity: %s", err_name(err));
     }
-    *fact = err == OK;
+    *flag = err == OK;
     return err;
 }
 
 enum err peering_accepted(struct core *core)
 {
-    return note(core, &core->identity.is_accepted);
+    return persist_flag(core, &core->identity.is_accepted);
 }
 
 void peering_outdated(struct core *core)
 {
-    if (core->peers.self_refused) (void)note(core, &core->identity.is_outdated);
+    if (core->peers.self_refused) (void)persist_flag(core, &core->identity.is_outdated);
 }
 
 void peering_announce_start(struct core *core)

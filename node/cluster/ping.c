@@ -4,7 +4,7 @@
 
 #define BODY_SIZE 12u
 #define FLAG 1u
-#define PARTING_MS 2u  /* PING interval while the node is stopping */
+#define STOPPING_MS 2u /* PING interval while the node is stopping */
 #define LOST_MS 10000u /* a PONG is dropped while the peer's own connection is down */
 
 static uint64_t clock_ns(const struct core *core)
@@ -21,14 +21,14 @@ static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t nu
     return peer_send(&core->peers, peer, type, slice_of(body, sizeof body));
 }
 
-static void ask(struct core *core, struct peer *peer, struct ping_row *row)
+static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *row)
 {
     const bool is_parting = core->stage >= CORE_DRAINING && core->led_ms != 0 && !row->has_let_go;
     const uint64_t waited_ms = core->now_ms - row->sent_ms;
     if (!peer->is_connected || row->link_count != peer->link_count) {
         *row = (struct ping_row){.link_count = peer->link_count, .lacks_ms = row->lacks_ms};
     } else if (row->number != 0 ? waited_ms < LOST_MS && is_parting == row->is_parting
-                                : waited_ms < (is_parting ? PARTING_MS : PING_MS)) {
+                                : waited_ms < (is_parting ? STOPPING_MS : PING_MS)) {
         return;
     }
     if (!peer->is_connected || peer->level < WIRE_LEVEL_TYPES ||
@@ -93,12 +93,12 @@ void ping_tick(struct core *core)
             continue;
         }
         note_lag(core, peer, row);
-        ask(core, peer, row);
+        ping_if_due(core, peer, row);
     }
 }
 
 /* A relayed pop does not count, because it determines its own outcome (relay.h). */
-static bool lets_go(const struct core *core, uint64_t node_id)
+static bool forwards_nothing_to(const struct core *core, uint64_t node_id)
 {
     LIST_EACH(const struct session, session, &core->forwarding, waiting) {
         if (session->forward_node == node_id && session->retry_ms == 0) return false;
@@ -115,7 +115,7 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     const uint64_t number = get_u64(frame->body.data);
     const bool flag = (get_u32(frame->body.data + 8) & FLAG) != 0;
     if (frame->type == WIRE_PING) {
-        (void)send(core, peer, WIRE_PONG, number, flag && lets_go(core, frame->from));
+        (void)send(core, peer, WIRE_PONG, number, flag && forwards_nothing_to(core, frame->from));
     } else if (number == row->number && number != 0) {
         row->number = 0;
         row->round_trip_us = (clock_ns(core) - row->sent_ns) / 1000 + 1;

@@ -12,7 +12,7 @@
 
 STATIC_CHECK(FORWARD_FRAME_SIZE_MAX + REPLIES_COUNT_MAX * REPLY_HEAD_SIZE + 1024 <=
                  PEER_WHOLE_SIZE_MAX,
-             "but for single big ones, requests and replies travel in whole frames");
+             "only a single large request or reply is fragmented");
 
 static uint64_t hash_of(uint64_t node, uint64_t session)
 {
@@ -47,12 +47,12 @@ void proxy_drop_all(struct core *core, uint64_t node)
 }
 
 /* Returns the proxy for requests from @number on, or NULL if the origin no longer waits for them. */
-static struct session *meet(struct core *core, const struct wire_frame *frame, uint64_t id,
-                            uint32_t epoch, uint64_t number)
+static struct session *find_or_create(struct core *core, const struct wire_frame *frame,
+                                      uint64_t id, uint32_t epoch, uint64_t number)
 {
     struct session *proxy = find(core, frame->from, id);
-    const bool is_reborn = proxy != NULL && proxy->origin_incarnation != frame->incarnation;
-    if (proxy != NULL && !is_reborn) {
+    const bool has_restarted = proxy != NULL && proxy->origin_incarnation != frame->incarnation;
+    if (proxy != NULL && !has_restarted) {
         if (epoch == proxy->origin_epoch) return proxy;
         if (epoch < proxy->origin_epoch)
             return NULL; /* Overtaken by a newer epoch of the same process. */
@@ -74,7 +74,7 @@ static struct session *meet(struct core *core, const struct wire_frame *frame, u
 }
 
 /* Reads the client details for the slow log (node/monitoring/metrics/slowlog.h). Returns false if malformed. */
-static bool take_client(struct session *proxy, struct reader *reader)
+static bool read_client(struct session *proxy, struct reader *reader)
 {
     if (reader->at == reader->end) return true;
     const uint64_t slow_us = reader_u64(reader);
@@ -96,37 +96,38 @@ static bool take_client(struct session *proxy, struct reader *reader)
     return true;
 }
 
-static enum err take_login(struct core *core, const struct wire_frame *frame)
+static enum err receive_login(struct core *core, const struct wire_frame *frame)
 {
     struct reader reader = reader_of(frame->body);
     const uint64_t id = reader_u64(&reader);
     const uint32_t epoch = reader_u32(&reader);
     const uint64_t number = reader_u64(&reader);
     if (reader.bad) return ERR_CORRUPT;
-    struct session *proxy = meet(core, frame, id, epoch, number);
+    struct session *proxy = find_or_create(core, frame, id, epoch, number);
     if (proxy == NULL) return OK;
-    return login_decode(core, proxy, &reader) && take_client(proxy, &reader) ? OK : ERR_CORRUPT;
+    return login_decode(core, proxy, &reader) && read_client(proxy, &reader) ? OK : ERR_CORRUPT;
 }
 
-static enum err take_requests(struct core *core, const struct wire_frame *frame)
+static enum err receive_requests(struct core *core, const struct wire_frame *frame)
 {
     struct reader reader = reader_of(frame->body);
     const uint64_t id = reader_u64(&reader);
     const uint32_t epoch = reader_u32(&reader);
     const uint64_t number = reader_u64(&reader);
     const uint32_t count = reader_u32(&reader);
-    const uint8_t manner = reader_u8(&reader);
-    const uint8_t protocol = manner % (1u << FORWARD_DATABASE_SHIFT);
+    const uint8_t mode = reader_u8(&reader);
+    const uint8_t protocol = mode % (1u << FORWARD_DATABASE_SHIFT);
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
     /* A connection may break between a login and its requests. Those requests must not run as the user default. */
-    const bool tells_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
+    const bool sends_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
                               core->peers.self_level >= WIRE_LEVEL_USERS;
-    struct session *proxy = meet(core, frame, id, epoch, tells_logins ? UINT64_MAX : number);
+    struct session *proxy = find_or_create(core, frame, id, epoch,
+                                           sends_logins ? UINT64_MAX : number);
     if (proxy == NULL) return OK;
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
-    proxy->database = manner >> FORWARD_DATABASE_SHIFT;
+    proxy->database = mode >> FORWARD_DATABASE_SHIFT;
     proxy->active_ms = core->now_ms;
     core->stats.forwarded_in_total += count;
     buf_append(&proxy->in, reader.at, (uint64_t)(reader.end - reader.at));
@@ -134,7 +135,7 @@ static enum err take_requests(struct core *core, const struct wire_frame *frame)
     return OK;
 }
 
-static enum err take_close(struct core *core, const struct wire_frame *frame)
+static enum err receive_close(struct core *core, const struct wire_frame *frame)
 {
     if (frame->body.size != 8) return ERR_CORRUPT;
     struct session *proxy = find(core, frame->from, get_u64(frame->body.data));
@@ -142,7 +143,7 @@ static enum err take_close(struct core *core, const struct wire_frame *frame)
     return OK;
 }
 
-static enum err take_credit(struct core *core, const struct wire_frame *frame)
+static enum err receive_credit(struct core *core, const struct wire_frame *frame)
 {
     if (frame->body.size != 20) return ERR_CORRUPT;
     struct session *proxy = find(core, frame->from, get_u64(frame->body.data));
@@ -157,10 +158,10 @@ static enum err take_credit(struct core *core, const struct wire_frame *frame)
 enum err proxy_receive(struct core *core, const struct wire_frame *frame)
 {
     switch (frame->type) {
-    case WIRE_FORWARD: return take_requests(core, frame);
-    case WIRE_FORWARD_LOGIN: return take_login(core, frame);
-    case WIRE_FORWARD_CLOSE: return take_close(core, frame);
-    case WIRE_FORWARD_CREDIT: return take_credit(core, frame);
+    case WIRE_FORWARD: return receive_requests(core, frame);
+    case WIRE_FORWARD_LOGIN: return receive_login(core, frame);
+    case WIRE_FORWARD_CLOSE: return receive_close(core, frame);
+    case WIRE_FORWARD_CREDIT: return receive_credit(core, frame);
     default: return ERR_CORRUPT;
     }
 }
@@ -180,7 +181,7 @@ static uint32_t releasable(const struct session *proxy, uint64_t retired, uint64
     return count;
 }
 
-static void write_replies(const struct session *proxy, uint32_t count, struct buf *out)
+static void put_replies_header(const struct session *proxy, uint32_t count, struct buf *out)
 {
     buf_u64(out, proxy->origin_session);
     buf_u32(out, proxy->origin_epoch);
@@ -210,7 +211,7 @@ static bool send_big_reply(struct core *core, const struct session *proxy, struc
     struct buf head = {0};
     const struct session_wait *wait = session_wait_at(proxy, 0);
     const uint64_t size = wait->end - proxy->released;
-    write_replies(proxy, 1, &head);
+    put_replies_header(proxy, 1, &head);
     buf_u8(&head, wait->moved ? FORWARD_MOVED : FORWARD_DONE);
     buf_u32(&head, (uint32_t)size);
     const bool is_sent = peer_send_asked(&core->peers, peer, WIRE_FORWARD_REPLY, buf_slice(&head),
@@ -225,7 +226,7 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
     uint64_t start = 0;
     struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD_REPLY, &start);
     if (out == NULL) return false;
-    write_replies(proxy, count, out);
+    put_replies_header(proxy, count, out);
     for (uint32_t i = 0; i < count; i++) {
         const struct session_wait *wait = session_wait_at(proxy, 0);
         const uint64_t size = wait->end - proxy->released;
@@ -294,15 +295,15 @@ void proxy_flush(struct core *core)
 /* Sends each node one frame without replies. */
 void proxy_tick(struct core *core)
 {
-    bool is_told[PEERS_MAX] = {false};
+    bool is_sent[PEERS_MAX] = {false};
     if (!shard_works_long(&core->shard)) return;
     LIST_EACH(struct session, session, &core->ready, ready) {
         struct peer *peer = session_is_proxy(session)
                                 ? peers_find(&core->peers, session->origin_node)
                                 : NULL;
-        if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_told[peer - core->peers.list])
+        if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers.list])
             continue;
-        is_told[peer - core->peers.list] = send_small_replies(core, session, peer, 0);
+        is_sent[peer - core->peers.list] = send_small_replies(core, session, peer, 0);
     }
 }
 

@@ -4,10 +4,10 @@
 #include "raft/wire.h"
 #include "storage/base/hash.h"
 
-#define LOOK_MS 50u
+#define INTERVAL_MS 50u
 #define FLAG_LEFT 1u
 
-static void tell(struct core *core, struct peer *leader)
+static void send_report(struct core *core, struct peer *leader)
 {
     struct reach *reach = &core->reach;
     struct buf body = {0};
@@ -35,12 +35,12 @@ void reach_turn(struct core *core)
     struct reach *reach = &core->reach;
     const struct replica *replica = core->shard.replica;
     if (replica == NULL || core->now_ms < reach->look_ms) return;
-    reach->look_ms = core->now_ms + LOOK_MS;
+    reach->look_ms = core->now_ms + INTERVAL_MS;
     if (replica_role(replica) == REPLICA_LEADER) return;
     memset(reach->rows, 0, sizeof reach->rows);
     struct peer *leader = peers_find(&core->peers, replica_leader(replica));
     if (leader == NULL || !leader->is_connected || leader->level < WIRE_LEVEL_MEMBERS) return;
-    tell(core, leader);
+    send_report(core, leader);
 }
 
 enum err reach_receive(struct core *core, const struct wire_frame *frame)
@@ -58,16 +58,16 @@ enum err reach_receive(struct core *core, const struct wire_frame *frame)
     return OK;
 }
 
-const struct reach_row *reach_told(const struct core *core, uint32_t place)
+const struct reach_row *reach_told(const struct core *core, uint32_t slot)
 {
-    const struct reach_row *row = &core->reach.rows[place];
-    return row->id == core->peers.list[place].identity.node_id ? row : NULL;
+    const struct reach_row *row = &core->reach.rows[slot];
+    return row->id == core->peers.list[slot].identity.node_id ? row : NULL;
 }
 
 bool reach_has_left(const struct core *core, uint64_t id)
 {
-    for (uint32_t place = 0; place < core->peers.count; place++) {
-        const struct reach_row *row = reach_told(core, place);
+    for (uint32_t slot = 0; slot < core->peers.count; slot++) {
+        const struct reach_row *row = reach_told(core, slot);
         if (row != NULL && row->id == id) return row->has_left;
     }
     return false;

@@ -10,9 +10,9 @@
 #define RELAY_NAME "\r\nRELAY"
 #define RECALL_NAME "\r\nRECALL"
 #define RECEIPT_KEY RESERVED_PREFIX "receipt"
-#define AGAIN_MS 10u /* retry interval for one command */
+#define RETRY_MS 10u /* retry interval for one command */
 
-STATIC_CHECK(sizeof(struct blocking_order) == 40, "it travels as it lies in memory");
+STATIC_CHECK(sizeof(struct blocking_order) == 40, "the struct is its own wire format");
 
 void relay_init(struct relay *relay)
 {
@@ -33,7 +33,7 @@ static bool begins_with(struct slice bytes, struct slice front)
 
 /* ---- the origin: requests --------------------------------------------------------------------------------- */
 
-static bool take_marks(struct blocked *blocked, struct slice reply)
+static bool read_marks(struct blocked *blocked, struct slice reply)
 {
     const uint8_t *colon = memchr(reply.data, ':', reply.size);
     const uint8_t *end = reply.data + reply.size - 2;
@@ -45,20 +45,20 @@ static bool take_marks(struct blocked *blocked, struct slice reply)
     return true;
 }
 
-static bool take_reply(struct core *core, struct session *session, struct slice request,
-                       struct slice reply, struct buf *out)
+static bool handle_reply(struct core *core, struct session *session, struct slice request,
+                         struct slice reply, struct buf *out)
 {
     (void)core;
     (void)request;
     if (begins_with(reply, slice_text("-UNCERTAIN"))) return true; /* the log decides */
-    if (begins_with(reply, slice_text("="))) return take_marks(session->head.blocked, reply);
+    if (begins_with(reply, slice_text("="))) return read_marks(session->head.blocked, reply);
     buf_append(out, reply.data, reply.size);
     session->head.blocked->away.fate = BLOCKING_ANSWERED;
     return true;
 }
 
-static bool take_index(struct core *core, struct session *session, struct slice request,
-                       struct slice reply, struct buf *out)
+static bool handle_recall_reply(struct core *core, struct session *session, struct slice request,
+                                struct slice reply, struct buf *out)
 {
     int64_t index = 0;
     (void)core;
@@ -76,7 +76,7 @@ static struct session_forward *send(struct blocked *blocked, uint64_t node, stru
     struct session_forward *forward = forward_add(blocked->core, blocked->session, node,
                                                   buf_slice(request));
     buf_close(request);
-    blocked->away.again_ms = blocked->core->now_ms + AGAIN_MS;
+    blocked->away.again_ms = blocked->core->now_ms + RETRY_MS;
     return forward;
 }
 
@@ -85,7 +85,7 @@ static void send_recall(struct blocked *blocked, uint64_t node)
     struct buf request = {0};
     const struct slice name = slice_text(RECALL_NAME);
     resp_put_command(&request, &name, 1);
-    send(blocked, node, &request)->take = take_index;
+    send(blocked, node, &request)->take = handle_recall_reply;
 }
 
 /* Asks the leader to return the command if it is still blocked there. */
@@ -133,7 +133,7 @@ void relay_ask(struct core *core, struct session *session, uint64_t node, const 
     buf_close(&order);
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&request, args[i]);
     struct session_forward *forward = send(blocked, node, &request);
-    forward->take = take_reply;
+    forward->take = handle_reply;
     forward->is_write = true;
     forward->is_patient = true;
     forward->is_mute = session->mute != SESSION_REPLIES;
@@ -143,7 +143,7 @@ void relay_ask(struct core *core, struct session *session, uint64_t node, const 
 
 /* ---- the origin: receipts --------------------------------------------------------------------------------- */
 
-static void take_receipt(struct core *core, struct slice receipt)
+static void match_receipt(struct core *core, struct slice receipt)
 {
     struct blocking_ticket ticket;
     if (receipt.size < sizeof ticket) return;
@@ -157,7 +157,7 @@ static void take_receipt(struct core *core, struct slice receipt)
 }
 
 /* False: the entry is not in memory. */
-static bool take_receipts(struct core *core, uint64_t index)
+static bool scan_receipts(struct core *core, uint64_t index)
 {
     struct store *store = core->shard.store;
     struct store_records records = {0};
@@ -171,7 +171,7 @@ static bool take_receipts(struct core *core, uint64_t index)
         effect_walk_open(&walk, record.payload);
         while (effect_walk_next(&walk, &effect) == OK) {
             if (effect.space == 0 && slice_equal(effect.key, receipt_key()))
-                take_receipt(core, effect.value);
+                match_receipt(core, effect.value);
         }
     }
     store_records_close(store, &records);
@@ -183,17 +183,17 @@ void relay_turn(struct core *core)
     struct relay *relay = &core->relay;
     const uint64_t applied = store_applied_index(core->shard.store);
     while (!list_empty(&relay->asked) && relay->seen_index < applied &&
-           take_receipts(core, relay->seen_index + 1)) {
+           scan_receipts(core, relay->seen_index + 1)) {
         relay->seen_index++;
     }
     if (relay->seen_index != applied) relay->gap_count++;
     relay->seen_index = applied;
 }
 
-/* ---- the origin: the answer was lost ---------------------------------------------------------------------- */
+/* ---- the origin: lost replies ----------------------------------------------------------------------------- */
 
 /* Answers with the reply from the receipt, if there is one. */
-static enum blocking_step answer(struct blocked *blocked)
+static enum blocking_step reply_from_receipt(struct blocked *blocked)
 {
     struct session *session = blocked->session;
     if (blocked->reply.size > 0) {
@@ -214,17 +214,17 @@ static bool is_settled(const struct blocked *blocked)
            store_term_at(blocked->core->shard.store, seen) > blocked->order.term;
 }
 
-static enum blocking_step find_out(struct blocked *blocked)
+static enum blocking_step resolve_outcome(struct blocked *blocked)
 {
     struct core *core = blocked->core;
     struct blocking_away *away = &blocked->away;
-    if (away->gap_count != core->relay.gap_count) return answer(blocked);
+    if (away->gap_count != core->relay.gap_count) return reply_from_receipt(blocked);
     if (is_settled(blocked)) {
         away->fate = BLOCKING_UNDONE;
         return BLOCKING_RUNS;
     }
     if (away->lost_ms == 0) away->lost_ms = core->now_ms;
-    if (core->now_ms - away->lost_ms >= core->config->park_ms) return answer(blocked);
+    if (core->now_ms - away->lost_ms >= core->config->park_ms) return reply_from_receipt(blocked);
     const struct peer *leader = leader_peer(core);
     const bool is_same = leader != NULL && replica_term(core->shard.replica) == blocked->order.term;
     if (is_same && away->settled_index == UINT64_MAX && core->now_ms >= away->again_ms) {
@@ -241,9 +241,9 @@ static enum blocking_step resume_origin(struct blocked *blocked)
     }
     switch (blocked->away.fate) {
     case BLOCKING_ANSWERED: return BLOCKING_DONE;
-    case BLOCKING_HAPPENED: return answer(blocked);
+    case BLOCKING_HAPPENED: return reply_from_receipt(blocked);
     case BLOCKING_OPEN:
-        if (!blocked->is_read) return find_out(blocked);
+        if (!blocked->is_read) return resolve_outcome(blocked);
         blocked->away.fate = BLOCKING_UNDONE;
         break;
     case BLOCKING_UNDONE: break;
@@ -275,7 +275,7 @@ bool relay_unwrap(struct core *core, struct session *session, const struct slice
 }
 
 /* True if the origin has stopped responding, so an element popped for its client might never arrive. */
-static bool is_out_of_reach(struct core *core, const struct session *proxy)
+static bool is_unreachable(struct core *core, const struct session *proxy)
 {
     const struct peer *origin = peers_find(&core->peers, proxy->origin_node);
     return origin == NULL || !origin->is_connected ||
@@ -287,7 +287,7 @@ static enum blocking_step resume_proxy(const struct blocked *blocked)
     struct core *core = blocked->core;
     if (blocked->is_relayed && blocked->order.term != core->shard.term) return BLOCKING_RETURNS;
     if (!blocked->has_waited) return BLOCKING_RUNS;
-    if (blocking_is_cancelled(blocked) || is_out_of_reach(core, blocked->session))
+    if (blocking_is_cancelled(blocked) || is_unreachable(core, blocked->session))
         return BLOCKING_RETURNS;
     return blocked->is_asleep ? BLOCKING_WAITS : BLOCKING_RUNS;
 }
@@ -323,10 +323,11 @@ bool relay_answer_marks(const struct blocked *blocked)
 {
     const struct blocking_marks *marks = &blocked->marks;
     if (!blocked->is_relayed || marks->is_sure || marks->bytes.size == 0) return false;
-    const bool is_flying = marks->batch > blocked->core->shard.batches.retired_number;
+    const bool is_in_flight = marks->batch > blocked->core->shard.batches.retired_number;
     resp_put_verbatim(&blocked->session->out, buf_slice(&marks->bytes), 3);
-    session_add_wait(blocked->session, (struct session_wait){.batch = is_flying ? marks->batch : 0,
-                                                             .read = marks->read});
+    session_add_wait(
+        blocked->session,
+        (struct session_wait){.batch = is_in_flight ? marks->batch : 0, .read = marks->read});
     return true;
 }
 

@@ -17,7 +17,7 @@ bool buffers_give_back(struct session *session, uint64_t kept_size)
     if (size_of(session) <= kept_size) return false;
     if (session->in.size + session->out.size + session->wait_count + session->forward_count > 0)
         return false;
-    if (session->parser.too_big) return false; /* It is in the middle of what it drops. */
+    if (session->parser.too_big) return false; /* The parser is discarding an oversized request. */
     resp_parser_close(&session->parser);
     buf_close(&session->in);
     preparse_forget(&session->preparse);

@@ -3,7 +3,7 @@
 #include "node/core_inner.h"
 
 /* until a command that waits for output space is admitted anyway */
-#define GIVE_UP_WAITING_MS 30000u
+#define WAIT_TIMEOUT_MS 30000u
 
 void output_limit_init(struct unread *unread)
 {
@@ -36,7 +36,7 @@ void output_limit_set_room(struct core *core, struct unread *unread, uint64_t ro
         core->output_limits.favoured = NULL;
 }
 
-static void leave(struct core *core, struct unread *unread)
+static void unlink_client(struct core *core, struct unread *unread)
 {
     if (list_empty(&unread->all)) return;
     list_remove(&unread->all);
@@ -46,7 +46,7 @@ static void leave(struct core *core, struct unread *unread)
 void output_limit_drop(struct core *core, struct session *session)
 {
     struct unread *unread = &session->unread;
-    leave(core, unread);
+    unlink_client(core, unread);
     output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
     core->output_limits.size -= unread->counted;
     core->output_limits.admitted -= unread->admitted;
@@ -61,7 +61,7 @@ void output_limit_count(struct core *core, struct session *session, uint64_t tak
     if (size == 0 && unread->counted == 0) return;
     core->output_limits.size += size - unread->counted;
     unread->counted = size;
-    if (size == 0 || taken > 0) leave(core, unread);
+    if (size == 0 || taken > 0) unlink_client(core, unread);
     if (size == 0) {
         output_limit_set_room(core, unread, OUTPUT_PAUSE_SIZE);
     } else if (list_empty(&unread->all)) {
@@ -73,8 +73,8 @@ void output_limit_count(struct core *core, struct session *session, uint64_t tak
 
 /* ---- large replies ------------------------------------------------------------------------------------------- */
 
-/* Up to how many unread bytes of all a large value is read for @session. */
-static uint64_t room_for(const struct core *core, const struct session *session)
+/* Returns the total pending output up to which a large value is read for @session. */
+static uint64_t admission_limit(const struct core *core, const struct session *session)
 {
     const uint64_t half = output_limit_max(core) / 2;
     const uint64_t least = core->config->output_limit_size;
@@ -86,27 +86,28 @@ bool output_limit_admits(struct core *core, struct session *session, uint64_t si
 {
     struct unread *unread = &session->unread;
     struct output_limits *output_limits = &core->output_limits;
-    const uint64_t room = room_for(core, session);
+    const uint64_t room = admission_limit(core, session);
     /* For a proxy, the pending output of all clients of its origin node counts. */
     const struct peer *origin = session_is_proxy(session)
                                     ? peers_find(&core->peers, session->origin_node)
                                     : NULL;
-    uint64_t *there = origin != NULL ? &core->proxy_unread[origin - core->peers.list] : NULL;
-    const uint64_t used = there != NULL ? *there : output_limits->size + output_limits->admitted;
+    uint64_t *origin_size = origin != NULL ? &core->proxy_unread[origin - core->peers.list] : NULL;
+    const uint64_t used = origin_size != NULL ? *origin_size
+                                              : output_limits->size + output_limits->admitted;
     if (unread->admitted > 0) return true;
-    /* A single large one always fits in the end. */
+    /* A single large value always fits eventually. */
     const uint64_t used_max = size < room / 2 ? room - size : room / 2;
     if (used > used_max) {
         if (unread->asked_ms == 0) unread->asked_ms = core->now_ms;
-        if (there == NULL) {
+        if (origin_size == NULL) {
             output_limits->wanted_ms = core->now_ms;
             output_limits->wanted_size = used_max;
         }
-        if (core->now_ms - unread->asked_ms < GIVE_UP_WAITING_MS) return false;
+        if (core->now_ms - unread->asked_ms < WAIT_TIMEOUT_MS) return false;
     }
     unread->admitted = size;
-    output_limits->admitted += there == NULL ? size : 0;
-    if (there != NULL) *there += size;
+    output_limits->admitted += origin_size == NULL ? size : 0;
+    if (origin_size != NULL) *origin_size += size;
     return true;
 }
 

@@ -2,11 +2,11 @@
 
 #include "storage/base/check.h"
 
-#define START_SIZE 2u /* of the first word */
+#define START_SIZE 2u /* size of the first word, the start offset */
 
 /* ---- the I/O thread's side ------------------------------------------------------------------- */
 
-/* A read may begin in the middle of a request. NULL: no other seems to follow soon. */
+/* Finds the first request, since a read may start in the middle of one. Returns NULL if none starts soon. */
 static const uint8_t *first_request(struct slice bytes)
 {
     if (bytes.size == 0) return NULL;
@@ -50,8 +50,8 @@ void preparse_make(struct resp_parser *parser, struct slice bytes, struct buf *w
 
 /* ---- the session's side --------------------------------------------------------------------------------- */
 
-/* Passes the commands whose beginning is consumed. */
-static void follow(struct preparse *preparse, uint64_t input_size)
+/* Skips the commands whose first byte has been consumed. */
+static void skip_consumed(struct preparse *preparse, uint64_t input_size)
 {
     while (preparse->left > input_size) {
         const uint8_t *command = preparse->words.data + preparse->at;
@@ -63,7 +63,7 @@ static void follow(struct preparse *preparse, uint64_t input_size)
 
 void preparse_add(struct preparse *preparse, uint64_t input_size, uint64_t size, struct slice words)
 {
-    follow(preparse, input_size);
+    skip_consumed(preparse, input_size);
     if (preparse->left > 0) {
         preparse->left += size;
     } else if (words.size > 0) {
@@ -77,7 +77,7 @@ void preparse_add(struct preparse *preparse, uint64_t input_size, uint64_t size,
 
 struct slice preparse_find(struct preparse *preparse, uint64_t input_size)
 {
-    follow(preparse, input_size);
+    skip_consumed(preparse, input_size);
     if (preparse->left == 0 || preparse->left != input_size) return (struct slice){0};
     return slice_of(preparse->words.data + preparse->at, preparse->words.size - preparse->at);
 }

@@ -34,7 +34,7 @@ void traceparent_drop(struct session *session)
 
 bool traceparent_set(struct session *session, struct slice text, bool in_transaction)
 {
-    /* The commands of a transaction execute after all of these. */
+    /* A transaction's commands execute later, so an empty @text inside one keeps the trace. */
     if (text.size > 0 || !in_transaction) traceparent_drop(session);
     session->is_trace_for_exec = in_transaction;
     if (text.size == 0) return true;
