@@ -168,7 +168,7 @@ enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access 
 enum kv_err kv_connect(const struct kv_options *options, struct kv **kv)
 {
     enum kv_err err = kv_handle_create(options, NULL, kv);
-    if (*kv != NULL && err == KV_OK) err = kv_reach(*kv);
+    if (*kv != NULL && err == KV_OK) err = kv_ensure_connected(*kv);
     if (err == KV_ERR_NOMEM) {
         kv_close(*kv);
         *kv = NULL;
@@ -236,7 +236,7 @@ static enum kv_err run(struct kv *kv)
     return err == KV_OK ? err : kv_say(kv, err, "%s", op->message);
 }
 
-enum kv_err kv_reach(struct kv *kv)
+enum kv_err kv_ensure_connected(struct kv *kv)
 {
     kv_batch_clear(&kv->op.batch);
     return run(kv);

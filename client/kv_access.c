@@ -112,7 +112,7 @@ static bool load(struct kv_access *access, const struct kv_options *options, cha
     }
     if (access->password_file != NULL && !read_password(access, why)) return false;
     (void)pthread_mutex_lock(&access->guard.mutex);
-    const bool done = !access->has_tls || kv_trust_renew(access, why);
+    const bool done = !access->has_tls || kv_trust_reload(access, why);
     (void)pthread_mutex_unlock(&access->guard.mutex);
     return done;
 }
@@ -168,7 +168,7 @@ void kv_access_release(struct kv_access *access)
 
 /* ---- authentication -------------------------------------------------------------------------- */
 
-bool kv_access_names_user(const struct kv_access *access)
+bool kv_access_has_user(const struct kv_access *access)
 {
     return access != NULL && (access->has_login || access->cert_file != NULL);
 }
@@ -220,7 +220,8 @@ static const char *password_hint(struct kv_access *access)
     return hint;
 }
 
-bool kv_access_refused(struct kv_access *access, const char *address, struct slice text, char *why)
+bool kv_access_hello_error(struct kv_access *access, const char *address, struct slice text,
+                           char *why)
 {
     const bool has_login = access != NULL && access->has_login;
     const bool is_permanent = kv_unwelcome(text);
@@ -234,7 +235,7 @@ bool kv_access_refused(struct kv_access *access, const char *address, struct sli
     if (!has_login && kv_begins(text, "NOAUTH")) {
         (void)snprintf(
             why, KV_MESSAGE_SIZE, "NOAUTH %s wants a user and a password%s", address,
-            kv_access_names_user(access)
+            kv_access_has_user(access)
                 ? ": the client certificate names no user, or one that is unknown or disabled"
                 : "");
         return true;

@@ -18,7 +18,7 @@
 #define KV_TLS_RECORD_SIZE 16384u /* maximum payload of a TLS record */
 
 /* File attributes, used to detect that a file has changed. All zero: not a regular file. */
-struct kv_stamp {
+struct kv_file_stamp {
     uint64_t inode;
     int64_t size;
     int64_t changed_s;
@@ -40,7 +40,7 @@ struct kv_access {
     struct kv_guard guard; /* protects the fields below */
     struct ssl_ctx_st *context;
     struct bio_method_st *method;
-    struct kv_stamp stamps[3]; /* of the files from which context was built */
+    struct kv_file_stamp stamps[3]; /* of the files from which context was built */
     char password[KV_PASSWORD_SIZE];
     char texts[];
 };
@@ -56,18 +56,19 @@ enum kv_err kv_access_create(const struct kv_options *options, struct kv_access 
 struct kv_access *kv_access_share(struct kv_access *access); /* NULL is allowed */
 void kv_access_release(struct kv_access *access);            /* NULL is allowed */
 /* Whether new connections authenticate as a user, by password or certificate. @access may be NULL. */
-bool kv_access_names_user(const struct kv_access *access);
+bool kv_access_has_user(const struct kv_access *access);
 /* Adds the authenticating HELLO to the empty @batch. Returns false if out of memory. @access may be NULL. */
 bool kv_access_hello(struct kv_access *access, struct kv_batch *batch, const struct kv_log *log);
 /* Fills @why from the error @text that the node at @address returned for HELLO. Returns true if the error is
  * permanent. */
-bool kv_access_refused(struct kv_access *access, const char *address, struct slice text, char *why);
+bool kv_access_hello_error(struct kv_access *access, const char *address, struct slice text,
+                           char *why);
 
 /* ---- kv_trust.c: TLS files; call under the guard of the access ------------------------------- */
 
 /* Rebuilds access->context if the files have changed. On failure, returns false, fills @why and keeps the old
  * context. */
-bool kv_trust_renew(struct kv_access *access, char *why);
+bool kv_trust_reload(struct kv_access *access, char *why);
 void kv_trust_close(struct kv_access *access);
 
 /* ---- kv_tls.c: one connection ---------------------------------------------------------------- */
@@ -80,7 +81,7 @@ enum kv_socket_status kv_tls_create(struct kv_access *access, int fd, const char
                                     char *why, const struct kv_log *log, struct kv_tls **tls);
 /* Continues the handshake. KV_SOCKET_TIMEOUT: call again when the socket is readable, or writable if *@is_full is
  * set. */
-enum kv_socket_status kv_tls_shake(struct kv_tls *tls, bool *is_full);
+enum kv_socket_status kv_tls_handshake(struct kv_tls *tls, bool *is_full);
 /* Like sendmsg(), but sends at most one record. A record counts as sent even if the kernel accepted only part of it,
  * because it cannot be recalled. kv_tls_has_unsent() is then true, and the next call sends the rest and returns 0. */
 ssize_t kv_tls_send(struct kv_tls *tls, const struct iovec *parts, size_t count);

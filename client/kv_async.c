@@ -7,7 +7,7 @@
 
 struct kv_async *kv_engine_create(const struct kv_options *options)
 {
-    if (!kv_process_watch()) return NULL;
+    if (!kv_process_init()) return NULL;
     struct kv_async *made = options->allocator.resize(options->allocator.context, NULL,
                                                       sizeof *made);
     if (made == NULL) return NULL;

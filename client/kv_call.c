@@ -58,8 +58,8 @@ enum kv_err kv_write(struct kv *kv, const struct kv_bytes *args, size_t count,
     return call(kv, KV_WRITE, args, count, reply);
 }
 
-enum kv_err kv_call_again(struct kv *kv, const struct kv_bytes *args, size_t count,
-                          const struct kv_reply **reply)
+enum kv_err kv_call_idempotent(struct kv *kv, const struct kv_bytes *args, size_t count,
+                               const struct kv_reply **reply)
 {
     kv_batch_clear(&kv->op.batch);
     *reply = NULL;

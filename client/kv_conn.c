@@ -35,7 +35,7 @@ static void greet(struct kv_conn *conn)
 
 static void shake(struct kv_conn *conn)
 {
-    const enum kv_socket_status status = kv_tls_shake(conn->tls, &conn->is_full);
+    const enum kv_socket_status status = kv_tls_handshake(conn->tls, &conn->is_full);
     if (status == KV_SOCKET_OK) {
         greet(conn);
     } else if (status != KV_SOCKET_TIMEOUT) {
@@ -583,9 +583,9 @@ static void note_refusal(struct kv_conn *conn)
     const struct kv_batch *batch = &conn->greeting.batch;
     if (conn->state != KV_CONN_GREETING || batch->count == 0 || !batch->items[0].answered) return;
     if (!kv_batch_error(&conn->greeting.batch, 0, &text)) return;
-    conn->is_unwelcome = kv_access_refused(conn->async->access, conn->address, text, conn->why);
+    conn->is_unwelcome = kv_access_hello_error(conn->async->access, conn->address, text, conn->why);
     /* Without credentials the refusal is final: a node that has lost its users would accept us, and serve nothing. */
-    conn->is_rejected = conn->is_unwelcome && kv_access_names_user(conn->async->access);
+    conn->is_rejected = conn->is_unwelcome && kv_access_has_user(conn->async->access);
 }
 
 void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)

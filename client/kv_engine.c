@@ -280,7 +280,7 @@ static void begin_try(struct kv_op *op, struct kv_conn *conn, int64_t now)
 {
     struct kv_async *async = op->async;
     list_remove(&async->pending, op);
-    if (op->batch.wait_end_ms != 0) kv_verb_stamp_wait(&op->batch, now);
+    if (op->batch.wait_end_ms != 0) kv_verb_update_timeout(&op->batch, now);
     op->begin_ms = now;
     op->try_until_ms = kv_after(now, patience_of(op, now));
     op->state = KV_OP_SENT;
@@ -353,7 +353,7 @@ void kv_op_settle(struct kv_op *op, enum kv_socket_status status)
                                  .status = status != KV_SOCKET_OK ? status : op->status,
                                  .address = conn->address,
                                  .nodes = async->stays ? NULL : &async->nodes,
-                                 .names_user = kv_access_names_user(async->access),
+                                 .names_user = kv_access_has_user(async->access),
                                  .message = op->message,
                                  .log = op == &conn->greeting ? &silent : &async->log};
     op->first = kv_attempt_settle(&attempt);
@@ -451,7 +451,7 @@ static void let_time_pass(struct kv_async *async, int64_t now)
                        conn->state == KV_CONN_SHAKING
                            ? " to the TLS handshake; does this port speak TLS?"
                            : "");
-        if (conn->state == KV_CONN_GREETING && kv_access_names_user(async->access)) {
+        if (conn->state == KV_CONN_GREETING && kv_access_has_user(async->access)) {
             async->slow_count++;
         }
         kv_conn_close(conn, KV_SOCKET_TIMEOUT);

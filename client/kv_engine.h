@@ -38,7 +38,7 @@ enum kv_op_kind {
     KV_OP_COMMAND,
     KV_OP_TXN,
     KV_OP_VERB,
-    KV_OP_BATCH,    /* one without commands wants a connection, see kv_reach() */
+    KV_OP_BATCH,    /* one without commands wants a connection, see kv_ensure_connected() */
     KV_OP_PAGE,     /* of a scan */
     KV_OP_GREETING, /* our own: said on a new connection, and where the leader is */
     KV_OP_WATCH,    /* our own: begins a feed */

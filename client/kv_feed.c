@@ -425,7 +425,7 @@ static bool take_closed(struct kv_feed *feed, const struct kv_reply *message)
     }
     (void)snprintf(why, sizeof why, "%s %s", items[2].data, items[3].data);
     const bool is_locked_out = is_text(&items[2], "NOAUTH") &&
-                               !kv_access_names_user(feed->async->access);
+                               !kv_access_has_user(feed->async->access);
     if (is_text(&items[2], "COMPACTED")) {
         if (message->count < 5 || !kv_reply_uint(&items[4], &feed->oldest)) {
             feed->oldest = last_number(why);

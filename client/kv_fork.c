@@ -39,7 +39,7 @@ static void register_handlers(void)
     is_registered = pthread_atfork(before_fork, after_fork, in_child) == 0;
 }
 
-bool kv_process_watch(void)
+bool kv_process_init(void)
 {
     return pthread_once(&init_once, register_handlers) == 0 && is_registered;
 }

@@ -30,7 +30,7 @@ enum kv_err kv_handle_create(const struct kv_options *options, struct kv_access 
 /* Returns the time budget of the call that is starting. A multi-request call keeps its deadline in kv->until_ms. */
 int64_t kv_time_left(struct kv *kv);
 /* Connects to the leader if there is one, otherwise to any node. Returns KV_ERR_REFUSED at once if no node listens. */
-enum kv_err kv_reach(struct kv *kv);
+enum kv_err kv_ensure_connected(struct kv *kv);
 /* Executes the batch and sets each item's err. Returns the error of the first item that failed. */
 enum kv_err kv_execute(struct kv *kv, struct kv_batch *batch);
 /* Executes the single command in the batch of kv->op. @err is the result of adding that command. */
@@ -42,8 +42,8 @@ enum kv_err kv_write(struct kv *kv, const struct kv_bytes *args, size_t count,
 enum kv_err kv_call(struct kv *kv, bool read, const struct kv_bytes *args, size_t count,
                     const struct kv_reply **reply);
 /* Like kv_call(), for an idempotent write. */
-enum kv_err kv_call_again(struct kv *kv, const struct kv_bytes *args, size_t count,
-                          const struct kv_reply **reply);
+enum kv_err kv_call_idempotent(struct kv *kv, const struct kv_bytes *args, size_t count,
+                               const struct kv_reply **reply);
 /* Reports an unexpected reply from the server. */
 enum kv_err kv_strange(struct kv *kv, bool read);
 

@@ -44,7 +44,7 @@ static enum kv_err lock_call(struct kv *kv, const struct kv_bytes *args, size_t 
                              const char *message, int64_t *number)
 {
     const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_call_again(kv, args, count, &reply);
+    const enum kv_err err = kv_call_idempotent(kv, args, count, &reply);
     if (err != KV_OK) return err;
     if (number != NULL) *number = reply->integer;
     if (reply->type == KV_INTEGER && reply->integer > 0) return KV_OK;

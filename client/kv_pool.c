@@ -40,7 +40,7 @@ enum kv_err kv_pool_create(const struct kv_options *options, size_t handles_max,
     if (handles_max == 0 || handles_max > SIZE_MAX / sizeof(struct kv *)) return KV_ERR_INVALID;
     if (!kv_options_take(options, &taken) || taken.nodes == NULL) return KV_ERR_INVALID;
     const size_t size = strlen(taken.nodes) + 1;
-    if (!kv_process_watch()) return KV_ERR_NOMEM;
+    if (!kv_process_init()) return KV_ERR_NOMEM;
     struct kv_pool *made = taken.allocator.resize(taken.allocator.context, NULL, sizeof *made);
     if (made == NULL) return KV_ERR_NOMEM;
     *made = (struct kv_pool){.options = taken, .handles_max = handles_max};
@@ -178,7 +178,7 @@ enum kv_err kv_pool_take(struct kv_pool *pool, int64_t timeout_ms, struct kv **k
     const enum kv_err err = waiter.kv != NULL ? KV_OK
                                               : kv_handle_create(&pool->options, pool->access, kv);
     if (err == KV_OK) {
-        (*kv)->taker = kv_process();
+        (*kv)->pool_process = kv_process();
         return KV_OK;
     }
     kv_close(*kv);
@@ -190,7 +190,7 @@ enum kv_err kv_pool_take(struct kv_pool *pool, int64_t timeout_ms, struct kv **k
 void kv_pool_give(struct kv_pool *pool, struct kv *kv)
 {
     if (kv == NULL) return;
-    if (kv->taker != kv_process()) {
+    if (kv->pool_process != kv_process()) {
         kv_close(kv);
         return;
     }

@@ -8,7 +8,7 @@
 
 /* ---- kv_fork.c: fork() detection ------------------------------------------------------------- */
 
-bool kv_process_watch(void); /* Call before kv_process(). Returns false if out of memory. */
+bool kv_process_init(void); /* Call before kv_process(). Returns false if out of memory. */
 /* Returns a number that changes in a forked child. Anything opened under another number belongs to the parent. */
 uint32_t kv_process(void);
 uint64_t kv_random_seed(const void *owner); /* for kv_random_next() */

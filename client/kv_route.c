@@ -125,7 +125,7 @@ void kv_route_greeted(struct kv_conn *conn)
     if (conn->state != KV_CONN_GREETING) return;
     /* Behind a log-in that failed, for whatever reason, commands would run as another user. */
     const bool is_out = kv_batch_error(&conn->greeting.batch, 0, &text) &&
-                        (kv_unwelcome(text) || kv_access_names_user(async->access));
+                        (kv_unwelcome(text) || kv_access_has_user(async->access));
     if (is_out || !is_selected(conn)) {
         kv_conn_close(conn, KV_SOCKET_LOST);
         return;

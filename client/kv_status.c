@@ -189,7 +189,7 @@ static enum kv_err ask_at(struct kv *kv, const char *address, const char *comman
         (void)kv_stay(*node, address);
         (*node)->async->asks_once = true;
         (*node)->until_ms = deadline_ms;
-        err = kv_reach(*node);
+        err = kv_ensure_connected(*node);
     }
     return err == KV_OK ? kv_call(*node, true, args, 1, reply) : err;
 }

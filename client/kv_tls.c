@@ -120,7 +120,7 @@ static enum kv_socket_status create_ssl(struct kv_tls *tls, const struct kv_log 
         return KV_SOCKET_DISTRUST;
     }
     (void)pthread_mutex_lock(&access->guard.mutex);
-    const bool is_current = kv_trust_renew(access, tls->why);
+    const bool is_current = kv_trust_reload(access, tls->why);
     const bool has_context = access->context != NULL;
     if (has_context) tls->ssl = kv_ssl.SSL_new(access->context);
     const bool done = tls->ssl != NULL && attach_socket(tls) && set_verify_name(tls);
@@ -258,7 +258,7 @@ static enum kv_socket_status classify_error(struct kv_tls *tls, int error)
 
 /* ---- handshake and records ------------------------------------------------------------------- */
 
-enum kv_socket_status kv_tls_shake(struct kv_tls *tls, bool *is_full)
+enum kv_socket_status kv_tls_handshake(struct kv_tls *tls, bool *is_full)
 {
     lock_ssl(tls);
     const int error = kv_ssl.SSL_get_error(tls->ssl, kv_ssl.SSL_connect(tls->ssl));

@@ -11,16 +11,16 @@
 #define CIPHERS "ECDHE+AESGCM:ECDHE+CHACHA20" /* For TLS 1.2; all TLS 1.3 ciphers are AEAD. */
 #define PEM_ADVICE "it must be a PEM file, with -----BEGIN CERTIFICATE-----"
 
-static struct kv_stamp stamp_of(const char *path)
+static struct kv_file_stamp stamp_of(const char *path)
 {
     struct stat file;
     if (path == NULL || stat(path, &file) != 0 || !S_ISREG(file.st_mode)) {
-        return (struct kv_stamp){0};
+        return (struct kv_file_stamp){0};
     }
-    return (struct kv_stamp){.inode = file.st_ino,
-                             .size = file.st_size,
-                             .changed_s = file.st_ctim.tv_sec,
-                             .changed_ns = file.st_ctim.tv_nsec};
+    return (struct kv_file_stamp){.inode = file.st_ino,
+                                  .size = file.st_size,
+                                  .changed_s = file.st_ctim.tv_sec,
+                                  .changed_ns = file.st_ctim.tv_nsec};
 }
 
 /* Without this callback OpenSSL would prompt on the application's terminal. */
@@ -83,11 +83,11 @@ static bool configure_context(SSL_CTX *context)
     return kv_ssl.SSL_CTX_set_cipher_list(context, CIPHERS) == 1;
 }
 
-bool kv_trust_renew(struct kv_access *access, char *why)
+bool kv_trust_reload(struct kv_access *access, char *why)
 {
     /* Stat the files before reading them, so that a concurrent change triggers another reload. */
-    const struct kv_stamp stamps[] = {stamp_of(access->ca_file), stamp_of(access->cert_file),
-                                      stamp_of(access->key_file)};
+    const struct kv_file_stamp stamps[] = {stamp_of(access->ca_file), stamp_of(access->cert_file),
+                                           stamp_of(access->key_file)};
     if (access->context != NULL && memcmp(stamps, access->stamps, sizeof stamps) == 0) return true;
     if (!kv_ssl_load()) {
         return kv_access_error(

@@ -180,7 +180,7 @@ enum kv_err kv_verb_add(const struct kv_once *once, struct kv_batch *batch, enum
     return words.err;
 }
 
-void kv_verb_stamp_wait(struct kv_batch *batch, int64_t now)
+void kv_verb_update_timeout(struct kv_batch *batch, int64_t now)
 {
     char text[NUMBER_SIZE];
     const size_t size = sizeof NO_TIMEOUT - 1;

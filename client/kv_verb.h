@@ -77,7 +77,7 @@ enum kv_verb {
 enum kv_err kv_verb_add(const struct kv_once *once, struct kv_batch *batch, enum kv_verb verb,
                         va_list arguments);
 /* Sets the timeout of a blocking pop to the time left until batch.wait_end_ms. Call before each attempt. */
-void kv_verb_stamp_wait(struct kv_batch *batch, int64_t now);
+void kv_verb_update_timeout(struct kv_batch *batch, int64_t now);
 /* Fills in @result from its reply. On an error, also fills @message (KV_MESSAGE_SIZE bytes). */
 enum kv_err kv_verb_read(struct kv_told *told, enum kv_verb verb, struct kv_result *result,
                          char *message);

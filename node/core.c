@@ -107,7 +107,7 @@ static void introduce(struct core *core)
             "another node knew a newer copy of this data directory: this node neither votes "
             "nor leads; stop it and put back the directory that it used last");
     }
-    if (listed_left_behind(config, &core->identity)) {
+    if (listed_names_former_peers(config, &core->identity)) {
         logger_write(core, CONFIG_WARN, "cluster_left_behind",
                      "cluster: the option lists nodes that were dropped when this node was "
                      "recovered or restored alone; continuing as a single node");
@@ -315,7 +315,7 @@ static NOINLINE void fill(struct core *core, struct peer *peer)
         } else if (piece.type == WIRE_FORWARD) {
             forward_give(core, peer, &piece);
         } else {
-            proxy_give(core, peer, &piece);
+            proxy_supply_fragment(core, peer, &piece);
         }
     }
 }
@@ -377,7 +377,7 @@ static bool all_answered(const struct core *core)
 static bool is_parting(const struct core *core)
 {
     return core->stage == CORE_DRAINING && core->led_ms != 0 &&
-           core->now_ms < core->led_ms + PARTING_MS && !ping_all_have_let_go(core);
+           core->now_ms < core->led_ms + PARTING_MS && !ping_none_forwarding(core);
 }
 
 /* Hand leadership over, go on forwarding for `drain`, finish what was accepted, close. */
@@ -462,14 +462,14 @@ static COLD void turn_repairing(struct core *core, char *message)
         err = open_shard(core, core->now_ms, message);
         if (err != OK) fail(core, err, message);
         /* They have not heard yet what this node has promised. */
-        if (err == OK && !is_repairing(core)) peering_greet_again(core);
+        if (err == OK && !is_repairing(core)) peering_reconnect(core);
     }
     flush_peers(core);
     if (core->now_ms < core->tick_ms) return;
     core->tick_ms = core->now_ms + TICK_MS;
     core_tick_links(core);
     vitals_tick(core);
-    doctor_look(core);
+    doctor_tick(core);
 }
 
 /* Looks at timeouts. */
@@ -484,7 +484,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     commandstats_tick(core);
     stages_tick(core);
     ping_tick(core);
-    doctor_look(core);
+    doctor_tick(core);
     backups_tick(&core->backups, core->shard.store, now_ms);
     forward_tick(core);
     proxy_tick(core);
@@ -603,9 +603,9 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     tell_clients(core);
     shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
     flush_peers(core);              /* They work on it while hundreds of clients are written to. */
-    if (core->stages.followed_count > 0) stages_look(core);
+    if (core->stages.sampled_request_count > 0) stages_update(core);
     core_flush_clients(core);
-    if (core->stages.followed_count > 0) stages_look(core);
+    if (core->stages.sampled_request_count > 0) stages_update(core);
     if (core->output_limits.count > 0) output_stall_turn(core);
     flush_peers(core);
     if (now_ms >= core->tick_ms) tick(core, now_ms);
@@ -651,7 +651,7 @@ void core_stop(struct core *core, uint64_t now_ms)
     if (core->stage == CORE_LEFT) core->stage = CORE_STOPPED;
     if (core->stage != CORE_RUNNING) return;
     begin_stop(core);
-    vitals_part(core);
+    vitals_announce_shutdown(core);
     logger_write(core, CONFIG_INFO, "stopping", "stopping");
 }
 
@@ -717,21 +717,21 @@ void core_set_room(struct core *core, uint64_t connections)
 
 void core_reload(struct core *core, const struct config *fresh)
 {
-    cmd_config_take(core, fresh);
+    cmd_config_apply(core, fresh);
 }
 
 void core_note_busy(struct core *core, uint64_t us)
 {
     latency_add(&core->rounds, us);
     latency_monitor_add(core, SPIKE_TURN, us / 1000);
-    if (us >= 1000) stalls_note(core, STALL_WORK, us / 1000);
+    if (us >= 1000) stalls_record(core, STALL_WORK, us / 1000);
     if (core->net->busy_ns != NULL)
         core->commandstats.busy_ns = core->net->busy_ns(core->net->context);
 }
 
 void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk)
 {
-    stalls_note(core, is_by_disk ? STALL_DISK : STALL_PROCESSOR, ms);
+    stalls_record(core, is_by_disk ? STALL_DISK : STALL_CPU, ms);
     latency_monitor_add(core, SPIKE_BLOCKED, ms);
     if (!is_by_disk) commit_delay_blocked(&core->shard.commit_delay, core->now_ms, ms);
 }

@@ -44,7 +44,7 @@ static void resolve_all(struct core *core)
     LIST_EACH(struct session, session, &core->sessions, all) {
         const uint64_t rules_hash = session->login->rules_hash;
         if (!login_resolve(core, session) || !access_may_listen(session))
-            access_dismiss(core, session);
+            access_disconnect(core, session);
         if (session->login->rules_hash != rules_hash) apply_user_change(core, session);
     }
     core->more = true;

@@ -397,7 +397,7 @@ static void serve_blocked(struct core *core, const struct list *work)
         if (may_run(next)) {
             (void)serve(core, next, work, 1); /* What it sent behind that waits for its turn. */
         } else {
-            blocking_leave_lines(next->head.blocked);
+            blocking_dequeue(next->head.blocked);
         }
     }
 }
@@ -463,7 +463,7 @@ static bool is_overdue(const struct core *core, const struct session *session)
     /* It waits to be told something. */
     if (push_is_used(session) || push_is_monitor(session->push)) return false;
     if (config->idle_timeout_ms == 0 || session->wait_count > 0 || session->forward_count > 0 ||
-        blocking_holds(session)) {
+        blocking_is_blocked(session)) {
         return false;
     }
     return now - session->active_ms >= config->idle_timeout_ms;
@@ -474,7 +474,7 @@ static bool is_forsaken(const struct session *session)
 {
     /* A pop ends by itself then: an element that is on its way is still sent. */
     if (session->head.blocked != NULL) return session->closing;
-    return session->is_eof && blocking_holds(session);
+    return session->is_eof && blocking_is_blocked(session);
 }
 
 /* True: it gave buffers back. */
@@ -483,7 +483,7 @@ static bool trim_idle(const struct core *core, struct session *session)
     if (core->now_ms - session->active_ms < IDLE_MS) return false;
     if (session->in.capacity + session->out.capacity + session->parser.arg_capacity == 0)
         return false;
-    return buffers_give_back(session, 0);
+    return buffers_reclaim(session, 0);
 }
 
 void core_tick_clients(struct core *core)

@@ -149,7 +149,7 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
     }
     if (is_blocking_pop(call) && leader->level >= WIRE_LEVEL_TYPES) {
         if (session->forward_count > 0) return CORE_LATER;
-        relay_ask(core, session, leader->identity.node_id, call->args, call->count);
+        relay_forward(core, session, leader->identity.node_id, call->args, call->count);
         session->head.blocked->is_read = (call->command->flags & CMD_WRITE) == 0;
         return CORE_LATER;
     }
@@ -294,7 +294,7 @@ static enum core_result execute(struct core *core, struct session *session, cons
     case WHERE_APPLIED: return run_applied(shard, session, call, false);
     case WHERE_INDEXED: return run_applied(shard, session, call, true);
     case WHERE_FORWARDED: return forward_or_redirect(core, session, call, false);
-    case WHERE_ELSEWHERE: return forward_or_redirect(core, session, call, true);
+    case WHERE_REDIRECTED: return forward_or_redirect(core, session, call, true);
     case WHERE_RETURNED: return return_to_origin(session);
     case WHERE_PARKED: break;
     }
@@ -319,7 +319,7 @@ static enum core_result queue(struct core *core, struct session *session, const 
     /* The command will run where EXEC does, so report routing errors for EXEC now. */
     const struct call exec = {.command = command_find(slice_text(TXN_EXEC_WRITE))};
     const enum where where = where_of(core, group_of(core), session, &exec);
-    if (!is_local && where == WHERE_ELSEWHERE) {
+    if (!is_local && where == WHERE_REDIRECTED) {
         txn_break(session);
         core_reply_elsewhere(core, session, command, call->args, call->count, leader_peer(core));
         return CORE_DONE;
@@ -374,7 +374,7 @@ static NOINLINE enum core_result in_transaction(struct core *core, struct sessio
         const char *refusal = txn_watch_refusal(core, session, call->args, call->count);
         return refusal != NULL ? fail(session, refusal) : execute(core, session, call);
     }
-    if ((command->flags & CMD_AT_ONCE) != 0) return run_local(group_of(core), session, call);
+    if ((command->flags & CMD_NOT_QUEUED) != 0) return run_local(group_of(core), session, call);
     return queue(core, session, call);
 }
 
@@ -437,11 +437,11 @@ static COLD enum core_result deny(struct core *core, struct session *session,
                                   const struct call *call, struct access_verdict verdict)
 {
     char text[ACCESS_TEXT_SIZE];
-    const bool is_behind = users_are_behind(&core->users);
+    const bool is_behind = users_are_unknown(&core->users);
     const bool is_partly_sent = query_has_begun(session);
     query_drop(session);
     if (is_partly_sent) {
-        access_dismiss(core, session);
+        access_disconnect(core, session);
         return CORE_DONE;
     }
     if (session_is_proxy(session)) {
@@ -454,8 +454,8 @@ static COLD enum core_result deny(struct core *core, struct session *session,
         return CORE_LATER;
     }
     if (call->command->kind == COMMAND_EXEC) txn_drop(core, session);
-    return fail_txn(session, access_refuse(core, session, verdict,
-                                           txn_is_open(session) ? "multi" : "toplevel", text));
+    return fail_txn(session, access_deny(core, session, verdict,
+                                         txn_is_open(session) ? "multi" : "toplevel", text));
 }
 
 static enum core_result dispatch(struct core *core, struct session *session,
@@ -491,7 +491,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
         if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }
     if (core->pause.until_ms != 0 &&
-        cmd_pause_holds(core, session, command, call->args, call->count))
+        cmd_pause_delays(core, session, command, call->args, call->count))
         return CORE_LATER;
     if (session->push != NULL) {
         const char *refusal = push_refusal(session, command, text);
@@ -617,7 +617,7 @@ COLD void core_refuse_big(struct core *core, struct session *session)
         (void)session_add_forward(session, (struct slice){0}, false, answer);
     } else if (session->user == NULL) {
         core_reply_error(session,
-                         users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
+                         users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT);
     } else {
         core_reply_error(session, forward_answer(answer));
         errors_count(core, slice_text(forward_answer(answer)));

@@ -84,7 +84,7 @@ void core_peer_up(struct core *core, uint64_t node_id)
 {
     struct peer *peer = peers_find(&core->peers, node_id);
     outage_note(core, node_id, "it accepts connections, but does not respond");
-    peering_prepare_greeting(core);
+    peering_prepare_handshake(core);
     if (peer != NULL) peer_up(&core->peers, peer);
 }
 
@@ -277,7 +277,7 @@ static enum err take_probe(struct core *core, const struct wire_frame *frame)
 
 static NOINLINE enum err take_vitals(struct core *core, const struct wire_frame *frame)
 {
-    if (frame->type == WIRE_VITALS && scripts_take_report(core, frame)) return OK;
+    if (frame->type == WIRE_VITALS && scripts_handle_report(core, frame)) return OK;
     return vitals_receive(core, frame);
 }
 
@@ -389,7 +389,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     for (;;) {
         const bool is_handshake = inner->from == 0;
         const uint64_t before = is_handshake ? peering_known(core) : 0;
-        if (is_handshake) peering_prepare_greeting(core);
+        if (is_handshake) peering_prepare_handshake(core);
         err = link_next(&core->peers, inner, core->now_ms, &frame, message);
         if (is_handshake && inner->from != 0) {
             const enum err saved = greet_link(core, link, before);

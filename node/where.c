@@ -15,5 +15,5 @@ enum where where_runs(const struct command *command, const struct where_state *s
     if ((flags & CMD_HERE) != 0 || is_follower_read) return WHERE_INDEXED;
     if (!state->has_leader) return WHERE_PARKED;
     if ((flags & CMD_FORWARDED) != 0) return WHERE_FORWARDED;
-    return state->redirects ? WHERE_ELSEWHERE : WHERE_FORWARDED;
+    return state->redirects ? WHERE_REDIRECTED : WHERE_FORWARDED;
 }

@@ -16,8 +16,8 @@ enum where {
     /* On another node. */
     /* Forwarded to the leader, which sends the reply back (node/cluster/forward.h). */
     WHERE_FORWARDED,
-    WHERE_ELSEWHERE, /* The client is redirected to the leader. */
-    WHERE_RETURNED,  /* Returned to the forwarding node, which must find the new leader. */
+    WHERE_REDIRECTED, /* The client is redirected to the leader. */
+    WHERE_RETURNED,   /* Returned to the forwarding node, which must find the new leader. */
     /* Parked until a leader is known. */
     WHERE_PARKED,
 };

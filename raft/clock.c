@@ -16,7 +16,7 @@ void clock_resume(struct clock *clock, uint64_t term, uint64_t stamp_ms, uint64_
     clock->is_resumed = true;
 }
 
-void clock_told(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t now_ms)
+void clock_report(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t now_ms)
 {
     const int64_t offset_ms = (int64_t)(log_ms - now_ms);
     if (clock->leads || term < clock->term) return;
@@ -35,7 +35,7 @@ void clock_told(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t no
     }
 }
 
-void clock_heard(struct clock *clock, uint64_t term, uint64_t log_ms)
+void clock_defer_report(struct clock *clock, uint64_t term, uint64_t log_ms)
 {
     if (clock->heard_ms != 0 && term < clock->heard_term) return;
     if (term > clock->heard_term || log_ms > clock->heard_ms) clock->heard_ms = log_ms;
@@ -46,7 +46,7 @@ void clock_turn(struct clock *clock, uint64_t now_ms)
 {
     const uint64_t log_ms = clock->heard_ms;
     clock->heard_ms = 0;
-    if (log_ms != 0) clock_told(clock, clock->heard_term, log_ms, now_ms);
+    if (log_ms != 0) clock_report(clock, clock->heard_term, log_ms, now_ms);
 }
 
 uint64_t clock_estimate(const struct clock *clock, uint64_t now_ms)

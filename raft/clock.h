@@ -28,18 +28,18 @@ struct clock {
     bool has_offset[2];  /* Whether each offset is set. */
     uint64_t window_ms;  /* Start of the current window. */
     uint64_t last_ms;    /* The time returned last. */
-    uint64_t heard_term; /* Term passed to clock_heard(). */
-    uint64_t heard_ms;   /* Time passed to clock_heard(); 0: none. */
+    uint64_t heard_term; /* Term passed to clock_defer_report(). */
+    uint64_t heard_ms;   /* Time passed to clock_defer_report(); 0: none. */
     bool leads;
 };
 
 /* Call at startup with the newest stamp in the log, which the leader of @term wrote. */
 void clock_resume(struct clock *clock, uint64_t term, uint64_t stamp_ms, uint64_t now_ms);
 /* Records a report that the log's time was just @log_ms, by the clock of the leader of @term. */
-void clock_told(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t now_ms);
-/* Like clock_told(), between event loop iterations, when the local time is not known; clock_turn() supplies it.
+void clock_report(struct clock *clock, uint64_t term, uint64_t log_ms, uint64_t now_ms);
+/* Like clock_report(), between event loop iterations, when the local time is not known; clock_turn() supplies it.
  * Using a stale local time would make the log's time run ahead, and locks expire early. */
-void clock_heard(struct clock *clock, uint64_t term, uint64_t log_ms);
+void clock_defer_report(struct clock *clock, uint64_t term, uint64_t log_ms);
 void clock_turn(struct clock *clock, uint64_t now_ms);
 /* Call when this node becomes leader of @term; its own clock counts from here on. @stamp_ms is the highest stamp in
  * its log. If no node knows the time, it starts at @stamp_ms, or at @wall_ms if that is later. @wall_ms is 0 if the

@@ -87,7 +87,7 @@ struct replica_retained {
         taken; /* the base at which it is at work, as it says, which may be an older one; 0: none */
     uint64_t offer_ms; /* when that was */
     uint64_t awaited;  /* the base at which the library believes the peer to be at work */
-    bool is_vain;      /* nothing came of it: nothing is held until the peer begins */
+    bool is_abandoned; /* nothing came of it: nothing is held until the peer begins */
 };
 
 struct replica {
@@ -197,7 +197,7 @@ void replica_send_refusal(struct replica *replica, uint64_t to, uint64_t rejecte
 bool replica_retain_may_offer(struct replica *replica, const struct peer *peer);
 void replica_retain_offered(struct replica *replica, const struct peer *peer, uint64_t base);
 /* @peer asks for pieces of what it was offered: it is at work. */
-void replica_retain_asked(struct replica *replica, const struct peer *peer);
+void replica_retain_requested(struct replica *replica, const struct peer *peer);
 /* @peer rejected entries of ours. True: it was offered a base, does not have it and is not at work at it; nothing is
  * kept for it any more. */
 bool replica_retain_rejected(struct replica *replica, const struct peer *peer,

@@ -133,7 +133,7 @@ static void hear_stamp(struct replica *replica, uint64_t from, const struct mess
     const struct message_entry *last = &replica->parts[message->count - 1];
     if (last->type != RECORD_COMMAND || last->term != message->term) return;
     if (record_decode_trusted(last->record, &record, &size) != OK) return;
-    clock_heard(&replica->config.clock, message->term, record.stamp_ms);
+    clock_defer_report(&replica->config.clock, message->term, record.stamp_ms);
 }
 
 static enum err receive_append(struct replica *replica, uint64_t from, const char *address,
@@ -523,7 +523,7 @@ static NOINLINE enum err receive_ship(struct replica *replica, const struct wire
     switch (frame->type) {
     case WIRE_SHIP_WANT:
         err = ship_ask(&replica->ship_out, replica->peers, frame->from, frame->body);
-        if (err == OK) replica_retain_asked(replica, peer);
+        if (err == OK) replica_retain_requested(replica, peer);
         break;
     case WIRE_SHIP_CHUNK:
         err = ship_chunk(&replica->ship_in, replica->store, frame->body, replica->now_ms);

@@ -31,13 +31,13 @@ static void retain_end(struct replica *replica, struct replica_retained *retaine
     store_unpin(replica->store, retained->pin);
     retained->index = 0;
     retained->pin = 0;
-    retained->is_vain = true;
+    retained->is_abandoned = true;
 }
 
 bool replica_retain_may_offer(struct replica *replica, const struct peer *peer)
 {
     const struct replica_retained *retained = retain_of(replica, peer);
-    return !retained->is_vain ||
+    return !retained->is_abandoned ||
            replica->now_ms - retained->offer_ms >= replica->config.election_timeout_ms;
 }
 
@@ -47,11 +47,11 @@ void replica_retain_offered(struct replica *replica, const struct peer *peer, ui
     retained->offered = base;
     retained->offer_ms = replica->now_ms;
     /* A peer that is still receiving an older snapshot drops this offer, and will need the log after the older one. */
-    if (retained->index == 0 && !retained->is_vain && peer->is_connected)
+    if (retained->index == 0 && !retained->is_abandoned && peer->is_connected)
         retain_begin(replica, retained);
 }
 
-void replica_retain_asked(struct replica *replica, const struct peer *peer)
+void replica_retain_requested(struct replica *replica, const struct peer *peer)
 {
     struct replica_retained *retained = retain_of(replica, peer);
     const uint64_t last = store_last_index(replica->store);
@@ -60,7 +60,7 @@ void replica_retain_asked(struct replica *replica, const struct peer *peer)
     /* The log after the snapshot is gone, so the peer will need another snapshot. */
     if (snapshot_index_of(retained) + 1 < store_first_index(replica->store)) return;
     if (last - snapshot_index_of(retained) > RETAIN_ENTRIES_MAX) return;
-    retained->is_vain = false;
+    retained->is_abandoned = false;
     retain_begin(replica, retained);
 }
 

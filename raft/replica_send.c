@@ -44,7 +44,7 @@ enum err replica_receive_clock(struct replica *replica, const struct wire_frame 
     const uint64_t log_ms = get_u64(frame->body.data + 8);
     if (log_ms == 0 || log_ms > CLOCK_LOG_MAX) return ERR_CORRUPT;
     if (term > replica->raft.current_term + GUARD_TERM_JUMP_MAX) return ERR_CORRUPT;
-    clock_heard(&replica->config.clock, term, log_ms);
+    clock_defer_report(&replica->config.clock, term, log_ms);
     return OK;
 }
 

@@ -99,20 +99,20 @@ static void run_parallel(struct store_partitions *partitions, void (*work)(void 
     disk_share(partitions->store->config.disk, work, list, partitions->count);
 }
 
-static void store_ahead_done(struct disk_op *op)
+static void store_readahead_done(struct disk_op *op)
 {
-    ((struct store_ahead *)op->owner)->is_done = true;
+    ((struct store_readahead *)op->owner)->is_done = true;
 }
 
 /* Starts reading the hint of @file. */
 static enum err readahead_begin(struct store_partitions *partitions, const struct log_file *file)
 {
     struct disk *disk = partitions->store->config.disk;
-    struct store_ahead *ahead = &partitions->ahead;
+    struct store_readahead *ahead = &partitions->ahead;
     char name[HINT_NAME_SIZE];
     uint64_t size = 0;
     hint_name(name, partitions->store->config.folder, file->number);
-    *ahead = (struct store_ahead){.handle = -1};
+    *ahead = (struct store_readahead){.handle = -1};
     enum err err = disk->open(disk->context, name, false, &ahead->handle);
     if (err != OK) return err;
     err = disk->size(disk->context, ahead->handle, &size);
@@ -127,7 +127,7 @@ static enum err readahead_begin(struct store_partitions *partitions, const struc
                                  .file = ahead->handle,
                                  .size = size,
                                  .into = buf_extend(&ahead->bytes, size),
-                                 .done = store_ahead_done,
+                                 .done = store_readahead_done,
                                  .owner = ahead};
     ahead->number = file->number;
     disk->submit(disk->context, &ahead->op);
@@ -138,7 +138,7 @@ static enum err readahead_begin(struct store_partitions *partitions, const struc
 static enum err readahead_end(struct store_partitions *partitions, struct buf *bytes)
 {
     struct disk *disk = partitions->store->config.disk;
-    struct store_ahead *ahead = &partitions->ahead;
+    struct store_readahead *ahead = &partitions->ahead;
     if (!ahead->is_done) disk->wait(disk->context, &ahead->op);
     disk->close(disk->context, ahead->handle);
     *bytes = ahead->bytes;

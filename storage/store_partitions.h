@@ -25,7 +25,7 @@ struct store_partition {
 };
 
 /* A hint that is read ahead while another is applied. */
-struct store_ahead {
+struct store_readahead {
     uint32_t number; /* File number; 0: none. */
     disk_file handle;
     struct disk_op op;
@@ -37,7 +37,7 @@ struct store_partitions {
     struct store *store;
     struct store_partition list[STORE_PARTITIONS_MAX];
     uint32_t count;
-    struct store_ahead ahead;
+    struct store_readahead ahead;
 };
 
 /* All files must be on the shelf. */

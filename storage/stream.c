@@ -84,7 +84,7 @@ void stream_put_string(struct buf *out, struct slice string)
 }
 
 /* A valid count or size never exceeds the number of remaining bytes. */
-bool stream_take_count(struct slice *value, uint64_t *count)
+bool stream_read_count(struct slice *value, uint64_t *count)
 {
     *count = 0;
     for (uint32_t at = 0; at < value->size && at < STREAM_NUMBER_SIZE_MAX; at++) {
@@ -97,10 +97,10 @@ bool stream_take_count(struct slice *value, uint64_t *count)
     return false;
 }
 
-bool stream_take_string(struct slice *value, struct slice *string)
+bool stream_read_string(struct slice *value, struct slice *string)
 {
     uint64_t size = 0;
-    if (!stream_take_count(value, &size)) return false;
+    if (!stream_read_count(value, &size)) return false;
     *string = slice_of(value->data, size);
     *value = slice_of(value->data + size, value->size - size);
     return true;

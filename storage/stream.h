@@ -94,7 +94,7 @@ int64_t stream_log_time(struct moment now, int64_t unix_ms);
 void stream_put_count(struct buf *out, uint64_t count);
 void stream_put_string(struct buf *out, struct slice string);
 /* Both consume from the front of @value. False if it is malformed. */
-bool stream_take_count(struct slice *value, uint64_t *count);
-bool stream_take_string(struct slice *value, struct slice *string);
+bool stream_read_count(struct slice *value, uint64_t *count);
+bool stream_read_string(struct slice *value, struct slice *string);
 
 #endif

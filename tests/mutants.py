@@ -164,7 +164,7 @@ MUTANTS = [
     (
         "scripts: a long one does not hold its keys",
         "node/shard/eval.c",
-        "        write_set_look(eval, key);\n",
+        "        write_set_lock_key(eval, key);\n",
         "",
         ["sim"],
     ),
@@ -220,7 +220,7 @@ MUTANTS = [
     (
         "feed: a mark of one that lags passes what was not told",
         "node/clients/feed.c",
-        "        resp_put_int(out, (int64_t)told_of(&core->feeds, feed));\n",
+        "        resp_put_int(out, (int64_t)sent_revision(&core->feeds, feed));\n",
         "        resp_put_int(out, (int64_t)store_newest_revision(core->shard.store));\n",
         ["sim"],
     ),
@@ -417,8 +417,8 @@ MUTANTS = [
     (
         "expiry: a new leader begins at its wall clock",
         "raft/clock.c",
-        "    if (!is_told && log_ms < wall_ms && wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;\n",
-        "    if (is_told || wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;\n",
+        "    if (!is_reported && log_ms < wall_ms && wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;\n",
+        "    if (is_reported || wall_ms < CLOCK_LOG_MAX) log_ms = wall_ms;\n",
         ["sim", "test_clock"],
     ),
     (
@@ -431,7 +431,7 @@ MUTANTS = [
     (
         "expiry: a wall clock that is put back brings back what was gone",
         "node/shard/expiry.c",
-        "    if (is_moved && moved_ms < 0 && !settle_wall(shard)) return; /* The rest follows at once. */\n",
+        "    if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;\n",
         "",
         ["test_cmd_expiry"],
     ),
@@ -524,8 +524,8 @@ MUTANTS = [
     (
         "members: nobody asks whether the next voters can answer",
         "node/cluster/member_check.c",
-        "    if (fit > voters_of(wish->to) / 2) return MEMBER_CHECK_OPEN;\n",
-        "    if (fit + 1 > voters_of(wish->to) / 2) return MEMBER_CHECK_OPEN;\n",
+        "    if (healthy > voters_of(proposal->to) / 2) return MEMBER_CHECK_OK;\n",
+        "    if (healthy + 1 > voters_of(proposal->to) / 2) return MEMBER_CHECK_OK;\n",
         ["test_gate"],
     ),
     (
@@ -545,8 +545,8 @@ MUTANTS = [
     (
         "types, hash: a field that is set again keeps its value",
         "node/types/collection_name.c",
-        "if (stays && collection->type != KEY_HASH) return false;",
-        "if (stays) return false;",
+        "if (is_order_unchanged && collection->type != KEY_HASH) return false;",
+        "if (is_order_unchanged) return false;",
         ["sim --types"],
     ),
     (
@@ -566,8 +566,8 @@ MUTANTS = [
     (
         "types, sorted set: a member stays under its old score",
         "node/types/collection_name.c",
-        "if (item.exists && second_key(collection, &old))",
-        "if (item.exists && collection->type != KEY_ZSET && second_key(collection, &old))",
+        "if (item.exists && secondary_key(collection, &old))",
+        "if (item.exists && collection->type != KEY_ZSET && secondary_key(collection, &old))",
         ["sim --types"],
     ),
     (

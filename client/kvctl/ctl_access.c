@@ -96,7 +96,7 @@ static enum ctl_exit read_pipe(const struct ctl *ctl)
     return CTL_DONE;
 }
 
-enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_prompt)
+enum ctl_exit ctl_access_resolve(const struct ctl *ctl, bool may_prompt)
 {
     /* Either password option overrides both environment variables. */
     const size_t count = values[PASS] != NULL || values[PASS_FILE] != NULL ? PASS : SETTING_COUNT;
@@ -111,7 +111,7 @@ enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_prompt)
     if (values[PASS] != NULL) return CTL_DONE;
     if (values[PASS_FILE] != NULL) return read_pipe(ctl);
     if (!may_prompt || values[USER] == NULL || isatty(STDIN_FILENO) != 1) return CTL_DONE;
-    const char *error = ctl_secret_ask("Your password: ", password);
+    const char *error = ctl_secret_prompt("Your password: ", password);
     values[PASS] = password;
     return error == NULL ? CTL_DONE
                          : ctl_complain(ctl, CTL_USAGE, "usage", "the password: %s", error);

@@ -16,7 +16,7 @@ bool ctl_access_takes_value(const char *name);
 enum ctl_exit ctl_access_set(const struct ctl *ctl, const char *name, const char *value);
 /* Applies the environment; call before the first connection. With @may_prompt, prompts on the terminal for a missing
  * password. Only the first call has an effect. Prints any error. */
-enum ctl_exit ctl_access_settle(const struct ctl *ctl, bool may_prompt);
+enum ctl_exit ctl_access_resolve(const struct ctl *ctl, bool may_prompt);
 bool ctl_access_is_used(void); /* whether TLS or a user is configured */
 struct kv_options ctl_access_options(const struct ctl *ctl, const char *nodes);
 /* Like kv_connect(), with ctl_access_options(). */
@@ -30,7 +30,7 @@ void ctl_access_close(void); /* wipes the password */
 /* These functions fill @password (CTL_PASSWORD_SIZE bytes) and return an error text, or NULL. */
 const char *ctl_secret_read(int fd, char *password); /* reads all of @fd, which must be one line */
 /* Prompts on the terminal, with echo off. */
-const char *ctl_secret_ask(const char *prompt, char *password);
+const char *ctl_secret_prompt(const char *prompt, char *password);
 const char *ctl_secret_generate(char *password);
 /* Whether word @at of a command line is or contains a password. */
 bool ctl_secret_is_word(const struct kv_bytes *words, size_t at);

@@ -10,9 +10,11 @@
 #define REPLY_TIMEOUT_MS 300
 #define CONNECT_TIMEOUT_MS 1000 /* A password is hashed at the first node, and at the leader. */
 
-static void add_candidate(struct ctl_offers *candidates, const char *text, const char *candidate)
+static void add_candidate(struct ctl_candidates *candidates, const char *text,
+                          const char *candidate)
 {
-    if (candidates->count == CTL_OFFERS_MAX || strncmp(text, candidate, strlen(text)) != 0) return;
+    if (candidates->count == CTL_CANDIDATES_MAX || strncmp(text, candidate, strlen(text)) != 0)
+        return;
     for (size_t i = 0; i < candidates->count; i++) {
         if (strcmp(candidates->texts[i], candidate) == 0) return;
     }
@@ -25,14 +27,14 @@ static void add_candidate(struct ctl_offers *candidates, const char *text, const
 /* Tab completion must not prompt for a password. */
 static bool is_connected(struct ctl *ctl)
 {
-    return ctl_access_settle(ctl, false) == CTL_DONE && ctl_connect(ctl) == CTL_DONE;
+    return ctl_access_resolve(ctl, false) == CTL_DONE && ctl_connect(ctl) == CTL_DONE;
 }
 
 /* Adds the keys that start with @text, except those that would need quotes. */
-static void complete_keys(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
+static void complete_keys(struct ctl *ctl, struct ctl_candidates *candidates, const char *text)
 {
     const struct kv_scan_options options = {
-        .prefix = kv_text(text), .limit = CTL_OFFERS_MAX, .keys_only = 1};
+        .prefix = kv_text(text), .limit = CTL_CANDIDATES_MAX, .keys_only = 1};
     struct kv_scan *scan = NULL;
     struct kv_entry entry;
     if (!is_connected(ctl)) return;
@@ -50,7 +52,7 @@ static void complete_keys(struct ctl *ctl, struct ctl_offers *candidates, const 
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }
 
-static void complete_members(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
+static void complete_members(struct ctl *ctl, struct ctl_candidates *candidates, const char *text)
 {
     struct kv_cluster cluster;
     if (!is_connected(ctl)) return;
@@ -62,7 +64,7 @@ static void complete_members(struct ctl *ctl, struct ctl_offers *candidates, con
     kv_set_timeout(ctl->kv, ctl->timeout_ms);
 }
 
-static void complete_users(struct ctl *ctl, struct ctl_offers *candidates, const char *text)
+static void complete_users(struct ctl *ctl, struct ctl_candidates *candidates, const char *text)
 {
     const struct kv_reply *names = NULL;
     if (!is_connected(ctl)) return;
@@ -76,7 +78,7 @@ static void complete_users(struct ctl *ctl, struct ctl_offers *candidates, const
 
 /* ---- candidates from the command table ------------------------------------------------------- */
 
-static void complete_commands(const struct ctl *ctl, struct ctl_offers *candidates,
+static void complete_commands(const struct ctl *ctl, struct ctl_candidates *candidates,
                               const char *text)
 {
     for (size_t i = 0; ctl_command_at(i) != NULL; i++) {
@@ -104,7 +106,7 @@ static bool takes_user(const struct ctl_command *command, const char *second)
 }
 
 /* Completes the second and later words of the command @name. */
-static void complete_arguments(struct ctl *ctl, struct ctl_offers *candidates, const char *text,
+static void complete_arguments(struct ctl *ctl, struct ctl_candidates *candidates, const char *text,
                                const char *name, const char *second)
 {
     for (size_t i = 0; ctl_command_at(i) != NULL; i++) {
@@ -129,8 +131,8 @@ static void complete_arguments(struct ctl *ctl, struct ctl_offers *candidates, c
     if (strcasecmp(name, "help") == 0) complete_commands(ctl, candidates, text);
 }
 
-void ctl_offer(struct ctl *ctl, struct ctl_offers *candidates, const char *text, const char *name,
-               const char *second)
+void ctl_complete_word(struct ctl *ctl, struct ctl_candidates *candidates, const char *text,
+                       const char *name, const char *second)
 {
     if (name[0] != 0) {
         complete_arguments(ctl, candidates, text, name, second);
@@ -141,7 +143,7 @@ void ctl_offer(struct ctl *ctl, struct ctl_offers *candidates, const char *text,
 
 /* ---- command lines of other shells ----------------------------------------------------------- */
 
-static void complete_globals(struct ctl_offers *candidates, const char *text)
+static void complete_globals(struct ctl_candidates *candidates, const char *text)
 {
     static const char *const globals[] = {"--nodes",   "--db",   "-o",
                                           "--timeout", "--help", "--version"};
@@ -154,7 +156,7 @@ static void complete_globals(struct ctl_offers *candidates, const char *text)
 }
 
 /* Completes the value of an option. File names are left to the shell, which offers them if kvctl prints nothing. */
-static void complete_value(struct ctl *ctl, struct ctl_offers *candidates, const char *text,
+static void complete_value(struct ctl *ctl, struct ctl_candidates *candidates, const char *text,
                            const char *option)
 {
     if (strcmp(option, "-o") == 0 || strcasecmp(option, "--output") == 0) {
@@ -180,7 +182,7 @@ static void apply_option(struct ctl *ctl, const char *word, const char *value)
 
 enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
 {
-    struct ctl_offers candidates = {0};
+    struct ctl_candidates candidates = {0};
     const char *names[2] = {"", ""};
     const char *option = NULL; /* the option whose value comes next */
     size_t count = 0;
@@ -201,7 +203,7 @@ enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args)
     if (option != NULL) {
         complete_value(ctl, &candidates, text, option);
     } else {
-        ctl_offer(ctl, &candidates, text, names[0], names[1]);
+        ctl_complete_word(ctl, &candidates, text, names[0], names[1]);
         complete_globals(&candidates, text);
     }
     for (size_t i = 0; i < candidates.count; i++) {

@@ -7,16 +7,16 @@
 
 #include "client/kvctl/ctl.h"
 
-#define CTL_OFFERS_MAX 200u
+#define CTL_CANDIDATES_MAX 200u
 
-struct ctl_offers {
-    char *texts[CTL_OFFERS_MAX]; /* the caller frees these */
+struct ctl_candidates {
+    char *texts[CTL_CANDIDATES_MAX]; /* the caller frees these */
     size_t count;
 };
 
 /* Adds the completions of @text. @name is the command and @second its next word; each is "" if not typed yet. */
-void ctl_offer(struct ctl *ctl, struct ctl_offers *candidates, const char *text, const char *name,
-               const char *second);
+void ctl_complete_word(struct ctl *ctl, struct ctl_candidates *candidates, const char *text,
+                       const char *name, const char *second);
 
 /* The `complete` command. Its words are a command line without "kvctl". Prints one completion per line. */
 enum ctl_exit ctl_complete(struct ctl *ctl, const struct ctl_args *args);

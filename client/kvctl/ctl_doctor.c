@@ -178,10 +178,10 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args)
     if (doctor == NULL) return ctl_complain(ctl, CTL_REFUSED, "no_memory", "no memory");
     enum ctl_exit exit = ctl_doctor_ask(ctl, doctor);
     if (exit == CTL_DONE) {
-        if (ctl_now_ms() - begin_ms >= STALE_MS) ctl_doctor_ask_again(doctor);
+        if (ctl_now_ms() - begin_ms >= STALE_MS) ctl_doctor_query_again(doctor);
         while (!ctl_doctor_judge(doctor) && ctl_now_ms() - begin_ms < ELECTION_MS) {
             (void)poll(NULL, 0, PAUSE_MS);
-            ctl_doctor_ask_again(doctor);
+            ctl_doctor_query_again(doctor);
         }
         if (ctl->json) {
             put_json(doctor);

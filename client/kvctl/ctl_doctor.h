@@ -12,12 +12,12 @@
 #define CTL_DOCTOR_NAME_SIZE (NAME_SIZE_MAX + 1u)
 
 enum ctl_doctor_outcome {
-    CTL_DOCTOR_ABSENT,  /* The connection failed, or the server is not a FlashKV node. */
-    CTL_DOCTOR_SILENT,  /* The kernel accepted the connection, but no reply arrived. */
-    CTL_DOCTOR_LOADING, /* The node is repairing its log. */
-    CTL_DOCTOR_CROWDED, /* The node has reached its client limit. */
-    CTL_DOCTOR_DENIED,  /* TLS verification or authentication failed. */
-    CTL_DOCTOR_INVALID, /* The address or an option is invalid. */
+    CTL_DOCTOR_UNREACHABLE,  /* The connection failed, or the server is not a FlashKV node. */
+    CTL_DOCTOR_UNRESPONSIVE, /* The kernel accepted the connection, but no reply arrived. */
+    CTL_DOCTOR_LOADING,      /* The node is repairing its log. */
+    CTL_DOCTOR_CLIENT_LIMIT, /* The node has reached its client limit. */
+    CTL_DOCTOR_DENIED,       /* TLS verification or authentication failed. */
+    CTL_DOCTOR_INVALID,      /* The address or an option is invalid. */
     CTL_DOCTOR_ANSWERED,
 };
 
@@ -28,7 +28,7 @@ struct ctl_doctor_row {
 };
 
 /* The result of querying one address. All strings are printable ASCII. */
-struct ctl_doctor_visit {
+struct ctl_doctor_probe {
     char address[CTL_DOCTOR_ADDRESS_SIZE];
     struct kv_options options;
     struct kv *kv;
@@ -47,14 +47,14 @@ struct ctl_doctor_visit {
 
 struct ctl_doctor_member {
     struct ctl_doctor_row row;
-    const struct ctl_doctor_visit *answer; /* the member's own reply, or NULL */
+    const struct ctl_doctor_probe *answer; /* the member's own reply, or NULL */
     /* Without a reply: the result of querying the member's address, or NULL if it has no address. */
-    const struct ctl_doctor_visit *attempt;
+    const struct ctl_doctor_probe *attempt;
 };
 
 struct ctl_doctor {
-    struct ctl_doctor_visit visits[CTL_DOCTOR_GIVEN_MAX + CTL_DOCTOR_MEMBERS_MAX];
-    uint32_t visit_count;
+    struct ctl_doctor_probe visits[CTL_DOCTOR_GIVEN_MAX + CTL_DOCTOR_MEMBERS_MAX];
+    uint32_t probe_count;
     struct ctl_doctor_member members[CTL_DOCTOR_MEMBERS_MAX];
     uint32_t member_count;        /* 0: no node answered */
     const char *cluster, *leader; /* "": none */
@@ -69,7 +69,7 @@ enum ctl_exit ctl_doctor(struct ctl *ctl, const struct ctl_args *args);
 
 /* Fills visits, members and cluster of a zeroed @doctor. Prints any usage error. */
 enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor);
-void ctl_doctor_ask_again(struct ctl_doctor *doctor); /* queries the nodes that answered */
+void ctl_doctor_query_again(struct ctl_doctor *doctor); /* queries the nodes that answered */
 void ctl_doctor_close(struct ctl_doctor *doctor);
 
 /* Fills leader and findings. Returns false if an election may be in progress, so that a later query could find more. */

@@ -45,26 +45,26 @@ static bool accepts_connections(const char *address)
     return is_accepted;
 }
 
-static void classify_failure(struct ctl_doctor_visit *probe, enum kv_err err)
+static void classify_failure(struct ctl_doctor_probe *probe, enum kv_err err)
 {
     static const char prefix[] = "no node can be reached; ";
     const char *why = probe->kv != NULL ? kv_message(probe->kv) : "no memory";
     char text[sizeof probe->why];
     if (strncmp(why, prefix, sizeof prefix - 1) == 0) why += sizeof prefix - 1;
-    probe->outcome = CTL_DOCTOR_ABSENT;
+    probe->outcome = CTL_DOCTOR_UNREACHABLE;
     if (err == KV_ERR_INVALID) {
         probe->outcome = CTL_DOCTOR_INVALID;
     } else if (strstr(why, "LOADING ") != NULL) {
         probe->outcome = CTL_DOCTOR_LOADING;
     } else if (strstr(why, "max number of clients") != NULL) {
-        probe->outcome = CTL_DOCTOR_CROWDED;
+        probe->outcome = CTL_DOCTOR_CLIENT_LIMIT;
     } else if (strstr(why, "ERR unknown command") != NULL) {
         (void)snprintf(text, sizeof text, "%s: the server is not a FlashKV node", probe->address);
         why = text;
     } else if (err == KV_ERR_FAILED || ctl_access_hint(why)[0] != 0) {
         probe->outcome = CTL_DOCTOR_DENIED;
     } else if (strstr(why, "no answer") != NULL && accepts_connections(probe->address)) {
-        probe->outcome = CTL_DOCTOR_SILENT;
+        probe->outcome = CTL_DOCTOR_UNRESPONSIVE;
     }
     COPY(probe->why, why);
 }
@@ -79,7 +79,7 @@ static const char *text_of(const struct kv_reply *reply)
     return reply->type == KV_STRING ? reply->data : "";
 }
 
-static void read_status(struct ctl_doctor_visit *probe, const struct kv_reply *status)
+static void read_status(struct ctl_doctor_probe *probe, const struct kv_reply *status)
 {
     const struct kv_reply *warnings = ctl_field(status, "warnings");
     COPY(probe->name, ctl_field_text(status, "name"));
@@ -96,7 +96,7 @@ static void read_status(struct ctl_doctor_visit *probe, const struct kv_reply *s
     }
 }
 
-static void read_members(struct ctl_doctor_visit *probe, const struct kv_reply *members)
+static void read_members(struct ctl_doctor_probe *probe, const struct kv_reply *members)
 {
     probe->row_count = 0;
     for (size_t i = 0; i < count_of(members) && probe->row_count < CTL_DOCTOR_MEMBERS_MAX; i++) {
@@ -111,7 +111,7 @@ static void read_members(struct ctl_doctor_visit *probe, const struct kv_reply *
     }
 }
 
-static void read_findings(struct ctl_doctor_visit *probe, const struct kv_reply *reply,
+static void read_findings(struct ctl_doctor_probe *probe, const struct kv_reply *reply,
                           const char *field)
 {
     const struct kv_reply *list = ctl_field(reply, field);
@@ -137,7 +137,7 @@ static void read_findings(struct ctl_doctor_visit *probe, const struct kv_reply 
     }
 }
 
-static enum kv_err query_node(struct ctl_doctor_visit *probe)
+static enum kv_err query_node(struct ctl_doctor_probe *probe)
 {
     const struct kv_reply *reply = NULL;
     enum kv_err err = KV_OK;
@@ -162,7 +162,7 @@ static enum kv_err query_node(struct ctl_doctor_visit *probe)
 
 static void *run_probe(void *context)
 {
-    struct ctl_doctor_visit *probe = context;
+    struct ctl_doctor_probe *probe = context;
     const enum kv_err err = query_node(probe);
     probe->outcome = CTL_DOCTOR_ANSWERED;
     if (err != KV_OK) classify_failure(probe, err);
@@ -176,8 +176,8 @@ static void run_probes(struct ctl_doctor *doctor, uint32_t first)
 {
     pthread_t threads[sizeof doctor->visits / sizeof doctor->visits[0]];
     uint32_t count = 0;
-    for (uint32_t i = first; i < doctor->visit_count; i++) {
-        struct ctl_doctor_visit *probe = &doctor->visits[i];
+    for (uint32_t i = first; i < doctor->probe_count; i++) {
+        struct ctl_doctor_probe *probe = &doctor->visits[i];
         if (probe->why[0] != 0) continue;
         if (pthread_create(&threads[count], NULL, run_probe, probe) == 0) {
             count++;
@@ -188,19 +188,19 @@ static void run_probes(struct ctl_doctor *doctor, uint32_t first)
     for (uint32_t i = 0; i < count; i++) (void)pthread_join(threads[i], NULL);
 }
 
-static const struct ctl_doctor_visit *add_probe(const struct ctl *ctl, struct ctl_doctor *doctor,
+static const struct ctl_doctor_probe *add_probe(const struct ctl *ctl, struct ctl_doctor *doctor,
                                                 struct slice address)
 {
-    struct ctl_doctor_visit *probe = &doctor->visits[doctor->visit_count];
+    struct ctl_doctor_probe *probe = &doctor->visits[doctor->probe_count];
     finding_copy(probe->address, sizeof probe->address, address);
-    for (uint32_t i = 0; i < doctor->visit_count; i++) {
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
         if (strcmp(doctor->visits[i].address, probe->address) == 0) return &doctor->visits[i];
     }
     probe->options = ctl_access_options(ctl, probe->address);
     probe->options.database = 0;
     if (!ctl->has_timeout) probe->options.timeout_ms = TIMEOUT_MS;
     probe->options.connect_timeout_ms = probe->options.timeout_ms;
-    doctor->visit_count++;
+    doctor->probe_count++;
     return probe;
 }
 
@@ -209,17 +209,17 @@ static enum ctl_exit probe_given(const struct ctl *ctl, struct ctl_doctor *docto
     const char *nodes = ctl_nodes(ctl);
     for (nodes += strspn(nodes, ", "); *nodes != 0; nodes += strspn(nodes, ", ")) {
         const size_t size = strcspn(nodes, ", ");
-        if (doctor->visit_count == CTL_DOCTOR_GIVEN_MAX) {
+        if (doctor->probe_count == CTL_DOCTOR_GIVEN_MAX) {
             return ctl_complain(ctl, CTL_USAGE, "usage", "--nodes takes at most %u addresses",
                                 CTL_DOCTOR_GIVEN_MAX);
         }
         (void)add_probe(ctl, doctor, slice_of(nodes, size));
         nodes += size;
     }
-    if (doctor->visit_count == 0)
+    if (doctor->probe_count == 0)
         return ctl_complain(ctl, CTL_USAGE, "usage", "--nodes needs an address, HOST:PORT");
     run_probes(doctor, 0);
-    for (uint32_t i = 0; i < doctor->visit_count; i++) {
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
         if (doctor->visits[i].outcome != CTL_DOCTOR_INVALID) continue;
         return ctl_complain(ctl, CTL_USAGE, kv_err_name(KV_ERR_INVALID), "%s",
                             doctor->visits[i].why);
@@ -227,7 +227,7 @@ static enum ctl_exit probe_given(const struct ctl *ctl, struct ctl_doctor *docto
     return CTL_DONE;
 }
 
-static bool is_in_cluster(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *probe)
+static bool is_in_cluster(const struct ctl_doctor *doctor, const struct ctl_doctor_probe *probe)
 {
     return probe->outcome == CTL_DOCTOR_ANSWERED && strcmp(probe->cluster, doctor->cluster) == 0;
 }
@@ -235,9 +235,9 @@ static bool is_in_cluster(const struct ctl_doctor *doctor, const struct ctl_doct
 /* The first node that answers determines the cluster. The node with the highest term determines the members. */
 static void list_members(struct ctl_doctor *doctor)
 {
-    const struct ctl_doctor_visit *best = NULL;
-    for (uint32_t i = 0; i < doctor->visit_count; i++) {
-        const struct ctl_doctor_visit *probe = &doctor->visits[i];
+    const struct ctl_doctor_probe *best = NULL;
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
+        const struct ctl_doctor_probe *probe = &doctor->visits[i];
         if (probe->outcome != CTL_DOCTOR_ANSWERED || probe->row_count == 0) continue;
         if (best == NULL) doctor->cluster = probe->cluster;
         if (best == NULL || (is_in_cluster(doctor, probe) && probe->term > best->term))
@@ -255,8 +255,8 @@ static void match_replies(struct ctl_doctor *doctor)
         struct ctl_doctor_member *member = &doctor->members[m];
         member->answer = NULL;
         member->row.is_connected = false;
-        for (uint32_t i = 0; i < doctor->visit_count; i++) {
-            const struct ctl_doctor_visit *probe = &doctor->visits[i];
+        for (uint32_t i = 0; i < doctor->probe_count; i++) {
+            const struct ctl_doctor_probe *probe = &doctor->visits[i];
             if (!is_in_cluster(doctor, probe)) continue;
             if (strcmp(probe->name, member->row.name) == 0) member->answer = probe;
             for (uint32_t r = 0; r < probe->row_count; r++) {
@@ -272,13 +272,13 @@ static void match_replies(struct ctl_doctor *doctor)
 enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor)
 {
     doctor->cluster = "";
-    enum ctl_exit exit = ctl_access_settle(ctl, true);
+    enum ctl_exit exit = ctl_access_resolve(ctl, true);
     if (exit == CTL_DONE) exit = probe_given(ctl, doctor);
     if (exit != CTL_DONE) return exit;
     list_members(doctor);
     /* A queried node may know further addresses. Each member adds at most one probe. */
-    for (uint32_t first = 0; first < doctor->visit_count;) {
-        first = doctor->visit_count;
+    for (uint32_t first = 0; first < doctor->probe_count;) {
+        first = doctor->probe_count;
         match_replies(doctor);
         for (uint32_t i = 0; i < doctor->member_count; i++) {
             struct ctl_doctor_member *member = &doctor->members[i];
@@ -290,7 +290,7 @@ enum ctl_exit ctl_doctor_ask(const struct ctl *ctl, struct ctl_doctor *doctor)
     return CTL_DONE;
 }
 
-void ctl_doctor_ask_again(struct ctl_doctor *doctor)
+void ctl_doctor_query_again(struct ctl_doctor *doctor)
 {
     run_probes(doctor, 0);
     match_replies(doctor);
@@ -298,7 +298,7 @@ void ctl_doctor_ask_again(struct ctl_doctor *doctor)
 
 void ctl_doctor_close(struct ctl_doctor *doctor)
 {
-    for (uint32_t i = 0; i < doctor->visit_count; i++) {
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
         kv_close(doctor->visits[i].kv);
         findings_close(&doctor->visits[i].findings);
     }

@@ -61,7 +61,7 @@ static bool is_up(const struct ctl_doctor_member *member)
 {
     if (member->answer != NULL) return true;
     return member->row.is_connected &&
-           (member->attempt == NULL || (member->attempt->outcome != CTL_DOCTOR_SILENT &&
+           (member->attempt == NULL || (member->attempt->outcome != CTL_DOCTOR_UNRESPONSIVE &&
                                         member->attempt->outcome != CTL_DOCTOR_LOADING));
 }
 
@@ -72,7 +72,7 @@ static void find_leader(struct ctl_doctor *doctor)
     uint64_t term = 0;
     doctor->leader = "";
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        const struct ctl_doctor_visit *answer = doctor->members[i].answer;
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         for (uint32_t k = 0; answer != NULL && k < doctor->member_count; k++) {
             const struct ctl_doctor_member *named = &doctor->members[k];
             if (!streq(named->row.name, answer->leader) || answer->term < term) continue;
@@ -84,7 +84,7 @@ static void find_leader(struct ctl_doctor *doctor)
     }
 }
 
-static bool is_partitioned(const struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static bool is_partitioned(const struct ctl_doctor *doctor, const struct ctl_doctor_probe *answer)
 {
     return doctor->leader[0] != 0 && answer->leader[0] == 0;
 }
@@ -94,7 +94,7 @@ static bool is_partitioned(const struct ctl_doctor *doctor, const struct ctl_doc
 static void merge_findings(struct ctl_doctor *doctor, bool is_own)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        const struct ctl_doctor_visit *answer = doctor->members[i].answer;
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         if (answer == NULL || (!is_own && is_partitioned(doctor, answer))) continue;
         for (uint32_t k = 0; k < answer->findings.count; k++) {
             const struct finding *finding = &answer->findings.list[k];
@@ -106,7 +106,7 @@ static void merge_findings(struct ctl_doctor *doctor, bool is_own)
 
 /* ---- members --------------------------------------------------------------------------------- */
 
-static void diagnose_health(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static void diagnose_health(struct ctl_doctor *doctor, const struct ctl_doctor_probe *answer)
 {
     static const struct {
         const char *prefix, *code; /* NULL: healthy, or reported by another finding */
@@ -149,7 +149,7 @@ static void diagnose_health(struct ctl_doctor *doctor, const struct ctl_doctor_v
 }
 
 /* Whether the node's health text is "refused by a, b: reason" and lists @name. */
-static bool is_refused_by(const struct ctl_doctor_visit *answer, const char *name)
+static bool is_refused_by(const struct ctl_doctor_probe *answer, const char *name)
 {
     if (!starts_with(answer->health, REFUSED_BY)) return false;
     const char *at = answer->health + strlen(REFUSED_BY);
@@ -163,7 +163,7 @@ static bool is_refused_by(const struct ctl_doctor_visit *answer, const char *nam
 
 /* A node of release 0.2 blames itself for any refusal. If the node disagrees only with a minority, that minority is at
  * fault, as in peering_is_refused_by(). Returns true in that case. */
-static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_probe *answer)
 {
     char advice[FINDING_TEXT_SIZE];
     uint32_t agreeing = 0;
@@ -187,7 +187,7 @@ static bool blame_minority(struct ctl_doctor *doctor, const struct ctl_doctor_vi
     return true;
 }
 
-static void diagnose_reply(struct ctl_doctor *doctor, const struct ctl_doctor_visit *answer)
+static void diagnose_reply(struct ctl_doctor *doctor, const struct ctl_doctor_probe *answer)
 {
     char advice[FINDING_TEXT_SIZE];
     if (!answer->has_findings) diagnose_health(doctor, answer);
@@ -215,7 +215,7 @@ static void diagnose_reply(struct ctl_doctor *doctor, const struct ctl_doctor_vi
 static bool has_doctor_reply(const struct ctl_doctor *doctor)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        const struct ctl_doctor_visit *answer = doctor->members[i].answer;
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         if (answer != NULL && answer->has_findings) return true;
     }
     return false;
@@ -253,7 +253,7 @@ static void diagnose_unreachable(struct ctl_doctor *doctor, const struct ctl_doc
 static const char *refused_by(const struct ctl_doctor *doctor, const char *name)
 {
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        const struct ctl_doctor_visit *answer = doctor->members[i].answer;
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         if (answer != NULL && is_refused_by(answer, name)) return answer->name;
     }
     return NULL;
@@ -280,7 +280,7 @@ static bool diagnose_rejected(struct ctl_doctor *doctor, const char *name)
 
 static void diagnose_no_reply(struct ctl_doctor *doctor, const struct ctl_doctor_member *member)
 {
-    const struct ctl_doctor_visit *attempt = member->attempt;
+    const struct ctl_doctor_probe *attempt = member->attempt;
     const char *name = member->row.name;
     char text[FINDING_TEXT_SIZE];
     const char *refused = refused_by(doctor, name);
@@ -305,9 +305,9 @@ static void diagnose_no_reply(struct ctl_doctor *doctor, const struct ctl_doctor
                        attempt->name, attempt->cluster);
         diagnose_unreachable(doctor, member, text);
         break;
-    case CTL_DOCTOR_ABSENT:
+    case CTL_DOCTOR_UNREACHABLE:
     case CTL_DOCTOR_INVALID: diagnose_unreachable(doctor, member, attempt->why); break;
-    case CTL_DOCTOR_SILENT:
+    case CTL_DOCTOR_UNRESPONSIVE:
         report(doctor, "member_hangs", FINDING_WARNING, name, SEE_SILENT,
                remove_finding(doctor, "member_unreachable", name),
                "Its host accepts connections at %s, but the node gives no answer within %" PRId64
@@ -319,11 +319,11 @@ static void diagnose_no_reply(struct ctl_doctor *doctor, const struct ctl_doctor
                "Start the members that are down: one of them may have the missing entries.", 0,
                "Its log is corrupt, and it serves no clients: %s.", attempt->why);
         break;
-    case CTL_DOCTOR_CROWDED:
+    case CTL_DOCTOR_CLIENT_LIMIT:
         report(doctor,
                findings_find(&doctor->findings, "few_files", name) != NULL ? "few_files"
                                                                            : "many_connections",
-               FINDING_CRITICAL, name, finding_advice_crowded, 0,
+               FINDING_CRITICAL, name, finding_advice_connection_limit, 0,
                "The node has reached its client limit and rejects new connections.");
         break;
     case CTL_DOCTOR_DENIED:
@@ -342,15 +342,15 @@ static void diagnose_no_reply(struct ctl_doctor *doctor, const struct ctl_doctor
 static uint32_t count_probes(const struct ctl_doctor *doctor, enum ctl_doctor_outcome outcome)
 {
     uint32_t count = 0;
-    for (uint32_t i = 0; i < doctor->visit_count; i++)
+    for (uint32_t i = 0; i < doctor->probe_count; i++)
         count += doctor->visits[i].outcome == outcome;
     return count;
 }
 
 static void report_cluster_down(struct ctl_doctor *doctor, const struct buf *reasons)
 {
-    const bool is_any_absent = count_probes(doctor, CTL_DOCTOR_ABSENT) > 0;
-    const bool is_any_silent = count_probes(doctor, CTL_DOCTOR_SILENT) > 0;
+    const bool is_any_absent = count_probes(doctor, CTL_DOCTOR_UNREACHABLE) > 0;
+    const bool is_any_silent = count_probes(doctor, CTL_DOCTOR_UNRESPONSIVE) > 0;
     char advice[FINDING_TEXT_SIZE];
     (void)snprintf(
         advice, sizeof advice,
@@ -366,8 +366,8 @@ static void report_cluster_down(struct ctl_doctor *doctor, const struct buf *rea
 static void diagnose_no_members(struct ctl_doctor *doctor)
 {
     struct buf reasons = {0};
-    for (uint32_t i = 0; i < doctor->visit_count; i++) {
-        const struct ctl_doctor_visit *probe = &doctor->visits[i];
+    for (uint32_t i = 0; i < doctor->probe_count; i++) {
+        const struct ctl_doctor_probe *probe = &doctor->visits[i];
         if (probe->outcome == CTL_DOCTOR_DENIED) {
             report(doctor, "not_examined", FINDING_CRITICAL, "",
                    "Give kvctl the TLS options and credentials that clients use: `kvctl --help`.",
@@ -376,11 +376,11 @@ static void diagnose_no_members(struct ctl_doctor *doctor)
             return;
         }
         buf_text(&reasons, i > 0 ? "; " : "");
-        if (probe->outcome == CTL_DOCTOR_SILENT) {
+        if (probe->outcome == CTL_DOCTOR_UNRESPONSIVE) {
             buf_printf(&reasons,
                        "%s: accepts connections but hangs: no answer within %" PRId64 " ms",
                        probe->address, probe->options.timeout_ms);
-        } else if (probe->outcome == CTL_DOCTOR_CROWDED) {
+        } else if (probe->outcome == CTL_DOCTOR_CLIENT_LIMIT) {
             buf_printf(&reasons, "%s: running, but at its client limit", probe->address);
         } else if (probe->outcome == CTL_DOCTOR_ANSWERED) {
             buf_printf(&reasons, "%s: knows no members yet", probe->address);
@@ -388,8 +388,8 @@ static void diagnose_no_members(struct ctl_doctor *doctor)
             buf_text(&reasons, probe->why);
         }
     }
-    if (count_probes(doctor, CTL_DOCTOR_CROWDED) > 0) {
-        report(doctor, "many_connections", FINDING_CRITICAL, "", finding_advice_crowded, 0,
+    if (count_probes(doctor, CTL_DOCTOR_CLIENT_LIMIT) > 0) {
+        report(doctor, "many_connections", FINDING_CRITICAL, "", finding_advice_connection_limit, 0,
                "New clients are refused, and so is kvctl: %.*s.", (int)reasons.size,
                (const char *)reasons.data);
     } else {
@@ -502,7 +502,7 @@ static void diagnose_membership(struct ctl_doctor *doctor, uint32_t voters)
     const char *first = NULL;
     bool differ = false;
     for (uint32_t i = 0; i < doctor->member_count; i++) {
-        const struct ctl_doctor_visit *answer = doctor->members[i].answer;
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
         if (answer == NULL) continue;
         buf_printf(&versions, "%s%s %s", first != NULL ? ", " : "", answer->name, answer->version);
         if (first == NULL) first = answer->version;
@@ -559,6 +559,6 @@ bool ctl_doctor_judge(struct ctl_doctor *doctor)
         (void)remove_finding(doctor, "no_majority", "");
         (void)remove_finding(doctor, "no_leader", "");
     }
-    findings_settle(&doctor->findings);
+    findings_filter_and_sort(&doctor->findings);
     return is_conclusive;
 }

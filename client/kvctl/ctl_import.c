@@ -85,7 +85,7 @@ bool ctl_import_is_signalled(void)
     return is_signalled != 0;
 }
 
-bool ctl_import_goes_on(struct ctl_import *import)
+bool ctl_import_is_running(struct ctl_import *import)
 {
     if (is_signalled && !import->ends_at_signal) {
         ctl_import_fail(import, CTL_REFUSED, "interrupted", "interrupted before completion");
@@ -95,7 +95,7 @@ bool ctl_import_goes_on(struct ctl_import *import)
 
 /* ---- the bookmark ---------------------------------------------------------------------------- */
 
-uint64_t ctl_import_home(const struct ctl_import *import)
+uint64_t ctl_import_state_database(const struct ctl_import *import)
 {
     return import->only_database < 0 ? 0
                                      : ctl_import_target(import, (uint64_t)import->only_database);
@@ -119,7 +119,7 @@ void ctl_import_save(struct ctl_import *import)
 {
     const struct ctl_bookmark *mark = &import->bookmark;
     const bool is_new = import->saved[0] == 0;
-    struct ctl_import_place *place = import->place;
+    struct ctl_import_connection *place = import->place;
     char text[CTL_IMPORT_TEXT_SIZE];
     (void)snprintf(text, sizeof text,
                    "%" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %" PRIu64 " %s", mark->run,
@@ -127,7 +127,7 @@ void ctl_import_save(struct ctl_import *import)
                    mark->events);
     const struct kv_bytes args[] = {kv_text("SET"), kv_text(import->name), kv_text(text),
                                     kv_text(is_new ? "NX" : "IFEQ"), kv_text(import->saved)};
-    if (!ctl_import_use(import, ctl_import_home(import))) return;
+    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
     if (ctl_import_call(import, KV_WRITE, args, is_new ? 4 : 5)->type == KV_NIL) {
         ctl_import_fail(import, CTL_REFUSED, "ousted",
                         "another import of this source has begun, or the cluster was flushed");
@@ -186,14 +186,14 @@ void ctl_import_begin(struct ctl_import *import, uint64_t identity)
 {
     const uint64_t source[] = {identity, (uint64_t)import->only_database};
     const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (ctl_import_home(import) >= SPACE_DATABASES ||
+    if (ctl_import_state_database(import) >= SPACE_DATABASES ||
         (import->only_database < 0 && import->ctl->database > 0)) {
         ctl_import_fail(import, CTL_USAGE, "usage",
                         "to import one database under another number give both: --source-db N, or "
                         "/N in the URL, and --db with 0 to 15");
     }
     if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
-    if (!ctl_import_use(import, ctl_import_home(import))) return;
+    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(source, sizeof source));
     (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);
@@ -210,7 +210,7 @@ void ctl_import_end(struct ctl_import *import)
 {
     ctl_import_save(import);
     delete_everywhere(import, import->ledger);
-    if (!ctl_import_use(import, ctl_import_home(import))) return;
+    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
     if ((import->bookmark.databases & CTL_BOOKMARK_LIBRARIES) != 0)
         ctl_import_delete(import, kv_text(import->library_ledger));
     ctl_import_delete(import, kv_text(import->name));
@@ -296,6 +296,6 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
     for (size_t i = 0; i < sizeof import.bufs / sizeof import.bufs[0]; i++)
         buf_close(&import.bufs[i]);
     buf_close(&import.queued_keys);
-    buf_close(&import.named_libraries);
+    buf_close(&import.reported_libraries);
     return import.exit != CTL_DONE ? import.exit : report(&import);
 }

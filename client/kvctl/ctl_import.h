@@ -44,7 +44,7 @@ struct ctl_import {
     uint64_t copied_count, copied_size, same_count, deleted_count, expired_count;
     uint64_t verified_count; /* keys that the last verification pass found equal */
     uint64_t library_count, skipped_library_count; /* in the last copy of the libraries */
-    struct buf named_libraries;                    /* hashes of libraries reported as skipped */
+    struct buf reported_libraries;                 /* hashes of libraries reported as skipped */
     struct ctl_progress progress;
 
     struct ctl_bookmark bookmark;
@@ -52,7 +52,7 @@ struct ctl_import {
     int64_t saved_ms;
     char name[32], ledger[64], library_ledger[64], partial[64]; /* the import's own keys */
 
-    struct ctl_import_place {
+    struct ctl_import_connection {
         struct kv *kv;
         struct kv_pipeline *pipeline;
     } places[SPACE_DATABASES], *place; /* place is the current target database */
@@ -60,7 +60,7 @@ struct ctl_import {
     struct buf queued_keys; /* the key of each queued command, for error messages */
     uint64_t value_size_max;
     struct buf bufs[4];
-    struct rdb_room room;
+    struct rdb_scratch room;
     void (*flushed)(void *context); /* may be NULL */
     void *context;
 };
@@ -75,8 +75,9 @@ static inline struct kv_bytes ctl_bytes(struct slice slice)
 void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *code,
                      const char *format, ...) __attribute__((format(printf, 4, 5)));
 bool ctl_import_is_signalled(void);
-bool ctl_import_goes_on(struct ctl_import *import);        /* neither failed nor interrupted */
-uint64_t ctl_import_home(const struct ctl_import *import); /* the database of the bookmark */
+bool ctl_import_is_running(struct ctl_import *import); /* neither failed nor interrupted */
+uint64_t
+ctl_import_state_database(const struct ctl_import *import); /* the database of the bookmark */
 /* Takes over the bookmark of the source with this @identity, or creates one. */
 void ctl_import_begin(struct ctl_import *import, uint64_t identity);
 /* Writes the bookmark after all queued commands. */
@@ -91,7 +92,7 @@ const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE
 /* ---- ctl_import_queue.c: commands for the cluster -------------------------------------------- */
 
 /* Whether a key of the source's @database is imported, and the cluster database that receives it. */
-bool ctl_import_wants(const struct ctl_import *import, uint64_t database, struct slice key);
+bool ctl_import_includes(const struct ctl_import *import, uint64_t database, struct slice key);
 uint64_t ctl_import_target(const struct ctl_import *import, uint64_t database);
 /* Directs subsequent commands to the cluster's database @target. Returns false if the import has failed. */
 bool ctl_import_use(struct ctl_import *import, uint64_t target);
@@ -113,11 +114,11 @@ const struct kv_reply *ctl_import_call(struct ctl_import *import, unsigned flags
 /* ---- ctl_import_key.c, ctl_import_stream.c: one key ------------------------------------------ */
 
 /* Returns why the cluster cannot store a key with this name, or NULL. */
-const char *ctl_import_unfit(uint64_t target, struct slice key);
+const char *ctl_import_key_error(uint64_t target, struct slice key);
 /* Writes the key, which must not point into import.room. Returns why it cannot be imported, or NULL. */
 const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry);
 struct kv_bytes ctl_digits(uint64_t number, char text[RDB_DIGITS_SIZE]);
-/* Like rdb_stream_read(), and reports the work to the reader's struct rdb_room. */
+/* Like rdb_stream_read(), and reports the work to the reader's struct rdb_scratch. */
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item);
 /* Queues a RESTORE of the code and body in import.bufs[2], which have @count elements. */
 void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry, uint64_t count);

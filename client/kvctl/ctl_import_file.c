@@ -28,8 +28,8 @@ struct source {
     uint64_t size;
     uint64_t read_size; /* bytes read so far, including rereads */
     bool is_verified;
-    struct rdb_room room; /* for keys */
-    struct buf functions; /* as in rdb_file.functions */
+    struct rdb_scratch room; /* for keys */
+    struct buf functions;    /* as in rdb_file.functions */
 };
 
 static void on_read(void *context, uint64_t size)
@@ -112,7 +112,7 @@ static void map(struct source *source, int fd)
 static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SIZE])
 {
     uint64_t size = 0;
-    while (size < CHUNK_SIZE && ctl_import_goes_on(source->import)) {
+    while (size < CHUNK_SIZE && ctl_import_is_running(source->import)) {
         /* read() would report the end of a named pipe that no writer has opened yet. */
         if (poll(&(struct pollfd){.fd = fd, .events = POLLIN}, 1, POLL_MS) <= 0) continue;
         const ssize_t count = read(fd, chunk + size, CHUNK_SIZE - size);
@@ -203,7 +203,7 @@ static uint64_t verify(struct source *source)
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
     file.functions = &source->functions;
     while (rdb_file_next(&file, &source->room, &entry)) {
-        if (!ctl_import_goes_on(import)) return 0;
+        if (!ctl_import_is_running(import)) return 0;
         on_read(source, entry.key.size);
         valid_size = offset_of(source, &file);
     }
@@ -245,7 +245,7 @@ static void copy_key(struct ctl_import *import, uint64_t database, const struct 
         import->expired_count++;
         return;
     }
-    const char *why = ctl_import_unfit(target, entry->key);
+    const char *why = ctl_import_key_error(target, entry->key);
     if (why == NULL && ctl_import_enter(import, target)) why = ctl_import_put(import, entry);
     if (why != NULL) ctl_import_skip(import, database, entry->key, why);
 }
@@ -256,10 +256,10 @@ static void copy(struct source *source)
     struct rdb_file file;
     struct rdb_entry entry;
     rdb_file_begin(&file, slice_of(source->bytes, source->size));
-    while (ctl_import_goes_on(import) && rdb_file_next(&file, &source->room, &entry)) {
+    while (ctl_import_is_running(import) && rdb_file_next(&file, &source->room, &entry)) {
         on_read(source, entry.key.size);
         if (offset_of(source, &file) <= import->bookmark.offset) continue;
-        if (ctl_import_wants(import, file.database, entry.key)) {
+        if (ctl_import_includes(import, file.database, entry.key)) {
             copy_key(import, file.database, &entry);
         }
         import->bookmark.offset = offset_of(source, &file);
@@ -291,7 +291,7 @@ void ctl_import_file(struct ctl_import *import, const char *path)
     copy_libraries(&source);
     copy(&source);
     ctl_import_end(import);
-    import->room = (struct rdb_room){0};
+    import->room = (struct rdb_scratch){0};
     buf_close(&key);
     buf_close(&source.functions);
     (void)munmap(source.bytes, source.size);

@@ -13,7 +13,7 @@
 #define ONCE_COUNT_MAX (COMMAND_EFFECTS_MAX / 8)
 #define TOO_LONG "a value is longer than the cluster's option max-value"
 
-const char *ctl_import_unfit(uint64_t target, struct slice key)
+const char *ctl_import_key_error(uint64_t target, struct slice key)
 {
     if (target >= SPACE_DATABASES) return "the cluster has the databases 0 to 15; see --source-db";
     if (key.size == 0) return "its name is empty";
@@ -41,7 +41,7 @@ struct summary {
 /* Like rdb_read(), and reports the work, so that a file source can release the pages already read. */
 static bool next(struct rdb_reader *reader, struct element *element)
 {
-    const struct rdb_room *room = reader->room;
+    const struct rdb_scratch *room = reader->room;
     if (!rdb_read(reader, element)) return false;
     if (room->work != NULL)
         room->work(room->context, 16 + element->name.size + element->value.size);
@@ -50,7 +50,7 @@ static bool next(struct rdb_reader *reader, struct element *element)
 
 bool ctl_import_next_item(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    const struct rdb_room *room = stream->reader->room;
+    const struct rdb_scratch *room = stream->reader->room;
     if (!rdb_stream_read(stream, item)) return false;
     if (room->work != NULL) room->work(room->context, 16 + item->bytes.size);
     return true;
@@ -70,7 +70,7 @@ static void summarize_stream(struct ctl_import *import, struct rdb_reader *reade
                 summary->error = "the name of a group or consumer is longer than 65500 bytes";
         } else if (value.size > import->value_size_max) {
             summary->error = TOO_LONG;
-        } else if (stream_take_count(&value, &count) && count + 8 > COMMAND_ARGS_MAX) {
+        } else if (stream_read_count(&value, &count) && count + 8 > COMMAND_ARGS_MAX) {
             summary->error = "an entry has more than 65532 fields";
         }
         summary->size += item.bytes.size;
@@ -94,7 +94,7 @@ static struct summary summarize(struct ctl_import *import, const struct rdb_entr
     }
     summary.count = reader.count;
     if (reader.status == RDB_TOO_LONG) summary.error = TOO_LONG;
-    if (reader.status == RDB_FOREIGN) summary.error = rdb_foreign_name(&reader);
+    if (reader.status == RDB_UNSUPPORTED) summary.error = rdb_unsupported_name(&reader);
     if (reader.status == RDB_BAD) summary.error = "it is malformed, or from a newer server version";
     return summary;
 }
@@ -204,7 +204,7 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
     struct element element;
     words->size = 0;
     rdb_read_begin(&reader, &entry->value, &import->room);
-    while (ctl_import_goes_on(import) && next(&reader, &element)) {
+    while (ctl_import_is_running(import) && next(&reader, &element)) {
         if (element.expiry_ms != 0) {
             send_expiring(import, &element);
         } else {

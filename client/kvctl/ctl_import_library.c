@@ -28,10 +28,10 @@ void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const 
     const uint64_t hash = hash64(what, strlen(what));
     if (import->exit != CTL_DONE) return;
     import->skipped_library_count += count;
-    for (uint64_t at = 0; at < import->named_libraries.size; at += sizeof hash) {
-        if (get_u64(import->named_libraries.data + at) == hash) return;
+    for (uint64_t at = 0; at < import->reported_libraries.size; at += sizeof hash) {
+        if (get_u64(import->reported_libraries.data + at) == hash) return;
     }
-    buf_u64(&import->named_libraries, hash);
+    buf_u64(&import->reported_libraries, hash);
     ctl_progress_end(&import->progress);
     (void)ctl_complain(import->ctl, CTL_REFUSED, "skipped", "not imported: %s: %s", what, why);
 }
@@ -114,7 +114,8 @@ static void delete_imported(struct ctl_import *import, struct slice libraries, b
 static void load_all(struct ctl_import *import, struct slice libraries, struct buf *failed)
 {
     char text[CTL_IMPORT_WHY_SIZE];
-    for (struct reader in = reader_of(libraries); in.at != in.end && ctl_import_goes_on(import);) {
+    for (struct reader in = reader_of(libraries);
+         in.at != in.end && ctl_import_is_running(import);) {
         const struct slice name = reader_sized(&in);
         const struct slice code = reader_sized(&in);
         const char *why = load(import, name, code, text);
@@ -141,7 +142,7 @@ void ctl_import_libraries(struct ctl_import *import, struct slice libraries)
         import->bookmark.databases |= CTL_BOOKMARK_LIBRARIES;
         ctl_import_save(import);
     }
-    if (!ctl_import_use(import, ctl_import_home(import))) return;
+    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
     delete_imported(import, libraries, false);
     load_all(import, libraries, &failed);
     if (failed.size > 0) delete_imported(import, buf_slice(&failed), true);

@@ -7,7 +7,7 @@
 /* KV.ONCE would execute a larger command within one event loop iteration. */
 #define ONCE_SIZE_MAX (1u * MIB)
 
-bool ctl_import_wants(const struct ctl_import *import, uint64_t database, struct slice key)
+bool ctl_import_includes(const struct ctl_import *import, uint64_t database, struct slice key)
 {
     const size_t size = strlen(CTL_IMPORT_PREFIX);
     if (key.size >= size && memcmp(key.data, CTL_IMPORT_PREFIX, size) == 0) return false;
@@ -30,7 +30,7 @@ bool ctl_import_check(struct ctl_import *import, enum kv_err err)
 
 static enum kv_err open_target(struct ctl_import *import, uint64_t target)
 {
-    struct ctl_import_place *place = import->place;
+    struct ctl_import_connection *place = import->place;
     struct kv_cluster cluster;
     struct buf nodes = {0};
     /* The node that was reached first may be gone by now. */

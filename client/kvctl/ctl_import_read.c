@@ -44,7 +44,7 @@ static const struct kv_reply *request(struct pager *pager, const struct kv_bytes
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = pager->import;
     const struct kv_reply *reply = NULL;
-    if (!ctl_import_goes_on(import)) return &nil;
+    if (!ctl_import_is_running(import)) return &nil;
     if (import->flushed != NULL) import->flushed(import->context);
     const enum kv_err err = kv_command(import->place->kv, KV_READ, args, count, &reply);
     if (err == KV_OK) return reply;

@@ -36,7 +36,7 @@ static void rewind_stream(struct builder *builder)
 
 static bool next(struct builder *builder, struct rdb_stream_item *item)
 {
-    return ctl_import_goes_on(builder->import) && ctl_import_next_item(&builder->stream, item);
+    return ctl_import_is_running(builder->import) && ctl_import_next_item(&builder->stream, item);
 }
 
 /* ---- entries --------------------------------------------------------------------------------- */
@@ -47,13 +47,13 @@ static void send_entry(struct ctl_import *import, const struct rdb_stream_item *
     struct slice value = entry->bytes;
     struct slice string;
     uint64_t count = 0;
-    CHECK(stream_take_count(&value, &count));
+    CHECK(stream_read_count(&value, &count));
     struct kv_bytes *args = mem_alloc((3 + count) * sizeof *args);
     args[0] = kv_text("XADD");
     args[1] = kv_text(import->partial);
     args[2] = ctl_bytes(stream_id_text(entry->id, text));
     for (uint64_t i = 0; i < count; i++) {
-        CHECK(stream_take_string(&value, &string));
+        CHECK(stream_read_string(&value, &string));
         args[3 + i] = ctl_bytes(string);
     }
     ctl_import_queue(import, args, 3 + count);
@@ -101,7 +101,7 @@ static uint64_t send_placeholders(struct builder *builder, uint64_t at,
     char text[STREAM_ID_TEXT_SIZE];
     struct stream_id *ids = (void *)builder->pending.data;
     const uint64_t count = builder->pending.size / sizeof *ids;
-    for (; at < count && ctl_import_goes_on(builder->import); at++) {
+    for (; at < count && ctl_import_is_running(builder->import); at++) {
         const int order = entry != NULL ? stream_id_compare(ids[at], *entry) : -1;
         if (order > 0) break;
         /* Several groups may have the same id. */

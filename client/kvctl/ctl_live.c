@@ -20,14 +20,15 @@
 
 /* ---- all keys -------------------------------------------------------------------------------- */
 
-static void process_page(struct ctl_live *live, struct ctl_names *page, enum ctl_live_mode mode)
+static void process_page(struct ctl_live *live, struct ctl_keyset *page, enum ctl_live_mode mode)
 {
     static const char *const labels[] = {"copying", "comparing", "looking for deleted keys"};
     char text[CTL_IMPORT_TEXT_SIZE];
     char size[CTL_SIZE_TEXT];
     live->walked_count += page->count;
-    ctl_live_visit(live, page, mode);
-    if (live->changed.size > CHANGED_SIZE_DUE) ctl_live_visit(live, &live->changed, CTL_LIVE_COPY);
+    ctl_live_process(live, page, mode);
+    if (live->changed.size > CHANGED_SIZE_DUE)
+        ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
     if (live->is_verifying && ctl_now_ms() - live->inspected_ms >= INSPECT_MS)
         ctl_live_catch_up(live);
     (void)snprintf(text, sizeof text, "%s%s: %" PRIu64 " of about %" PRIu64 " keys, %s written",
@@ -41,7 +42,7 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
     uint64_t cursor = 0;
     do {
         char words[64];
-        struct ctl_names page = {0};
+        struct ctl_keyset page = {0};
         (void)snprintf(words, sizeof words, "SCAN %" PRIu64 " COUNT " PAGE_COUNT, cursor);
         ctl_live_select(live, database);
         const struct resp_node *reply = ctl_redis_call(&live->data, words, CTL_NO_WORD);
@@ -51,11 +52,11 @@ static void walk_database(struct ctl_live *live, uint64_t database, enum ctl_liv
         }
         cursor = ctl_live_number(reply[1].text);
         for (uint32_t i = 3; i < reply->span; i++) {
-            if (!ctl_live_wants(live, database, reply[i].text)) continue;
-            (void)ctl_names_add(&page, database, reply[i].text);
+            if (!ctl_live_includes(live, database, reply[i].text)) continue;
+            (void)ctl_keyset_add(&page, database, reply[i].text);
         }
         process_page(live, &page, mode);
-    } while (cursor != 0 && ctl_live_is_well(live));
+    } while (cursor != 0 && ctl_live_is_healthy(live));
 }
 
 /* Adds the databases from 1 on that the server lets us select. */
@@ -85,12 +86,13 @@ static void walk(struct ctl_live *live, enum ctl_live_mode mode)
     buf_u64(&databases, first);
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;) {
         const uint64_t database = ctl_live_number(line);
-        if (!ctl_import_wants(live->import, database, CTL_NO_WORD)) continue;
+        if (!ctl_import_includes(live->import, database, CTL_NO_WORD)) continue;
         if (database != first) buf_u64(&databases, database);
         live->total_count += ctl_live_number(ctl_live_field(line, "keys="));
     }
     if (!is_listed && only < 0) probe_databases(live, &databases);
-    for (uint64_t at = 0; at < databases.size && ctl_live_is_well(live); at += sizeof(uint64_t)) {
+    for (uint64_t at = 0; at < databases.size && ctl_live_is_healthy(live);
+         at += sizeof(uint64_t)) {
         walk_database(live, get_u64(databases.data + at), mode);
     }
     buf_close(&databases);
@@ -101,16 +103,16 @@ static void prune_database(struct ctl_live *live, uint64_t target)
     struct ctl_import *import = live->import;
     const uint64_t database = import->only_database < 0 ? target : (uint64_t)import->only_database;
     char cursor[RDB_DIGITS_SIZE] = "0";
-    while (ctl_live_is_well(live) && ctl_import_use(import, target)) {
+    while (ctl_live_is_healthy(live) && ctl_import_use(import, target)) {
         const struct kv_bytes args[] = {kv_text("SSCAN"), kv_text(import->ledger), kv_text(cursor),
                                         kv_text("COUNT"), kv_text(PAGE_COUNT)};
         const struct kv_reply *reply = ctl_import_call(import, KV_READ, args, 5);
-        struct ctl_names page = {0};
+        struct ctl_keyset page = {0};
         if (reply->count != 2 || reply->items[0].type != KV_STRING) return;
         (void)snprintf(cursor, sizeof cursor, "%s", reply->items[0].data);
         for (size_t i = 0; i < reply->items[1].count; i++) {
             const struct kv_reply *key = &reply->items[1].items[i];
-            (void)ctl_names_add(&page, database, slice_of(key->data, key->size));
+            (void)ctl_keyset_add(&page, database, slice_of(key->data, key->size));
         }
         process_page(live, &page, CTL_LIVE_PRUNE);
         if (strcmp(cursor, "0") == 0) return;
@@ -119,13 +121,13 @@ static void prune_database(struct ctl_live *live, uint64_t target)
 
 static void prune(struct ctl_live *live)
 {
-    struct ctl_names skipped = {0};
+    struct ctl_keyset skipped = {0};
     live->walked_count = 0;
     for (uint64_t target = 0; target < SPACE_DATABASES; target++) {
         if ((live->import->bookmark.databases >> target & 1) != 0) prune_database(live, target);
     }
-    ctl_names_add_all(&skipped, &live->skipped);
-    ctl_live_visit(live, &skipped, CTL_LIVE_PRUNE);
+    ctl_keyset_add_all(&skipped, &live->skipped);
+    ctl_live_process(live, &skipped, CTL_LIVE_PRUNE);
 }
 
 /* Keys whose slot has moved since an earlier run belong to the import of another primary. */
@@ -146,10 +148,10 @@ static void prune_after_gap(struct ctl_live *live)
 /* Deliveries, claims and acknowledgements produce no notification. Finding them here saves a verification pass. */
 static void compare_streams(struct ctl_live *live)
 {
-    struct ctl_names streams = {0};
+    struct ctl_keyset streams = {0};
     const uint64_t same_count = live->import->same_count;
-    ctl_names_add_all(&streams, &live->streams);
-    ctl_live_visit(live, &streams, CTL_LIVE_COMPARE);
+    ctl_keyset_add_all(&streams, &live->streams);
+    ctl_live_process(live, &streams, CTL_LIVE_COMPARE);
     live->import->same_count = same_count; /* The walk has already counted these keys. */
 }
 
@@ -160,7 +162,7 @@ static void run_round(struct ctl_live *live)
     const int64_t begin_ms = ctl_now_ms();
     ctl_live_catch_up(live);
     const uint64_t count = live->changed.count;
-    ctl_live_visit(live, &live->changed, CTL_LIVE_COPY);
+    ctl_live_process(live, &live->changed, CTL_LIVE_COPY);
     if (ctl_import_is_save_due(live->import)) ctl_import_save(live->import);
     if (!ctl_import_flush(live->import) || !live->listens) return;
     (void)snprintf(text, sizeof text,
@@ -185,14 +187,14 @@ static void await_idle(struct ctl_live *live)
     const bool waits_forever = live->listens && live->idle_ms >= 0;
     const int64_t idle_ms = waits_forever ? live->idle_ms : IDLE_MS;
     int64_t deadline_ms = INT64_MAX;
-    while (ctl_live_is_well(live)) {
+    while (ctl_live_is_healthy(live)) {
         const int64_t begin_ms = ctl_now_ms();
         const bool may_end = !live->import->ends_at_signal || ctl_import_is_signalled();
         run_round(live);
         if (may_end && begin_ms - live->written_ms >= idle_ms) return;
         if (may_end && !waits_forever && deadline_ms == INT64_MAX)
             deadline_ms = ctl_now_ms() + STOP_MS;
-        if (live->written_ms > deadline_ms && ctl_live_is_well(live)) fail_as_busy(live);
+        if (live->written_ms > deadline_ms && ctl_live_is_healthy(live)) fail_as_busy(live);
         (void)poll(NULL, 0, ROUND_MS);
     }
 }
@@ -208,7 +210,7 @@ static bool verify(struct ctl_live *live)
     ctl_note(import->ctl, &import->progress, "verifying all keys against %s", live->url.address);
     import->verified_count = 0;
     live->difference_count = 0;
-    live->names_differences = is_last;
+    live->reports_differences = is_last;
     live->is_verifying = true;
     walk(live, CTL_LIVE_COMPARE);
     prune(live);
@@ -216,7 +218,7 @@ static bool verify(struct ctl_live *live)
     ctl_live_copy_libraries(live);
     run_round(live);
     if (is_last && live->gap != NULL) fail_as_busy(live);
-    if (!ctl_live_is_well(live)) return false;
+    if (!ctl_live_is_healthy(live)) return false;
     const bool was_written = live->write_count != write_count;
     if (!was_written && live->difference_count == 0) return true;
     if (!is_last) {
@@ -238,7 +240,7 @@ static bool verify(struct ctl_live *live)
 static void finish(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
-    if (!ctl_import_flush(import) || !ctl_live_is_well(live)) return;
+    if (!ctl_import_flush(import) || !ctl_live_is_healthy(live)) return;
     import->ends_at_signal = live->idle_ms < 0;
     if (live->listens) {
         ctl_note(import->ctl, &import->progress, "all keys are copied; following changes until %s",
@@ -247,7 +249,7 @@ static void finish(struct ctl_live *live)
     do {
         await_idle(live);
         if (live->listens) compare_streams(live);
-    } while (ctl_live_is_well(live) && !verify(live));
+    } while (ctl_live_is_healthy(live) && !verify(live));
     /* A gap is repaired even after a signal. */
     import->ends_at_signal = import->ends_at_signal && ctl_import_is_signalled();
 }
@@ -277,35 +279,37 @@ static void reconnect(struct ctl_live *live)
     struct ctl_import *import = live->import;
     const struct ctl_redis *failed = failed_connection(live);
     const int64_t end_ms = ctl_now_ms() + import->timeout_ms;
-    if (!ctl_import_goes_on(import) || (failed != NULL && failed->state != CTL_REDIS_LOST)) return;
+    if (!ctl_import_is_running(import) || (failed != NULL && failed->state != CTL_REDIS_LOST))
+        return;
     ctl_note(import->ctl, &import->progress, "%s: %s; comparing all keys", live->url.address,
              failed != NULL ? failed->why : live->gap);
     do {
         (void)poll(NULL, 0, RETRY_MS);
         ctl_live_connect(live);
     } while (live->data.state == CTL_REDIS_LOST && ctl_now_ms() < end_ms &&
-             ctl_import_goes_on(import));
+             ctl_import_is_running(import));
 }
 
 static void run(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     uint32_t failure_count = 0;
-    live->forgets_moved = import->is_resumed;
-    for (bool has_gap = import->is_resumed; ctl_live_is_well(live); has_gap = true) {
-        ctl_names_close(&live->changed);
+    live->tolerates_moved = import->is_resumed;
+    for (bool has_gap = import->is_resumed; ctl_live_is_healthy(live); has_gap = true) {
+        ctl_keyset_close(&live->changed);
         if (live->listens) ctl_live_listen(live);
         /* Earlier events are not gaps, because a walk follows. */
         live->counters = ctl_live_read_counters(live);
-        if (has_gap && ctl_live_is_well(live)) ctl_import_save(import);
+        if (has_gap && ctl_live_is_healthy(live)) ctl_import_save(import);
         ctl_live_copy_libraries(live);
         walk(live, has_gap ? CTL_LIVE_COMPARE : CTL_LIVE_COPY);
         if (has_gap) prune_after_gap(live);
-        live->forgets_moved = false;
-        const bool follows = ctl_live_is_well(live) && live->listens && !ctl_import_is_signalled();
+        live->tolerates_moved = false;
+        const bool follows = ctl_live_is_healthy(live) && live->listens &&
+                             !ctl_import_is_signalled();
         failure_count = follows ? 0 : failure_count + 1;
         finish(live);
-        if (ctl_live_is_well(live)) {
+        if (ctl_live_is_healthy(live)) {
             ctl_note(import->ctl, &import->progress, "verified: %" PRIu64 " keys are equal",
                      import->verified_count);
             return;
@@ -364,26 +368,26 @@ void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
 {
     struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
     if (parse_options(&live, args)) ctl_live_connect(&live);
-    if (ctl_live_is_well(&live)) {
+    if (ctl_live_is_healthy(&live)) {
         ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
         import->bookmark.skipped_count = 0; /* The walk counts skipped keys again. */
-        import->flushed = ctl_live_hear;
+        import->flushed = ctl_live_read_events;
         import->context = &live;
         run(&live);
         import->flushed = NULL;
         import->context = NULL;
     }
     report_connection_error(&live);
-    ctl_live_leave(&live);
+    ctl_live_restore_config(&live);
     if (ctl_is_given(args, CTL_KEEP)) {
         ctl_import_save(import);
     } else {
         ctl_import_end(import);
     }
     ctl_redis_close(&live.data);
-    ctl_names_close(&live.changed);
-    ctl_names_close(&live.skipped);
-    ctl_names_close(&live.streams);
+    ctl_keyset_close(&live.changed);
+    ctl_keyset_close(&live.skipped);
+    ctl_keyset_close(&live.streams);
     buf_close(&live.slots);
     explicit_bzero(live.url.password, sizeof live.url.password);
 }

@@ -23,7 +23,7 @@
     "import each primary again"
 
 /* A set of keys, ordered by database. All zero: empty. */
-struct ctl_names {
+struct ctl_keyset {
     void *root;
     uint64_t count;
     uint64_t size; /* bytes of memory */
@@ -66,13 +66,13 @@ struct ctl_live {
     int64_t written_ms;   /* time of the last observed client write */
     uint64_t write_count; /* number of observed client writes */
     uint64_t walked_count, total_count;
-    struct ctl_names changed, skipped, streams;
-    bool forgets_moved; /* A ledger key whose slot has moved is not a failure. */
+    struct ctl_keyset changed, skipped, streams;
+    bool tolerates_moved; /* A ledger key whose slot has moved is not a failure. */
     uint64_t moved_count;
 
     uint32_t pass_count; /* verification passes, including the current one */
     bool is_verifying;
-    bool names_differences;
+    bool reports_differences;
     uint64_t difference_count; /* in this pass */
 };
 
@@ -85,8 +85,8 @@ struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live);
 /* Repeats the checks made when connecting, and looks for a gap and for writes since live.counters was read.
  * Returns true if the server has counted changes in any database. */
 bool ctl_live_inspect(struct ctl_live *live);
-/* Like ctl_import_wants(), for a key or database seen on the server. */
-bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key);
+/* Like ctl_import_includes(), for a key or database seen on the server. */
+bool ctl_live_includes(struct ctl_live *live, uint64_t database, struct slice key);
 void ctl_live_note_write(struct ctl_live *live);
 bool ctl_live_is_redirect(const struct resp_node *reply); /* MOVED or ASK */
 /* Return the rest of the INFO line that contains @name (empty if there is none), and the number at the start of
@@ -99,12 +99,12 @@ struct slice ctl_live_next_database(struct slice *info);
 /* ---- ctl_live_copy.c ------------------------------------------------------------------------- */
 
 /* Returns false if the key was already in the set. */
-bool ctl_names_add(struct ctl_names *names, uint64_t database, struct slice key);
-void ctl_names_add_all(struct ctl_names *names, const struct ctl_names *others);
-void ctl_names_close(struct ctl_names *names);
+bool ctl_keyset_add(struct ctl_keyset *names, uint64_t database, struct slice key);
+void ctl_keyset_add_all(struct ctl_keyset *names, const struct ctl_keyset *others);
+void ctl_keyset_close(struct ctl_keyset *names);
 
 /* Whether the import and both connections are healthy and there is no gap. */
-bool ctl_live_is_well(struct ctl_live *live);
+bool ctl_live_is_healthy(struct ctl_live *live);
 void ctl_live_select(struct ctl_live *live, uint64_t database);
 
 /* Every mode deletes the keys that the server does not have. */
@@ -114,7 +114,7 @@ enum ctl_live_mode {
     CTL_LIVE_PRUNE,   /* Copies nothing. */
 };
 /* Processes the keys in @names and removes them from the set. */
-void ctl_live_visit(struct ctl_live *live, struct ctl_names *names, enum ctl_live_mode mode);
+void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_live_mode mode);
 
 /* ---- ctl_live_library.c ---------------------------------------------------------------------- */
 
@@ -126,11 +126,11 @@ void ctl_live_copy_libraries(struct ctl_live *live);
 /* Enables notifications and subscribes to them. */
 void ctl_live_listen(struct ctl_live *live);
 /* Adds the keys of the received notifications to live.changed. @context is the struct ctl_live. */
-void ctl_live_hear(void *context);
-/* Like ctl_live_hear(), for all writes that the server has acknowledged so far, if the import is subscribed. Also
+void ctl_live_read_events(void *context);
+/* Like ctl_live_read_events(), for all writes that the server has acknowledged so far, if the import is subscribed. Also
  * inspects the server. */
 void ctl_live_catch_up(struct ctl_live *live);
 /* Restores the server settings that this run or an earlier one changed, even after a failure. */
-void ctl_live_leave(struct ctl_live *live);
+void ctl_live_restore_config(struct ctl_live *live);
 
 #endif

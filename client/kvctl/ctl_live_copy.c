@@ -35,7 +35,7 @@ static int compare(const void *left, const void *right)
     return slice_compare(a->key, b->key);
 }
 
-bool ctl_names_add(struct ctl_names *names, uint64_t database, struct slice key)
+bool ctl_keyset_add(struct ctl_keyset *names, uint64_t database, struct slice key)
 {
     if (tfind(&(struct name){database, key}, &names->root, compare) != NULL) return false;
     struct name *name = mem_alloc(sizeof *name + key.size);
@@ -47,7 +47,7 @@ bool ctl_names_add(struct ctl_names *names, uint64_t database, struct slice key)
     return true;
 }
 
-static bool remove_name(struct ctl_names *names, uint64_t database, struct slice key)
+static bool remove_name(struct ctl_keyset *names, uint64_t database, struct slice key)
 {
     struct name **found = tfind(&(struct name){database, key}, &names->root, compare);
     if (found == NULL) return false;
@@ -62,25 +62,25 @@ static bool remove_name(struct ctl_names *names, uint64_t database, struct slice
 static void add_node(const void *node, VISIT visit, void *names)
 {
     const struct name *name = *(struct name *const *)node;
-    if (visit == postorder || visit == leaf) (void)ctl_names_add(names, name->database, name->key);
+    if (visit == postorder || visit == leaf) (void)ctl_keyset_add(names, name->database, name->key);
 }
 
-void ctl_names_add_all(struct ctl_names *names, const struct ctl_names *others)
+void ctl_keyset_add_all(struct ctl_keyset *names, const struct ctl_keyset *others)
 {
     twalk_r(others->root, add_node, names);
 }
 
-void ctl_names_close(struct ctl_names *names)
+void ctl_keyset_close(struct ctl_keyset *names)
 {
     tdestroy(names->root, mem_free);
-    *names = (struct ctl_names){0};
+    *names = (struct ctl_keyset){0};
 }
 
 /* ---- the server ------------------------------------------------------------------------------ */
 
-bool ctl_live_is_well(struct ctl_live *live)
+bool ctl_live_is_healthy(struct ctl_live *live)
 {
-    return ctl_import_goes_on(live->import) && live->gap == NULL &&
+    return ctl_import_is_running(live->import) && live->gap == NULL &&
            live->data.state == CTL_REDIS_OPEN && live->events.state <= CTL_REDIS_OPEN;
 }
 
@@ -117,7 +117,7 @@ static void update_skipped(struct batch *batch, struct slice key, const char *wh
     struct ctl_live *live = batch->live;
     if (why == NULL) {
         live->import->bookmark.skipped_count -= remove_name(&live->skipped, batch->database, key);
-    } else if (ctl_names_add(&live->skipped, batch->database, key)) {
+    } else if (ctl_keyset_add(&live->skipped, batch->database, key)) {
         ctl_import_skip(live->import, batch->database, key, why);
     }
 }
@@ -128,13 +128,13 @@ static enum action choose_action(struct batch *batch, struct row *row, struct sl
     char why[CTL_IMPORT_TEXT_SIZE + 16];
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_import *import = batch->live->import;
-    const char *key_error = ctl_import_unfit(ctl_import_target(import, batch->database), key);
+    const char *key_error = ctl_import_key_error(ctl_import_target(import, batch->database), key);
     if (slice_equal_fold(type, "none")) {
         update_skipped(batch, key, NULL);
         row->is_absent = key_error == NULL;
     } else if (key_error == NULL && type_find(type) != KEY_TYPES) {
         if (slice_equal_fold(type, "stream"))
-            (void)ctl_names_add(&batch->live->streams, batch->database, key);
+            (void)ctl_keyset_add(&batch->live->streams, batch->database, key);
         return batch->mode == CTL_LIVE_PRUNE ? ACTION_NONE : ACTION_COPY;
     } else {
         (void)snprintf(why, sizeof why, "its type is %s", ctl_import_key_text(type, text));
@@ -150,7 +150,7 @@ static void read_action(struct batch *batch, struct row *row)
     if (!ctl_live_is_redirect(type)) {
         type = ctl_redis_check(&live->data, type, "TYPE");
         if (live->data.state == CTL_REDIS_OPEN) row->action = choose_action(batch, row, type->text);
-    } else if (live->forgets_moved && batch->mode == CTL_LIVE_PRUNE) {
+    } else if (live->tolerates_moved && batch->mode == CTL_LIVE_PRUNE) {
         row->action = ACTION_UNTRACK;
         live->moved_count++;
     } else {
@@ -244,8 +244,8 @@ static void report_difference(struct batch *batch, const struct row *row)
 {
     char text[CTL_IMPORT_TEXT_SIZE];
     struct ctl_live *live = batch->live;
-    if (!live->is_verifying || !ctl_live_is_well(live)) return;
-    if (++live->difference_count > NAMED_COUNT_MAX || !live->names_differences) return;
+    if (!live->is_verifying || !ctl_live_is_healthy(live)) return;
+    if (++live->difference_count > NAMED_COUNT_MAX || !live->reports_differences) return;
     ctl_progress_end(&live->import->progress);
     (void)ctl_complain(live->import->ctl, CTL_REFUSED, "differs",
                        "differs from the source: \"%s\" of database %" PRIu64,
@@ -292,7 +292,7 @@ static void read_value(struct batch *batch, const struct row *row)
 {
     struct ctl_redis *data = &batch->live->data;
     const struct resp_node *dump = ctl_redis_expect(data, "DUMP");
-    if (data->state != CTL_REDIS_OPEN || !ctl_import_goes_on(batch->live->import)) return;
+    if (data->state != CTL_REDIS_OPEN || !ctl_import_is_running(batch->live->import)) return;
     if (row->expiry_ms == -2 || dump->kind == RESP_NULL) {
         delete_absent(batch, row);
         return;
@@ -308,7 +308,7 @@ static void copy_group(struct batch *batch, struct row *rows, uint32_t count, ui
 {
     struct ctl_live *live = batch->live;
     const char *command = live->has_expiry_time ? "PEXPIRETIME" : "PTTL";
-    if (count == 0 || !ctl_live_is_well(live)) return;
+    if (count == 0 || !ctl_live_is_healthy(live)) return;
     if (batch->mode == CTL_LIVE_COMPARE || live->is_verifying)
         read_copy_digests(live->import, rows, count, size);
     for (uint32_t i = 0; i < count; i++) ctl_redis_put(&live->data, command, rows[i].key);
@@ -358,8 +358,8 @@ static void run_batch(struct batch *batch)
     struct ctl_import *import = live->import;
     const uint64_t target = ctl_import_target(import, batch->database);
     if (batch->count == 0) return;
-    if (ctl_live_is_well(live)) query_actions(batch);
-    if (ctl_live_is_well(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
+    if (ctl_live_is_healthy(live)) query_actions(batch);
+    if (ctl_live_is_healthy(live) && target < SPACE_DATABASES && ctl_import_enter(import, target)) {
         count_absent(batch);
         queue_keys(batch, "DEL", NULL, ACTION_DELETE);
         queue_keys(batch, "SREM", import->ledger, ACTION_UNTRACK);
@@ -368,7 +368,7 @@ static void run_batch(struct batch *batch)
         copy_values(batch);
     }
     if (ctl_import_is_save_due(import)) ctl_import_save(import);
-    ctl_live_hear(live);
+    ctl_live_read_events(live);
     batch->count = 0;
     batch->size = 0;
 }
@@ -387,12 +387,12 @@ static void visit_node(const void *node, VISIT visit, void *context)
     batch->rows[batch->count++] = (struct row){.key = name->key};
 }
 
-void ctl_live_visit(struct ctl_live *live, struct ctl_names *names, enum ctl_live_mode mode)
+void ctl_live_process(struct ctl_live *live, struct ctl_keyset *names, enum ctl_live_mode mode)
 {
     struct batch batch = {.live = live, .mode = mode};
-    struct ctl_names pending = *names;
-    *names = (struct ctl_names){0};
+    struct ctl_keyset pending = *names;
+    *names = (struct ctl_keyset){0};
     twalk_r(pending.root, visit_node, &batch);
     run_batch(&batch);
-    ctl_names_close(&pending);
+    ctl_keyset_close(&pending);
 }

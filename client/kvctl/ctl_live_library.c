@@ -29,7 +29,7 @@ static void handle_list_error(struct ctl_live *live, struct slice error)
     const struct slice info = ctl_redis_call(&live->data, "INFO", CTL_NO_WORD)->text;
     const struct slice field = ctl_live_field(info, "number_of_libraries:");
     const uint64_t count = field.size > 0 ? ctl_live_number(field) : !is_unknown;
-    if (!ctl_live_is_well(live)) return;
+    if (!ctl_live_is_healthy(live)) return;
     if (count == 0) {
         /* Only a count proves that imported libraries are gone. */
         if (field.size > 0) ctl_import_libraries(live->import, CTL_NO_WORD);
@@ -43,7 +43,7 @@ static void handle_list_error(struct ctl_live *live, struct slice error)
 void ctl_live_copy_libraries(struct ctl_live *live)
 {
     struct buf libraries = {0};
-    if (!ctl_live_is_well(live)) return;
+    if (!ctl_live_is_healthy(live)) return;
     live->import->library_count = 0;
     live->import->skipped_library_count = 0;
     ctl_redis_put(&live->data, "FUNCTION LIST WITHCODE", CTL_NO_WORD);

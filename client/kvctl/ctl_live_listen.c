@@ -40,7 +40,7 @@ static void enable_notifications(struct ctl_live *live)
     struct ctl_bookmark *mark = &import->bookmark;
     char before[sizeof mark->events];
     char wanted[sizeof before + 2];
-    if (is_notifying(live, before, sizeof before) || !ctl_live_is_well(live)) return;
+    if (is_notifying(live, before, sizeof before) || !ctl_live_is_healthy(live)) return;
     (void)snprintf(wanted, sizeof wanted, "%sEA", before);
     (void)snprintf(mark->events, sizeof mark->events, "%s", before);
     mark->has_events = true;
@@ -57,7 +57,7 @@ static void enable_notifications(struct ctl_live *live)
     fail_config(live);
 }
 
-void ctl_live_leave(struct ctl_live *live)
+void ctl_live_restore_config(struct ctl_live *live)
 {
     struct ctl_import *import = live->import;
     const char *before = import->bookmark.events;
@@ -80,7 +80,7 @@ void ctl_live_leave(struct ctl_live *live)
 void ctl_live_listen(struct ctl_live *live)
 {
     if (live->configures) enable_notifications(live);
-    if (!ctl_live_is_well(live)) return;
+    if (!ctl_live_is_healthy(live)) return;
     ctl_redis_open(&live->events, &live->url);
     (void)ctl_redis_call(&live->events, "PSUBSCRIBE __keyevent@*", CTL_NO_WORD);
     live->written_ms = ctl_now_ms();
@@ -106,13 +106,13 @@ static bool read_event(struct ctl_live *live)
     const struct slice key = message[4].text;
     live->has_heard = true;
     /* The import's own lookup of a deleted key causes a keymiss event. */
-    if (slice_equal_fold(event, "keymiss") || !ctl_live_wants(live, database, key)) return true;
+    if (slice_equal_fold(event, "keymiss") || !ctl_live_includes(live, database, key)) return true;
     if (!is_expiry(live, event, key)) ctl_live_note_write(live);
-    (void)ctl_names_add(&live->changed, database, key);
+    (void)ctl_keyset_add(&live->changed, database, key);
     return true;
 }
 
-void ctl_live_hear(void *context)
+void ctl_live_read_events(void *context)
 {
     struct ctl_live *live = context;
     for (uint32_t i = 0; i < EVENT_COUNT_MAX && live->changed.size < CHANGED_SIZE_MAX; i++) {
@@ -133,7 +133,7 @@ void ctl_live_catch_up(struct ctl_live *live)
     if (live->configures && !is_notifying(live, flags, sizeof flags)) {
         live->gap = "its " OPTION " was changed";
     }
-    if (expects_event && !live->has_heard && ctl_live_is_well(live)) {
+    if (expects_event && !live->has_heard && ctl_live_is_healthy(live)) {
         ctl_redis_fail(&live->data, CTL_REDIS_REFUSED,
                        "it accepts writes but sends no notifications; set its " OPTION " to EA");
     }

@@ -124,7 +124,7 @@ static void record_slots(struct ctl_live *live)
     struct slice slots;
     live->has_slots = query_slots(live, &slots);
     buf_append(&live->slots, slots.data, slots.size);
-    if (!ctl_live_is_well(live)) return;
+    if (!ctl_live_is_healthy(live)) return;
     if (!live->has_slots) {
         ctl_note(import->ctl, &import->progress,
                  "%s refuses CLUSTER NODES, so a slot that moves may go unnoticed",
@@ -146,7 +146,7 @@ void ctl_live_connect(struct ctl_live *live)
     live->selected = 0;
     live->gap = NULL;
     const struct slice info = query_info(live);
-    if (!ctl_live_is_well(live)) return;
+    if (!ctl_live_is_healthy(live)) return;
     const bool is_clustered = field_equals(info, "cluster_enabled:", "1");
     const bool is_replica = field_equals(info, "\nrole:", "slave");
     live->run_id = hash_of(info, "run_id:");
@@ -168,12 +168,12 @@ bool ctl_live_is_redirect(const struct resp_node *reply)
 
 /* ---- changes without notifications ----------------------------------------------------------- */
 
-bool ctl_live_wants(struct ctl_live *live, uint64_t database, struct slice key)
+bool ctl_live_includes(struct ctl_live *live, uint64_t database, struct slice key)
 {
     /* Amazon ElastiCache keeps writing the time to this key. */
     const bool is_heartbeat = slice_equal(key, slice_text("ElastiCacheMasterReplicationTimestamp"));
-    const bool is_wanted = !is_heartbeat && ctl_import_wants(live->import, database, key);
-    if (is_heartbeat || !ctl_import_wants(live->import, database, CTL_NO_WORD))
+    const bool is_wanted = !is_heartbeat && ctl_import_includes(live->import, database, key);
+    if (is_heartbeat || !ctl_import_includes(live->import, database, CTL_NO_WORD))
         live->has_other_keys = true;
     return is_wanted;
 }
@@ -187,7 +187,7 @@ struct ctl_live_counters ctl_live_read_counters(struct ctl_live *live)
         .evicted_count = number_of(info, "\nevicted_keys:"),
         .is_primary = !field_equals(info, "\nrole:", "slave")};
     for (struct slice line; (line = ctl_live_next_database(&info)).size > 0;)
-        (void)ctl_live_wants(live, ctl_live_number(line), CTL_NO_WORD); /* for has_other_keys */
+        (void)ctl_live_includes(live, ctl_live_number(line), CTL_NO_WORD); /* for has_other_keys */
     /* If the server rejects this command, the verification finds the missed changes. */
     ctl_redis_put(&live->data, "INFO commandstats", CTL_NO_WORD);
     info = ctl_redis_read(&live->data)->text;
@@ -213,7 +213,7 @@ bool ctl_live_inspect(struct ctl_live *live)
     const struct ctl_live_counters before = live->counters;
     const struct ctl_live_counters now = ctl_live_read_counters(live);
     check_slots(live);
-    if (!ctl_live_is_well(live)) return false;
+    if (!ctl_live_is_healthy(live)) return false;
     live->counters = now;
     if (now.evicted_count > before.evicted_count && !live->has_evicted) {
         live->has_evicted = true;

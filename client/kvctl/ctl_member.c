@@ -170,7 +170,7 @@ enum ctl_exit ctl_member_list(struct ctl *ctl, const struct ctl_args *args)
         }
         put_members_text(ctl, &members, leader);
     }
-    return err == KV_OK ? CTL_DONE : ctl_sync_complain_stale(ctl, err, "member list");
+    return err == KV_OK ? CTL_DONE : ctl_sync_report_stale(ctl, err, "member list");
 }
 
 /* ---- changes ----------------------------------------------------------------------------------- */

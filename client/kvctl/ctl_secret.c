@@ -57,7 +57,7 @@ static void on_prompt_signal(int number)
     (void)raise(number);
 }
 
-const char *ctl_secret_ask(const char *prompt, char *password)
+const char *ctl_secret_prompt(const char *prompt, char *password)
 {
     static const int numbers[] = {SIGINT, SIGTERM, SIGQUIT};
     const struct sigaction action = {.sa_handler = on_prompt_signal};

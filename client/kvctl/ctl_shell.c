@@ -108,7 +108,7 @@ static enum ctl_exit run_plain(struct ctl *ctl)
 #define HISTORY_LINES 1000
 
 static struct ctl *completing; /* readline's callbacks take no argument of ours */
-static struct ctl_offers offers;
+static struct ctl_candidates offers;
 
 static char *next_offer(const char *text, int state)
 {
@@ -127,7 +127,7 @@ static char **complete(const char *text, int start, int end)
     (void)snprintf(before, sizeof before, "%.*s", start, rl_line_buffer);
     (void)sscanf(before, "%31s %31s", name, second);
     offers.count = 0;
-    ctl_offer(completing, &offers, text, name, second);
+    ctl_complete_word(completing, &offers, text, name, second);
     rl_attempted_completion_over = 1; /* no names of files */
     return offers.count > 0 ? rl_completion_matches(text, next_offer) : NULL;
 }

@@ -44,7 +44,7 @@ enum kv_err ctl_sync_barrier(struct ctl *ctl)
     return err == KV_OK && !is_applied ? KV_ERR_TIMEOUT : err;
 }
 
-enum ctl_exit ctl_sync_complain_stale(const struct ctl *ctl, enum kv_err err, const char *what)
+enum ctl_exit ctl_sync_report_stale(const struct ctl *ctl, enum kv_err err, const char *what)
 {
     const bool is_denied = err == KV_ERR_FAILED;
     return ctl_complain(ctl, is_denied ? CTL_REFUSED : CTL_NO_ANSWER, "stale",

@@ -12,7 +12,7 @@
  * KV_ERR_FAILED: the user may not run KV.INDEX, and the node is not the leader. Other errors: no quorum answered. */
 enum kv_err ctl_sync_barrier(struct ctl *ctl);
 /* Reports that the @what ("member list") just printed may be stale, because reading it failed with @err. */
-enum ctl_exit ctl_sync_complain_stale(const struct ctl *ctl, enum kv_err err, const char *what);
+enum ctl_exit ctl_sync_report_stale(const struct ctl *ctl, enum kv_err err, const char *what);
 
 /* One connection to each reachable member. */
 struct ctl_sync {

@@ -104,7 +104,7 @@ static enum kv_err query_overview(struct top *top, int64_t node_timeout_ms)
     if (top->current[0] == 0 || top->failures > 0) select_next_node(top);
     kv_set_timeout(kv, top->ctl->has_timeout ? top->ctl->timeout_ms : node_timeout_ms);
     const enum kv_err err = ctl_query(kv, "KV.OVERVIEW", NULL, &reply);
-    if (err != KV_OK || !ctl_top_take_overview(view, reply)) {
+    if (err != KV_OK || !ctl_top_load_overview(view, reply)) {
         describe_error(top, err);
         if (top->failures++ == 0) top->is_rejected = err == KV_ERR_FAILED;
         return err != KV_OK ? err : KV_ERR_FAILED;
@@ -121,7 +121,7 @@ static enum kv_err query_overview(struct top *top, int64_t node_timeout_ms)
         ctl_top_json(reply, &top->json);
     } else if (top->reply_ms >= top->history_ms &&
                ctl_query(kv, "KV.OVERVIEW", "HISTORY", &reply) == KV_OK) {
-        ctl_top_take_history(view, reply);
+        ctl_top_load_history(view, reply);
         top->history_ms = top->reply_ms + HISTORY_MS;
     }
     return KV_OK;
@@ -187,7 +187,7 @@ static void query_commands(struct top *top)
     if (err == KV_OK)
         err = ctl_query(is_current ? top->ctl->kv : top->leader, "INFO", "commandstats", &reply);
     if (err == KV_OK && reply->type == KV_STRING) {
-        ctl_top_take_commands(view, view->leader, reply->data, ctl_now_ms());
+        ctl_top_load_commands(view, view->leader, reply->data, ctl_now_ms());
         return;
     }
     drop_leader(top, ctl_now_ms() + LEADER_PAUSE_MS);
@@ -198,7 +198,7 @@ static void query_commands(struct top *top)
 static void show(struct top *top)
 {
     struct buf lines = {0};
-    ctl_top_draw(&top->view, ctl_top_room(top->ctl, true), &lines);
+    ctl_top_draw(&top->view, ctl_top_viewport(top->ctl, true), &lines);
     ctl_top_show(buf_slice(&lines));
     buf_close(&lines);
 }
@@ -232,7 +232,7 @@ static void refresh(struct top *top)
 /* Returns false if the user quits. */
 static bool wait_until(struct top *top, int64_t until_ms)
 {
-    enum ctl_top_wish event = ctl_top_wait(until_ms);
+    enum ctl_top_event event = ctl_top_wait(until_ms);
     for (; event == CTL_TOP_REDRAW; event = ctl_top_wait(until_ms)) show(top);
     return event != CTL_TOP_QUIT;
 }
@@ -256,7 +256,7 @@ static enum ctl_exit print(struct top *top, int64_t interval_ms)
 {
     for (;;) {
         struct buf lines = {0};
-        if (!top->ctl->json) ctl_top_draw(&top->view, ctl_top_room(top->ctl, false), &lines);
+        if (!top->ctl->json) ctl_top_draw(&top->view, ctl_top_viewport(top->ctl, false), &lines);
         if (!top->ctl->json && interval_ms > 0) buf_u8(&lines, '\n');
         const struct buf *out = top->ctl->json ? &top->json : &lines;
         (void)fwrite(out->data, 1, out->size, stdout);

@@ -91,35 +91,36 @@ struct ctl_top_view {
 void ctl_top_copy(char *to, size_t size, const char *text);
 /* Load the replies to KV.OVERVIEW and KV.OVERVIEW HISTORY, which may have any shape. If a reply is not an overview, the
  * first function returns false and changes nothing. */
-bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *reply);
-void ctl_top_take_history(struct ctl_top_view *view, const struct kv_reply *reply);
+bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *reply);
+void ctl_top_load_history(struct ctl_top_view *view, const struct kv_reply *reply);
 /* Loads INFO commandstats of @node. Rates are available from the node's second sample on. */
-void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const char *info,
+void ctl_top_load_commands(struct ctl_top_view *view, const char *node, const char *info,
                            int64_t now_ms);
 /* Formats any reply as one line of JSON. */
 void ctl_top_json(const struct kv_reply *reply, struct buf *out);
 
 /* ---- ctl_top_draw.c: rendering --------------------------------------------------------------- */
 
-struct ctl_top_room {
+struct ctl_top_viewport {
     size_t columns;
     size_t rows; /* 0: printed rather than live, with no height limit */
     bool has_colour, has_blocks;
 };
 /* Appends newline-terminated lines that fit the rows and columns of @viewport. */
-void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_room viewport, struct buf *out);
+void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewport,
+                  struct buf *out);
 
 /* ---- ctl_top_screen.c: the terminal ---------------------------------------------------------- */
 
 /* Whether standard output is a terminal that supports the live view. */
 bool ctl_top_has_screen(void);
-struct ctl_top_room ctl_top_room(const struct ctl *ctl, bool is_live);
+struct ctl_top_viewport ctl_top_viewport(const struct ctl *ctl, bool is_live);
 /* Takes over the terminal until ctl_top_leave(). Signals that terminate or stop the process restore it first. */
 void ctl_top_enter(const struct ctl *ctl);
 void ctl_top_show(struct slice lines);
-enum ctl_top_wish { CTL_TOP_GO_ON, CTL_TOP_REDRAW, CTL_TOP_QUIT };
+enum ctl_top_event { CTL_TOP_CONTINUE, CTL_TOP_REDRAW, CTL_TOP_QUIT };
 /* Waits until the monotonic time @until_ms, or until a key press or signal needs handling. */
-enum ctl_top_wish ctl_top_wait(int64_t until_ms);
+enum ctl_top_event ctl_top_wait(int64_t until_ms);
 void ctl_top_leave(void);
 
 #endif

@@ -22,7 +22,7 @@ static const char PLAIN[] = "", BOLD[] = "1", RED[] = "1;31", GREEN[] = "32", YE
 
 struct canvas {
     struct buf *out;
-    struct ctl_top_room viewport;
+    struct ctl_top_viewport viewport;
     size_t column, row;
 };
 
@@ -365,7 +365,7 @@ static void draw_finding(struct canvas *canvas, const struct ctl_top_note *findi
 }
 
 /* Returns the number of lines that the findings need without truncation. */
-static size_t finding_lines(const struct ctl_top_view *view, struct ctl_top_room viewport)
+static size_t finding_lines(const struct ctl_top_view *view, struct ctl_top_viewport viewport)
 {
     struct buf scratch = {0};
     struct canvas canvas = {.out = &scratch, .viewport = {.columns = viewport.columns}};
@@ -453,7 +453,8 @@ static void allocate_rows(const size_t wanted[SECTIONS], size_t rows, size_t lin
     }
 }
 
-void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_room viewport, struct buf *out)
+void ctl_top_draw(const struct ctl_top_view *view, struct ctl_top_viewport viewport,
+                  struct buf *out)
 {
     struct canvas canvas = {.out = out, .viewport = viewport};
     const bool is_live = viewport.rows != 0;

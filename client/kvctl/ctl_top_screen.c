@@ -43,7 +43,7 @@ static bool is_utf8_locale(void)
     return false;
 }
 
-struct ctl_top_room ctl_top_room(const struct ctl *ctl, bool is_live)
+struct ctl_top_viewport ctl_top_viewport(const struct ctl *ctl, bool is_live)
 {
     struct winsize size = {0};
     const char *terminal = getenv("TERM");
@@ -57,10 +57,11 @@ struct ctl_top_room ctl_top_room(const struct ctl *ctl, bool is_live)
     const bool lacks_blocks = terminal != NULL &&
                               (strcmp(terminal, "linux") == 0 || strcmp(terminal, "dumb") == 0);
     const size_t rows = size.ws_row != 0 ? size.ws_row : 24;
-    return (struct ctl_top_room){.columns = columns < COLUMNS_MAX ? (size_t)columns : COLUMNS_MAX,
-                                 .rows = is_live ? rows : 0,
-                                 .has_colour = ctl->colour,
-                                 .has_blocks = is_utf8_locale() && !lacks_blocks};
+    return (struct ctl_top_viewport){.columns = columns < COLUMNS_MAX ? (size_t)columns
+                                                                      : COLUMNS_MAX,
+                                     .rows = is_live ? rows : 0,
+                                     .has_colour = ctl->colour,
+                                     .has_blocks = is_utf8_locale() && !lacks_blocks};
 }
 
 /* ---- functions that signal handlers also call ------------------------------------------------ */
@@ -187,7 +188,7 @@ static void read_keys(void)
     }
 }
 
-enum ctl_top_wish ctl_top_wait(int64_t until_ms)
+enum ctl_top_event ctl_top_wait(int64_t until_ms)
 {
     sigset_t before;
     (void)sigprocmask(SIG_BLOCK, &caught, &before);
@@ -199,9 +200,9 @@ enum ctl_top_wish ctl_top_wait(int64_t until_ms)
         struct pollfd keys = {.fd = has_keys && is_acquired ? STDIN_FILENO : -1, .events = POLLIN};
         if (ppoll(&keys, 1, &time, &before) > 0) read_keys();
     } while (!wants_quit && !wants_redraw && ctl_now_ms() < until_ms);
-    const enum ctl_top_wish event = wants_quit     ? CTL_TOP_QUIT
-                                    : wants_redraw ? CTL_TOP_REDRAW
-                                                   : CTL_TOP_GO_ON;
+    const enum ctl_top_event event = wants_quit     ? CTL_TOP_QUIT
+                                     : wants_redraw ? CTL_TOP_REDRAW
+                                                    : CTL_TOP_CONTINUE;
     wants_redraw = 0;
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
     return event;

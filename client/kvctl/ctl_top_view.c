@@ -67,7 +67,7 @@ static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *lis
     return count;
 }
 
-bool ctl_top_take_overview(struct ctl_top_view *view, const struct kv_reply *reply)
+bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *reply)
 {
     const struct kv_reply *members = ctl_field(reply, "members");
     if (count_of(members, 1) == 0) return false;
@@ -108,7 +108,7 @@ static void parse_points(struct ctl_top_points *points, const struct kv_reply *l
     }
 }
 
-void ctl_top_take_history(struct ctl_top_view *view, const struct kv_reply *reply)
+void ctl_top_load_history(struct ctl_top_view *view, const struct kv_reply *reply)
 {
     view->step_ms = ctl_field_number(reply, "step_ms");
     parse_points(&view->throughput, ctl_field(reply, "commands_s"));
@@ -159,7 +159,7 @@ static void parse_command(struct ctl_top_view *view, const char *line, uint64_t 
     command->us = us;
 }
 
-void ctl_top_take_commands(struct ctl_top_view *view, const char *node, const char *info,
+void ctl_top_load_commands(struct ctl_top_view *view, const char *node, const char *info,
                            int64_t now_ms)
 {
     static const char head[] = "\ncmdstat_";

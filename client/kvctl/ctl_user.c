@@ -107,7 +107,7 @@ enum ctl_exit ctl_user_list(struct ctl *ctl, const struct ctl_args *args)
     } else {
         put_list_text(lines);
     }
-    return barrier == KV_OK ? CTL_DONE : ctl_sync_complain_stale(ctl, barrier, "user list");
+    return barrier == KV_OK ? CTL_DONE : ctl_sync_report_stale(ctl, barrier, "user list");
 }
 
 /* ---- changes --------------------------------------------------------------------------------- */
@@ -204,9 +204,9 @@ static const char *new_password(const struct ctl *ctl, const struct ctl_args *ar
         return ctl->in_shell ? "the standard input holds the shell's commands; give --generate"
                              : ctl_secret_read(STDIN_FILENO, password);
     }
-    const char *error = ctl_secret_ask("New password: ", password);
+    const char *error = ctl_secret_prompt("New password: ", password);
     if (error != NULL || password[0] == 0) return error;
-    error = ctl_secret_ask("Repeat password: ", again);
+    error = ctl_secret_prompt("Repeat password: ", again);
     if (error == NULL && strcmp(password, again) != 0)
         error = "the passwords differ; nothing was changed";
     explicit_bzero(again, sizeof again);

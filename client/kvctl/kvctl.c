@@ -606,7 +606,7 @@ enum ctl_exit ctl_connect(struct ctl *ctl)
     if (ctl->kv != NULL && ctl->kv_database == ctl->database) return CTL_DONE;
     ctl->kv_database = ctl->database;
     if (nodes == NULL) nodes = nodes_of_environment();
-    enum ctl_exit exit = ctl_access_settle(ctl, true);
+    enum ctl_exit exit = ctl_access_resolve(ctl, true);
     if (exit != CTL_DONE) return exit;
     if (nodes != NULL) {
         const enum kv_err err = connect_to(ctl, nodes);

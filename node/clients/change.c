@@ -64,8 +64,8 @@ static enum err put_next(struct core *core, struct change *change, struct slice 
     return OK;
 }
 
-enum err change_go_on(struct core *core, struct change *change, struct slice payload,
-                      int64_t *budget)
+enum err change_continue(struct core *core, struct change *change, struct slice payload,
+                         int64_t *budget)
 {
     while (change_has_more(change)) {
         const enum err err = *budget < 0 ? ERR_MORE : put_next(core, change, payload, budget);

@@ -34,8 +34,8 @@ static inline bool change_has_more(const struct change *change)
     return change->offsets.size > 0;
 }
 /* Encodes the remaining elements, if any. ERR_MORE: call again in the next slice. May return ERR_CORRUPT. */
-enum err change_go_on(struct core *core, struct change *change, struct slice payload,
-                      int64_t *budget);
+enum err change_continue(struct core *core, struct change *change, struct slice payload,
+                         int64_t *budget);
 void change_close(struct change *change);
 
 #endif

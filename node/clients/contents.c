@@ -44,13 +44,13 @@ static void put_fields(struct buf *out, struct slice value)
     struct slice string;
     uint64_t count = 0;
     uint64_t size = 0;
-    if (!stream_take_count(&value, &count)) value.size = 0;
+    if (!stream_read_count(&value, &count)) value.size = 0;
     count = 0;
-    for (struct slice rest = value; stream_take_string(&rest, &string); count++)
+    for (struct slice rest = value; stream_read_string(&rest, &string); count++)
         size += header_size(string.size) + string.size + 2;
     buf_printf(out, "$%" PRIu64 "\r\n", header_size(count) + size);
     resp_put_array(out, count);
-    while (stream_take_string(&value, &string)) resp_put_bulk(out, string);
+    while (stream_read_string(&value, &string)) resp_put_bulk(out, string);
     buf_text(out, "\r\n");
 }
 

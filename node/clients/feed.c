@@ -54,7 +54,7 @@ static void set_state(struct feeds *feeds, struct feed *feed, enum feed_state st
 {
     list_remove(&feed->busy);
     feed->state = state;
-    if (state == FEED_CONCERNED) list_append(&feeds->concerned, &feed->busy);
+    if (state == FEED_MATCHED) list_append(&feeds->concerned, &feed->busy);
     if (state == FEED_BEHIND) list_append(&feeds->busy, &feed->busy);
 }
 
@@ -81,7 +81,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     }
     feed->has_previous = want->has_previous;
     feed->progress_ms = want->progress_ms;
-    feed_spoke(core, feed);
+    feed_note_message(core, feed);
     feed->told = want->revision;
     feed->until = want->revision;
     if (want->revision < feeds->seen) {
@@ -149,7 +149,7 @@ static void advance(struct core *core, struct feed *feed, int64_t *budget)
     set_state(feeds, feed, outcome == OUTCOME_IDLE ? FEED_RESTS : FEED_BEHIND);
     if (outcome != OUTCOME_MORE) return;
     core->more = true;
-    if (!feed->is_maker) return;
+    if (!feed->is_builder) return;
     /* A partly built message is finished first in the next iteration. */
     list_remove(&feed->busy);
     list_append(feeds->busy.next, &feed->busy);
@@ -167,7 +167,7 @@ static void match_feed(struct feeds *feeds, struct feed *feed, uint64_t revision
         return;
     }
     if (feed->state == FEED_RESTS) {
-        set_state(feeds, feed, FEED_CONCERNED);
+        set_state(feeds, feed, FEED_MATCHED);
         feed->told = revision - 1;
         feed->next = feeds->next;
         feed->position = feeds->position;
@@ -315,7 +315,7 @@ void feeds_tick(struct core *core)
 {
     for (uint32_t i = 0; i < FEED_MARKS; i++) {
         LIST_EACH(struct feed, feed, &core->feeds.marks[i], mark) {
-            const uint64_t age_ms = core->now_ms - feed->spoke_ms;
+            const uint64_t age_ms = core->now_ms - feed->last_message_ms;
             if (age_ms < 1ull << i) break; /* The remaining feeds sent a message more recently. */
             if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
             struct buf *out = feed_message_begin(feed, 3, "kv.progress");

@@ -9,7 +9,7 @@
 enum feed_state {
     FEED_RESTS, /* The feed has sent all its events up to feeds.seen. */
     /* The current command changes the feed's keys. The feed is in feeds.concerned. */
-    FEED_CONCERNED,
+    FEED_MATCHED,
     FEED_BEHIND, /* The feed is catching up from the log. It is in feeds.busy. */
 };
 
@@ -24,7 +24,7 @@ struct feed {
     uint8_t database; /* The stored database number. */
     bool has_previous;
     uint64_t progress_ms;
-    uint64_t spoke_ms; /* Time of the last message. */
+    uint64_t last_message_ms; /* Time of the last message. */
     /* Position in the log. */
     enum feed_state state;
     uint64_t told;     /* Changes up to this revision were sent or did not match. */
@@ -44,9 +44,9 @@ struct feed {
     struct unpacking previous; /* The previous value for the next row. */
     /* Progress of the search from a change back to the preceding put. The search skips expiry changes, each of which
      * may need a background read. */
-    uint64_t way_from; /* Revision of the change. */
-    uint64_t way_at;   /* The next revision to read; 0: none. */
-    uint32_t way_steps;
+    uint64_t search_from; /* Revision of the change. */
+    uint64_t search_at;   /* The next revision to read; 0: none. */
+    uint32_t search_steps;
     /* Reads a previous value whose log entry is no longer retained, from where the old version is stored now. */
     struct store_past *past;
     struct buf past_from; /* Start of the range to read: the key. */
@@ -56,8 +56,8 @@ struct feed {
      * message. */
     uint64_t row_position;
     uint32_t row_ordinal;
-    bool is_maker;    /* Counted in feeds.makers. */
-    bool wants_maker; /* The message is long and waits for a free slot in feeds.makers. */
+    bool is_builder;    /* Counted in feeds.makers. */
+    bool wants_builder; /* The message is long and waits for a free slot in feeds.makers. */
 };
 
 /* The result of one time slice. */
@@ -83,7 +83,7 @@ bool feed_is_full(const struct core *core, const struct feed *feed);
 struct buf *feed_message_begin(const struct feed *feed, uint32_t items, const char *name);
 void feed_message_end(struct core *core, struct feed *feed);
 /* Records that a message was just sent, which postpones the next progress mark. */
-void feed_spoke(struct core *core, struct feed *feed);
+void feed_note_message(struct core *core, struct feed *feed);
 /* Releases the message under construction and the feed's disk reads. */
 void feed_stop(struct core *core, struct feed *feed);
 

@@ -37,18 +37,18 @@ static void close_past(struct feed *feed)
 /* Long messages that are not whole yet are what takes memory: a few at a time. False: not now. */
 static bool become_maker(struct core *core, struct feed *feed)
 {
-    if (feed->is_maker) return true;
-    feed->wants_maker = core->feeds.makers >= FEED_MAKERS_MAX;
-    if (feed->wants_maker) return false;
-    feed->is_maker = true;
+    if (feed->is_builder) return true;
+    feed->wants_builder = core->feeds.makers >= FEED_MAKERS_MAX;
+    if (feed->wants_builder) return false;
+    feed->is_builder = true;
     core->feeds.makers++;
     return true;
 }
 
 static void stop_making(struct core *core, struct feed *feed)
 {
-    if (!feed->is_maker) return;
-    feed->is_maker = false;
+    if (!feed->is_builder) return;
+    feed->is_builder = false;
     core->feeds.makers--;
     core->more = true; /* Another may. */
 }
@@ -78,9 +78,9 @@ void feed_stop(struct core *core, struct feed *feed)
 }
 
 /* It was told something. Who waits for marks is sorted by how often it wants them, roughly, and then by that time. */
-void feed_spoke(struct core *core, struct feed *feed)
+void feed_note_message(struct core *core, struct feed *feed)
 {
-    feed->spoke_ms = core->now_ms;
+    feed->last_message_ms = core->now_ms;
     if (feed->progress_ms == 0) return;
     list_remove(&feed->mark);
     list_append(&core->feeds.marks[63 - __builtin_clzll(feed->progress_ms)], &feed->mark);
@@ -100,7 +100,7 @@ struct buf *feed_message_begin(const struct feed *feed, uint32_t items, const ch
 void feed_message_end(struct core *core, struct feed *feed)
 {
     push_end(core, feed->push);
-    feed_spoke(core, feed);
+    feed_note_message(core, feed);
 }
 
 static enum feed_outcome close_with(struct core *core, struct feed *feed, const char *code,
@@ -236,18 +236,18 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
                             int64_t *budget)
 {
     if (effect->kind == EFFECT_FLUSH) return ERR_NOT_FOUND;
-    if (feed->way_from != revision) {
-        feed->way_from = revision;
-        feed->way_at = revision_before(effect, revision);
-        feed->way_steps = 0;
+    if (feed->search_from != revision) {
+        feed->search_from = revision;
+        feed->search_at = revision_before(effect, revision);
+        feed->search_steps = 0;
     }
-    while (feed->way_at != 0) {
+    while (feed->search_at != 0) {
         struct effect before;
         struct record record = {.payload = payload, .type = RECORD_COMMAND};
-        const uint64_t at = feed->way_at;
+        const uint64_t at = feed->search_at;
         const uint64_t index = revision_index(at);
         enum err err = OK;
-        if (index < store_first_index(core->shard.store) || feed->way_steps == WAY_STEPS_MAX) {
+        if (index < store_first_index(core->shard.store) || feed->search_steps == WAY_STEPS_MAX) {
             return previous_in_files(core, feed, effect->key, revision, value, budget);
         }
         if (index != revision_index(revision)) err = read_before(core, feed, index, &record);
@@ -262,8 +262,8 @@ static enum err previous_of(struct core *core, struct feed *feed, struct slice p
             return unpacking_value(core, &feed->previous, &before, at, value, budget);
         }
         if (before.kind != EFFECT_EXPIRE_AT) break;
-        feed->way_at = revision_before(&before, at);
-        feed->way_steps++;
+        feed->search_at = revision_before(&before, at);
+        feed->search_steps++;
     }
     return ERR_NOT_FOUND;
 }
@@ -331,7 +331,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
 bool feed_is_full(const struct core *core, const struct feed *feed)
 {
     const struct session *session = feed->push->session;
-    const uint64_t pause_size = output_limit_is_much(core) ? 1 : FEED_PAUSE_SIZE;
+    const uint64_t pause_size = output_limit_is_half_full(core) ? 1 : FEED_PAUSE_SIZE;
     return session->closing || session->head.query != NULL || feed->push->held_count > 0 ||
            session_end(session) - session->sent >= pause_size;
 }
@@ -367,7 +367,7 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (revision <= feed->told || !is_wanted(feed, &effect)) continue;
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);
-        if (err == OK) err = change_go_on(core, &feed->change, record->payload, budget);
+        if (err == OK) err = change_continue(core, &feed->change, record->payload, budget);
         if (is_too_big(core, feed)) return ERR_TOO_BIG;
         if (err != OK) return err;
         if (revision == feed->until) { /* The rest was looked at: it is for others. */
@@ -427,12 +427,12 @@ enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget
         if (feed_is_full(core, feed)) {
             /* Its memory is for those who go on. */
             close_past(feed);
-            if (feed->is_maker) begin_anew(core, feed);
+            if (feed->is_builder) begin_anew(core, feed);
             if (!store_records_waits(&feed->records)) set_reader(core, feed, false);
             return OUTCOME_WAITS;
         }
         if (is_swapped(core, feed)) return close_compacted(core, feed);
-        if (feed->wants_maker && !become_maker(core, feed)) return OUTCOME_WAITS;
+        if (feed->wants_builder && !become_maker(core, feed)) return OUTCOME_WAITS;
         if (*budget <= 0) return OUTCOME_MORE;
         enum err err = read_next(core, feed, &record);
         if (err == OK && record.type == RECORD_COMMAND) {

@@ -102,7 +102,7 @@ static void tell_one(struct core *core, struct push *push, struct message *messa
     const int protocol = push->session->protocol;
     struct push_text **text = &message->texts[protocol - 2];
     if (*text == NULL) *text = make_text(core, message, protocol);
-    push_tell(core, push, *text);
+    push_send(core, push, *text);
 }
 
 /* The next channel or pattern gets another text. */
@@ -240,8 +240,8 @@ static void take_outbox(struct core *core)
     struct slice channel;
     struct slice text;
     uint64_t count = 0;
-    while (!pubsub_is_full(core) && outbox_take(&shard->outbox, shard->retired_seen,
-                                                shard->confirmed_seen, &channel, &text)) {
+    while (!pubsub_is_full(core) && outbox_pop(&shard->outbox, shard->retired_seen,
+                                               shard->confirmed_seen, &channel, &text)) {
         (void)pubsub_publish(core, NULL, channel, text, &count); /* In its time. */
         if (budget_pubsub_left(&core->shard.budget) > 0) continue;
         core->more = true;

@@ -134,7 +134,7 @@ static void flush_held(struct core *core, struct push *push, uint64_t size)
     note_sent(core, push->session);
 }
 
-void push_tell(struct core *core, struct push *push, struct push_text *text)
+void push_send(struct core *core, struct push *push, struct push_text *text)
 {
     if (is_busy(push) || push->session->clogged) {
         enqueue(core, push, text);

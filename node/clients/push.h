@@ -64,7 +64,7 @@ uint32_t push_subscriptions(const struct session *session);
 const char *push_refusal(const struct session *session, const struct command *command, char *text);
 /* A message for many: make it, tell each, let go of it. */
 struct push_text *push_make(struct core *core, struct slice bytes);
-void push_tell(struct core *core, struct push *push, struct push_text *text);
+void push_send(struct core *core, struct push *push, struct push_text *text);
 void push_release(struct core *core, struct push_text *text); /* NULL is allowed */
 /* One message for one client: begin, append it to the result, end. */
 struct buf *push_begin(struct push *push);

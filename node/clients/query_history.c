@@ -58,7 +58,7 @@ static enum err put_effect(struct query *query, struct eval *eval, struct slice 
         const enum err err = put_row(query, eval, payload, &effect, revision, budget);
         if (err != OK) return err;
     }
-    return change_go_on(eval->core, &query->change, payload, budget);
+    return change_continue(eval->core, &query->change, payload, budget);
 }
 
 /* A change of the key in an entry, as struct effect_walk counts. */

@@ -84,7 +84,7 @@ void tracking_add_prefix(struct core *core, struct tracker *tracker, struct slic
     core->tracking.prefix_count++;
 }
 
-void tracking_take_all_keys(struct core *core, struct tracker *tracker)
+void tracking_match_all_keys(struct core *core, struct tracker *tracker)
 {
     drop_prefixes(&core->tracking, tracker);
     tracking_add_prefix(core, tracker, slice_text(""));
@@ -121,7 +121,7 @@ static void send_to(struct core *core, struct session *session, struct buf *mess
     struct push_text *text = push_make(core, buf_slice(message));
     core->tracking.left -= MESSAGE_UNITS +
                            (int64_t)(message->size / BUDGET_BYTES_PER_TRACKING_UNIT);
-    if (!session->closing) push_tell(core, push_of(session), text);
+    if (!session->closing) push_send(core, push_of(session), text);
     push_release(core, text);
     buf_close(message);
 }
@@ -280,8 +280,8 @@ static void invalidate_all(struct core *core, struct tracker *tracker)
 
 void tracking_changed_all(struct core *core)
 {
-    if (core->tracking.is_all_told) return; /* No reply was sent since then. */
-    core->tracking.is_all_told = true;
+    if (core->tracking.is_all_invalidated) return; /* No reply was sent since then. */
+    core->tracking.is_all_invalidated = true;
     LIST_EACH(struct tracker, tracker, &core->tracking.trackers, all) {
         invalidate_all(core, tracker);
     }
@@ -340,7 +340,7 @@ void tracking_turn(struct core *core)
     if (!tracking_is_used(tracking)) return;
     const int64_t share = TURN_UNITS + (int64_t)tracking->added * (1 + MESSAGE_UNITS);
     tracking->added = 0;
-    tracking->is_all_told = false;
+    tracking->is_all_invalidated = false;
     tracking->left = TURN_UNITS;
     if (tracking->client_count > 0) tracking_log_turn(core);
     LIST_EACH(struct tracking_prefix, prefix, &tracking->gathering, gathering) {

@@ -7,7 +7,7 @@
  *   - The read's reply may still be in flight at that point, and the client would cache a reply that arrived after the
  *     invalidation. So commands are numbered, and the invalidation is deferred until the read has been answered.
  *   - When keys cannot be invalidated individually, clients must drop their whole cache. This happens after a flush,
- *     after SWAPDB, when this node has missed entries, and every TRACKING_PATIENCE_MS while it cannot prove that it has
+ *     after SWAPDB, when this node has missed entries, and every TRACKING_PROBE_TIMEOUT_MS while it cannot prove that it has
  *     seen everything the leader has committed. */
 #ifndef KV_CLIENTS_TRACKING_H
 #define KV_CLIENTS_TRACKING_H
@@ -18,8 +18,8 @@
 #include "storage/base/list.h"
 
 #define TRACKING_CHANNEL "__redis__:invalidate"
-#define TRACKING_PROBE_MS 500u     /* Interval between freshness probes. */
-#define TRACKING_PATIENCE_MS 2000u /* Timeout of one probe. */
+#define TRACKING_PROBE_MS 500u          /* Interval between freshness probes. */
+#define TRACKING_PROBE_TIMEOUT_MS 2000u /* Timeout of one probe. */
 /* Table size limit; above it the oldest keys are invalidated. */
 #define TRACKING_SIZE_MAX (256u * MIB)
 #define TRACKING_PREFIXES_MAX 256u     /* Prefixes per client. */
@@ -86,7 +86,7 @@ struct tracking {
     uint64_t next;     /* The next log entry to read. */
     uint64_t position; /* Position within that entry, as in effect_walk. */
     uint32_t ordinal;
-    bool is_all_told;          /* All clients got a full invalidation in this iteration. */
+    bool is_all_invalidated;   /* All clients got a full invalidation in this iteration. */
     struct tracking_own *owns; /* Ring buffer of writes by NOLOOP clients, in log order. */
     uint32_t own_capacity, own_first, own_count;
     uint32_t own_open; /* How many of the newest writes have no log index yet. */
@@ -107,7 +107,7 @@ void tracking_stop(struct core *core, struct session *session);
 /* Copies @prefix, which must not overlap another prefix of @tracker. */
 void tracking_add_prefix(struct core *core, struct tracker *tracker, struct slice prefix);
 /* Replaces the tracker's prefixes with the empty prefix. */
-void tracking_take_all_keys(struct core *core, struct tracker *tracker);
+void tracking_match_all_keys(struct core *core, struct tracker *tracker);
 
 /* Returns the number of the head command. A command that another node sends back keeps its number. */
 uint64_t tracking_number(const struct session *session);

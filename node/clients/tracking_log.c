@@ -167,7 +167,7 @@ static void probe(struct core *core)
     }
     if (tracking->probe_index != 0 && tracking->probe_index < tracking->next) tracking->ticket = 0;
     const uint64_t age_ms = core->now_ms - tracking->probe_ms;
-    if (age_ms < (tracking->ticket != 0 ? TRACKING_PATIENCE_MS : TRACKING_PROBE_MS)) return;
+    if (age_ms < (tracking->ticket != 0 ? TRACKING_PROBE_TIMEOUT_MS : TRACKING_PROBE_MS)) return;
     if (tracking->ticket != 0) assume_all_changed(core);
     tracking->ticket = readindex_want(core);
     tracking->probe_index = 0;

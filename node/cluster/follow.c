@@ -109,7 +109,7 @@ static void advertise_self(struct core *core, const struct guard_member *from)
         (void)snprintf(address, size, "%s", listed);
         return;
     }
-    listed_here(core->config, listed, address, size);
+    listed_own_address(core->config, listed, address, size);
     logger_write(
         core, CONFIG_WARN, "own_address_differs",
         "peer: the other nodes know this one at %s, and its listener is at %s: run `kvctl member "
@@ -205,13 +205,13 @@ static void save(struct core *core)
     core->roster_ms = core->now_ms + RETRY_MS;
 }
 
-void follow_meet(struct core *core)
+void follow_record_peers(struct core *core)
 {
     bool is_new = false;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer_identity *peer = &core->peers.list[i].identity;
         if (peer->directory_id == 0) continue;
-        is_new |= roster_meet(&core->roster, peer->node_id, peer->directory_id, peer->name);
+        is_new |= roster_record_node(&core->roster, peer->node_id, peer->directory_id, peer->name);
     }
     if (is_new && core->roster.is_kept) core->roster_unsaved = true;
 }
@@ -220,7 +220,7 @@ void follow_meet(struct core *core)
 static void adopt_peer_membership(struct core *core)
 {
     struct peer_change *heard = &core->peers.heard;
-    if (roster_hear(&core->roster, heard->index, buf_slice(&heard->payload))) {
+    if (roster_record_reported(&core->roster, heard->index, buf_slice(&heard->payload))) {
         logger_write(core, CONFIG_INFO, "members_caught_up",
                      "the membership has changed since this node last saw it");
         core->roster_unsaved = true;

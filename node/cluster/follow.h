@@ -16,5 +16,5 @@ void follow_turn(struct core *core);
 /* Asserts that every other member has a peer slot. */
 void follow_check(const struct core *core);
 /* Records the identities that the peers have reported. */
-void follow_meet(struct core *core);
+void follow_record_peers(struct core *core);
 #endif

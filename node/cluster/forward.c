@@ -115,7 +115,7 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
     forward->is_write = is_write;
     forward->is_exec = command->kind == COMMAND_TRANSACTION;
     forward->is_patient = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);
-    forward->is_again = (command->flags & CMD_AGAIN) != 0;
+    forward->is_again = (command->flags & CMD_RETRYABLE) != 0;
     return true;
 }
 
@@ -322,7 +322,7 @@ void forward_flush(struct core *core)
 static void abandon(struct core *core, struct session *session, bool is_undone)
 {
     if (is_undone && session_first_forward(session)->is_write) {
-        session->head.blocked->away.fate = BLOCKING_UNDONE;
+        session->head.blocked->away.fate = BLOCKING_NOT_EXECUTED;
     }
     while (session->forward_count > 0) session_drop_forward(session);
     session->forward_epoch++;

@@ -21,8 +21,8 @@ enum health { HEALTH_OK, HEALTH_UNREACHABLE, HEALTH_DISK_FULL, HEALTH_LAGGING };
 const char *member_check_code(enum member_check_answer answer)
 {
     static const char *const codes[] = {
-        [MEMBER_CHECK_OPEN] = "ok",
-        [MEMBER_CHECK_HAND_OVER] = "hand_over",
+        [MEMBER_CHECK_OK] = "ok",
+        [MEMBER_CHECK_TRANSFER] = "hand_over",
         [MEMBER_CHECK_NO_LEADER] = "no_leader",
         [MEMBER_CHECK_BUSY] = "busy",
         [MEMBER_CHECK_TOO_OLD] = "too_old",
@@ -242,7 +242,7 @@ static enum member_check_answer check_leader(const struct proposal *proposal)
                    view->intent != NULL ? view->intent
                                         : "a membership change is not committed yet");
     } else {
-        return MEMBER_CHECK_OPEN;
+        return MEMBER_CHECK_OK;
     }
     return MEMBER_CHECK_BUSY;
 }
@@ -260,7 +260,7 @@ static enum member_check_answer check_level(const struct proposal *proposal)
                    node->name);
         return MEMBER_CHECK_TOO_OLD;
     }
-    if (proposal->view->level >= WIRE_LEVEL_MEMBERS) return MEMBER_CHECK_OPEN;
+    if (proposal->view->level >= WIRE_LEVEL_MEMBERS) return MEMBER_CHECK_OK;
     buf_text(proposal->text, "the last member has only just been upgraded: try again in a moment");
     return MEMBER_CHECK_BUSY;
 }
@@ -303,7 +303,7 @@ static enum member_check_answer check_address(const struct proposal *proposal)
                    name_of(proposal->view, other->id));
         return MEMBER_CHECK_ADDRESS_USED;
     }
-    return MEMBER_CHECK_OPEN;
+    return MEMBER_CHECK_OK;
 }
 
 static enum member_check_answer check_name(const struct proposal *proposal)
@@ -318,7 +318,7 @@ static enum member_check_answer check_name(const struct proposal *proposal)
                    node->name);
         return MEMBER_CHECK_NAME_USED;
     }
-    if (node->removed == NULL || node->replaces != 0) return MEMBER_CHECK_OPEN;
+    if (node->removed == NULL || node->replaces != 0) return MEMBER_CHECK_OK;
     buf_printf(proposal->text,
                "%s was removed on %s: choose another name, or `kvctl member replace %s`",
                node->name, node->removed, node->name);
@@ -341,7 +341,7 @@ static bool is_valid_step(const struct proposal *proposal)
 /* Check 4, except for the leader's own vote. */
 static enum member_check_answer check_step(const struct proposal *proposal)
 {
-    enum member_check_answer answer = MEMBER_CHECK_OPEN;
+    enum member_check_answer answer = MEMBER_CHECK_OK;
     if (proposal->to->count > GUARD_MEMBERS_MAX) {
         buf_printf(proposal->text, "a cluster cannot exceed %u members: remove one first",
                    GUARD_MEMBERS_MAX);
@@ -357,8 +357,8 @@ static enum member_check_answer check_step(const struct proposal *proposal)
         return MEMBER_CHECK_WOULD_STOP;
     }
     if (proposal->step == STEP_ADD || proposal->step == STEP_MOVE) answer = check_address(proposal);
-    if (answer == MEMBER_CHECK_OPEN && proposal->step == STEP_ADD) answer = check_name(proposal);
-    if (answer != MEMBER_CHECK_OPEN || is_valid_step(proposal)) return answer;
+    if (answer == MEMBER_CHECK_OK && proposal->step == STEP_ADD) answer = check_name(proposal);
+    if (answer != MEMBER_CHECK_OK || is_valid_step(proposal)) return answer;
     buf_text(proposal->text,
              "this is not a single change: add a learner, promote, move or remove one member");
     return MEMBER_CHECK_INVALID;
@@ -386,7 +386,7 @@ static enum member_check_answer check_quarantine(const struct proposal *proposal
             healthy++;
         }
     }
-    if (quarantined == NULL) return MEMBER_CHECK_OPEN;
+    if (quarantined == NULL) return MEMBER_CHECK_OK;
     if (down == NULL || healthy > voters_of(proposal->from) / 2) {
         buf_printf(proposal->text, "%s is in quarantine: try again when `kvctl status` shows ok",
                    quarantined->name);
@@ -444,7 +444,7 @@ static enum member_check_answer check_quorum(const struct proposal *proposal)
         const struct member_check_node *node = node_of(proposal->view, member->id);
         healthy += is_voter(member) && health_of(proposal->view, node) == HEALTH_OK;
     }
-    if (healthy > voters_of(proposal->to) / 2) return MEMBER_CHECK_OPEN;
+    if (healthy > voters_of(proposal->to) / 2) return MEMBER_CHECK_OK;
     put_stop(proposal);
     return MEMBER_CHECK_WOULD_STOP;
 }
@@ -456,7 +456,7 @@ static void put_retry_hint(const struct proposal *proposal, const struct member_
                            const char *when)
 {
     buf_printf(proposal->text, ". %s %s",
-               node->shall_vote ? "It is promoted automatically" : "Promote it", when);
+               node->auto_promote ? "It is promoted automatically" : "Promote it", when);
 }
 
 static enum member_check_answer check_reach(const struct proposal *proposal,
@@ -473,7 +473,7 @@ static enum member_check_answer check_reach(const struct proposal *proposal,
         buf_printf(proposal->text, "%s is a learner; ", node->name);
         if (!is_self && health_of(view, voter) == HEALTH_UNREACHABLE) {
             put_health(proposal->text, view, voter);
-        } else if (!is_self && !voter->has_told_reach) {
+        } else if (!is_self && !voter->has_reported_reach) {
             buf_printf(proposal->text, "%s has not yet reported whether it can reach it",
                        voter->name);
         } else {
@@ -484,7 +484,7 @@ static enum member_check_answer check_reach(const struct proposal *proposal,
         put_retry_hint(proposal, node, "once all voters reach it");
         return MEMBER_CHECK_UNREACHABLE;
     }
-    return MEMBER_CHECK_OPEN;
+    return MEMBER_CHECK_OK;
 }
 
 /* Check 7: a new voter that cannot keep up would slow or stop the cluster. */
@@ -497,7 +497,7 @@ static enum member_check_answer check_promotion(const struct proposal *proposal)
     const uint64_t behind = node->match < view->last ? view->last - node->match : 0;
     const bool is_far = behind >= MEMBER_CHECK_NEAR_COUNT && node->near_ms == 0;
     const char *when = "then";
-    if (answer != MEMBER_CHECK_OPEN) return answer;
+    if (answer != MEMBER_CHECK_OK) return answer;
     if (node->quarantined) {
         buf_printf(text, "%s is in quarantine", node->name);
         put_retry_hint(proposal, node, "when `kvctl status` shows ok");
@@ -513,7 +513,7 @@ static enum member_check_answer check_promotion(const struct proposal *proposal)
         buf_printf(text, "%s has only just caught up", node->name);
         when = "in a few seconds";
     } else {
-        return MEMBER_CHECK_OPEN;
+        return MEMBER_CHECK_OK;
     }
     put_retry_hint(proposal, node, when);
     return MEMBER_CHECK_LAGS;
@@ -528,14 +528,14 @@ static uint32_t eventual_voters(const struct member_check_view *view,
     uint32_t count = voters_of(configuration);
     for (uint32_t i = 0; i < configuration->count; i++) {
         const struct guard_member *member = &configuration->members[i];
-        count += !is_voter(member) && node_of(view, member->id)->shall_vote;
+        count += !is_voter(member) && node_of(view, member->id)->auto_promote;
     }
     return count;
 }
 
-enum member_check_answer member_check_ask(const struct member_check_view *view,
-                                          const struct guard_configuration *from,
-                                          const struct guard_configuration *to, struct buf *text)
+enum member_check_answer member_check_decide(const struct member_check_view *view,
+                                             const struct guard_configuration *from,
+                                             const struct guard_configuration *to, struct buf *text)
 {
     CHECK(from->count <= GUARD_MEMBERS_MAX);
     CHECK(to->count <= GUARD_MEMBERS_MAX + 1);
@@ -544,21 +544,21 @@ enum member_check_answer member_check_ask(const struct member_check_view *view,
     if (view->leader != view->self) return reject_without_leader(&proposal);
     /* Check permanent errors first: a request that is only too early is kept until it is safe. */
     enum member_check_answer answer = check_step(&proposal);
-    if (answer == MEMBER_CHECK_OPEN) answer = check_leader(&proposal);
-    if (answer == MEMBER_CHECK_OPEN) answer = check_level(&proposal);
-    if (answer == MEMBER_CHECK_OPEN) answer = check_quarantine(&proposal);
+    if (answer == MEMBER_CHECK_OK) answer = check_leader(&proposal);
+    if (answer == MEMBER_CHECK_OK) answer = check_level(&proposal);
+    if (answer == MEMBER_CHECK_OK) answer = check_quarantine(&proposal);
     /* Before the quorum check, because the promotion check gives the more specific reason. */
-    if (answer == MEMBER_CHECK_OPEN && proposal.step == STEP_PROMOTE)
+    if (answer == MEMBER_CHECK_OK && proposal.step == STEP_PROMOTE)
         answer = check_promotion(&proposal);
-    if (answer == MEMBER_CHECK_OPEN) answer = check_quorum(&proposal);
-    if (answer != MEMBER_CHECK_OPEN) return answer;
+    if (answer == MEMBER_CHECK_OK) answer = check_quorum(&proposal);
+    if (answer != MEMBER_CHECK_OK) return answer;
     if (guard_role(to, view->self) != GUARD_VOTER) { /* W14 */
-        answer = MEMBER_CHECK_HAND_OVER;
+        answer = MEMBER_CHECK_TRANSFER;
         buf_printf(text, "%s is the leader: it transfers leadership first",
                    name_of(view, view->self));
     }
     if (eventual_voters(view, to) == 2 && eventual_voters(view, from) != 2) {
-        if (answer != MEMBER_CHECK_OPEN) buf_text(text, ". ");
+        if (answer != MEMBER_CHECK_OK) buf_text(text, ". ");
         buf_text(text, "two voters: if either stops, nothing is served until it is back. Add a "
                        "third node to tolerate a failure");
     }

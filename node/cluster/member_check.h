@@ -22,9 +22,9 @@
 #define MEMBER_CHECK_NEAR_MS 3000u
 
 enum member_check_answer {
-    MEMBER_CHECK_OPEN, /* the change can be submitted */
+    MEMBER_CHECK_OK, /* the change can be submitted */
     /* The change removes this leader's vote: transfer leadership first; nothing else prevents it. */
-    MEMBER_CHECK_HAND_OVER,
+    MEMBER_CHECK_TRANSFER,
     /* The remaining values reject the change. */
     MEMBER_CHECK_NO_LEADER,    /* this node is not the leader */
     MEMBER_CHECK_BUSY,         /* another change is in progress, or the leader is not ready */
@@ -48,16 +48,16 @@ struct member_check_node {
     bool is_connected;
     bool nospace;
     bool quarantined;
-    uint8_t level;       /* cluster version that the node supports (raft/wire.h) */
-    uint64_t silent_ms;  /* time since the node's last frame; UINT64_MAX: no frame yet */
-    uint64_t match;      /* highest index acknowledged to this leader */
-    uint64_t near_ms;    /* how long the node has been caught up; 0: it lags */
-    uint64_t left_ms;    /* estimated time to catch up; 0: unknown */
-    bool has_told_reach; /* the node has reported its connections */
-    uint32_t reach;      /* connected nodes, one bit per index in member_check_view.nodes */
-    bool shall_vote;     /* the node is a learner that is promoted automatically */
-    uint64_t replaces;   /* id of the member whose name the node takes over; 0: none */
-    const char *removed; /* date on which a node with the same name was removed; NULL: none */
+    uint8_t level;           /* cluster version that the node supports (raft/wire.h) */
+    uint64_t silent_ms;      /* time since the node's last frame; UINT64_MAX: no frame yet */
+    uint64_t match;          /* highest index acknowledged to this leader */
+    uint64_t near_ms;        /* how long the node has been caught up; 0: it lags */
+    uint64_t left_ms;        /* estimated time to catch up; 0: unknown */
+    bool has_reported_reach; /* the node has reported its connections */
+    uint32_t reach;          /* connected nodes, one bit per index in member_check_view.nodes */
+    bool auto_promote;       /* the node is a learner that is promoted automatically */
+    uint64_t replaces;       /* id of the member whose name the node takes over; 0: none */
+    const char *removed;     /* date on which a node with the same name was removed; NULL: none */
 };
 
 struct member_check_view {
@@ -83,9 +83,10 @@ struct member_check_view {
 
 /* Decides whether configuration @to may follow @from. Appends a message for the operator to @text: the reason and
  * remedy for a rejection, or the risk of an allowed change, if there is one. */
-enum member_check_answer member_check_ask(const struct member_check_view *view,
-                                          const struct guard_configuration *from,
-                                          const struct guard_configuration *to, struct buf *text);
+enum member_check_answer member_check_decide(const struct member_check_view *view,
+                                             const struct guard_configuration *from,
+                                             const struct guard_configuration *to,
+                                             struct buf *text);
 /* Returns the machine-readable code, such as "would_stop". */
 const char *member_check_code(enum member_check_answer answer);
 

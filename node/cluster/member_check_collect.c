@@ -35,12 +35,12 @@ void member_check_turn(struct core *core)
     if (!replica_ready(replica)) return;
     watch->term = replica_term(replica);
     watch->look_ms = core->now_ms +
-                     core->config->election_timeout_ms / MEMBER_CHECK_LOOKS_A_TIMEOUT;
+                     core->config->election_timeout_ms / MEMBER_CHECK_SAMPLES_PER_TIMEOUT;
     const uint64_t last = store_last_index(core->shard.store);
     const uint64_t grown = is_new
                                ? 0
-                               : last - watch->past[(watch->looks - 1) % MEMBER_CHECK_LOOKS].last;
-    const uint32_t at = watch->looks++ % MEMBER_CHECK_LOOKS;
+                               : last - watch->past[(watch->looks - 1) % MEMBER_CHECK_SAMPLES].last;
+    const uint32_t at = watch->looks++ % MEMBER_CHECK_SAMPLES;
     watch->past[at].ms = core->now_ms;
     watch->past[at].last = last;
     for (uint32_t i = 0; i < core->peers.count; i++) {
@@ -63,8 +63,8 @@ static uint64_t last_before(const struct core *core)
 {
     const struct member_check_watch *watch = &core->member_check;
     if (!is_measured(core)) return 0;
-    for (uint32_t back = 1; back <= watch->looks && back <= MEMBER_CHECK_LOOKS; back++) {
-        const uint32_t at = (watch->looks - back) % MEMBER_CHECK_LOOKS;
+    for (uint32_t back = 1; back <= watch->looks && back <= MEMBER_CHECK_SAMPLES; back++) {
+        const uint32_t at = (watch->looks - back) % MEMBER_CHECK_SAMPLES;
         if (core->now_ms - watch->past[at].ms >= core->config->election_timeout_ms)
             return watch->past[at].last;
     }
@@ -96,10 +96,10 @@ static void collect_reach(const struct core *core, struct member_check_view *vie
     struct member_check_node *node = &view->nodes[at];
     const struct reach_row *row = NULL;
     for (uint32_t slot = 0; slot < core->peers.count; slot++) {
-        if (core->peers.list[slot].identity.node_id == node->id) row = reach_told(core, slot);
+        if (core->peers.list[slot].identity.node_id == node->id) row = reach_report(core, slot);
     }
     const bool is_self = node->id == view->self;
-    node->has_told_reach = is_self || row != NULL;
+    node->has_reported_reach = is_self || row != NULL;
     for (uint32_t i = 0; i < view->count; i++) {
         const struct member_check_node *other = &view->nodes[i];
         const bool is_reached = is_self ? other->is_connected

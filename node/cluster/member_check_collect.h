@@ -10,8 +10,8 @@
 #include "raft/replica.h"
 #include "storage/base/limits.h"
 
-#define MEMBER_CHECK_LOOKS 8u           /* samples that are kept */
-#define MEMBER_CHECK_LOOKS_A_TIMEOUT 4u /* samples per election timeout */
+#define MEMBER_CHECK_SAMPLES 8u             /* samples that are kept */
+#define MEMBER_CHECK_SAMPLES_PER_TIMEOUT 4u /* samples per election timeout */
 
 struct core;
 struct member_check_view;
@@ -32,7 +32,7 @@ struct member_check_watch {
     struct {
         uint64_t ms;
         uint64_t last;
-    } past[MEMBER_CHECK_LOOKS];                        /* sample n is at n % MEMBER_CHECK_LOOKS */
+    } past[MEMBER_CHECK_SAMPLES];                      /* sample n is at n % MEMBER_CHECK_SAMPLES */
     struct member_check_follower followers[PEERS_MAX]; /* indexed like struct peers */
 };
 

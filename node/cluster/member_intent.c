@@ -43,7 +43,7 @@ static bool decode(const struct core *core, const struct keydir_entry *entry,
     const uint8_t state = reader_u8(&reader);
     if (state == MEMBER_INTENT_NONE || state > MEMBER_INTENT_GONE) return false;
     row->state = (enum member_intent_state)state;
-    row->shall_vote = reader_u8(&reader) != 0;
+    row->auto_promote = reader_u8(&reader) != 0;
     row->level = reader_u8(&reader);
     const uint64_t cluster_id = reader_u64(&reader);
     row->directory_id = reader_u64(&reader);
@@ -97,7 +97,7 @@ void member_intent_encode(const struct core *core, const struct member_intent *r
     encode_key(row, key);
     buf_u8(value, FORMAT);
     buf_u8(value, (uint8_t)row->state);
-    buf_u8(value, row->shall_vote ? 1 : 0);
+    buf_u8(value, row->auto_promote ? 1 : 0);
     buf_u8(value, row->level);
     buf_u64(value, context_identity(core)->cluster_id);
     buf_u64(value, row->directory_id);

@@ -39,7 +39,7 @@ struct member_intent {
     char name[NAME_SIZE_MAX + 1];
     char address[ADDRESS_SIZE_MAX + 1];
     enum member_intent_state state;
-    bool shall_vote; /* promote the node automatically */
+    bool auto_promote; /* promote the node automatically */
     uint8_t level;
     uint64_t directory_id; /* 0: unknown */
     uint64_t replaces;     /* id of the replaced member; 0: none */

@@ -20,13 +20,13 @@ static void add_row(struct member_reconcile_view *view, const struct member_inte
     for (uint32_t i = 0; i < member_check->count; i++) {
         struct member_check_node *node = &member_check->nodes[i];
         if (node->id != row->id) continue;
-        node->shall_vote = row->shall_vote;
+        node->auto_promote = row->auto_promote;
         /* No handshake with the node has happened yet. */
         if (strcmp(node->name, row->address) == 0 || node->name[0] == 0) node->name = row->name;
     }
 }
 
-void member_reconcile_look(const struct core *core, struct member_reconcile_view *view)
+void member_reconcile_collect(const struct core *core, struct member_reconcile_view *view)
 {
     member_check_collect(core, &view->members, &view->member_check);
     view->count = member_intent_list(core, view->rows);
@@ -72,12 +72,13 @@ static bool next_step(const struct member_reconcile_view *view, const struct mem
             .id = row->id, .address = row->address, .role = GUARD_STANDBY};
         return true;
     }
-    if (member->role == GUARD_VOTER || !row->shall_vote) return false;
+    if (member->role == GUARD_VOTER || !row->auto_promote) return false;
     member->role = GUARD_VOTER;
     return true;
 }
 
-void member_reconcile_introduce(struct member_reconcile_view *view, const struct member_intent *row)
+void member_reconcile_add_joiner(struct member_reconcile_view *view,
+                                 const struct member_intent *row)
 {
     struct member_check_view *member_check = &view->member_check;
     if (member_reconcile_member(&view->members, row->id) != NULL ||
@@ -90,7 +91,7 @@ void member_reconcile_introduce(struct member_reconcile_view *view, const struct
         .silent_ms = UINT64_MAX,
         .level = row->level,
         .replaces = row->replaces,
-        .shall_vote = row->shall_vote};
+        .auto_promote = row->auto_promote};
 }
 
 /* Returns true if the change was submitted. */
@@ -98,15 +99,15 @@ static bool submit_step(struct core *core, struct member_reconcile_view *view, u
                         const char *name, const struct guard_configuration *next)
 {
     struct buf text = {0};
-    const enum member_check_answer answer = member_check_ask(&view->member_check, &view->members,
-                                                             next, &text);
-    const bool is_submitted = answer == MEMBER_CHECK_OPEN &&
+    const enum member_check_answer answer = member_check_decide(&view->member_check, &view->members,
+                                                                next, &text);
+    const bool is_submitted = answer == MEMBER_CHECK_OK &&
                               replica_submit_change(core->shard.replica, next, core->now_ms) == OK;
     if (is_submitted) {
         core->member_reconcile.held = 0;
         logger_write(core, CONFIG_INFO, "members_change", "membership change: %s%s%.*s", name,
                      text.size > 0 ? "; " : "", (int)text.size, (const char *)text.data);
-    } else if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_BUSY) {
+    } else if (answer != MEMBER_CHECK_OK && answer != MEMBER_CHECK_BUSY) {
         core->member_reconcile.held = id;
         (void)snprintf(core->member_reconcile.why, sizeof core->member_reconcile.why, "%.*s",
                        (int)text.size, (const char *)text.data);
@@ -157,7 +158,7 @@ static bool advance(struct core *core, struct member_reconcile_view *view,
     if (next_step(view, row, &next)) {
         core->member_reconcile.is_busy = true;
         if (row->state == MEMBER_INTENT_LEAVING && !is_drained(core, view, row)) return false;
-        member_reconcile_introduce(view, row);
+        member_reconcile_add_joiner(view, row);
         return submit_step(core, view, row->id, row->name, &next);
     }
     const bool is_out = row->state == MEMBER_INTENT_LEAVING && !view->member_check.is_changing;
@@ -208,7 +209,7 @@ static void prune_removed(struct core *core, const struct member_reconcile_view 
 static void reconcile(struct core *core)
 {
     struct member_reconcile_view view;
-    member_reconcile_look(core, &view);
+    member_reconcile_collect(core, &view);
     prune_removed(core, &view);
     core->member_reconcile.is_busy = view.member_check.is_changing ||
                                      core->member_reconcile.mover != 0;

@@ -30,7 +30,7 @@ struct member_reconcile {
     uint64_t mover;     /* member with a pending address change; 0: none */
     uint64_t mover_ms;  /* deadline of the address change */
     char address[ADDRESS_SIZE_MAX + 1];
-    uint64_t held; /* node whose next step member_check_ask() last rejected; 0: none */
+    uint64_t held; /* node whose next step member_check_decide() last rejected; 0: none */
     char why[MEMBER_RECONCILE_WHY_SIZE]; /* reason for that rejection */
 };
 

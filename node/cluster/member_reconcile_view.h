@@ -13,10 +13,10 @@ struct member_reconcile_view {
     uint32_t count;
 };
 
-void member_reconcile_look(const struct core *core, struct member_reconcile_view *view);
+void member_reconcile_collect(const struct core *core, struct member_reconcile_view *view);
 /* Adds the joining node of @row to the view for member_check.h. */
-void member_reconcile_introduce(struct member_reconcile_view *view,
-                                const struct member_intent *row);
+void member_reconcile_add_joiner(struct member_reconcile_view *view,
+                                 const struct member_intent *row);
 /* Helpers for editing a configuration. The lookup returns NULL if @id is not a member. */
 struct guard_member *member_reconcile_member(struct guard_configuration *members, uint64_t id);
 void member_reconcile_remove(struct guard_configuration *members,

@@ -36,7 +36,7 @@ enum err peering_remember(struct core *core, uint64_t before)
 {
     if (peering_known(core) != before) {
         core->peers_unsaved = true;
-        follow_meet(core);
+        follow_record_peers(core);
     }
     if (!core->peers_unsaved) return OK;
     enum err err = identity_save_peers(core->disk, &core->peers);
@@ -84,7 +84,7 @@ void peering_announce_start(struct core *core)
     memcpy(peers->self_past, identity->past, sizeof peers->self_past);
 }
 
-void peering_prepare_greeting(struct core *core)
+void peering_prepare_handshake(struct core *core)
 {
     struct store *store = core->shard.store;
     struct peer_promise *promise = &core->peers.self_promise;
@@ -166,11 +166,11 @@ enum err peering_reincarnate(struct core *core)
     const enum err err = peering_save(core);
     if (err != OK) return err;
     peering_announce_start(core);
-    peering_greet_again(core);
+    peering_reconnect(core);
     return OK;
 }
 
-void peering_greet_again(struct core *core)
+void peering_reconnect(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const uint64_t node_id = core->peers.list[i].identity.node_id;

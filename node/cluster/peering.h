@@ -17,11 +17,11 @@ enum err peering_save(struct core *core);
 /* Starts a new incarnation, as a restart does, so that earlier frames are rejected. Returns disk errors. */
 enum err peering_reincarnate(struct core *core);
 /* Closes the outgoing peer connections, so that new handshakes send this node's identity again. */
-void peering_greet_again(struct core *core);
+void peering_reconnect(struct core *core);
 /* Makes subsequent frames identify the current start of this node. */
 void peering_announce_start(struct core *core);
 /* Call before each handshake. Updates this node's promises and the cluster version that the peer must support. */
-void peering_prepare_greeting(struct core *core);
+void peering_prepare_handshake(struct core *core);
 
 /* Returns a number that changes whenever this node's record of the peers' data directories changes. */
 uint64_t peering_known(const struct core *core);

@@ -23,7 +23,8 @@ static bool send(struct core *core, struct peer *peer, uint8_t type, uint64_t nu
 
 static void ping_if_due(struct core *core, struct peer *peer, struct ping_row *row)
 {
-    const bool is_parting = core->stage >= CORE_DRAINING && core->led_ms != 0 && !row->has_let_go;
+    const bool is_parting = core->stage >= CORE_DRAINING && core->led_ms != 0 &&
+                            !row->has_stopped_forwarding;
     const uint64_t waited_ms = core->now_ms - row->sent_ms;
     if (!peer->is_connected || row->link_count != peer->link_count) {
         *row = (struct ping_row){.link_count = peer->link_count, .lacks_ms = row->lacks_ms};
@@ -119,7 +120,7 @@ enum err ping_receive(struct core *core, const struct wire_frame *frame)
     } else if (number == row->number && number != 0) {
         row->number = 0;
         row->round_trip_us = (clock_ns(core) - row->sent_ns) / 1000 + 1;
-        if (row->is_parting) row->has_let_go = flag;
+        if (row->is_parting) row->has_stopped_forwarding = flag;
     }
     return OK;
 }
@@ -137,12 +138,12 @@ uint64_t ping_lag_ms(const struct core *core, const struct peer *peer)
     return since_ms != 0 && core->now_ms >= since_ms + PING_MS ? core->now_ms - since_ms : 0;
 }
 
-bool ping_all_have_let_go(const struct core *core)
+bool ping_none_forwarding(const struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct peer *peer = &core->peers.list[i];
         /* An older version does not answer this request, so it gets the full timeout. */
-        if (peer_exists(peer) && peer->is_connected && !core->pings.rows[i].has_let_go)
+        if (peer_exists(peer) && peer->is_connected && !core->pings.rows[i].has_stopped_forwarding)
             return false;
     }
     return true;

@@ -27,9 +27,9 @@ struct ping_row {
     uint64_t round_trip_us; /* last measured round trip; 0: none on this connection */
     /* Leader only: time since which the peer has lacked an entry; 0: it has all. */
     uint64_t lacks_ms;
-    uint32_t link_count; /* the peer's link count when the PING was sent */
-    bool is_parting;     /* the PING announced that this node is stopping */
-    bool has_let_go;     /* the PONG confirmed that the peer forwards nothing here */
+    uint32_t link_count;         /* the peer's link count when the PING was sent */
+    bool is_parting;             /* the PING announced that this node is stopping */
+    bool has_stopped_forwarding; /* the PONG confirmed that the peer forwards nothing here */
 };
 
 struct pings {
@@ -57,6 +57,6 @@ uint64_t ping_lag_ms(const struct core *core, const struct peer *peer);
 
 /* True when a former leader may exit. Peers learn of the new leader later than this node does. A write that they
  * forward meanwhile would be UNCERTAIN unless this node is still there to redirect it. */
-bool ping_all_have_let_go(const struct core *core);
+bool ping_none_forwarding(const struct core *core);
 
 #endif

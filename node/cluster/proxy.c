@@ -315,7 +315,7 @@ static struct session *proxy_of(struct core *core, uint64_t id)
     return NULL;
 }
 
-void proxy_give(struct core *core, struct peer *peer, const struct fragment_piece *piece)
+void proxy_supply_fragment(struct core *core, struct peer *peer, const struct fragment_piece *piece)
 {
     struct session *proxy = proxy_of(core, piece->token);
     CHECK(proxy != NULL); /* dropping a proxy also drops its outgoing reply */

@@ -20,7 +20,8 @@ void proxy_release(struct core *core, struct session *proxy, uint64_t retired, u
 /* Sends the replies that were queued behind a large reply. */
 void proxy_flush(struct core *core);
 /* Supplies the fragment of a large reply that peer_pump() requests. */
-void proxy_give(struct core *core, struct peer *peer, const struct fragment_piece *piece);
+void proxy_supply_fragment(struct core *core, struct peer *peer,
+                           const struct fragment_piece *piece);
 /* Drops all sessions of @node after its incoming connection has closed. */
 void proxy_drop_all(struct core *core, uint64_t node);
 /* Sends keepalives to the nodes whose commands are slow or are waiting for a slow command. */

@@ -58,7 +58,7 @@ enum err reach_receive(struct core *core, const struct wire_frame *frame)
     return OK;
 }
 
-const struct reach_row *reach_told(const struct core *core, uint32_t slot)
+const struct reach_row *reach_report(const struct core *core, uint32_t slot)
 {
     const struct reach_row *row = &core->reach.rows[slot];
     return row->id == core->peers.list[slot].identity.node_id ? row : NULL;
@@ -67,7 +67,7 @@ const struct reach_row *reach_told(const struct core *core, uint32_t slot)
 bool reach_has_left(const struct core *core, uint64_t id)
 {
     for (uint32_t slot = 0; slot < core->peers.count; slot++) {
-        const struct reach_row *row = reach_told(core, slot);
+        const struct reach_row *row = reach_report(core, slot);
         if (row != NULL && row->id == id) return row->has_left;
     }
     return false;

@@ -36,7 +36,7 @@ void reach_turn(struct core *core);
 /* Handles a REACH frame. On ERR_CORRUPT the caller closes the link. */
 enum err reach_receive(struct core *core, const struct wire_frame *frame);
 /* Leader only: returns the last report of the peer in slot @place, or NULL. */
-const struct reach_row *reach_told(const struct core *core, uint32_t place);
+const struct reach_row *reach_report(const struct core *core, uint32_t place);
 /* Leader only: true if node @id is leaving and has drained its clients. */
 bool reach_has_left(const struct core *core, uint64_t id);
 bool reach_has(const struct reach_row *row, uint64_t id);

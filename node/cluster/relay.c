@@ -41,7 +41,7 @@ static bool read_marks(struct blocked *blocked, struct slice reply)
     blocked->marks.bytes.size = 0;
     buf_append(&blocked->marks.bytes, colon + 1, (uint64_t)(end - colon - 1));
     blocked->marks.is_sure = true;
-    blocked->away = (struct blocking_away){.fate = BLOCKING_UNDONE};
+    blocked->away = (struct blocking_remote){.fate = BLOCKING_NOT_EXECUTED};
     return true;
 }
 
@@ -53,7 +53,7 @@ static bool handle_reply(struct core *core, struct session *session, struct slic
     if (begins_with(reply, slice_text("-UNCERTAIN"))) return true; /* the log decides */
     if (begins_with(reply, slice_text("="))) return read_marks(session->head.blocked, reply);
     buf_append(out, reply.data, reply.size);
-    session->head.blocked->away.fate = BLOCKING_ANSWERED;
+    session->head.blocked->away.fate = BLOCKING_REPLIED;
     return true;
 }
 
@@ -106,8 +106,8 @@ void relay_recall_all(struct core *core)
     LIST_EACH(struct blocked, blocked, &core->relay.asked, asked) recall(blocked);
 }
 
-void relay_ask(struct core *core, struct session *session, uint64_t node, const struct slice *args,
-               uint32_t count)
+void relay_forward(struct core *core, struct session *session, uint64_t node,
+                   const struct slice *args, uint32_t count)
 {
     struct buf request = {0};
     struct buf order = {0};
@@ -120,8 +120,8 @@ void relay_ask(struct core *core, struct session *session, uint64_t node, const 
                    .command = session->command_count},
         .term = replica_term(core->shard.replica),
         .waited_ms = core->now_ms - blocked->since_ms};
-    blocked->away = (struct blocking_away){
-        .fate = BLOCKING_OPEN, .gap_count = core->relay.gap_count, .settled_index = UINT64_MAX};
+    blocked->away = (struct blocking_remote){
+        .fate = BLOCKING_IN_DOUBT, .gap_count = core->relay.gap_count, .settled_index = UINT64_MAX};
     list_append(&core->relay.asked, &blocked->asked);
 
     resp_put_array(&request, RELAY_WRAP_COUNT + count);
@@ -150,9 +150,9 @@ static void match_receipt(struct core *core, struct slice receipt)
     memcpy(&ticket, receipt.data, sizeof ticket);
     const struct session *session = sessions_find(core, ticket.session);
     struct blocked *blocked = session != NULL ? session->head.blocked : NULL;
-    if (blocked == NULL || blocked->away.fate != BLOCKING_OPEN) return;
+    if (blocked == NULL || blocked->away.fate != BLOCKING_IN_DOUBT) return;
     if (!begins_with(receipt, slice_of(&blocked->order.ticket, sizeof ticket))) return;
-    blocked->away.fate = BLOCKING_HAPPENED;
+    blocked->away.fate = BLOCKING_EXECUTED;
     buf_append(&blocked->reply, receipt.data + sizeof ticket, receipt.size - sizeof ticket);
 }
 
@@ -217,10 +217,10 @@ static bool is_settled(const struct blocked *blocked)
 static enum blocking_step resolve_outcome(struct blocked *blocked)
 {
     struct core *core = blocked->core;
-    struct blocking_away *away = &blocked->away;
+    struct blocking_remote *away = &blocked->away;
     if (away->gap_count != core->relay.gap_count) return reply_from_receipt(blocked);
     if (is_settled(blocked)) {
-        away->fate = BLOCKING_UNDONE;
+        away->fate = BLOCKING_NOT_EXECUTED;
         return BLOCKING_RUNS;
     }
     if (away->lost_ms == 0) away->lost_ms = core->now_ms;
@@ -240,13 +240,13 @@ static enum blocking_step resume_origin(struct blocked *blocked)
         return BLOCKING_WAITS;
     }
     switch (blocked->away.fate) {
-    case BLOCKING_ANSWERED: return BLOCKING_DONE;
-    case BLOCKING_HAPPENED: return reply_from_receipt(blocked);
-    case BLOCKING_OPEN:
+    case BLOCKING_REPLIED: return BLOCKING_DONE;
+    case BLOCKING_EXECUTED: return reply_from_receipt(blocked);
+    case BLOCKING_IN_DOUBT:
         if (!blocked->is_read) return resolve_outcome(blocked);
-        blocked->away.fate = BLOCKING_UNDONE;
+        blocked->away.fate = BLOCKING_NOT_EXECUTED;
         break;
-    case BLOCKING_UNDONE: break;
+    case BLOCKING_NOT_EXECUTED: break;
     }
     const bool is_early = blocked->core->now_ms < blocked->away.again_ms;
     return is_early && !blocking_is_cancelled(blocked) ? BLOCKING_WAITS : BLOCKING_RUNS;

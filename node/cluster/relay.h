@@ -39,8 +39,8 @@ enum blocking_step relay_resume(struct blocked *blocked);
 /* ---- the origin ------------------------------------------------------------------------------------------- */
 
 /* Sends the head command of @session to the leader @node. The session must have no other request outstanding. */
-void relay_ask(struct core *core, struct session *session, uint64_t node, const struct slice *args,
-               uint32_t count);
+void relay_forward(struct core *core, struct session *session, uint64_t node,
+                   const struct slice *args, uint32_t count);
 /* Searches applied entries for receipts. Call before sessions run. */
 void relay_turn(struct core *core);
 /* Call when this node is stopping: recalls the commands of its clients, so that leaders pop nothing more for them. */

@@ -33,7 +33,7 @@ static struct access_verdict denied_unless(bool is_allowed, enum denial_reason r
 
 static bool has_command(const struct user_selector *selector, const char *name)
 {
-    return user_has_command(selector, catalog_place(command_find(slice_text(name)), NULL));
+    return user_has_command(selector, catalog_index(command_find(slice_text(name)), NULL));
 }
 
 static bool has_key(const struct user_selector *selector, const struct call *call, struct slice key,
@@ -59,12 +59,12 @@ static struct access_verdict check_keys(const struct user_selector *selector,
                                         const struct call *call)
 {
     const struct catalog_row row = call->row;
-    const uint8_t need = catalog_does_both(row.reach, call->args, call->count) ? USER_BOTH
-                                                                               : row.need;
+    const uint8_t need = catalog_reads_and_writes(row.reach, call->args, call->count) ? USER_BOTH
+                                                                                      : row.need;
     const struct access_verdict verdict = check_run(
         selector, call, getkeys_fixed(call->command, call->count), need);
-    if (verdict.reason != DENIAL_NONE || row.reach != CATALOG_MOVED) return verdict;
-    return check_run(selector, call, getkeys_moved(call->command, call->args, call->count),
+    if (verdict.reason != DENIAL_NONE || row.reach != CATALOG_MOVABLE) return verdict;
+    return check_run(selector, call, getkeys_movable(call->command, call->args, call->count),
                      row.other);
 }
 
@@ -104,7 +104,7 @@ static struct access_verdict check_scope(const struct user_selector *selector,
                                          const struct call *call)
 {
     const struct slice *args = call->args;
-    switch ((enum catalog_reach)call->row.reach) {
+    switch ((enum catalog_scope)call->row.reach) {
     case CATALOG_RANGE:
         return denied_unless(user_has_range(selector, args[1], args[2]), DENIAL_KEY, args[1]);
     case CATALOG_FEED: return denied_unless(has_feed(selector, call), DENIAL_KEY, args[2]);
@@ -117,7 +117,7 @@ static struct access_verdict check_scope(const struct user_selector *selector,
     case CATALOG_KEYS:
     case CATALOG_SET:
     case CATALOG_BITFIELD:
-    case CATALOG_MOVED:
+    case CATALOG_MOVABLE:
     case CATALOG_DATABASE:
     case CATALOG_NESTED: break;
     }
@@ -143,7 +143,7 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
     /* An internal command needs the permissions of the command that it replaces. */
     if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
     if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
-    const uint32_t place = catalog_place(command,
+    const uint32_t place = catalog_index(command,
                                          count > 1 ? subcommand_find(command, args[1]) : NULL);
     const struct call call = {.command = command,
                               .args = args,
@@ -224,7 +224,7 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
 bool access_reads_all(const struct eval *eval)
 {
     const struct user *user = eval->session->user;
-    const uint32_t place = catalog_place(eval->command, NULL);
+    const uint32_t place = catalog_index(eval->command, NULL);
     const struct call call = {.command = eval->command,
                               .args = eval->args,
                               .count = eval->count,
@@ -243,8 +243,8 @@ bool access_reads_all(const struct eval *eval)
 
 /* ---- denials --------------------------------------------------------------------------------- */
 
-void access_note(struct core *core, const struct session *session, struct access_verdict verdict,
-                 const char *context, struct slice name)
+void access_log_denial(struct core *core, const struct session *session,
+                       struct access_verdict verdict, const char *context, struct slice name)
 {
     struct denial *denial = denials_add(&core->denials, verdict.reason, context, verdict.object,
                                         name, core->wall_ms);
@@ -252,15 +252,15 @@ void access_note(struct core *core, const struct session *session, struct access
     denial->client.size--; /* Drops the trailing newline. */
 }
 
-const char *access_refuse(struct core *core, const struct session *session,
-                          struct access_verdict verdict, const char *context, char *text)
+const char *access_deny(struct core *core, const struct session *session,
+                        struct access_verdict verdict, const char *context, char *text)
 {
     if (verdict.reason == DENIAL_AUTH)
-        return users_are_behind(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
+        return users_are_unknown(&core->users) ? ACCESS_BEHIND_TEXT : ACCESS_NOAUTH_TEXT;
     if (verdict.is_costly)
         return "TOOBIG matching these keys against the user's patterns takes too long: send fewer "
                "keys";
-    access_note(core, session, verdict, context, slice_text(login_name(session)));
+    access_log_denial(core, session, verdict, context, slice_text(login_name(session)));
     if (verdict.reason == DENIAL_KEY) return "NOPERM No permissions to access a key";
     if (verdict.reason == DENIAL_CHANNEL) return "NOPERM No permissions to access a channel";
     (void)snprintf(
@@ -269,9 +269,9 @@ const char *access_refuse(struct core *core, const struct session *session,
     return text;
 }
 
-const char *access_part_refusal(struct core *core, const struct session *session,
-                                const struct slice *args, uint32_t count, const char *context,
-                                uint64_t *steps, char *text)
+const char *access_check_part(struct core *core, const struct session *session,
+                              const struct slice *args, uint32_t count, const char *context,
+                              uint64_t *steps, char *text)
 {
     if (session->is_unrestricted) return NULL;
     const struct command *command = command_find(args[0]);
@@ -280,7 +280,7 @@ const char *access_part_refusal(struct core *core, const struct session *session
                                                        count,
                                                        steps != NULL ? steps : &(uint64_t){0});
     return verdict.reason == DENIAL_NONE ? NULL
-                                         : access_refuse(core, session, verdict, context, text);
+                                         : access_deny(core, session, verdict, context, text);
 }
 
 bool access_catch_up(struct core *core, struct session *session)
@@ -328,7 +328,7 @@ static bool may_subscribe(const struct user *user, struct slice name, bool is_pa
 static bool may_call(const struct user *user, const char *name, const char *part)
 {
     const struct command *command = command_find(slice_text(name));
-    const uint32_t place = catalog_place(
+    const uint32_t place = catalog_index(
         command, part != NULL ? subcommand_find(command, slice_text(part)) : NULL);
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         if (user_has_command(&user->selectors[i], place)) return true;
@@ -345,7 +345,7 @@ bool access_may_listen(const struct session *session)
     return feed_all_pass(session->push, may_watch) && pubsub_all_pass(session->push, may_subscribe);
 }
 
-void access_dismiss(struct core *core, struct session *session)
+void access_disconnect(struct core *core, struct session *session)
 {
     push_drop(core, session);
     barrier_release(session); /* The session may have deleted its own user. */

@@ -34,15 +34,15 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
  * data, as SORT does. */
 bool access_reads_all(const struct eval *eval);
 /* Records the denial for ACL LOG and returns the error message, which may be stored in @text. */
-const char *access_refuse(struct core *core, const struct session *session,
-                          struct access_verdict verdict, const char *context, char *text);
-/* Combines access_check() and access_refuse() for a command in a transaction or script. Returns NULL if the command is
+const char *access_deny(struct core *core, const struct session *session,
+                        struct access_verdict verdict, const char *context, char *text);
+/* Combines access_check() and access_deny() for a command in a transaction or script. Returns NULL if the command is
  * allowed, or is invalid and will fail anyway. @steps may be NULL. */
-const char *access_part_refusal(struct core *core, const struct session *session,
-                                const struct slice *args, uint32_t count, const char *context,
-                                uint64_t *steps, char *text);
-void access_note(struct core *core, const struct session *session, struct access_verdict verdict,
-                 const char *context, struct slice name);
+const char *access_check_part(struct core *core, const struct session *session,
+                              const struct slice *args, uint32_t count, const char *context,
+                              uint64_t *steps, char *text);
+void access_log_denial(struct core *core, const struct session *session,
+                       struct access_verdict verdict, const char *context, struct slice name);
 
 /* Makes the head command of @session wait until this node has every acknowledged ACL change. False: call again in a
  * later event loop iteration. Without a leader, the node uses the users that it has. */
@@ -51,6 +51,6 @@ bool access_catch_up(struct core *core, struct session *session);
 /* Returns whether the session's user permits all of its pushes: feeds, subscriptions, MONITOR and tracking. */
 bool access_may_listen(const struct session *session);
 /* Stops all pushes to @session, and closes it once its finished replies have been sent. */
-void access_dismiss(struct core *core, struct session *session);
+void access_disconnect(struct core *core, struct session *session);
 
 #endif

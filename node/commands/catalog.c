@@ -139,7 +139,7 @@ const char *catalog_part_flags(const struct command *command, struct slice name)
     return catalog_key_flags(command, false);
 }
 
-bool catalog_does_both(uint8_t reach, const struct slice *args, uint32_t count)
+bool catalog_reads_and_writes(uint8_t reach, const struct slice *args, uint32_t count)
 {
     for (uint32_t at = 3; reach == CATALOG_SET && at < count; at++) {
         const struct slice word = args[at];
@@ -158,7 +158,7 @@ const char *catalog_call_flags(const struct command *command, bool is_other,
     const bool is_set = is_any(command, "set");
     if (count > 1 && subcommand_has(command)) return catalog_part_flags(command, args[1]);
     if (!is_set && !is_any(command, "bitfield")) return catalog_key_flags(command, is_other);
-    if (catalog_does_both(is_set ? CATALOG_SET : CATALOG_BITFIELD, args, count))
+    if (catalog_reads_and_writes(is_set ? CATALOG_SET : CATALOG_BITFIELD, args, count))
         return "RW access update";
     return is_set ? "OW update" : "RO access";
 }
@@ -191,7 +191,7 @@ static uint8_t scope_of(const struct command *command)
     for (uint32_t reach = 0; reach < sizeof names / sizeof names[0]; reach++) {
         if (names[reach] != NULL && is_any(command, names[reach])) return (uint8_t)reach;
     }
-    return getkeys_moves(command) ? CATALOG_MOVED : CATALOG_KEYS;
+    return getkeys_moves(command) ? CATALOG_MOVABLE : CATALOG_KEYS;
 }
 
 static uint8_t open_of(const struct command *command, const char *name)
@@ -201,10 +201,10 @@ static uint8_t open_of(const struct command *command, const char *name)
     return manual_lists(ANY_USER_COMMANDS, slice_text(name)) ? CATALOG_TO_USERS : CATALOG_BY_RULE;
 }
 
-uint32_t catalog_place(const struct command *command, const struct subcommand *part)
+uint32_t catalog_index(const struct command *command, const struct subcommand *part)
 {
     if (part == NULL) return (uint32_t)(command - command_at(0));
-    return command_all() + (uint32_t)(part - subcommand_row(0));
+    return command_count_all() + (uint32_t)(part - subcommand_row(0));
 }
 
 static void add(struct catalog *catalog, const struct command *command,
@@ -212,8 +212,8 @@ static void add(struct catalog *catalog, const struct command *command,
 {
     const uint32_t place = catalog->words.count++;
     CHECK(place < USER_COMMANDS_MAX);
-    CHECK(place == catalog_place(command, part));
-    struct rules_word *word = &catalog->words.list[place];
+    CHECK(place == catalog_index(command, part));
+    struct rules_command *word = &catalog->words.list[place];
     const bool is_hidden = command->name[0] == '\r' ||
                            (part != NULL && (part->flags & SUBCOMMAND_REFUSED) != 0);
     const int size = snprintf(word->name, sizeof word->name, "%s%s%s", command->name,
@@ -232,7 +232,7 @@ static void add_databases(struct catalog *catalog)
     catalog->database_place = catalog->words.count;
     CHECK(catalog->words.count + SPACE_DATABASES <= USER_COMMANDS_MAX);
     for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
-        struct rules_word *word = &catalog->words.list[catalog->words.count++];
+        struct rules_command *word = &catalog->words.list[catalog->words.count++];
         (void)snprintf(word->name, sizeof word->name, "select|%u", database);
         word->categories = categories_of(select, NULL);
     }
@@ -255,7 +255,7 @@ static void build(struct catalog *catalog)
     catalog->first = command_at(0);
     catalog->words.missing = is_unsupported;
     catalog->words.count = 0;
-    for (uint32_t at = 0; at < command_all(); at++) add(catalog, &catalog->first[at], NULL);
+    for (uint32_t at = 0; at < command_count_all(); at++) add(catalog, &catalog->first[at], NULL);
     for (uint32_t at = 0; subcommand_row(at) != NULL; at++) {
         const struct subcommand *part = subcommand_row(at);
         add(catalog, command_find(slice_text(part->container)), part);

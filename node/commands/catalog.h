@@ -11,11 +11,11 @@
 struct subcommand;
 
 /* What a command accesses in addition to the keys that the command table declares. */
-enum catalog_reach {
+enum catalog_scope {
     CATALOG_KEYS,     /* Nothing. */
     CATALOG_SET,      /* Nothing, but some options make the command read its key. */
     CATALOG_BITFIELD, /* Nothing, but some options make the command write its key. */
-    CATALOG_MOVED,    /* Keys given by a count or an option. */
+    CATALOG_MOVABLE,  /* Keys given by a count or an option. */
     CATALOG_DATABASE, /* A database, which rules can name: select|1. */
     CATALOG_NESTED,   /* Whatever the nested commands access. */
     CATALOG_RANGE,    /* The keys between two arguments. */
@@ -34,7 +34,7 @@ enum catalog_open {
 };
 
 struct catalog_row {
-    uint8_t reach;       /* enum catalog_reach */
+    uint8_t reach;       /* enum catalog_scope */
     uint8_t open;        /* enum catalog_open */
     uint8_t need, other; /* enum user_need for the first key and for the other keys */
 };
@@ -43,13 +43,13 @@ struct catalog {
     const struct command *first;
     /* Place of select|0. The other databases follow it and end the table. */
     uint32_t database_place;
-    struct rules_words words;
+    struct rules_commands words;
     struct catalog_row rows[USER_COMMANDS_MAX];
 };
 
 void catalog_init(struct catalog *catalog);
 /* Returns the place of @part, or of @command itself if @part is NULL. */
-uint32_t catalog_place(const struct command *command, const struct subcommand *part);
+uint32_t catalog_index(const struct command *command, const struct subcommand *part);
 /* Returns Redis' key flags for the first key of @command, or for its other keys if @is_other. */
 const char *catalog_key_flags(const struct command *command, bool is_other);
 /* Returns the key flags of the subcommand @name. */
@@ -58,6 +58,6 @@ const char *catalog_part_flags(const struct command *command, struct slice name)
 const char *catalog_call_flags(const struct command *command, bool is_other,
                                const struct slice *args, uint32_t count);
 /* Returns whether the options make a CATALOG_SET or CATALOG_BITFIELD command both read and write. */
-bool catalog_does_both(uint8_t reach, const struct slice *args, uint32_t count);
+bool catalog_reads_and_writes(uint8_t reach, const struct slice *args, uint32_t count);
 
 #endif

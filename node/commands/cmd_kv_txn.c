@@ -97,7 +97,7 @@ static bool read_operation(struct eval *eval, uint32_t *at)
     const struct command *command = command_find(part.args[0]);
     const char *unfit = eval_unfit(command, part.args, part.count, text, sizeof text);
     if (unfit != NULL) return eval_error(eval, unfit);
-    if ((command->flags & CMD_WALKS) != 0 || command->kind == COMMAND_KV_TXN) {
+    if ((command->flags & CMD_SCANS) != 0 || command->kind == COMMAND_KV_TXN) {
         return eval_errorf(eval, "ERR '%s' is not allowed inside of KV.TXN", command->name);
     }
     return true;

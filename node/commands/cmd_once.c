@@ -161,7 +161,7 @@ static bool arguments_fit(struct eval *eval, uint64_t *sequence)
     const struct command *command = command_find(eval->args[3]);
     const char *unfit = eval_unfit(command, eval->args + 3, eval->count - 3, text, sizeof text);
     if (unfit != NULL) return eval_error(eval, unfit);
-    if ((command->flags & CMD_WALKS) != 0 || command->kind == COMMAND_KV_ONCE) {
+    if ((command->flags & CMD_SCANS) != 0 || command->kind == COMMAND_KV_ONCE) {
         return eval_errorf(eval, "ERR '%s' is not allowed inside of KV.ONCE", command->name);
     }
     return true;
@@ -224,7 +224,7 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
             if (eval->waits) eval_rollback(eval, &mark);
             return;
         }
-        if (is_new) once_timed_make_room(eval);
+        if (is_new) once_timed_evict(eval);
     }
     eval->protocol = 2;
     const bool ok = eval_nested(eval, eval->args + 3, eval->count - 3, reply);

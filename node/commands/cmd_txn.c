@@ -281,7 +281,7 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
     if (eval->session->is_unrestricted) return true;
     for (uint32_t i = 0; i < watches && refusal == NULL; i++) {
         const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
-        refusal = access_part_refusal(eval->core, eval->session, watch, 2, "multi", &steps, text);
+        refusal = access_check_part(eval->core, eval->session, watch, 2, "multi", &steps, text);
     }
     for (uint32_t at = parts->first; at < parts->end && refusal == NULL;) {
         struct cmd_part part;
@@ -290,12 +290,12 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
             char number[NUMBER_INT_SIZE];
             const struct slice select[] = {slice_text("select"),
                                            number_int_text(part.database, number)};
-            refusal = access_part_refusal(eval->core, eval->session, select, 2, "multi", &steps,
-                                          text);
+            refusal = access_check_part(eval->core, eval->session, select, 2, "multi", &steps,
+                                        text);
         }
         if (part.count == 0) continue;
-        refusal = access_part_refusal(eval->core, eval->session, part.args, part.count, "multi",
-                                      &steps, text);
+        refusal = access_check_part(eval->core, eval->session, part.args, part.count, "multi",
+                                    &steps, text);
     }
     return refusal == NULL ||
            eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);

@@ -18,14 +18,14 @@ static struct command table[] = {
 };
 #define HIDDEN_COUNT 5u /* Internal commands, at the end of the table. */
 
-uint32_t command_all(void)
+uint32_t command_count_all(void)
 {
     return (uint32_t)(sizeof table / sizeof table[0]);
 }
 
 uint32_t command_count(void)
 {
-    return command_all() - HIDDEN_COUNT;
+    return command_count_all() - HIDDEN_COUNT;
 }
 
 static int compare_names(const void *a, const void *b)

@@ -16,7 +16,7 @@ const struct command *command_find_again(struct slice name, const struct command
 const struct command *command_at(uint32_t at); /* NULL past the end */
 uint32_t command_count(void);
 /* Like command_count(), but includes the internal commands that only nodes send. These come last in the table. */
-uint32_t command_all(void);
+uint32_t command_count_all(void);
 bool command_arity_fits(const struct command *command, uint32_t count);
 
 #endif

@@ -45,7 +45,7 @@ const char *eval_unfit(const struct command *command, const struct slice *args, 
 /* A walk looks at the applied keys alone: the whole must do so too, or it would show two moments. */
 static bool is_at_one_moment(struct eval *part)
 {
-    if ((part->command->flags & CMD_WALKS) == 0 || part->is_applied || part->is_local) return true;
+    if ((part->command->flags & CMD_SCANS) == 0 || part->is_applied || part->is_local) return true;
     if (part->is_scripted) return true; /* Those see what is in flight. */
     return eval_errorf(part,
                        "ERR '%s' scans all keys: it is not allowed in a transaction that may write",
@@ -106,7 +106,7 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
         unfit = "ERR transactions within transactions are not allowed";
     }
     if (unfit == NULL)
-        unfit = access_part_refusal(eval->core, eval->session, args, count, "multi", NULL, text);
+        unfit = access_check_part(eval->core, eval->session, args, count, "multi", NULL, text);
     if (unfit != NULL) {
         eval_error(&part, unfit);
         return true;

@@ -92,8 +92,8 @@ static struct getkeys_run stored(const struct command *command, const struct sli
     return run;
 }
 
-struct getkeys_run getkeys_moved(const struct command *command, const struct slice *args,
-                                 uint32_t count)
+struct getkeys_run getkeys_movable(const struct command *command, const struct slice *args,
+                                   uint32_t count)
 {
     const struct getkeys_part call = {.args = args, .count = count};
     const struct getkeys_run none = {0};
@@ -111,7 +111,7 @@ struct getkeys_run getkeys_moved(const struct command *command, const struct sli
 struct slice getkeys_first(const struct command *command, const struct slice *args, uint32_t count)
 {
     uint32_t at = getkeys_fixed(command, count).first;
-    if (at == 0) at = getkeys_moved(command, args, count).first;
+    if (at == 0) at = getkeys_movable(command, args, count).first;
     return at != 0 ? args[at] : slice_text("");
 }
 
@@ -173,7 +173,7 @@ static bool transaction(const struct getkeys_part *range, struct buf *keys, stru
 static bool own(const struct getkeys_part *range, const struct command *command, struct buf *keys)
 {
     const struct getkeys_run runs[] = {getkeys_fixed(command, range->count),
-                                       getkeys_moved(command, range->args, range->count)};
+                                       getkeys_movable(command, range->args, range->count)};
     struct getkeys_key found = {.command = command, .call = *range};
     for (uint32_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {
         for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {

@@ -39,8 +39,8 @@ struct getkeys_run {
 /* Return the keys at fixed positions, and the keys given by a count or an option. The arity of @command must be
  * valid. */
 struct getkeys_run getkeys_fixed(const struct command *command, uint32_t count);
-struct getkeys_run getkeys_moved(const struct command *command, const struct slice *args,
-                                 uint32_t count);
+struct getkeys_run getkeys_movable(const struct command *command, const struct slice *args,
+                                   uint32_t count);
 /* Returns the first key, which determines the command's slot, or an empty slice if there is none. */
 struct slice getkeys_first(const struct command *command, const struct slice *args, uint32_t count);
 

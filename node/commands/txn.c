@@ -171,7 +171,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
 {
     struct txn *txn = session->txn;
     const bool writes = cmd_kv_txn_may_write(command, args, count);
-    const bool walks = (command->flags & CMD_WALKS) != 0;
+    const bool walks = (command->flags & CMD_SCANS) != 0;
     if ((walks && txn->writes) || (writes && txn->walks)) {
         return "ERR a transaction that scans all keys cannot write";
     }
@@ -320,8 +320,8 @@ const char *txn_denial(struct core *core, const struct session *session, char *t
         struct resp_parser parser;
         struct buf request = {0};
         read_queued(session->txn, &session->txn->list[i], &request, &parser);
-        refusal = access_part_refusal(core, session, parser.args, parser.arg_count, "multi", &steps,
-                                      text);
+        refusal = access_check_part(core, session, parser.args, parser.arg_count, "multi", &steps,
+                                    text);
         resp_parser_close(&parser);
         buf_close(&request);
     }
@@ -360,7 +360,7 @@ static void answer_here(struct core *core, struct session *session, const struct
     if (core->monitors != NULL) {
         struct monitors_lines lines = {0};
         cmd_monitor_part(core, &lines, session, session->database, eval.args, eval.count);
-        monitors_show(core, &lines);
+        monitors_publish(core, &lines);
     }
     if ((command->flags & CMD_AUDITED) != 0)
         audited_note(core, session, eval.args, eval.count, buf_slice(&reply));

@@ -56,21 +56,21 @@ static bool is_our_host(const struct config *config, struct slice header)
 }
 
 static bool needs_no_password(const struct host_http_request *request,
-                              struct host_access_visitor visitor)
+                              struct host_access_client visitor)
 {
     return strcmp(request->path, "/healthz") == 0 || strcmp(request->path, "/readyz") == 0 ||
            (visitor.is_certified && !visitor.is_disabled);
 }
 
 bool host_access_is_attempt(const struct config *config, const struct host_http_request *request,
-                            struct host_access_visitor visitor)
+                            struct host_access_client visitor)
 {
     return config->http_password[0] != 0 && request->authorization.size > 0 &&
            !needs_no_password(request, visitor);
 }
 
-int host_access_judge(const struct config *config, const struct host_http_request *request,
-                      struct host_access_visitor visitor, const char **why)
+int host_access_check(const struct config *config, const struct host_http_request *request,
+                      struct host_access_client visitor, const char **why)
 {
     if (needs_no_password(request, visitor)) return 200;
     if (visitor.is_throttled && host_access_is_attempt(config, request, visitor)) {

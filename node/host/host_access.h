@@ -4,7 +4,7 @@
 
 #include "node/host/host_http.h"
 
-struct host_access_visitor {
+struct host_access_client {
     bool is_loopback;
     bool is_tls;
     bool is_certified;
@@ -14,9 +14,9 @@ struct host_access_visitor {
 
 /* True if a password check would decide @request. */
 bool host_access_is_attempt(const struct config *config, const struct host_http_request *request,
-                            struct host_access_visitor visitor);
+                            struct host_access_client visitor);
 /* Returns 200, or an HTTP error status with an explanation in *@why. */
-int host_access_judge(const struct config *config, const struct host_http_request *request,
-                      struct host_access_visitor visitor, const char **why);
+int host_access_check(const struct config *config, const struct host_http_request *request,
+                      struct host_access_client visitor, const char **why);
 
 #endif

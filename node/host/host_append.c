@@ -12,7 +12,7 @@
 
 /* ---- prewriting zeros ----------------------------------------------------------------------------------- */
 
-bool host_append_pays(int folder)
+bool host_append_should_prewrite(int folder)
 {
     struct statfs status;
     if (fstatfs(folder, &status) != 0) return false;
@@ -53,15 +53,15 @@ static bool can_use_ring(const struct disk_op *op)
 static bool ring_begin(struct host_append *append, struct disk_op *op)
 {
     enum err err;
-    if (append->ring == NULL || append->is_ring_spent || !can_use_ring(op)) return false;
+    if (append->ring == NULL || append->is_ring_disabled || !can_use_ring(op)) return false;
     if (append->lanes->list[DISK_LANE_LOG].open_count > 0) return false;
-    const int handle = host_files_take(append->files, op->file, true, &err);
+    const int handle = host_files_acquire(append->files, op->file, true, &err);
     if (handle < 0) return false;
     append->started_ns = uv_hrtime();
     append->ended_ns = 0;
     if (!host_ring_write(append->ring, handle, op->offset, op->data)) {
-        host_files_give(append->files, op->file);
-        append->is_ring_spent = true;
+        host_files_release(append->files, op->file);
+        append->is_ring_disabled = true;
         return false;
     }
     host_watchdog_begin(append->lanes->watch, HOST_WATCHDOG_RING, "a write of the log");
@@ -82,10 +82,10 @@ static const struct disk_op *ring_end(struct host_append *append)
 {
     struct disk_op *op = append->in_flight;
     host_watchdog_end(append->lanes->watch, HOST_WATCHDOG_RING);
-    const int32_t result = host_ring_take(append->ring);
+    const int32_t result = host_ring_reap(append->ring);
     const uint64_t ended_ns = append->ended_ns != 0 ? append->ended_ns : uv_hrtime();
     const bool needs_retry = is_unfinished(op, result);
-    host_files_give(append->files, op->file);
+    host_files_release(append->files, op->file);
     append->in_flight = NULL;
     if (needs_retry) host_lanes_submit(append->lanes, op);
     while (append->held.first != NULL) {
@@ -162,7 +162,7 @@ void host_append_wait(struct host_append *append, const struct disk_op *op)
     if (append->in_flight == NULL || ring_wait(append) != op) host_lanes_wait(append->lanes, op);
 }
 
-void host_append_turned(struct host_append *append)
+void host_append_after_turn(struct host_append *append)
 {
     if (append->in_flight == NULL || append->ended_ns != 0) return;
     if (!host_ring_is_complete(append->ring)) return;
@@ -176,7 +176,7 @@ void host_append_turned(struct host_append *append)
 void host_append_stop(struct host_append *append)
 {
     if (append->ring == NULL) return;
-    append->is_ring_spent = true;
+    append->is_ring_disabled = true;
     if (append->in_flight != NULL) (void)ring_wait(append);
     uv_close((uv_handle_t *)&append->poll, NULL);
 }

@@ -35,7 +35,7 @@ struct host_append {
     uint64_t zeros_end;   /* end of the zeros in the last group's file */
 
     struct io_uring *ring; /* NULL: no io_uring */
-    bool is_ring_spent;    /* the ring rejected a write and is no longer used */
+    bool is_ring_disabled; /* the ring rejected a write and is no longer used */
     uv_poll_t poll;
     struct disk_op *in_flight; /* operation in the ring; NULL: none */
     uint64_t started_ns;
@@ -45,7 +45,7 @@ struct host_append {
 };
 
 /* True if prewriting helps on the file system of @folder. It does not help where every write goes to new blocks. */
-bool host_append_pays(int folder);
+bool host_append_should_prewrite(int folder);
 /* Keeps @lanes, which must be running, and @files. Takes @ring, which may be NULL. Call before the watchdog of
  * @lanes starts. */
 void host_append_start(struct host_append *append, struct host_lanes *lanes,
@@ -55,7 +55,7 @@ void host_append_submit(struct host_append *append, struct disk_op *op);
 void host_append_wait(struct host_append *append, const struct disk_op *op);
 /* Call after each event loop iteration. The ring reports no completion time, and a long iteration must not count as
  * a slow disk. */
-void host_append_turned(struct host_append *append);
+void host_append_after_turn(struct host_append *append);
 /* Returns the zeros that op->zeros requests. */
 struct slice host_append_zero(const struct disk_op *op);
 /* Completes the write in the ring. Call before the lanes stop; the event loop must then run once more. */

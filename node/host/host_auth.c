@@ -26,7 +26,7 @@ static struct {
 
 /* ---- secrets ---------------------------------------------------------------------------------------------- */
 
-char **host_auth_hide(int argc, char **argv)
+char **host_auth_mask_secrets(int argc, char **argv)
 {
     char **copy = mem_zero(((size_t)argc + 1) * sizeof *copy);
     for (int i = 0; i < argc; i++) copy[i] = mem_copy(argv[i], strlen(argv[i]) + 1);

@@ -9,7 +9,7 @@
 #include "node/core.h"
 
 /* Gives a copy of the command line, and blanks the passwords in the original, which other processes can read. */
-char **host_auth_hide(int argc, char **argv);
+char **host_auth_mask_secrets(int argc, char **argv);
 /* Call before anything is created or opened. Keeps @config. ERR_INVALID: @message explains why the node cannot
  * start. */
 enum err host_auth_check(struct config *config, char *message);

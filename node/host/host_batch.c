@@ -11,7 +11,7 @@
 
 #define FLAGS (MSG_DONTWAIT | MSG_NOSIGNAL)
 
-static void run_one(struct host_transfer *transfer, enum host_batch_way direction)
+static void run_one(struct host_transfer *transfer, enum host_batch_direction direction)
 {
     const ssize_t size = direction == HOST_BATCH_READ
                              ? recv(transfer->handle, transfer->data, transfer->size, FLAGS)
@@ -20,7 +20,7 @@ static void run_one(struct host_transfer *transfer, enum host_batch_way directio
 }
 
 /* Returns how many leading transfers the kernel accepted. The others stay in the ring. */
-static uint32_t submit(const struct host_batch *batch, enum host_batch_way direction)
+static uint32_t submit(const struct host_batch *batch, enum host_batch_direction direction)
 {
     for (uint32_t i = 0; i < batch->count; i++) {
         const struct host_transfer *transfer = &batch->list[i];
@@ -49,7 +49,7 @@ static void reap_completions(struct host_batch *batch, uint32_t count)
     }
 }
 
-void host_batch_run(struct host_batch *batch, enum host_batch_way direction)
+void host_batch_run(struct host_batch *batch, enum host_batch_direction direction)
 {
     uint32_t done = 0;
     if (batch->ring != NULL && batch->count > 1) {
@@ -71,7 +71,7 @@ static bool is_nonblocking(struct host_batch *batch)
     batch->count = 1;
     const bool has_completed = submit(batch, HOST_BATCH_READ) == 1 &&
                                host_ring_is_complete(batch->ring) &&
-                               host_ring_take(batch->ring) == -EAGAIN;
+                               host_ring_reap(batch->ring) == -EAGAIN;
     batch->count = 0;
     (void)close(pair[0]);
     (void)close(pair[1]);

@@ -15,7 +15,7 @@
 
 struct io_uring;
 
-enum host_batch_way { HOST_BATCH_READ, HOST_BATCH_WRITE };
+enum host_batch_direction { HOST_BATCH_READ, HOST_BATCH_WRITE };
 
 struct host_transfer {
     void *owner;
@@ -36,6 +36,6 @@ void host_batch_open(struct host_batch *batch);
 void host_batch_close(struct host_batch *batch);
 /* Sets the result of each transfer. Transfers that the ring does not accept use one system call each. The caller
  * empties the list. */
-void host_batch_run(struct host_batch *batch, enum host_batch_way direction);
+void host_batch_run(struct host_batch *batch, enum host_batch_direction direction);
 
 #endif

@@ -98,8 +98,8 @@ static void describe_expiry(const struct host_certs_side *side, enum host_trust_
 static uint64_t describe_expiries(const struct host_certs_side *side, char *text)
 {
     const uint64_t own_s = side->trust.end_s;
-    const struct host_issuers_ends ends = host_issuers_ends(&side->trust.issuers,
-                                                            (uint64_t)time(NULL));
+    const struct host_issuers_expiries ends = host_issuers_expiries(&side->trust.issuers,
+                                                                    (uint64_t)time(NULL));
     if (ends.needed_s < own_s)
         describe_expiry(side, HOST_TRUST_CA, ends.needed_s, "renew it", text);
     describe_expiry(side, HOST_TRUST_CERT, own_s, "renew it", text);
@@ -152,7 +152,7 @@ static void poll_done(uv_work_t *poll, int status)
         publish_status(certs, i);
     }
     (void)uv_timer_start(&certs->timer, on_timer,
-                         certs->is_reload_requested ? 0 : HOST_CERTS_LOOK_MS, 0);
+                         certs->is_reload_requested ? 0 : HOST_CERTS_POLL_MS, 0);
 }
 
 static void on_timer(uv_timer_t *timer)

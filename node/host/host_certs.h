@@ -1,6 +1,6 @@
 /* host_certs.h - reloads the TLS files when they change, and warns before certificates expire.
  *
- * Each path is polled every HOST_CERTS_LOOK_MS, following symbolic links. Polling works on every file system and
+ * Each path is polled every HOST_CERTS_POLL_MS, following symbolic links. Polling works on every file system and
  * with every way of replacing a file. Files are read only when two polls find them unchanged, because the
  * certificate and the key are not written atomically. Polling and reading run on libuv's thread pool. The files of
  * one side (clients or peers) are adopted together or not at all. */
@@ -12,7 +12,7 @@
 #include "node/core.h"
 #include "node/host/host_trust.h"
 
-#define HOST_CERTS_LOOK_MS 500u
+#define HOST_CERTS_POLL_MS 500u
 #define HOST_CERTS_WARN_DAYS 30u
 
 struct host_certs_side {

@@ -39,7 +39,7 @@ static void on_closed(uv_handle_t *handle)
     host_connection_release(handle->data);
 }
 
-void host_connection_give_up(struct host_connection *connection)
+void host_connection_detach(struct host_connection *connection)
 {
     connection->ref_count++;
     connection->socket.tls = NULL;
@@ -53,7 +53,7 @@ void host_connection_drop(struct host_connection *connection)
     flush_batched(connection);
     connection->is_dropped = true;
     if (connection->linger_ms != 0) net->closing_count--;
-    host_tls_accept_leave(&connection->caller);
+    host_tls_accept_remove(&connection->caller);
     list_remove(&connection->all);
     list_remove(&connection->broken);
     if (net->io_threads != NULL) host_io_threads_drop(net->io_threads, connection);
@@ -74,7 +74,7 @@ static void report_closed(struct host_connection *connection)
     }
 }
 
-void host_connection_lose(struct host_connection *connection)
+void host_connection_abort(struct host_connection *connection)
 {
     report_closed(connection);
     host_connection_drop(connection);
@@ -211,7 +211,7 @@ static void read_at_tls_accept(struct host_connection *connection, struct slice 
         close_gracefully(connection);
 }
 
-void host_connection_expel(struct host_socket *socket, bool is_plain)
+void host_connection_evict(struct host_socket *socket, bool is_plain)
 {
     if (is_plain) {
         admit(connection_of(socket));
@@ -309,7 +309,7 @@ static void on_read(uv_stream_t *socket, ssize_t size, const uv_buf_t *buffer)
         return;
     }
     if (size < 0) {
-        host_connection_lose(connection);
+        host_connection_abort(connection);
         return;
     }
     if (size == 0) return;
@@ -353,7 +353,7 @@ void host_connection_read_batch(struct host_net *net)
         if (connection->session == NULL || read->result == -EAGAIN || read->result == -EINTR)
             continue;
         if (read->result < 0) {
-            host_connection_lose(connection);
+            host_connection_abort(connection);
         } else if (read->result == 0) {
             connection->skips_batch = true; /* libuv does the next read and detects EOF itself */
         } else {
@@ -516,11 +516,11 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
     host_socket_options(&connection->socket, KEEPALIVE_S,
                         face == HOST_FACE_LINK ? HOST_PEER_GIVE_UP_MS : 0);
     list_append(&net->open, &connection->all);
-    host_socket_note_far(&connection->socket);
+    host_socket_save_remote(&connection->socket);
     start_reading(connection);
-    connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
+    connection->caller = (struct host_tls_pending){.socket = &connection->socket, .listener = kind};
     if (tls_accept != NULL) {
-        host_tls_accept_come(tls_accept, &connection->caller);
+        host_tls_accept_add(tls_accept, &connection->caller);
     } else {
         admit(connection);
     }

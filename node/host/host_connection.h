@@ -22,7 +22,7 @@ struct host_connection {
     struct host_net *net;
     enum host_face face;
     /* State in host_tls_accept.h; the core does not know the connection while it waits there. */
-    struct host_caller caller;
+    struct host_tls_pending caller;
     void *session;  /* the core's struct session or struct link; NULL: the core has released it */
     bool is_paused; /* the core accepts no input for now */
     bool is_lingering;    /* this node has sent its FIN */
@@ -50,16 +50,16 @@ void host_connection_accept(struct host_net *net, enum host_face face, enum conf
 void host_connection_read_batch(struct host_net *net);
 void host_connection_write_batch(struct host_net *net);
 /* The expel callback of struct host_tls_accept_setup. */
-void host_connection_expel(struct host_socket *socket, bool is_plain);
+void host_connection_evict(struct host_socket *socket, bool is_plain);
 /* Both functions close the connection at once. The first also notifies the core, unless the core already knows. */
-void host_connection_lose(struct host_connection *connection);
+void host_connection_abort(struct host_connection *connection);
 void host_connection_drop(struct host_connection *connection);
 /* Notifies the core that the connection is gone, and closes it gracefully. */
 void host_connection_fail(struct host_connection *connection);
 
 /* Closes the libuv handle and passes the TLS state to the caller. The caller holds a reference to the connection
  * until host_connection_release(). */
-void host_connection_give_up(struct host_connection *connection);
+void host_connection_detach(struct host_connection *connection);
 void host_connection_release(struct host_connection *connection);
 
 #endif

@@ -212,10 +212,10 @@ static enum err disk_size(void *context, disk_file file, uint64_t *size)
     WATCHED(disk, "a file size query");
     struct stat status;
     enum err err;
-    const int handle = host_files_take(&disk->files, file, false, &err);
+    const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
     if (fstat(handle, &status) != 0) err = err_of_errno(errno);
-    host_files_give(&disk->files, file);
+    host_files_release(&disk->files, file);
     *size = (uint64_t)status.st_size;
     return err;
 }
@@ -225,10 +225,10 @@ static enum err disk_read(void *context, disk_file file, uint64_t offset, void *
     struct host_disk *disk = context;
     WATCHED(disk, "a read");
     enum err err;
-    const int handle = host_files_take(&disk->files, file, false, &err);
+    const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
     err = host_read(handle, offset, data, size);
-    host_files_give(&disk->files, file);
+    host_files_release(&disk->files, file);
     return err;
 }
 
@@ -251,10 +251,10 @@ static enum err disk_read_medium(void *context, disk_file file, uint64_t offset,
     struct host_disk *disk = context;
     WATCHED(disk, "a direct read");
     enum err err;
-    const int handle = host_files_take(&disk->files, file, false, &err);
+    const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
-    err = host_read_medium(handle, offset, data, size);
-    host_files_give(&disk->files, file);
+    err = host_read_direct(handle, offset, data, size);
+    host_files_release(&disk->files, file);
     return err;
 }
 
@@ -271,7 +271,7 @@ static enum err write_file(struct host_disk *disk, struct disk_op *op)
     const uint64_t end = op->offset + op->data.size;
     /* Where no space is reserved, zeros could meet a full disk that the log itself would not. */
     const bool has_zeros = op->unused > 0 && op->zeros > 0 && !atomic_load(&disk->is_sparse_warned);
-    const int handle = host_files_take(&disk->files, op->file, false, &err);
+    const int handle = host_files_acquire(&disk->files, op->file, false, &err);
     if (handle < 0) return err;
     host_files_synced(&disk->files, op->file, false);
     err = write_all(handle, op->offset, op->data);
@@ -284,7 +284,7 @@ static enum err write_file(struct host_disk *disk, struct disk_op *op)
     }
     /* Also after a failure, when the cache may take blocks for written that are not. */
     if (has_zeros) forget_zeros(handle, end, op->zeros);
-    host_files_give(&disk->files, op->file);
+    host_files_release(&disk->files, op->file);
     return err;
 }
 
@@ -332,7 +332,7 @@ static enum err disk_replace(void *context, const char *name, struct slice data)
     enum err err = write_temporary(disk, temporary, 0, data, &opened);
     if (err == OK) {
         (void)close(opened);
-        host_files_unname(&disk->files, name);
+        host_files_before_unlink(&disk->files, name);
         err = result_of(renameat(disk->folder, temporary, disk->folder, name));
         if (err == OK) {
             err = sync_all(folder);
@@ -350,8 +350,8 @@ static enum err disk_rename(void *context, const char *from, const char *to)
     WATCHED(disk, "the renaming of a file");
     check_name(from);
     check_name(to);
-    host_files_unname(&disk->files, from);
-    host_files_unname(&disk->files, to);
+    host_files_before_unlink(&disk->files, from);
+    host_files_before_unlink(&disk->files, to);
     if (renameat(disk->folder, from, disk->folder, to) != 0) return err_of_errno(errno);
     const enum err err = sync_parent(disk, to);
     return err != OK ? err : sync_parent(disk, from);
@@ -362,7 +362,7 @@ static enum err disk_remove(void *context, const char *name)
     struct host_disk *disk = context;
     WATCHED(disk, "the removal of a file");
     check_name(name);
-    host_files_unname(&disk->files, name);
+    host_files_before_unlink(&disk->files, name);
     return result_of(unlinkat(disk->folder, name, 0));
 }
 
@@ -481,10 +481,10 @@ static enum err trim(int handle, uint64_t size)
 static enum err trim_file(struct host_disk *disk, disk_file file, uint64_t size)
 {
     enum err err;
-    const int handle = host_files_take(&disk->files, file, false, &err);
+    const int handle = host_files_acquire(&disk->files, file, false, &err);
     if (handle < 0) return err;
     err = trim(handle, size);
-    host_files_give(&disk->files, file);
+    host_files_release(&disk->files, file);
     return err;
 }
 
@@ -557,7 +557,7 @@ static void disk_submit(void *context, struct disk_op *op)
     struct host_disk *disk = context;
     if (op->lane == DISK_LANE_LOG) {
         host_append_submit(&disk->append, op);
-        if (disk->append.is_ring_spent) disk->disk.io = "thread";
+        if (disk->append.is_ring_disabled) disk->disk.io = "thread";
     } else {
         CHECK(op->unused == 0);
         host_lanes_submit(&disk->lanes, op);
@@ -622,7 +622,7 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
                 .list = disk_list,
                 .space = disk_space,
                 .capacity = disk_capacity,
-                .processors = host_parallel_processors(),
+                .processors = host_parallel_usable_cpus(),
                 .share = host_parallel,
                 .submit = disk_submit,
                 .wait = disk_wait,
@@ -647,7 +647,7 @@ enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, enum config_di
     disk->disk.io = ring != NULL ? "uring" : "thread";
     if (!host_lanes_start(&disk->lanes, loop, &disk->watch, run_in_lane, disk)) return ERR_IO;
     host_append_start(&disk->append, &disk->lanes, &disk->files, ring,
-                      prewrite && host_append_pays(disk->folder));
+                      prewrite && host_append_should_prewrite(disk->folder));
     disk->is_running = true;
     return host_watchdog_start(&disk->watch, disk->path) ? OK : ERR_IO;
 }

@@ -181,7 +181,7 @@ static enum err reopen(struct host_files *files, disk_file file)
     return err;
 }
 
-int host_files_take(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err)
+int host_files_acquire(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err)
 {
     (void)pthread_mutex_lock(&files->mutex);
     file_at(files, file)->users++; /* prevents eviction */
@@ -195,7 +195,7 @@ int host_files_take(struct host_files *files, disk_file file, bool is_nonblockin
     return handle;
 }
 
-void host_files_give(struct host_files *files, disk_file file)
+void host_files_release(struct host_files *files, disk_file file)
 {
     (void)pthread_mutex_lock(&files->mutex);
     struct host_file *one = file_at(files, file);
@@ -218,7 +218,7 @@ void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped)
     (void)pthread_mutex_unlock(&files->mutex);
 }
 
-void host_files_unname(struct host_files *files, const char *name)
+void host_files_before_unlink(struct host_files *files, const char *name)
 {
     (void)pthread_mutex_lock(&files->mutex);
     for (uint32_t i = 0; i < files->count; i++) {

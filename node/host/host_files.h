@@ -51,16 +51,17 @@ int host_files_openat(struct host_files *files, const char *name, int flags);
 enum err host_files_add(struct host_files *files, const char *name, int flags, int handle,
                         disk_file *file);
 void host_files_close(struct host_files *files, disk_file file);
-/* Returns the file's descriptor, valid until host_files_give(). A negative result means that the file could not be
+/* Returns the file's descriptor, valid until host_files_release(). A negative result means that the file could not be
  * reopened, and *@err has the cause. With @is_nonblocking a closed file is not reopened, and the error is ERR_AGAIN. */
-int host_files_take(struct host_files *files, disk_file file, bool is_nonblocking, enum err *err);
-void host_files_give(struct host_files *files, disk_file file);
+int host_files_acquire(struct host_files *files, disk_file file, bool is_nonblocking,
+                       enum err *err);
+void host_files_release(struct host_files *files, disk_file file);
 /* Records that @file was written to, or fully synced. */
 void host_files_synced(struct host_files *files, disk_file file, bool is_synced);
 /* Records whether host_maps.h has mapped @file. A mapped file must not be closed, because its number would be
  * reused. */
 void host_files_mapped(struct host_files *files, disk_file file, bool is_mapped);
 /* Call before @name is unlinked or replaced, so that current users keep access to the old file. */
-void host_files_unname(struct host_files *files, const char *name);
+void host_files_before_unlink(struct host_files *files, const char *name);
 
 #endif

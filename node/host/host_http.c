@@ -23,7 +23,7 @@ static const char careful_headers[] =
 struct http_connection {
     struct host_socket socket; /* first */
     struct host_http *http;
-    struct host_caller caller;
+    struct host_tls_pending caller;
     uint64_t origin; /* host_socket_origin() */
     uint64_t deadline_ms;
     struct list all;
@@ -139,7 +139,7 @@ static void close_now(struct http_connection *connection)
 {
     if (uv_is_closing((const uv_handle_t *)&connection->socket.tcp)) return;
     list_remove(&connection->all);
-    host_tls_accept_leave(&connection->caller);
+    host_tls_accept_remove(&connection->caller);
     connection->http->count--;
     uv_close((uv_handle_t *)&connection->socket.tcp, on_closed);
 }
@@ -246,7 +246,7 @@ static void remember(struct host_http *http, uint64_t origin, uint64_t paid_ms)
         .origin = origin, .paid_ms = paid_ms, .seen_ms = uv_now(http->loop)};
 }
 
-/* As host_access_judge(). */
+/* As host_access_check(). */
 static int authorize(const struct http_connection *connection,
                      const struct host_http_request *request, const char **why)
 {
@@ -254,14 +254,14 @@ static int authorize(const struct http_connection *connection,
     const struct host_tls *tls = connection->socket.tls;
     const char *user = tls != NULL && tls->is_certified ? tls->names : NULL;
     uint64_t *paid_ms = throttle_of(http, connection->origin);
-    const struct host_access_visitor visitor = {
+    const struct host_access_client visitor = {
         .is_loopback = host_socket_is_loopback(&connection->socket),
         .is_tls = tls != NULL,
         .is_certified = tls != NULL && tls->is_certified && !host_tls_is_revoked(tls),
         .is_disabled = user != NULL && login_find_enabled(http->core, user) == NULL,
         .is_throttled = !throttle_allows(*paid_ms, uv_now(http->loop)),
     };
-    const int status = host_access_judge(http->config, request, visitor, why);
+    const int status = host_access_check(http->config, request, visitor, why);
     if (!host_access_is_attempt(http->config, request, visitor)) return status;
     if (status == 401) throttle_charge(paid_ms, uv_now(http->loop));
     if (status == 200) remember(http, connection->origin, *paid_ms);
@@ -417,11 +417,11 @@ static void accept_one(struct host_listener *listener)
         return;
     }
     const enum config_listener kind = listener == &http->listener ? CONFIG_HTTP : CONFIG_TLS_HTTP;
-    host_socket_note_far(&connection->socket);
+    host_socket_save_remote(&connection->socket);
     connection->origin = host_socket_origin(&connection->socket);
-    connection->caller = (struct host_caller){.socket = &connection->socket, .listener = kind};
+    connection->caller = (struct host_tls_pending){.socket = &connection->socket, .listener = kind};
     if (config_takes_tls(http->config, kind))
-        host_tls_accept_come(&http->tls_accept, &connection->caller);
+        host_tls_accept_add(&http->tls_accept, &connection->caller);
     (void)uv_read_start((uv_stream_t *)&connection->socket.tcp, on_alloc, on_read);
     if (http->count > http->count_max) close_now(surplus(connection));
 }
@@ -451,14 +451,15 @@ enum err host_http_listen(struct host_http *http, struct config *config, char *m
                               message);
 }
 
-void host_http_secure(struct host_http *http, const struct host_trust *trust, struct core_tls *told)
+void host_http_secure(struct host_http *http, const struct host_trust *trust,
+                      struct core_tls *stats)
 {
     /* Never demanded: probes of health have no certificate. */
     const bool is_asked = http->config->tls_auth_clients != CONFIG_CERTIFY_NO;
     http->tls_accept.setup = (struct host_tls_accept_setup){
         .config = http->config,
         .trust = trust,
-        .told = told,
+        .stats = stats,
         .certify = is_asked ? CONFIG_CERTIFY_OPTIONAL : CONFIG_CERTIFY_NO,
         .count_max = http->count_max * 3 / 4,
         .expel = on_expelled,

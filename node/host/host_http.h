@@ -69,7 +69,7 @@ void host_http_init(struct host_http *http, uv_loop_t *loop);
 enum err host_http_listen(struct host_http *http, struct config *config, char *message);
 /* Before the first turn, if a listener has TLS. Keeps both. */
 void host_http_secure(struct host_http *http, const struct host_trust *trust,
-                      struct core_tls *told);
+                      struct core_tls *stats);
 void host_http_turn(struct host_http *http); /* after each turn: accepts who waits */
 void host_http_close(struct host_http *http);
 

@@ -12,7 +12,7 @@
 
 #include "storage/base/bytes.h"
 
-#define HOST_IO_QUEUE_SEPARATE_SIZE 64u /* one CPU cache line */
+#define HOST_IO_QUEUE_PADDING_SIZE 64u /* one CPU cache line */
 
 /* Wakes an event loop and does nothing else. uv_async_t is not used, because its receiver spins for as long as the
  * sender is delayed inside the send. */
@@ -31,16 +31,16 @@ struct host_io_message {
 
 struct host_io_queue {
     struct buf written; /* owned by the sender */
-    uint8_t sender_padding[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t sender_padding[HOST_IO_QUEUE_PADDING_SIZE];
     uv_mutex_t mutex;
     struct buf posted; /* guarded by mutex */
     bool is_asleep;    /* guarded by mutex */
     struct host_wakeup *wakeup;
-    uint8_t receiver_padding[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t receiver_padding[HOST_IO_QUEUE_PADDING_SIZE];
     struct buf taken;     /* owned by the receiver */
     uint64_t read_offset; /* the receiver's position in taken */
     bool may_be_asleep;   /* the receiver has announced sleep and not withdrawn that */
-    uint8_t tail_padding[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t tail_padding[HOST_IO_QUEUE_PADDING_SIZE];
 };
 
 /* Returns 0 or a libuv error. After an error there is nothing to close. */

@@ -65,7 +65,7 @@ static void on_closed(uv_handle_t *handle)
     struct host_client *client = handle->data;
     host_socket_close(&client->socket);
     buf_close(&client->backlog);
-    send_event(client, HOST_IO_EVENT_GONE, (struct slice){0});
+    send_event(client, HOST_IO_EVENT_CLOSED, (struct slice){0});
 }
 
 static void drop(struct host_client *client)
@@ -104,7 +104,7 @@ static void update_output(struct host_client *client)
     const bool is_flushed = !host_socket_is_writing(socket);
     if (is_flushed) client->written_size = client->accepted_size;
     const uint64_t unreported = client->written_size - client->reported_size;
-    if (unreported >= (client->is_finishing ? 1 : HOST_IO_THREAD_TELL_SIZE)) {
+    if (unreported >= (client->is_finishing ? 1 : HOST_IO_THREAD_REPORT_SIZE)) {
         send_event(client, HOST_IO_EVENT_WRITTEN, (struct slice){0});
     }
     if (!is_flushed || !client->is_finishing) return;
@@ -154,7 +154,7 @@ static void on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t *buffer)
 {
     struct host_client *client = handle->data;
     (void)suggested;
-    host_io_queue_wake(&client->thread->orders);
+    host_io_queue_wake(&client->thread->requests);
     *buffer = uv_buf_init((char *)client->thread->read_buffer, read_size_of(client));
 }
 
@@ -251,7 +251,7 @@ static void stop_loop(struct host_io_thread *thread)
     uv_close((uv_handle_t *)&thread->idle, NULL);
 }
 
-/* Messages that crossed HOST_IO_EVENT_GONE find the client closed. */
+/* Messages that crossed HOST_IO_EVENT_CLOSED find the client closed. */
 static void handle_client_request(struct host_client *client, const struct host_io_message *request)
 {
     if (is_closed(client)) return;
@@ -275,12 +275,12 @@ static void on_check(uv_check_t *check)
 {
     struct host_io_thread *thread = check->data;
     post(thread); /* do not delay the input until the writes are done */
-    host_io_queue_take(&thread->orders);
-    for (struct host_io_message request; host_io_queue_read(&thread->orders, &request);) {
+    host_io_queue_take(&thread->requests);
+    for (struct host_io_message request; host_io_queue_read(&thread->requests, &request);) {
         switch (request.kind) {
         case HOST_IO_REQUEST_ADOPT: adopt(request.about); break;
         case HOST_IO_REQUEST_FORGET: free_client(request.about); break;
-        case HOST_IO_REQUEST_TAKEN: handle_ack(thread, request.number); break;
+        case HOST_IO_REQUEST_ACK: handle_ack(thread, request.number); break;
         case HOST_IO_REQUEST_END: stop_loop(thread); break;
         default: handle_client_request(request.about, &request);
         }
@@ -299,8 +299,8 @@ static void on_prepare(uv_prepare_t *prepare)
 {
     struct host_io_thread *thread = prepare->data;
     post(thread);
-    (void)(host_io_queue_sleep(&thread->orders) ? uv_idle_stop(&thread->idle)
-                                                : uv_idle_start(&thread->idle, on_idle));
+    (void)(host_io_queue_sleep(&thread->requests) ? uv_idle_stop(&thread->idle)
+                                                  : uv_idle_start(&thread->idle, on_idle));
 }
 
 static void work(void *argument)
@@ -317,7 +317,7 @@ static void release(struct host_io_thread *thread)
     (void)uv_run(&thread->loop, UV_RUN_DEFAULT);
     LIST_EACH(struct host_client, client, &thread->clients, all) free_client(client);
     CHECK(uv_loop_close(&thread->loop) == 0);
-    host_io_queue_close(&thread->orders);
+    host_io_queue_close(&thread->requests);
     host_io_queue_close(&thread->event);
     mem_free(thread->read_buffer);
     resp_parser_close(&thread->parser);
@@ -341,7 +341,7 @@ int host_io_thread_start(struct host_io_thread *thread, struct host_wakeup *wake
     thread->prepare.data = thread->check.data = thread;
     CHECK(uv_prepare_start(&thread->prepare, on_prepare) == 0);
     CHECK(uv_check_start(&thread->check, on_check) == 0);
-    host_io_queue_init(&thread->orders, &thread->wakeup);
+    host_io_queue_init(&thread->requests, &thread->wakeup);
     host_io_queue_init(&thread->event, wakeup);
     list_init(&thread->clients);
     list_init(&thread->stalled);
@@ -360,7 +360,7 @@ struct host_client *host_io_thread_adopt(struct host_io_thread *thread, void *ow
     struct host_client *client = mem_alloc(sizeof *client);
     *client = (struct host_client){
         .thread = thread, .owner = owner, .file = file, .tls = tls, .is_paused = is_paused};
-    host_io_queue_write(&thread->orders,
+    host_io_queue_write(&thread->requests,
                         (struct host_io_message){.kind = HOST_IO_REQUEST_ADOPT, .about = client});
     return client;
 }
@@ -368,8 +368,8 @@ struct host_client *host_io_thread_adopt(struct host_io_thread *thread, void *ow
 /* The wakeup is closed here, not by the thread, which may process the last message before the wakeup is signalled. */
 void host_io_thread_stop(struct host_io_thread *thread)
 {
-    host_io_queue_write(&thread->orders, (struct host_io_message){.kind = HOST_IO_REQUEST_END});
-    (void)host_io_queue_post(&thread->orders);
+    host_io_queue_write(&thread->requests, (struct host_io_message){.kind = HOST_IO_REQUEST_END});
+    (void)host_io_queue_post(&thread->requests);
     CHECK(uv_thread_join(&thread->thread) == 0);
     release(thread);
 }

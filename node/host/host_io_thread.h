@@ -8,7 +8,7 @@
  * flight still gets one small read, so that every client makes progress.
  *
  * Output backpressure. The thread accepts all output and reports how much of it the kernel has taken: with each
- * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_TELL_SIZE bytes are unreported.
+ * HOST_IO_EVENT_BYTES, and whenever HOST_IO_THREAD_REPORT_SIZE bytes are unreported.
  * The main thread limits the rest. */
 #ifndef KV_HOST_HOST_IO_THREAD_H
 #define KV_HOST_HOST_IO_THREAD_H
@@ -19,7 +19,7 @@
 #include "storage/base/list.h"
 
 #define HOST_IO_THREAD_AHEAD_SIZE (128u * KIB)
-#define HOST_IO_THREAD_TELL_SIZE (32u * KIB)
+#define HOST_IO_THREAD_REPORT_SIZE (32u * KIB)
 /* File descriptors per thread: its wakeup, and libuv's epoll, eventfd, signal pipe and (since 1.45) io_uring. */
 #define HOST_IO_THREAD_FILES 6u
 
@@ -32,8 +32,8 @@ enum host_io_request {
     /* Send the remaining output and a FIN, then discard input until the client closes. */
     HOST_IO_REQUEST_FINISH,
     HOST_IO_REQUEST_DROP,   /* close at once */
-    HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_GONE; the last message about the client */
-    HOST_IO_REQUEST_TAKEN,  /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
+    HOST_IO_REQUEST_FORGET, /* reply to HOST_IO_EVENT_CLOSED; the last message about the client */
+    HOST_IO_REQUEST_ACK,    /* number: total bytes of HOST_IO_EVENT_BYTES processed so far */
     HOST_IO_REQUEST_END,
 };
 
@@ -44,15 +44,15 @@ enum host_io_event {
     HOST_IO_EVENT_WRITTEN,
     HOST_IO_EVENT_EOF,    /* the client has finished sending */
     HOST_IO_EVENT_FAILED, /* the client's TLS has failed */
-    HOST_IO_EVENT_GONE,   /* the socket is closed; the last message about the client */
-    HOST_IO_EVENT_WAITS,  /* a client is not read until HOST_IO_REQUEST_TAKEN arrives */
+    HOST_IO_EVENT_CLOSED, /* the socket is closed; the last message about the client */
+    HOST_IO_EVENT_WAITS,  /* a client is not read until HOST_IO_REQUEST_ACK arrives */
 };
 
 struct host_client;
 
 struct host_io_thread {
-    struct host_io_queue orders; /* messages to the I/O thread */
-    struct host_io_queue event;  /* messages from the I/O thread */
+    struct host_io_queue requests; /* messages to the I/O thread */
+    struct host_io_queue event;    /* messages from the I/O thread */
     uv_thread_t thread;
     /* The remaining fields belong to the I/O thread. */
     uv_loop_t loop;
@@ -61,7 +61,7 @@ struct host_io_thread {
     uv_check_t check;
     uv_idle_t idle; /* active while messages are pending */
     struct list clients;
-    struct list stalled; /* clients that wait for HOST_IO_REQUEST_TAKEN */
+    struct list stalled; /* clients that wait for HOST_IO_REQUEST_ACK */
     uint8_t *read_buffer;
     struct resp_parser parser;
     struct buf preparse;

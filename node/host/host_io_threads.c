@@ -13,14 +13,14 @@
 #define LOAN_SHARE 16u
 #define OWN_SIZE HOST_COPY_CLIENT_SIZE
 /* Tail of the offered output that is never accepted on loan. */
-#define TAIL_SIZE (OWN_SIZE - HOST_IO_THREAD_TELL_SIZE)
+#define TAIL_SIZE (OWN_SIZE - HOST_IO_THREAD_REPORT_SIZE)
 
-STATIC_CHECK(HOST_IO_THREAD_TELL_SIZE < OWN_SIZE, "a blocked client always gets a write report");
+STATIC_CHECK(HOST_IO_THREAD_REPORT_SIZE < OWN_SIZE, "a blocked client always gets a write report");
 
 static void send_request(const struct host_remote *remote, struct host_io_message message)
 {
     message.about = remote->client;
-    host_io_queue_write(&remote->handle->thread.orders, message);
+    host_io_queue_write(&remote->handle->thread.requests, message);
 }
 
 /* ---- callbacks for the core ----------------------------------------------------------------------------- */
@@ -101,7 +101,7 @@ static void assign_client(struct host_io_threads *io_threads, struct host_connec
     remote->is_tls = tls != NULL;
     remote->chain = host_tls_chain(tls);
     list_append(&io_threads->assigned, &remote->all);
-    host_connection_give_up(connection);
+    host_connection_detach(connection);
     remote->client = host_io_thread_adopt(&remote->handle->thread, connection, remote->file, tls,
                                           connection->is_paused);
 }
@@ -153,8 +153,8 @@ static void handle_event(struct host_io_threads *io_threads, const struct host_i
     struct core *core = io_threads->net->core;
     struct host_connection *connection = message->about;
     struct host_remote *remote = &connection->remote;
-    if (message->kind == HOST_IO_EVENT_GONE) {
-        host_connection_lose(connection);
+    if (message->kind == HOST_IO_EVENT_CLOSED) {
+        host_connection_abort(connection);
         send_request(remote, (struct host_io_message){.kind = HOST_IO_REQUEST_FORGET});
         release_client(io_threads, connection);
         return;
@@ -196,10 +196,10 @@ void host_io_threads_take(struct host_io_threads *io_threads)
  * wakes only a thread that waits for it. */
 static void post(struct host_io_handle *handle)
 {
-    struct host_io_queue *requests = &handle->thread.orders;
+    struct host_io_queue *requests = &handle->thread.requests;
     if (requests->written.size == 0 && !handle->is_waiting) return;
     if (handle->acked_size != handle->taken_size) {
-        host_io_queue_write(requests, (struct host_io_message){.kind = HOST_IO_REQUEST_TAKEN,
+        host_io_queue_write(requests, (struct host_io_message){.kind = HOST_IO_REQUEST_ACK,
                                                                .number = handle->taken_size});
     }
     handle->acked_size = handle->taken_size;
@@ -271,7 +271,7 @@ void host_io_threads_start(struct host_io_threads *io_threads, struct host_net *
     list_init(&io_threads->pending);
     list_init(&io_threads->assigned);
     if (threads == 0) {
-        threads = host_io_threads_auto(host_parallel_processors());
+        threads = host_io_threads_auto(host_parallel_usable_cpus());
         threads = (uint32_t)min_u64(threads, count_max + 1);
         io_threads->keep_count = HOST_IO_THREADS_KEPT_MAX;
     }

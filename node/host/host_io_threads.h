@@ -29,11 +29,11 @@ struct host_connection;
 /* An I/O thread and the main thread's accounting for it. */
 struct host_io_handle {
     struct host_io_thread thread;
-    uint8_t padding[HOST_IO_QUEUE_SEPARATE_SIZE];
+    uint8_t padding[HOST_IO_QUEUE_PADDING_SIZE];
     uint32_t client_count;
     uint64_t taken_size; /* input from the thread that has been processed */
     uint64_t acked_size; /* taken_size as last reported to the thread */
-    bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_TAKEN */
+    bool is_waiting;     /* the thread waits for HOST_IO_REQUEST_ACK */
 };
 
 /* Per-connection state for I/O threads. */

@@ -164,9 +164,10 @@ void host_issuers_note_use(const struct host_issuers *issuers, STACK_OF(X509) * 
     }
 }
 
-struct host_issuers_ends host_issuers_ends(const struct host_issuers *issuers, uint64_t now_s)
+struct host_issuers_expiries host_issuers_expiries(const struct host_issuers *issuers,
+                                                   uint64_t now_s)
 {
-    struct host_issuers_ends ends = {.needed_s = UINT64_MAX, .other_s = UINT64_MAX};
+    struct host_issuers_expiries ends = {.needed_s = UINT64_MAX, .other_s = UINT64_MAX};
     for (uint32_t i = 0; i < issuers->count; i++) {
         const struct host_issuer *issuer = &issuers->list[i];
         if (!issuer->is_trusted || issuer->is_revoked || issuer->is_renewed) continue;

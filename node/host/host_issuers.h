@@ -45,10 +45,11 @@ bool host_issuers_revoke(const struct host_issuers *issuers, X509 *anchor);
 void host_issuers_note_use(const struct host_issuers *issuers, STACK_OF(X509) * chain);
 
 /* A field is UINT64_MAX if there is no such expiry. */
-struct host_issuers_ends {
+struct host_issuers_expiries {
     uint64_t needed_s; /* first expiry that matters; may be in the past */
     uint64_t other_s;  /* next expiry of a CA that is not known to be in use */
 };
-struct host_issuers_ends host_issuers_ends(const struct host_issuers *issuers, uint64_t now_s);
+struct host_issuers_expiries host_issuers_expiries(const struct host_issuers *issuers,
+                                                   uint64_t now_s);
 
 #endif

@@ -101,7 +101,7 @@ static enum err join(struct disk *disk, const struct config *config, uint64_t ra
     if (err == OK &&
         (config->join_password[0] != 0 || config->tls_auth_clients == CONFIG_CERTIFY_YES))
         err = users_save(disk, USERS_ANY_VERSION, &(struct users_table){0});
-    if (err == OK) err = admission_take(disk, config->name, directory_id, buf_slice(&admission));
+    if (err == OK) err = admission_apply(disk, config->name, directory_id, buf_slice(&admission));
     buf_close(&admission);
     if (err == OK) {
         host_log_printf(1, "joined", "%s was admitted to the cluster", config->name);

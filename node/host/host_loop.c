@@ -264,7 +264,7 @@ static void turn(struct host *host)
     const uint64_t due_ms = host->due_ms;
     host_poll_woken(&host->poll);
     turn_once(host);
-    host_append_turned(&host->disk.append);
+    host_append_after_turn(&host->disk.append);
     measure(host, due_ms);
 }
 

@@ -73,7 +73,7 @@ static void *thread_main(void *argument)
             (void)pthread_mutex_lock(&maps->mutex);
         } else if (maps->request_count > 0) {
             const struct host_maps_range request = maps->requests[maps->request_first];
-            maps->request_first = (maps->request_first + 1) % HOST_MAPS_WISHES_MAX;
+            maps->request_first = (maps->request_first + 1) % HOST_MAPS_QUEUE_MAX;
             maps->request_count--;
             (void)pthread_mutex_unlock(&maps->mutex);
             /* The range may have been unmapped meanwhile. This advice is harmless for any memory. */
@@ -154,13 +154,13 @@ static bool copy(void *to, const uint8_t *from, uint64_t size)
 static void enter_fallback(struct host_maps *maps)
 {
     const uint64_t now_ms = uv_now(maps->loop);
-    if (now_ms >= maps->wary_until_ms + FALLBACK_REPEAT_FACTOR * maps->wary_ms) {
-        maps->wary_ms = HOST_MAPS_WARY_MS_MIN;
-    } else if (now_ms >= maps->wary_until_ms) {
-        maps->wary_ms = 2 * maps->wary_ms < HOST_MAPS_WARY_MS ? 2 * maps->wary_ms
-                                                              : HOST_MAPS_WARY_MS;
+    if (now_ms >= maps->fallback_until_ms + FALLBACK_REPEAT_FACTOR * maps->fallback_ms) {
+        maps->fallback_ms = HOST_MAPS_FALLBACK_MS_MIN;
+    } else if (now_ms >= maps->fallback_until_ms) {
+        maps->fallback_ms = 2 * maps->fallback_ms < HOST_MAPS_FALLBACK_MS ? 2 * maps->fallback_ms
+                                                                          : HOST_MAPS_FALLBACK_MS;
     }
-    maps->wary_until_ms = now_ms + maps->wary_ms;
+    maps->fallback_until_ms = now_ms + maps->fallback_ms;
 }
 
 static uint64_t major_faults(void)
@@ -204,7 +204,7 @@ static bool start(struct host_maps *maps)
         return false;
     }
     maps->has_thread = true;
-    maps->requests = mem_alloc(HOST_MAPS_WISHES_MAX * sizeof *maps->requests);
+    maps->requests = mem_alloc(HOST_MAPS_QUEUE_MAX * sizeof *maps->requests);
     maps->faults = major_faults();
     maps->copies_left = HOST_MAPS_COPIES_UNCHECKED;
     return true;
@@ -260,10 +260,10 @@ static __attribute__((noinline)) struct host_map *map_first(struct host_maps *ma
     }
     struct host_map *map = &maps->list[file];
     if (uv_now(maps->loop) < map->retry_ms) return NULL;
-    const int handle = host_files_take(maps->files, file, true, &err);
+    const int handle = host_files_acquire(maps->files, file, true, &err);
     if (handle < 0) return NULL;
     remap(maps, map, handle);
-    host_files_give(maps->files, file);
+    host_files_release(maps->files, file);
     if (map->size > 0) host_files_mapped(maps->files, file, true);
     map->retry_ms = uv_now(maps->loop) + RETRY_MS;
     return end <= map->size ? map : NULL;
@@ -297,7 +297,8 @@ static void query_residency(const struct host_maps *maps, const struct host_map 
     const uint64_t span_size = (uint64_t)SPAN_PAGES << maps->page_shift;
     const uint64_t left = map->size - index * span_size;
     const uint64_t now_ms = uv_now(maps->loop);
-    if (now_ms >= span->until_ms) *span = (struct span){.until_ms = now_ms + HOST_MAPS_BELIEF_MS};
+    if (now_ms >= span->until_ms)
+        *span = (struct span){.until_ms = now_ms + HOST_MAPS_RESIDENCY_MS};
     span->cached = 0;
     if (mincore(map->bytes + index * span_size, (size_t)(left < span_size ? left : span_size),
                 pages) != 0) {
@@ -322,9 +323,8 @@ static void request_pages(struct host_maps *maps, struct host_map *map, uint64_t
     const struct host_maps_range range = {.bytes = map->bytes + (first << maps->page_shift),
                                           .size = (map->readahead_end - first) << maps->page_shift};
     (void)pthread_mutex_lock(&maps->mutex);
-    if (maps->request_count < HOST_MAPS_WISHES_MAX)
-        maps->requests[(maps->request_first + maps->request_count++) % HOST_MAPS_WISHES_MAX] =
-            range;
+    if (maps->request_count < HOST_MAPS_QUEUE_MAX)
+        maps->requests[(maps->request_first + maps->request_count++) % HOST_MAPS_QUEUE_MAX] = range;
     (void)pthread_mutex_unlock(&maps->mutex);
     (void)pthread_cond_signal(&maps->work);
 }
@@ -384,11 +384,11 @@ static __attribute__((noinline)) enum err read_by_syscall(struct host_maps *maps
                                                           struct iovec into)
 {
     enum err err;
-    const int handle = host_files_take(maps->files, file, true, &err);
+    const int handle = host_files_acquire(maps->files, file, true, &err);
     if (handle < 0) return err;
     const ssize_t got = preadv2(handle, &into, 1, (off_t)offset, RWF_NOWAIT);
     const int code = got < 0 ? errno : EAGAIN;
-    host_files_give(maps->files, file);
+    host_files_release(maps->files, file);
     if (got >= 0 && (size_t)got == into.iov_len) return OK;
     if (map != NULL && code == EAGAIN) invalidate_residency(maps, map, offset, into.iov_len);
     /* Not fully cached, end of file, or a file system without RWF_NOWAIT: the read lane handles it. */
@@ -423,7 +423,7 @@ enum err host_maps_read(struct host_maps *maps, disk_file file, uint64_t offset,
     if (map == NULL) return read_by_syscall(maps, NULL, file, offset, into);
     const uint64_t now_ms = uv_now(maps->loop);
     if (!is_cached(maps, map, offset, size, now_ms, false)) return ERR_AGAIN;
-    if (now_ms < maps->wary_until_ms || size > HOST_MAPS_COPY_MAX) {
+    if (now_ms < maps->fallback_until_ms || size > HOST_MAPS_COPY_MAX) {
         return read_by_syscall(maps, map, file, offset, into);
     }
     if (!copy(data, map->bytes + offset, size)) {

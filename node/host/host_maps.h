@@ -23,15 +23,15 @@
 
 #include "node/host/host_files.h"
 
-#define HOST_MAPS_BELIEF_MS 4000u
-#define HOST_MAPS_WARY_MS_MIN 50u
-#define HOST_MAPS_WARY_MS 10000u /* longest fallback period */
+#define HOST_MAPS_RESIDENCY_MS 4000u
+#define HOST_MAPS_FALLBACK_MS_MIN 50u
+#define HOST_MAPS_FALLBACK_MS 10000u /* longest fallback period */
 /* For larger reads, a system call costs less than the page faults. */
 #define HOST_MAPS_COPY_MAX (20u * 1024u)
 #define HOST_MAPS_COPIES_UNCHECKED 64u /* copies between two checks for major page faults */
 #define HOST_MAPS_COUNT_MAX 16384u     /* a quarter of the default vm.max_map_count */
 #define HOST_MAPS_HINTS_MAX 32u        /* prefetch hints collected until the next read */
-#define HOST_MAPS_WISHES_MAX 4096u     /* requests queued for the helper thread; more are dropped */
+#define HOST_MAPS_QUEUE_MAX 4096u      /* requests queued for the helper thread; more are dropped */
 
 struct host_map;
 struct host_maps_range;
@@ -54,8 +54,8 @@ struct host_maps {
     uint32_t copies_left;    /* copies until the next page fault check */
     uint64_t fault_check_ms; /* deadline of the next page fault check */
     uint64_t faults;         /* the owner's major page faults at the last check */
-    uint64_t wary_until_ms;
-    uint64_t wary_ms;                                  /* length of the last fallback period */
+    uint64_t fallback_until_ms;
+    uint64_t fallback_ms;                              /* length of the last fallback period */
     struct host_maps_hint hinted[HOST_MAPS_HINTS_MAX]; /* pending prefetch hints */
     uint32_t hinted_count;
 

@@ -65,7 +65,7 @@ static void give_way(struct host_listener *listener)
     for (struct list *at = net->open.prev; at != &net->open; at = at->prev) {
         struct host_connection *connection = LIST_ITEM(at, struct host_connection, all);
         if (connection->face == HOST_FACE_LINK) continue;
-        host_connection_lose(connection);
+        host_connection_abort(connection);
         return;
     }
 }
@@ -175,11 +175,11 @@ void host_net_start(struct host_net *net, struct core *core, const struct host_c
         net->tls_accepts[i].setup = (struct host_tls_accept_setup){
             .config = net->config,
             .trust = &certs->sides[i].trust,
-            .told = core_tls_of(core),
+            .stats = core_tls_of(core),
             .certify = is_peer ? CONFIG_CERTIFY_YES : net->config->tls_auth_clients,
             .count_max = count_max < closing_max ? count_max : closing_max,
-            .is_patient = !is_peer,
-            .expel = host_connection_expel,
+            .defers_accept = !is_peer,
+            .expel = host_connection_evict,
         };
     }
 }
@@ -228,7 +228,7 @@ bool host_net_turn(struct host_net *net)
         struct host_connection *connection = LIST_ITEM(net->broken.next, struct host_connection,
                                                        broken);
         list_remove(&connection->broken);
-        host_connection_lose(connection);
+        host_connection_abort(connection);
         reported = true;
     }
     turn_listeners(net);

@@ -29,7 +29,7 @@ uint32_t host_parallel_cpu_count(void)
     return online > 0 ? (uint32_t)online : 1;
 }
 
-uint32_t host_parallel_processors(void)
+uint32_t host_parallel_usable_cpus(void)
 {
     const uint32_t count = host_parallel_cpu_count();
     const uint32_t quota = host_process_quota("");

@@ -11,7 +11,7 @@
 /* CPUs in the affinity mask of the calling thread; at least 1. */
 uint32_t host_parallel_cpu_count(void);
 /* CPUs that this process can keep busy: that count, capped by the CPU quota of its cgroup. */
-uint32_t host_parallel_processors(void);
+uint32_t host_parallel_usable_cpus(void);
 /* See disk.h. @context is unused. At most HOST_PARALLEL_MAX parts run at a time. */
 void host_parallel(void *context, void (*work)(void *part), void *const *parts, uint32_t count);
 

@@ -9,7 +9,7 @@
 
 /* ---- policy --------------------------------------------------------------------------------------------- */
 
-bool host_poll_pays(const struct host_poll_rule *rule, uint64_t now_ns)
+bool host_poll_is_worthwhile(const struct host_poll_rule *rule, uint64_t now_ns)
 {
     return now_ns >= rule->pause_end_ns &&
            (uint32_t)__builtin_popcount(rule->shorts) >= HOST_POLL_SHORT_MIN;
@@ -20,13 +20,14 @@ void host_poll_waited(struct host_poll_rule *rule, uint64_t ns)
     rule->shorts = (rule->shorts << 1 | (ns <= rule->window_ns)) & ((1u << HOST_POLL_WAITS) - 1);
 }
 
-void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns)
+void host_poll_preempted(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns)
 {
-    const bool is_repeat = now_ns < rule->pause_end_ns + HOST_POLL_AGAIN_MS * MS_NS;
+    const bool is_repeat = now_ns < rule->pause_end_ns + HOST_POLL_REPEAT_MS * MS_NS;
     rule->pause_ms = is_repeat ? 2 * rule->pause_ms : 0;
     if (rule->pause_ms < HOST_POLL_PAUSE_MS_MIN) rule->pause_ms = HOST_POLL_PAUSE_MS_MIN;
-    const uint64_t share_ms = taken_ns >= HOST_POLL_SLICE_NS ? taken_ns * HOST_POLL_TIMES / MS_NS
-                                                             : 0;
+    const uint64_t share_ms = taken_ns >= HOST_POLL_SLICE_NS
+                                  ? taken_ns * HOST_POLL_PAUSE_FACTOR / MS_NS
+                                  : 0;
     if (rule->pause_ms < share_ms) rule->pause_ms = share_ms;
     if (rule->pause_ms > HOST_POLL_PAUSE_MS_MAX) rule->pause_ms = HOST_POLL_PAUSE_MS_MAX;
     rule->pause_end_ns = now_ns + rule->pause_ms * MS_NS;
@@ -46,7 +47,7 @@ void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
     poll->begun_ns = 0;
     if (poll->rule.window_ns == 0 || uv_backend_timeout(loop) == 0) return;
     uint64_t now_ns = poll->begun_ns = uv_hrtime();
-    if (!host_poll_pays(&poll->rule, now_ns) || has_event(loop)) return;
+    if (!host_poll_is_worthwhile(&poll->rule, now_ns) || has_event(loop)) return;
     const uint64_t busy_before_ns = host_process_busy_ns();
     bool is_done = false;
     do {
@@ -54,8 +55,9 @@ void host_poll_wait(struct host_poll *poll, uv_loop_t *loop)
         (void)sched_yield();
         now_ns = uv_hrtime();
         const uint64_t took_ns = now_ns - before_ns;
-        if (took_ns >= HOST_POLL_TAKEN_NS) host_poll_taken(&poll->rule, now_ns, took_ns);
-        is_done = took_ns >= HOST_POLL_TAKEN_NS || now_ns - poll->begun_ns >= poll->rule.window_ns;
+        if (took_ns >= HOST_POLL_PREEMPTED_NS) host_poll_preempted(&poll->rule, now_ns, took_ns);
+        is_done = took_ns >= HOST_POLL_PREEMPTED_NS ||
+                  now_ns - poll->begun_ns >= poll->rule.window_ns;
     } while (!is_done && !has_event(loop));
     poll->polled_ns += host_process_busy_ns() - busy_before_ns;
     poll->poll_count++;

@@ -16,15 +16,17 @@
 
 #include <uv.h>
 
-#define HOST_POLL_WAITS 16u        /* recent waits that are recorded */
-#define HOST_POLL_SHORT_MIN 12u    /* short waits among them that polling requires */
-#define HOST_POLL_TAKEN_NS 500000u /* a yield this long means that another thread kept the CPU */
+#define HOST_POLL_WAITS 16u     /* recent waits that are recorded */
+#define HOST_POLL_SHORT_MIN 12u /* short waits among them that polling requires */
+#define HOST_POLL_PREEMPTED_NS                                                                     \
+    500000u /* a yield this long means that another thread kept the CPU */
 /* A yield this long means a full time slice, or throttling by a CPU quota. */
 #define HOST_POLL_SLICE_NS 1200000u
-#define HOST_POLL_TIMES 200u /* ratio of the pause to a yield of HOST_POLL_SLICE_NS or more */
+#define HOST_POLL_PAUSE_FACTOR                                                                     \
+    200u /* ratio of the pause to a yield of HOST_POLL_SLICE_NS or more */
 #define HOST_POLL_PAUSE_MS_MIN 4u
 #define HOST_POLL_PAUSE_MS_MAX 2048u
-#define HOST_POLL_AGAIN_MS 20u /* losing the CPU this soon after a pause doubles the next pause */
+#define HOST_POLL_REPEAT_MS 20u /* losing the CPU this soon after a pause doubles the next pause */
 
 /* Decides when to poll. The rule reads no clock. Initialize all fields to zero except the window. */
 struct host_poll_rule {
@@ -34,11 +36,11 @@ struct host_poll_rule {
     uint64_t pause_end_ns;
 };
 
-bool host_poll_pays(const struct host_poll_rule *rule, uint64_t now_ns);
+bool host_poll_is_worthwhile(const struct host_poll_rule *rule, uint64_t now_ns);
 /* Records that a wait ended after @ns, whether the loop polled or slept. */
 void host_poll_waited(struct host_poll_rule *rule, uint64_t ns);
-/* Records a yield that lasted @taken_ns, at least HOST_POLL_TAKEN_NS, and ended at @now_ns. */
-void host_poll_taken(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns);
+/* Records a yield that lasted @taken_ns, at least HOST_POLL_PREEMPTED_NS, and ended at @now_ns. */
+void host_poll_preempted(struct host_poll_rule *rule, uint64_t now_ns, uint64_t taken_ns);
 
 /* Initialize all fields to zero except the rule's window. A zero window disables polling. */
 struct host_poll {

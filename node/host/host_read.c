@@ -60,7 +60,7 @@ static enum err read_pieces(int file, uint64_t offset, uint8_t *to, uint64_t siz
     return OK;
 }
 
-enum err host_read_medium(int handle, uint64_t offset, void *data, uint64_t size)
+enum err host_read_direct(int handle, uint64_t offset, void *data, uint64_t size)
 {
     void *piece = NULL;
     enum err err = ERR_INVALID;

@@ -8,6 +8,6 @@
 
 enum err host_read(int handle, uint64_t offset, void *data, uint64_t size);
 /* Switches the open file to direct I/O for this read. No other thread may use @handle meanwhile. */
-enum err host_read_medium(int handle, uint64_t offset, void *data, uint64_t size);
+enum err host_read_direct(int handle, uint64_t offset, void *data, uint64_t size);
 
 #endif

@@ -22,7 +22,7 @@ static int self_test(struct io_uring *ring)
     const int count = io_uring_submit(ring);
     if (count != 1) return count < 0 ? -count : EAGAIN;
     host_ring_wait(ring);
-    return -host_ring_take(ring);
+    return -host_ring_reap(ring);
 }
 
 /* Returns 0 or an errno. */
@@ -97,7 +97,7 @@ void host_ring_wait(const struct io_uring *ring)
     while (!host_ring_is_complete(ring)) (void)poll(&readable, 1, -1);
 }
 
-int32_t host_ring_take(struct io_uring *ring)
+int32_t host_ring_reap(struct io_uring *ring)
 {
     struct io_uring_cqe *entry = NULL;
     CHECK(io_uring_peek_cqe(ring, &entry) == 0);

@@ -22,13 +22,13 @@ void host_ring_destroy(struct io_uring *ring);
 int host_ring_handle(const struct io_uring *ring);
 
 /* Starts to write and sync @data, like pwritev2() with RWF_DSYNC. Keeps @data, which must be below 2 GiB, until
- * host_ring_take(). False: the write did not start, and this function must not be called again for this ring. */
+ * host_ring_reap(). False: the write did not start, and this function must not be called again for this ring. */
 bool host_ring_write(struct io_uring *ring, int handle, uint64_t offset, struct slice data);
 /* True if the result is available. Thread-safe. */
 bool host_ring_is_complete(const struct io_uring *ring);
 /* Blocks until the result is available. */
 void host_ring_wait(const struct io_uring *ring);
 /* Returns the available result: bytes written, or a negative errno. */
-int32_t host_ring_take(struct io_uring *ring);
+int32_t host_ring_reap(struct io_uring *ring);
 
 #endif

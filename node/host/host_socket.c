@@ -210,7 +210,7 @@ void host_socket_finish(struct host_socket *socket)
 
 /* ---- remote address ------------------------------------------------------------------------------------- */
 
-void host_socket_note_far(struct host_socket *socket)
+void host_socket_save_remote(struct host_socket *socket)
 {
     int size = (int)sizeof socket->remote;
     if (uv_tcp_getpeername(&socket->tcp, &socket->remote.any, &size) == 0) return;

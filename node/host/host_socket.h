@@ -68,7 +68,7 @@ void host_socket_cork(const struct host_socket *socket);
 void host_socket_finish(struct host_socket *socket);
 
 /* Saves the remote address. Call on accept: the kernel forgets the address once the other side disconnects. */
-void host_socket_note_far(struct host_socket *socket);
+void host_socket_save_remote(struct host_socket *socket);
 /* The remote side: its "address:port" in HOST_SOCKET_NAME_SIZE bytes, and a hash of its address or IPv6 network. */
 void host_socket_name(const struct host_socket *socket, char *text);
 uint64_t host_socket_origin(const struct host_socket *socket);

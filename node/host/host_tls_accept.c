@@ -8,7 +8,7 @@
 #define LOG_PERIOD_MS 60000u
 #define LOG_LINES_MAX 20u /* lines per LOG_PERIOD_MS; further lines are logged at level debug */
 
-static void reject(struct host_caller *caller, const char *why)
+static void reject(struct host_tls_pending *caller, const char *why)
 {
     struct host_tls_accept *tls_accept = caller->tls_accept;
     const uint64_t now = uv_now(tls_accept->timer.loop);
@@ -18,23 +18,23 @@ static void reject(struct host_caller *caller, const char *why)
         tls_accept->logged_count = 0;
     }
     tls_accept->logged_count++;
-    tls_accept->setup.told->refused_total++;
+    tls_accept->setup.stats->refused_total++;
     host_socket_name(caller->socket, address);
     host_log_printf(
         tls_accept->logged_count <= LOG_LINES_MAX ? 2 : 0, "connection_refused",
         "%s: connection from %s refused: %s%s", config_listener_name(caller->listener), address,
         why,
         tls_accept->logged_count == LOG_LINES_MAX ? " (no more of these for up to a minute)" : "");
-    host_tls_accept_leave(caller);
+    host_tls_accept_remove(caller);
 }
 
-static void evict(struct host_caller *caller, const char *why)
+static void evict(struct host_tls_pending *caller, const char *why)
 {
     const struct host_tls_accept_setup *setup = &caller->tls_accept->setup;
     const bool is_plain = caller->socket->tls == NULL &&
                           config_takes_plain(setup->config, caller->listener);
     if (!is_plain) reject(caller, why);
-    host_tls_accept_leave(caller);
+    host_tls_accept_remove(caller);
     setup->expel(caller->socket, is_plain);
 }
 
@@ -42,7 +42,7 @@ static void on_tick(uv_timer_t *timer)
 {
     struct host_tls_accept *tls_accept = timer->data;
     if (tls_accept->count == 0) (void)uv_timer_stop(timer);
-    LIST_EACH(struct host_caller, caller, &tls_accept->pending, all) {
+    LIST_EACH(struct host_tls_pending, caller, &tls_accept->pending, all) {
         if (uv_now(timer->loop) - caller->since_ms < HOST_TLS_HANDSHAKE_MS) break;
         evict(caller, "no TLS handshake within 5 s");
     }
@@ -50,8 +50,9 @@ static void on_tick(uv_timer_t *timer)
 
 static void evict_one(struct host_tls_accept *tls_accept)
 {
-    struct host_caller *chosen = LIST_ITEM(tls_accept->pending.next, struct host_caller, all);
-    LIST_EACH(struct host_caller, caller, &tls_accept->pending, all) {
+    struct host_tls_pending *chosen = LIST_ITEM(tls_accept->pending.next, struct host_tls_pending,
+                                                all);
+    LIST_EACH(struct host_tls_pending, caller, &tls_accept->pending, all) {
         if (tls_accept->origins[caller->origin] > tls_accept->origins[chosen->origin])
             chosen = caller;
     }
@@ -71,7 +72,7 @@ void host_tls_accept_turn(struct host_tls_accept *tls_accept)
     const uint64_t now = uv_now(tls_accept->timer.loop);
     const bool is_busy = tls_accept->spent_ns >= HOST_TLS_ACCEPT_TURN_NS;
     /* Two listeners may each accept a quarter of the limit in one event loop iteration. */
-    const bool is_overloaded = tls_accept->setup.is_patient &&
+    const bool is_overloaded = tls_accept->setup.defers_accept &&
                                tls_accept->count > tls_accept->setup.count_max / 2;
     if (tls_accept->is_stalled) tls_accept->held_ms += now - tls_accept->turn_ms;
     if (now - tls_accept->period_ms >= HOST_TLS_ACCEPT_PERIOD_MS) {
@@ -94,7 +95,7 @@ void host_tls_accept_listen(const struct host_tls_accept *tls_accept,
     if (listener->budget > room) listener->budget = room;
 }
 
-void host_tls_accept_come(struct host_tls_accept *tls_accept, struct host_caller *caller)
+void host_tls_accept_add(struct host_tls_accept *tls_accept, struct host_tls_pending *caller)
 {
     if (tls_accept->count >= tls_accept->setup.count_max) evict_one(tls_accept);
     if (tls_accept->count++ == 0)
@@ -106,15 +107,15 @@ void host_tls_accept_come(struct host_tls_accept *tls_accept, struct host_caller
     list_append(&tls_accept->pending, &caller->all);
 }
 
-unsigned host_tls_accept_read_size(const struct host_caller *caller)
+unsigned host_tls_accept_read_size(const struct host_tls_pending *caller)
 {
     return caller->tls_accept->spent_ns < HOST_TLS_ACCEPT_TURN_NS ? HOST_TLS_ACCEPT_READ_SIZE : 0;
 }
 
-static enum host_tls_accept_verdict check_plaintext(struct host_caller *caller)
+static enum host_tls_accept_verdict check_plaintext(struct host_tls_pending *caller)
 {
     if (config_takes_plain(caller->tls_accept->setup.config, caller->listener)) {
-        host_tls_accept_leave(caller);
+        host_tls_accept_remove(caller);
         return HOST_TLS_ACCEPT_ENTER;
     }
     reject(caller, caller->listener == CONFIG_PEER
@@ -124,7 +125,8 @@ static enum host_tls_accept_verdict check_plaintext(struct host_caller *caller)
     return HOST_TLS_ACCEPT_PLAIN;
 }
 
-enum host_tls_accept_verdict host_tls_accept_read(struct host_caller *caller, struct slice *bytes)
+enum host_tls_accept_verdict host_tls_accept_read(struct host_tls_pending *caller,
+                                                  struct slice *bytes)
 {
     struct host_tls_accept *tls_accept = caller->tls_accept;
     struct host_socket *socket = caller->socket;
@@ -140,12 +142,12 @@ enum host_tls_accept_verdict host_tls_accept_read(struct host_caller *caller, st
         reject(caller, socket->tls->why);
         return HOST_TLS_ACCEPT_REFUSED;
     }
-    tls_accept->setup.told->handshakes_total++;
-    host_tls_accept_leave(caller);
+    tls_accept->setup.stats->handshakes_total++;
+    host_tls_accept_remove(caller);
     return HOST_TLS_ACCEPT_ENTER;
 }
 
-void host_tls_accept_leave(struct host_caller *caller)
+void host_tls_accept_remove(struct host_tls_pending *caller)
 {
     struct host_tls_accept *tls_accept = caller->tls_accept;
     if (tls_accept == NULL) return;

@@ -34,7 +34,7 @@ enum host_tls_accept_verdict {
 };
 
 /* A pending connection; embedded in its owner's connection struct. */
-struct host_caller {
+struct host_tls_pending {
     struct host_tls_accept *tls_accept; /* NULL: not pending */
     struct host_socket *socket;
     struct list all;
@@ -46,10 +46,10 @@ struct host_caller {
 struct host_tls_accept_setup {
     const struct config *config;
     const struct host_trust *trust;
-    struct core_tls *told;
+    struct core_tls *stats;
     enum config_certify certify;
     uint32_t count_max;
-    bool is_patient;
+    bool defers_accept;
     /* Called when a connection's wait ends. The owner closes it unless @is_plain, which marks a silent connection on
      * a listener that also accepts plaintext. */
     void (*expel)(struct host_socket *socket, bool is_plain);
@@ -84,14 +84,15 @@ void host_tls_accept_listen(const struct host_tls_accept *tls_accept,
                             struct host_listener *listener);
 
 /* Adds @caller, whose socket and listener must be set. May evict another pending connection. */
-void host_tls_accept_come(struct host_tls_accept *tls_accept, struct host_caller *caller);
+void host_tls_accept_add(struct host_tls_accept *tls_accept, struct host_tls_pending *caller);
 /* Returns how many bytes may be read from @caller now. */
-unsigned host_tls_accept_read_size(const struct host_caller *caller);
+unsigned host_tls_accept_read_size(const struct host_tls_pending *caller);
 /* Consumes *@bytes, which must not be empty. With HOST_TLS_ACCEPT_ENTER, *@bytes becomes the first plaintext, as
  * from host_socket_receive(). With any verdict except HOST_TLS_ACCEPT_WAIT, @caller is no longer pending, and a
  * rejection has been logged. */
-enum host_tls_accept_verdict host_tls_accept_read(struct host_caller *caller, struct slice *bytes);
-void host_tls_accept_leave(struct host_caller *caller); /* does nothing if not pending */
+enum host_tls_accept_verdict host_tls_accept_read(struct host_tls_pending *caller,
+                                                  struct slice *bytes);
+void host_tls_accept_remove(struct host_tls_pending *caller); /* does nothing if not pending */
 void host_tls_accept_close(struct host_tls_accept *tls_accept);
 
 #endif

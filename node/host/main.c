@@ -17,7 +17,7 @@ int main(int argc, char **argv)
     if (host_rescue_wanted(argc, argv)) return host_rescue_run(argc, argv);
     host_signal_begin();
     options.argc = argc;
-    options.argv = host_auth_hide(argc, argv);
+    options.argv = host_auth_mask_secrets(argc, argv);
     if (host_options_load(&options, &config, message) != OK) {
         host_log_setup(CONFIG_ERROR, host_options_want_json(&options), "");
         host_log_refusal(message);

@@ -7,7 +7,7 @@ int luaopen_bit(lua_State *lua);
 
 /* ---- buffers --------------------------------------------------------------------------------- */
 
-void codecs_room_init(struct codecs_room *buffer, lua_State *lua)
+void codecs_buffer_init(struct codecs_buffer *buffer, lua_State *lua)
 {
     lua_pushnil(lua);
     buffer->lua = lua;
@@ -17,7 +17,7 @@ void codecs_room_init(struct codecs_room *buffer, lua_State *lua)
     buffer->capacity = sizeof buffer->first;
 }
 
-uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more)
+uint8_t *codecs_buffer_extend(struct codecs_buffer *buffer, uint64_t more)
 {
     if (more > buffer->capacity - buffer->size) {
         const uint64_t capacity = buffer->size + more + buffer->size / 2 + sizeof buffer->first;
@@ -32,13 +32,13 @@ uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more)
     return buffer->data + buffer->size - more;
 }
 
-void codecs_room_append(struct codecs_room *buffer, const void *data, uint64_t size)
+void codecs_buffer_append(struct codecs_buffer *buffer, const void *data, uint64_t size)
 {
-    memcpy(codecs_room_extend(buffer, size), data, size);
+    memcpy(codecs_buffer_extend(buffer, size), data, size);
     if (size >= CODECS_BYTES_PER_UNIT) sandbox_work(buffer->lua, size / CODECS_BYTES_PER_UNIT);
 }
 
-void codecs_room_push(const struct codecs_room *buffer)
+void codecs_buffer_push(const struct codecs_buffer *buffer)
 {
     sandbox_work(buffer->lua, 1 + buffer->size / CODECS_BYTES_PER_UNIT);
     lua_pushlstring(buffer->lua, (const char *)buffer->data, buffer->size);

@@ -12,7 +12,7 @@
 
 /* A growable buffer inside the sandbox: its memory is counted, and does not leak if the call is aborted. Unlike
  * luaL_Buffer, it leaves the top of the stack to the caller. */
-struct codecs_room {
+struct codecs_buffer {
     lua_State *lua;
     int slot; /* Stack slot that protects the bytes from garbage collection. */
     uint8_t *data;
@@ -22,10 +22,10 @@ struct codecs_room {
 };
 
 /* Pushes the buffer's stack slot. */
-void codecs_room_init(struct codecs_room *buffer, lua_State *lua);
-uint8_t *codecs_room_extend(struct codecs_room *buffer, uint64_t more);
-void codecs_room_append(struct codecs_room *buffer, const void *data, uint64_t size);
-void codecs_room_push(const struct codecs_room *buffer); /* as a string */
+void codecs_buffer_init(struct codecs_buffer *buffer, lua_State *lua);
+uint8_t *codecs_buffer_extend(struct codecs_buffer *buffer, uint64_t more);
+void codecs_buffer_append(struct codecs_buffer *buffer, const void *data, uint64_t size);
+void codecs_buffer_push(const struct codecs_buffer *buffer); /* as a string */
 
 /* Counts one step of about 100 ns. */
 static inline void codecs_step(lua_State *lua, uint32_t *steps)

@@ -38,7 +38,7 @@ struct decoder {
     const char *text, *at;
     const char *token_start;
     const char *expected; /* for error messages */
-    struct codecs_room string, levels;
+    struct codecs_buffer string, levels;
     uint32_t steps;
 };
 
@@ -76,7 +76,7 @@ static void parse_code_point(struct decoder *decoder)
     decoder->at += is_pair ? 12 : 6;
     static const uint8_t leads[] = {0, 0xC0, 0xE0, 0xF0};
     const uint32_t more = (uint32_t)((point >= 0x80) + (point >= 0x800) + is_pair);
-    uint8_t *bytes = codecs_room_extend(&decoder->string, 1 + more);
+    uint8_t *bytes = codecs_buffer_extend(&decoder->string, 1 + more);
     for (uint32_t i = more; i > 0; i--, point /= 64) bytes[i] = (uint8_t)(0x80 + point % 64);
     bytes[0] = (uint8_t)(leads[more] + point);
 }
@@ -92,20 +92,20 @@ static void parse_escape(struct decoder *decoder)
         return;
     }
     if (unescaped[letter] == 0) syntax_error(decoder, "invalid escape code", decoder->at);
-    *codecs_room_extend(&decoder->string, 1) = unescaped[letter];
+    *codecs_buffer_extend(&decoder->string, 1) = unescaped[letter];
     decoder->at += 2;
 }
 
 /* Starts after the opening quote. */
 static void parse_string(struct decoder *decoder)
 {
-    struct codecs_room *string = &decoder->string;
+    struct codecs_buffer *string = &decoder->string;
     for (string->size = 0;;) {
         const char *first = decoder->at;
         const char *at = first;
         while (*at != '"' && *at != '\\' && *at != 0 && at - first < CHUNK_SIZE) at++;
         decoder->at = at;
-        codecs_room_append(string, first, (uint64_t)(at - first));
+        codecs_buffer_append(string, first, (uint64_t)(at - first));
         if (*at == '"') break;
         if (*at == 0) syntax_error(decoder, "unexpected end of string", at);
         if (*at == '\\') parse_escape(decoder);
@@ -212,7 +212,7 @@ static struct level *open_table(struct decoder *decoder, bool is_object)
                          (int)(decoder->at - decoder->text));
     }
     lua_newtable(lua);
-    struct level *level = (struct level *)codecs_room_extend(&decoder->levels, sizeof *level);
+    struct level *level = (struct level *)codecs_buffer_extend(&decoder->levels, sizeof *level);
     *level = (struct level){.is_object = is_object};
     return level;
 }
@@ -234,7 +234,7 @@ static bool begin_element(struct decoder *decoder, const struct level *level, en
 /* Moves the top value into its table, then continues like begin_element(). Returns false after the outermost value. */
 static bool end_value(struct decoder *decoder, enum token *token)
 {
-    struct codecs_room *levels = &decoder->levels;
+    struct codecs_buffer *levels = &decoder->levels;
     for (; levels->size > 0; levels->size -= sizeof(struct level)) {
         struct level *level = (struct level *)(levels->data + levels->size) - 1;
         level->count++;
@@ -263,8 +263,8 @@ int codecs_json_decode(lua_State *lua)
     decoder.lua = lua;
     decoder.settings = codecs_json_settings(lua);
     decoder.steps = 0;
-    codecs_room_init(&decoder.string, lua);
-    codecs_room_init(&decoder.levels, lua);
+    codecs_buffer_init(&decoder.string, lua);
+    codecs_buffer_init(&decoder.levels, lua);
     for (enum token token = next_token(&decoder, "value");;) {
         codecs_step(lua, &decoder.steps);
         if (token == TOKEN_OBJECT || token == TOKEN_ARRAY) {

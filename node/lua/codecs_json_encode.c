@@ -19,7 +19,7 @@ struct level {
 struct encoder {
     lua_State *lua;
     const int *settings;
-    struct codecs_room out, levels;
+    struct codecs_buffer out, levels;
     uint32_t steps;
 };
 
@@ -30,12 +30,12 @@ static void encode_error(lua_State *lua, int index, const char *reason)
 
 static void put_byte(struct encoder *encoder, char byte)
 {
-    *codecs_room_extend(&encoder->out, 1) = (uint8_t)byte;
+    *codecs_buffer_extend(&encoder->out, 1) = (uint8_t)byte;
 }
 
 static void put_word(struct encoder *encoder, const char *word)
 {
-    codecs_room_append(&encoder->out, word, strlen(word));
+    codecs_buffer_append(&encoder->out, word, strlen(word));
 }
 
 /* ---- scalars -------------------------------------------------------------------------------------------- */
@@ -50,7 +50,7 @@ static void put_escape(struct encoder *encoder, uint8_t byte)
 {
     static const char digits[] = "0123456789abcdef";
     const char text[] = {'\\', escapes[byte], '0', '0', digits[byte >> 4], digits[byte & 15]};
-    codecs_room_append(&encoder->out, text, escapes[byte] == 'u' ? sizeof text : 2);
+    codecs_buffer_append(&encoder->out, text, escapes[byte] == 'u' ? sizeof text : 2);
     codecs_step(encoder->lua, &encoder->steps);
 }
 
@@ -64,7 +64,7 @@ static void put_string(struct encoder *encoder, int index)
         const uint8_t *first = at;
         const uint8_t *chunk_end = end - at > CHUNK_SIZE ? at + CHUNK_SIZE : end;
         while (at < chunk_end && escapes[*at] == 0) at++;
-        codecs_room_append(&encoder->out, first, (uint64_t)(at - first));
+        codecs_buffer_append(&encoder->out, first, (uint64_t)(at - first));
         if (at < chunk_end) put_escape(encoder, *at++);
     }
     put_byte(encoder, '"');
@@ -89,7 +89,7 @@ static void put_number(struct encoder *encoder, int index)
         size = snprintf(text, sizeof text, "%.*g", precision, number);
         sandbox_work(encoder->lua, FRACTION_UNITS);
     }
-    codecs_room_append(&encoder->out, text, (uint64_t)size);
+    codecs_buffer_append(&encoder->out, text, (uint64_t)size);
 }
 
 /* Encodes the top value. */
@@ -143,7 +143,7 @@ static void open_table(struct encoder *encoder)
         (void)luaL_error(lua, "Cannot serialise, excessive nesting (%d)", depth);
     }
     const struct level level = {.length = array_length(encoder)};
-    codecs_room_append(&encoder->levels, &level, sizeof level);
+    codecs_buffer_append(&encoder->levels, &level, sizeof level);
     put_byte(encoder, level.length > 0 ? '[' : '{');
     if (level.length == 0) lua_pushnil(lua);
 }
@@ -168,7 +168,7 @@ static void put_key(struct encoder *encoder)
 static bool push_next(struct encoder *encoder)
 {
     lua_State *lua = encoder->lua;
-    struct codecs_room *levels = &encoder->levels;
+    struct codecs_buffer *levels = &encoder->levels;
     for (; levels->size > 0; levels->size -= sizeof(struct level)) {
         struct level *level = (struct level *)(levels->data + levels->size) - 1;
         const bool is_array = level->length > 0;
@@ -194,8 +194,8 @@ int codecs_json_encode(lua_State *lua)
     encoder.lua = lua;
     encoder.settings = codecs_json_settings(lua);
     encoder.steps = 0;
-    codecs_room_init(&encoder.out, lua);
-    codecs_room_init(&encoder.levels, lua);
+    codecs_buffer_init(&encoder.out, lua);
+    codecs_buffer_init(&encoder.levels, lua);
     lua_pushvalue(lua, 1);
     do {
         const int type = lua_type(lua, -1);
@@ -208,6 +208,6 @@ int codecs_json_encode(lua_State *lua)
         codecs_step(lua, &encoder.steps);
     } while (push_next(&encoder));
     sandbox_work(lua, encoder.steps % CODECS_STEPS_PER_CHARGE / 2);
-    codecs_room_push(&encoder.out);
+    codecs_buffer_push(&encoder.out);
     return 1;
 }

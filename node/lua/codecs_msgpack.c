@@ -40,22 +40,22 @@ struct level {
 /* ---- packing -------------------------------------------------------------------------------------------- */
 
 /* Writes @tag, then the lowest @size bytes of @value in big-endian order. */
-static void put_tag(struct codecs_room *out, uint32_t tag, uint64_t value, uint32_t size)
+static void put_tag(struct codecs_buffer *out, uint32_t tag, uint64_t value, uint32_t size)
 {
-    uint8_t *at = codecs_room_extend(out, 1 + size);
+    uint8_t *at = codecs_buffer_extend(out, 1 + size);
     at[0] = (uint8_t)tag;
     for (uint32_t i = size; i > 0; i--, value >>= 8) at[i] = (uint8_t)value;
 }
 
 /* Writes @value in the fewest bytes, at least @size, that can hold @span. @tag is the tag for @size bytes. */
-static void put_shortest(struct codecs_room *out, uint32_t tag, uint32_t size, uint64_t value,
+static void put_shortest(struct codecs_buffer *out, uint32_t tag, uint32_t size, uint64_t value,
                          uint64_t span)
 {
     for (; size < 8 && span >> (8 * size) != 0; size *= 2) tag++;
     put_tag(out, tag, value, size);
 }
 
-static void put_number(struct codecs_room *out, double number)
+static void put_number(struct codecs_buffer *out, double number)
 {
     if (number >= -0x1p63 && number < 0x1p63 && (double)(int64_t)number == number) {
         const int64_t value = (int64_t)number;
@@ -76,7 +76,7 @@ static void put_number(struct codecs_room *out, double number)
 }
 
 /* Packs the top value. An unsupported type is packed as nil. */
-static void put_scalar(struct codecs_room *out, lua_State *lua, int type)
+static void put_scalar(struct codecs_buffer *out, lua_State *lua, int type)
 {
     if (type == LUA_TSTRING) {
         size_t size = 0;
@@ -87,7 +87,7 @@ static void put_scalar(struct codecs_room *out, lua_State *lua, int type)
         } else {
             put_shortest(out, TAG_STRING_8, 1, size, size);
         }
-        codecs_room_append(out, bytes, size);
+        codecs_buffer_append(out, bytes, size);
     } else if (type == LUA_TNUMBER) {
         put_number(out, lua_tonumber(lua, -1));
     } else if (type == LUA_TBOOLEAN) {
@@ -98,7 +98,7 @@ static void put_scalar(struct codecs_room *out, lua_State *lua, int type)
 }
 
 /* Writes the header of the top table. For a map, also pushes nil as the first iteration key. */
-static struct level put_table_header(struct codecs_room *out, lua_State *lua, uint32_t *steps)
+static struct level put_table_header(struct codecs_buffer *out, lua_State *lua, uint32_t *steps)
 {
     uint64_t count = 0;
     lua_Number highest = 0;
@@ -137,7 +137,7 @@ static void push_element(lua_State *lua, struct level *level)
 }
 
 /* Packs and pops the top value. */
-static void put_value(struct codecs_room *out, lua_State *lua, uint32_t *steps)
+static void put_value(struct codecs_buffer *out, lua_State *lua, uint32_t *steps)
 {
     struct level levels[PACK_DEPTH_MAX];
     uint32_t depth = 0;
@@ -165,15 +165,15 @@ static int msgpack_pack(lua_State *lua)
     if (!lua_checkstack(lua, count)) {
         return luaL_argerror(lua, 0, "Too many arguments for MessagePack pack.");
     }
-    struct codecs_room out;
+    struct codecs_buffer out;
     uint32_t steps = 0;
-    codecs_room_init(&out, lua);
+    codecs_buffer_init(&out, lua);
     for (int i = 1; i <= count; i++) {
         lua_pushvalue(lua, i);
         put_value(&out, lua, &steps);
     }
     sandbox_work(lua, steps % CODECS_STEPS_PER_CHARGE / 2);
-    codecs_room_push(&out);
+    codecs_buffer_push(&out);
     return 1;
 }
 
@@ -182,7 +182,7 @@ static int msgpack_pack(lua_State *lua)
 struct input {
     lua_State *lua;
     struct slice rest;
-    struct codecs_room levels;
+    struct codecs_buffer levels;
     uint32_t steps;
 };
 
@@ -231,7 +231,7 @@ static void read_string(struct input *in, uint64_t size)
 static void open_table(struct input *in, bool is_map, uint64_t count)
 {
     const struct level level = {.is_map = is_map, .count = is_map ? 2 * count : count};
-    codecs_room_append(&in->levels, &level, sizeof level);
+    codecs_buffer_append(&in->levels, &level, sizeof level);
     lua_newtable(in->lua);
 }
 
@@ -276,7 +276,7 @@ static void store(lua_State *lua, struct level *level)
 
 static void read_value(struct input *in)
 {
-    struct codecs_room *levels = &in->levels;
+    struct codecs_buffer *levels = &in->levels;
     do {
         const uint64_t open_size = levels->size;
         read_item(in);
@@ -310,7 +310,7 @@ static int unpack_from(lua_State *lua, lua_Integer limit, lua_Integer offset)
     in.rest = slice_of(bytes + offset, size - (uint64_t)offset);
     in.steps = 0;
     lua_settop(lua, 1);
-    codecs_room_init(&in.levels, lua);
+    codecs_buffer_init(&in.levels, lua);
     int count = 0;
     for (; in.rest.size > 0 && (is_all || count < limit); count++) read_value(&in);
     sandbox_work(lua, 1 + in.steps % CODECS_STEPS_PER_CHARGE / 2);

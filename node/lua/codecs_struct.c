@@ -140,7 +140,7 @@ static uint64_t integer_bits(lua_Number number)
     return number < 0x1p64 ? (uint64_t)number : 0;
 }
 
-static void put_number(struct codecs_room *out, const struct format *format,
+static void put_number(struct codecs_buffer *out, const struct format *format,
                        const struct field *field, int index)
 {
     if (lua_type(format->lua, index) == LUA_TSTRING) {
@@ -153,40 +153,40 @@ static void put_number(struct codecs_room *out, const struct format *format,
         const float single = (float)number;
         bits = get_u32((const uint8_t *)&single);
     }
-    uint8_t *at = codecs_room_extend(out, field->size);
+    uint8_t *at = codecs_buffer_extend(out, field->size);
     for (uint64_t i = 0; i < field->size; i++, bits >>= 8) {
         at[format->is_big_endian ? field->size - 1 - i : i] = (uint8_t)bits;
     }
 }
 
-static void put_string(struct codecs_room *out, const struct field *field, int index)
+static void put_string(struct codecs_buffer *out, const struct field *field, int index)
 {
     size_t size = 0;
     const char *bytes = luaL_checklstring(out->lua, index, &size);
     /* Redis reports the index of the next argument. */
     luaL_argcheck(out->lua, size >= field->size, index + 1, "string too short");
-    codecs_room_append(out, bytes, field->size > 0 ? field->size : size);
-    if (field->kind == KIND_TEXT) *codecs_room_extend(out, 1) = 0;
+    codecs_buffer_append(out, bytes, field->size > 0 ? field->size : size);
+    if (field->kind == KIND_TEXT) *codecs_buffer_extend(out, 1) = 0;
 }
 
 static int struct_pack(lua_State *lua)
 {
     struct format format = format_of(lua);
-    struct codecs_room out;
+    struct codecs_buffer out;
     lua_pushnil(lua); /* The first missing argument reads this nil. */
-    codecs_room_init(&out, lua);
+    codecs_buffer_init(&out, lua);
     int index = 2;
     for (struct field field; next_field(&format, out.size, &field);) {
-        memset(codecs_room_extend(&out, field.padding), 0, field.padding);
+        memset(codecs_buffer_extend(&out, field.padding), 0, field.padding);
         switch (field.kind) {
         case KIND_CONTROL: apply_control(&format, field.letter); break;
-        case KIND_ZERO: *codecs_room_extend(&out, 1) = 0; break;
+        case KIND_ZERO: *codecs_buffer_extend(&out, 1) = 0; break;
         case KIND_BYTES:
         case KIND_TEXT: put_string(&out, &field, index++); break;
         default: put_number(&out, &format, &field, index++);
         }
     }
-    codecs_room_push(&out);
+    codecs_buffer_push(&out);
     return 1;
 }
 

@@ -37,7 +37,7 @@ bool sandbox_is_ending(const struct sandbox *sandbox)
     return sandbox->ending != SANDBOX_DONE;
 }
 
-void sandbox_end_with(struct sandbox *sandbox, enum sandbox_end end)
+void sandbox_abort(struct sandbox *sandbox, enum sandbox_end end)
 {
     if (sandbox->ending == SANDBOX_DONE) sandbox->ending = end;
     sandbox_set_hook(sandbox);
@@ -46,7 +46,7 @@ void sandbox_end_with(struct sandbox *sandbox, enum sandbox_end end)
 _Noreturn void sandbox_stop(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
-    sandbox_end_with(sandbox, SANDBOX_STOPPED);
+    sandbox_abort(sandbox, SANDBOX_STOPPED);
     /* The allocator fails this allocation. Unlike lua_error(), a memory error calls no xpcall() handler, whose work
      * would not be counted inside the hook. */
     sandbox->may_be_resizing = false;
@@ -54,19 +54,19 @@ _Noreturn void sandbox_stop(lua_State *lua)
     UNREACHABLE();
 }
 
-void sandbox_tell(struct sandbox *sandbox)
+void sandbox_report_work(struct sandbox *sandbox)
 {
     const uint64_t units = sandbox->ticks / SANDBOX_UNIT_TICKS;
     sandbox->ticks %= SANDBOX_UNIT_TICKS;
     if (sandbox->run.work == NULL || sandbox->ending != SANDBOX_DONE) return;
-    sandbox->told_units += units;
-    if (!sandbox->run.work(sandbox->run.context, units)) sandbox_end_with(sandbox, SANDBOX_STOPPED);
+    sandbox->reported_units += units;
+    if (!sandbox->run.work(sandbox->run.context, units)) sandbox_abort(sandbox, SANDBOX_STOPPED);
 }
 
-void sandbox_attend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
+void sandbox_safepoint(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
 {
     sandbox->ticks += ticks;
-    sandbox_tell(sandbox);
+    sandbox_report_work(sandbox);
     if (sandbox->is_collection_due) sandbox_collect(sandbox, lua);
     if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
 }
@@ -77,21 +77,21 @@ void sandbox_work(lua_State *lua, uint64_t units)
     sandbox->ticks += (units < UINT32_MAX ? units : UINT32_MAX) * SANDBOX_UNIT_TICKS;
     if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS || sandbox->is_collection_due ||
         sandbox->ending != SANDBOX_DONE) {
-        sandbox_attend(sandbox, lua, 0);
+        sandbox_safepoint(sandbox, lua, 0);
     }
 }
 
 static void hook(lua_State *lua, lua_Debug *where)
 {
     (void)where;
-    sandbox_attend(sandbox_of(lua), lua, (uint64_t)lua_gethookcount(lua) + 4);
+    sandbox_safepoint(sandbox_of(lua), lua, (uint64_t)lua_gethookcount(lua) + 4);
 }
 
 void sandbox_set_hook(struct sandbox *sandbox)
 {
     if (sandbox->running == NULL) return;
-    sandbox->paced_bits = sandbox->heap.large_bits;
-    const int largest_bit = 63 - __builtin_clzll(sandbox->paced_bits | 1);
+    sandbox->hook_large_bits = sandbox->heap.large_bits;
+    const int largest_bit = 63 - __builtin_clzll(sandbox->hook_large_bits | 1);
     int period = (1 << HOOK_SCAN_BITS) >> largest_bit;
     if (period > HOOK_PERIOD_MAX) period = HOOK_PERIOD_MAX;
     if (period == 0 || sandbox->is_collection_due || sandbox->ending != SANDBOX_DONE) period = 1;
@@ -103,7 +103,7 @@ void sandbox_set_hook(struct sandbox *sandbox)
 
 /* ---- a run --------------------------------------------------------------------------------------------- */
 
-void sandbox_push_note(lua_State *lua, enum sandbox_note note)
+void sandbox_push_weak_table(lua_State *lua, enum sandbox_weak_table note)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     if (sandbox->notes[note] == LUA_NOREF) {
@@ -121,14 +121,14 @@ void sandbox_push_note(lua_State *lua, enum sandbox_note note)
 static int run_entry(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
-    if (sandbox->notes[SANDBOX_NOTE_ENVIRONMENTS] != LUA_NOREF)
+    if (sandbox->notes[SANDBOX_WEAK_ENVIRONMENTS] != LUA_NOREF)
         sandbox_restore_environments(sandbox, lua);
-    for (int i = 0; i < SANDBOX_NOTE_COUNT; i++) {
+    for (int i = 0; i < SANDBOX_WEAK_COUNT; i++) {
         const int note = sandbox->notes[i];
         sandbox->notes[i] = LUA_NOREF;
         if (note != LUA_NOREF) luaL_unref(lua, LUA_REGISTRYINDEX, note);
     }
-    sandbox_settle(sandbox, lua);
+    sandbox_collect_stale(sandbox, lua);
     return sandbox->function(lua);
 }
 
@@ -148,11 +148,11 @@ enum sandbox_end sandbox_call(struct sandbox *sandbox, const struct sandbox_run 
     sandbox->number_count = 0;
     sandbox->pause = LUAI_GCPAUSE;
     sandbox->step_factor = LUAI_GCMUL;
-    sandbox_bound_memory(sandbox);
+    sandbox_set_limits(sandbox);
     lua_sethook(lua, NULL, 0, 0);
     sandbox_set_hook(sandbox);
     sandbox->ticks = 0;
-    sandbox->told_units = 0;
+    sandbox->reported_units = 0;
 
     const int status = lua_pcall(lua, 1, 0, 0);
 
@@ -253,7 +253,7 @@ struct sandbox *sandbox_create(void)
                                          "cannot resume non-suspended coroutine"};
     struct sandbox *sandbox = mem_zero(sizeof(*sandbox));
     sandbox_heap_init(&sandbox->heap);
-    for (int i = 0; i < SANDBOX_NOTE_COUNT; i++) sandbox->notes[i] = LUA_NOREF;
+    for (int i = 0; i < SANDBOX_WEAK_COUNT; i++) sandbox->notes[i] = LUA_NOREF;
     lua_State *lua = sandbox->lua = lua_newstate(sandbox_allocate, sandbox);
     CHECK(lua != NULL);
     lua_atpanic(lua, panic);

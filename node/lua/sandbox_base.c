@@ -27,7 +27,7 @@ static const char *read_source(lua_State *lua, void *context, size_t *size)
     *size = source->rest.size < SOURCE_PIECE_SIZE ? source->rest.size : SOURCE_PIECE_SIZE;
     if (*size == 0) return NULL;
     source->rest = (struct slice){source->rest.data + *size, source->rest.size - *size};
-    sandbox_attend(source->sandbox, lua, *size * SOURCE_BYTE_TICKS);
+    sandbox_safepoint(source->sandbox, lua, *size * SOURCE_BYTE_TICKS);
     return piece;
 }
 
@@ -84,7 +84,7 @@ static int read_chunks(lua_State *lua)
         }
         if (lua_objlen(lua, -1) == 0) break;
         sandbox_text_add_top(&text);
-        sandbox_spend(text.sandbox, lua, 16);
+        sandbox_charge(text.sandbox, lua, 16);
     }
     sandbox_text_push(&text);
     return 1;
@@ -96,7 +96,7 @@ static bool try_call(lua_State *lua, int argument_count, int result_count, int h
     struct sandbox *sandbox = sandbox_of(lua);
     const int status = lua_pcall(lua, argument_count, result_count, handler);
     if (sandbox_is_ending(sandbox)) sandbox_stop(lua);
-    sandbox_spend(sandbox, lua, status == 0 ? 16 : 128);
+    sandbox_charge(sandbox, lua, status == 0 ? 16 : 128);
     return status == 0;
 }
 
@@ -158,21 +158,21 @@ static int base_unpack(lua_State *lua)
         return luaL_error(lua, "too many results to unpack");
     }
     for (int64_t i = first; i <= last; i++) lua_rawgeti(lua, 1, (int)i);
-    sandbox_spend(sandbox_of(lua), lua, 2 * (uint64_t)count);
+    sandbox_charge(sandbox_of(lua), lua, 2 * (uint64_t)count);
     return (int)count;
 }
 
 static int base_tonumber(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
-    if (lua_type(lua, 1) == LUA_TSTRING) sandbox_spend(sandbox, lua, 32 + lua_objlen(lua, 1));
+    if (lua_type(lua, 1) == LUA_TSTRING) sandbox_charge(sandbox, lua, 32 + lua_objlen(lua, 1));
     return sandbox->tonumber(lua);
 }
 
 /* Objects are numbered in the order in which the run first converts them to strings. */
 static void push_object_name(lua_State *lua)
 {
-    sandbox_push_note(lua, SANDBOX_NOTE_NUMBERS);
+    sandbox_push_weak_table(lua, SANDBOX_WEAK_NUMBERS);
     lua_pushvalue(lua, 1);
     lua_rawget(lua, -2);
     uint32_t number = (uint32_t)lua_tointeger(lua, -1);
@@ -203,7 +203,7 @@ static int base_tostring(lua_State *lua)
     } else {
         push_object_name(lua);
     }
-    sandbox_spend(sandbox_of(lua), lua, SANDBOX_UNIT_TICKS);
+    sandbox_charge(sandbox_of(lua), lua, SANDBOX_UNIT_TICKS);
     return 1;
 }
 

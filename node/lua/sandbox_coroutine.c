@@ -37,8 +37,8 @@ static int resume(lua_State *lua)
         return luaL_error(lua, "too many results to resume");
     lua_xmove(coroutine, lua, result_count);
     /* A finished coroutine costs more, to cover the instructions that its hook has not counted yet. */
-    sandbox_spend(sandbox, lua,
-                  (status == LUA_YIELD ? 96u : 256u) + (uint64_t)(count + result_count));
+    sandbox_charge(sandbox, lua,
+                   (status == LUA_YIELD ? 96u : 256u) + (uint64_t)(count + result_count));
     return is_error ? -1 : result_count;
 }
 

@@ -13,16 +13,16 @@
 #define SANDBOX_PIECE_SIZE 4096u /* Bytes of a string processed between two work checks. */
 
 /* Weak-keyed tables that are created on demand and last for one run. */
-enum sandbox_note {
-    SANDBOX_NOTE_ENVIRONMENTS, /* Function or coroutine -> its environment before setfenv(). */
-    SANDBOX_NOTE_NUMBERS, /* Object -> the number that tostring() shows instead of its address. */
-    SANDBOX_NOTE_COUNT,
+enum sandbox_weak_table {
+    SANDBOX_WEAK_ENVIRONMENTS, /* Function or coroutine -> its environment before setfenv(). */
+    SANDBOX_WEAK_NUMBERS, /* Object -> the number that tostring() shows instead of its address. */
+    SANDBOX_WEAK_COUNT,
 };
 
 struct sandbox {
     struct sandbox_heap heap;
     lua_State *lua;
-    int entry, globals, notes[SANDBOX_NOTE_COUNT]; /* Registry references; LUA_NOREF: none. */
+    int entry, globals, notes[SANDBOX_WEAK_COUNT]; /* Registry references; LUA_NOREF: none. */
     /* The original Lua functions, which our wrappers call after checking the arguments. */
     lua_CFunction format, sort, setfenv, tonumber, byte, coroutine_status;
     uint64_t settled_size; /* Bytes in use after the last full collection. */
@@ -34,11 +34,11 @@ struct sandbox {
     lua_State *running;      /* The running coroutine. */
     enum sandbox_end ending; /* SANDBOX_DONE: the run is not ending. */
     uint64_t ticks;          /* Work not yet reported. */
-    uint64_t told_units;
+    uint64_t reported_units;
     uint64_t live_max;           /* Limit on the bytes in use after a collection. */
     uint64_t collect_size;       /* Bytes in use above which a collection is due. */
     uint64_t used_max, held_max; /* Limits above which allocations fail. */
-    uint64_t paced_bits;         /* The heap's large_bits when the hook was set. */
+    uint64_t hook_large_bits;    /* The heap's large_bits when the hook was set. */
     bool is_collection_due;
     bool is_unprotected;  /* No handler would catch an error, so allocations must not fail. */
     bool may_be_resizing; /* The last allocation may have been the array of a table. */
@@ -50,30 +50,30 @@ struct sandbox {
 /* ---- sandbox.c ---- */
 
 /* Reports the work so far to the caller. Never raises. */
-void sandbox_tell(struct sandbox *sandbox);
+void sandbox_report_work(struct sandbox *sandbox);
 /* Counts @ticks, reports work, collects garbage if due, and ends the run if required. */
-void sandbox_attend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks);
+void sandbox_safepoint(struct sandbox *sandbox, lua_State *lua, uint64_t ticks);
 void sandbox_set_hook(struct sandbox *sandbox); /* Sets the hook of the running coroutine. */
 /* Ends the run at the next instruction. Never raises. */
-void sandbox_end_with(struct sandbox *sandbox, enum sandbox_end end);
-void sandbox_push_note(lua_State *lua, enum sandbox_note note);
+void sandbox_abort(struct sandbox *sandbox, enum sandbox_end end);
+void sandbox_push_weak_table(lua_State *lua, enum sandbox_weak_table note);
 /* Looks up @name in the table on top of the stack. */
 lua_CFunction sandbox_original(lua_State *lua, const char *name);
 
 /* sandbox_work() in ticks. */
-static inline void sandbox_spend(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
+static inline void sandbox_charge(struct sandbox *sandbox, lua_State *lua, uint64_t ticks)
 {
     sandbox->ticks += ticks;
-    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_attend(sandbox, lua, 0);
+    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_safepoint(sandbox, lua, 0);
 }
 
 /* ---- sandbox_memory.c ---- */
 
 void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size);
 /* Sets the memory limits relative to the current usage. */
-void sandbox_bound_memory(struct sandbox *sandbox);
+void sandbox_set_limits(struct sandbox *sandbox);
 /* Collects garbage if earlier runs may have left a lot. */
-void sandbox_settle(struct sandbox *sandbox, lua_State *lua);
+void sandbox_collect_stale(struct sandbox *sandbox, lua_State *lua);
 void sandbox_collect(struct sandbox *sandbox, lua_State *lua);
 int sandbox_collectgarbage(lua_State *lua);
 

@@ -10,7 +10,7 @@ STATIC_CHECK(LUA_MAXCAPTURES <= 32, "a capture has a bit");
 
 static void spend(struct sandbox_match *match, uint64_t ticks)
 {
-    sandbox_spend(match->sandbox, match->lua, ticks);
+    sandbox_charge(match->sandbox, match->lua, ticks);
 }
 
 static _Noreturn void fail(struct sandbox_match *match, const char *text)

@@ -12,7 +12,7 @@
 #define CALL_TICKS 12u
 #define STEP_TICKS (8u * SANDBOX_UNIT_TICKS)
 
-void sandbox_bound_memory(struct sandbox *sandbox)
+void sandbox_set_limits(struct sandbox *sandbox)
 {
     const uint64_t limit = UINT64_C(1) << 48;
     if (sandbox->run.memory_max > limit) sandbox->run.memory_max = limit;
@@ -28,7 +28,7 @@ static void charge_allocation(struct sandbox *sandbox, size_t size)
 {
     /* Each byte is written once and later marked by the GC. */
     sandbox->ticks += CALL_TICKS + size / 4;
-    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_tell(sandbox);
+    if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_report_work(sandbox);
 }
 
 static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
@@ -37,7 +37,7 @@ static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
     const bool was_resizing = sandbox->may_be_resizing;
     if (size > BLOCK_SIZE_MAX || sandbox->heap.used_size + more > sandbox->used_max ||
         sandbox->heap.held_size + more > sandbox->held_max) {
-        sandbox_end_with(sandbox, SANDBOX_NO_MEMORY);
+        sandbox_abort(sandbox, SANDBOX_NO_MEMORY);
     } else if (sandbox->heap.used_size + more > sandbox->collect_size &&
                !sandbox->is_collection_due) {
         sandbox->is_collection_due = true;
@@ -61,7 +61,7 @@ static void touch_pages(struct sandbox *sandbox, uint8_t *bytes, size_t size)
 {
     for (size_t at = 0; at < size && sandbox->ending == SANDBOX_DONE; at += TOUCH_PAGE_SIZE) {
         bytes[at] = 0;
-        if ((at + TOUCH_PAGE_SIZE) % TOUCH_STEP_SIZE == 0) sandbox_tell(sandbox);
+        if ((at + TOUCH_PAGE_SIZE) % TOUCH_STEP_SIZE == 0) sandbox_report_work(sandbox);
     }
 }
 
@@ -75,7 +75,7 @@ void *sandbox_allocate(void *context, void *block, size_t old_size, size_t size)
     }
     if ((uintptr_t)sandbox->canary - (uintptr_t)block < old_size) sandbox->canary = NULL;
     void *moved = sandbox_heap_resize(&sandbox->heap, block, old_size, size);
-    if (sandbox->heap.large_bits != sandbox->paced_bits) sandbox_set_hook(sandbox);
+    if (sandbox->heap.large_bits != sandbox->hook_large_bits) sandbox_set_hook(sandbox);
     if (size > old_size + TOUCH_STEP_SIZE && sandbox->run.work != NULL)
         touch_pages(sandbox, (uint8_t *)moved + old_size, size - old_size);
     return moved;
@@ -94,7 +94,7 @@ static bool gc_step(struct sandbox *sandbox, lua_State *lua)
     lua_pop(lua, 1);
     /* A table is marked in one step, however large it is. */
     sandbox->ticks += STEP_TICKS + (sandbox->canary == NULL ? sandbox->heap.used_size / 8 : 0);
-    sandbox_tell(sandbox);
+    sandbox_report_work(sandbox);
     if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
     return sandbox->canary == NULL;
 }
@@ -112,12 +112,12 @@ void sandbox_collect(struct sandbox *sandbox, lua_State *lua)
     sandbox->settled_size = used < sandbox->settled_size ? used : sandbox->settled_size;
     sandbox->collect_size = next > sandbox->live_max ? next : sandbox->live_max;
     sandbox->is_collection_due = false;
-    if (used > sandbox->live_max) sandbox_end_with(sandbox, SANDBOX_NO_MEMORY);
+    if (used > sandbox->live_max) sandbox_abort(sandbox, SANDBOX_NO_MEMORY);
     sandbox_set_hook(sandbox);
 }
 
 /* Garbage left by earlier runs lets a run exceed its limit. Unchecked, this would accumulate from run to run. */
-void sandbox_settle(struct sandbox *sandbox, lua_State *lua)
+void sandbox_collect_stale(struct sandbox *sandbox, lua_State *lua)
 {
     if (sandbox->heap.used_size <=
         2 * sandbox->settled_size + sandbox->run.memory_max / 4 + SLACK_SIZE)
@@ -125,7 +125,7 @@ void sandbox_settle(struct sandbox *sandbox, lua_State *lua)
     sandbox_collect(sandbox, lua);
     if (sandbox->ending != SANDBOX_DONE) sandbox_stop(lua);
     sandbox->settled_size = sandbox->heap.used_size;
-    sandbox_bound_memory(sandbox);
+    sandbox_set_limits(sandbox);
 }
 
 /* All scripts in the sandbox share the collector, so no script may stop or tune it. */

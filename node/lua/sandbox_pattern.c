@@ -25,7 +25,7 @@ static int find_plain(lua_State *lua, const char *subject, size_t size, size_t o
         const char *found = memmem(subject + offset, window, needle, needle_size);
         const size_t seen = found != NULL ? (size_t)(found - subject) - offset + needle_size
                                           : window;
-        sandbox_spend(sandbox_of(lua), lua, seen / 2);
+        sandbox_charge(sandbox_of(lua), lua, seen / 2);
         if (found == NULL) continue;
         lua_pushinteger(lua, found - subject + 1);
         lua_pushinteger(lua, found - subject + (lua_Integer)needle_size);
@@ -44,7 +44,7 @@ static int search(lua_State *lua, bool wants_position)
     if (start < 0) start += (lua_Integer)size + 1;
     size_t offset = start > 0 ? (size_t)start - 1 : 0;
     if (offset > size) offset = size;
-    sandbox_spend(sandbox_of(lua), lua, 8 + pattern_size / 4);
+    sandbox_charge(sandbox_of(lua), lua, 8 + pattern_size / 4);
     if (wants_position && (lua_toboolean(lua, 4) || strpbrk(pattern, "^$*+?.([%-") == NULL)) {
         return find_plain(lua, subject, size, offset);
     }
@@ -113,7 +113,7 @@ static void add_template(struct sandbox_text *text, struct sandbox_match *match,
         sandbox_text_add(text, at, (size_t)((escape != NULL ? escape : stop) - at));
         if (escape == NULL) return;
         at = escape;
-        sandbox_spend(text->sandbox, text->lua, 4);
+        sandbox_charge(text->sandbox, text->lua, 4);
         if (at[1] == '0') {
             sandbox_text_add(text, begin, (size_t)(end - begin));
         } else if (at[1] >= '1' && at[1] <= '9') {
@@ -141,7 +141,7 @@ static void add_replacement(struct sandbox_text *text, struct sandbox_match *mat
         lua_call(lua, push_captures(match, begin, end), 1);
     }
     /* The hook does not fire in a C function, which may have scanned a long string. */
-    sandbox_attend(text->sandbox, lua, 16);
+    sandbox_safepoint(text->sandbox, lua, 16);
     if (lua_isstring(lua, -1)) {
         sandbox_text_add_top(text);
     } else if (lua_toboolean(lua, -1)) {
@@ -173,7 +173,7 @@ static int string_gsub(lua_State *lua)
             count++;
             sandbox_text_add(&text, pending, (size_t)(at - pending));
             add_replacement(&text, &match, at, end);
-            sandbox_spend(text.sandbox, lua, 4);
+            sandbox_charge(text.sandbox, lua, 4);
             pending = end;
         }
         if (is_anchored) break;

@@ -204,7 +204,7 @@ static int seal_setfenv(lua_State *lua)
     lua_settop(lua, 2);
     push_target(lua);
     if (!lua_isnil(lua, 3)) {
-        sandbox_push_note(lua, SANDBOX_NOTE_ENVIRONMENTS);
+        sandbox_push_weak_table(lua, SANDBOX_WEAK_ENVIRONMENTS);
         lua_pushvalue(lua, 3);
         lua_rawget(lua, 4);
         if (lua_isnil(lua, -1)) {
@@ -219,7 +219,7 @@ static int seal_setfenv(lua_State *lua)
 
 void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua)
 {
-    sandbox_push_note(lua, SANDBOX_NOTE_ENVIRONMENTS);
+    sandbox_push_weak_table(lua, SANDBOX_WEAK_ENVIRONMENTS);
     lua_pushnil(lua);
     while (lua_next(lua, -2)) {
         lua_setfenv(lua, -2);
@@ -227,7 +227,7 @@ void sandbox_restore_environments(struct sandbox *sandbox, lua_State *lua)
         lua_pushvalue(lua, -1);
         lua_pushnil(lua);
         lua_rawset(lua, -4);
-        sandbox_spend(sandbox, lua, 32);
+        sandbox_charge(sandbox, lua, 32);
     }
     lua_pop(lua, 1);
 }

@@ -34,7 +34,7 @@ static int transform_bytes(lua_State *lua, enum transform transform)
         text.data[at] = (char)(transform == LOWER   ? tolower(data[at])
                                : transform == UPPER ? toupper(data[at])
                                                     : data[size - 1 - at]);
-        if (at % 256 == 255) sandbox_spend(text.sandbox, lua, 128);
+        if (at % 256 == 255) sandbox_charge(text.sandbox, lua, 128);
     }
     text.size = size;
     sandbox_text_push(&text);
@@ -60,7 +60,7 @@ static int string_byte(lua_State *lua)
 {
     struct sandbox *sandbox = sandbox_of(lua);
     const int count = sandbox->byte(lua);
-    sandbox_spend(sandbox, lua, 2 * (uint64_t)count);
+    sandbox_charge(sandbox, lua, 2 * (uint64_t)count);
     return count;
 }
 
@@ -72,7 +72,7 @@ static int string_format(lua_State *lua)
         ticks += SANDBOX_UNIT_TICKS +
                  (lua_type(lua, i) == LUA_TSTRING ? lua_objlen(lua, i) / 2 : 0);
     }
-    sandbox_spend(sandbox, lua, ticks);
+    sandbox_charge(sandbox, lua, ticks);
     return sandbox->format(lua);
 }
 

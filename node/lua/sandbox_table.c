@@ -16,7 +16,7 @@ static void move(struct sandbox *sandbox, lua_State *lua, int64_t from, int64_t 
 {
     lua_rawgeti(lua, 1, (int)from);
     lua_rawseti(lua, 1, (int)to);
-    sandbox_spend(sandbox, lua, ELEMENT_TICKS);
+    sandbox_charge(sandbox, lua, ELEMENT_TICKS);
 }
 
 static int table_insert(lua_State *lua)
@@ -66,7 +66,7 @@ static int table_concat(lua_State *lua)
         }
         sandbox_text_add_top(&text);
         if (i < last) sandbox_text_add(&text, separator, separator_size);
-        sandbox_spend(text.sandbox, lua, ELEMENT_TICKS);
+        sandbox_charge(text.sandbox, lua, ELEMENT_TICKS);
     }
     sandbox_text_push(&text);
     return 1;
@@ -81,7 +81,7 @@ static int table_maxn(lua_State *lua)
         if (lua_type(lua, -2) == LUA_TNUMBER && lua_tonumber(lua, -2) > max) {
             max = lua_tonumber(lua, -2);
         }
-        sandbox_spend(sandbox, lua, ELEMENT_TICKS);
+        sandbox_charge(sandbox, lua, ELEMENT_TICKS);
     }
     lua_pushnumber(lua, max);
     return 1;
@@ -96,7 +96,7 @@ static bool visit(lua_State *lua)
     lua_pushvalue(lua, -3);
     lua_call(lua, 2, 1);
     /* The hook does not fire in a C function, which may have scanned a long string. */
-    sandbox_attend(sandbox_of(lua), lua, CALL_TICKS);
+    sandbox_safepoint(sandbox_of(lua), lua, CALL_TICKS);
     if (!lua_isnil(lua, -1)) return true;
     lua_pop(lua, 1);
     return false;
@@ -140,9 +140,9 @@ static int is_less(lua_State *lua)
     } else {
         lua_pushboolean(lua, lua_lessthan(lua, 1, 2));
         /* The table's __lt may be a C function. */
-        if (lua_istable(lua, 1)) sandbox_attend(sandbox_of(lua), lua, 0);
+        if (lua_istable(lua, 1)) sandbox_safepoint(sandbox_of(lua), lua, 0);
     }
-    sandbox_spend(sandbox_of(lua), lua, ticks);
+    sandbox_charge(sandbox_of(lua), lua, ticks);
     return 1;
 }
 
@@ -151,7 +151,7 @@ static int call_c_comparator(lua_State *lua)
     lua_pushvalue(lua, lua_upvalueindex(1));
     lua_insert(lua, 1);
     lua_call(lua, 2, 1);
-    sandbox_attend(sandbox_of(lua), lua, 2 * CALL_TICKS);
+    sandbox_safepoint(sandbox_of(lua), lua, 2 * CALL_TICKS);
     return 1;
 }
 

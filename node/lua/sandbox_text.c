@@ -20,7 +20,7 @@ static void copy(struct sandbox_text *text, char *to, const char *from, size_t s
     for (size_t at = 0; at < size; at += chunk_size) {
         const size_t piece = size - at < chunk_size ? size - at : chunk_size;
         memcpy(to + at, from + at, piece);
-        sandbox_spend(text->sandbox, text->lua, 2 + piece / SANDBOX_COPY_BYTES);
+        sandbox_charge(text->sandbox, text->lua, 2 + piece / SANDBOX_COPY_BYTES);
     }
 }
 

@@ -37,7 +37,7 @@ static int math_randomseed(lua_State *lua)
 static int os_clock(lua_State *lua)
 {
     const struct sandbox *sandbox = sandbox_of(lua);
-    const lua_Number units = (lua_Number)sandbox->told_units +
+    const lua_Number units = (lua_Number)sandbox->reported_units +
                              (lua_Number)sandbox->ticks / SANDBOX_UNIT_TICKS;
     lua_pushnumber(lua, units * UNIT_SECONDS);
     return 1;

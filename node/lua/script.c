@@ -156,8 +156,7 @@ static void run_in_sandbox(struct request *request, lua_CFunction function)
     /* An error outside the script's protected call, such as in a metamethod of the error value. */
     lua_State *lua = sandbox_state(machine->sandbox);
     const bool is_text = lua_type(lua, -1) == LUA_TSTRING;
-    script_reply_refusal(machine, "",
-                         is_text ? script_string(lua, -1) : slice_text("unknown error"));
+    script_reply_error(machine, "", is_text ? script_string(lua, -1) : slice_text("unknown error"));
 }
 
 static inline void reset_buffer(struct buf *buf)
@@ -201,10 +200,10 @@ static int compile(lua_State *lua)
     const bool is_library = entry->is_library;
     if (sandbox_load(lua, text, is_library ? "@user_function" : "@user_script") != 0) {
         if (sandbox_is_ending(sandbox_of(lua))) return lua_error(lua);
-        script_reply_refusal(machine,
-                             is_library ? "Error compiling function: "
-                                        : "Error compiling script (new function): ",
-                             script_string(lua, -1));
+        script_reply_error(machine,
+                           is_library ? "Error compiling function: "
+                                      : "Error compiling script (new function): ",
+                           script_string(lua, -1));
         return 0;
     }
     codecs_reset(lua);
@@ -306,7 +305,7 @@ static int run_function(lua_State *lua)
     }
     lua_rawgeti(lua, LUA_REGISTRYINDEX, request->entry->reference);
     if (!script_library_find(lua, request->call->function)) {
-        script_reply_refusal(machine, "Function not found", (struct slice){0});
+        script_reply_error(machine, "Function not found", (struct slice){0});
         return 0;
     }
     lua_rawgeti(lua, LUA_REGISTRYINDEX, machine->handler);

@@ -27,7 +27,7 @@ uint32_t script_flag_of(struct slice name, bool is_any_case)
     return 0;
 }
 
-const char *script_name_fault(struct slice name)
+const char *script_name_error(struct slice name)
 {
     if (name.size > SCRIPT_NAME_SIZE_MAX) {
         return "Names of libraries and functions can be at most 1024 characters long";
@@ -80,7 +80,7 @@ static bool read_flags(struct script_machine *machine, struct slice list, uint32
                                            has_more ? (uint64_t)(comma - list.data) : list.size);
         const uint32_t flag = script_flag_of(name, false);
         if (flag == 0)
-            return script_reply_refusal(machine, "Unexpected flag in script shebang: ", name);
+            return script_reply_error(machine, "Unexpected flag in script shebang: ", name);
         *flags |= flag;
         list = skip_bytes(list, name.size + has_more);
     }
@@ -93,16 +93,16 @@ bool script_header_read(struct script_machine *machine, struct slice *text, uint
     *flags = has_shebang(*text) ? 0 : SCRIPT_UNDECLARED;
     if (*flags == SCRIPT_UNDECLARED) return true;
     const enum resp_status status = split_line(machine, text);
-    if (status == RESP_MORE) return script_reply_refusal(machine, "Invalid script shebang", none);
+    if (status == RESP_MORE) return script_reply_error(machine, "Invalid script shebang", none);
     if (status != RESP_OK)
-        return script_reply_refusal(machine, "Invalid engine in script shebang", none);
+        return script_reply_error(machine, "Invalid engine in script shebang", none);
     const struct slice *words = machine->header.args;
     if (!slice_equal(words[0], slice_text("#!lua"))) {
-        return script_reply_refusal(machine, "Unexpected engine in script shebang: ", words[0]);
+        return script_reply_error(machine, "Unexpected engine in script shebang: ", words[0]);
     }
     for (uint32_t i = 1; i < machine->header.arg_count; i++) {
         if (words[i].size < 6 || memcmp(words[i].data, "flags=", 6) != 0) {
-            return script_reply_refusal(machine, "Unknown lua shebang option: ", words[i]);
+            return script_reply_error(machine, "Unknown lua shebang option: ", words[i]);
         }
         if (!read_flags(machine, skip_bytes(words[i], 6), flags)) return false;
     }
@@ -113,26 +113,25 @@ bool script_header_read_library(struct script_machine *machine, struct slice *te
                                 struct slice *name)
 {
     const struct slice none = {0};
-    if (!has_shebang(*text)) return script_reply_refusal(machine, "Missing library metadata", none);
+    if (!has_shebang(*text)) return script_reply_error(machine, "Missing library metadata", none);
     if (split_line(machine, text) != RESP_OK) {
-        return script_reply_refusal(machine, "Invalid library metadata", none);
+        return script_reply_error(machine, "Invalid library metadata", none);
     }
     const struct slice *words = machine->header.args;
     *name = none;
     for (uint32_t i = 1; i < machine->header.arg_count; i++) {
         if (words[i].size < 5 || !slice_equal_fold(slice_of(words[i].data, 5), "name=")) {
-            return script_reply_refusal(machine, "Invalid metadata value given: ", words[i]);
+            return script_reply_error(machine, "Invalid metadata value given: ", words[i]);
         }
         if (name->data != NULL) {
-            return script_reply_refusal(
+            return script_reply_error(
                 machine, "Invalid metadata value, name argument was given multiple times", none);
         }
         *name = skip_bytes(words[i], 5);
     }
-    if (name->data == NULL)
-        return script_reply_refusal(machine, "Library name was not given", none);
-    const char *error = script_name_fault(*name);
-    if (error != NULL) return script_reply_refusal(machine, error, none);
+    if (name->data == NULL) return script_reply_error(machine, "Library name was not given", none);
+    const char *error = script_name_error(*name);
+    if (error != NULL) return script_reply_error(machine, error, none);
     const struct slice engine = skip_bytes(words[0], 2);
     if (slice_equal_fold(engine, "lua")) return true;
     const struct slice parts[] = {slice_text("ERR Engine '"), engine, slice_text("' not found")};

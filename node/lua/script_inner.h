@@ -74,7 +74,7 @@ static inline struct slice script_string(lua_State *lua, int index)
     return slice_of(data, size);
 }
 /* Redis treats messages and names as C strings. */
-static inline struct slice script_before_zero(struct slice text)
+static inline struct slice script_until_nul(struct slice text)
 {
     return slice_of(text.data, text.size > 0 ? strnlen((const char *)text.data, text.size) : 0);
 }
@@ -97,7 +97,7 @@ bool script_header_read_library(struct script_machine *machine, struct slice *te
 /* Returns 0 for an unknown name. */
 uint32_t script_flag_of(struct slice name, bool is_any_case);
 /* Returns NULL, or the reason why @name is not a valid library or function name. */
-const char *script_name_fault(struct slice name);
+const char *script_name_error(struct slice name);
 
 /* ---- script_api.c ---- */
 
@@ -129,7 +129,7 @@ void script_reply_value(struct script_machine *machine, lua_State *lua);
 void script_reply_failure(struct script_machine *machine, const struct slice *parts,
                           uint32_t count);
 /* Like script_reply_failure(), with the error "ERR @text@detail", up to a zero byte. Returns false. */
-bool script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail);
+bool script_reply_error(struct script_machine *machine, const char *text, struct slice detail);
 /* Accounts for @size more bytes of reply, and stops the run if the reply would be too long. */
 void script_reply_reserve(struct script_machine *machine, lua_State *lua, uint64_t size);
 /* Sets two @parts from the error on top of the stack: a prefix ("ERR " or empty) and the message. The message of an

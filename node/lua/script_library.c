@@ -24,7 +24,7 @@ static bool read_flags(lua_State *lua, uint32_t *flags)
         lua_pushinteger(lua, at);
         lua_gettable(lua, -2);
         const bool is_end = lua_isnil(lua, -1);
-        const uint32_t flag = script_flag_of(script_before_zero(script_string(lua, -1)), true);
+        const uint32_t flag = script_flag_of(script_until_nul(script_string(lua, -1)), true);
         lua_pop(lua, 1);
         if (flag == 0) return is_end;
         *flags |= flag;
@@ -75,7 +75,7 @@ static const char *read_table(lua_State *lua, uint32_t *flags)
         if (!lua_isstring(lua, -2)) {
             return "named argument key given to redis.register_function is not a string";
         }
-        const char *error = read_named(lua, script_before_zero(script_string(lua, -2)), flags);
+        const char *error = read_named(lua, script_until_nul(script_string(lua, -2)), flags);
         if (error != NULL) return error;
     }
     if (lua_isnil(lua, AT_NAME)) return "redis.register_function must get a function name argument";
@@ -109,7 +109,7 @@ int script_library_register(lua_State *lua)
     if (error != NULL) return script_raise(lua, error);
     const struct slice name = script_string(lua, AT_NAME);
     const struct slice description = script_string(lua, AT_DESCRIPTION);
-    error = script_name_fault(name);
+    error = script_name_error(name);
     if (error != NULL) return script_raise(lua, error);
     sandbox_work(lua, 4 + name.size / 64);
     script_reply_reserve(machine, lua, name.size + description.size);
@@ -162,7 +162,7 @@ bool script_library_run(struct script_machine *machine, lua_State *lua)
         script_reply_message(lua, parts + 1);
         script_reply_failure(machine, parts, 3);
     } else if (machine->reply.size == outline_size) {
-        script_reply_refusal(machine, "No functions registered", (struct slice){0});
+        script_reply_error(machine, "No functions registered", (struct slice){0});
     } else {
         sandbox_open_environment(lua, environment);
     }

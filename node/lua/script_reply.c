@@ -66,9 +66,9 @@ void script_reply_failure(struct script_machine *machine, const struct slice *pa
     buf_text(&machine->reply, "\r\n");
 }
 
-bool script_reply_refusal(struct script_machine *machine, const char *text, struct slice detail)
+bool script_reply_error(struct script_machine *machine, const char *text, struct slice detail)
 {
-    const struct slice parts[] = {slice_text("ERR "), slice_text(text), script_before_zero(detail)};
+    const struct slice parts[] = {slice_text("ERR "), slice_text(text), script_until_nul(detail)};
     script_reply_failure(machine, parts, 3);
     return false;
 }
@@ -79,14 +79,14 @@ void script_reply_message(lua_State *lua, struct slice *parts)
     if (is_table) lua_getfield(lua, -1, "err");
     const struct slice message = script_string(lua, -1);
     parts[0] = slice_text(is_table && message.data != NULL ? "" : "ERR ");
-    parts[1] = message.data != NULL ? script_before_zero(message) : slice_text("unknown error");
+    parts[1] = message.data != NULL ? script_until_nul(message) : slice_text("unknown error");
 }
 
 /* ---- tables that encode a single value; the field is on top of the stack -------------------------------- */
 
 static void put_error(struct script_machine *machine, lua_State *lua)
 {
-    struct slice text = script_before_zero(truncate_line(script_string(lua, -1)));
+    struct slice text = script_until_nul(truncate_line(script_string(lua, -1)));
     while (text.size > 0 &&
            (text.data[text.size - 1] == '\r' || text.data[text.size - 1] == '\n')) {
         text.size--;
@@ -160,7 +160,7 @@ static bool put_special_table(struct script_machine *machine, lua_State *lua)
         put_error(machine, lua);
     } else if (has_field(lua, "ok", LUA_TSTRING)) {
         buf_u8(&machine->reply, RESP_SIMPLE);
-        put_rest_of_line(machine, lua, script_before_zero(truncate_line(script_string(lua, -1))));
+        put_rest_of_line(machine, lua, script_until_nul(truncate_line(script_string(lua, -1))));
     } else if (has_field(lua, "double", LUA_TNUMBER)) {
         put_double(machine, lua_tonumber(lua, -1));
     } else if (has_field(lua, "big_number", LUA_TSTRING)) {

@@ -34,7 +34,7 @@ static void wrap(lua_State *lua, const char *name)
 
 void script_value_push_error(lua_State *lua, struct slice text)
 {
-    text = script_before_zero(text);
+    text = script_until_nul(text);
     const uint8_t *space = memchr(text.data, ' ', text.size);
     const uint8_t *first = space != NULL ? space + 1 : text.data;
     const uint8_t *end = text.data + text.size;

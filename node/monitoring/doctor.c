@@ -49,7 +49,7 @@ const struct findings *doctor_findings(const struct core *core)
     return &core->doctor->all;
 }
 
-const struct findings *doctor_unsettled(const struct core *core)
+const struct findings *doctor_unfiltered(const struct core *core)
 {
     return &core->doctor->unsettled;
 }
@@ -286,7 +286,7 @@ static void merge(struct core *core)
     doctor->unsettled = all;
     doctor->all.count = 0;
     for (uint32_t i = 0; i < all.count; i++) findings_add(&doctor->all, &all.list[i]);
-    findings_settle(&doctor->all);
+    findings_filter_and_sort(&doctor->all);
 }
 
 /* ---- reports to and from peers -------------------------------------------------------------------------- */
@@ -318,7 +318,7 @@ void doctor_encode_report(const struct core *core, struct buf *out)
     buf_u8(out, core->stage != CORE_RUNNING ? FLAG_STOPPING : 0);
 }
 
-enum err doctor_hear(struct core *core, uint32_t slot, struct slice field)
+enum err doctor_decode_report(struct core *core, uint32_t slot, struct slice field)
 {
     struct reader reader = reader_of(field);
     struct doctor_contact contacts[PEERS_MAX] = {{0}};
@@ -362,7 +362,7 @@ static void timestamp_reports(struct core *core)
     }
 }
 
-void doctor_look(struct core *core)
+void doctor_tick(struct core *core)
 {
     struct doctor *doctor = core->doctor;
     const bool has_state = core->shard.store != NULL && core->shard.replica != NULL;

@@ -35,19 +35,20 @@ const char *doctor_code(enum doctor_kind kind);
 struct doctor *doctor_create(void);
 void doctor_destroy(struct doctor *doctor);
 /* Call on every tick, including during log repair. Runs the checks once per second. */
-void doctor_look(struct core *core);
+void doctor_tick(struct core *core);
 /* Returns the cluster's findings, most severe first, with times on this node's wall clock. Valid until the next
  * check. */
 const struct findings *doctor_findings(const struct core *core);
 /* Like doctor_findings(), but unsorted and including the findings that result from another one. */
-const struct findings *doctor_unsettled(const struct core *core);
+const struct findings *doctor_unfiltered(const struct core *core);
 
 /* Records that a script has run for more than a second, or that a limit aborted it (@is_aborted). */
-void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_aborted);
+void doctor_record_slow_script(struct core *core, const struct stalls_command *script,
+                               bool is_aborted);
 
 /* Appends the doctor's field to this node's vitals. */
 void doctor_encode_report(const struct core *core, struct buf *out);
 /* Stores the doctor's field received from the peer at @slot. Returns ERR_CORRUPT if it is malformed. */
-enum err doctor_hear(struct core *core, uint32_t slot, struct slice field);
+enum err doctor_decode_report(struct core *core, uint32_t slot, struct slice field);
 
 #endif

@@ -115,7 +115,7 @@ void doctor_check_connections(struct core *core)
             (void)snprintf(source, sizeof source, " %" PRIu64 " of them are from %s.",
                            client.session_count, client_text(&client, text));
         }
-        if (is_full && !lacks_files) advice = finding_advice_crowded;
+        if (is_full && !lacks_files) advice = finding_advice_connection_limit;
         doctor_observe(
             core, kind, is_full ? FINDING_CRITICAL : FINDING_WARNING, NULL, 0, advice,
             "The node has %" PRIu64 " of the %" PRIu64 " client connections that %s allows%s.%s",

@@ -338,7 +338,7 @@ static bool check_expected(struct core *core)
     for (uint32_t i = 0; i < count; i++) {
         const struct member_intent *row = &rows[i];
         if (row->state != MEMBER_INTENT_EXPECTED) continue;
-        is_voter_expected |= row->shall_vote;
+        is_voter_expected |= row->auto_promote;
         if (!shard_ready(&core->shard)) continue;
         const bool is_overdue = row->replaces != 0 ||
                                 doctor_open_ms(core, DOCTOR_EXPECTED, row->name) > EVEN_MS;

@@ -62,8 +62,8 @@ struct doctor {
     uint64_t wall_offset_ms; /* wall minus monotonic clock; updated only on jumps */
     struct doctor_problem *problems;
     uint32_t problem_count;
-    struct findings shared;              /* this node's findings that are sent to peers */
-    struct findings unsettled, all;      /* cluster-wide, before and after findings_settle() */
+    struct findings shared;         /* this node's findings that are sent to peers */
+    struct findings unsettled, all; /* cluster-wide, before and after findings_filter_and_sort() */
     struct doctor_peer peers[PEERS_MAX]; /* indexed like core->peers */
 
     /* doctor_self.c */

@@ -25,7 +25,8 @@ static uint64_t recurring_ms(const struct core *core, enum doctor_kind kind, uin
     return (uint64_t)(63 - __builtin_clzll(*checks)) * 1000 + 1;
 }
 
-void doctor_note_script(struct core *core, const struct stalls_command *script, bool is_aborted)
+void doctor_record_slow_script(struct core *core, const struct stalls_command *script,
+                               bool is_aborted)
 {
     struct doctor *doctor = core->doctor;
     const bool has_name = script->client_name[0] != 0;
@@ -65,13 +66,13 @@ static bool has_specific_finding(const struct core *core, enum stall_cause cause
 void doctor_check_stalls(struct core *core)
 {
     static const char *const advices[STALL_NO_LEADER] = {
-        [STALL_PROCESSOR] = "Check the host for CPU load, swapping, container CPU limits and "
-                            "virtual machine pauses.",
+        [STALL_CPU] = "Check the host for CPU load, swapping, container CPU limits and "
+                      "virtual machine pauses.",
         [STALL_COMMAND] = "`SLOWLOG GET` on this member shows the arguments. Split that client's "
                           "requests into smaller ones.",
         [STALL_WORK] = "Check for large values, and run `SLOWLOG GET` on this member.",
         [STALL_DISK] = "Check the disk and other processes that use it: `iostat -x 1`, `dmesg`.",
-        [STALL_MAJORITY] = "Check the logs of the late members and the network to them."};
+        [STALL_QUORUM] = "Check the logs of the late members and the network to them."};
     struct doctor *doctor = core->doctor;
     const struct stalls_summary *past = &core->stalls->past;
     const uint64_t new_count = past->count - doctor->main_stall_count;
@@ -85,7 +86,7 @@ void doctor_check_stalls(struct core *core)
     const uint64_t age_ms = recurring_ms(core, DOCTOR_STALLS, &doctor->stall_checks, STALLS);
     if (age_ms == 0) return;
     const bool is_leader = shard_ready(&core->shard);
-    const bool is_host_problem = past->cause == STALL_PROCESSOR || past->cause == STALL_DISK;
+    const bool is_host_problem = past->cause == STALL_CPU || past->cause == STALL_DISK;
     (void)snprintf(advice, sizeof advice, "%s%s", advices[past->cause],
                    is_leader && is_host_problem && peers_other_voters(&core->peers) > 0
                        ? " Until then, transfer leadership: `kvctl leader transfer NAME`."

@@ -51,7 +51,7 @@ static bool is_duplicate(const struct events *events, const struct event *event)
             after->at_ms - event->at_ms <= EVENTS_SAME_MS);
 }
 
-void events_take(struct events *events, const struct event *event)
+void events_insert(struct events *events, const struct event *event)
 {
     for (uint32_t i = 0; i < events->count; i++) {
         if (events->list[i].id != event->id) continue;
@@ -77,7 +77,7 @@ void events_record(struct core *core, struct event *event)
     const uint64_t origin[] = {core->identity.node_id, core->identity.start_id, core->seed,
                                event->number};
     if (event->id == 0) event->id = hash64(origin, sizeof origin);
-    events_take(core->events, event);
+    events_insert(core->events, event);
 }
 
 void events_add(struct core *core, enum event_kind kind, const char *format, ...)

@@ -55,7 +55,7 @@ void events_add(struct core *core, enum event_kind kind, const char *format, ...
 /* Records @event as observed now. Sets its times and number, and its id if that is 0. */
 void events_record(struct core *core, struct event *event);
 /* Inserts @event unless it is a duplicate: same id, or same topic and state at about the same time. */
-void events_take(struct events *events, const struct event *event);
+void events_insert(struct events *events, const struct event *event);
 const char *events_kind_name(enum event_kind kind);
 
 #endif

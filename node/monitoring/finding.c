@@ -69,7 +69,7 @@ const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT])
     return text;
 }
 
-const char finding_advice_crowded[] =
+const char finding_advice_connection_limit[] =
     "A node at its connection limit also rejects your connection. The web UI on its HTTP port "
     "names a client that holds most connections, and `ss -tnp` on its host lists them all. Stop "
     "that client, or raise max-connections in the configuration file (--config) and send the node "
@@ -200,7 +200,7 @@ static bool is_suppressed(const struct findings *findings, const struct finding 
     return false;
 }
 
-void findings_settle(struct findings *findings)
+void findings_filter_and_sort(struct findings *findings)
 {
     /* Evaluate all findings before removing any, so that suppression is transitive. */
     bool suppressed[FINDINGS_MAX] = {false};

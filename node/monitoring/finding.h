@@ -53,7 +53,8 @@ const char *finding_size_text(uint64_t size, char text[FINDING_SIZE_TEXT]);
 const char *finding_time_text(uint64_t ms, char text[FINDING_SIZE_TEXT]);
 
 /* Texts shared by the node and kvctl. */
-extern const char finding_advice_crowded[], finding_advice_disk_full[], finding_advice_lost[];
+extern const char finding_advice_connection_limit[], finding_advice_disk_full[],
+    finding_advice_lost[];
 const char *finding_even_text(uint32_t voters, char text[FINDING_TEXT_SIZE]);
 /* Returns advice for the refused member @name, given the reason text @refusal. */
 const char *finding_refusal_advice(const char *name, const char *refusal,
@@ -68,7 +69,7 @@ struct finding *findings_find(const struct findings *findings, const char *code,
 void findings_add(struct findings *findings, const struct finding *finding);
 void findings_remove(struct findings *findings, uint32_t at);
 /* Removes findings that result from another finding, and sorts the rest by severity, then oldest first. */
-void findings_settle(struct findings *findings);
+void findings_filter_and_sort(struct findings *findings);
 uint32_t findings_count(const struct findings *findings, enum finding_severity severity);
 
 void findings_encode(const struct findings *findings, struct buf *out);

@@ -55,7 +55,7 @@ const struct history_point *history_at(const struct history *history, uint32_t b
     return &history->points[index_of(history, back)];
 }
 
-void history_adopt(struct history *history, uint32_t back, const struct history_point *point)
+void history_import(struct history *history, uint32_t back, const struct history_point *point)
 {
     CHECK(back > 0);
     CHECK(back < HISTORY_POINTS);

@@ -45,6 +45,6 @@ void history_add_requests(struct history *history, const struct histogram *reque
 /* Returns the point @back steps before the current one. @back must be less than history->count. */
 const struct history_point *history_at(const struct history *history, uint32_t back);
 /* Replaces the point @back steps ago with another node's @point, except for gaps. 0 < @back < HISTORY_POINTS. */
-void history_adopt(struct history *history, uint32_t back, const struct history_point *point);
+void history_import(struct history *history, uint32_t back, const struct history_point *point);
 
 #endif

@@ -115,7 +115,7 @@ static void send_to_clients(struct core *core, struct slice lines)
     if (list_empty(&core->monitors->clients)) return;
     struct push_text *text = push_make(core, lines);
     LIST_EACH(struct push, push, &core->monitors->clients, monitor) {
-        if (!push->is_over) push_tell(core, push, text);
+        if (!push->is_over) push_send(core, push, text);
         budget_charge(&core->shard.budget, lines.size / BUDGET_MONITOR_BYTES_PER_COMMAND);
     }
     push_release(core, text);
@@ -159,7 +159,7 @@ static void broadcast(struct core *core, struct slice lines)
     send_to_peers(core, lines, 0);
 }
 
-void monitors_show(struct core *core, struct monitors_lines *lines)
+void monitors_publish(struct core *core, struct monitors_lines *lines)
 {
     char stamp[32];
     struct buf out = {0};

@@ -58,6 +58,6 @@ void monitors_end(struct monitors_lines *lines);
 /* Appends @from to @to and empties @from. */
 void monitors_move(struct monitors_lines *to, struct monitors_lines *from);
 /* Sends @lines to all monitors and empties @lines. */
-void monitors_show(struct core *core, struct monitors_lines *lines);
+void monitors_publish(struct core *core, struct monitors_lines *lines);
 
 #endif

@@ -15,7 +15,7 @@ static const char *or_null(const char *text)
 /* A member's report may be a second old, so local knowledge of the leader takes precedence. */
 static const char *role_of(const struct vitals_member *member, const struct vitals_member *leader)
 {
-    const uint64_t role = member->told.numbers.role;
+    const uint64_t role = member->report.numbers.role;
     if (member == leader) return "leader";
     if (member->state == VITALS_UNREACHABLE) return "unknown";
     if (!member->is_voter) return "learner";
@@ -36,7 +36,7 @@ static void put_member(const struct core *core, const struct session *session, s
 {
     static const char *const states[] = {
         [VITALS_UNREACHABLE] = "unreachable", [VITALS_UP] = "up", [VITALS_OLD] = "old"};
-    const struct vitals_numbers *numbers = &member->told.numbers;
+    const struct vitals_numbers *numbers = &member->report.numbers;
     char address[ADDRESS_SIZE_MAX + 1];
     const char *client = peer_client_address(member->identity, false, false);
     struct histogram requests = {.counts = {0}};
@@ -52,11 +52,12 @@ static void put_member(const struct core *core, const struct session *session, s
     json_number(json, "state_ms", core->now_ms - member->state_ms);
     json_number(json, "heard_ms",
                 member->heard_ms != 0 ? core->now_ms - member->heard_ms : VITALS_UNKNOWN);
-    json_text(json, "version", or_null(member->told.version));
-    json_text(json, "health", or_null(member->told.health));
+    json_text(json, "version", or_null(member->report.version));
+    json_text(json, "health", or_null(member->report.health));
     json_text(json, "client", or_null(client));
-    json_text(json, "http",
-              or_null(member->heard_ms != 0 ? member->told.http : member->identity->http_address));
+    json_text(
+        json, "http",
+        or_null(member->heard_ms != 0 ? member->report.http : member->identity->http_address));
     json_bool(json, "https", numbers->is_https == 1);
     json_number(json, "uptime_s", numbers->uptime_s);
     json_number(json, "applied", numbers->applied);
@@ -135,7 +136,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     const struct vitals_member *members[VITALS_MEMBERS_MAX];
     const uint32_t count = vitals_members(core, members);
     const struct vitals_member *leader = vitals_leader(core);
-    uint64_t term = leader != NULL ? leader->told.numbers.term : VITALS_UNKNOWN;
+    uint64_t term = leader != NULL ? leader->report.numbers.term : VITALS_UNKNOWN;
     if (core->shard.replica != NULL) term = replica_term(core->shard.replica);
     json_map(&json, NULL);
     json_text(&json, "node", core->peers.self.name);

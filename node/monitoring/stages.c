@@ -63,14 +63,14 @@ static void adapt(struct stages *stages, struct stages_sampler *sampler)
 
 static void drop_sample(struct stages *stages, struct stages_request *request)
 {
-    *request = stages->samples[--stages->followed_count];
+    *request = stages->samples[--stages->sampled_request_count];
 }
 
 /* Sessions have no index by id. */
 static void drop_closed_proxies(struct core *core)
 {
     struct stages *stages = &core->stages;
-    for (uint32_t i = stages->followed_count; i > 0; i--) {
+    for (uint32_t i = stages->sampled_request_count; i > 0; i--) {
         struct stages_request *request = &stages->samples[i - 1];
         bool exists = false;
         if (!request->is_proxy) continue;
@@ -99,15 +99,15 @@ void stages_tick(struct core *core)
 void stages_arrived(struct core *core, struct session *session, uint64_t size)
 {
     struct stages *stages = &core->stages;
-    for (uint32_t i = 0; session->is_followed && i < stages->followed_count; i++) {
+    for (uint32_t i = 0; session->is_followed && i < stages->sampled_request_count; i++) {
         struct stages_request *request = &stages->samples[i];
         if (request->session_id == session->id && request->phase == STAGES_QUEUED)
             request->mark += size;
     }
     if (stages->reads.left != 0) return;
     const uint32_t weight = take_sample(stages, &stages->reads);
-    if (stages->followed_count == STAGES_SAMPLES_MAX || blocking_holds(session)) return;
-    stages->samples[stages->followed_count++] = (struct stages_request){
+    if (stages->sampled_request_count == STAGES_SAMPLES_MAX || blocking_is_blocked(session)) return;
+    stages->samples[stages->sampled_request_count++] = (struct stages_request){
         .session_id = session->id, .weight = weight, .arrived_ns = stages_now(core)};
     session->is_followed = true;
 }
@@ -138,7 +138,7 @@ static void leave_queue(struct stages *stages, struct stages_request *request,
 
 static bool is_blocked(struct session *session)
 {
-    return blocking_holds(session) ||
+    return blocking_is_blocked(session) ||
            (session->forward_count > 0 && session_last_forward(session)->is_patient);
 }
 
@@ -156,7 +156,7 @@ static void proxy_served(struct stages *stages, struct session *proxy, uint64_t 
     if (proxy->is_followed) {
         if (!has_run && is_time_sliced(proxy)) return;
         proxy->is_followed = false;
-        for (uint32_t i = 0; i < stages->followed_count; i++) {
+        for (uint32_t i = 0; i < stages->sampled_request_count; i++) {
             struct stages_request *request = &stages->samples[i];
             if (request->session_id != proxy->id) continue;
             if (has_run)
@@ -167,8 +167,8 @@ static void proxy_served(struct stages *stages, struct session *proxy, uint64_t 
         return;
     }
     const uint32_t weight = take_sample(stages, &stages->reads);
-    if (is_time_sliced(proxy) && stages->followed_count < STAGES_SAMPLES_MAX) {
-        stages->samples[stages->followed_count++] = (struct stages_request){
+    if (is_time_sliced(proxy) && stages->sampled_request_count < STAGES_SAMPLES_MAX) {
+        stages->samples[stages->sampled_request_count++] = (struct stages_request){
             .session_id = proxy->id, .weight = weight, .phase_ns = begun_ns, .is_proxy = true};
         proxy->is_followed = true;
     } else if (has_run) {
@@ -186,7 +186,7 @@ void stages_served(struct core *core, struct session *session, uint64_t begun_ns
     }
     const bool is_partial = session->begun_ms != 0 && list_empty(&session->ready);
     session->is_followed = false;
-    for (uint32_t i = stages->followed_count; i > 0; i--) {
+    for (uint32_t i = stages->sampled_request_count; i > 0; i--) {
         struct stages_request *request = &stages->samples[i - 1];
         if (request->session_id != session->id || request->phase != STAGES_QUEUED) continue;
         const bool is_consumed = session_input(session) <= request->mark || is_partial;
@@ -225,10 +225,10 @@ static bool advance_request(struct core *core, struct stages_request *request,
     return true;
 }
 
-void stages_look(struct core *core)
+void stages_update(struct core *core)
 {
     struct stages *stages = &core->stages;
-    for (uint32_t i = stages->followed_count; i > 0; i--) {
+    for (uint32_t i = stages->sampled_request_count; i > 0; i--) {
         struct stages_request *request = &stages->samples[i - 1];
         if (request->is_proxy) continue;
         const struct session *session = sessions_find(core, request->session_id);

@@ -71,7 +71,7 @@ struct stages {
     uint64_t last_index;  /* last log index at the last tick */
     struct stages_request samples[STAGES_SAMPLES_MAX];
     struct stages_entry entry_samples[STAGES_SAMPLES_MAX];
-    uint32_t followed_count, entry_count;
+    uint32_t sampled_request_count, entry_count;
     uint64_t term;      /* of entry_samples */
     uint64_t second_ms; /* end of the current second */
     uint64_t random;
@@ -91,8 +91,8 @@ uint64_t stages_now(const struct core *core);
 void stages_arrived(struct core *core, struct session *session, uint64_t size);
 /* Call after serving a sampled session, or a proxy session for which reads.left has reached 0. */
 void stages_served(struct core *core, struct session *session, uint64_t begun_ns, bool has_run);
-/* Call before and after writing replies to the sockets, while followed_count is not 0. */
-void stages_look(struct core *core);
+/* Call before and after writing replies to the sockets, while sampled_request_count is not 0. */
+void stages_update(struct core *core);
 
 /* ---- entries ----------------------------------------------------------------------------------------------- */
 

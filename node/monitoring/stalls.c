@@ -43,7 +43,7 @@ static bool add_symptom(struct core *core, enum stall_cause cause, uint64_t ms)
     return true;
 }
 
-void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms)
+void stalls_record(struct core *core, enum stall_cause cause, uint64_t ms)
 {
     (void)add_symptom(core, cause, ms); /* These causes have no details. */
 }
@@ -79,7 +79,7 @@ static void end_wait(struct core *core)
     struct buf names = {0};
     const uint64_t ms = core->now_ms - stalls->wait_ms;
     stalls->wait_ms = 0;
-    if (stalls->wait_peers == 0 || !add_symptom(core, STALL_MAJORITY, ms)) return;
+    if (stalls->wait_peers == 0 || !add_symptom(core, STALL_QUORUM, ms)) return;
     for (uint32_t i = 0; i < core->peers.count; i++) {
         if ((stalls->wait_peers >> i & 1) == 0) continue;
         buf_printf(&names, "%s%s", names.size > 0 ? ", " : "", core->peers.list[i].identity.name);
@@ -131,7 +131,7 @@ static void watch_leader(struct core *core)
     const uint64_t gap_ms = contact_ms - stalls->contact_ms;
     const bool is_gap = stalls->contact_ms != 0 && !(was_leading && stalls->is_leading);
     if (is_gap && gap_ms >= core->config->stall_threshold_ms + core->config->heartbeat_ms)
-        stalls_note(core, STALL_NO_LEADER, gap_ms);
+        stalls_record(core, STALL_NO_LEADER, gap_ms);
     stalls->contact_ms = contact_ms;
 }
 
@@ -154,7 +154,7 @@ static void put_cause(const struct stalls *stalls, enum stall_cause cause, struc
     char scratch[TIME_SIZE];
     const char *duration = time_text(stalls->symptoms_ms[cause], scratch);
     switch (cause) {
-    case STALL_PROCESSOR:
+    case STALL_CPU:
         buf_printf(text, "the process got no CPU time or was stopped for %s", duration);
         break;
     case STALL_COMMAND:
@@ -165,7 +165,7 @@ static void put_cause(const struct stalls *stalls, enum stall_cause cause, struc
         break;
     case STALL_WORK: buf_printf(text, "one event loop iteration ran for %s", duration); break;
     case STALL_DISK: buf_printf(text, "the disk took %s for an fsync", duration); break;
-    case STALL_MAJORITY:
+    case STALL_QUORUM:
         buf_printf(text, "no quorum responded for %s (late: %s)", duration, stalls->late);
         break;
     default: buf_printf(text, "no contact with a leader for %s", duration);
@@ -197,8 +197,7 @@ static void log_stall(struct core *core)
         {.name = "limit_ms", .number = limit_ms}};
     char scratch[TIME_SIZE];
     struct buf text = {0};
-    if (cause == STALL_MAJORITY)
-        fields[4] = (struct net_field){.name = "late", .text = stalls->late};
+    if (cause == STALL_QUORUM) fields[4] = (struct net_field){.name = "late", .text = stalls->late};
     if (cause == STALL_COMMAND) {
         fields[4] = (struct net_field){.name = "command", .text = stalls->command};
         fields[5] = (struct net_field){.name = "client", .text = stalls->client};

@@ -18,11 +18,11 @@
 struct core;
 
 enum stall_cause {
-    STALL_PROCESSOR, /* the process got no CPU time or was stopped */
+    STALL_CPU, /* the process got no CPU time or was stopped */
     STALL_COMMAND,
     STALL_WORK, /* a long event loop iteration that no single command explains */
     STALL_DISK,
-    STALL_MAJORITY,
+    STALL_QUORUM,
     STALL_NO_LEADER,
     STALL_CAUSES,
 };
@@ -58,8 +58,8 @@ void stalls_destroy(struct stalls *stalls);
 const char *stalls_name(enum stall_cause cause);
 
 /* Records a delay of @ms that has just ended. */
-void stalls_note(struct core *core, enum stall_cause cause, uint64_t ms);
-/* Like stalls_note(), for a slow command. */
+void stalls_record(struct core *core, enum stall_cause cause, uint64_t ms);
+/* Like stalls_record(), for a slow command. */
 struct stalls_command {
     const char *name, *client, *client_name, *trace;
 };

@@ -14,7 +14,7 @@ void vitals_open(struct core *core)
     core->vitals = mem_zero(sizeof *core->vitals);
     core->history = mem_zero(sizeof *core->history);
     core->events = mem_zero(sizeof *core->events);
-    vitals_report_clear(&core->vitals->members[VITALS_SELF].told);
+    vitals_report_clear(&core->vitals->members[VITALS_SELF].report);
 }
 
 void vitals_close(struct core *core)
@@ -49,13 +49,13 @@ const struct vitals_member *vitals_leader(struct core *core)
     const struct vitals_member *leader = NULL;
     for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
-        const struct vitals_numbers *numbers = &member->told.numbers;
+        const struct vitals_numbers *numbers = &member->report.numbers;
         if (member->id == 0 || member->state == VITALS_UNREACHABLE) continue;
         if (replica != NULL && member->id == replica_leader(replica)) return member;
         /* During log repair, a node has only the other members' reports. */
         if (replica != NULL || member->state != VITALS_UP || numbers->role != VITALS_LEADER)
             continue;
-        if (leader == NULL || numbers->term > leader->told.numbers.term) leader = member;
+        if (leader == NULL || numbers->term > leader->report.numbers.term) leader = member;
     }
     return leader;
 }
@@ -77,7 +77,7 @@ struct vitals_total vitals_total(const struct core *core)
     uint64_t applied = 0;
     for (uint32_t i = 0; i < VITALS_MEMBERS_MAX; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
-        const struct vitals_numbers *numbers = &member->told.numbers;
+        const struct vitals_numbers *numbers = &member->report.numbers;
         if (member->state != VITALS_UP) continue;
         total.commands_s += or_zero(numbers->commands_s);
         total.reads_s += or_zero(numbers->reads_s);
@@ -111,7 +111,7 @@ static uint32_t history_source(const struct core *core)
     if (vitals->requested_ms != 0 && core->now_ms < vitals->requested_ms + HISTORY_RETRY_MS)
         return slot;
     for (uint32_t i = 0; i < core->peers.count; i++) {
-        const uint64_t steps = or_zero(vitals->members[i].told.numbers.history_steps);
+        const uint64_t steps = or_zero(vitals->members[i].report.numbers.history_steps);
         if (vitals->members[i].state != VITALS_UP || steps <= most) continue;
         if (most >= HISTORY_POINTS && slot == VITALS_SELF) break; /* The history is full. */
         most = steps;
@@ -183,7 +183,7 @@ void vitals_tick(struct core *core)
     send_vitals(core, is_due);
 }
 
-void vitals_part(struct core *core)
+void vitals_announce_shutdown(struct core *core)
 {
     for (uint32_t i = 0; i < core->peers.count; i++) core->vitals->sent[i].link_count = 0;
     send_vitals(core, false);

@@ -66,10 +66,10 @@ struct vitals_member {
     enum vitals_state state;
     uint64_t state_ms;            /* when reachability last changed */
     bool was_reached;             /* reachable at some time since this node started */
-    uint64_t heard_ms;            /* arrival of told; 0: never, numbers unknown */
+    uint64_t heard_ms;            /* arrival of report; 0: never, numbers unknown */
     uint64_t lag_entries, lag_ms; /* as last reported by the leader; unknown without one */
     uint64_t round_trip_us;       /* from this node */
-    struct vitals_report told;
+    struct vitals_report report;
     struct histogram_window requests; /* request latency of the member's clients */
 };
 
@@ -79,7 +79,7 @@ void vitals_close(struct core *core);
 /* Call every 50 ms, even while there is no store. */
 void vitals_tick(struct core *core);
 /* Notifies the peers immediately that this node is shutting down, since it may exit before the next tick. */
-void vitals_part(struct core *core);
+void vitals_announce_shutdown(struct core *core);
 /* Handles a VITALS or HISTORY frame. On ERR_CORRUPT the caller closes the connection. */
 enum err vitals_receive(struct core *core, const struct wire_frame *frame);
 

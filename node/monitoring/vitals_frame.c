@@ -83,13 +83,13 @@ static void put_lags(const struct vitals *vitals, struct buf *body)
 void vitals_encode(struct core *core, struct vitals_extras extras, struct buf *body)
 {
     const struct vitals *vitals = core->vitals;
-    const struct vitals_report *told = &vitals->members[VITALS_SELF].told;
-    put_field(body, FIELD_NUMBERS, slice_of(&told->numbers, sizeof told->numbers));
-    put_field(body, FIELD_VERSION, slice_text(told->version));
-    put_field(body, FIELD_HEALTH, slice_text(told->health));
-    put_field(body, FIELD_HTTP, slice_text(told->http));
+    const struct vitals_report *report = &vitals->members[VITALS_SELF].report;
+    put_field(body, FIELD_NUMBERS, slice_of(&report->numbers, sizeof report->numbers));
+    put_field(body, FIELD_VERSION, slice_text(report->version));
+    put_field(body, FIELD_HEALTH, slice_text(report->health));
+    put_field(body, FIELD_HTTP, slice_text(report->http));
     if (extras.has_requests) put_requests(&vitals->second, body);
-    if (told->numbers.role == VITALS_LEADER) put_lags(vitals, body);
+    if (report->numbers.role == VITALS_LEADER) put_lags(vitals, body);
     for (uint32_t i = 0; i < core->events->count; i++) {
         const struct event *event = &core->events->list[i];
         if (event->number > extras.event_number) put_event(core, event, body);
@@ -151,7 +151,7 @@ static void read_numbers(const struct decoder *decoder, struct reader *field)
     for (uint32_t i = 0; i < NUMBER_COUNT; i++) {
         numbers[i] = remaining(field) > 0 ? read_number(field) : VITALS_UNKNOWN;
     }
-    if (decoder->should_apply) memcpy(&decoder->from->told.numbers, numbers, sizeof numbers);
+    if (decoder->should_apply) memcpy(&decoder->from->report.numbers, numbers, sizeof numbers);
 }
 
 static void read_requests(const struct decoder *decoder, struct reader *field)
@@ -190,11 +190,11 @@ static int64_t frame_age_ms(const struct decoder *decoder)
 {
     const struct vitals *vitals = decoder->core->vitals;
     const struct vitals_member *from = decoder->from;
-    if (from == NULL || from->id == 0 || from->told.numbers.uptime_s > AGE_MS_MAX) return 0;
+    if (from == NULL || from->id == 0 || from->report.numbers.uptime_s > AGE_MS_MAX) return 0;
     const struct vitals_start *start = &vitals->starts[from - vitals->members];
     if (start->id == 0 || start->id != from->identity->start_id) return 0;
     const int64_t ms = (int64_t)decoder->core->now_ms - start->at_ms -
-                       (int64_t)from->told.numbers.uptime_s * 1000;
+                       (int64_t)from->report.numbers.uptime_s * 1000;
     return ms >= UPTIME_TOLERANCE_MS || ms <= -UPTIME_TOLERANCE_MS ? ms : 0;
 }
 
@@ -213,7 +213,7 @@ static void read_event(const struct decoder *decoder, struct reader *field)
     const int64_t ago_ms = (int64_t)age_ms + frame_age_ms(decoder);
     event.at_ms = (int64_t)core->now_ms - ago_ms;
     event.wall_ms = (int64_t)core->wall_ms > ago_ms ? core->wall_ms - (uint64_t)ago_ms : 0;
-    events_take(core->events, &event);
+    events_insert(core->events, &event);
 }
 
 static void read_points(const struct decoder *decoder, struct reader *field)
@@ -235,22 +235,22 @@ static void read_points(const struct decoder *decoder, struct reader *field)
             if (i < HISTORY_LINES) point.values[i] = value;
         }
         if (back <= 0 || back >= HISTORY_POINTS) continue;
-        history_adopt(decoder->core->history, (uint32_t)back, &point);
+        history_import(decoder->core->history, (uint32_t)back, &point);
     }
 }
 
 static void read_vital(struct decoder *decoder, uint16_t tag, struct reader *field)
 {
-    struct vitals_report *told = &decoder->from->told;
+    struct vitals_report *report = &decoder->from->report;
     const struct slice bytes = slice_of(field->at, remaining(field));
     if (tag == FIELD_NUMBERS) read_numbers(decoder, field);
     if (tag == FIELD_REQUESTS) read_requests(decoder, field);
     if (tag == FIELD_LAG) read_lag(decoder, field);
     if (tag == FIELD_DOCTOR) decoder->doctor = bytes;
     if (!decoder->should_apply) return;
-    if (tag == FIELD_VERSION) copy_text(told->version, sizeof told->version, bytes);
-    if (tag == FIELD_HEALTH) copy_text(told->health, sizeof told->health, bytes);
-    if (tag == FIELD_HTTP) copy_text(told->http, sizeof told->http, bytes);
+    if (tag == FIELD_VERSION) copy_text(report->version, sizeof report->version, bytes);
+    if (tag == FIELD_HEALTH) copy_text(report->health, sizeof report->health, bytes);
+    if (tag == FIELD_HTTP) copy_text(report->http, sizeof report->http, bytes);
     if (tag == FIELD_WANT) decoder->wants_history = true;
 }
 
@@ -280,7 +280,7 @@ enum err vitals_decode(struct core *core, struct vitals_member *from, struct sli
     if (!read_fields(&decoder, body)) return ERR_CORRUPT;
     if (decoder.doctor.size > 0) {
         const uint32_t slot = (uint32_t)(from - core->vitals->members);
-        if (doctor_hear(core, slot, decoder.doctor) != OK) return ERR_CORRUPT;
+        if (doctor_decode_report(core, slot, decoder.doctor) != OK) return ERR_CORRUPT;
     }
     decoder.should_apply = true;
     if (!read_fields(&decoder, body)) return ERR_CORRUPT;

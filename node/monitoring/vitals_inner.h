@@ -52,7 +52,7 @@ struct vitals {
 
 /* vitals_look.c: samples this node's vitals and fills vitals->second. */
 void vitals_sample(struct core *core);
-void vitals_report_clear(struct vitals_report *told); /* Marks every value as unknown. */
+void vitals_report_clear(struct vitals_report *report); /* Marks every value as unknown. */
 
 /* vitals_watch.c: updates the members from the peers and their connections, and records changes as events. */
 void vitals_watch(struct core *core);

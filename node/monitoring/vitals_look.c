@@ -8,10 +8,10 @@
 #define NO_LEADER "no leader is known: "
 #define RATES_MS_MIN 500u /* over a shorter time rates are noise */
 
-void vitals_report_clear(struct vitals_report *told)
+void vitals_report_clear(struct vitals_report *report)
 {
-    *told = (struct vitals_report){.version = ""};
-    memset(&told->numbers, 0xff, sizeof told->numbers);
+    *report = (struct vitals_report){.version = ""};
+    memset(&report->numbers, 0xff, sizeof report->numbers);
 }
 
 void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
@@ -90,7 +90,7 @@ static void sample_rates(struct core *core, const struct net_process *process,
 {
     struct vitals *vitals = core->vitals;
     struct vitals_counters *before = &vitals->before;
-    struct vitals_numbers *numbers = &self->told.numbers;
+    struct vitals_numbers *numbers = &self->report.numbers;
     const bool is_first = before->at_ms == 0;
     const uint64_t elapsed_ms = is_first ? VITALS_EVERY_MS : core->now_ms - before->at_ms;
     struct histogram syncs = {.counts = {0}};
@@ -169,14 +169,14 @@ void vitals_disk_space(const struct disk *disk, uint64_t *free_size, uint64_t *t
 }
 
 /* A listener on a wildcard address is advertised with the host of the client address. */
-static void sample_http(const struct core *core, struct vitals_report *told)
+static void sample_http(const struct core *core, struct vitals_report *report)
 {
     const struct config *config = core->config;
     const enum config_listener listener = config->http.host[0] != 0 ? CONFIG_HTTP : CONFIG_TLS_HTTP;
     const struct config_address *http = config_listener_address(config, listener);
     struct config_address client = {0};
     const char *host = http->host;
-    told->numbers.is_https = config_takes_tls(config, listener);
+    report->numbers.is_https = config_takes_tls(config, listener);
     if (host[0] == 0) return;
     if (host[strspn(host, "0:.")] == 0) {
         (void)config_parse_address(config->advertise_client, &client);
@@ -184,14 +184,14 @@ static void sample_http(const struct core *core, struct vitals_report *told)
         if (client.host[0] != 0) host = client.host;
     }
     const bool is_ipv6 = strchr(host, ':') != NULL;
-    (void)snprintf(told->http, sizeof told->http, "%s%s%s:%u", is_ipv6 ? "[" : "", host,
+    (void)snprintf(report->http, sizeof report->http, "%s%s%s:%u", is_ipv6 ? "[" : "", host,
                    is_ipv6 ? "]" : "", http->port);
 }
 
 void vitals_sample(struct core *core)
 {
     struct vitals_member *self = &core->vitals->members[VITALS_SELF];
-    struct vitals_numbers *numbers = &self->told.numbers;
+    struct vitals_numbers *numbers = &self->report.numbers;
     struct net_process process = {0};
     if (core->net->process != NULL) core->net->process(core->net->context, &process);
     self->heard_ms = core->now_ms;
@@ -206,8 +206,8 @@ void vitals_sample(struct core *core)
                                                                   : VITALS_UNKNOWN;
     numbers->history_steps = core->history->count;
     vitals_disk_space(core->disk, &numbers->disk_free_size, &numbers->disk_total_size);
-    (void)snprintf(self->told.version, sizeof self->told.version, "%s", KV_VERSION);
-    sample_http(core, &self->told);
-    vitals_health(core, self->told.health);
-    recount_health(core, self->told.health);
+    (void)snprintf(self->report.version, sizeof self->report.version, "%s", KV_VERSION);
+    sample_http(core, &self->report);
+    vitals_health(core, self->report.health);
+    recount_health(core, self->report.health);
 }

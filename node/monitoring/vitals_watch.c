@@ -49,7 +49,7 @@ static void update_slot(struct core *core, uint32_t slot, const struct peer_iden
                                          .lag_entries = VITALS_UNKNOWN,
                                          .lag_ms = VITALS_UNKNOWN,
                                          .round_trip_us = VITALS_UNKNOWN};
-        vitals_report_clear(&member->told);
+        vitals_report_clear(&member->report);
         if (slot != VITALS_SELF) vitals->sent[slot] = (struct vitals_sent){.link_count = 0};
         if (member->id != 0) {
             report_membership(core, slot, is_voter ? "joins as a voter" : "joins as a learner");
@@ -69,7 +69,7 @@ static enum vitals_state state_of(const struct core *core, uint32_t slot)
         /* Only the leader can detect that such an old member hangs. It reports that as a finding. */
         if (!is_leader(core)) {
             const struct finding *unreachable = findings_find(
-                doctor_unsettled(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
+                doctor_unfiltered(core), doctor_code(DOCTOR_UNREACHABLE), peer->identity.name);
             return unreachable != NULL ? VITALS_UNREACHABLE : VITALS_OLD;
         }
         const bool hangs = member->was_reached && core->outage.members[slot].since_ms != 0 &&
@@ -103,7 +103,7 @@ static void watch_start(struct core *core, uint32_t slot)
 {
     struct vitals *vitals = core->vitals;
     const struct vitals_member *member = &vitals->members[slot];
-    const uint64_t uptime_s = member->told.numbers.uptime_s;
+    const uint64_t uptime_s = member->report.numbers.uptime_s;
     if (member->heard_ms < vitals->awake_ms + PAUSE_MS || uptime_s > UINT32_MAX) return;
     if (member->state != VITALS_UP) return;
     vitals->starts[slot] = (struct vitals_start){
@@ -127,7 +127,7 @@ static void watch_link(struct core *core, uint32_t slot)
     }
     if (state != VITALS_UP) member->requests = (struct histogram_window){.next = 0};
     if (state == VITALS_OLD) {
-        vitals_report_clear(&member->told);
+        vitals_report_clear(&member->report);
         member->heard_ms = 0;
     }
     member->was_reached = true;

@@ -17,7 +17,7 @@ void cmd_fcall(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     int64_t key_count = 0;
     struct eval_script script = {.call = {.sha = sha, .function = eval->args[1]}};
-    if (eval_script_goes_on(eval)) return;
+    if (eval_script_resume_job(eval)) return;
     if (!libraries_find_function(eval, eval->args[1], sha, &script.flags)) {
         eval_error(eval, "ERR Function not found");
     } else if (!slice_int64(eval->args[2], &key_count)) {
@@ -112,7 +112,7 @@ void cmd_function_restore(struct eval *eval)
 {
     const struct slice policy = eval->count > 3 ? eval->args[3] : slice_text("append");
     const bool replaces = slice_equal_fold(policy, "replace");
-    const struct rdb_room room = {.value = task_buf(eval), .size_max = SCRIPTS_TEXT_SIZE_MAX};
+    const struct rdb_scratch room = {.value = task_buf(eval), .size_max = SCRIPTS_TEXT_SIZE_MAX};
     struct rdb_functions payload;
     struct library library;
     struct slice code;

@@ -90,7 +90,7 @@ void cmd_eval(struct eval *eval)
 {
     char sha[SHA1_TEXT_SIZE + 1];
     struct eval_script script = {.call.sha = sha, .text = eval->args[1]};
-    if (eval_script_goes_on(eval) || !read_call(eval, &script.call)) return;
+    if (eval_script_resume_job(eval) || !read_call(eval, &script.call)) return;
     if (!cmd_script_text_fits(eval, script.text.size)) return;
     if (script.text.size == 0) script.text = slice_text("");
     sha1_text(script.text, sha);
@@ -103,7 +103,7 @@ void cmd_evalsha(struct eval *eval)
 {
     char sha[SHA1_TEXT_SIZE + 1];
     struct eval_script script = {.call.sha = sha};
-    if (eval_script_goes_on(eval)) return;
+    if (eval_script_resume_job(eval)) return;
     const bool is_sha = read_sha(eval->args[1], sha);
     if (is_sha && (!read_call(eval, &script.call) || cmd_script_lock_run(eval, &script.call)))
         return;
@@ -133,7 +133,8 @@ void cmd_script_load(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     if (!cmd_script_text_fits(eval, eval->args[2].size)) return;
     sha1_text(eval->args[2], sha);
-    if (cmd_script_lock_knows(sha) || load(eval, sha, eval->args[2])) resp_put_text(eval->out, sha);
+    if (cmd_script_lock_is_known(sha) || load(eval, sha, eval->args[2]))
+        resp_put_text(eval->out, sha);
 }
 
 void cmd_script_exists(struct eval *eval)
@@ -141,8 +142,8 @@ void cmd_script_exists(struct eval *eval)
     char sha[SHA1_TEXT_SIZE + 1];
     resp_put_array(eval->out, eval->count - 2);
     for (uint32_t i = 2; i < eval->count; i++) {
-        resp_put_int(eval->out, read_sha(eval->args[i], sha) &&
-                                    (cmd_script_lock_knows(sha) || scripts_find(eval, sha).exists));
+        resp_put_int(eval->out, read_sha(eval->args[i], sha) && (cmd_script_lock_is_known(sha) ||
+                                                                 scripts_find(eval, sha).exists));
     }
 }
 

@@ -451,10 +451,10 @@ static bool is_allowed(struct eval *eval, const struct run *run)
     for (uint32_t i = 0; i < run->key_count && refusal == NULL; i++) {
         const struct slice get[] = {slice_text("get"), run->keys[i]};
         const struct slice change[] = {slice_text(name), run->keys[i], slice_text("0")};
-        refusal = access_part_refusal(eval->core, eval->session, get, 2, "lua", NULL, text);
+        refusal = access_check_part(eval->core, eval->session, get, 2, "lua", NULL, text);
         if (refusal != NULL || ops[run->op].is_read) continue;
-        refusal = access_part_refusal(eval->core, eval->session, change, deletes ? 2 : 3, "lua",
-                                      NULL, text);
+        refusal = access_check_part(eval->core, eval->session, change, deletes ? 2 : 3, "lua", NULL,
+                                    text);
     }
     return refusal == NULL || eval_error(eval, refusal);
 }
@@ -497,7 +497,7 @@ static void run_script(struct eval *eval, enum op op, const struct script_call *
     }
 }
 
-bool cmd_script_lock_knows(const char *sha)
+bool cmd_script_lock_is_known(const char *sha)
 {
     return find_script(sha) != OP_COUNT;
 }

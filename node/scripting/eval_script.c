@@ -44,7 +44,7 @@ static void report_to_doctor(const struct eval *eval, bool is_ended)
                                           .client = slowlog_address(eval->core, session),
                                           .client_name = session->name != NULL ? session->name
                                                                                : ""};
-    doctor_note_script(eval->core, &script, is_ended);
+    doctor_record_slow_script(eval->core, &script, is_ended);
 }
 
 /* Logs a warning that identifies the script and its client. @what describes the event. */
@@ -310,7 +310,7 @@ static struct script_job *open_job(struct eval *eval, const struct script_call *
     struct script_job *state = task_alloc(eval, sizeof *state);
     *state = (struct script_job){.run = {.whole = &state->whole, .write_set = &state->write_set},
                                  .machine = script_create()};
-    job_own(eval->job, close_job, state);
+    job_set_cleanup(eval->job, close_job, state);
     state->whole = *eval;
     write_set_open(&state->write_set, eval);
     /* Locking the declared keys from the start spares most scripts a conflict. */
@@ -396,7 +396,7 @@ static void run_slice(struct eval *eval)
     report_to_doctor(eval, false);
 }
 
-bool eval_script_goes_on(struct eval *eval)
+bool eval_script_resume_job(struct eval *eval)
 {
     const struct head_task *head = &eval->session->head.task;
     const struct shard *shard = eval->shard;

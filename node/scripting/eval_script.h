@@ -22,7 +22,7 @@ struct eval_script {
 };
 
 /* The command's function calls this first. True if the script runs as a job, which calls that function again. */
-bool eval_script_goes_on(struct eval *eval);
+bool eval_script_resume_job(struct eval *eval);
 void eval_script_run(struct eval *eval, const struct eval_script *script);
 
 /* Compiles a script, or a library if @outline is given (see script_load_library()). All calls in one command or

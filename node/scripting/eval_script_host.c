@@ -102,14 +102,14 @@ static bool is_scriptable(const struct eval *part)
         (subcommand_find(command, part->args[1])->flags & SUBCOMMAND_REFUSED) != 0)
         return false;
     if ((flags & CMD_LOCAL) != 0) return is_any(command, LOCAL_COMMANDS);
-    if ((flags & CMD_WALKS) != 0) return is_any(command, SCAN_COMMANDS);
+    if ((flags & CMD_SCANS) != 0) return is_any(command, SCAN_COMMANDS);
     return (flags & (CMD_ALONE | CMD_FORWARDED)) == 0 && command->kind == COMMAND_ORDINARY;
 }
 
 static bool has_one_slot(struct eval_script_run *run, const struct eval *part)
 {
     const struct getkeys_run runs[] = {getkeys_fixed(part->command, part->count),
-                                       getkeys_moved(part->command, part->args, part->count)};
+                                       getkeys_movable(part->command, part->args, part->count)};
     for (uint32_t i = 0; i < 2; i++) {
         for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
             const uint32_t slot = slot_of_key(part->args[at]);
@@ -131,8 +131,8 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
     if (error != NULL) return eval_error(part, error);
     if (!is_scriptable(part))
         return eval_error(part, "ERR This Redis command is not allowed from script");
-    error = access_part_refusal(part->core, part->session, part->args, part->count, "lua", steps,
-                                text);
+    error = access_check_part(part->core, part->session, part->args, part->count, "lua", steps,
+                              text);
     if (error != NULL)
         return eval_errorf(part, "ERR ACL failure in script: %s", strchr(error, ' ') + 1);
     if (run->is_read_only &&

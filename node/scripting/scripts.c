@@ -148,7 +148,7 @@ void scripts_use(struct core *core, const char *sha)
     }
 }
 
-bool scripts_take_report(struct core *core, const struct wire_frame *frame)
+bool scripts_handle_report(struct core *core, const struct wire_frame *frame)
 {
     const struct slice body = frame->body;
     if (body.size != REPORT_HEAD_SIZE + SHA1_TEXT_SIZE || get_u16(body.data) != REPORT_TAG ||

@@ -49,7 +49,7 @@ uint64_t scripts_count(const struct shard *shard);
 /* Leader: sorts the tickets when due. */
 void scripts_tick(struct core *core);
 /* Handles a VITALS frame. False if the frame is not a follower's report of a call. */
-bool scripts_take_report(struct core *core, const struct wire_frame *frame);
+bool scripts_handle_report(struct core *core, const struct wire_frame *frame);
 void scripts_close(struct scripts *scripts);
 
 #endif

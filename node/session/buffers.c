@@ -12,7 +12,7 @@ static uint64_t size_of(const struct session *session)
            session->forward_capacity * sizeof *session->forwards;
 }
 
-bool buffers_give_back(struct session *session, uint64_t kept_size)
+bool buffers_reclaim(struct session *session, uint64_t kept_size)
 {
     if (size_of(session) <= kept_size) return false;
     if (session->in.size + session->out.size + session->wait_count + session->forward_count > 0)

@@ -11,12 +11,12 @@
 #define BUFFERS_KEPT_SIZE (2u * KIB)
 
 /* Frees the buffers if they are empty and together larger than @kept_size. True if they were freed. */
-bool buffers_give_back(struct session *session, uint64_t kept_size);
+bool buffers_reclaim(struct session *session, uint64_t kept_size);
 
 /* Call after the replies of @session were sent. @session_count is the number of sessions. */
 static inline void buffers_after_replies(struct session *session, uint64_t session_count)
 {
-    if (session_count > BUFFERS_SESSIONS_MANY) (void)buffers_give_back(session, BUFFERS_KEPT_SIZE);
+    if (session_count > BUFFERS_SESSIONS_MANY) (void)buffers_reclaim(session, BUFFERS_KEPT_SIZE);
 }
 
 #endif

@@ -23,7 +23,7 @@ uint64_t output_limit_all(const struct core *core)
     return core->output_limits.size + core->output_limits.messages;
 }
 
-bool output_limit_is_much(const struct core *core)
+bool output_limit_is_half_full(const struct core *core)
 {
     return output_limit_all(core) > output_limit_max(core) / 2;
 }

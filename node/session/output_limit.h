@@ -76,5 +76,5 @@ uint64_t output_limit_max(const struct core *core);
 /* Sets the bytes of replies at which the client's commands pause. */
 void output_limit_set_room(struct core *core, struct unread *unread, uint64_t room);
 /* True if half of the total limit is in use. Output that can be produced later should then be deferred. */
-bool output_limit_is_much(const struct core *core);
+bool output_limit_is_half_full(const struct core *core);
 #endif

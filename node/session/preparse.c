@@ -55,7 +55,7 @@ static void skip_consumed(struct preparse *preparse, uint64_t input_size)
 {
     while (preparse->left > input_size) {
         const uint8_t *command = preparse->words.data + preparse->at;
-        preparse->at = (uint32_t)(preparse_behind(command) - preparse->words.data);
+        preparse->at = (uint32_t)(preparse_next_command(command) - preparse->words.data);
         preparse->left -= preparse_command_size(command);
         if (preparse->at == preparse->words.size) preparse->left = 0;
     }

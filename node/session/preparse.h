@@ -58,7 +58,7 @@ static inline struct slice preparse_arg(const uint8_t *command, const uint8_t *b
     const uint8_t *place = command + PREPARSE_HEAD_SIZE + at * RESP_PLACE_SIZE;
     return slice_of(bytes + get_u16(place), get_u16(place + 2));
 }
-static inline const uint8_t *preparse_behind(const uint8_t *command)
+static inline const uint8_t *preparse_next_command(const uint8_t *command)
 {
     return command + PREPARSE_HEAD_SIZE + (uint64_t)preparse_arg_count(command) * RESP_PLACE_SIZE;
 }

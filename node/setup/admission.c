@@ -59,8 +59,8 @@ enum err admission_begin(struct disk *disk, uint64_t random, uint64_t *directory
     return err;
 }
 
-enum err admission_take(struct disk *disk, const char *name, uint64_t directory_id,
-                        struct slice bytes)
+enum err admission_apply(struct disk *disk, const char *name, uint64_t directory_id,
+                         struct slice bytes)
 {
     struct admission admission;
     enum err err = admission_decode(bytes, &admission);

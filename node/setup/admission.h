@@ -29,7 +29,7 @@ enum err admission_decode(struct slice bytes, struct admission *admission);
 enum err admission_begin(struct disk *disk, uint64_t random, uint64_t *directory_id);
 /* Creates the data directory of node @name: first `members`, then `identity`. ERR_CORRUPT, ERR_NEWER: @bytes is not
  * a valid admission. Also returns disk errors. */
-enum err admission_take(struct disk *disk, const char *name, uint64_t directory_id,
-                        struct slice bytes);
+enum err admission_apply(struct disk *disk, const char *name, uint64_t directory_id,
+                         struct slice bytes);
 
 #endif

@@ -215,7 +215,7 @@ enum err identity_read(struct disk *disk, struct identity *identity, char *messa
     enum err err = disk_read_whole(disk, IDENTITY_FILE, SEALED_SIZE_MAX, &bytes);
     if (err == OK) err = identity_decode(buf_slice(&bytes), identity);
     buf_close(&bytes);
-    if (err != OK && err != ERR_NOT_FOUND) sealed_refusal(IDENTITY_FILE, err, message);
+    if (err != OK && err != ERR_NOT_FOUND) sealed_describe_error(IDENTITY_FILE, err, message);
     return err;
 }
 
@@ -315,7 +315,7 @@ enum err identity_load_peers(struct disk *disk, struct peers *peers, char *messa
     }
     buf_close(&bytes);
     if (err == ERR_NOT_FOUND) return OK;
-    sealed_refusal(IDENTITY_PEERS_FILE, err, message);
+    sealed_describe_error(IDENTITY_PEERS_FILE, err, message);
     return err;
 }
 

@@ -27,7 +27,7 @@ static void append_name(char *names, const char *name)
     (void)snprintf(names + size, NAMES_SIZE - size, "%s%s", size > 0 ? ", " : "", name);
 }
 
-bool listed_left_behind(const struct config *config, const struct identity *identity)
+bool listed_names_former_peers(const struct config *config, const struct identity *identity)
 {
     return config->member_count > 1 && identity->member_count == 1 &&
            identity->cluster_id != identity->storage_id;
@@ -39,7 +39,7 @@ enum err listed_check(const struct config *config, const struct identity *identi
     char known[NAMES_SIZE] = "";
     if (config->member_count == 0 || is_same(config, identity)) return OK;
     if (identity->member_count == 0) return OK; /* this node joined later */
-    if (listed_left_behind(config, identity)) return OK;
+    if (listed_names_former_peers(config, identity)) return OK;
     for (uint32_t i = 0; i < config->member_count; i++) append_name(given, config->members[i].name);
     for (uint32_t i = 0; i < identity->member_count; i++)
         append_name(known, identity->members[i].name);
@@ -95,7 +95,7 @@ bool listed_elsewhere(const struct config *config, const char *address)
     return strcmp(dialled.host, own.host) != 0;
 }
 
-void listed_here(const struct config *config, const char *address, char *text, uint64_t size)
+void listed_own_address(const struct config *config, const char *address, char *text, uint64_t size)
 {
     struct config_address dialled = {0};
     const struct config_address own = own_address(config);

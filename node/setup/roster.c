@@ -75,7 +75,7 @@ static enum err use_initial_members(struct roster *roster, const struct identity
         const struct identity_member *member = &identity->members[i];
         first.members[i] = (struct guard_member){
             .id = member->id, .address = member->address, .role = GUARD_VOTER};
-        (void)roster_meet(roster, member->id, 0, member->name);
+        (void)roster_record_node(roster, member->id, 0, member->name);
     }
     if (first.count == 0) return OK;
     guard_encode_configuration(&first, &roster->newest.payload);
@@ -96,10 +96,10 @@ enum err roster_read(struct disk *disk, const struct identity *identity, struct 
     if (err == ERR_NOT_FOUND || is_foreign) {
         roster_close(roster);
         err = use_initial_members(roster, identity);
-        if (err != OK) sealed_refusal(IDENTITY_FILE, err, message);
+        if (err != OK) sealed_describe_error(IDENTITY_FILE, err, message);
         return err;
     }
-    if (err != OK) sealed_refusal(ROSTER_FILE, err, message);
+    if (err != OK) sealed_describe_error(ROSTER_FILE, err, message);
     return err;
 }
 
@@ -199,7 +199,7 @@ const struct roster_node *roster_find(const struct roster *roster, uint64_t id)
     return NULL;
 }
 
-bool roster_meet(struct roster *roster, uint64_t id, uint64_t directory_id, const char *name)
+bool roster_record_node(struct roster *roster, uint64_t id, uint64_t directory_id, const char *name)
 {
     uint32_t at = 0;
     while (at < roster->node_count && roster->nodes[at].id != id) at++;
@@ -252,7 +252,7 @@ static void change(struct roster *roster, const struct replica_change *newest)
     prune_nodes(roster);
 }
 
-bool roster_hear(struct roster *roster, uint64_t index, struct slice payload)
+bool roster_record_reported(struct roster *roster, uint64_t index, struct slice payload)
 {
     if (index <= roster->newest.index || index <= roster->heard.index) return false;
     set_change(&roster->heard, index, payload);

@@ -68,7 +68,7 @@ enum err roster_save(struct disk *disk, uint64_t cluster_id, const struct roster
 bool roster_follow(struct roster *roster, const struct replica_change *newest,
                    const struct replica_change *committed, uint64_t committed_index, bool has_lost);
 /* Records a committed change that a peer reported. Returns true if it is newer than the known changes. */
-bool roster_hear(struct roster *roster, uint64_t index, struct slice payload);
+bool roster_record_reported(struct roster *roster, uint64_t index, struct slice payload);
 /* Returns the newest change known to be committed. Index 0 means the initial members. */
 const struct roster_change *roster_committed(const struct roster *roster);
 /* Both configurations borrow from @roster. */
@@ -78,7 +78,8 @@ void roster_members(const struct roster *roster, struct guard_configuration *new
 uint32_t roster_list(const struct roster *roster, struct replica_member *members, uint32_t max);
 bool roster_is_alone(const struct roster *roster, uint64_t node_id);
 /* Records the identity that node @id reported. Returns true if the information is new. */
-bool roster_meet(struct roster *roster, uint64_t id, uint64_t directory_id, const char *name);
+bool roster_record_node(struct roster *roster, uint64_t id, uint64_t directory_id,
+                        const char *name);
 /* Returns NULL for an unknown node. */
 const struct roster_node *roster_find(const struct roster *roster, uint64_t id);
 

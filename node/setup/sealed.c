@@ -45,7 +45,7 @@ bool sealed_text(struct reader *reader, char *text, uint64_t size)
     return true;
 }
 
-void sealed_refusal(const char *name, enum err err, char *message)
+void sealed_describe_error(const char *name, enum err err, char *message)
 {
     (void)snprintf(message, 512, "file %s: %s; %s", name, err_name(err),
                    err == ERR_NEWER ? "nothing was changed: start the newer program that wrote it"

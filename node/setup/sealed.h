@@ -23,6 +23,6 @@ enum err sealed_open(struct slice bytes, uint64_t magic, uint32_t newest, uint32
 /* Reads a length-prefixed string shorter than @size bytes. */
 bool sealed_text(struct reader *reader, char *text, uint64_t size);
 /* Writes one line to @message (512 bytes): why file @name cannot be used at startup, and what to do. */
-void sealed_refusal(const char *name, enum err err, char *message);
+void sealed_describe_error(const char *name, enum err err, char *message);
 
 #endif

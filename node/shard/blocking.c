@@ -172,7 +172,7 @@ static void leave(struct blocking_waiter *waiter)
     }
 }
 
-void blocking_leave_lines(struct blocked *blocked)
+void blocking_dequeue(struct blocked *blocked)
 {
     struct blocking_marks *marks = &blocked->marks;
     const struct shard *shard = &blocked->core->shard;
@@ -218,7 +218,7 @@ struct blocked *blocking_begin(struct core *core, struct session *session)
 
 void blocking_end(struct blocked *blocked)
 {
-    blocking_leave_lines(blocked);
+    blocking_dequeue(blocked);
     list_remove(&blocked->asked);
     buf_close(&blocked->reply);
     buf_close(&blocked->marks.bytes);
@@ -251,7 +251,7 @@ static void enqueue(struct eval *eval, const struct blocking_request *request)
                                : 0;
     struct blocked *blocked = eval->session->head.blocked;
     struct blocking *blocking = &eval->core->blocking;
-    if (blocking->place_count + count >= BLOCKING_PLACES_MAX) {
+    if (blocking->place_count + count >= BLOCKING_WAITERS_MAX) {
         task_fail(eval, "TRYAGAIN clients are blocked on too many keys: nothing was changed");
     }
     blocked->places = mem_alloc((count + 1) * sizeof *blocked->places);
@@ -261,7 +261,7 @@ static void enqueue(struct eval *eval, const struct blocking_request *request)
     list_append(&blocking->queued, &blocked->queued);
 }
 
-bool blocking_is_lined_up(const struct eval *eval)
+bool blocking_is_queued(const struct eval *eval)
 {
     const struct blocked *blocked = eval->session->head.blocked;
     return blocked != NULL && blocked->places != NULL;
@@ -316,7 +316,7 @@ bool blocking_sleeps(const struct session *session)
     return blocked != NULL && (blocked->is_asleep || session->forward_count > 0);
 }
 
-bool blocking_holds(const struct session *session)
+bool blocking_is_blocked(const struct session *session)
 {
     const struct head *head = &session->head;
     if (head->blocked != NULL || head->lock != NULL || head->acks.is_begun) return true;
@@ -325,14 +325,14 @@ bool blocking_holds(const struct session *session)
 
 bool blocking_is_cancelled(const struct blocked *blocked)
 {
-    return blocked->cancel != BLOCKING_GOES_ON || blocked->session->is_eof;
+    return blocked->cancel != BLOCKING_NOT_CANCELLED || blocked->session->is_eof;
 }
 
 bool blocking_cancel(struct session *session, enum blocking_cancel how)
 {
     struct blocked *blocked = session->head.blocked;
     if (blocked == NULL || blocking_is_cancelled(blocked)) return false;
-    if (blocked->away.fate >= BLOCKING_HAPPENED) return false;
+    if (blocked->away.fate >= BLOCKING_EXECUTED) return false;
     blocked->cancel = how;
     wake(blocked);
     return true;
@@ -353,7 +353,7 @@ enum blocking_step blocking_resume(struct blocked *blocked)
                        "(max-inflight): none of it was executed, the connection is closed");
         session->closing = true;
         break;
-    case BLOCKING_GOES_ON: session->closing = true; break; /* The client has disconnected. */
+    case BLOCKING_NOT_CANCELLED: session->closing = true; break; /* The client has disconnected. */
     }
     blocked->core->commandstats.seen |= COMMANDSTATS_RAN;
     session_add_wait(session, (struct session_wait){0});
@@ -425,7 +425,7 @@ void blocking_turn(struct core *core)
 {
     if (core->blocking.place_count == 0 || shard_ready(&core->shard)) return;
     LIST_EACH(struct blocked, blocked, &core->blocking.queued, queued) {
-        blocking_leave_lines(blocked);
+        blocking_dequeue(blocked);
         wake(blocked);
     }
 }

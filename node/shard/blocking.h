@@ -15,8 +15,8 @@
 #include "storage/base/list.h"
 #include "storage/space.h"
 
-#define BLOCKING_KEYS_MAX 4096u      /* Keys per command. */
-#define BLOCKING_PLACES_MAX 1048576u /* Queue places of all commands. */
+#define BLOCKING_KEYS_MAX 4096u       /* Keys per command. */
+#define BLOCKING_WAITERS_MAX 1048576u /* Queue places of all commands. */
 
 struct command;
 struct core;
@@ -36,7 +36,7 @@ struct blocking {
 
 /* Why a wait ends before its timeout: CLIENT UNBLOCK, or too much input (node/backlog.h). */
 enum blocking_cancel {
-    BLOCKING_GOES_ON,
+    BLOCKING_NOT_CANCELLED,
     BLOCKING_AS_TIMEOUT,
     BLOCKING_AS_ERROR,
     BLOCKING_AS_OVERFLOW
@@ -54,16 +54,16 @@ struct blocking_order {
     uint64_t waited_ms;
 };
 
-enum blocking_fate {
-    BLOCKING_UNDONE,   /* No other node has executed the command, or will. */
-    BLOCKING_OPEN,     /* Another node may execute the command. */
-    BLOCKING_HAPPENED, /* The log has the command's receipt. */
-    BLOCKING_ANSWERED, /* The client has the reply. */
+enum blocking_outcome {
+    BLOCKING_NOT_EXECUTED, /* No other node has executed the command, or will. */
+    BLOCKING_IN_DOUBT,     /* Another node may execute the command. */
+    BLOCKING_EXECUTED,     /* The log has the command's receipt. */
+    BLOCKING_REPLIED,      /* The client has the reply. */
 };
 
 /* What the client's node knows about its last request to a leader. */
-struct blocking_away {
-    enum blocking_fate fate;
+struct blocking_remote {
+    enum blocking_outcome fate;
     uint64_t gap_count;     /* relay.gap_count at the time of the request. */
     uint64_t settled_index; /* No receipt can follow this index; UINT64_MAX: unknown. */
     uint64_t lost_ms;       /* When the reply became known to be lost; 0: not lost. */
@@ -98,7 +98,7 @@ struct blocked {
     /* State of relaying between nodes. */
     bool is_relayed; /* The command came from another node, with an order. */
     struct blocking_order order;
-    struct blocking_away away;
+    struct blocking_remote away;
     struct list asked;
     struct buf reply; /* The reply stored in the receipt. */
 };
@@ -134,7 +134,7 @@ struct blocking_request {
  * not block, or has timed out. */
 void blocking_wait(struct eval *eval, const struct blocking_request *request);
 /* True if the command has waited on this node and is being evaluated again. */
-bool blocking_is_lined_up(const struct eval *eval);
+bool blocking_is_queued(const struct eval *eval);
 /* Returns the command's saved marks; empty if there are none or they are no longer valid. */
 struct slice blocking_marks(const struct eval *eval);
 /* Signals that @key in the stored @database may have new elements or, for a stream, any change. */
@@ -144,7 +144,7 @@ void blocking_signal_all(struct shard *shard);
 /* False if @session is not blocked on a key. */
 bool blocking_cancel(struct session *session, enum blocking_cancel how);
 /* True if the session waits for an element, a lock or followers, on any node. */
-bool blocking_holds(const struct session *session);
+bool blocking_is_blocked(const struct session *session);
 
 /* ---- for the event loop ---------------------------------------------------------------------- */
 
@@ -162,7 +162,7 @@ bool blocking_is_due(const struct core *core);
  * iteration. */
 struct session *blocking_next(struct core *core);
 /* Call when the command cannot run now, so that the clients behind it go first. */
-void blocking_leave_lines(struct blocked *blocked);
+void blocking_dequeue(struct blocked *blocked);
 /* Call before sessions run. Clears the queues if this node is not the leader. */
 void blocking_turn(struct core *core);
 /* Wakes clients that have timed out. */

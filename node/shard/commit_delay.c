@@ -15,7 +15,7 @@ void commit_delay_blocked(struct commit_delay *commit_delay, uint64_t now_ms, ui
 
 bool commit_delay_holds(struct commit_delay *commit_delay, uint64_t now_ms)
 {
-    if (!commit_delay_is_short(commit_delay, now_ms) || now_ms != commit_delay->proposed_ms)
+    if (!commit_delay_is_cpu_starved(commit_delay, now_ms) || now_ms != commit_delay->proposed_ms)
         return false;
     if (commit_delay->open_count == 0) return false; /* The batch has only internal writes. */
     if (2 * (commit_delay->open_count + commit_delay->last_count) > commit_delay->recent_count)

@@ -42,7 +42,8 @@ struct commit_delay {
 /* Records that the node was denied the CPU for @ms. */
 void commit_delay_blocked(struct commit_delay *commit_delay, uint64_t now_ms, uint64_t ms);
 
-static inline bool commit_delay_is_short(const struct commit_delay *commit_delay, uint64_t now_ms)
+static inline bool commit_delay_is_cpu_starved(const struct commit_delay *commit_delay,
+                                               uint64_t now_ms)
 {
     return now_ms < commit_delay->until_ms;
 }

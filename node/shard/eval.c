@@ -144,7 +144,7 @@ static NOINLINE bool expire_found(struct eval *eval, struct slice key,
 static NOINLINE void look_for_script(const struct eval *eval, struct slice key)
 {
     if (eval->write_set != NULL) {
-        write_set_look(eval, key);
+        write_set_lock_key(eval, key);
     } else {
         jobs_note_read(eval->shard, eval->database, key);
     }
@@ -155,7 +155,7 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
     if (eval->is_scripted) look_for_script(eval, key);
-    if (eval->job != NULL && !job_hold(eval->job, space_database(space), key))
+    if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
         job_exit_if_aborted(eval->job);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
     saw(eval, item.flight);
@@ -182,7 +182,7 @@ bool eval_expire_fields(struct eval *eval, struct slice key)
 {
     struct shard *shard = eval->shard;
     if (eval->is_local || eval->is_applied || !has_room_to_expire(&shard->batches)) return false;
-    if (jobs_hold(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
+    if (jobs_is_locked(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
     gc_fields(shard, eval->database, key, eval->gone, joined(eval));
     return true;
 }
@@ -451,7 +451,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     }
     if (eval->overflows) return; /* It will be undone. */
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
-        jobs->is_hit |= jobs_hold(jobs, eval->job, space_database(effect.space), effect.key);
+        jobs->is_hit |= jobs_is_locked(jobs, eval->job, space_database(effect.space), effect.key);
     }
     if (replaces) {
         gc_replace(eval->shard, &effect);

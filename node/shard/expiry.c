@@ -198,7 +198,7 @@ static COLD void log_offset(struct shard *shard, int64_t offset_ms)
     shard->now = moment_of(shard->now.log_ms, offset_ms);
 }
 
-COLD void expiry_lead(struct shard *shard, uint64_t now_ms)
+COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
 {
     const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
     shard->expiry.is_logged = keydir_find(store_keys(shard->store), key) != NULL;

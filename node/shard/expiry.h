@@ -27,7 +27,7 @@ struct expiry {
 };
 
 /* Call when this node becomes leader, once the entries of earlier leaders are applied. */
-void expiry_lead(struct shard *shard, uint64_t now_ms);
+void expiry_become_leader(struct shard *shard, uint64_t now_ms);
 /* Leader, before evaluating commands: logs the time if necessary. */
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 /* Leader, before the open batch or a single value becomes an entry: if this is the first entry with an expiry, logs

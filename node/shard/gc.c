@@ -332,7 +332,7 @@ static void fire_timers(struct gc_slice *work, uint64_t from)
         work->has_gc_tasks = true;
         if (!has_budget(work)) return;
         if (is_pending(work, keydir_info(timer.entry).key) &&
-            !jobs_hold(&shard->jobs, NULL, database, timer.key))
+            !jobs_is_locked(&shard->jobs, NULL, database, timer.key))
             gc_fields(shard, database, timer.key, shard->now, 0);
     }
 }

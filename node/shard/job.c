@@ -62,7 +62,7 @@ void job_drop(struct job *job)
     jobs->list[at] = jobs->list[--jobs->count];
     job->eval.session->head.task.job = NULL;
     jobs->dropped_count++;
-    if (job->task.end != TASK_HELD) {
+    if (job->task.end != TASK_LOCKED) {
         jobs->ended_count++;
         jobs->open_turn = context_stats(shard->core)->turns_total + 2;
     }
@@ -144,7 +144,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
         head->is_long = false;
     if (end == TASK_LARGE) head->is_large = true;
     /* The job releases its own locks while it waits, so there is no deadlock. */
-    if (end == TASK_HELD) head->ended_count = eval->shard->jobs.ended_count + 1;
+    if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     job_drop(head->job);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
@@ -178,7 +178,7 @@ void job_await_applied(struct job *job)
     while (shard->batches.retired_number < newest) job_pause(job, true);
 }
 
-void job_own(struct job *job, void (*close)(void *context), void *context)
+void job_set_cleanup(struct job *job, void (*close)(void *context), void *context)
 {
     job->close = close;
     job->context = context;

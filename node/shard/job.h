@@ -69,7 +69,7 @@ void job_pause(struct job *job, bool is_idle);
 /* Pauses until all effects that are in flight now are applied. */
 void job_await_applied(struct job *job);
 /* Registers @close, which is called with @context when the job is dropped, before the task's memory is freed. */
-void job_own(struct job *job, void (*close)(void *context), void *context);
+void job_set_cleanup(struct job *job, void (*close)(void *context), void *context);
 void job_add_shadow(struct job *job, const struct element_id *id);
 
 /* True if a job is writing the shadow collection @id. */
@@ -84,14 +84,14 @@ void jobs_check(const struct shard *shard); /* Call between event loop iteration
 /* Excludes the causes of earlier conflicts, and may pause. A script calls this before it runs. */
 void job_prepare(struct job *job);
 /* Locks @key before the job reads it. False if the job is aborted. */
-bool job_hold(struct job *job, uint32_t database, struct slice key);
+bool job_lock_key(struct job *job, uint32_t database, struct slice key);
 /* Locks @key ahead of its use. The job depends on the key's expiry only once it reads the key. */
 void job_declare(struct job *job, uint32_t database, struct slice key);
 /* The job has seen @item, and depends on its expiry and that of its fields. */
 void job_observe(struct job *job, const struct item *item);
 /* Locks all keys of @database. False if the job is aborted, or must retry after a pause because other jobs have
  * locked keys. No further job can lock a key meanwhile. */
-bool job_hold_all(struct job *job, uint32_t database);
+bool job_lock_database(struct job *job, uint32_t database);
 /* The job has seen all keys of @database, in which nothing is in flight. A hash disappears with its last field, so
  * the job also depends on field expiry. */
 void job_observe_all(struct job *job, uint32_t database);
@@ -104,7 +104,8 @@ void job_exit_if_aborted(struct job *job);
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
 /* True if a job other than @own, which may be NULL, has locked @key. */
-bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database, struct slice key);
+bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t database,
+                    struct slice key);
 /* Rolls back the current command, which may be a job, and makes it wait until a job ends. */
 void jobs_make_wait(struct jobs *jobs);
 

@@ -110,7 +110,7 @@ void job_prepare(struct job *job)
     const struct head_task *head = &job->eval.session->head.task;
     struct jobs *jobs = &job->eval.shard->jobs;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        while (has_bit(head->held_databases, i) && !job_hold_all(job, i)) {
+        while (has_bit(head->held_databases, i) && !job_lock_database(job, i)) {
             job_exit_if_aborted(job);
             job_pause(job, true);
         }
@@ -147,7 +147,8 @@ void job_isolation_close(struct job *job)
 
 /* ---- keys ------------------------------------------------------------------------------------------------ */
 
-bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database, struct slice key)
+bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t database,
+                    struct slice key)
 {
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
@@ -163,7 +164,7 @@ bool jobs_hold(const struct jobs *jobs, const struct job *own, uint32_t database
 void jobs_make_wait(struct jobs *jobs)
 {
     if (jobs->running != NULL) {
-        abort_as(jobs->running, TASK_HELD);
+        abort_as(jobs->running, TASK_LOCKED);
     } else {
         jobs->is_hit = true;
     }
@@ -190,11 +191,11 @@ static void check_unchanged(struct job *job, uint32_t database, struct slice key
     }
 }
 
-bool job_hold(struct job *job, uint32_t database, struct slice key)
+bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 {
     const struct shard *shard = job->eval.shard;
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
-    if (jobs_hold(&shard->jobs, job, database, key)) abort_as(job, TASK_HELD);
+    if (jobs_is_locked(&shard->jobs, job, database, key)) abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     if (job->held[database] == NULL) job->held[database] = keydir_create(shard->storage_id);
@@ -211,7 +212,7 @@ bool job_hold(struct job *job, uint32_t database, struct slice key)
 
 void job_declare(struct job *job, uint32_t database, struct slice key)
 {
-    if (key.size == 0 || key.size > KEY_SIZE_MAX || !job_hold(job, database, key)) return;
+    if (key.size == 0 || key.size > KEY_SIZE_MAX || !job_lock_key(job, database, key)) return;
     const struct item item = view_find(job->eval.shard, space_of_keys(database), key, false);
     if (item.expiry_ms == 0) return;
     keydir_put(job->held[database], key, (struct slice){0}, 0, 0, item.expiry_ms, (struct place){0},
@@ -219,7 +220,7 @@ void job_declare(struct job *job, uint32_t database, struct slice key)
 }
 
 /* Only this function waits for other jobs while it holds keys. One job at a time may, so there is no deadlock. */
-bool job_hold_all(struct job *job, uint32_t database)
+bool job_lock_database(struct job *job, uint32_t database)
 {
     const struct jobs *jobs = &job->eval.shard->jobs;
     bool is_shared = false;
@@ -227,11 +228,11 @@ bool job_hold_all(struct job *job, uint32_t database)
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *other = jobs->list[i];
         if (other == job) continue;
-        if (has_bit(other->wanted_all, database)) abort_as(job, TASK_HELD);
+        if (has_bit(other->wanted_all, database)) abort_as(job, TASK_LOCKED);
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;
     }
-    if (is_shared && is_other_waiting) abort_as(job, TASK_HELD);
+    if (is_shared && is_other_waiting) abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
     job->wanted_all |= 1u << database;
     if (is_shared) return false;

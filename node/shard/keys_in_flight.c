@@ -18,7 +18,7 @@ static bool is_flushed(const struct eval *eval)
 void keys_in_flight_begin(struct eval *eval)
 {
     if (eval->write_set != NULL) {
-        write_set_look_all(eval);
+        write_set_lock_database(eval);
     } else {
         eval_note_count(eval);
         jobs_note_read(eval->shard, eval->database, slice_text(""));

@@ -42,7 +42,7 @@ static bool may_delay(const struct shard *shard, const struct peer *peer)
 {
     if (peer->entries_size != peer->out.size || peer->out.size > LAZY_REPLICATE_SIZE_MAX)
         return false;
-    if (!commit_delay_is_short(&shard->commit_delay, shard->core->now_ms)) return false;
+    if (!commit_delay_is_cpu_starved(&shard->commit_delay, shard->core->now_ms)) return false;
     if (shard->core->stage != CORE_RUNNING || shard->replica == NULL || !shard_ready(shard))
         return false;
     return store_persisted_index(shard->store) >= replica_committed(shard->replica) &&

@@ -2,7 +2,7 @@
  *
  * A commit needs only the leader and its fastest followers. For each additional follower, an entry costs the leader
  * a packet, a response and an event loop iteration, and the follower two iterations and an fsync. While
- * commit_delay_is_short() is true, the send queue of such a follower therefore waits for the next multiple of
+ * commit_delay_is_cpu_starved() is true, the send queue of such a follower therefore waits for the next multiple of
  * LAZY_REPLICATE_MS. This also bounds the delay when a fast follower fails or slows down: the other follower then
  * responds first and takes its place.
  *

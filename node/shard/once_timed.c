@@ -170,7 +170,7 @@ static void evict_until(struct eval *eval, struct slice prefix, uint64_t until_m
     }
 }
 
-void once_timed_make_room(struct eval *eval)
+void once_timed_evict(struct eval *eval)
 {
     struct floor floor;
     struct buf prefix = {0};

@@ -27,6 +27,6 @@ bool once_timed_admits(struct eval *eval, uint64_t sequence);
 /* Returns the expiry of a client record whose highest sequence is @sequence, admitted in this command. */
 uint64_t once_timed_expiry_ms(struct eval *eval, uint64_t sequence);
 /* Call before recording another client. Evicts the oldest clients if space is low. */
-void once_timed_make_room(struct eval *eval);
+void once_timed_evict(struct eval *eval);
 
 #endif

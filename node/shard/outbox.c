@@ -21,8 +21,8 @@ void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round)
     }
 }
 
-bool outbox_take(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
-                 struct slice *text)
+bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
+                struct slice *text)
 {
     if (outbox->start > outbox->bytes.size / 2) {
         buf_shift(&outbox->bytes, outbox->start);

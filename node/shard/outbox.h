@@ -21,8 +21,8 @@ void outbox_encode(struct buf *messages, struct slice channel, struct slice text
 /* Call when the current command has been executed and its reply waits for @batch and @round. */
 void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round);
 /* Removes the first message if @batch and @round satisfy it. The slices are borrowed until the next call. */
-bool outbox_take(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
-                 struct slice *text);
+bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
+                struct slice *text);
 void outbox_close(struct outbox *outbox); /* Resets @outbox to its initial state. */
 
 #endif

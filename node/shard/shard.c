@@ -165,7 +165,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     tell_time(shard, now_ms, wall_ms);
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
-        expiry_lead(shard, now_ms);
+        expiry_become_leader(shard, now_ms);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
                    shard->expiry.is_logged ? 0 : wall_ms);
         tell_time(shard, now_ms, wall_ms);
@@ -538,7 +538,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
-    if (commit_delay_is_short(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
+    if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
     if (shard->level_wanted != 0) cluster_version_turn(shard);
     if (!batches_open_empty(&shard->batches)) propose_gathered(shard, now_ms);
     if (shard->transfer_wanted) transfer(shard, now_ms);

@@ -15,7 +15,7 @@ enum task_end {
     TASK_WAITS,
     TASK_LONG,     /* The task must run as a job. */
     TASK_LARGE,    /* The task must run as a job that writes a delta. */
-    TASK_HELD,     /* Another job has locked one of the task's keys. */
+    TASK_LOCKED,   /* Another job has locked one of the task's keys. */
     TASK_CONFLICT, /* What the job observed has changed (job.h). */
 };
 

@@ -20,16 +20,16 @@ enum command_flag {
     /* What the command reads, and when it is rejected. */
     /* Reads only applied keys, so it waits until all earlier writes are applied. */
     CMD_APPLIED = 1 << 6,
-    CMD_WALKS = 1 << 7, /* Scans all keys; allowed only in a transaction that writes nothing. */
+    CMD_SCANS = 1 << 7, /* Scans all keys; allowed only in a transaction that writes nothing. */
     CMD_FREES = 1 << 8, /* A write that is accepted even when the disk is full. */
     /* A write that adds no key, and is accepted even when the keydir is full. */
     CMD_EXPIRY = 1 << 9,
     CMD_ALONE = 1 << 10, /* Not allowed in a transaction. */
     /* Executed immediately between MULTI and EXEC instead of being queued. */
-    CMD_AT_ONCE = 1 << 11,
+    CMD_NOT_QUEUED = 1 << 11,
     /* Forwarding. */
-    CMD_BLOCKS = 1 << 12, /* May block for a long time; the forwarding node keeps waiting. */
-    CMD_AGAIN = 1 << 13,  /* A write that may be retried if its reply is lost. */
+    CMD_BLOCKS = 1 << 12,    /* May block for a long time; the forwarding node keeps waiting. */
+    CMD_RETRYABLE = 1 << 13, /* A write that may be retried if its reply is lost. */
     CMD_FORWARDED =
         1 << 21, /* Never redirected: clients send it to each node, or follow no MOVED for it. */
     /* Interaction with push messages (push.h). */

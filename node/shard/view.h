@@ -35,8 +35,8 @@ static inline const struct keydir_entry *view_entry(const struct shard *shard, u
 }
 
 /* Returns the item of a key that @hit reports as in flight or hidden. */
-static inline struct item view_flying(const struct shard *shard, uint16_t space, struct slice key,
-                                      const struct batch_hit *hit)
+static inline struct item view_in_flight(const struct shard *shard, uint16_t space,
+                                         struct slice key, const struct batch_hit *hit)
 {
     if (hit->is_hidden || !hit->exists) return (struct item){.flight = hit->number};
     struct item item = {.exists = true,
@@ -64,7 +64,7 @@ static inline struct item view_find(const struct shard *shard, uint16_t space, s
 {
     if (!is_applied && batches_may_have(&shard->batches, space)) {
         const struct batch_hit hit = batches_find(&shard->batches, space, key);
-        if (hit.is_flying || hit.is_hidden) return view_flying(shard, space, key, &hit);
+        if (hit.is_flying || hit.is_hidden) return view_in_flight(shard, space, key, &hit);
     }
     return view_item(view_entry(shard, space, key));
 }

@@ -66,7 +66,7 @@ FLATTEN NOINLINE bool warm_look_preparse(struct warm *warm, struct slice input,
         warm->keys[count] = preparse_arg(command, bytes, 1);
         warm->reads[count] = words == 2;
         bytes += preparse_command_size(command);
-        command = preparse_behind(command);
+        command = preparse_next_command(command);
     }
     return false;
 }

@@ -147,8 +147,8 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
 {
     struct write_set *write_set = part->write_set;
     struct job *job = write_set->job->job;
-    const bool is_new = !jobs_hold(&part->shard->jobs, NULL, database, key);
-    if (!job_hold(job, database, key)) return;
+    const bool is_new = !jobs_is_locked(&part->shard->jobs, NULL, database, key);
+    if (!job_lock_key(job, database, key)) return;
     struct eval look = shared_eval(part);
     const struct item item = eval_peek(&look, key);
     job_observe(job, &item);
@@ -158,7 +158,7 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
     if (is_valid(write_set)) expire_fields(part, &look, key);
 }
 
-void write_set_look(const struct eval *part, struct slice key)
+void write_set_lock_key(const struct eval *part, struct slice key)
 {
     const uint16_t space = eval_space(part, key);
     if (batches_find(&part->shard->batches, space, key).is_flying) return;
@@ -188,7 +188,7 @@ static void lock_database(const struct eval *part)
     const uint32_t database = part->database;
     struct job *job = write_set->job->job;
     const uint32_t bit = 1u << database;
-    if (!job_hold_all(job, database)) {
+    if (!job_lock_database(job, database)) {
         write_set->is_stale = true;
         return;
     }
@@ -202,7 +202,7 @@ static void lock_database(const struct eval *part)
     if (!write_set->is_stale) write_set->observed |= bit;
 }
 
-void write_set_look_all(const struct eval *part)
+void write_set_lock_database(const struct eval *part)
 {
     if ((part->write_set->observed & 1u << part->database) != 0) return;
     swap_batches(part->write_set);

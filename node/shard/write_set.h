@@ -44,8 +44,8 @@ void write_set_commit(struct write_set *write_set);
 /* ---- from within a part ------------------------------------------------------------------------------ */
 
 /* Call before the part reads @key, or all keys of its database. */
-void write_set_look(const struct eval *part, struct slice key);
-void write_set_look_all(const struct eval *part);
+void write_set_lock_key(const struct eval *part, struct slice key);
+void write_set_lock_database(const struct eval *part);
 /* As eval_note_expired(). */
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info);
 /* Call when the part's task has used up its slice. Ends the task if the part is stale. */

@@ -125,7 +125,7 @@ static void finish(struct eval *eval)
         if (!is_metadata_kept(collection)) {
             write_metadata(collection);
         } else if (eval->write_set == NULL) { /* Otherwise this task's job holds the key. */
-            jobs->is_hit |= jobs_hold(jobs, eval->job, collection->database, collection->key);
+            jobs->is_hit |= jobs_is_locked(jobs, eval->job, collection->database, collection->key);
             jobs_note_use(eval->shard, collection->database, collection->key);
         }
     }
@@ -216,7 +216,7 @@ static bool read_metadata(struct collection *collection)
     }
     if (!metadata_decode(value, &collection->metadata) ||
         ((collection->metadata.flags & METADATA_STREAM) != 0) != (collection->type == KEY_STREAM))
-        task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
+        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     if (!collection_has_subkeys(collection)) collection_embedded_read(collection);
     task_release_values(eval);
     if (gc_is_merging(eval->shard, eval->database, &collection->metadata,
@@ -381,12 +381,13 @@ void collection_delete(struct collection *collection)
     }
 }
 
-struct slice collection_keep(struct eval *eval, struct collection_room *room, struct slice bytes)
+struct slice collection_buffer_copy(struct eval *eval, struct collection_buffer *room,
+                                    struct slice bytes)
 {
     if (bytes.size == 0) return slice_of("", 0);
     if (room->size - room->used < bytes.size) {
         const uint64_t size = 2 * room->size + bytes.size + 64;
-        *room = (struct collection_room){.data = task_alloc(eval, size), .size = size};
+        *room = (struct collection_buffer){.data = task_alloc(eval, size), .size = size};
     }
     uint8_t *copy = memcpy(room->data + room->used, bytes.data, bytes.size);
     room->used += bytes.size;

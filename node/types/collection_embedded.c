@@ -19,7 +19,7 @@ void collection_embedded_read(struct collection *collection)
     reserve(collection, count + 1, 0);
     for (uint64_t i = 0; i < count; i++) {
         if (!metadata_element_read(collection->type, &rest, &collection->elements[i]))
-            task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
+            task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     }
     eval->task->units -= (int64_t)(count / BUDGET_ELEMENTS_PER_UNIT);
 }

@@ -18,11 +18,11 @@
 #include "node/types/collection.h"
 #include "storage/base/hashtable.h"
 
-#define COLLECTION_UNKNOWN_TEXT                                                                    \
+#define COLLECTION_CORRUPT_TEXT                                                                    \
     "ERR the collection stored at this key is corrupt: compare the nodes with kvctl check"
 
 /* A reusable buffer in task memory. Its contents stay valid until `used` is reset to 0. */
-struct collection_room {
+struct collection_buffer {
     uint8_t *data;
     uint64_t used, size;
 };
@@ -46,7 +46,7 @@ struct collection {
     struct element *elements;
     uint64_t size; /* Encoded size of the elements. */
 
-    struct collection_room got;
+    struct collection_buffer got;
     struct hashtable_node link; /* Link in the table of open collections. */
     struct list listed;         /* Link in the list of collections to write when the task ends. */
 };
@@ -73,7 +73,8 @@ static inline bool collection_is_applied_in(const struct collection *collection,
 /* collection.c */
 /* Leaves the elements to the garbage collector. */
 void collection_clear(struct collection *collection);
-struct slice collection_keep(struct eval *eval, struct collection_room *room, struct slice bytes);
+struct slice collection_buffer_copy(struct eval *eval, struct collection_buffer *room,
+                                    struct slice bytes);
 void collection_check_value(const struct collection *collection, struct slice value);
 
 /* collection_embedded.c */
@@ -123,7 +124,7 @@ struct collection_walk {
     /* Copies of the next few elements. A walk thus holds no tree position that a pause or a change could invalidate. */
     struct element *run;
     uint32_t run_at, run_count;
-    struct collection_room room;
+    struct collection_buffer room;
 };
 /* Like collection_walk(), in the caller's memory. @run must hold @count or COLLECTION_RUN_MAX elements. */
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,

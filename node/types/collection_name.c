@@ -21,7 +21,7 @@ static struct item find(const struct collection *collection, struct slice name,
     element->expiry_ms = item.expiry_ms;
     if (type_table[collection->type].has_score && item.exists) {
         if (item.value.size != sizeof element->score + *has_kind)
-            task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
+            task_fail_broken(collection->eval, COLLECTION_CORRUPT_TEXT);
         memcpy(&element->score, item.value.data + *has_kind, sizeof element->score);
     }
     return item;
@@ -55,8 +55,8 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
         if (eval_any_value(eval, &item, &value)) break;
     }
     collection->got.used = 0;
-    element->value = collection_keep(eval, &collection->got,
-                                     slice_of(value.data + has_kind, value.size - has_kind));
+    element->value = collection_buffer_copy(eval, &collection->got,
+                                            slice_of(value.data + has_kind, value.size - has_kind));
     task_release_values(eval);
     return true;
 }

@@ -10,7 +10,7 @@ struct collection_raw_walk {
     uint32_t flags;
     struct collection_pair *run; /* Copies, as in struct collection_walk. */
     uint32_t run_at, run_count;
-    struct collection_room room, bound;
+    struct collection_buffer room, bound;
 };
 
 struct metadata *collection_raw_metadata(struct collection *collection)
@@ -26,7 +26,7 @@ void collection_raw_begin(struct collection *collection)
 
 _Noreturn void collection_raw_fail(const struct collection *collection)
 {
-    task_fail_broken(collection->eval, COLLECTION_UNKNOWN_TEXT);
+    task_fail_broken(collection->eval, COLLECTION_CORRUPT_TEXT);
 }
 
 static struct slice build_key(const struct collection *collection, struct slice key)
@@ -71,7 +71,7 @@ bool collection_raw_get(struct collection *collection, struct slice key, struct 
     if (!find(collection, key, value)) return false;
     if (value == NULL) return true;
     collection->got.used = 0;
-    *value = collection_keep(collection->eval, &collection->got, *value);
+    *value = collection_buffer_copy(collection->eval, &collection->got, *value);
     task_release_values(collection->eval);
     return true;
 }
@@ -181,7 +181,8 @@ static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entr
 {
     const struct collection *collection = walk->collection;
     struct eval *eval = collection->eval;
-    *pair = (struct collection_pair){.key = collection_keep(eval, &walk->room, key_of(entry))};
+    *pair = (struct collection_pair){
+        .key = collection_buffer_copy(eval, &walk->room, key_of(entry))};
     if ((walk->flags & WALK_NAMES) != 0) return true;
     struct item item = collection_is_applied_in(collection, pair->key.data[0])
                            ? view_item(entry)
@@ -190,7 +191,7 @@ static bool copy_pair(struct collection_raw_walk *walk, const struct keydir_entr
     if (!item.exists) collection_raw_fail(collection);
     if (!item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
     if (!eval_any_value(eval, &item, &pair->value)) return false;
-    pair->value = collection_keep(eval, &walk->room, pair->value);
+    pair->value = collection_buffer_copy(eval, &walk->room, pair->value);
     return true;
 }
 

@@ -51,16 +51,16 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
         struct item item = applied != NULL ? view_item(applied)
                                            : view_find(eval->shard, collection_space(collection),
                                                        key, collection_is_applied(collection));
-        if (!item.exists) task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
+        if (!item.exists) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         if (wants_value && !item.has_value) eval->task->units -= BUDGET_UNITS_PER_COLD_VALUE;
         if (wants_value && !eval_any_value(eval, &item, &value)) return false;
         expiry_ms = item.expiry_ms;
     }
     if (!element_decode(collection->type, key, value, element))
-        task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
+        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     element->expiry_ms = expiry_ms;
-    element->name = collection_keep(eval, &walk->room, element->name);
-    element->value = collection_keep(eval, &walk->room, element->value);
+    element->name = collection_buffer_copy(eval, &walk->room, element->name);
+    element->value = collection_buffer_copy(eval, &walk->room, element->value);
     return true;
 }
 
@@ -88,7 +88,7 @@ static bool read_run(struct collection_walk *walk)
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
     if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
-        if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_UNKNOWN_TEXT);
+        if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         order_list(&range, low, count, entries);
     }
     uint64_t size = 0;

@@ -54,7 +54,7 @@ static bool raise_to(struct hll *hll, uint32_t at, uint32_t rank)
 
 /* ---- bytes ---------------------------------------------------------------------------------------------- */
 
-bool hll_is_one(struct slice value)
+bool hll_is_valid(struct slice value)
 {
     if (value.size < HLL_HEADER_SIZE || memcmp(value.data, MAGIC, strlen(MAGIC)) != 0) return false;
     if (value.data[SPARSE_OFFSET] == 0) return value.size == HLL_HEADER_SIZE + HLL_REGISTERS_SIZE;

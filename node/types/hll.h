@@ -26,7 +26,7 @@ struct hll {
 };
 
 /* True if @value has a valid header and, if dense, the right size. The next two functions require this. */
-bool hll_is_one(struct slice value);
+bool hll_is_valid(struct slice value);
 /* Reads the count that Redis cached in @value. False if it is stale. */
 bool hll_stored_count(struct slice value, int64_t *count);
 /* False if the runs cover too few or too many registers. */

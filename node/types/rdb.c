@@ -39,7 +39,7 @@ static uint64_t crc_update(uint64_t sum, struct slice bytes)
 }
 
 /* Consumes up to RDB_STEP_SIZE of @bytes and reports them as work. */
-static struct slice next_chunk(struct slice *bytes, const struct rdb_room *room)
+static struct slice next_chunk(struct slice *bytes, const struct rdb_scratch *room)
 {
     const uint64_t size = bytes->size < RDB_STEP_SIZE ? bytes->size : RDB_STEP_SIZE;
     const struct slice step = slice_of(bytes->data, size);
@@ -48,14 +48,14 @@ static struct slice next_chunk(struct slice *bytes, const struct rdb_room *room)
     return step;
 }
 
-uint64_t rdb_checksum(struct slice bytes, const struct rdb_room *room)
+uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room)
 {
     uint64_t sum = 0;
     while (bytes.size > 0) sum = crc_update(sum, next_chunk(&bytes, room));
     return sum;
 }
 
-bool rdb_payload_open(struct slice payload, const struct rdb_room *room, struct rdb_value *value)
+bool rdb_payload_open(struct slice payload, const struct rdb_scratch *room, struct rdb_value *value)
 {
     if (payload.size < RDB_FRAME_SIZE) return false;
     const uint8_t *end = payload.data + payload.size;
@@ -70,7 +70,7 @@ bool rdb_version_is_known(uint16_t version)
     return version <= RDB_VERSION_REDIS || version == RDB_VERSION_VALKEY;
 }
 
-void rdb_payload_seal(struct buf *out, uint16_t version, const struct rdb_room *room)
+void rdb_payload_seal(struct buf *out, uint16_t version, const struct rdb_scratch *room)
 {
     buf_u16(out, version);
     buf_u64(out, rdb_checksum(buf_slice(out), room));

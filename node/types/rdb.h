@@ -6,7 +6,7 @@
  *
  * All encodings of the six types can be read; rdb_stream.h handles streams. The writer uses the oldest encoding that
  * can hold a value, because a server accepts only versions up to its own. This module allocates only in the caller's
- * buffers, so a task may end inside rdb_room.work. */
+ * buffers, so a task may end inside rdb_scratch.work. */
 #ifndef KV_TYPES_RDB_H
 #define KV_TYPES_RDB_H
 
@@ -25,7 +25,7 @@ struct rdb_value {
 };
 
 /* Buffers and a callback supplied by the caller. */
-struct rdb_room {
+struct rdb_scratch {
     struct buf *name, *value; /* Buffers for decompressed strings. */
     uint64_t size_max;        /* Largest decompressed string. */
     /* Called between steps of long work with the number of bytes processed. May be NULL. */
@@ -35,17 +35,18 @@ struct rdb_room {
 
 /* ---- payloads (rdb.c) ----------------------------------------------------------------------------------- */
 
-uint64_t rdb_checksum(struct slice bytes, const struct rdb_room *room);
+uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room);
 /* False if the payload is too short or its checksum is wrong. */
-bool rdb_payload_open(struct slice payload, const struct rdb_room *room, struct rdb_value *value);
+bool rdb_payload_open(struct slice payload, const struct rdb_scratch *room,
+                      struct rdb_value *value);
 bool rdb_version_is_known(uint16_t version);
 /* Completes the code and body in @out to a payload. */
-void rdb_payload_seal(struct buf *out, uint16_t version, const struct rdb_room *room);
+void rdb_payload_seal(struct buf *out, uint16_t version, const struct rdb_scratch *room);
 
 /* Expiries of elements are Unix times here. */
 struct rdb_writer {
     struct buf *out;
-    const struct rdb_room *room;
+    const struct rdb_scratch *room;
     enum key_type type;
     uint64_t due_ms; /* When the first field expires; 0: none does. */
 };
@@ -59,15 +60,15 @@ void rdb_write_end(const struct rdb_writer *writer);
 enum rdb_status {
     RDB_OK,
     RDB_BAD,
-    RDB_TOO_LONG, /* A string exceeds rdb_room.size_max. */
-    RDB_FOREIGN,  /* An unsupported type; see rdb_foreign_name(). */
+    RDB_TOO_LONG,    /* A string exceeds rdb_scratch.size_max. */
+    RDB_UNSUPPORTED, /* An unsupported type; see rdb_unsupported_name(). */
 };
 
 struct rdb_reader {
     enum rdb_status status;
     enum key_type type;
     uint64_t count; /* Elements read so far. */
-    const struct rdb_room *room;
+    const struct rdb_scratch *room;
     const struct rdb_format *format;
     struct reader in;
     struct rdb_pack pack;
@@ -78,11 +79,11 @@ struct rdb_reader {
 
 /* Borrows @room and the body of @value. */
 void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
-                    const struct rdb_room *room);
+                    const struct rdb_scratch *room);
 /* False at the end or on error; see reader.status. @element is borrowed until the next call. Names may repeat. Not
  * for streams. */
 bool rdb_read(struct rdb_reader *reader, struct element *element);
-const char *rdb_foreign_name(const struct rdb_reader *reader); /* "an array" */
+const char *rdb_unsupported_name(const struct rdb_reader *reader); /* "an array" */
 
 /* ---- files (rdb_file.c) --------------------------------------------------------------------------------- */
 
@@ -100,7 +101,7 @@ struct rdb_file {
 };
 
 struct rdb_entry {
-    struct slice key;   /* Borrowed until the next entry; may point into rdb_room.name. */
+    struct slice key;   /* Borrowed until the next entry; may point into rdb_scratch.name. */
     uint64_t expiry_ms; /* Unix time; 0: never. */
     struct rdb_value value;
 };
@@ -111,6 +112,6 @@ struct rdb_entry {
 void rdb_file_begin(struct rdb_file *file, struct slice bytes);
 /* False on error (see file.wrong) or at the end, where file.in points after the checksum. Only the extent of a value
  * is verified. */
-bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry);
+bool rdb_file_next(struct rdb_file *file, const struct rdb_scratch *room, struct rdb_entry *entry);
 
 #endif

@@ -26,7 +26,7 @@ enum opcode {
 static void skip_simple(struct reader *in, char part)
 {
     if (strchr("snv", part) != NULL) {
-        (void)rdb_string_take(in);
+        (void)rdb_string_read(in);
     } else if (part == 'l' || part == 'r') {
         (void)rdb_length(in);
     } else if (part == 't') {
@@ -65,7 +65,7 @@ static void skip_array(struct reader *in)
     }
 }
 
-static void skip_part(struct reader *in, char part, const struct rdb_room *room)
+static void skip_part(struct reader *in, char part, const struct rdb_scratch *room)
 {
     const uint8_t *begin = in->at;
     if (part == 'm') {
@@ -78,7 +78,7 @@ static void skip_part(struct reader *in, char part, const struct rdb_room *room)
     rdb_work(room, (uint64_t)(in->at - begin));
 }
 
-static void skip(struct reader *in, const char *layout, const struct rdb_room *room)
+static void skip(struct reader *in, const char *layout, const struct rdb_scratch *room)
 {
     struct loop {
         const char *begin;
@@ -168,10 +168,10 @@ void rdb_file_begin(struct rdb_file *file, struct slice bytes)
 }
 
 /* Redis 7 sets aof-base, Redis 4 to 6 aof-preamble. The value is the text or the number 0 in an RDB file. */
-static void read_aux_field(struct rdb_file *file, const struct rdb_room *room)
+static void read_aux_field(struct rdb_file *file, const struct rdb_scratch *room)
 {
-    const struct rdb_string name = rdb_string_take(&file->in);
-    const struct rdb_string value = rdb_string_take(&file->in);
+    const struct rdb_string name = rdb_string_read(&file->in);
+    const struct rdb_string value = rdb_string_read(&file->in);
     rdb_work(room, name.bytes.size + value.bytes.size);
     const char one = value.first == RDB_STRING_INT ? 1 : '1';
     if (file->in.bad || !slice_equal(value.bytes, slice_of(&one, 1))) return;
@@ -179,7 +179,7 @@ static void read_aux_field(struct rdb_file *file, const struct rdb_room *room)
         reject_aof(file, "it is the base or the RDB preamble of an append-only file");
 }
 
-static void read_function(struct rdb_file *file, const struct rdb_room *room)
+static void read_function(struct rdb_file *file, const struct rdb_scratch *room)
 {
     const uint8_t *begin = file->in.at;
     skip(&file->in, "s", room);
@@ -206,7 +206,7 @@ static uint64_t expiry_of(int64_t unix_ms)
 }
 
 /* Returns false if @code is not an opcode, or is the EOF opcode. */
-static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_room *room,
+static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_scratch *room,
                         struct rdb_entry *entry)
 {
     struct reader *in = &file->in;
@@ -229,22 +229,22 @@ static bool read_opcode(struct rdb_file *file, uint8_t code, const struct rdb_ro
     return true;
 }
 
-static void read_key(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry)
+static void read_key(struct rdb_file *file, const struct rdb_scratch *room, struct rdb_entry *entry)
 {
     const char *layout = rdb_format_of(&entry->value)->body;
     if (layout == NULL) {
         file->wrong = "a value has an unknown encoding: it is corrupt, or from a newer server";
         return;
     }
-    struct rdb_string key = rdb_string_take(&file->in);
-    if (rdb_string_unpack(&key, room, room->name, file->digits) != RDB_OK) file->in.bad = true;
+    struct rdb_string key = rdb_string_read(&file->in);
+    if (rdb_string_decode(&key, room, room->name, file->digits) != RDB_OK) file->in.bad = true;
     const uint8_t *begin = file->in.at;
     skip(&file->in, layout, room);
     entry->key = key.bytes;
     entry->value.body = slice_of(begin, (uint64_t)(file->in.at - begin));
 }
 
-bool rdb_file_next(struct rdb_file *file, const struct rdb_room *room, struct rdb_entry *entry)
+bool rdb_file_next(struct rdb_file *file, const struct rdb_scratch *room, struct rdb_entry *entry)
 {
     *entry = (struct rdb_entry){.value.version = file->version};
     if (file->wrong != NULL) return false;

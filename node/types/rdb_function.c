@@ -7,7 +7,7 @@
 #define VERSION 10u               /* Redis 7.0 */
 #define FOOTER_SIZE 10u
 
-static const struct rdb_room no_room;
+static const struct rdb_scratch no_room;
 
 void rdb_function_write(struct buf *out, struct slice code)
 {
@@ -34,7 +34,7 @@ void rdb_function_begin(struct rdb_functions *functions, struct slice payload)
     functions->error = NULL;
 }
 
-bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *room,
+bool rdb_function_next(struct rdb_functions *functions, const struct rdb_scratch *room,
                        struct slice *code)
 {
     if (functions->error != NULL || functions->in.at == functions->in.end) return false;
@@ -44,9 +44,9 @@ bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *r
                                                         : "ERR given type is not a function";
         return false;
     }
-    struct rdb_string string = rdb_string_take(&functions->in);
+    struct rdb_string string = rdb_string_read(&functions->in);
     const enum rdb_status status = functions->in.bad ? RDB_BAD
-                                                     : rdb_string_unpack(&string, room, room->value,
+                                                     : rdb_string_decode(&string, room, room->value,
                                                                          functions->digits);
     if (status != RDB_OK) {
         functions->error = status == RDB_TOO_LONG ? "TOOBIG a library must not exceed 1 MiB"

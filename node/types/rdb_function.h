@@ -17,7 +17,7 @@ struct rdb_functions {
 /* Borrows @payload. */
 void rdb_function_begin(struct rdb_functions *functions, struct slice payload);
 /* False at the end or on error; see functions.error. @code is borrowed until the next call. */
-bool rdb_function_next(struct rdb_functions *functions, const struct rdb_room *room,
+bool rdb_function_next(struct rdb_functions *functions, const struct rdb_scratch *room,
                        struct slice *code);
 /* Returns the name in the first line of @code, "#!lua name=NAME", or an empty slice. Points into @code. */
 struct slice rdb_function_name(struct slice code);

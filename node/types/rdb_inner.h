@@ -40,7 +40,7 @@ struct rdb_format {
 /* Returns a format without a body if the code is unknown. */
 const struct rdb_format *rdb_format_of(const struct rdb_value *value);
 
-static inline void rdb_work(const struct rdb_room *room, uint64_t size)
+static inline void rdb_work(const struct rdb_scratch *room, uint64_t size)
 {
     if (room->work != NULL) room->work(room->context, size);
 }
@@ -52,14 +52,14 @@ struct rdb_string {
     struct slice bytes;
     uint64_t size; /* Uncompressed size. */
 };
-struct rdb_string rdb_string_take(struct reader *in);
+struct rdb_string rdb_string_read(struct reader *in);
 /* Decodes string.bytes to its text, using @buf or @digits if needed. */
-enum rdb_status rdb_string_unpack(struct rdb_string *string, const struct rdb_room *room,
+enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_scratch *room,
                                   struct buf *buf, char digits[RDB_DIGITS_SIZE]);
 /* Reads and decodes a string. Errors are reported in reader.status. */
-struct slice rdb_take_string(struct rdb_reader *reader, struct buf *buf, char *digits);
+struct slice rdb_read_string(struct rdb_reader *reader, struct buf *buf, char *digits);
 /* Sets reader.status if any input so far was malformed. */
-bool rdb_is_sound(struct rdb_reader *reader);
+bool rdb_is_ok(struct rdb_reader *reader);
 
 void rdb_put_length(struct buf *out, uint64_t length);
 void rdb_put_string(const struct rdb_writer *writer, struct slice text);

@@ -67,7 +67,7 @@ const struct rdb_format *rdb_format_of(const struct rdb_value *value)
     return value->code < sizeof formats / sizeof formats[0] ? &formats[value->code] : &unknown;
 }
 
-const char *rdb_foreign_name(const struct rdb_reader *reader)
+const char *rdb_unsupported_name(const struct rdb_reader *reader)
 {
     return reader->format->foreign;
 }
@@ -94,7 +94,7 @@ static bool is_number(uint8_t first)
     return first >= RDB_STRING_INT && first < RDB_STRING_LZF;
 }
 
-struct rdb_string rdb_string_take(struct reader *in)
+struct rdb_string rdb_string_read(struct reader *in)
 {
     struct rdb_string string = {.first = reader_u8(in)};
     uint64_t size = 0;
@@ -133,7 +133,7 @@ static bool lzf_run(struct reader *in, struct buf *out, uint64_t size)
 }
 
 /* liblzf decompresses in one call, which would block the event loop on a large value. */
-static bool lzf_decompress(const struct rdb_string *string, const struct rdb_room *room,
+static bool lzf_decompress(const struct rdb_string *string, const struct rdb_scratch *room,
                            struct buf *out)
 {
     struct reader in = reader_of(string->bytes);
@@ -149,7 +149,7 @@ static bool lzf_decompress(const struct rdb_string *string, const struct rdb_roo
     return out->size == string->size;
 }
 
-enum rdb_status rdb_string_unpack(struct rdb_string *string, const struct rdb_room *room,
+enum rdb_status rdb_string_decode(struct rdb_string *string, const struct rdb_scratch *room,
                                   struct buf *buf, char digits[RDB_DIGITS_SIZE])
 {
     if (is_number(string->first)) string->bytes = rdb_pack_number(string->bytes, digits);
@@ -163,7 +163,7 @@ enum rdb_status rdb_string_unpack(struct rdb_string *string, const struct rdb_ro
 
 /* ---- parts of an element -------------------------------------------------------------------------------- */
 
-bool rdb_is_sound(struct rdb_reader *reader)
+bool rdb_is_ok(struct rdb_reader *reader)
 {
     if (reader->status == RDB_OK && (reader->in.bad || reader->pack.in.bad)) {
         reader->status = RDB_BAD;
@@ -171,11 +171,10 @@ bool rdb_is_sound(struct rdb_reader *reader)
     return reader->status == RDB_OK;
 }
 
-struct slice rdb_take_string(struct rdb_reader *reader, struct buf *buf, char *digits)
+struct slice rdb_read_string(struct rdb_reader *reader, struct buf *buf, char *digits)
 {
-    struct rdb_string string = rdb_string_take(&reader->in);
-    if (rdb_is_sound(reader))
-        reader->status = rdb_string_unpack(&string, reader->room, buf, digits);
+    struct rdb_string string = rdb_string_read(&reader->in);
+    if (rdb_is_ok(reader)) reader->status = rdb_string_decode(&string, reader->room, buf, digits);
     return string.bytes;
 }
 
@@ -197,8 +196,8 @@ static void read_plain(struct rdb_reader *reader, char part, char *digits, struc
 {
     uint64_t number = 0;
     switch (part) {
-    case 'n': element->name = rdb_take_string(reader, reader->room->name, digits); break;
-    case 'v': element->value = rdb_take_string(reader, reader->room->value, digits); break;
+    case 'n': element->name = rdb_read_string(reader, reader->room->name, digits); break;
+    case 'v': element->value = rdb_read_string(reader, reader->room->value, digits); break;
     case 't': element->score = read_score(&reader->in); break;
     case 'f':
         number = reader_u64(&reader->in);
@@ -229,13 +228,13 @@ static void read_packed(struct rdb_reader *reader, char part, char *digits, stru
 /* ---- elements ------------------------------------------------------------------------------------------- */
 
 void rdb_read_begin(struct rdb_reader *reader, const struct rdb_value *value,
-                    const struct rdb_room *room)
+                    const struct rdb_scratch *room)
 {
     const struct rdb_format *format = rdb_format_of(value);
     *reader = (struct rdb_reader){
         .type = format->type, .room = room, .format = format, .in = reader_of(value->body)};
     if (format->element == NULL) {
-        reader->status = format->foreign != NULL ? RDB_FOREIGN : RDB_BAD;
+        reader->status = format->foreign != NULL ? RDB_UNSUPPORTED : RDB_BAD;
         return;
     }
     reader->base_ms = format->body[0] == '8' ? reader_u64(&reader->in) : 1;
@@ -255,15 +254,15 @@ static bool read_node_kind(struct rdb_reader *reader)
 /* Advances to the next element, which is in reader.pack unless the pack is exhausted. */
 static bool advance(struct rdb_reader *reader)
 {
-    while (rdb_is_sound(reader) && !rdb_pack_has_more(&reader->pack)) {
+    while (rdb_is_ok(reader) && !rdb_pack_has_more(&reader->pack)) {
         if (reader->left == 0) return false;
         reader->left--;
         if (!read_node_kind(reader)) break;
-        const struct slice bytes = rdb_take_string(reader, reader->room->value, reader->digits[0]);
+        const struct slice bytes = rdb_read_string(reader, reader->room->value, reader->digits[0]);
         reader->pack = rdb_pack_of(reader->format->pack, bytes);
         rdb_work(reader->room, 0); /* Any number of packs may be empty. */
     }
-    return rdb_is_sound(reader);
+    return rdb_is_ok(reader);
 }
 
 bool rdb_read(struct rdb_reader *reader, struct element *element)
@@ -277,5 +276,5 @@ bool rdb_read(struct rdb_reader *reader, struct element *element)
     }
     if (isnan(element->score) || element->expiry_ms > INT64_MAX) reader->in.bad = true;
     reader->count++;
-    return rdb_is_sound(reader);
+    return rdb_is_ok(reader);
 }

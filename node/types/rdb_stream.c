@@ -21,7 +21,7 @@ struct pending_entry {
 
 static bool fail(struct rdb_stream *stream, enum rdb_status status)
 {
-    if (rdb_is_sound(stream->reader)) stream->reader->status = status;
+    if (rdb_is_ok(stream->reader)) stream->reader->status = status;
     return false;
 }
 
@@ -44,7 +44,7 @@ static struct stream_id read_raw_id(struct reader *in)
 
 static struct slice read_name(struct rdb_reader *reader)
 {
-    return rdb_take_string(reader, reader->room->name, reader->digits[0]);
+    return rdb_read_string(reader, reader->room->name, reader->digits[0]);
 }
 
 /* ---- entries --------------------------------------------------------------------------------------------- */
@@ -62,18 +62,18 @@ static void begin_pack(struct rdb_stream *stream)
     struct rdb_reader *reader = stream->reader;
     struct reader base = reader_of(read_name(reader));
     reader->left--;
-    if (!rdb_is_sound(reader)) return;
+    if (!rdb_is_ok(reader)) return;
     stream->base = read_raw_id(&base);
     if (base.bad || base.at != base.end) reader->in.bad = true;
-    const struct slice bytes = rdb_take_string(reader, reader->room->value, reader->digits[0]);
-    if (!rdb_is_sound(reader)) return;
+    const struct slice bytes = rdb_read_string(reader, reader->room->value, reader->digits[0]);
+    if (!rdb_is_ok(reader)) return;
     reader->pack = rdb_pack_of(RDB_LISTPACK, bytes);
     stream->size_left = bytes.size * GROWTH_MAX;
     stream->live_left = pack_number(reader);
     (void)pack_number(reader); /* Deleted count; each entry has its own flag. */
     stream->field_count = pack_number(reader);
     stream->fields = reader->pack;
-    for (uint64_t i = 0; i < stream->field_count && rdb_is_sound(reader); i++)
+    for (uint64_t i = 0; i < stream->field_count && rdb_is_ok(reader); i++)
         rdb_work(reader->room, rdb_pack_next(&reader->pack, reader->digits[1]).size);
     if (pack_number(reader) != 0) reader->in.bad = true;
     rdb_work(reader->room, 0);
@@ -89,7 +89,7 @@ static bool read_fields(struct rdb_stream *stream, bool has_own_fields)
     if (count == 0 || count > UINT32_MAX) return fail(stream, RDB_BAD);
     value->size = 0;
     stream_put_count(value, 2 * count);
-    for (uint64_t i = 0; i < 2 * count && rdb_is_sound(reader); i++) {
+    for (uint64_t i = 0; i < 2 * count && rdb_is_ok(reader); i++) {
         const struct slice string = rdb_pack_next(
             has_own_fields || i % 2 == 1 ? &reader->pack : &fields, reader->digits[1]);
         if (value->size + string.size > reader->room->size_max) return fail(stream, RDB_TOO_LONG);
@@ -100,7 +100,7 @@ static bool read_fields(struct rdb_stream *stream, bool has_own_fields)
         pack_number(reader) != (has_own_fields ? 2 * count + 4 : count + 3))
         return fail(stream, RDB_BAD);
     stream->size_left -= value->size;
-    return rdb_is_sound(reader);
+    return rdb_is_ok(reader);
 }
 
 /* Returns false if the entry is deleted or malformed. */
@@ -157,7 +157,7 @@ static bool read_group(struct rdb_stream *stream, struct rdb_stream_item *item)
     stream->is_in_group = true;
     stream->index->size = 0;
     stream->unowned_count = rdb_length(in);
-    for (uint64_t i = 0; i < stream->unowned_count && rdb_is_sound(reader); i++) {
+    for (uint64_t i = 0; i < stream->unowned_count && rdb_is_ok(reader); i++) {
         struct pending_entry pending = {.id = read_raw_id(in)};
         pending.time_ms = (int64_t)reader_u64(in);
         pending.count = rdb_length(in);
@@ -216,7 +216,7 @@ static void end_group(struct rdb_stream *stream)
     stream->is_in_group = false;
     if (stream->reader->format->stream_encoding >= RDB_STREAM_8_8 &&
         rdb_length(&stream->reader->in) != 0)
-        (void)fail(stream, RDB_FOREIGN);
+        (void)fail(stream, RDB_UNSUPPORTED);
     if (stream->unowned_count != 0) (void)fail(stream, RDB_BAD);
 }
 
@@ -225,7 +225,7 @@ static void end_stream(struct rdb_stream *stream)
 {
     stream->is_over = true;
     for (uint32_t i = 0; i < 5 && stream->reader->format->stream_encoding >= RDB_STREAM_8_6; i++) {
-        if (rdb_length(&stream->reader->in) != 0 && i == 2) (void)fail(stream, RDB_FOREIGN);
+        if (rdb_length(&stream->reader->in) != 0 && i == 2) (void)fail(stream, RDB_UNSUPPORTED);
     }
 }
 
@@ -253,10 +253,10 @@ static bool step(struct rdb_stream *stream, struct rdb_stream_item *item)
 
 bool rdb_stream_read(struct rdb_stream *stream, struct rdb_stream_item *item)
 {
-    while (rdb_is_sound(stream->reader) && !stream->is_over) {
+    while (rdb_is_ok(stream->reader) && !stream->is_over) {
         if (!step(stream, item)) continue;
         stream->reader->count++;
-        return rdb_is_sound(stream->reader);
+        return rdb_is_ok(stream->reader);
     }
     return false;
 }
@@ -351,14 +351,14 @@ bool rdb_stream_write_entry(struct rdb_stream_writer *writer, struct stream_id i
 {
     struct slice string;
     uint64_t count = 0;
-    if (!stream_take_count(&value, &count)) return false;
+    if (!stream_read_count(&value, &count)) return false;
     if (writer->pack_left == 0) open_pack(writer, id);
     put_number(writer, 0);
     put_number(writer, id.ms - writer->base.ms);
     put_number(writer, id.sequence - writer->base.sequence);
     put_number(writer, count / 2);
     for (uint64_t i = 0; i < count; i++) {
-        if (!stream_take_string(&value, &string)) return false;
+        if (!stream_read_string(&value, &string)) return false;
         put_text(writer, string);
     }
     put_number(writer, count + 4);

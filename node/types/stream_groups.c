@@ -146,7 +146,7 @@ static bool is_before_first_entry(const struct entries *stream, struct stream_id
            stream_id_compare(id, stream_entries_edge(stream, 0)) < 0;
 }
 
-int64_t stream_groups_place_of(const struct entries *stream, struct stream_id id)
+int64_t stream_groups_entries_read_at(const struct entries *stream, struct stream_id id)
 {
     const struct metadata *metadata = stream->metadata;
     const int to_last = stream_id_compare(id, metadata->last);
@@ -170,7 +170,7 @@ void stream_groups_advance(struct group *group, struct stream_id id, struct stre
         !(is_first && is_before_first_entry(group->stream, group->is.last))) {
         *count = (int64_t)((uint64_t)*count + 1);
     } else if (group->stream->metadata->added_count > 0) {
-        *count = stream_groups_place_of(group->stream, id);
+        *count = stream_groups_entries_read_at(group->stream, id);
     }
     group->is.last = id;
 }
@@ -187,7 +187,7 @@ bool stream_groups_lag(const struct group *group, int64_t *lag)
     if (stream_id_compare(group->is.last, first) < 0 && stream_id_compare(deleted, first) < 0)
         return true;
     if (count == STREAM_READ_UNKNOWN || has_hole_from(group->is.last, deleted))
-        count = stream_groups_place_of(stream, group->is.last);
+        count = stream_groups_entries_read_at(stream, group->is.last);
     *lag = (int64_t)(metadata->added_count - (uint64_t)count);
     return count != STREAM_READ_UNKNOWN;
 }

@@ -41,7 +41,7 @@ bool stream_groups_next(const struct entries *stream, struct collection_raw_walk
 void stream_groups_advance(struct group *group, struct stream_id id, struct stream_id deleted,
                            bool is_first);
 /* Returns the number of entries added up to @id, or STREAM_READ_UNKNOWN if deletions hide it. */
-int64_t stream_groups_place_of(const struct entries *stream, struct stream_id id);
+int64_t stream_groups_entries_read_at(const struct entries *stream, struct stream_id id);
 /* Computes the number of entries that the group has yet to read. False if unknown. */
 bool stream_groups_lag(const struct group *group, int64_t *lag);
 

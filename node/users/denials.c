@@ -16,7 +16,7 @@ void denials_clear(struct denials *denials)
     while (denials->count > 0) drop_oldest(denials);
 }
 
-const char *denials_word(enum denial_reason reason)
+const char *denials_reason_name(enum denial_reason reason)
 {
     static const char *const words[DENIAL_COUNT] = {"", "command", "key", "channel", "auth"};
     return words[reason];

@@ -33,7 +33,7 @@ struct denials {
 /* Returns the entry, which is now the first. The caller fills in its empty `client` field. */
 struct denial *denials_add(struct denials *denials, enum denial_reason reason, const char *context,
                            struct slice object, struct slice name, uint64_t wall_ms);
-const char *denials_word(enum denial_reason reason);
+const char *denials_reason_name(enum denial_reason reason);
 void denials_clear(struct denials *denials);
 
 #endif

@@ -64,7 +64,7 @@ static void set_name(struct login *login, struct slice name)
     memcpy(login->name, name.data, name.size);
 }
 
-static void set_user(struct login *login, const struct user *user, enum login_way way)
+static void set_user(struct login *login, const struct user *user, enum login_method way)
 {
     set_name(login, slice_text(user != NULL ? user->name : USER_DEFAULT));
     mem_free(login->claim);
@@ -76,7 +76,7 @@ static void set_user(struct login *login, const struct user *user, enum login_wa
 }
 
 void login_set(struct core *core, struct session *session, const struct user *user,
-               enum login_way way)
+               enum login_method way)
 {
     set_user(session->login, user, way);
     (void)login_resolve(core, session); /* The user exists. */
@@ -105,7 +105,7 @@ static void authenticate_certificate(struct core *core, struct session *session)
 {
     const struct user *user = login_find_enabled(core, session->certified);
     if (user == NULL || session->login->is_delayed) return;
-    set_user(session->login, user, LOGIN_PROVEN);
+    set_user(session->login, user, LOGIN_AUTHENTICATED);
     audit_log_login(core, session, slice_text(user->name), "certificate", "ok");
 }
 
@@ -119,7 +119,8 @@ void login_claim(struct session *session, const struct password *password)
 static void verify_claim(struct login *login, const struct user *user)
 {
     for (uint32_t i = 0; login->claim != NULL && i < user->password_count; i++) {
-        if (password_equal(login->claim, &user->passwords[i])) set_user(login, user, LOGIN_PROVEN);
+        if (password_equal(login->claim, &user->passwords[i]))
+            set_user(login, user, LOGIN_AUTHENTICATED);
     }
 }
 
@@ -129,14 +130,14 @@ bool login_resolve(struct core *core, struct session *session)
     const bool is_proxy = session_is_proxy(session);
     if (!login->is_chosen && session->certified != NULL) authenticate_certificate(core, session);
     const struct slice name = slice_text(login_name(session));
-    const struct user *user = is_proxy ? users_find_logged(&core->users, name)
+    const struct user *user = is_proxy ? users_find_replicated(&core->users, name)
                                        : users_find(&core->users, name);
     if (login->own != NULL) user = login->own;
     const bool is_same = user != NULL && user->created_version == login->created_version &&
                          (!login->is_chosen || user->is_configured == login->is_configured);
     if (is_same) verify_claim(login, user);
     const bool is_authenticated = is_same && user->is_on &&
-                                  (login->way == LOGIN_PROVEN ||
+                                  (login->way == LOGIN_AUTHENTICATED ||
                                    login_is_open(core, session, user));
     session->user = is_authenticated ? user : NULL;
     login->rules_hash = is_authenticated ? user->rules_hash : 0;
@@ -198,13 +199,13 @@ bool login_decode(struct core *core, struct session *proxy, struct reader *reade
     const struct slice rules = reader_sized(reader);
     const struct slice claim = reader_sized(reader);
     struct password password;
-    if (reader->bad || way > LOGIN_PROVEN || rules_name_refusal(name) != NULL) return false;
+    if (reader->bad || way > LOGIN_AUTHENTICATED || rules_name_error(name) != NULL) return false;
     if (address.size >= sizeof proxy->address) return false;
     struct user *own = rules.size > 0 ? rules_read(core->users.words, name, rules) : NULL;
     if (rules.size > 0 && own == NULL) return false;
     user_destroy(login->own);
     login->own = own;
-    login->way = (enum login_way)way;
+    login->way = (enum login_method)way;
     login->created_version = created_version;
     set_name(login, name);
     login_claim(proxy, password_parse(claim, &password) ? &password : NULL);

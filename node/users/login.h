@@ -17,14 +17,14 @@
 struct core;
 struct session;
 
-enum login_way {
-    LOGIN_NOPASS, /* No credentials were presented. Valid while the user is nopass. */
-    LOGIN_PROVEN, /* Authenticated by password or certificate. Valid while the user is on. */
+enum login_method {
+    LOGIN_NOPASS,        /* No credentials were presented. Valid while the user is nopass. */
+    LOGIN_AUTHENTICATED, /* Authenticated by password or certificate. Valid while the user is on. */
 };
 
 struct login {
     struct session *session;
-    enum login_way way;
+    enum login_method way;
     char *name; /* NULL: the default user. */
     /* user.created_version, which distinguishes a re-created user of the same name. */
     uint64_t created_version;
@@ -56,7 +56,7 @@ void login_open(struct core *core, struct session *session);
 void login_close(struct core *core, struct session *session);
 /* Authenticates the session as @user. NULL restores the initial state. */
 void login_set(struct core *core, struct session *session, const struct user *user,
-               enum login_way way);
+               enum login_method way);
 /* Records that the session knows @password and is about to set it on its own user. Once that change is applied, the
  * session counts as authenticated with this password. */
 void login_claim(struct session *session, const struct password *password);

@@ -123,8 +123,8 @@ static void compute_proof(const struct passwords *passwords, const uint8_t *salt
                PASSWORD_PROOF_SIZE);
 }
 
-bool passwords_recognise(const struct passwords *passwords, const struct password *password,
-                         struct slice plain)
+bool passwords_verify_fast(const struct passwords *passwords, const struct password *password,
+                           struct slice plain)
 {
     struct password given;
     if (!password->is_argon) {

@@ -73,8 +73,8 @@ void passwords_random(struct passwords *passwords, uint8_t *bytes, uint64_t size
 void passwords_salt(const struct passwords *passwords, struct slice name, uint8_t *salt);
 
 /* Returns true if @plain can be verified as @password without a slow hash. */
-bool passwords_recognise(const struct passwords *passwords, const struct password *password,
-                         struct slice plain);
+bool passwords_verify_fast(const struct passwords *passwords, const struct password *password,
+                           struct slice plain);
 
 enum passwords_state { PASSWORDS_DONE, PASSWORDS_WAITS, PASSWORDS_FULL };
 #define PASSWORDS_FULL_TEXT                                                                        \

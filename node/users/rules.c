@@ -11,7 +11,7 @@
 
 /* A user under construction. Functions that return a string return NULL on success, or why the rule is invalid. */
 struct builder {
-    const struct rules_words *words;
+    const struct rules_commands *words;
     struct user *user;
     bool is_lenient;   /* Unknown command names are accepted. */
     bool is_in_parens; /* Rules apply to the last selector. */
@@ -55,7 +55,7 @@ static struct slice skip_bytes(struct slice text, uint64_t size)
     return slice_of(text.data + size, text.size - size);
 }
 
-const char *rules_name_refusal(struct slice name)
+const char *rules_name_error(struct slice name)
 {
     if (has_blank(name)) return "Usernames can't contain spaces or null characters";
     if (name.size > 0 && name.data[0] == '>') return "The username is missing before the password";
@@ -164,14 +164,14 @@ static struct user_pattern *compile_patterns(const struct buf *rules, uint32_t *
 /* ---- commands --------------------------------------------------------------------------------------------- */
 
 /* Sets or clears the bits of the commands that the lowercase @name selects. Returns false if @name is unknown. */
-static bool set_command_bits(const struct rules_words *words, struct slice name, bool is_allowed,
+static bool set_command_bits(const struct rules_commands *words, struct slice name, bool is_allowed,
                              uint64_t *bits)
 {
     const bool is_all = slice_equal(name, slice_text("@all"));
     const uint32_t category = name.data[0] == '@' ? rules_category_bit(skip_bytes(name, 1)) : 0;
     bool is_known = category != 0;
     for (uint32_t at = 0; at < words->count; at++) {
-        const struct rules_word *word = &words->list[at];
+        const struct rules_command *word = &words->list[at];
         const bool is_named = (uint8_t)word->name[0] == name.data[0] &&
                               name.size < sizeof word->name &&
                               memcmp(word->name, name.data, name.size) == 0 &&
@@ -364,10 +364,10 @@ static bool finish(struct user *user)
     return count <= RULES_COUNT_MAX && user->rules.size <= RULES_SIZE_MAX;
 }
 
-struct user *rules_read(const struct rules_words *words, struct slice name, struct slice text)
+struct user *rules_read(const struct rules_commands *words, struct slice name, struct slice text)
 {
     struct builder builder = {.words = words};
-    if (rules_name_refusal(name) != NULL || text.size > RULES_SIZE_MAX) return NULL;
+    if (rules_name_error(name) != NULL || text.size > RULES_SIZE_MAX) return NULL;
     if (begin(&builder, name, text) && finish(builder.user)) return builder.user;
     user_destroy(builder.user);
     return NULL;
@@ -380,7 +380,7 @@ static struct user *reject(struct builder *builder, char *message, const char *w
     return NULL;
 }
 
-struct user *rules_apply(const struct rules_words *words, struct slice name,
+struct user *rules_apply(const struct rules_commands *words, struct slice name,
                          const struct user *before, const struct slice *rules, uint32_t count,
                          char *message)
 {
@@ -388,8 +388,7 @@ struct user *rules_apply(const struct rules_words *words, struct slice name,
     struct builder builder = {.words = words};
     uint64_t size = 0;
     for (uint32_t i = 0; i < count; i++) size += rules[i].size;
-    if (rules_name_refusal(name) != NULL)
-        return reject(&builder, message, rules_name_refusal(name));
+    if (rules_name_error(name) != NULL) return reject(&builder, message, rules_name_error(name));
     if (count > RULES_COUNT_MAX || size > RULES_SIZE_MAX)
         return reject(&builder, message, too_many);
     CHECK(begin(&builder, name, before != NULL ? buf_slice(&before->rules) : slice_text("")));

@@ -15,8 +15,8 @@
 #define RULES_OPEN "on nopass ~* &* +@all" /* The initial rules of the default user. */
 
 /* The commands that rules may name (node/commands/catalog.h). */
-struct rules_words {
-    struct rules_word {
+struct rules_commands {
+    struct rules_command {
         char name[40];       /* get, config|set */
         uint32_t categories; /* One bit per rules_category(). */
     } list[USER_COMMANDS_MAX];
@@ -29,7 +29,7 @@ const char *rules_category(uint32_t at);        /* Without the @; NULL past the 
 uint32_t rules_category_bit(struct slice name); /* 0: no such category. */
 
 /* Returns why @name is not a valid user name, or NULL if it is valid. */
-const char *rules_name_refusal(struct slice name);
+const char *rules_name_error(struct slice name);
 /* Takes the next whitespace-separated word from @rest. Returns false at the end. */
 bool rules_next(struct slice *rest, struct slice *word);
 /* Returns whether @rule adds or removes a password or password hash. */
@@ -38,11 +38,11 @@ bool rules_is_secret(struct slice rule);
 /* Returns the result of applying @rules to @before (NULL: a new user). A plaintext password is stored as SHA-256, so
  * the caller hashes replicated passwords beforehand. On failure, returns NULL and writes Redis' error text to
  * @message. */
-struct user *rules_apply(const struct rules_words *words, struct slice name,
+struct user *rules_apply(const struct rules_commands *words, struct slice name,
                          const struct user *before, const struct slice *rules, uint32_t count,
                          char *message);
 /* Parses the output of rules_describe(). Skips commands from newer versions. Returns NULL if @text is malformed. */
-struct user *rules_read(const struct rules_words *words, struct slice name, struct slice text);
+struct user *rules_read(const struct rules_commands *words, struct slice name, struct slice text);
 void rules_describe(const struct user *user, bool with_passwords, struct buf *out);
 
 #endif

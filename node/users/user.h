@@ -32,7 +32,7 @@ struct user_selector {
     /* The compiled rules. Patterns borrow from the rule buffers. */
     struct user_pattern *keys, *channels;
     uint32_t key_count, channel_count;
-    uint64_t commands[USER_COMMANDS_MAX / 64]; /* One bit per entry of struct rules_words. */
+    uint64_t commands[USER_COMMANDS_MAX / 64]; /* One bit per entry of struct rules_commands. */
 };
 
 struct user {

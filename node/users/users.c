@@ -55,7 +55,7 @@ void users_table_close(struct users_table *table)
     *table = (struct users_table){0};
 }
 
-void users_init(struct users *users, const struct rules_words *words)
+void users_init(struct users *users, const struct rules_commands *words)
 {
     *users = (struct users){
         .words = words,
@@ -69,9 +69,9 @@ void users_close(struct users *users)
     user_destroy(users->open);
 }
 
-struct user *users_find_logged(const struct users *users, struct slice name)
+struct user *users_find_replicated(const struct users *users, struct slice name)
 {
-    if (users_are_behind(users)) return NULL;
+    if (users_are_unknown(users)) return NULL;
     struct user *user = find(&users->logged, name);
     return user == NULL && slice_equal(name, slice_text(USER_DEFAULT)) ? users->open : user;
 }
@@ -79,7 +79,7 @@ struct user *users_find_logged(const struct users *users, struct slice name)
 struct user *users_find(const struct users *users, struct slice name)
 {
     struct user *user = find(&users->configured, name);
-    return user != NULL ? user : users_find_logged(users, name);
+    return user != NULL ? user : users_find_replicated(users, name);
 }
 
 bool users_are_open(const struct users *users)
@@ -231,7 +231,8 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
     return is_reloaded;
 }
 
-bool users_have_room(const struct users *users, const struct user *before, const struct user *after)
+bool users_have_capacity(const struct users *users, const struct user *before,
+                         const struct user *after)
 {
     uint64_t size = after->rules.size;
     if (before == NULL && users->logged.count >= USERS_MAX) return false;

@@ -34,7 +34,7 @@ struct users_table {
 };
 
 struct users {
-    const struct rules_words *words;
+    const struct rules_commands *words;
     struct users_table logged, configured;
     struct user *open;       /* The default user, while the log has no user of that name. */
     uint64_t version;        /* Version of `logged`, or USERS_ANY_VERSION. */
@@ -44,20 +44,20 @@ struct users {
     uint64_t looked_index;   /* The applied index at the last check. */
 };
 
-void users_init(struct users *users, const struct rules_words *words);
+void users_init(struct users *users, const struct rules_commands *words);
 void users_close(struct users *users);
 /* Reads the users file. A corrupt file yields USERS_ANY_VERSION. */
 void users_open(struct users *users, struct disk *disk);
 enum err users_save(struct disk *disk, uint64_t version, const struct users_table *table);
 
-static inline bool users_are_behind(const struct users *users)
+static inline bool users_are_unknown(const struct users *users)
 {
     return users->version == USERS_ANY_VERSION;
 }
 /* Return NULL if the user does not exist or is currently unknown. The result is valid until users_follow() or
  * users_configure() changes a user. */
 struct user *users_find(const struct users *users, struct slice name);
-struct user *users_find_logged(const struct users *users, struct slice name);
+struct user *users_find_replicated(const struct users *users, struct slice name);
 bool users_are_open(const struct users *users); /* The default user needs no password. */
 /* Returns the next user after @name in name order, or NULL at the end. Pass "" to start. */
 const struct user *users_next(const struct users *users, const char *name);
@@ -68,8 +68,8 @@ bool users_follow(struct users *users, struct shard *shard, bool is_current, uin
 
 /* Leader only, while no other ACL change is in flight. Check and propose replacing @before with @after (NULL: no user),
  * then count the change. */
-bool users_have_room(const struct users *users, const struct user *before,
-                     const struct user *after);
+bool users_have_capacity(const struct users *users, const struct user *before,
+                         const struct user *after);
 void users_propose(const struct users *users, struct shard *shard, const struct user *before,
                    const struct user *after);
 void users_count_change(const struct users *users, struct shard *shard);

@@ -62,8 +62,8 @@ void errors_note(struct core *core, const char *text, bool is_own)
 {
     struct errors *errors = &core->errors;
     /* The replies of an earlier attempt were discarded. */
-    if ((core->commandstats.seen & COMMANDSTATS_ERRED) == 0) errors->noted.size = 0;
-    core->commandstats.seen |= COMMANDSTATS_ERRED | (is_own ? COMMANDSTATS_FAILED : 0u);
+    if ((core->commandstats.seen & COMMANDSTATS_ERROR_REPLY) == 0) errors->noted.size = 0;
+    core->commandstats.seen |= COMMANDSTATS_ERROR_REPLY | (is_own ? COMMANDSTATS_FAILED : 0u);
     buf_u8(&errors->noted, slot_of(errors, slice_text(text)));
 }
 

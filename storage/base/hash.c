@@ -9,18 +9,18 @@
 
 uint64_t hash64(const void *data, uint64_t size)
 {
-    return hash_wide_takes(size) ? hash_wide64(data, size, 0) : XXH3_64bits(data, size);
+    return hash_wide_applies(size) ? hash_wide64(data, size, 0) : XXH3_64bits(data, size);
 }
 
 uint64_t hash64_seeded(const void *data, uint64_t size, uint64_t seed)
 {
-    if (hash_wide_takes(size)) return hash_wide64(data, size, seed);
+    if (hash_wide_applies(size)) return hash_wide64(data, size, seed);
     return XXH3_64bits_withSeed(data, size, seed);
 }
 
 struct hash128 hash128(const void *data, uint64_t size)
 {
-    if (hash_wide_takes(size)) return hash_wide128(data, size);
+    if (hash_wide_applies(size)) return hash_wide128(data, size);
     const XXH128_hash_t hash = XXH3_128bits(data, size);
     return (struct hash128){.low = hash.low64, .high = hash.high64};
 }

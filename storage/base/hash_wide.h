@@ -8,7 +8,7 @@
 /* XXH3 uses vector instructions only above this size. */
 #define HASH_WIDE_ABOVE 240u
 
-static inline bool hash_wide_takes(uint64_t size)
+static inline bool hash_wide_applies(uint64_t size)
 {
 #ifdef __x86_64__
     return size > HASH_WIDE_ABOVE && __builtin_cpu_supports("avx2");

@@ -51,7 +51,7 @@ static const char *picture(size_t columns, size_t rows)
 {
     static char text[65536];
     struct buf out = {0};
-    ctl_top_draw(&view, (struct ctl_top_room){.columns = columns, .rows = rows}, &out);
+    ctl_top_draw(&view, (struct ctl_top_viewport){.columns = columns, .rows = rows}, &out);
     (void)snprintf(text, sizeof text, "%.*s", (int)out.size, (const char *)out.data);
     buf_close(&out);
     return text;
@@ -60,11 +60,11 @@ static const char *picture(size_t columns, size_t rows)
 static void fill(void)
 {
     memset(&view, 0, sizeof view);
-    EXPECT_FALSE(ctl_top_take_overview(&view, &history));
-    EXPECT_TRUE(ctl_top_take_overview(&view, &overview));
-    ctl_top_take_history(&view, &history);
-    ctl_top_take_commands(&view, "a", "#\r\ncmdstat_get:calls=10,usec=10,x\r\n", 1000);
-    ctl_top_take_commands(&view, "a",
+    EXPECT_FALSE(ctl_top_load_overview(&view, &history));
+    EXPECT_TRUE(ctl_top_load_overview(&view, &overview));
+    ctl_top_load_history(&view, &history);
+    ctl_top_load_commands(&view, "a", "#\r\ncmdstat_get:calls=10,usec=10,x\r\n", 1000);
+    ctl_top_load_commands(&view, "a",
                           "#\r\ncmdstat_get:calls=30,usec=110\r\ncmdstat_set:calls=600,usec=600\r\n"
                           "cmdstat_\033[2J:calls=2,usec=0\r\ncmdstat_cut:calls=",
                           3000);
@@ -110,7 +110,7 @@ TEST(ctl_top, metrics_charts_and_rates_of_commands_are_those_that_were_told)
     EXPECT_TRUE(strstr(text, "\nset                          300     1us\n"
                              "get                           10     5us\n") != NULL);
     /* Another leader's counters have nothing to do with these. */
-    ctl_top_take_commands(&view, "b", "#\r\ncmdstat_get:calls=9000,usec=10\r\n", 4000);
+    ctl_top_load_commands(&view, "b", "#\r\ncmdstat_get:calls=9000,usec=10\r\n", 4000);
     EXPECT_TRUE(strstr(picture(80, 0), "BUSIEST") == NULL);
 }
 

@@ -323,7 +323,7 @@ class Table(unittest.TestCase):
             return pathlib.Path(harness.TOP, path).read_text()
 
         codes = set(re.findall(r'^KIND\(\w+, "(\w+)"', read("node/monitoring/doctor.def"), re.M))
-        codes |= set(re.findall(r'(?:sight\)\{|sight = \{|\.code = )\s*"(\w+)"', read("client/kvctl/ctl_doctor_judge.c")))
+        codes |= set(re.findall(r'report\(\s*doctor,\s*"(\w+)"', read("client/kvctl/ctl_doctor_judge.c")))
         self.assertEqual(codes, set(re.findall(r"^### (\w+)$", read("docs/operating/troubleshooting.md"), re.M)))
         caused = set(re.findall(r'self\.finds\(cluster, "(\w+)"', read("tests/cluster/test_doctor.py")))
         for expected in re.findall(r'EXPECT_(?:ALL_)?FOUND\(.*, "(.+)"\)', read("tests/node/test_doctor.c")):

@@ -17,12 +17,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     fixture_open_sized(&fixture, 256 * KIB);
     struct core *core = fixture.core;
     CHECK(peers_add(&core->peers, 2, "other", "127.0.0.1:2") == OK);
-    const enum err err = doctor_hear(core, 0, slice_of(data, size));
+    const enum err err = doctor_decode_report(core, 0, slice_of(data, size));
     CHECK(err == OK || err == ERR_CORRUPT);
     core->now_ms += 1000;
     core->wall_ms += 1000;
-    doctor_look(core);
-    const struct findings *findings = doctor_unsettled(core);
+    doctor_tick(core);
+    const struct findings *findings = doctor_unfiltered(core);
     CHECK(doctor_findings(core)->count <= findings->count);
     for (uint32_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->list[i];

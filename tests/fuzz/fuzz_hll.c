@@ -10,10 +10,10 @@ static bool try_value(struct slice value)
     struct hll hll;
     struct hll again;
     struct buf bytes = {0};
-    if (!hll_is_one(value) || !hll_decode(value, &hll)) return false;
+    if (!hll_is_valid(value) || !hll_decode(value, &hll)) return false;
     CHECK(hll_count(&hll) >= 0);
     (void)hll_add(&hll, value);
-    CHECK(hll_is_one(hll_encode(&hll, &bytes)));
+    CHECK(hll_is_valid(hll_encode(&hll, &bytes)));
     CHECK(hll_decode(buf_slice(&bytes), &again));
     CHECK(memcmp(hll.registers, again.registers, sizeof hll.registers) == 0);
     CHECK(!hll_add(&again, value));

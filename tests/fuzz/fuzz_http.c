@@ -11,12 +11,12 @@ static void judge(const struct host_http_request *request)
     static const struct config open = {.name = "node"};
     /* No header can hold it, and its Base64 is not guessed. */
     static const struct config locked = {.http_password = "a long\npassword"};
-    const struct host_access_visitor visitor = {.is_loopback = true};
+    const struct host_access_client visitor = {.is_loopback = true};
     const bool is_health = strcmp(request->path, "/healthz") == 0 ||
                            strcmp(request->path, "/readyz") == 0;
     const char *why = NULL;
-    CHECK(host_access_judge(&locked, request, visitor, &why) == (is_health ? 200 : 401));
-    if (host_access_judge(&open, request, visitor, &why) != 200) CHECK(request->is_browser);
+    CHECK(host_access_check(&locked, request, visitor, &why) == (is_health ? 200 : 401));
+    if (host_access_check(&open, request, visitor, &why) != 200) CHECK(request->is_browser);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

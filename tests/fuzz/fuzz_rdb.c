@@ -10,7 +10,7 @@
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static void check_same(const struct rdb_value *value, struct slice payload,
-                       const struct rdb_room *room)
+                       const struct rdb_scratch *room)
 {
     struct rdb_value written;
     struct rdb_reader first, second;
@@ -30,8 +30,8 @@ static void check_same(const struct rdb_value *value, struct slice payload,
 }
 
 /* Entries and head are written; groups stay as they came, if they are of the encoding that is written. */
-static void write_stream(const struct rdb_value *value, const struct rdb_room *room, uint64_t count,
-                         struct buf *out)
+static void write_stream(const struct rdb_value *value, const struct rdb_scratch *room,
+                         uint64_t count, struct buf *out)
 {
     struct buf bufs[2] = {0};
     struct rdb_reader reader;
@@ -52,7 +52,7 @@ static void write_stream(const struct rdb_value *value, const struct rdb_room *r
 }
 
 /* Of all items up to the head; 0: it is malformed. */
-static uint64_t read_stream(const struct rdb_value *value, const struct rdb_room *room,
+static uint64_t read_stream(const struct rdb_value *value, const struct rdb_scratch *room,
                             bool is_exact, uint64_t *count)
 {
     struct buf index = {0};
@@ -73,7 +73,8 @@ static uint64_t read_stream(const struct rdb_value *value, const struct rdb_room
     return reader.status == RDB_OK ? digest : 0;
 }
 
-static void check_stream(const struct rdb_value *value, const struct rdb_room *room, bool is_exact)
+static void check_stream(const struct rdb_value *value, const struct rdb_scratch *room,
+                         bool is_exact)
 {
     struct buf out = {0};
     struct rdb_value written;
@@ -86,7 +87,8 @@ static void check_stream(const struct rdb_value *value, const struct rdb_room *r
     buf_close(&out);
 }
 
-static void check_value(const struct rdb_value *value, const struct rdb_room *room, bool is_exact)
+static void check_value(const struct rdb_value *value, const struct rdb_scratch *room,
+                        bool is_exact)
 {
     struct buf out = {0};
     struct rdb_reader reader;
@@ -114,7 +116,7 @@ static void check_value(const struct rdb_value *value, const struct rdb_room *ro
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct buf bufs[2] = {0};
-    const struct rdb_room room = {.name = &bufs[0], .value = &bufs[1], .size_max = 64 * KIB};
+    const struct rdb_scratch room = {.name = &bufs[0], .value = &bufs[1], .size_max = 64 * KIB};
     struct rdb_file file;
     struct rdb_entry entry;
     rdb_file_begin(&file, slice_of(data, size));

@@ -17,7 +17,7 @@ static void hear(struct core *core, struct slice body)
     static const uint8_t types[] = {WIRE_VITALS, WIRE_HISTORY};
     for (size_t i = 0; i < sizeof types; i++) {
         const struct wire_frame frame = {.type = types[i], .from = 2, .body = body};
-        if (frame.type == WIRE_VITALS && scripts_take_report(core, &frame)) {
+        if (frame.type == WIRE_VITALS && scripts_handle_report(core, &frame)) {
             CHECK(body.size == REPORT_SIZE);
             continue;
         }
@@ -49,10 +49,10 @@ static void check_top(struct slice bytes)
     buf_text(&text, "\ncmdstat_");
     buf_append(&text, bytes.data, bytes.size);
     buf_u8(&text, 0);
-    ctl_top_take_commands(&view, "a", "", 1);
-    ctl_top_take_commands(&view, "a", (const char *)text.data, 1000);
+    ctl_top_load_commands(&view, "a", "", 1);
+    ctl_top_load_commands(&view, "a", (const char *)text.data, 1000);
     ctl_top_copy(view.notice, sizeof view.notice, (const char *)text.data);
-    ctl_top_draw(&view, (struct ctl_top_room){.columns = 1 + bytes.size % 100}, &picture);
+    ctl_top_draw(&view, (struct ctl_top_viewport){.columns = 1 + bytes.size % 100}, &picture);
     for (uint64_t i = 0; i < picture.size; i++) {
         CHECK(picture.data[i] == '\n' || (picture.data[i] >= ' ' && picture.data[i] <= '~'));
     }
@@ -81,7 +81,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     buf_close(&field);
     fixture.core->now_ms += VITALS_EVERY_MS;
     vitals_tick(fixture.core);
-    doctor_look(fixture.core);
+    doctor_tick(fixture.core);
     check_overview(fixture.core);
     check_top(slice_of(data, size));
     return 0;

@@ -88,7 +88,7 @@ static const char *joiner;
 static inline void make_directory(struct sim_disk *disk)
 {
     sim_disk_wipe(disk);
-    EXPECT_EQ(admission_take(&disk->disk, joiner, 77, buf_slice(&admission)), OK);
+    EXPECT_EQ(admission_apply(&disk->disk, joiner, 77, buf_slice(&admission)), OK);
 }
 
 /* Node @at, which is expected, does what the host of a node that joins does. */

@@ -54,11 +54,11 @@ TEST(command, traits_fit_together)
             EXPECT_LT(command->key_first, command->value_arg);
         }
         /* and these are answered without asking where the leader is. */
-        if ((flags & (CMD_AT_ONCE | CMD_LISTENER | CMD_TOPOLOGY)) != 0) {
+        if ((flags & (CMD_NOT_QUEUED | CMD_LISTENER | CMD_TOPOLOGY)) != 0) {
             EXPECT_TRUE((flags & CMD_LOCAL) != 0);
         }
         /* A walk sees one moment, which only the applied keys show. */
-        if ((flags & CMD_WALKS) != 0) EXPECT_TRUE((flags & CMD_APPLIED) != 0);
+        if ((flags & CMD_SCANS) != 0) EXPECT_TRUE((flags & CMD_APPLIED) != 0);
         /* What is carried out in slices asks no leader for its keys. */
         if (command->query != QUERY_NONE) EXPECT_TRUE((flags & (CMD_HERE | CMD_LOCAL)) != 0);
     }

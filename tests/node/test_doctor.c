@@ -454,7 +454,7 @@ TEST(doctor, stalls_that_keep_coming_are_told_with_cause_and_client)
         core_note_blocked(fixture.core, 700, false);
         pass(&fixture, 1);
     }
-    EXPECT_EQ(fixture.core->stalls->counts[STALL_PROCESSOR], 6 + 1);
+    EXPECT_EQ(fixture.core->stalls->counts[STALL_CPU], 6 + 1);
     EXPECT_FOUND(fixture.core, "frequent_stalls:alone");
     EXPECT_SAYS(fixture.core, "no CPU time or was stopped for 700 ms");
     fixture_close(&fixture);
@@ -609,7 +609,7 @@ TEST(doctor, in_a_full_list_the_mildest_give_way)
         (void)snprintf(finding.member, sizeof finding.member, "%u", i);
         findings_add(&findings, &finding);
     }
-    findings_settle(&findings);
+    findings_filter_and_sort(&findings);
     EXPECT_EQ(findings.count, FINDINGS_MAX);
     EXPECT_EQ(findings.list[0].severity, FINDING_CRITICAL);
     findings_close(&findings);

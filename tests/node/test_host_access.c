@@ -5,17 +5,17 @@
 #include "node/host/host_access.h"
 
 static struct config config;
-static const struct host_access_visitor far = {.is_tls = true};
-static const struct host_access_visitor near = {.is_loopback = true};
+static const struct host_access_client far = {.is_tls = true};
+static const struct host_access_client near = {.is_loopback = true};
 
-static int judge(struct host_access_visitor visitor, const char *path, const char *headers)
+static int judge(struct host_access_client visitor, const char *path, const char *headers)
 {
     char text[512];
     const char *why = "";
     struct host_http_request request;
     (void)snprintf(text, sizeof text, "GET %s HTTP/1.1\r\n%s\r\n\r\n", path, headers);
     EXPECT_EQ(host_http_parse(slice_text(text), &request), OK);
-    return host_access_judge(&config, &request, visitor, &why);
+    return host_access_check(&config, &request, visitor, &why);
 }
 
 TEST(host_access, other_machines_see_only_health_without_credentials)
@@ -26,7 +26,7 @@ TEST(host_access, other_machines_see_only_health_without_credentials)
     EXPECT_EQ(judge(far, "/readyz?verbose", ""), 200);
     EXPECT_EQ(judge(far, "/readyz/../status", ""), 403);
     EXPECT_EQ(judge(far, "/status", "Authorization: Basic Og=="), 403);
-    EXPECT_EQ(judge((struct host_access_visitor){.is_certified = true}, "/status", ""), 200);
+    EXPECT_EQ(judge((struct host_access_client){.is_certified = true}, "/status", ""), 200);
     config.insecure = true;
     EXPECT_EQ(judge(far, "/status", ""), 200);
 }
@@ -71,7 +71,7 @@ TEST(host_access, browser_gets_no_page_under_the_name_of_another_site)
 
 TEST(host_access, throttled_address_learns_nothing_from_a_guess)
 {
-    const struct host_access_visitor throttled = {.is_throttled = true};
+    const struct host_access_client throttled = {.is_throttled = true};
     config_defaults(&config, "node");
     (void)snprintf(config.http_password, sizeof config.http_password, "right");
     EXPECT_EQ(judge(throttled, "/metrics", "Authorization: Bearer wrong"), 429);
@@ -82,7 +82,7 @@ TEST(host_access, throttled_address_learns_nothing_from_a_guess)
 
 TEST(host_access, certificate_of_a_disabled_user_opens_nothing)
 {
-    const struct host_access_visitor disabled = {
+    const struct host_access_client disabled = {
         .is_loopback = true, .is_tls = true, .is_certified = true, .is_disabled = true};
     config_defaults(&config, "node");
     EXPECT_EQ(judge(disabled, "/metrics", ""), 403);

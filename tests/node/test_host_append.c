@@ -216,7 +216,7 @@ TEST(host_append, long_turn_is_taken_neither_for_a_slow_disk_nor_for_one_that_ha
         uv_sleep(600); /* The watchdog looks twice. */
         for (uint32_t i = 0; i < 1000 && watched_ms() > 0; i++) uv_sleep(10);
         EXPECT_EQ(watched_ms(), 0);
-        host_append_turned(&host.append);
+        host_append_after_turn(&host.append);
         while (done_count < 1) (void)uv_run(&loop, UV_RUN_ONCE);
         EXPECT_TRUE(op.elapsed_us < 100000);
     }

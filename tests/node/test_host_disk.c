@@ -415,9 +415,9 @@ static void expect_medium(struct fixture *fixture)
     EXPECT_EQ(disk->read_medium(disk->context, file, size + 4096, found, 1), ERR_CORRUPT);
     /* What was written and not synced is there too: it goes to the disk first. */
     enum err err;
-    const int handle = host_files_take(&fixture->host.files, file, false, &err);
+    const int handle = host_files_acquire(&fixture->host.files, file, false, &err);
     EXPECT_EQ(pwrite(handle, "fresh", 5, 4000), 5);
-    host_files_give(&fixture->host.files, file);
+    host_files_release(&fixture->host.files, file);
     EXPECT_EQ(disk->read_medium(disk->context, file, 4000, found, 5), OK);
     EXPECT_BYTES(found, "fresh", 5);
     /* And the file is an ordinary one again: a direct write of a byte would be refused. */

@@ -61,10 +61,10 @@ static int number_in(struct fixture *f, int at)
 {
     enum err err;
     int number = -1;
-    const int handle = host_files_take(&f->files, f->list[at], false, &err);
+    const int handle = host_files_acquire(&f->files, f->list[at], false, &err);
     if (handle < 0) return -1;
     EXPECT_EQ(pread(handle, &number, sizeof number, 0), sizeof number);
-    host_files_give(&f->files, f->list[at]);
+    host_files_release(&f->files, f->list[at]);
     return number;
 }
 
@@ -81,11 +81,11 @@ TEST(host_files, few_are_open_and_all_can_be_used)
     /* Who may not wait is told so. */
     uint32_t quick = 0;
     for (int i = 0; i < COUNT; i++) {
-        if (host_files_take(&f.files, f.list[i], true, &err) < 0) {
+        if (host_files_acquire(&f.files, f.list[i], true, &err) < 0) {
             EXPECT_EQ(err, ERR_AGAIN);
             continue;
         }
-        host_files_give(&f.files, f.list[i]);
+        host_files_release(&f.files, f.list[i]);
         quick++;
     }
     EXPECT_TRUE(quick > 0 && quick <= OPEN_MAX);
@@ -97,14 +97,14 @@ TEST(host_files, those_in_use_or_written_stay_open)
     struct fixture f;
     enum err err;
     start(&f);
-    const int used = host_files_take(&f.files, f.list[1], false, &err);
-    const int written = host_files_take(&f.files, f.list[2], false, &err);
+    const int used = host_files_acquire(&f.files, f.list[1], false, &err);
+    const int written = host_files_acquire(&f.files, f.list[2], false, &err);
     host_files_synced(&f.files, f.list[2], false);
-    host_files_give(&f.files, f.list[2]);
+    host_files_release(&f.files, f.list[2]);
     for (int i = 3; i < COUNT; i++) EXPECT_EQ(number_in(&f, i), i);
     EXPECT_EQ(f.files.list[f.list[1]].handle, used);
     EXPECT_EQ(f.files.list[f.list[2]].handle, written);
-    host_files_give(&f.files, f.list[1]);
+    host_files_release(&f.files, f.list[1]);
     host_files_synced(&f.files, f.list[2], true);
     for (int i = 3; i < COUNT; i++) EXPECT_EQ(number_in(&f, i), i);
     EXPECT_EQ(f.files.list[f.list[1]].handle, -1);
@@ -119,7 +119,7 @@ TEST(host_files, a_file_without_its_name_is_kept)
     for (int i = 0; i < 10; i++) {
         char name[16];
         name_of(i, name);
-        host_files_unname(&f.files, name);
+        host_files_before_unlink(&f.files, name);
         EXPECT_EQ(i % 2 == 0 ? unlinkat(f.files.folder, name, 0)
                              : renameat(f.files.folder, "f39", f.files.folder, name),
                   i == 1 || i % 2 == 0 ? 0 : -1);

@@ -151,16 +151,16 @@ static void connect_end(struct end *end, bool is_paused)
     EXPECT_EQ(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, files), 0);
     end->file = files[0];
     end->client = host_io_thread_adopt(&bench.worker, end, files[1], NULL, is_paused);
-    (void)host_io_queue_post(&bench.worker.orders);
+    (void)host_io_queue_post(&bench.worker.requests);
 }
 
 static void order(const struct end *end, enum host_io_request kind, uint64_t number,
                   struct slice bytes)
 {
-    host_io_queue_write(&bench.worker.orders,
+    host_io_queue_write(&bench.worker.requests,
                         (struct host_io_message){
                             .kind = kind, .about = end->client, .number = number, .bytes = bytes});
-    (void)host_io_queue_post(&bench.worker.orders);
+    (void)host_io_queue_post(&bench.worker.requests);
 }
 
 static struct host_io_message hear(void)
@@ -217,7 +217,7 @@ TEST(host_io_thread, a_client_that_has_sent_its_end_gets_all_and_then_ours)
     EXPECT_TRUE(slice_equal(buf_slice(&got), buf_slice(&reply)));
     for (uint64_t written = 0; written < MIB;)
         written = expect_said(&end, HOST_IO_EVENT_WRITTEN).number;
-    EXPECT_EQ(expect_said(&end, HOST_IO_EVENT_GONE).number, MIB);
+    EXPECT_EQ(expect_said(&end, HOST_IO_EVENT_CLOSED).number, MIB);
     order(&end, HOST_IO_REQUEST_SEND, 0, slice_text("crossed"));
     order(&end, HOST_IO_REQUEST_FORGET, 0, (struct slice){0});
     buf_close(&reply);
@@ -240,7 +240,7 @@ TEST(host_io_thread, the_last_reply_arrives_though_the_client_was_not_read)
     EXPECT_EQ(expect_said(&end, HOST_IO_EVENT_WRITTEN).number, 4);
     EXPECT_TRUE(is_ready(end.file, POLLOUT, WAIT_MS)); /* What it sent is thrown away. */
     (void)close(end.file);
-    (void)expect_said(&end, HOST_IO_EVENT_GONE);
+    (void)expect_said(&end, HOST_IO_EVENT_CLOSED);
     buf_close(&got);
     finish();
 }
@@ -269,12 +269,12 @@ TEST(host_io_thread, a_flood_stops_until_it_is_taken_and_others_get_on)
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, first);
     EXPECT_EQ(flood_until_it_waits(&ends[1]), HOST_READ_LATE_SIZE);
     order(&ends[0], HOST_IO_REQUEST_PAUSE, 1, (struct slice){0});
-    order(&ends[0], HOST_IO_REQUEST_TAKEN, first + HOST_READ_LATE_SIZE, (struct slice){0});
+    order(&ends[0], HOST_IO_REQUEST_ACK, first + HOST_READ_LATE_SIZE, (struct slice){0});
     const uint64_t second = flood_until_it_waits(&ends[1]);
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, second);
     order(&ends[1], HOST_IO_REQUEST_DROP, 0, (struct slice){0});
-    (void)expect_said(&ends[1], HOST_IO_EVENT_GONE);
-    order(&ends[0], HOST_IO_REQUEST_TAKEN, first + HOST_READ_LATE_SIZE + second, (struct slice){0});
+    (void)expect_said(&ends[1], HOST_IO_EVENT_CLOSED);
+    order(&ends[0], HOST_IO_REQUEST_ACK, first + HOST_READ_LATE_SIZE + second, (struct slice){0});
     order(&ends[0], HOST_IO_REQUEST_PAUSE, 0, (struct slice){0});
     EXPECT_LE(HOST_IO_THREAD_AHEAD_SIZE, flood_until_it_waits(&ends[0]));
     finish();
@@ -297,9 +297,10 @@ TEST(host_io_thread, a_stop_sends_what_was_ordered_before_it)
     struct buf got = {0};
     begin(MIB);
     connect_end(&end, false);
-    host_io_queue_write(&bench.worker.orders, (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
-                                                                       .about = end.client,
-                                                                       .bytes = slice_text("+OK")});
+    host_io_queue_write(&bench.worker.requests,
+                        (struct host_io_message){.kind = HOST_IO_REQUEST_SEND,
+                                                 .about = end.client,
+                                                 .bytes = slice_text("+OK")});
     finish();
     read_all(&end, &got);
     EXPECT_TRUE(slice_equal(buf_slice(&got), slice_text("+OK")));
@@ -325,7 +326,7 @@ TEST(host_io_threads, what_is_accepted_is_bounded_and_its_end_is_not_lent)
         EXPECT_LE(after, HOST_IO_THREADS_WINDOW_SIZE);
         EXPECT_LE(after, (unwritten > own ? unwritten : own) + free_size);
         if (share == size && size > 0) EXPECT_LE(after, own);
-        if (share < size) EXPECT_LE(HOST_IO_THREAD_TELL_SIZE, after);
+        if (share < size) EXPECT_LE(HOST_IO_THREAD_REPORT_SIZE, after);
     }
     EXPECT_EQ(host_io_threads_share(8 * MIB, 0, 0), HOST_IO_THREADS_WINDOW_SIZE);
     EXPECT_EQ(host_io_threads_share(8 * MIB, 0, HOST_IO_THREADS_LENT_SIZE), own);

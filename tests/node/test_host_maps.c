@@ -90,7 +90,7 @@ static enum err read_now(struct fixture *f, uint64_t offset, uint64_t size)
 /* By a copy, even if this process has just had to wait for a page of its own code. */
 static enum err read_trusting(struct fixture *f, uint64_t offset, uint64_t size)
 {
-    f->maps.wary_until_ms = 0;
+    f->maps.fallback_until_ms = 0;
     return read_now(f, offset, size);
 }
 
@@ -201,38 +201,39 @@ TEST(host_maps, a_file_that_is_cut_under_its_map_is_no_crash)
         EXPECT_EQ(read_trusting(&f, SIZE / 2, 300), OK);
         EXPECT_EQ(ftruncate(f.handle, 0), 0);
         EXPECT_EQ(read_trusting(&f, SIZE / 2, 300), ERR_AGAIN);
-        EXPECT_NE(f.maps.wary_until_ms, 0);
+        EXPECT_NE(f.maps.fallback_until_ms, 0);
     }
     stop(&f);
 }
 
-/* Lets @ms pass and a copy fail. Returns for how long that makes them wary. */
-static uint64_t wary_ms_after(struct fixture *f, uint64_t ms)
+/* Lets @ms pass and a copy fail. Returns the length of the resulting fallback period. */
+static uint64_t fallback_ms_after(struct fixture *f, uint64_t ms)
 {
-    const uint64_t until_ms = f->maps.wary_until_ms;
-    const uint64_t wary_ms = f->maps.wary_ms;
+    const uint64_t until_ms = f->maps.fallback_until_ms;
+    const uint64_t fallback_ms = f->maps.fallback_ms;
     f->loop.time += ms;
     fill(f, 0);
     EXPECT_EQ(read_trusting(f, SIZE / 2, 300), OK);
-    f->maps.wary_until_ms = until_ms; /* A wait for a page of this program is not to count. */
-    f->maps.wary_ms = wary_ms;
+    f->maps.fallback_until_ms = until_ms; /* A wait for a page of this program is not to count. */
+    f->maps.fallback_ms = fallback_ms;
     EXPECT_EQ(ftruncate(f->handle, 0), 0);
     EXPECT_EQ(read_now(f, SIZE / 2, 300), ERR_AGAIN);
-    return f->maps.wary_until_ms - uv_now(&f->loop);
+    return f->maps.fallback_until_ms - uv_now(&f->loop);
 }
 
 TEST(host_maps, they_are_wary_for_longer_when_it_happens_again_soon)
 {
     struct fixture f;
     start(&f, SIZE);
-    uint64_t ms = wary_ms_after(&f, 4 * (uint64_t)HOST_MAPS_WARY_MS);
-    EXPECT_EQ(ms, HOST_MAPS_WARY_MS_MIN);
-    while (2 * ms < HOST_MAPS_WARY_MS) {
-        EXPECT_EQ(wary_ms_after(&f, ms + 1), 2 * ms);
+    uint64_t ms = fallback_ms_after(&f, 4 * (uint64_t)HOST_MAPS_FALLBACK_MS);
+    EXPECT_EQ(ms, HOST_MAPS_FALLBACK_MS_MIN);
+    while (2 * ms < HOST_MAPS_FALLBACK_MS) {
+        EXPECT_EQ(fallback_ms_after(&f, ms + 1), 2 * ms);
         ms *= 2;
     }
-    EXPECT_EQ(wary_ms_after(&f, ms + 1), HOST_MAPS_WARY_MS);
-    EXPECT_EQ(wary_ms_after(&f, 4 * (uint64_t)HOST_MAPS_WARY_MS), HOST_MAPS_WARY_MS_MIN);
+    EXPECT_EQ(fallback_ms_after(&f, ms + 1), HOST_MAPS_FALLBACK_MS);
+    EXPECT_EQ(fallback_ms_after(&f, 4 * (uint64_t)HOST_MAPS_FALLBACK_MS),
+              HOST_MAPS_FALLBACK_MS_MIN);
     stop(&f);
 }
 
@@ -285,7 +286,7 @@ TEST(host_maps, a_wait_for_a_page_that_was_believed_cached_makes_them_wary)
     if (evict(&f)) {
         EXPECT_EQ(read_trusting(&f, SIZE / 2, 300), OK);
         for (uint32_t i = 0; i < HOST_MAPS_COPIES_UNCHECKED; i++) (void)read_now(&f, SIZE / 2, 300);
-        EXPECT_LT(uv_now(&f.loop), f.maps.wary_until_ms);
+        EXPECT_LT(uv_now(&f.loop), f.maps.fallback_until_ms);
     }
     stop(&f);
 }

@@ -53,7 +53,7 @@ TEST(host_parallel, threads_make_an_index_of_parts)
     struct keydir *others[PARTS];
     void *list[PARTS];
     uint8_t bytes[16];
-    EXPECT_TRUE(host_parallel_processors() > 0);
+    EXPECT_TRUE(host_parallel_usable_cpus() > 0);
     for (uint32_t i = 0; i < PARTS; i++) {
         parts[i] = (struct part){.keys = keydir_create(3), .number = i};
         keydir_bulk_begin(parts[i].keys, KEYS);
@@ -118,7 +118,7 @@ TEST(host_parallel, cpus_are_counted_in_an_affinity_mask_of_any_size)
         machine.possible_count = counts[i][0];
         machine.allowed_count = counts[i][1];
         EXPECT_EQ(host_parallel_cpu_count(), counts[i][1]);
-        EXPECT_EQ(host_parallel_processors(), quota < counts[i][1] ? quota : counts[i][1]);
+        EXPECT_EQ(host_parallel_usable_cpus(), quota < counts[i][1] ? quota : counts[i][1]);
     }
 }
 

@@ -27,14 +27,14 @@ TEST(host_poll, it_pays_only_while_most_waits_are_short)
 {
     struct host_poll_rule rule = {.window_ns = WINDOW_NS};
     wait_times(&rule, HOST_POLL_SHORT_MIN - 1, WINDOW_NS);
-    EXPECT_FALSE(host_poll_pays(&rule, START_NS));
+    EXPECT_FALSE(host_poll_is_worthwhile(&rule, START_NS));
     wait_times(&rule, 1, WINDOW_NS);
-    EXPECT_TRUE(host_poll_pays(&rule, START_NS));
+    EXPECT_TRUE(host_poll_is_worthwhile(&rule, START_NS));
     wait_times(&rule, 1000, 1);
     wait_times(&rule, HOST_POLL_WAITS - HOST_POLL_SHORT_MIN, WINDOW_NS + 1);
-    EXPECT_TRUE(host_poll_pays(&rule, START_NS));
+    EXPECT_TRUE(host_poll_is_worthwhile(&rule, START_NS));
     wait_times(&rule, 1, WINDOW_NS + 1);
-    EXPECT_FALSE(host_poll_pays(&rule, START_NS));
+    EXPECT_FALSE(host_poll_is_worthwhile(&rule, START_NS));
 }
 
 /* As of a leader with a read now and then, or with heartbeats: a long wait, then one for each of two answers. */
@@ -43,7 +43,7 @@ TEST(host_poll, quick_answers_to_rare_requests_never_make_it_poll)
     struct host_poll_rule rule = {.window_ns = WINDOW_NS};
     for (uint32_t i = 0; i < 100; i++) {
         host_poll_waited(&rule, i % 3 == 0 ? 10 * MS_NS : 1);
-        EXPECT_FALSE(host_poll_pays(&rule, START_NS));
+        EXPECT_FALSE(host_poll_is_worthwhile(&rule, START_NS));
     }
 }
 
@@ -53,29 +53,29 @@ TEST(host_poll, pauses_double_beside_a_process_that_keeps_the_processor)
     uint64_t now_ns = START_NS;
     uint64_t pause_ms = HOST_POLL_PAUSE_MS_MIN;
     for (uint32_t i = 0; i < 100; i++) {
-        host_poll_taken(&rule, now_ns, HOST_POLL_SLICE_NS - 1);
+        host_poll_preempted(&rule, now_ns, HOST_POLL_SLICE_NS - 1);
         now_ns += pause_ms * MS_NS;
-        EXPECT_FALSE(host_poll_pays(&rule, now_ns - 1));
-        EXPECT_TRUE(host_poll_pays(&rule, now_ns));
+        EXPECT_FALSE(host_poll_is_worthwhile(&rule, now_ns - 1));
+        EXPECT_TRUE(host_poll_is_worthwhile(&rule, now_ns));
         now_ns += 5 * MS_NS;
         if (pause_ms < HOST_POLL_PAUSE_MS_MAX) pause_ms *= 2;
     }
     /* It has gone, and what comes much later is another one. */
-    now_ns += HOST_POLL_AGAIN_MS * MS_NS;
-    host_poll_taken(&rule, now_ns, HOST_POLL_TAKEN_NS);
-    EXPECT_TRUE(host_poll_pays(&rule, now_ns + HOST_POLL_PAUSE_MS_MIN * MS_NS));
+    now_ns += HOST_POLL_REPEAT_MS * MS_NS;
+    host_poll_preempted(&rule, now_ns, HOST_POLL_PREEMPTED_NS);
+    EXPECT_TRUE(host_poll_is_worthwhile(&rule, now_ns + HOST_POLL_PAUSE_MS_MIN * MS_NS));
 }
 
 /* A quota stops the node once in each period, which is too seldom for the pause to double. */
 TEST(host_poll, a_time_slice_or_a_quota_brings_a_long_pause_at_once)
 {
     const uint64_t taken_ms[] = {2, 30};
-    const uint64_t pause_ms[] = {UINT64_C(2) * HOST_POLL_TIMES, HOST_POLL_PAUSE_MS_MAX};
+    const uint64_t pause_ms[] = {UINT64_C(2) * HOST_POLL_PAUSE_FACTOR, HOST_POLL_PAUSE_MS_MAX};
     for (uint32_t i = 0; i < 2; i++) {
         struct host_poll_rule rule = busy_rule();
-        host_poll_taken(&rule, START_NS, taken_ms[i] * MS_NS);
-        EXPECT_FALSE(host_poll_pays(&rule, START_NS + pause_ms[i] * MS_NS - 1));
-        EXPECT_TRUE(host_poll_pays(&rule, START_NS + pause_ms[i] * MS_NS));
+        host_poll_preempted(&rule, START_NS, taken_ms[i] * MS_NS);
+        EXPECT_FALSE(host_poll_is_worthwhile(&rule, START_NS + pause_ms[i] * MS_NS - 1));
+        EXPECT_TRUE(host_poll_is_worthwhile(&rule, START_NS + pause_ms[i] * MS_NS));
     }
 }
 

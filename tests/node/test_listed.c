@@ -55,10 +55,10 @@ TEST(listed, node_that_was_alone_is_refused_unless_it_was_recovered_alone)
     struct identity identity = identity_of(&alone);
     EXPECT_EQ(listed_check(&later, &identity, message), ERR_INVALID);
     EXPECT_TRUE(strstr(message, "created by node1 alone") != NULL);
-    EXPECT_FALSE(listed_left_behind(&later, &identity));
+    EXPECT_FALSE(listed_names_former_peers(&later, &identity));
     identity.cluster_id++;
     EXPECT_EQ(listed_check(&later, &identity, message), OK);
-    EXPECT_TRUE(listed_left_behind(&later, &identity));
+    EXPECT_TRUE(listed_names_former_peers(&later, &identity));
 }
 
 TEST(listed, listener_is_elsewhere_when_port_or_number_differ)
@@ -71,7 +71,7 @@ TEST(listed, listener_is_elsewhere_when_port_or_number_differ)
     EXPECT_TRUE(listed_elsewhere(&config, "10.0.0.2:7379"));
     EXPECT_TRUE(config_parse_address(":7000", &config.peer));
     EXPECT_FALSE(listed_elsewhere(&config, "10.0.0.2:7000"));
-    listed_here(&config, "[fd00::1]:7379", text, sizeof text);
+    listed_own_address(&config, "[fd00::1]:7379", text, sizeof text);
     EXPECT_TRUE(strcmp(text, "[fd00::1]:7000") == 0);
     /* Who says where it is reached knows of a mapped port. */
     config.peer_advertised = true;

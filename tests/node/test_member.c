@@ -47,10 +47,10 @@ TEST(member, who_was_expected_joins_and_votes_by_itself)
     open_one();
     expect_set(&trio, 0);
     expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 2",
-                  "-WAIT it is not expected yet: run `kvctl member add b 127.0.0.1:7102`");
+                  "-WAIT this node is not expected yet: run `kvctl member add b 127.0.0.1:7102`");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102 DRYRUN",
                   "b would be expected at 127.0.0.1:7102");
-    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 2", "-WAIT it is not expected yet");
+    expect_answer(0, "KV.JOIN b 127.0.0.1:7102 77 2", "-WAIT this node is not expected yet");
     expect_answer(0, "KV.MEMBER ADD b 127.0.0.1:7102", "two voters: if either stops");
     expect_answer(0, "KV.MEMBER LIST", "start it with --join");
     join_as_host(&trio, 0, 1);

@@ -31,7 +31,7 @@ static void know(struct scene *scene, uint64_t id)
                                                                         .level = WIRE_LEVEL_MEMBERS,
                                                                         .match = 50000,
                                                                         .near_ms = 60000,
-                                                                        .has_told_reach = true,
+                                                                        .has_reported_reach = true,
                                                                         .reach = UINT32_MAX};
 }
 
@@ -118,7 +118,7 @@ static void add_one(struct scene *scene)
 static void add_second(struct scene *scene)
 {
     scene_open(scene, 1, 0);
-    add(scene, 2)->shall_vote = true;
+    add(scene, 2)->auto_promote = true;
 }
 static void add_second_for_reads(struct scene *scene)
 {
@@ -129,7 +129,7 @@ static void remove_dead(struct scene *scene)
 {
     scene_open(scene, 3, 1);
     away(scene, 2);
-    node(scene, 4)->shall_vote = true;
+    node(scene, 4)->auto_promote = true;
     remove_node(scene, 2);
 }
 static void remove_third(struct scene *scene)
@@ -264,7 +264,7 @@ static void replacement(struct scene *scene)
                                                  .name = "node3",
                                                  .why = "",
                                                  .level = WIRE_LEVEL_MEMBERS,
-                                                 .shall_vote = true,
+                                                 .auto_promote = true,
                                                  .replaces = 3,
                                                  .removed = "2026-12-02"};
 }
@@ -345,7 +345,7 @@ static void remove_only_voter(struct scene *scene)
 static void promote(struct scene *scene)
 {
     scene_open(scene, 2, 1);
-    node(scene, 3)->shall_vote = true;
+    node(scene, 3)->auto_promote = true;
     set_role(scene, 3, GUARD_VOTER);
 }
 static void promote_out_of_leaders_reach(struct scene *scene)
@@ -362,9 +362,9 @@ static void promote_out_of_voters_reach(struct scene *scene)
 static void promote_unknown_reach(struct scene *scene)
 {
     promote(scene);
-    node(scene, 2)->has_told_reach = false;
+    node(scene, 2)->has_reported_reach = false;
     node(scene, 2)->reach = 0;
-    node(scene, 3)->shall_vote = false;
+    node(scene, 3)->auto_promote = false;
 }
 static void promote_beside_dead_voter(struct scene *scene)
 {
@@ -398,7 +398,7 @@ static void promote_full(struct scene *scene)
 static void promote_second(struct scene *scene)
 {
     scene_open(scene, 1, 1);
-    node(scene, 2)->shall_vote = true;
+    node(scene, 2)->auto_promote = true;
     set_role(scene, 2, GUARD_VOTER);
 }
 static void promote_second_under_load(struct scene *scene)
@@ -417,18 +417,18 @@ static const struct {
     enum member_check_answer answer;
     const char *text;
 } cases[] = {
-    {add_one, MEMBER_CHECK_OPEN, ""},
-    {add_second, MEMBER_CHECK_OPEN, TWO_VOTERS},
-    {add_second_for_reads, MEMBER_CHECK_OPEN, ""},
-    {remove_dead, MEMBER_CHECK_OPEN, ""},
-    {remove_third, MEMBER_CHECK_OPEN, TWO_VOTERS},
-    {remove_leader, MEMBER_CHECK_HAND_OVER, "node1 is the leader: it transfers leadership first"},
-    {move_one, MEMBER_CHECK_OPEN, ""},
-    {replacement, MEMBER_CHECK_OPEN, ""},
-    {promote, MEMBER_CHECK_OPEN, ""},
-    {promote_second, MEMBER_CHECK_OPEN, ""},
-    {promote_second_under_load, MEMBER_CHECK_OPEN, ""},
-    {quarantined_voter_goes, MEMBER_CHECK_OPEN, ""},
+    {add_one, MEMBER_CHECK_OK, ""},
+    {add_second, MEMBER_CHECK_OK, TWO_VOTERS},
+    {add_second_for_reads, MEMBER_CHECK_OK, ""},
+    {remove_dead, MEMBER_CHECK_OK, ""},
+    {remove_third, MEMBER_CHECK_OK, TWO_VOTERS},
+    {remove_leader, MEMBER_CHECK_TRANSFER, "node1 is the leader: it transfers leadership first"},
+    {move_one, MEMBER_CHECK_OK, ""},
+    {replacement, MEMBER_CHECK_OK, ""},
+    {promote, MEMBER_CHECK_OK, ""},
+    {promote_second, MEMBER_CHECK_OK, ""},
+    {promote_second_under_load, MEMBER_CHECK_OK, ""},
+    {quarantined_voter_goes, MEMBER_CHECK_OK, ""},
 
     {follower, MEMBER_CHECK_NO_LEADER,
      "node2 is the leader: only the leader can change the membership"},
@@ -528,8 +528,8 @@ static const struct {
 
 static enum member_check_answer ask(struct scene *scene)
 {
-    const enum member_check_answer answer = member_check_ask(&scene->view, &scene->from, &scene->to,
-                                                             &scene->text);
+    const enum member_check_answer answer = member_check_decide(&scene->view, &scene->from,
+                                                                &scene->to, &scene->text);
     buf_u8(&scene->text, 0);
     return answer;
 }
@@ -548,8 +548,7 @@ TEST(member_check, each_refusal_says_why_and_what_to_do)
 
 TEST(member_check, each_answer_is_in_the_table)
 {
-    for (enum member_check_answer answer = MEMBER_CHECK_OPEN; answer <= MEMBER_CHECK_LAGS;
-         answer++) {
+    for (enum member_check_answer answer = MEMBER_CHECK_OK; answer <= MEMBER_CHECK_LAGS; answer++) {
         uint32_t count = 0;
         for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
             count += cases[i].answer == answer;
@@ -723,7 +722,7 @@ TEST(member_check, what_it_lets_pass_is_one_step_to_a_majority_that_can_answer)
         struct scene scene;
         scene_at_random(&scene, &prng);
         const enum member_check_answer answer = ask(&scene);
-        const bool is_open = answer == MEMBER_CHECK_OPEN || answer == MEMBER_CHECK_HAND_OVER;
+        const bool is_open = answer == MEMBER_CHECK_OK || answer == MEMBER_CHECK_TRANSFER;
         if (is_open != may_change(&scene)) {
             fail_msg("case %u: %s: %s", i, member_check_code(answer),
                      (const char *)scene.text.data);
@@ -731,7 +730,7 @@ TEST(member_check, what_it_lets_pass_is_one_step_to_a_majority_that_can_answer)
         if (is_open) {
             EXPECT_TRUE(has_fit_majority(&scene));
             EXPECT_TRUE(is_one_step(&scene));
-            EXPECT_EQ(answer == MEMBER_CHECK_HAND_OVER, guard_role(&scene.to, 1) != GUARD_VOTER);
+            EXPECT_EQ(answer == MEMBER_CHECK_TRANSFER, guard_role(&scene.to, 1) != GUARD_VOTER);
             passed++;
         } else {
             EXPECT_LT(1, scene.text.size);

@@ -30,7 +30,7 @@ static enum member_check_answer ask_removal(const struct trio *trio, int at, int
         if (from.members[i].id != id) to.members[to.count++] = from.members[i];
     }
     text->size = 0;
-    const enum member_check_answer answer = member_check_ask(&view, &from, &to, text);
+    const enum member_check_answer answer = member_check_decide(&view, &from, &to, text);
     buf_u8(text, 0);
     return answer;
 }
@@ -70,15 +70,15 @@ TEST(member_check_collect, a_leader_refuses_to_remove_whom_it_needs)
     struct trio trio;
     struct buf text = {0};
     trio_open_new(&trio);
-    EXPECT_EQ(ask_removal(&trio, 0, 2, &text), MEMBER_CHECK_OPEN);
+    EXPECT_EQ(ask_removal(&trio, 0, 2, &text), MEMBER_CHECK_OK);
     EXPECT_TRUE(strstr((const char *)text.data, "two voters: ") != NULL);
-    EXPECT_EQ(ask_removal(&trio, 0, 0, &text), MEMBER_CHECK_HAND_OVER);
+    EXPECT_EQ(ask_removal(&trio, 0, 0, &text), MEMBER_CHECK_TRANSFER);
     EXPECT_EQ(ask_removal(&trio, 1, 2, &text), MEMBER_CHECK_NO_LEADER);
     EXPECT_TEXT((const char *)text.data,
                 "a is the leader: only the leader can change the membership");
     trio.members[2].is_frozen = true;
     trio_run(&trio, 1500);
-    EXPECT_EQ(ask_removal(&trio, 0, 2, &text), MEMBER_CHECK_OPEN);
+    EXPECT_EQ(ask_removal(&trio, 0, 2, &text), MEMBER_CHECK_OK);
     EXPECT_EQ(ask_removal(&trio, 0, 1, &text), MEMBER_CHECK_WOULD_STOP);
     EXPECT_TEXT((const char *)text.data, "removing b leaves a and c, and c has not answered for 1 "
                                          "s: writes would stop. Bring c back, or replace it first");
@@ -97,7 +97,7 @@ TEST(member_check_collect, a_new_leader_measures_anew)
     EXPECT_TEXT((const char *)text.data,
                 "b has only just become the leader: try again in a moment");
     trio_run(&trio, 1500);
-    EXPECT_EQ(ask_removal(&trio, 1, 0, &text), MEMBER_CHECK_OPEN);
+    EXPECT_EQ(ask_removal(&trio, 1, 0, &text), MEMBER_CHECK_OK);
     EXPECT_EQ(ask_removal(&trio, 1, 2, &text), MEMBER_CHECK_WOULD_STOP);
     buf_close(&text);
     trio_close(&trio);
@@ -160,7 +160,7 @@ TEST(member_check_collect, who_lacks_only_what_is_on_its_way_is_near_however_muc
     struct trio trio;
     uint64_t behind = 0;
     trio_open_new(&trio);
-    trio.members[0].config.election_timeout_ms = 1000 * MEMBER_CHECK_LOOKS_A_TIMEOUT;
+    trio.members[0].config.election_timeout_ms = 1000 * MEMBER_CHECK_SAMPLES_PER_TIMEOUT;
     trio_run(&trio, MEMBER_CHECK_NEAR_MS);
     const struct member_check_watch *watch = &trio.members[0].core->member_check;
     trio_run(&trio, watch->look_ms - trio.now_ms);

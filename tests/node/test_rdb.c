@@ -17,7 +17,7 @@ static const char *restore(struct fixture *fixture, uint16_t version, const char
         buf_u8(&payload, (uint8_t)strtoul((char[]){hex[0], hex[1], 0}, NULL, 16));
     }
     payload.size = cut < payload.size ? payload.size - cut : 1;
-    rdb_payload_seal(&payload, version, &(struct rdb_room){0});
+    rdb_payload_seal(&payload, version, &(struct rdb_scratch){0});
     const struct slice args[] = {slice_text("RESTORE"), slice_text("k"), slice_text("0"),
                                  buf_slice(&payload), slice_text("REPLACE")};
     const char *answer = fixture_ask_args(fixture, 0, 5, args);
@@ -27,7 +27,7 @@ static const char *restore(struct fixture *fixture, uint16_t version, const char
 
 TEST(rdb, checksum_is_that_of_redis)
 {
-    EXPECT_EQ(rdb_checksum(slice_text("123456789"), &(struct rdb_room){0}), 0xe9c6d914c4b8d9ca);
+    EXPECT_EQ(rdb_checksum(slice_text("123456789"), &(struct rdb_scratch){0}), 0xe9c6d914c4b8d9ca);
 }
 
 TEST(rdb, rare_encodings_are_read_when_they_are_whole)
@@ -203,7 +203,7 @@ TEST(rdb, a_file_is_told_from_an_append_only_file_and_from_other_formats)
         struct rdb_entry entry;
         uint64_t count = 0;
         rdb_file_begin(&file, rows[i].bytes);
-        while (rdb_file_next(&file, &(struct rdb_room){0}, &entry)) count++;
+        while (rdb_file_next(&file, &(struct rdb_scratch){0}, &entry)) count++;
         EXPECT_EQ(file.is_aof, rows[i].is_aof);
         if (rows[i].wrong == NULL) {
             assert_null(file.wrong);
@@ -222,7 +222,7 @@ TEST(rdb, the_libraries_of_a_file_are_collected_and_named)
     struct rdb_file file;
     struct rdb_entry entry;
     struct slice code;
-    const struct rdb_room room = {.size_max = 100};
+    const struct rdb_scratch room = {.size_max = 100};
     rdb_file_begin(&file, BYTES(FILE_HEAD "\365\020#!lua name=a_1\nx"
                                           "\365\016#!lua NAME='b'"
                                           "\365\014#!lua\nname=c" FILE_REST));

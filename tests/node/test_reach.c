@@ -18,7 +18,7 @@ static bool knows(const struct trio *trio, int at, int from, int to)
     for (uint32_t place = 0; place < core->peers.count; place++) {
         if (core->peers.list[place].identity.node_id != trio->members[from].core->identity.node_id)
             continue;
-        const struct reach_row *row = reach_told(core, place);
+        const struct reach_row *row = reach_report(core, place);
         return row != NULL && reach_has(row, trio->members[to].core->identity.node_id);
     }
     return false;
@@ -84,8 +84,8 @@ TEST(reach, who_is_to_vote_is_reached_by_every_voter)
         member_check_collect(trio.members[0].core, &from, &view);
         const struct guard_configuration to = from;
         from.members[2].role = GUARD_STANDBY; /* As if c were a learner. */
-        EXPECT_EQ(member_check_ask(&view, &from, &to, &text),
-                  is_cut ? MEMBER_CHECK_UNREACHABLE : MEMBER_CHECK_OPEN);
+        EXPECT_EQ(member_check_decide(&view, &from, &to, &text),
+                  is_cut ? MEMBER_CHECK_UNREACHABLE : MEMBER_CHECK_OK);
     }
     buf_u8(&text, 0);
     EXPECT_TEXT(

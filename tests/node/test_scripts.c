@@ -136,11 +136,11 @@ TEST(scripts, only_a_well_formed_report_is_taken)
     struct core *core = core_of(&stage, 0);
     for (uint64_t size = 0; size <= sizeof body; size++) {
         const struct wire_frame frame = {.body = slice_of(body, size)};
-        EXPECT_EQ(scripts_take_report(core, &frame), size == 46);
+        EXPECT_EQ(scripts_handle_report(core, &frame), size == 46);
     }
     EXPECT_EQ(core->scripts.recency[SCRIPTS_LOADED].count, 0); /* No such script is kept. */
     body[0] = 2;
-    EXPECT_TRUE(!scripts_take_report(core, &(struct wire_frame){.body = slice_of(body, 46)}));
+    EXPECT_TRUE(!scripts_handle_report(core, &(struct wire_frame){.body = slice_of(body, 46)}));
     stage_close(&stage);
 }
 

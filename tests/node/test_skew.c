@@ -20,7 +20,7 @@ TEST(skew, a_clock_that_is_wrong_for_long_is_told_by_whoever_does_not_lead)
     trio_run(&trio, 5000);
     EXPECT_TEXT(health(&trio, 2), "ok");
     trio_run(&trio, 8000);
-    EXPECT_TEXT(health(&trio, 2), "its clock is 3600 s ahead of that of a, which leads");
+    EXPECT_TEXT(health(&trio, 2), "its clock is 3600 s ahead of that of the leader, a");
     EXPECT_TEXT(health(&trio, 1), "ok");
     trio.members[2].ahead_ms = 0;
     trio_run(&trio, 1500);
@@ -29,8 +29,8 @@ TEST(skew, a_clock_that_is_wrong_for_long_is_told_by_whoever_does_not_lead)
     trio.members[0].ahead_ms = HOUR_MS;
     trio_run(&trio, 13000);
     EXPECT_TEXT(health(&trio, 0), "ok");
-    EXPECT_TEXT(health(&trio, 1), "its clock is 3600 s behind that of a, which leads");
-    EXPECT_TEXT(health(&trio, 2), "its clock is 3600 s behind that of a, which leads");
+    EXPECT_TEXT(health(&trio, 1), "its clock is 3600 s behind that of the leader, a");
+    EXPECT_TEXT(health(&trio, 2), "its clock is 3600 s behind that of the leader, a");
     trio_close(&trio);
 }
 

@@ -91,7 +91,7 @@ TEST(stages, a_command_in_slices_shows_in_evaluate_through_any_node)
         EXPECT_LT(20000, whole_us);
         EXPECT_TRUE(stages_of(leader, STAGE_EVALUATE)->sum_us > whole_us / 10 * 7);
         EXPECT_LT(last_ms(core, STAGE_QUEUE), 2);
-        EXPECT_EQ(leader->stages.followed_count, 0);
+        EXPECT_EQ(leader->stages.sampled_request_count, 0);
     }
     trio_close(&trio);
 }
@@ -113,7 +113,7 @@ TEST(stages, a_pause_shows_in_queue_and_a_full_socket_in_reply)
     core_client_writable(core, fixture.clients[2].session);
     fixture_run(&fixture, 1);
     EXPECT_EQ(last_ms(core, STAGE_REPLY) / 10, 20);
-    EXPECT_EQ(core->stages.followed_count, 0);
+    EXPECT_EQ(core->stages.sampled_request_count, 0);
     fixture_close(&fixture);
 }
 
@@ -129,7 +129,7 @@ TEST(stages, what_blocks_or_is_never_finished_is_left_out)
     fixture_run(&fixture, 1000);
     EXPECT_TEXT(fixture_got(&fixture, 1), "*-1\r\n");
     EXPECT_EQ(stages->requests[STAGES_READ].count + stages->requests[STAGES_WRITE].count, 0);
-    EXPECT_EQ(stages->followed_count, 0);
+    EXPECT_EQ(stages->sampled_request_count, 0);
     fixture_close(&fixture);
 }
 

@@ -104,7 +104,7 @@ TEST(stalls, the_cause_is_what_explains_the_other_signs)
     fixture_open(&f);
     f.net.log = note;
     said[0] = 0;
-    stalls_note(f.core, STALL_DISK, 2100);
+    stalls_record(f.core, STALL_DISK, 2100);
     core_note_blocked(f.core, 2000, false);
     fixture_run(&f, 1000);
     core_note_blocked(f.core, 600, false); /* That does not. */

@@ -281,14 +281,14 @@ TEST(tracking, a_node_that_is_cut_off_has_everything_dropped)
         struct trio trio;
         trio_open(&trio);
         (void)trio_ask(&trio, at, "HELLO 3\r\nCLIENT TRACKING ON\r\nGET a\r\n", 50);
-        trio_run(&trio, 2 * TRACKING_PATIENCE_MS);
+        trio_run(&trio, 2 * TRACKING_PROBE_TIMEOUT_MS);
         EXPECT_TEXT(heard(&trio, at), "");
         for (int other = 0; other < NODES; other++) {
             trio.members[at].to[other].is_swallowed = true;
             trio.members[other].to[at].is_swallowed = true;
             trio.members[at].to[other].is_held = trio.members[other].to[at].is_held = true;
         }
-        trio_run(&trio, TRACKING_PROBE_MS + TRACKING_PATIENCE_MS);
+        trio_run(&trio, TRACKING_PROBE_MS + TRACKING_PROBE_TIMEOUT_MS);
         EXPECT_TEXT(heard(&trio, at), DROP_ALL);
         trio_close(&trio);
     }

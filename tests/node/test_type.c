@@ -17,7 +17,7 @@ TEST(type, every_type_has_a_row_and_is_found_by_name)
 
 TEST(type, rdb_code_is_read_back_as_the_same_type)
 {
-    const struct rdb_room room = {0};
+    const struct rdb_scratch room = {0};
     for (enum key_type type = 0; type < KEY_TYPES; type++) {
         if (type == KEY_STREAM) continue;
         const struct rdb_value value = {

@@ -66,8 +66,8 @@ TEST(vitals, each_node_knows_all_and_lists_once_what_all_have_seen_whatever_thei
         for (int whom = 0; whom < NODES; whom++) {
             const struct vitals_member *member = seen(&trio, at, whom);
             EXPECT_EQ(member->state, VITALS_UP);
-            EXPECT_EQ(member->told.numbers.keys, 1);
-            EXPECT_EQ(member->told.numbers.clients, whom == 1);
+            EXPECT_EQ(member->report.numbers.keys, 1);
+            EXPECT_EQ(member->report.numbers.clients, whom == 1);
             EXPECT_EQ(member->lag_entries, 0);
         }
     }
@@ -78,7 +78,7 @@ TEST(vitals, each_node_knows_all_and_lists_once_what_all_have_seen_whatever_thei
     for (int at = 1; at < NODES; at++) {
         const struct core *core = core_of(&trio, at);
         EXPECT_EQ(seen(&trio, at, 0)->state, VITALS_UNREACHABLE);
-        EXPECT_EQ(seen(&trio, at, 0)->told.numbers.keys, 1);
+        EXPECT_EQ(seen(&trio, at, 0)->report.numbers.keys, 1);
         EXPECT_LT(0, seen(&trio, at, 0)->lag_entries);
         EXPECT_EQ(count_events(core, "a", "starts"), 1);
         EXPECT_EQ(count_events(core, "a", "leads"), 1);
@@ -140,7 +140,7 @@ TEST(vitals, a_node_that_has_forgotten_takes_history_and_events_from_a_peer)
     struct core *third = core_of(&trio, 2);
     const struct history_point point = {.values = {7, 1, 300, 900, 4096, 8192}};
     for (uint32_t back = 1; back < HISTORY_POINTS; back++) {
-        history_adopt(first->history, back, &point);
+        history_import(first->history, back, &point);
     }
     events_add(first, EVENT_STALL, "stood still");
     trio_run(&trio, 1200);
@@ -201,7 +201,7 @@ TEST(vitals, an_older_release_is_sent_nothing_and_is_listed_as_old)
     EXPECT_EQ(core_of(&trio, 2)->events->count, count);
     EXPECT_HAS(page(core_of(&trio, 0), "/overview"),
                "\"name\":\"c\",\"role\":\"follower\",\"voter\":true,\"state\":\"old\"");
-    EXPECT_EQ(seen(&trio, 0, 2)->told.numbers.keys, VITALS_UNKNOWN);
+    EXPECT_EQ(seen(&trio, 0, 2)->report.numbers.keys, VITALS_UNKNOWN);
     /* That it hangs a follower hears from the leader. */
     peers_find(&core_of(&trio, 1)->peers, core_of(&trio, 2)->identity.node_id)->level = 0;
     EXPECT_EQ(seen(&trio, 1, 2)->state, VITALS_OLD);
@@ -242,7 +242,7 @@ TEST(vitals, a_later_release_may_add_and_a_broken_frame_changes_nothing)
     put_field(&body, 1, slice_of(numbers, sizeof numbers));
     put_field(&body, 3, slice_text("\"\\\n<\xff\xed\xa0\x80\xc2\x9b\xc3\xa4\xe2\x82"));
     EXPECT_EQ(hear(&trio, WIRE_VITALS, &body), OK);
-    EXPECT_EQ(seen(&trio, 0, 1)->told.numbers.uptime_s, 42);
+    EXPECT_EQ(seen(&trio, 0, 1)->report.numbers.uptime_s, 42);
     EXPECT_HAS(page(core_of(&trio, 0), "/overview"),
                "\"health\":\"\\\"\\\\\\u000a\\u003c\\ufffd\\ufffd\\ufffd\\ufffd\\u009b\xc3\xa4"
                "\\ufffd\\ufffd\",");
@@ -252,12 +252,12 @@ TEST(vitals, a_later_release_may_add_and_a_broken_frame_changes_nothing)
         put_field(&body, 1, slice_of(numbers, sizeof numbers[0]));
         put_field(&body, tag, slice_text("short"));
         EXPECT_EQ(hear(&trio, WIRE_VITALS, &body), ERR_CORRUPT);
-        EXPECT_EQ(seen(&trio, 0, 1)->told.numbers.uptime_s, 42);
+        EXPECT_EQ(seen(&trio, 0, 1)->report.numbers.uptime_s, 42);
     }
     body.size = 6 + sizeof numbers[0];
     EXPECT_EQ(hear(&trio, WIRE_VITALS, &body), OK);
-    EXPECT_EQ(seen(&trio, 0, 1)->told.numbers.uptime_s, 43);
-    EXPECT_EQ(seen(&trio, 0, 1)->told.numbers.keys, VITALS_UNKNOWN);
+    EXPECT_EQ(seen(&trio, 0, 1)->report.numbers.uptime_s, 43);
+    EXPECT_EQ(seen(&trio, 0, 1)->report.numbers.keys, VITALS_UNKNOWN);
     body.size--;
     EXPECT_EQ(hear(&trio, WIRE_HISTORY, &body), ERR_CORRUPT);
     buf_close(&body);
@@ -305,14 +305,14 @@ TEST(history, steps_have_means_and_those_that_were_missed_are_gaps)
 TEST(events, a_link_that_flaps_is_listed_each_time_and_pushes_out_nothing_else)
 {
     static struct events events;
-    events_take(&events, &(struct event){.id = 1, .kind = EVENT_REPAIR});
+    events_insert(&events, &(struct event){.id = 1, .kind = EVENT_REPAIR});
     for (uint32_t i = 1; i <= 2 * EVENTS_MAX; i++) {
         struct event event = {
             .id = 1000 + i, .kind = EVENT_LINK, .topic = 5, .state = i % 2, .at_ms = 1000L * i};
-        events_take(&events, &event);
+        events_insert(&events, &event);
         event.id += 1000;
         event.at_ms += i % 3 == 0 ? -200 : 200; /* as another node saw it */
-        events_take(&events, &event);
+        events_insert(&events, &event);
         EXPECT_EQ(events.count, i < EVENTS_MAX ? i + 1 : EVENTS_MAX);
     }
     EXPECT_EQ(events.list[0].kind, EVENT_REPAIR);

@@ -71,8 +71,8 @@ TEST(where, a_follower_passes_on_what_needs_the_leader)
 TEST(where, a_client_that_can_go_to_the_leader_is_told_where_it_is)
 {
     const struct where_state state = {.has_leader = true, .redirects = true};
-    EXPECT_EQ(where("set", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where("get", state), WHERE_ELSEWHERE);
+    EXPECT_EQ(where("set", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where("get", state), WHERE_REDIRECTED);
 }
 
 TEST(where, without_a_leader_commands_wait)
@@ -98,21 +98,21 @@ TEST(where, option_reads_lets_applied_keys_answer_at_once)
     EXPECT_EQ(where("get", state), WHERE_APPLIED);
     EXPECT_EQ(where("scan", state), WHERE_APPLIED);
     EXPECT_EQ(where("kv.get", state), WHERE_APPLIED);
-    EXPECT_EQ(where("set", state), WHERE_ELSEWHERE);
+    EXPECT_EQ(where("set", state), WHERE_REDIRECTED);
     /* Followers know nothing of what the leader counts, nor may one read of several in a transaction be old. */
-    EXPECT_EQ(where("wait", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where("watch", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where(TXN_EXEC_READ, state), WHERE_ELSEWHERE);
+    EXPECT_EQ(where("wait", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where("watch", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where(TXN_EXEC_READ, state), WHERE_REDIRECTED);
 }
 
 TEST(where, a_reader_of_followers_is_served_once_they_have_caught_up)
 {
     const struct where_state state = {.has_leader = true, .redirects = true, .reads_here = true};
     EXPECT_EQ(where("get", state), WHERE_INDEXED);
-    EXPECT_EQ(where("set", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where("wait", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where("kv.transfer", state), WHERE_ELSEWHERE);
-    EXPECT_EQ(where(TXN_EXEC_READ, state), WHERE_ELSEWHERE);
+    EXPECT_EQ(where("set", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where("wait", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where("kv.transfer", state), WHERE_REDIRECTED);
+    EXPECT_EQ(where(TXN_EXEC_READ, state), WHERE_REDIRECTED);
 }
 
 TEST(where, any_node_answers_the_newest_value_with_its_revision)

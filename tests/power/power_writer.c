@@ -177,7 +177,7 @@ static enum err run_out_of_order(void *context, struct disk_op *op)
     const uint64_t blocks = op->data.size / SEGMENT_BLOCK_SIZE;
     enum err err;
     if (op->lane != DISK_LANE_LOG || blocks < 2) return run_really(context, op);
-    const int handle = host_files_take(&disk.files, op->file, false, &err);
+    const int handle = host_files_acquire(&disk.files, op->file, false, &err);
     if (handle < 0) return err;
     const uint64_t skip = (1 + op->offset / SEGMENT_BLOCK_SIZE % (blocks - 1)) * SEGMENT_BLOCK_SIZE;
     const off_t offset = (off_t)(op->offset + skip);
@@ -185,7 +185,7 @@ static enum err run_out_of_order(void *context, struct disk_op *op)
         (void)sync_file_range(handle, offset, 0, SYNC_FILE_RANGE_WRITE);
         (void)usleep(2000);
     }
-    host_files_give(&disk.files, op->file);
+    host_files_release(&disk.files, op->file);
     return run_really(context, op);
 }
 

@@ -34,7 +34,7 @@ TEST(clock, u8_after_a_start_a_log_of_the_first_release_goes_on_from_the_wall_cl
         EXPECT_EQ(clock_now(&clock, WALL, 5100), wall > WALL ? wall : WALL + 100);
     }
     struct clock clock = {0};
-    clock_told(&clock, 3, WALL, 5000); /* A leader was heard: nobody has to guess. */
+    clock_report(&clock, 3, WALL, 5000); /* A leader was heard: nobody has to guess. */
     clock_lead(&clock, 4, WALL, 5100, WALL + HOUR);
     EXPECT_EQ(clock_now(&clock, WALL, 5100), WALL + 100);
 }
@@ -42,7 +42,7 @@ TEST(clock, u8_after_a_start_a_log_of_the_first_release_goes_on_from_the_wall_cl
 TEST(clock, f31_a_new_leader_goes_on_from_what_it_was_told)
 {
     struct clock clock = {0};
-    for (uint64_t i = 0; i < 200; i++) clock_told(&clock, 3, WALL + i * 50, 5000 + i * 50);
+    for (uint64_t i = 0; i < 200; i++) clock_report(&clock, 3, WALL + i * 50, 5000 + i * 50);
     clock_lead(&clock, 4, WALL, 20000, WALL + HOUR);
     EXPECT_EQ(clock_now(&clock, WALL, 20000), WALL + 15000);
 }
@@ -50,18 +50,18 @@ TEST(clock, f31_a_new_leader_goes_on_from_what_it_was_told)
 TEST(clock, f31_what_came_late_does_not_hold_the_clock_back)
 {
     struct clock clock = {0};
-    clock_told(&clock, 3, WALL, 5000);
-    clock_told(&clock, 3, WALL + 100, 6000); /* 900 ms on its way. */
+    clock_report(&clock, 3, WALL, 5000);
+    clock_report(&clock, 3, WALL + 100, 6000); /* 900 ms on its way. */
     EXPECT_EQ(clock_estimate(&clock, 6000), WALL + 1000);
 }
 
 TEST(clock, f31_what_comes_between_turns_counts_by_the_time_of_the_next_one)
 {
     struct clock clock = {0};
-    clock_told(&clock, 3, WALL, 5000);
-    clock_heard(&clock, 4, WALL + 90);
-    clock_heard(&clock, 4, WALL + 100);
-    clock_heard(&clock, 3, WALL + HOUR);
+    clock_report(&clock, 3, WALL, 5000);
+    clock_defer_report(&clock, 4, WALL + 90);
+    clock_defer_report(&clock, 4, WALL + 100);
+    clock_defer_report(&clock, 3, WALL + HOUR);
     EXPECT_EQ(clock_estimate(&clock, 5100), WALL + 100);
     clock_turn(&clock, 5110);
     EXPECT_EQ(clock_estimate(&clock, 5110), WALL + 100);
@@ -73,10 +73,10 @@ TEST(clock, f31_a_stamp_counts_for_the_leader_that_made_it)
 {
     struct clock clock = {0};
     clock_resume(&clock, 5, WALL, 5000);
-    clock_told(&clock, 4, WALL + 600,
-               5000); /* The leader of term 5 began behind that, and its grants with it. */
+    clock_report(&clock, 4, WALL + 600,
+                 5000); /* The leader of term 5 began behind that, and its grants with it. */
     EXPECT_EQ(clock_estimate(&clock, 5000), WALL);
-    clock_told(&clock, 5, WALL + 300, 5000);
+    clock_report(&clock, 5, WALL + 300, 5000);
     EXPECT_EQ(clock_estimate(&clock, 5000), WALL + 300);
     clock_resume(&clock, 5, WALL + 10, 5000); /* The state was opened anew. */
     EXPECT_EQ(clock_estimate(&clock, 5000), WALL + 300);
@@ -85,20 +85,20 @@ TEST(clock, f31_a_stamp_counts_for_the_leader_that_made_it)
 TEST(clock, f31_the_newest_leader_is_believed_and_not_the_one_before_it)
 {
     struct clock clock = {0};
-    clock_told(&clock, 3, WALL + 500, 5000);
-    clock_told(&clock, 4, WALL, 5000); /* What it grants ends by its clock. */
+    clock_report(&clock, 3, WALL + 500, 5000);
+    clock_report(&clock, 4, WALL, 5000); /* What it grants ends by its clock. */
     EXPECT_EQ(clock_estimate(&clock, 5000), WALL);
-    clock_told(&clock, 3, WALL + 500, 5000);
+    clock_report(&clock, 3, WALL + 500, 5000);
     EXPECT_EQ(clock_estimate(&clock, 5000), WALL);
 }
 
 TEST(clock, f31_time_never_goes_back_under_one_leader_nor_below_the_log)
 {
     struct clock clock = {0};
-    clock_told(&clock, 3, WALL, 5000);
+    clock_report(&clock, 3, WALL, 5000);
     EXPECT_EQ(clock_now(&clock, WALL, 9000), WALL + 4000);
     for (uint64_t now = 9000; now < 15000; now += 50) {
-        clock_told(&clock, 3, WALL + (now - 5000) / 2, now); /* Our own clock runs too fast. */
+        clock_report(&clock, 3, WALL + (now - 5000) / 2, now); /* Our own clock runs too fast. */
         EXPECT_TRUE(clock_now(&clock, WALL, now) >= WALL + 4000);
     }
     EXPECT_EQ(clock_now(&clock, WALL + HOUR, 15000), WALL + HOUR);
@@ -112,7 +112,7 @@ TEST(clock, f32_a_fast_clock_does_not_run_away_from_the_leaders)
     for (uint32_t i = 0; i < 100000; i++) {
         now += 20;
         log += 10;
-        clock_told(&clock, 3, log, now);
+        clock_report(&clock, 3, log, now);
     }
     clock_lead(&clock, 4, log, now, WALL);
     EXPECT_TRUE(clock_now(&clock, log, now) - log <= 2000); /* What it is wrong by in 4 seconds. */

@@ -110,8 +110,8 @@ static void let_in(struct sim *sim, struct sim_node *node, struct slice reply)
     const struct slice admission = slice_of(end + 1, reply.size - start - 2);
     node->disk.capacity = UINT64_MAX;
     tempt_fate(sim, node);
-    const enum err err = admission_take(&node->disk.disk, node->config.name,
-                                        node->machine.directory_id, admission);
+    const enum err err = admission_apply(&node->disk.disk, node->config.name,
+                                         node->machine.directory_id, admission);
     if (has_died(sim, node)) return;
     sim_note(sim, "n%u is let in: %s", node->number + 1, err_name(err));
     if (err != OK) {

@@ -72,7 +72,7 @@ static struct step read_step(struct eval *eval, uint32_t at, enum overflow overf
         task_fail(eval, "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is "
                         "not supported but i64 is.");
     }
-    if (!cmd_bits_place(eval, at + 2, step.width, &step.bit_offset)) task_abort(eval);
+    if (!cmd_bits_offset(eval, at + 2, step.width, &step.bit_offset)) task_abort(eval);
     if (step.verb != VERB_GET && !eval_int(eval, at + 3, &step.operand)) task_abort(eval);
     return step;
 }

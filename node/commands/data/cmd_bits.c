@@ -15,7 +15,7 @@ static uint64_t smaller(uint64_t a, uint64_t b)
 
 /* ---- one bit -------------------------------------------------------------------------------------------- */
 
-bool cmd_bits_place(struct eval *eval, uint32_t at, uint32_t width, uint64_t *bit_offset)
+bool cmd_bits_offset(struct eval *eval, uint32_t at, uint32_t width, uint64_t *bit_offset)
 {
     struct slice text = eval->args[at];
     int64_t number = 0;
@@ -34,7 +34,7 @@ void cmd_getbit(struct eval *eval)
     struct item item;
     struct slice value;
     uint64_t bit_offset = 0;
-    if (!cmd_bits_place(eval, 2, 0, &bit_offset)) return;
+    if (!cmd_bits_offset(eval, 2, 0, &bit_offset)) return;
     if (!cmd_find_string(eval, eval->args[1], &item, &value)) return;
     resp_put_int(eval->out, (int64_t)bitmap_get(value, bit_offset, 1));
 }
@@ -45,7 +45,7 @@ void cmd_setbit(struct eval *eval)
     struct slice old;
     uint64_t bit_offset = 0;
     int64_t bit = 0;
-    if (!cmd_bits_place(eval, 2, 0, &bit_offset)) return;
+    if (!cmd_bits_offset(eval, 2, 0, &bit_offset)) return;
     if (!slice_int64(eval->args[3], &bit) || bit < 0 || bit > 1) {
         eval_error(eval, "ERR bit is not an integer or out of range");
         return;

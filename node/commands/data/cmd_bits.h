@@ -7,6 +7,6 @@
 #include "node/shard/eval.h"
 
 /* Parses argument @at as a bit offset. "#n" means n * @width, unless @width is 0. False: an error reply was written. */
-bool cmd_bits_place(struct eval *eval, uint32_t at, uint32_t width, uint64_t *place);
+bool cmd_bits_offset(struct eval *eval, uint32_t at, uint32_t width, uint64_t *place);
 
 #endif

@@ -69,7 +69,7 @@ static bool dump_string(struct eval *eval, const struct rdb_writer *writer)
 
 void cmd_dump(struct eval *eval)
 {
-    const struct rdb_room room = {.work = charge_work, .context = eval};
+    const struct rdb_scratch room = {.work = charge_work, .context = eval};
     const struct item item = eval_peek(eval, eval->args[1]);
     struct rdb_writer writer = {.out = task_buf(eval), .room = &room, .type = item.type};
     if (item.type == KEY_STREAM) {
@@ -141,9 +141,9 @@ void cmd_dump_check_end(struct eval *eval, const struct rdb_reader *reader)
     if (reader->status == RDB_TOO_LONG) {
         task_fail(eval, "TOOBIG a string in the payload decompresses to more than 64 MiB");
     }
-    if (reader->status == RDB_FOREIGN) {
+    if (reader->status == RDB_UNSUPPORTED) {
         eval_errorf(eval, DUMP_BAD_FORMAT ": it is %s, which FlashKV does not store",
-                    rdb_foreign_name(reader));
+                    rdb_unsupported_name(reader));
         task_abort(eval);
     }
     if (reader->status != RDB_OK || reader->count == 0) task_fail(eval, DUMP_BAD_FORMAT);
@@ -196,11 +196,11 @@ static void restore_collection(struct eval *eval, struct rdb_reader *reader, uin
 void cmd_restore(struct eval *eval)
 {
     const struct options options = options_of(eval);
-    const struct rdb_room room = {.name = task_buf(eval),
-                                  .value = task_buf(eval),
-                                  .size_max = VALUE_SIZE_MAX,
-                                  .work = charge_work,
-                                  .context = eval};
+    const struct rdb_scratch room = {.name = task_buf(eval),
+                                     .value = task_buf(eval),
+                                     .size_max = VALUE_SIZE_MAX,
+                                     .work = charge_work,
+                                     .context = eval};
     struct rdb_value value;
     struct rdb_reader reader;
     if (!options.replaces && eval_find(eval, eval->args[1]).exists) {

@@ -106,7 +106,7 @@ static void restore_group(struct restore_state *to, const struct rdb_stream_item
     to->group.is.last = item->id;
     /* A stream without entries may be the first chunk of a kvctl import. */
     to->group.is.read_count = to->is_old && stream->metadata->count > 0
-                                  ? stream_groups_place_of(stream, item->id)
+                                  ? stream_groups_entries_read_at(stream, item->id)
                                   : (int64_t)item->count;
     stream_groups_add(&to->group);
 }

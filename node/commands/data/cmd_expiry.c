@@ -75,8 +75,8 @@ static bool expire_options(struct eval *eval, uint32_t *options)
 
 /* A key without expiry counts as one that never expires: GT never holds for it, LT always does. One may go by the log's
  * time and the other by the wall clock: what is left of both can be compared. */
-bool cmd_expiry_holds(const struct eval *eval, uint32_t conditions, uint64_t current,
-                      uint64_t wanted)
+bool cmd_expiry_allows(const struct eval *eval, uint32_t conditions, uint64_t current,
+                       uint64_t wanted)
 {
     const int64_t wanted_ms = moment_left(eval_now(eval), wanted);
     const int64_t current_ms = current != 0 ? moment_left(eval_now(eval), current) : INT64_MAX;
@@ -94,7 +94,7 @@ static void expire_at(struct eval *eval, enum expiry_kind kind)
     if (!expire_options(eval, &options)) return;
     if (!cmd_expiry_read(eval, 2, kind, INT64_MIN, INT64_MAX, &wanted)) return;
     const struct item item = eval_find(eval, eval->args[1]);
-    if (!item.exists || !cmd_expiry_holds(eval, options, item.expiry_ms, wanted)) {
+    if (!item.exists || !cmd_expiry_allows(eval, options, item.expiry_ms, wanted)) {
         resp_put_int(eval->out, 0);
         return;
     }

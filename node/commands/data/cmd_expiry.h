@@ -16,7 +16,7 @@ bool cmd_expiry_read(struct eval *eval, uint32_t at, enum expiry_kind kind, int6
 /* Returns one bit for NX, XX, GT or LT, or 0 if @word is none of them. */
 uint32_t cmd_expiry_condition(struct slice word);
 /* Returns whether @conditions allow the expiry @wanted to replace @current. */
-bool cmd_expiry_holds(const struct eval *eval, uint32_t conditions, uint64_t current,
-                      uint64_t wanted);
+bool cmd_expiry_allows(const struct eval *eval, uint32_t conditions, uint64_t current,
+                       uint64_t wanted);
 
 #endif

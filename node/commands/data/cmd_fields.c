@@ -209,7 +209,7 @@ static void change_fields(struct eval *eval, struct collection *hash, struct req
         if (!collection_get(hash, request.fields[i], &field)) {
             outcome = FIELD_ABSENT;
         } else if (request.conditions == 0 ||
-                   cmd_expiry_holds(eval, request.conditions, field.expiry_ms, expiry_ms)) {
+                   cmd_expiry_allows(eval, request.conditions, field.expiry_ms, expiry_ms)) {
             outcome = change_field(&change, field);
         }
         resp_put_int(eval->out, outcome);

@@ -12,7 +12,7 @@ static struct slice value_of(struct eval *eval, uint32_t at)
     struct slice value;
     task_work(eval, DECODE_UNITS);
     if (!task_string(eval, eval->args[at], &value)) return (struct slice){0};
-    if (!hll_is_one(value)) {
+    if (!hll_is_valid(value)) {
         task_fail(eval, "WRONGTYPE Key is not a valid HyperLogLog string value.");
     }
     return value;

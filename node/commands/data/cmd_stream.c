@@ -73,12 +73,12 @@ void cmd_stream_put_entry(const struct entries *stream, const struct stream_entr
     struct slice rest = entry->value;
     struct slice string;
     uint64_t count = 0;
-    if (!stream_take_count(&rest, &count)) collection_raw_fail(stream->collection);
+    if (!stream_read_count(&rest, &count)) collection_raw_fail(stream->collection);
     resp_put_array(eval->out, 2);
     cmd_stream_put_id(eval, entry->id);
     resp_put_array(eval->out, count);
     for (uint64_t i = 0; i < count; i++) {
-        if (!stream_take_string(&rest, &string)) collection_raw_fail(stream->collection);
+        if (!stream_read_string(&rest, &string)) collection_raw_fail(stream->collection);
         if (i % 8 == 0) task_work(eval, 1);
         resp_put_bulk(eval->out, string);
     }

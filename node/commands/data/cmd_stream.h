@@ -27,18 +27,18 @@ struct stream_id cmd_stream_any_id(struct eval *eval, uint32_t at, uint64_t sequ
 /* Parses a range bound. The prefix "(" makes it exclusive. */
 struct stream_id cmd_stream_bound(struct eval *eval, uint32_t at, bool is_high);
 /* For XGROUP and XINFO. The first rejects invalid options; the second looks up the group args[3] of the key args[2]. */
-_Noreturn void cmd_stream_misuse(struct eval *eval, const char *container);
+_Noreturn void cmd_stream_usage_error(struct eval *eval, const char *container);
 struct group cmd_stream_named_group(const struct entries *stream);
 
 /* ---- consumers ------------------------------------------------------------------------------------------ */
 
 /* Aborts the task if the disk or the index is too full for a new group or consumer. */
-void cmd_stream_need_room(struct eval *eval);
+void cmd_stream_require_space(struct eval *eval);
 /* Finds the consumer @name, or creates it with @now_ms as its seen time. Returns whether it was created. */
 bool cmd_stream_open_consumer(const struct group *group, struct slice name, int64_t now_ms,
                               struct consumer *consumer);
 /* Records a request by @consumer at @now_ms. @is_active: it received entries that are now pending. */
-void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active);
+void cmd_stream_touch_consumer(struct consumer *consumer, int64_t now_ms, bool is_active);
 /* Returns the time from @then_ms to @now_ms, at least 0. */
 int64_t cmd_stream_idle(int64_t now_ms, int64_t then_ms);
 

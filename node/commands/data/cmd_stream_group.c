@@ -4,7 +4,7 @@
 
 /* ---- shared helpers -------------------------------------------------------------------------------------- */
 
-_Noreturn void cmd_stream_misuse(struct eval *eval, const char *container)
+_Noreturn void cmd_stream_usage_error(struct eval *eval, const char *container)
 {
     eval_errorf(eval,
                 "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try %s HELP.",
@@ -22,7 +22,7 @@ struct group cmd_stream_named_group(const struct entries *stream)
     task_abort(eval);
 }
 
-void cmd_stream_need_room(struct eval *eval)
+void cmd_stream_require_space(struct eval *eval)
 {
     const char *refusal = shard_refusal(eval->shard, CMD_WRITE);
     if (refusal != NULL) task_fail(eval, refusal);
@@ -32,14 +32,14 @@ bool cmd_stream_open_consumer(const struct group *group, struct slice name, int6
                               struct consumer *consumer)
 {
     if (stream_groups_find_consumer(group, name, consumer)) return false;
-    cmd_stream_need_room(group->stream->eval);
+    cmd_stream_require_space(group->stream->eval);
     stream_entries_change(group->stream, EVENT_XGROUP_CREATECONSUMER);
     consumer->is.seen_ms = now_ms;
     stream_groups_add_consumer(consumer);
     return true;
 }
 
-void cmd_stream_see(struct consumer *consumer, int64_t now_ms, bool is_active)
+void cmd_stream_touch_consumer(struct consumer *consumer, int64_t now_ms, bool is_active)
 {
     if (consumer->is.seen_ms == now_ms && (!is_active || consumer->is.active_ms == now_ms)) return;
     consumer->is.seen_ms = now_ms;
@@ -68,7 +68,7 @@ static int64_t read_options(struct eval *eval, bool *creates)
             if (read_count < STREAM_READ_UNKNOWN)
                 task_fail(eval, "ERR value for ENTRIESREAD must be positive or -1");
         } else {
-            cmd_stream_misuse(eval, "XGROUP");
+            cmd_stream_usage_error(eval, "XGROUP");
         }
     }
     return read_count;
@@ -87,9 +87,9 @@ void cmd_xgroup_create(struct eval *eval)
     struct group group;
     bool creates = false;
     const int64_t read_count = read_options(eval, &creates);
-    cmd_stream_need_room(eval);
+    cmd_stream_require_space(eval);
     const struct entries stream = open_stream(eval, creates);
-    if (eval->count > 8) cmd_stream_misuse(eval, "XGROUP");
+    if (eval->count > 8) cmd_stream_usage_error(eval, "XGROUP");
     const struct stream_id last = cmd_stream_is(eval->args[4], '$') ? stream.metadata->last
                                                                     : cmd_stream_id(eval, 4);
     if (stream_groups_find(&stream, eval->args[3], &group))
@@ -105,7 +105,7 @@ void cmd_xgroup_setid(struct eval *eval)
     const int64_t read_count = read_options(eval, NULL);
     const struct entries stream = open_stream(eval, false);
     struct group group = cmd_stream_named_group(&stream);
-    if (eval->count > 7) cmd_stream_misuse(eval, "XGROUP");
+    if (eval->count > 7) cmd_stream_usage_error(eval, "XGROUP");
     group.is.last = cmd_stream_is(eval->args[4], '$') ? stream.metadata->last
                                                       : cmd_stream_any_id(eval, 4, 0);
     group.is.read_count = read_count;

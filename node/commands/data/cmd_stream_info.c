@@ -152,7 +152,7 @@ static uint64_t read_limit(struct eval *eval)
 {
     const bool has_count = eval->count == 6 && slice_equal_fold(eval->args[4], "count");
     if (!slice_equal_fold(eval->args[3], "full") || (eval->count != 4 && !has_count))
-        cmd_stream_misuse(eval, "XINFO");
+        cmd_stream_usage_error(eval, "XINFO");
     const int64_t count = has_count ? cmd_stream_int(eval, 5, NULL) : FULL_COUNT;
     if (count == 0) return UINT64_MAX;
     return count < 0 ? FULL_COUNT : (uint64_t)count;

@@ -185,7 +185,7 @@ static void put_ids(const struct entries *stream, const struct buf *ids, bool wi
 
 static void end_claim(struct claim *claim)
 {
-    cmd_stream_see(&claim->consumer, claim->now_ms, claim->claimed->size > 0);
+    cmd_stream_touch_consumer(&claim->consumer, claim->now_ms, claim->claimed->size > 0);
     put_ids(claim->group.stream, claim->claimed, !claim->ids_only);
 }
 

@@ -161,7 +161,7 @@ static void touch_after_empty_read(const struct read *read, struct consumer *con
 {
     if (cmd_stream_idle(read->now_ms, consumer->is.seen_ms) >= SEEN_STEP_MS &&
         !store_nospace(read->eval->shard->store))
-        cmd_stream_see(consumer, read->now_ms, false);
+        cmd_stream_touch_consumer(consumer, read->now_ms, false);
 }
 
 static bool serve_new(const struct read *read, uint32_t i)
@@ -172,7 +172,7 @@ static bool serve_new(const struct read *read, uint32_t i)
     struct pending pending;
     uint64_t count = 0;
     struct collection_raw_walk *walk = walk_after(read, i, group->is.last, &count);
-    if (count == 0 && blocking_is_lined_up(read->eval)) return false; /* Seen when it blocked. */
+    if (count == 0 && blocking_is_queued(read->eval)) return false; /* Seen when it blocked. */
     struct consumer consumer;
     (void)cmd_stream_open_consumer(group, read->consumer, read->now_ms, &consumer);
     if (count == 0) {
@@ -192,7 +192,7 @@ static bool serve_new(const struct read *read, uint32_t i)
         stream_groups_assign(group, &pending, consumer.is.number);
     }
     stream_groups_put(group);
-    cmd_stream_see(&consumer, read->now_ms, !read->is_noack);
+    cmd_stream_touch_consumer(&consumer, read->now_ms, !read->is_noack);
     return true;
 }
 
@@ -224,7 +224,7 @@ static bool serve_history(const struct read *read, uint32_t i)
         stream_groups_assign(&source->group, &pending, consumer.is.number);
     }
     if (count == 0) touch_after_empty_read(read, &consumer);
-    if (count > 0) cmd_stream_see(&consumer, read->now_ms, false);
+    if (count > 0) cmd_stream_touch_consumer(&consumer, read->now_ms, false);
     return true;
 }
 

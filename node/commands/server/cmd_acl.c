@@ -17,7 +17,7 @@ bool cmd_acl_is_ready(struct eval *eval)
 {
     eval->is_later = !access_catch_up(eval->core, eval->session);
     if (eval->is_later) return false;
-    return !users_are_behind(&eval->core->users) || eval_error(eval, ACCESS_BEHIND_TEXT);
+    return !users_are_unknown(&eval->core->users) || eval_error(eval, ACCESS_BEHIND_TEXT);
 }
 
 static bool has_at_most(struct eval *eval, uint32_t count)
@@ -108,7 +108,7 @@ void cmd_acl_getuser(struct eval *eval)
 
 void cmd_acl_cat(struct eval *eval)
 {
-    const struct rules_words *words = &eval->core->catalog.words;
+    const struct rules_commands *words = &eval->core->catalog.words;
     const uint32_t category = eval->count > 2 ? rules_category_bit(eval->args[2]) : 0;
     struct buf items = {0};
     uint32_t count = 0;
@@ -153,7 +153,7 @@ static void put_verdict(struct eval *eval, const struct user *user, struct acces
     buf_printf(&text, "User %s has no permissions to %s the '", user->name,
                verdict.reason == DENIAL_COMMAND ? "run" : "access");
     buf_append(&text, verdict.object.data, verdict.object.size);
-    buf_printf(&text, "' %s", denials_word(verdict.reason));
+    buf_printf(&text, "' %s", denials_reason_name(verdict.reason));
     put_and_free(eval->out, &text);
 }
 
@@ -193,7 +193,7 @@ static void put_denial(struct eval *eval, const struct denial *denial)
     (void)snprintf(age, sizeof age, "%" PRIu64 ".%03" PRIu64, ms / 1000, ms % 1000);
     resp_put_map(eval->out, 10, eval->protocol);
     eval_field_int(eval, "count", denial->count);
-    eval_field(eval, "reason", denials_word(denial->reason));
+    eval_field(eval, "reason", denials_reason_name(denial->reason));
     eval_field(eval, "context", denial->context);
     put_bytes(eval, "object", &denial->object);
     put_bytes(eval, "username", &denial->name);

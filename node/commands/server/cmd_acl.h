@@ -20,7 +20,7 @@ struct eval;
  * (eval.is_later). */
 bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain);
 /* CONFIG SET requirepass: sets the only password of the default user. An empty @plain removes it. */
-void cmd_acl_require(struct eval *eval, struct slice plain);
+void cmd_acl_set_requirepass(struct eval *eval, struct slice plain);
 /* Returns true once this node's users are as current as possible. False: as for cmd_auth_login(). */
 bool cmd_acl_is_ready(struct eval *eval);
 

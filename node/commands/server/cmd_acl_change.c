@@ -145,8 +145,8 @@ static void set_user(struct eval *eval, struct slice name, const struct slice *r
                      uint32_t count)
 {
 
-    if (rules_name_refusal(name) != NULL) {
-        eval_errorf(eval, "ERR %s", rules_name_refusal(name));
+    if (rules_name_error(name) != NULL) {
+        eval_errorf(eval, "ERR %s", rules_name_error(name));
         return;
     }
     if (!is_ready(eval) || !may_change(eval, name)) return;
@@ -162,7 +162,7 @@ void cmd_acl_setuser(struct eval *eval)
     set_user(eval, eval->args[2], eval->args + 3, eval->count - 3);
 }
 
-void cmd_acl_require(struct eval *eval, struct slice plain)
+void cmd_acl_set_requirepass(struct eval *eval, struct slice plain)
 {
     struct buf rule = {0};
     buf_text(&rule, plain.size > 0 ? ">" : "nopass");
@@ -226,14 +226,14 @@ static void leader_setuser(struct eval *eval)
 {
     char message[RULES_MESSAGE_SIZE];
     const struct users *users = &eval->core->users;
-    const struct user *before = users_find_logged(users, eval->args[2]);
+    const struct user *before = users_find_replicated(users, eval->args[2]);
     struct user *after = rules_apply(users->words, eval->args[2], before, eval->args + 3,
                                      eval->count - 3, message);
     if (after == NULL) {
         eval_errorf(eval, "ERR %s", message);
     } else if (before != NULL && slice_equal(buf_slice(&before->rules), buf_slice(&after->rules))) {
         eval_ok(eval);
-    } else if (!users_have_room(users, before, after)) {
+    } else if (!users_have_capacity(users, before, after)) {
         eval_error(eval, "TOOBIG a cluster must not exceed 4096 users or 3 MiB of rules in total");
     } else if (cluster_supports_users(eval)) {
         users_propose(users, eval->shard, before, after);
@@ -257,7 +257,7 @@ static void leader_deluser(struct eval *eval)
             eval_error(eval, "ERR The 'default' user cannot be removed");
             return;
         }
-        const struct user *user = users_find_logged(users, eval->args[at]);
+        const struct user *user = users_find_replicated(users, eval->args[at]);
         for (uint32_t i = 0; i < count && user != NULL; i++) {
             if (found[i] == user) user = NULL;
         }

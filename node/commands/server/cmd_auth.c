@@ -50,7 +50,7 @@ static void charge_failure(const struct attempt *attempt)
     throttle_charge(attempt->throttles[attempt->eval->session->head.access.paid++], now_ms);
 }
 
-static bool admit(const struct attempt *attempt, enum login_way way)
+static bool admit(const struct attempt *attempt, enum login_method way)
 {
     struct core *core = attempt->eval->core;
     struct session *session = attempt->eval->session;
@@ -61,7 +61,7 @@ static bool admit(const struct attempt *attempt, enum login_way way)
     login_set(core, session, attempt->user, way);
     audit_log_login(core, session, attempt->name, way == LOGIN_NOPASS ? "nopass" : "password",
                     "ok");
-    if (!access_may_listen(session)) access_dismiss(core, session);
+    if (!access_may_listen(session)) access_disconnect(core, session);
     return true;
 }
 
@@ -70,9 +70,9 @@ static bool reject(const struct attempt *attempt)
     struct eval *eval = attempt->eval;
     struct core *core = eval->core;
     const struct access_verdict verdict = {.reason = DENIAL_AUTH, .object = slice_text("AUTH")};
-    if (attempt->user == NULL && users_are_behind(&core->users))
+    if (attempt->user == NULL && users_are_unknown(&core->users))
         return eval_error(eval, ACCESS_BEHIND_TEXT);
-    access_note(core, eval->session, verdict, "toplevel", attempt->name);
+    access_log_denial(core, eval->session, verdict, "toplevel", attempt->name);
     audit_log_login(core, eval->session, attempt->name, "password", "WRONGPASS");
     return eval_error(eval, "WRONGPASS invalid username-password pair or user is disabled.");
 }
@@ -82,8 +82,8 @@ static bool is_verified(const struct attempt *attempt)
     const struct user *user = attempt->user;
     bool matches = false;
     for (uint32_t i = 0; user != NULL && i < user->password_count; i++) {
-        matches |= passwords_recognise(&attempt->eval->core->passwords, &user->passwords[i],
-                                       attempt->plain);
+        matches |= passwords_verify_fast(&attempt->eval->core->passwords, &user->passwords[i],
+                                         attempt->plain);
     }
     return matches;
 }
@@ -140,7 +140,7 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
     if (is_open) return admit(&attempt, LOGIN_NOPASS);
     const uint8_t *paid = &session->head.access.paid;
     if (*paid == 0 && !passes_throttle(&attempt)) return false;
-    if (is_verified(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_PROVEN);
+    if (is_verified(&attempt)) return is_current(eval) && admit(&attempt, LOGIN_AUTHENTICATED);
     if (*paid == 0) charge_failure(&attempt);
     if (*paid == 1 && !passes_throttle(&attempt)) return false;
     if (*paid == 1) charge_failure(&attempt);
@@ -148,7 +148,7 @@ bool cmd_auth_login(struct eval *eval, struct slice name, struct slice plain)
     const enum passwords_state state = verify_by_hash(&attempt);
     if (state == PASSWORDS_WAITS) return retry_later(eval);
     if (state == PASSWORDS_FULL) return eval_error(eval, PASSWORDS_FULL_TEXT);
-    if (is_verified(&attempt)) return admit(&attempt, LOGIN_PROVEN);
+    if (is_verified(&attempt)) return admit(&attempt, LOGIN_AUTHENTICATED);
     /* The user or the password may be newer than what this node has applied, so a rejection waits longer. */
     return access_catch_up(core, session) ? reject(&attempt) : retry_later(eval);
 }

@@ -87,7 +87,7 @@ static void put_flags(struct eval *eval, const struct command *command)
 static uint32_t categories_of(const struct eval *eval, const struct command *command,
                               const struct subcommand *part)
 {
-    return eval->core->catalog.words.list[catalog_place(command, part)].categories;
+    return eval->core->catalog.words.list[catalog_index(command, part)].categories;
 }
 
 static void put_categories(struct eval *eval, const struct command *command,

@@ -267,7 +267,7 @@ static bool has_room(struct eval *eval, const struct config *config)
     return false;
 }
 
-void cmd_config_take(struct core *core, const struct config *fresh)
+void cmd_config_apply(struct core *core, const struct config *fresh)
 {
     const struct config *config = core->config;
     struct shard *shard = &core->shard;
@@ -285,7 +285,7 @@ void cmd_config_take(struct core *core, const struct config *fresh)
     commandstats_retime(&core->commandstats);
     /* With their logins the leader learns what is slow for this node. */
     LIST_EACH(struct session, session, &core->sessions, all) session->login->is_told = false;
-    slowlog_cut(&core->commandstats.slowlog, config->slowlog_max);
+    slowlog_trim(&core->commandstats.slowlog, config->slowlog_max);
     /* A store or replica that is opened later takes what is in force then. */
     if (shard->store != NULL) store_set_rates(shard->store, &rates);
     if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
@@ -351,7 +351,7 @@ void cmd_config_set(struct eval *eval)
         return;
     }
     if (eval->count == 4 && slice_equal_fold(eval->args[2], "requirepass")) {
-        cmd_acl_require(eval, eval->args[3]);
+        cmd_acl_set_requirepass(eval, eval->args[3]);
         return;
     }
     struct settings *settings = mem_zero(sizeof *settings);
@@ -367,7 +367,7 @@ void cmd_config_set(struct eval *eval)
         ok = false;
     }
     if (ok) {
-        cmd_config_take(core, &settings->config);
+        cmd_config_apply(core, &settings->config);
         log_names(eval);
         eval_ok(eval);
     }

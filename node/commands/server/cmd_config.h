@@ -7,6 +7,6 @@ struct core;
 
 /* Copies the runtime-changeable options from @fresh. Most are read where they are used; cached copies are updated
  * too. */
-void cmd_config_take(struct core *core, const struct config *fresh);
+void cmd_config_apply(struct core *core, const struct config *fresh);
 
 #endif

@@ -94,7 +94,7 @@ void cmd_hello(struct eval *eval)
     if (eval->session->user == NULL) {
         eval_error(
             eval,
-            users_are_behind(&eval->core->users)
+            users_are_unknown(&eval->core->users)
                 ? ACCESS_BEHIND_TEXT
                 : "NOAUTH HELLO must be called with the client already authenticated, otherwise "
                   "the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the "

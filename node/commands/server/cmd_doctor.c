@@ -18,7 +18,7 @@ static void put_finding(struct eval *eval, const struct finding *finding)
 void cmd_kv_doctor(struct eval *eval)
 {
     const struct findings *findings = doctor_findings(eval->core);
-    const struct findings *unsettled = doctor_unsettled(eval->core);
+    const struct findings *unsettled = doctor_unfiltered(eval->core);
     resp_put_map(eval->out, 4, eval->protocol);
     eval_field(eval, "node", context_identity(eval->core)->name);
     eval_field_int(eval, "time_ms", context_wall_ms(eval->core));

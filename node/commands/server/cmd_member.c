@@ -76,7 +76,7 @@ static void run(struct eval *eval, void (*handler)(struct request *request))
 {
     struct core *core = eval->core;
     struct request request = {.eval = eval, .core = core};
-    member_reconcile_look(core, &request.view);
+    member_reconcile_collect(core, &request.view);
     request.next = request.view.members;
     /* The level that all members now support is logged with the first change. */
     request.view.member_check.level = peers_level(&core->peers, request.view.member_check.level, 0);
@@ -86,8 +86,8 @@ static void run(struct eval *eval, void (*handler)(struct request *request))
 
 static enum member_check_answer check_change(struct request *request)
 {
-    return member_check_ask(&request->view.member_check, &request->view.members, &request->next,
-                            &request->text);
+    return member_check_decide(&request->view.member_check, &request->view.members, &request->next,
+                               &request->text);
 }
 
 /* Only one member may be removed at a time. */
@@ -227,7 +227,7 @@ static struct member_intent row_of(const struct request *request,
         const struct guard_member *member = &request->view.members.members[i];
         if (member->id != node->id) continue;
         (void)snprintf(row.address, sizeof row.address, "%s", member->address);
-        row.shall_vote = member->role == GUARD_VOTER;
+        row.auto_promote = member->role == GUARD_VOTER;
     }
     return row;
 }
@@ -303,7 +303,7 @@ static bool is_permanent(enum member_check_answer answer)
 static enum member_check_answer check_add(struct request *request, const struct member_intent *row,
                                           const struct member_intent *before)
 {
-    member_reconcile_introduce(&request->view, row);
+    member_reconcile_add_joiner(&request->view, row);
     struct member_check_node *node =
         &request->view.member_check.nodes[request->view.member_check.count - 1];
     node->level = WIRE_LEVEL_MEMBERS; /* The node reports its real level when it joins. */
@@ -367,11 +367,11 @@ static void add(struct request *request)
     const struct member_intent *before = find_non_member(request, slice_text(member.name));
     const bool is_expected = before != NULL && before->state == MEMBER_INTENT_EXPECTED;
     struct member_intent row = {.state = MEMBER_INTENT_EXPECTED,
-                                .shall_vote = !request->is_learner};
+                                .auto_promote = !request->is_learner};
     if (before != NULL && before->state == MEMBER_INTENT_MEMBER) {
         buf_printf(&request->text, "%s has connected and is about to become a member",
                    before->name);
-        reply(request, MEMBER_CHECK_OPEN);
+        reply(request, MEMBER_CHECK_OK);
         return;
     }
     if (!is_expected && !has_room(request)) return;
@@ -386,13 +386,13 @@ static void add(struct request *request)
     }
     if (is_address_used(request, &member) || reject_if_unsupported(request)) return;
     /* A transient obstacle is not reported. */
-    if (answer != MEMBER_CHECK_OPEN) request->text.size = 0;
+    if (answer != MEMBER_CHECK_OK) request->text.size = 0;
     /* The address and the name's spelling are part of the intent's key, so a change needs a new key. */
     const bool is_corrected = is_expected && (strcmp(before->address, row.address) != 0 ||
                                               strcmp(before->name, row.name) != 0);
     if (is_corrected && !request->is_dry_run) write_intent(request, before, DELETE);
     expect_node(request, &row);
-    reply(request, MEMBER_CHECK_OPEN);
+    reply(request, MEMBER_CHECK_OK);
 }
 
 void cmd_member_add(struct eval *eval)
@@ -421,7 +421,7 @@ static void remove_expected(struct request *request, struct slice name)
     if (reject_if_unsupported(request)) return;
     if (!request->is_dry_run) buf_printf(&request->text, "%s is no longer expected", row->name);
     if (may_write(request)) cancel_join(request, row);
-    reply(request, MEMBER_CHECK_OPEN);
+    reply(request, MEMBER_CHECK_OK);
 }
 
 static enum member_check_answer check_remove(struct request *request, uint64_t id)
@@ -446,7 +446,7 @@ static void remove_member(struct request *request)
     }
     struct member_intent row = row_of(request, node);
     const enum member_check_answer answer = check_remove(request, node->id);
-    if (answer != MEMBER_CHECK_OPEN && answer != MEMBER_CHECK_HAND_OVER) {
+    if (answer != MEMBER_CHECK_OK && answer != MEMBER_CHECK_TRANSFER) {
         (void)reject(request, member_check_code(answer));
         return;
     }
@@ -481,7 +481,7 @@ static bool remove_dead(struct request *request, const struct member_check_node 
         return reject(request, "alive");
     }
     const enum member_check_answer answer = check_remove(request, node->id);
-    if (answer != MEMBER_CHECK_OPEN) return reject(request, member_check_code(answer));
+    if (answer != MEMBER_CHECK_OK) return reject(request, member_check_code(answer));
     *gone = row_of(request, node);
     return true;
 }
@@ -514,7 +514,7 @@ static void replace(struct request *request)
     if (is_address_used(request, &member)) return;
     struct member_intent row = {.id = new_id(request),
                                 .state = MEMBER_INTENT_EXPECTED,
-                                .shall_vote = gone.shall_vote,
+                                .auto_promote = gone.auto_promote,
                                 .replaces = gone.id};
     (void)snprintf(row.name, sizeof row.name, "%s", member.name);
     (void)snprintf(row.address, sizeof row.address, "%s", member.address);
@@ -524,7 +524,7 @@ static void replace(struct request *request)
     if (writes && other != NULL) cancel_join(request, other);
     expect_node(request, &row);
     if (!request->is_dry_run) buf_text(&request->text, ", with an empty data directory");
-    reply(request, MEMBER_CHECK_OPEN);
+    reply(request, MEMBER_CHECK_OK);
 }
 
 void cmd_member_replace(struct eval *eval)
@@ -549,10 +549,10 @@ static void promote(struct request *request)
         (void)reject(request, member_check_code(MEMBER_CHECK_BUSY));
         return;
     }
-    row.shall_vote = true;
+    row.auto_promote = true;
     for (uint32_t i = 0; i < request->view.member_check.count; i++) {
         if (request->view.member_check.nodes[i].id == row.id)
-            request->view.member_check.nodes[i].shall_vote = true;
+            request->view.member_check.nodes[i].auto_promote = true;
     }
     member_reconcile_member(&request->next, row.id)->role = GUARD_VOTER;
     const enum member_check_answer answer = check_change(request);
@@ -580,7 +580,7 @@ static void change_address(struct request *request)
                read_member(eval, slice_text(node->name), eval->args[3], &member)) {
         member_reconcile_member(&request->next, node->id)->address = member.address;
         const enum member_check_answer answer = check_change(request);
-        if (answer != MEMBER_CHECK_OPEN) {
+        if (answer != MEMBER_CHECK_OK) {
             (void)reject(request, member_check_code(answer));
         } else {
             if (may_write(request)) member_reconcile_move(request->core, node->id, member.address);
@@ -687,7 +687,7 @@ void cmd_member_list(struct eval *eval)
 static void add_to_roster(struct roster *roster, const struct peer_identity *identity)
 {
     if (identity->node_id == 0) return;
-    (void)roster_meet(roster, identity->node_id, identity->directory_id, identity->name);
+    (void)roster_record_node(roster, identity->node_id, identity->directory_id, identity->name);
 }
 
 /* Replies with the cluster's ids, the joining node's id and the roster. */
@@ -698,7 +698,7 @@ static void admit(struct request *request, const struct member_intent *row)
     struct roster roster = {.is_kept = true};
     struct buf members = {0};
     struct buf bytes = {0};
-    (void)roster_hear(&roster, change->index, buf_slice(&change->payload));
+    (void)roster_record_reported(&roster, change->index, buf_slice(&change->payload));
     add_to_roster(&roster, &core->peers.self);
     for (uint32_t i = 0; i < core->peers.count; i++) {
         add_to_roster(&roster, &core->peers.list[i].identity);

@@ -22,7 +22,7 @@ static bool is_hidden(const struct core *core, const struct slice *args, uint32_
     const struct command *command = command_find(args[0]);
     if (command == NULL || command->name[0] == '\r') return true;
     const struct subcommand *part = count > 1 ? subcommand_find(command, args[1]) : NULL;
-    const uint32_t categories = core->catalog.words.list[catalog_place(command, part)].categories;
+    const uint32_t categories = core->catalog.words.list[catalog_index(command, part)].categories;
     return (categories & rules_category_bit(slice_text("admin"))) != 0;
 }
 
@@ -68,11 +68,11 @@ void cmd_monitor_note(struct core *core, struct session *session, const struct c
         const struct slice exec = exec_of(within);
         const bool is_exec = command->kind == COMMAND_TRANSACTION;
         session->head.is_shown = true;
-        if (is_exec) monitors_show(core, within);
+        if (is_exec) monitors_publish(core, within);
         cmd_monitor_part(core, &lines, session, session->database, is_exec ? &exec : args,
                          is_exec ? 1 : count);
         monitors_move(&lines, within);
-        monitors_show(core, &lines);
+        monitors_publish(core, &lines);
     }
     /* Any remaining lines belong to commands that were rolled back and will run again. */
     within->text.size = 0;

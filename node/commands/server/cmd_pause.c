@@ -96,8 +96,8 @@ static bool any_writes(struct core *core, struct session *session, const struct 
     return found;
 }
 
-bool cmd_pause_holds(struct core *core, struct session *session, const struct command *command,
-                     const struct slice *args, uint32_t count)
+bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
+                      const struct slice *args, uint32_t count)
 {
     const struct cmd_pause *pause = &core->pause;
     if (session_is_proxy(session) || has_begun(&session->head)) return false;

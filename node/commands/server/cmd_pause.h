@@ -22,8 +22,8 @@ struct cmd_pause {
 };
 
 /* During a pause: returns whether the head command of @session must wait, and records that in head.is_paused. */
-bool cmd_pause_holds(struct core *core, struct session *session, const struct command *command,
-                     const struct slice *args, uint32_t count);
+bool cmd_pause_delays(struct core *core, struct session *session, const struct command *command,
+                      const struct slice *args, uint32_t count);
 /* Call before sessions run. Ends the pause when it expires. */
 void cmd_pause_turn(struct core *core);
 

@@ -124,7 +124,7 @@ static bool may_publish(struct eval *eval, const struct slice *message)
     const struct slice args[] = {slice_text("publish"), message[0], message[1]};
     return message[0].size <= PUBSUB_CHANNEL_SIZE_MAX &&
            message[0].size + message[1].size <= PUBLISH_SIZE_MAX &&
-           access_part_refusal(eval->core, eval->session, args, 3, "multi", NULL, text) == NULL;
+           access_check_part(eval->core, eval->session, args, 3, "multi", NULL, text) == NULL;
 }
 
 void cmd_publish_all(struct eval *eval)

@@ -13,7 +13,7 @@ static void put_field(struct eval *eval, const char *name, bool is_named)
 /* Clients rely on Redis' six fields, so the extra fields appear only in the map form. */
 static void put_entry(struct eval *eval, const struct slowlog_entry *entry, bool is_named)
 {
-    struct slowlog_facts facts;
+    struct slowlog_fields facts;
     CHECK(slowlog_read(buf_slice(&entry->body), &facts));
     if (is_named) {
         resp_put_map(eval->out, 8, eval->protocol);
@@ -88,6 +88,6 @@ void cmd_slowlog_len(struct eval *eval)
 
 void cmd_slowlog_reset(struct eval *eval)
 {
-    slowlog_cut(&eval->core->commandstats.slowlog, 0);
+    slowlog_trim(&eval->core->commandstats.slowlog, 0);
     eval_ok(eval);
 }

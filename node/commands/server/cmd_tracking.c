@@ -37,7 +37,7 @@ static void note_keys(struct core *core, struct tracker *tracker, const struct c
                       const struct getkeys_part *part)
 {
     const struct getkeys_run runs[] = {getkeys_fixed(command, part->count),
-                                       getkeys_moved(command, part->args, part->count)};
+                                       getkeys_movable(command, part->args, part->count)};
     for (uint32_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {
         for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
             tracking_read(core, tracker, part->args[at]);
@@ -214,7 +214,7 @@ static void enable_tracking(struct eval *eval, const struct options *options)
         tracking_add_prefix(eval->core, tracker, options->prefixes[i]);
     }
     if ((options->flags & TRACKING_BCAST) != 0 && options->prefix_count == 0)
-        tracking_take_all_keys(eval->core, tracker);
+        tracking_match_all_keys(eval->core, tracker);
     eval_ok(eval);
 }
 

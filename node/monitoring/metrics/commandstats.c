@@ -29,9 +29,9 @@ void commandstats_open(struct commandstats *commandstats)
     uint32_t subcommands = 0;
     while (subcommand_row(subcommands) != NULL) subcommands++;
     *commandstats = (struct commandstats){.first = command_at(0),
-                                          .row_count = command_all() + subcommands};
+                                          .row_count = command_count_all() + subcommands};
     commandstats->rows = mem_zero((commandstats->row_count + 1ull) * sizeof *commandstats->rows);
-    for (uint32_t i = 0; i < command_all(); i++)
+    for (uint32_t i = 0; i < command_count_all(); i++)
         commandstats->rows[i].is_slow = is_slow(commandstats->first + i);
     slowlog_init(&commandstats->slowlog);
     flushes_init(&commandstats->flushes);
@@ -57,7 +57,7 @@ void commandstats_reset(struct commandstats *commandstats)
 void commandstats_close(struct commandstats *commandstats)
 {
     commandstats_reset(commandstats);
-    slowlog_cut(&commandstats->slowlog, 0);
+    slowlog_trim(&commandstats->slowlog, 0);
     flushes_close(&commandstats->flushes);
     mem_free(commandstats->rows);
     buf_close(&commandstats->parts);
@@ -77,14 +77,14 @@ static uint32_t row_index(const struct commandstats *commandstats, const struct 
         return (uint32_t)(command - commandstats->first);
     const struct subcommand *part = subcommand_find(command, args[1]);
     if (part == NULL) return commandstats->row_count;
-    return command_all() + (uint32_t)(part - subcommand_row(0));
+    return command_count_all() + (uint32_t)(part - subcommand_row(0));
 }
 
 const char *commandstats_name(const struct commandstats *commandstats, uint32_t at, char name[48])
 {
     if (at >= commandstats->row_count) return NULL;
-    if (at < command_all()) return commandstats->first[at].name;
-    const struct subcommand *part = subcommand_row(at - command_all());
+    if (at < command_count_all()) return commandstats->first[at].name;
+    const struct subcommand *part = subcommand_row(at - command_count_all());
     (void)snprintf(name, 48, "%s|%s", part->container, part->name);
     return name;
 }
@@ -162,7 +162,7 @@ void commandstats_tick(struct core *core)
 static bool count_errors(struct core *core, const struct session *session, uint64_t end)
 {
     struct commandstats *commandstats = &core->commandstats;
-    if ((commandstats->seen & COMMANDSTATS_ERRED) != 0) {
+    if ((commandstats->seen & COMMANDSTATS_ERROR_REPLY) != 0) {
         errors_count_noted(core);
         return (commandstats->seen & COMMANDSTATS_FAILED) != 0;
     }
@@ -242,5 +242,5 @@ void commandstats_end(struct core *core, struct session *session,
     record_time(row, work_ns, is_exact || row->is_slow);
     const bool is_fast = (command->flags & CMD_FAST) != 0;
     latency_monitor_add(core, is_fast ? SPIKE_FAST_COMMAND : SPIKE_COMMAND, work_ns / 1000000);
-    slowlog_note(core, session, call, work_ns / 1000);
+    slowlog_record(core, session, call, work_ns / 1000);
 }

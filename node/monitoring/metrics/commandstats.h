@@ -39,11 +39,11 @@ struct commandstats_row {
 
 /* Flags that describe the outcome of the current command. */
 enum commandstats_seen {
-    COMMANDSTATS_RAN = 1,      /* The command's function ran to completion. */
-    COMMANDSTATS_ERRED = 2,    /* An error reply was written (node/util/errors.h). */
-    COMMANDSTATS_FAILED = 4,   /* The error came from the command itself, not a nested one. */
-    COMMANDSTATS_PARTS = 8,    /* The command ran nested commands (commandstats.parts). */
-    COMMANDSTATS_FLUSHED = 16, /* The command or a nested one is in commandstats.flushes. */
+    COMMANDSTATS_RAN = 1,         /* The command's function ran to completion. */
+    COMMANDSTATS_ERROR_REPLY = 2, /* An error reply was written (node/util/errors.h). */
+    COMMANDSTATS_FAILED = 4,      /* The error came from the command itself, not a nested one. */
+    COMMANDSTATS_PARTS = 8,       /* The command ran nested commands (commandstats.parts). */
+    COMMANDSTATS_FLUSHED = 16,    /* The command or a nested one is in commandstats.flushes. */
 };
 
 struct commandstats {

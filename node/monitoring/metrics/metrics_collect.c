@@ -122,7 +122,7 @@ static void collect_node(struct metrics *metrics)
     node->time_us = shard->now.wall_ms * 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
-    node->is_cpu_starved = commit_delay_is_short(&shard->commit_delay, core->now_ms);
+    node->is_cpu_starved = commit_delay_is_cpu_starved(&shard->commit_delay, core->now_ms);
     node->has_io_threads = core->config->io_threads > 1;
     node->io_threads = node->has_io_threads ? core->config->io_threads : 1;
     node->clients_max = sessions_max(core);
@@ -180,7 +180,7 @@ static void collect_clients(struct metrics *metrics)
 {
     LIST_EACH(struct session, session, &metrics->core->sessions, all) {
         if (session_is_proxy(session)) continue;
-        metrics->clients.blocked += blocking_holds(session) || session->head.is_paused;
+        metrics->clients.blocked += blocking_is_blocked(session) || session->head.is_paused;
         metrics->clients.listening += push_is_used(session);
         metrics->clients.watching += txn_watches(session) > 0;
         metrics->clients.watched += txn_watches(session);

@@ -58,10 +58,10 @@ static void sum_family(const struct commandstats *commandstats, const char *fami
     for (uint32_t i = 0; i < commandstats->row_count; i++) {
         const struct commandstats_row *row = &commandstats->rows[i];
         if (row->calls + row->rejected == 0) continue;
-        const struct command *command = i < command_all()
-                                            ? commandstats->first + i
-                                            : command_find(slice_text(
-                                                  subcommand_row(i - command_all())->container));
+        const struct command *command =
+            i < command_count_all()
+                ? commandstats->first + i
+                : command_find(slice_text(subcommand_row(i - command_count_all())->container));
         if (command->group != NULL && strcmp(command->group, family) == 0) add_row(sum, row);
     }
 }

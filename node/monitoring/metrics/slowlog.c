@@ -18,7 +18,7 @@ void slowlog_init(struct slowlog *slowlog)
     list_init(&slowlog->entries);
 }
 
-void slowlog_cut(struct slowlog *slowlog, uint64_t count)
+void slowlog_trim(struct slowlog *slowlog, uint64_t count)
 {
     while (slowlog->count > count) {
         struct slowlog_entry *oldest = LIST_ITEM(slowlog->entries.next, struct slowlog_entry, all);
@@ -116,7 +116,7 @@ static void add(struct core *core, struct slice body, uint64_t node)
     buf_append(&entry->body, body.data, body.size);
     list_append(&slowlog->entries, &entry->all);
     slowlog->count++;
-    slowlog_cut(slowlog, core->config->slowlog_max);
+    slowlog_trim(slowlog, core->config->slowlog_max);
 }
 
 static void record_stall(struct core *core, const struct session *session,
@@ -130,8 +130,8 @@ static void record_stall(struct core *core, const struct session *session,
     stalls_command(core, ms, &slow);
 }
 
-void slowlog_note(struct core *core, const struct session *session,
-                  const struct commandstats_call *call, uint64_t us)
+void slowlog_record(struct core *core, const struct session *session,
+                    const struct commandstats_call *call, uint64_t us)
 {
     struct buf body = {0};
     const bool is_slow_here = us >= core->config->slowlog_us;
@@ -148,7 +148,7 @@ void slowlog_note(struct core *core, const struct session *session,
     buf_close(&body);
 }
 
-bool slowlog_read(struct slice body, struct slowlog_facts *facts)
+bool slowlog_read(struct slice body, struct slowlog_fields *facts)
 {
     struct reader reader = reader_of(body);
     facts->us = reader_u64(&reader);
@@ -163,7 +163,7 @@ bool slowlog_read(struct slice body, struct slowlog_facts *facts)
 
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame)
 {
-    struct slowlog_facts facts;
+    struct slowlog_fields facts;
     if (frame->body.size > BODY_SIZE_MAX || !slowlog_read(frame->body, &facts)) return ERR_CORRUPT;
     if (facts.us >= core->config->slowlog_us) add(core, frame->body, frame->from);
     return OK;

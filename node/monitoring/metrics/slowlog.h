@@ -36,7 +36,7 @@ struct slowlog_entry {
 };
 
 /* A decoded body. The slices point into the body. */
-struct slowlog_facts {
+struct slowlog_fields {
     uint64_t us;
     struct slice address, name, trace;
     uint32_t count;
@@ -51,14 +51,14 @@ struct slowlog {
 
 void slowlog_init(struct slowlog *slowlog);
 /* Removes all but the newest @count entries. */
-void slowlog_cut(struct slowlog *slowlog, uint64_t count);
+void slowlog_trim(struct slowlog *slowlog, uint64_t count);
 /* Records a command that this node executed in @us microseconds. */
-void slowlog_note(struct core *core, const struct session *session,
-                  const struct commandstats_call *call, uint64_t us);
+void slowlog_record(struct core *core, const struct session *session,
+                    const struct commandstats_call *call, uint64_t us);
 /* Handles a SLOW frame. Returns ERR_CORRUPT if it is malformed. */
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
 /* Returns false if @body is malformed. */
-bool slowlog_read(struct slice body, struct slowlog_facts *facts);
+bool slowlog_read(struct slice body, struct slowlog_fields *facts);
 /* Returns the client's address, or its node's address if that node runs a release that does not send the former. */
 const char *slowlog_address(struct core *core, const struct session *session);
 
