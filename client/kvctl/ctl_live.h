@@ -127,8 +127,8 @@ void ctl_live_copy_libraries(struct ctl_live *live);
 void ctl_live_listen(struct ctl_live *live);
 /* Adds the keys of the received notifications to live.changed. @context is the struct ctl_live. */
 void ctl_live_read_events(void *context);
-/* Like ctl_live_read_events(), for all writes that the server has acknowledged so far, if the import is subscribed. Also
- * inspects the server. */
+/* Like ctl_live_read_events(), for all writes that the server has acknowledged so far, if the import is subscribed.
+ * Also inspects the server. */
 void ctl_live_catch_up(struct ctl_live *live);
 /* Restores the server settings that this run or an earlier one changed, even after a failure. */
 void ctl_live_restore_config(struct ctl_live *live);

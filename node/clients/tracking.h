@@ -7,8 +7,8 @@
  *   - The read's reply may still be in flight at that point, and the client would cache a reply that arrived after the
  *     invalidation. So commands are numbered, and the invalidation is deferred until the read has been answered.
  *   - When keys cannot be invalidated individually, clients must drop their whole cache. This happens after a flush,
- *     after SWAPDB, when this node has missed entries, and every TRACKING_PROBE_TIMEOUT_MS while it cannot prove that it has
- *     seen everything the leader has committed. */
+ *     after SWAPDB, when this node has missed entries, and every TRACKING_PROBE_TIMEOUT_MS while it cannot prove that
+ *     it has seen everything the leader has committed. */
 #ifndef KV_CLIENTS_TRACKING_H
 #define KV_CLIENTS_TRACKING_H
 
