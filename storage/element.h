@@ -10,7 +10,7 @@
  *   POSITION  u64, then any number of u32    the list's element
  *   DUE       u64 expiry, name               none
  *
- * Streams have their own sections (stream.h).
+ * Streams (stream.h) and large transactions (prewrite.h) have their own sections.
  *
  * A delta has its own id. It holds changes to another collection, under the keys that they will have there. Each
  * value is prefixed with one byte: the effect kind.
@@ -43,6 +43,8 @@ enum element_section {
     ELEMENT_ALIAS,
     ELEMENT_PENDING,
     ELEMENT_OWNED,
+    ELEMENT_CHUNK,
+    ELEMENT_LOCK,
 };
 enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER };
 
