@@ -29,8 +29,9 @@ enum wire_level {
     WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/member_check.h) */
     WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
     WIRE_LEVEL_TYPES = 4,   /* collections and databases (storage/space.h); frames from 91 on */
+    WIRE_LEVEL_LARGE = 5,   /* large transactions (storage/prewrite.h); frames from 100 on */
 };
-#define WIRE_LEVEL WIRE_LEVEL_TYPES /* our own */
+#define WIRE_LEVEL WIRE_LEVEL_LARGE /* our own */
 #define WIRE_LEVEL_SHIFT 3
 #define WIRE_LEVEL_MAX 31u
 

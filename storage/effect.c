@@ -7,7 +7,8 @@
 STATIC_CHECK(EFFECT_HEADER_SIZE % 8 == 0, "effects begin aligned");
 STATIC_CHECK(EFFECT_BODY_HEADER_SIZE % 8 == 0, "the first effect begins aligned");
 
-#define FLAGS_PLAIN (EFFECT_FLAG_EXPIRED | EFFECT_FLAG_LZ4 | EFFECT_FLAG_JOINED)
+#define FLAGS_PLAIN                                                                                \
+    (EFFECT_FLAG_EXPIRED | EFFECT_FLAG_LZ4 | EFFECT_FLAG_JOINED | EFFECT_FLAG_ROLLED)
 #define FLAG_SPACE 64u /* only in the bytes */
 
 /* Which parts each kind has is checked on both sides, before encoding and after decoding. */

@@ -46,6 +46,7 @@ enum effect_flag {
         2, /* A put whose value is packed: see compress.h. Decided once, on the leader. */
     EFFECT_FLAG_JOINED =
         4, /* The same command or transaction made it and the effect before it in the entry. */
+    EFFECT_FLAG_ROLLED = 128, /* Rolled forward from a large transaction (prewrite.h). */
 };
 
 /* Puts and deletes have an enum key_type among their flags. */

@@ -1,6 +1,7 @@
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
 #include "storage/log_index.h"
+#include "storage/prewrite.h"
 #include "storage/store_disk.h"
 #include "storage/store_inner.h"
 
@@ -75,10 +76,17 @@ static void note_databases(struct store *store, struct slice table, uint64_t rev
 
 NOINLINE void store_note_reserved(struct store *store, const struct hint_entry *entry)
 {
+    if (slice_equal(entry->key, prewrite_key()))
+        store->has_commit_record = entry->kind == EFFECT_PUT;
     if (entry->kind != EFFECT_PUT) return;
     offsets_note(&store->offsets, entry->key, entry->value, entry->revision);
     if (slice_equal(entry->key, reserved_databases()))
         note_databases(store, entry->value, entry->revision);
+}
+
+bool store_has_commit_record(const struct store *store)
+{
+    return store->has_commit_record;
 }
 
 void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_file *file,

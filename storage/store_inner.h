@@ -91,6 +91,7 @@ struct store {
     struct spaces spaces;
     uint64_t load;                      /* spaces_load(), as of the last change */
     uint8_t databases[SPACE_DATABASES]; /* store_databases() */
+    bool has_commit_record;
     struct ballot_file ballot;
     struct log log;
     struct manifest manifest; /* As on disk; base_index 0: there is none. */
