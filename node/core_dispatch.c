@@ -214,8 +214,11 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
         if (state == READINDEX_WAITS) return CORE_LATER;
         if (state == READINDEX_FAILED) return fail(session, READINDEX_FAILED_TEXT);
     }
-    return done_if(
-        shard_evaluate_local(shard, session, call->command, call->args, call->count, is_indexed));
+    if (shard_evaluate_local(shard, session, call->command, call->args, call->count, is_indexed))
+        return CORE_DONE;
+    /* Only a leader can complete the large transaction that the command waits for. */
+    const bool is_stuck = shard->jobs.roll_forward != NULL && !leader_in_reach(shard->core);
+    return is_stuck ? park(shard->core, session) : CORE_LATER;
 }
 
 /* Compresses the command's large values before it is evaluated (prepare.h). Returns false if that must continue in

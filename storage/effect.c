@@ -53,6 +53,11 @@ uint64_t effect_size(const struct effect *effect)
     return align_up(EFFECT_HEADER_SIZE + effect->key.size + effect->value.size, 8);
 }
 
+uint64_t effect_size_in(const uint8_t *at)
+{
+    return align_up(EFFECT_HEADER_SIZE + (uint64_t)get_u32(at + 8) + get_u32(at + 12), 8);
+}
+
 void effect_finish(const struct effect *effect, uint8_t *at)
 {
     CHECK(kind_known(effect->kind));

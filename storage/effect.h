@@ -81,6 +81,8 @@ static inline bool effect_needs_spaces(uint16_t space, struct slice key)
 
 /* Bytes that @effect takes, padding included. */
 uint64_t effect_size(const struct effect *effect);
+/* The same for the encoded effect whose header is at @at. The header is not validated. */
+uint64_t effect_size_in(const uint8_t *at);
 /* Appends @effect to @out. */
 void effect_encode(const struct effect *effect, struct buf *out);
 /* The same in place: key and value of @effect already lie where they belong in the effect_size() bytes at @at. */

@@ -73,7 +73,11 @@ struct eval eval_part(struct eval *eval, const struct command *command, const st
 
 void eval_part_run(struct eval *part)
 {
-    if (is_at_one_moment(part) && shard_admits(part)) task_call(part);
+    const struct jobs *jobs = &part->shard->jobs;
+    if (!is_at_one_moment(part) || !shard_admits(part) || roll_forward_blocks_scan(part)) return;
+    task_call(part);
+    /* It saw a locked key as absent, and nothing may act on its reply. */
+    if (jobs->roll_forward != NULL && jobs->is_hit) part->waits = true;
 }
 
 bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin)

@@ -101,11 +101,12 @@ static void reply_aborted(struct eval *eval, const struct eval_script_run *run, 
     } else if (run->write_set == NULL && budget_work_is_exceeded(&eval->shard->budget)) {
         eval_error(eval, "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may run for about "
                          "100 ms: nothing was changed");
+    } else if (run->write_set != NULL && run->write_set->error != NULL) {
+        eval_error(eval, run->write_set->error);
     } else {
         eval_errorf(eval,
-                    "TOOBIG a script may change at most %u keys and %u bytes, counting the key and "
-                    "elements of every command, and sorted set members twice: nothing was changed; "
-                    "do less in one call",
+                    "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may make at most %u "
+                    "changes of %u bytes: nothing was changed",
                     COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
     }
 }
@@ -238,7 +239,7 @@ static bool promote_to_job(struct eval *eval)
     struct head *head = &eval->session->head;
     const bool is_long = eval->waits
                              ? fetch_waits(head->fetch) && ++head->task.fetches > FETCHES_MAX
-                             : budget_work_is_exceeded(&eval->shard->budget);
+                             : eval->overflows || budget_work_is_exceeded(&eval->shard->budget);
     if (!is_long) return false;
     head->task.is_long = true;
     head->task.kill_count = eval->shard->jobs.kill_count;
@@ -364,7 +365,9 @@ static void run_as_job(struct eval *eval, const struct eval_script *script)
         reply_aborted(eval, run, end);
         return;
     }
-    while (shard_is_full(shard) || (run->messages.size > 0 && outbox_is_full(shard)))
+    write_set_prepare(&state->write_set);
+    while (!write_set_may_commit(&state->write_set) ||
+           (run->messages.size > 0 && outbox_is_full(shard)))
         job_pause(eval->job, true);
     if (is_replaced(eval, script)) task_exit(eval, TASK_WAITS);
     write_set_commit(&state->write_set);

@@ -370,7 +370,8 @@ enum err config_set(struct config *config, const char *option, const char *value
 void config_defaults(struct config *config, const char *host_name)
 {
     char message[CONFIG_MESSAGE_SIZE];
-    *config = (struct config){.member_count = 0};
+    *config = (struct config){.machine_memory_size = 4096ull * MIB,
+                              .entry_effects_max = COMMAND_EFFECTS_MAX};
     for (uint32_t i = 0; i < config_row_count; i++) {
         const struct row *row = &config_rows[i];
         if (row->kind == KIND_ADVERTISE || row->kind == KIND_CLUSTER || row->kind == KIND_JOIN ||

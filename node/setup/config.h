@@ -105,6 +105,11 @@ struct config {
     uint64_t once_retention_ms;
     uint64_t script_time_ms;
     uint64_t script_memory_size;
+    uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of machine_memory_size */
+    uint64_t
+        machine_memory_size; /* Not an option: the host sets the machine's or cgroup's memory. */
+    /* Not an option: a write set with more effects is a large transaction. Tests lower it. */
+    uint32_t entry_effects_max;
     uint64_t retention_size;
     uint64_t ship_rate;
     uint64_t compaction_rate;

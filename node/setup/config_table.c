@@ -150,6 +150,10 @@ const struct row config_rows[] = {
     LIVE(script_memory_size, KIND_SIZE, "script-memory-limit", "128mb",
          "memory limit of one script, above which it is aborted without effect", "1mb to 2gb",
          .min = MIB, .max = 2048ull * MIB),
+    LIVE(transaction_memory_size, KIND_SIZE, "transaction-memory-limit", "0",
+         "memory for the uncommitted changes of all long scripts and transactions together; 0: "
+         "half of the machine's or container's memory",
+         "0 to 1024gb", .max = 1024ull * 1024 * MIB),
     LIVE(retention_size, KIND_SIZE, "retention", "256mb",
          "amount of sealed log that is retained for lagging nodes", "0 to 1024gb",
          .max = 1024ull * 1024 * MIB),

@@ -1,6 +1,7 @@
 #include "node/shard/batch.h"
 
 #include "node/shard/recent_keys.h"
+#include "node/util/arena.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -8,6 +9,11 @@
 #include "storage/moment.h"
 
 #define BUCKET_COUNT_MIN 1024u
+/* The table of a write set grows from the first size to the second in one step, and no further: rehashing a million
+ * nodes would stall the event loop. */
+#define BUCKET_COUNT_DOUBLED_MAX 32768u
+#define BUCKET_COUNT_MAX (2u * 1024 * 1024)
+#define PRUNE_EFFECTS_MAX 256u
 #define SPARE_BUFFER_MAX (4u * MIB)
 
 struct batch_node {
@@ -104,6 +110,12 @@ static void batch_release(struct batches *batches, struct batch *batch)
 
 void batches_close(struct batches *batches)
 {
+    if (batches->arena != NULL) { /* The arena frees its memory incrementally. */
+        *arena_buf(batches->arena) = batches->open->record;
+        batches->open->record = (struct buf){0};
+        batches->open->effect_count = 0;
+        batches->open->nodes = batches->free_nodes = NULL;
+    }
     batches_drop(batches);
     batch_release(batches, batches->open);
     if (batches->spare != NULL) {
@@ -183,13 +195,27 @@ struct batch_hit batches_find(const struct batches *batches, uint16_t space, str
 
 static COLD void buckets_grow(struct batches *batches)
 {
-    struct hashtable *view = &batches->view;
-    /* The table doubles at once, so that the hot path finds a bucket with the mask alone. The buckets may move. */
-    for (uint64_t left = view->used; left > 0; left--) hashtable_split(view);
-    for (uint64_t i = 0; i < view->used; i++) {
-        for (struct hashtable_node **at = &view->buckets[i]; *at != NULL; at = &(*at)->next)
-            node_of(*at)->at = at;
+    const struct hashtable before = batches->view;
+    const bool is_last = batches->arena != NULL && before.used >= BUCKET_COUNT_DOUBLED_MAX;
+    const uint64_t count = is_last ? BUCKET_COUNT_MAX : 2 * before.used;
+    if (count == before.used) return;
+    /* The table grows at once, so that the hot path finds a bucket with the mask alone. */
+    batches->view = hashtable_of(mem_zero(count * sizeof(void *)), count);
+    for (uint64_t i = 0; i < before.used; i++) {
+        struct hashtable_node *oldest = NULL;
+        for (struct hashtable_node *link = before.buckets[i], *next; link != NULL; link = next) {
+            next = link->next;
+            link->next = oldest;
+            oldest = link;
+        }
+        for (struct hashtable_node *link = oldest, *next; link != NULL; link = next) {
+            next = link->next;
+            hashtable_link(&batches->view, link, link->hash);
+            node_of(link)->at = hashtable_bucket(&batches->view, link->hash);
+            if (link->next != NULL) node_of(link->next)->at = &link->next;
+        }
     }
+    mem_free(before.buckets);
 }
 
 static uint64_t *touched_at(const struct batches *batches, uint64_t hash)
@@ -223,7 +249,8 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     if (node != NULL) {
         batches->free_nodes = node->batch_next;
     } else {
-        node = mem_alloc(sizeof *node);
+        node = batches->arena != NULL ? arena_alloc(batches->arena, sizeof *node)
+                                      : mem_alloc(sizeof *node);
     }
     if (batches->node_count > (uint32_t)batches->view.mask) buckets_grow(batches);
     const uint64_t hash = hash_of(effect->space, effect->key);
@@ -279,8 +306,9 @@ static void flushes_undo(struct batches *batches, uint64_t offset)
 FLATTEN NOINLINE void batches_add(struct batches *batches, const struct effect *effect)
 {
     struct batch *batch = batches->open;
-    CHECK(batch->effect_count < BATCH_EFFECTS_MAX);
-    CHECK(batch->record.size + effect_size(effect) <= RECORD_SIZE_MAX);
+    if (batch->effect_count >= BATCH_EFFECTS_MAX ||
+        batch->record.size + effect_size(effect) > RECORD_SIZE_MAX)
+        CHECK(batches->arena != NULL);
     const uint64_t offset = batch->record.size;
     effect_encode(effect, &batch->record);
     batch->effect_count++;
@@ -339,6 +367,26 @@ void batches_rollback(struct batches *batches, const struct batches_mark *mark)
     flushes_undo(batches, mark->size);
 }
 
+void batches_prune(struct batches *batches, const struct batches_mark *mark)
+{
+    const struct batch *batch = batches->open;
+    CHECK(batches->arena != NULL);
+    if (batch->effect_count - mark->effect_count > PRUNE_EFFECTS_MAX) return;
+    for (struct batch_node *node = batch->nodes; node != NULL && node->offset >= mark->size;
+         node = node->batch_next) {
+        if (node->at == NULL) continue;
+        for (struct hashtable_node *link = node->link.next; link != NULL; link = link->next) {
+            struct batch_node *older = node_of(link);
+            if (link->hash != node->link.hash ||
+                !slice_equal(node_effect(older).key, node_effect(node).key))
+                continue;
+            *older->at = link->next;
+            if (link->next != NULL) node_of(link->next)->at = older->at;
+            older->at = NULL;
+        }
+    }
+}
+
 bool batches_touched(const struct batches *batches, uint16_t space, struct slice key,
                      uint64_t since, bool existed)
 {
@@ -370,6 +418,7 @@ static void each_of(const struct batches *batches, const struct batch *batch, ui
 {
     for (const struct batch_node *node = batch->nodes; node != NULL; node = node->batch_next) {
         struct effect later;
+        if (node->at == NULL) continue; /* pruned */
         const struct effect effect = node_effect(node);
         if (effect.space == space &&
             newest(batches, space, effect.key, node->link.hash, &later) == node)

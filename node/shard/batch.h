@@ -18,6 +18,7 @@
 #include "storage/effect.h"
 #include "storage/record.h"
 
+struct arena;
 struct batch_node; /* One effect in flight, in the view's table. */
 
 struct batch {
@@ -59,6 +60,8 @@ struct batches {
     uint64_t swap_changes[SPACE_DATABASES]; /* The newest SWAPDB of each stored database. */
     uint64_t *touched;                      /* By hash of the key, BATCH_TOUCHED_COUNT of them. */
     struct recent_keys *recent; /* Gets every change of a key while jobs need that; else NULL. */
+    /* The nodes of a write set (write_set.h) come from here; NULL: these are the shared batches. */
+    struct arena *arena;
 };
 
 #define BATCH_TOUCHED_COUNT 16384u
@@ -111,7 +114,8 @@ static inline bool batches_may_have(const struct batches *batches, uint16_t spac
 /* Looks @key up among the effects in flight. */
 struct batch_hit batches_find(const struct batches *batches, uint16_t space, struct slice key);
 
-/* Adds an effect to the open batch; the caller kept within BATCH_SIZE_MAX and BATCH_EFFECTS_MAX (CHECK). */
+/* Adds an effect to the open batch; the caller kept within BATCH_SIZE_MAX and BATCH_EFFECTS_MAX (CHECK).
+ * A write set has no such limit. */
 void batches_add(struct batches *batches, const struct effect *effect);
 /* The same for a large value of which a copy would take long: @built (takes) holds BATCH_BUILT_SIZE free bytes, then
  * key and value as in @effect. Nothing else is in the open batch. */
@@ -120,6 +124,9 @@ void batches_add_built(struct batches *batches, const struct effect *effect, str
 /* What was added to the open batch since the mark, in the same turn and copied, not built, is undone. */
 struct batches_mark batches_mark(const struct batches *batches);
 void batches_rollback(struct batches *batches, const struct batches_mark *mark);
+/* Write sets only: removes effects from the view that those since @mark have superseded, so that a million changes of
+ * one key do not form one hash chain. No rollback to @mark or before it is possible afterwards. */
+void batches_prune(struct batches *batches, const struct batches_mark *mark);
 /* False: @key is certainly what it was when change_count was @since. True: it was changed since then, or another key
  * was. @existed: it did exist then, so that a FLUSH or SWAPDB changed it. */
 bool batches_touched(const struct batches *batches, uint16_t space, struct slice key,

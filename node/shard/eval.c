@@ -58,6 +58,8 @@ static uint8_t joined(const struct eval *eval)
 {
     for (const struct eval *at = eval; at != NULL; at = at->whole) {
         if (at->wrote) return EFFECT_FLAG_JOINED;
+        if (at->write_set != NULL)
+            break; /* A write set keeps its commands apart until it commits. */
     }
     return 0;
 }
@@ -150,11 +152,26 @@ static NOINLINE void look_for_script(const struct eval *eval, struct slice key)
     }
 }
 
+/* True if a roll forward has locked @key. The key's state may be inconsistent, so a task ends here, and any other
+ * command sees no key and is rolled back. */
+static COLD bool waits_for_roll_forward(struct eval *eval, uint16_t space, struct slice key)
+{
+    struct jobs *jobs = &eval->shard->jobs;
+    if (!roll_forward_locks(jobs->roll_forward, space_database(space), key)) return false;
+    jobs_make_wait(jobs);
+    if (eval->job != NULL) job_exit_if_aborted(eval->job);
+    if (eval->task == NULL) return true;
+    eval->waits = true;
+    task_exit(eval, TASK_WAITS);
+}
+
 /* @is_counted: as a hit or a miss. */
 static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
-    if (eval->is_scripted) look_for_script(eval, key);
+    if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, space, key))
+        return (struct item){0};
+    if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
     if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
         job_exit_if_aborted(eval->job);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
@@ -336,6 +353,7 @@ static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
     /* A reply that may be undone stays where it is. */
     const bool is_final = eval->whole == NULL && eval->task == NULL &&
                           eval->shard->jobs.paused_ms == 0 &&
+                          eval->shard->jobs.roll_forward == NULL &&
                           (eval->shard->jobs.count == 0 || (eval->command->flags & CMD_WRITE) == 0);
     if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
         resp_put_bulk(eval->out, value);
@@ -418,7 +436,7 @@ static uint64_t gc_tasks_of_keys(const struct eval *eval)
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
 {
     /* A single value is bounded by max-value; many changes at once would hold up everybody else. */
-    if (effects <= 1) return true;
+    if (effects <= 1 || eval->write_set != NULL) return true;
     if (effects > COMMAND_EFFECTS_MAX / (1 + GC_TASKS_MAX) && effects <= COMMAND_EFFECTS_MAX)
         effects += gc_tasks_of_keys(eval);
     if (effects <= COMMAND_EFFECTS_MAX && bytes <= COMMAND_SIZE_MAX) return true;
@@ -434,6 +452,17 @@ static bool may_have_elements(const struct item *item)
     return item->type != KEY_STRING || item->is_left_over;
 }
 
+/* False if a command that has parts has changed too much. */
+static bool has_room_for(const struct eval *eval, const struct effect *effect)
+{
+    const struct batches *batches = &eval->shard->batches;
+    const struct batches_mark *root = &eval->root->batches;
+    const uint32_t count = batches->open->effect_count - root->effect_count + 1;
+    const uint64_t size = batches_open_size(batches) - root->size + effect_size(effect);
+    if (eval->write_set != NULL) return write_set_grow(eval->write_set, count, size);
+    return count <= eval->shard->config->entry_effects_max && size <= COMMAND_SIZE_MAX;
+}
+
 /* @built: NULL, or the value laid out (prepare.h). */
 static void add(struct eval *eval, struct effect effect, bool replaces, struct buf *built)
 {
@@ -443,12 +472,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     CHECK(!eval->is_local);
     CHECK((eval->command->flags & CMD_WRITE) != 0);
     CHECK(!eval->waits);
-    if (eval->root != NULL && !eval->overflows) {
-        const struct batches_mark *root = &eval->root->batches;
-        eval->overflows = batches->open->effect_count - root->effect_count >= COMMAND_EFFECTS_MAX ||
-                          batches_open_size(batches) - root->size + effect_size(&effect) >
-                              COMMAND_SIZE_MAX;
-    }
+    if (eval->root != NULL && !eval->overflows) eval->overflows = !has_room_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
         jobs->is_hit |= jobs_is_locked(jobs, eval->job, space_database(effect.space), effect.key);
@@ -579,7 +603,7 @@ bool eval_put_pieces(struct eval *eval, struct slice key, const struct slice *pi
 {
     struct buf value = {0};
     const uint64_t size = size_of_pieces(pieces, count);
-    if (eval->root != NULL && size > COMMAND_SIZE_MAX) {
+    if (eval->root != NULL && eval->write_set == NULL && size > COMMAND_SIZE_MAX) {
         eval->overflows = true;
         return true;
     }
@@ -616,6 +640,7 @@ void eval_expire(struct eval *eval, struct slice key, uint64_t expiry_ms, const 
 bool eval_flush(struct eval *eval, uint32_t databases)
 {
     struct buf kept = {0};
+    if (roll_forward_blocks_flush(eval, databases)) return false;
     const bool has_reserved = (databases & 1u << space_database(RESERVED_SPACE)) != 0;
     const uint64_t keys = has_reserved ? eval_reserved_count(eval) : 0;
     /* In a transaction the first one may always; each looks at all keys that stay. */
@@ -729,8 +754,11 @@ bool eval_may_digest(struct eval *eval, uint64_t size)
 NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
 {
     struct shard *shard = eval->shard;
-    batches_rollback(&shard->batches, &mark->batches);
-    order_rollback(shard);
+    /* A write set that overflows is discarded as a whole, which is much faster. */
+    if (eval->write_set == NULL || !eval->overflows) {
+        batches_rollback(&shard->batches, &mark->batches);
+        order_rollback(shard);
+    }
     eval->batch = mark->batch;
     eval->wrote = mark->wrote;
     if (eval->root == mark) eval->root = NULL;

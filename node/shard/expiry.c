@@ -85,13 +85,15 @@ static void delete_expired(struct shard *shard, uint16_t space, struct slice key
     shard->expired_count++;
 }
 
-/* Deletes an expired applied key, unless a newer effect is in flight or a job pauses its expiry. */
+/* Deletes an expired applied key, unless a newer effect is in flight or the key is locked against expiry. */
 static void delete_applied(struct shard *shard, const struct expired *expired)
 {
     const struct keydir_info info = keydir_info(expired->entry);
     const struct batch_hit hit = batches_find(&shard->batches, expired->space, info.key);
     if (hit.is_flying || hit.is_hidden) return;
     if (jobs_pause_expiry(&shard->jobs, space_database(expired->space), info.key, info.expiry_ms))
+        return;
+    if (roll_forward_locks(shard->jobs.roll_forward, space_database(expired->space), info.key))
         return;
     delete_expired(shard, expired->space, info.key, info.expiry_ms, info.revision);
 }
@@ -131,7 +133,8 @@ NOINLINE void expiry_sweep(struct shard *shard, uint64_t now_ms)
         const uint64_t before = shard->expired_count;
         delete_applied(shard, &expired);
         /* The job's keys stay at the front, and must not use up every slice. */
-        const bool is_skipped = shard->jobs.paused_ms != 0 && shard->expired_count == before;
+        const bool is_skipped = (shard->jobs.paused_ms != 0 || shard->jobs.roll_forward != NULL) &&
+                                shard->expired_count == before;
         skips += is_skipped;
         count += !is_skipped;
         expired_next(shard, &expired);
@@ -220,6 +223,8 @@ void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const bool needs_offset = !expiry->is_logged && is_expiring;
     if (!is_moved && !is_quiet && !needs_offset) return;
     if (!shard_ready(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
+    /* A locked key that has expired cannot be deleted yet, and a lower offset would revive it. */
+    if (is_moved && moved_ms < 0 && shard->jobs.roll_forward != NULL) return;
     if (is_moved) jobs_abort_timed(&shard->jobs);
     /* If more keys remain, the next call continues. */
     if (is_moved && moved_ms < 0 && !delete_wall_expired(shard)) return;

@@ -33,6 +33,18 @@ void gc_change_task(struct shard *shard, uint32_t database, uint8_t kind,
     change_joined(shard, database, kind, element_key_gc_task(&shard->gc.key, gc_task, id), value);
 }
 
+/* The number is the revision that the mark would have in the next entry, as in node/types/collection_subkeys.c. */
+struct element_id gc_new_garbage(struct shard *shard, uint32_t database)
+{
+    const struct element_id id = element_id_make(
+        0, revision_of(store_last_index(shard->store) + 1, shard->batches.open->effect_count));
+    view_add(shard,
+             &(struct effect){.kind = EFFECT_PUT,
+                              .space = space_of_elements(database),
+                              .key = element_key_gc_task(&shard->gc.key, ELEMENT_GARBAGE, &id)});
+    return id;
+}
+
 static void set_timer(struct shard *shard, uint32_t database, uint8_t kind, struct slice key,
                       uint64_t due)
 {

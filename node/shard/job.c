@@ -12,6 +12,7 @@
 #define IN_FLIGHT_SIZE_MAX (4u * MIB)
 /* A job whose session does not run for this long is dropped, which unlocks its keys. */
 #define STALLED_MS 10000u
+#define FREE_STEPS 10u  /* About a millisecond of keydir_bury(). */
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
 static void job_function(struct eval *eval)
@@ -91,7 +92,8 @@ static bool run_slice(struct job *job)
     struct shard *shard = job->eval.shard;
     const struct batches *batches = &shard->batches;
     const uint64_t now_ms = context_now_ms(shard->core);
-    if (job->wanted_all != job->held_all) job->begun_ms += now_ms - job->ran_ms;
+    if (job->wanted_all != job->held_all || job->is_timer_stopped)
+        job->begun_ms += now_ms - job->ran_ms;
     job->ran_ms = now_ms;
     job_validate(job);
     if (!job_is_aborted(job)) {
@@ -146,6 +148,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     job_drop(head->job);
+    if (eval->wrote) roll_forward_refresh(eval->shard);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;
@@ -161,7 +164,12 @@ const struct eval *job_eval(const struct job *job)
 
 uint64_t job_age_ms(const struct job *job)
 {
-    return context_now_ms(job->eval.core) - job->begun_ms;
+    return (job->is_timer_stopped ? job->ran_ms : context_now_ms(job->eval.core)) - job->begun_ms;
+}
+
+void job_stop_timer(struct job *job)
+{
+    job->is_timer_stopped = true;
 }
 
 void job_pause(struct job *job, bool is_idle)
@@ -200,6 +208,28 @@ bool jobs_shadow(const struct jobs *jobs, const struct element_id *id)
     return false;
 }
 
+void jobs_discard_keydir(struct jobs *jobs, struct keydir *keys)
+{
+    if (keys != NULL) keydir_clear(keys);
+    if (keys != NULL && keydir_bury(keys, 1)) {
+        buf_append(&jobs->keydirs_to_free, &keys, sizeof(void *));
+    } else {
+        keydir_destroy(keys);
+    }
+}
+
+static void free_some(struct jobs *jobs)
+{
+    struct buf *list = &jobs->keydirs_to_free;
+    struct keydir *keys = NULL;
+    if (jobs->to_free != NULL) arena_free_some(&jobs->to_free);
+    if (list->size == 0) return;
+    memcpy(&keys, list->data + list->size - sizeof(void *), sizeof(void *));
+    if (keydir_bury(keys, FREE_STEPS)) return;
+    keydir_destroy(keys);
+    list->size -= sizeof(void *);
+}
+
 void jobs_turn(struct shard *shard)
 {
     struct jobs *jobs = &shard->jobs;
@@ -207,13 +237,14 @@ void jobs_turn(struct shard *shard)
         if (!shard_ready(shard) || context_now_ms(shard->core) - jobs->list[i]->ran_ms > STALLED_MS)
             job_drop(jobs->list[i]);
     }
-    if (jobs->to_free != NULL) arena_free_some(&jobs->to_free);
+    free_some(jobs);
 }
 
 void jobs_close(struct jobs *jobs)
 {
     while (jobs->count > 0) job_drop(jobs->list[0]);
-    while (jobs->to_free != NULL) arena_free_some(&jobs->to_free);
+    while (jobs_have_memory_to_free(jobs)) free_some(jobs);
+    buf_close(&jobs->keydirs_to_free);
     buf_close(&jobs->reads);
 }
 
@@ -223,6 +254,7 @@ void jobs_check(const struct shard *shard)
     bool is_any_fixed = false;
     CHECK(jobs->running == NULL);
     CHECK(!jobs->is_hit);
+    if (jobs->write_set_count == 0) CHECK(jobs->write_set_size == 0);
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
         is_any_fixed |= job->is_time_fixed;

@@ -29,6 +29,7 @@
 struct eval;
 struct item;
 struct job;
+struct keydir;
 struct shard;
 
 /* Zero-initialized. */
@@ -42,9 +43,13 @@ struct jobs {
     uint64_t open_turn;
     bool is_hit; /* The current command changed a locked key and must be rolled back. */
     struct arena_block *to_free; /* Task memory waiting to be freed. */
-    uint32_t write_set_count;    /* Number of jobs that are scripts (write_set.h). */
-    uint64_t write_set_id;       /* Next collection number for those scripts. */
-    uint64_t kill_count;         /* Number of requests to kill those scripts. */
+    struct buf keydirs_to_free;  /* Likewise: pointers to cleared keydirs. */
+    /* The committed large transaction that has keys locked (roll_forward.h); NULL: none. */
+    const struct roll_forward *roll_forward;
+    uint64_t write_set_size;  /* Memory of all write sets. */
+    uint32_t write_set_count; /* Number of jobs that are scripts (write_set.h). */
+    uint64_t write_set_id;    /* Next collection number for those scripts. */
+    uint64_t kill_count;      /* Number of requests to kill those scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
     /* A script of the current command has called TIME. */
@@ -63,6 +68,8 @@ void job_drop(struct job *job);
 /* The job's copy of the command, and its running time, excluding waits for other jobs. */
 const struct eval *job_eval(const struct job *job);
 uint64_t job_age_ms(const struct job *job);
+/* The running time stops growing: the job has done its work, and only commits from here on. */
+void job_stop_timer(struct job *job);
 
 /* Call from within the job. @is_idle: the job waits for a value, and need not be scheduled until it arrives. */
 void job_pause(struct job *job, bool is_idle);
@@ -74,6 +81,12 @@ void job_add_shadow(struct job *job, const struct element_id *id);
 
 /* True if a job is writing the shadow collection @id. */
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);
+/* Takes @keys, which may be NULL, and destroys it incrementally. */
+void jobs_discard_keydir(struct jobs *jobs, struct keydir *keys);
+static inline bool jobs_have_memory_to_free(const struct jobs *jobs)
+{
+    return jobs->to_free != NULL || jobs->keydirs_to_free.size > 0;
+}
 /* Call before sessions run. */
 void jobs_turn(struct shard *shard);
 void jobs_close(struct jobs *jobs);
@@ -87,6 +100,8 @@ void job_prepare(struct job *job);
 bool job_lock_key(struct job *job, uint32_t database, struct slice key);
 /* Locks @key ahead of its use. The job depends on the key's expiry only once it reads the key. */
 void job_declare(struct job *job, uint32_t database, struct slice key);
+/* The keys that the job has locked one by one; NULL: none. */
+const struct keydir *job_locked_keys(const struct job *job, uint32_t database);
 /* The job has seen @item, and depends on its expiry and that of its fields. */
 void job_observe(struct job *job, const struct item *item);
 /* Locks all keys of @database. False if the job is aborted, or must retry after a pause because other jobs have
@@ -103,7 +118,7 @@ void job_exit_if_aborted(struct job *job);
 
 /* ---- job_isolation.c: what other commands may do ---------------------------------------------------------- */
 
-/* True if a job other than @own, which may be NULL, has locked @key. */
+/* True if a roll forward, or a job other than @own, which may be NULL, has locked @key. */
 bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t database,
                     struct slice key);
 /* Rolls back the current command, which may be a job, and makes it wait until a job ends. */

@@ -14,6 +14,7 @@ struct job {
     struct fiber *fiber;
     void (*function)(struct eval *eval);
     uint64_t begun_ms, ran_ms;
+    bool is_timer_stopped;
     void (*close)(void *context); /* NULL: none */
     void *context;
     struct buf *shadows; /* struct element_id */

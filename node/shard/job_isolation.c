@@ -127,7 +127,7 @@ void job_isolation_close(struct job *job)
     struct jobs *jobs = &job->eval.shard->jobs;
     struct batches *batches = &job->eval.shard->batches;
     bool is_any_fixed = false;
-    for (uint32_t i = 0; i < SPACE_DATABASES; i++) keydir_destroy(job->held[i]);
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) jobs_discard_keydir(jobs, job->held[i]);
     jobs->paused_ms = 0;
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *other = jobs->list[i];
@@ -158,7 +158,7 @@ bool jobs_is_locked(const struct jobs *jobs, const struct job *own, uint32_t dat
             return true;
         if (holds(job, database, key)) return true;
     }
-    return false;
+    return roll_forward_locks(jobs->roll_forward, database, key);
 }
 
 void jobs_make_wait(struct jobs *jobs)
@@ -219,6 +219,11 @@ void job_declare(struct job *job, uint32_t database, struct slice key)
                NULL);
 }
 
+const struct keydir *job_locked_keys(const struct job *job, uint32_t database)
+{
+    return job->held[database];
+}
+
 /* Only this function waits for other jobs while it holds keys. One job at a time may, so there is no deadlock. */
 bool job_lock_database(struct job *job, uint32_t database)
 {
@@ -232,7 +237,9 @@ bool job_lock_database(struct job *job, uint32_t database)
         is_shared |= holds_some(other, database);
         is_other_waiting |= other->wanted_all != other->held_all;
     }
-    if (is_shared && is_other_waiting) abort_as(job, TASK_LOCKED);
+    if ((is_shared && is_other_waiting) ||
+        has_bit(roll_forward_databases(jobs->roll_forward), database))
+        abort_as(job, TASK_LOCKED);
     if (job_is_aborted(job)) return false;
     job->wanted_all |= 1u << database;
     if (is_shared) return false;

@@ -62,6 +62,8 @@ static void visit_key(void *context, struct slice key)
     walk->count_delta += exists;
     walk->count_delta -= entry != NULL && !moment_passed(eval->gone, keydir_info(entry).expiry_ms);
     if (exists && entry == NULL && walk->visit != NULL) walk->visit(walk->context, key, item.type);
+    /* A write set does not change while its part is paused. */
+    if (eval->write_set != NULL && eval->task != NULL) task_work(walk->eval, 1);
 }
 
 static void walk_in_flight(struct walk *walk)
@@ -71,7 +73,7 @@ static void walk_in_flight(struct walk *walk)
     if (!sees_in_flight(eval)) return;
     batches_each(&shard->batches, space_of_keys(eval->database), visit_key, walk);
     int64_t *left = eval->task != NULL ? &eval->task->units : &shard->budget.work_left;
-    *left -= shard->batches.node_count;
+    if (eval->write_set == NULL || eval->task == NULL) *left -= shard->batches.node_count;
 }
 
 void keys_in_flight_new_keys(struct eval *eval,

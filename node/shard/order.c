@@ -13,9 +13,9 @@
 /* A journal record is this header, the key, and the header again. */
 struct journal_record {
     uint64_t batch;
-    uint32_t key_size;
-    uint16_t ordinal;
-    uint16_t space;
+    uint32_t ordinal;
+    uint32_t key_size : 24;
+    uint32_t space : 8;
 };
 
 static uint32_t overlay_of(const uint8_t *prefix)
@@ -97,15 +97,26 @@ void order_close(struct order *order)
     }
 }
 
+void order_discard(struct shard *shard)
+{
+    for (uint32_t at = 0; at < ORDER_OVERLAYS; at++) {
+        struct order_overlay *overlay = &shard->order.overlays[at];
+        jobs_discard_keydir(&shard->jobs, overlay->added);
+        jobs_discard_keydir(&shard->jobs, overlay->removed);
+        if (overlay->journal.data != NULL) *arena_buf(shard->batches.arena) = overlay->journal;
+    }
+    shard->order = (struct order){0};
+}
+
 void order_note(struct shard *shard, const struct effect *effect)
 {
     const struct batch *open = shard->batches.open;
     const uint32_t at = overlay_of(effect->key.data);
     struct order_overlay *overlay = &shard->order.overlays[at];
     const struct journal_record record = {.batch = open->number,
-                                          .key_size = (uint32_t)effect->key.size,
-                                          .ordinal = (uint16_t)(open->effect_count - 1),
-                                          .space = effect->space};
+                                          .key_size = effect->key.size & 0xFFFFFF,
+                                          .ordinal = open->effect_count - 1,
+                                          .space = (uint8_t)effect->space};
     uint8_t *bytes = buf_extend(&overlay->journal, journal_record_size(record));
     memcpy(bytes, &record, sizeof record);
     memcpy(bytes + sizeof record, effect->key.data, record.key_size);

@@ -29,6 +29,8 @@ struct order {
 };
 
 void order_close(struct order *order);
+/* The same for the order of a write set, which is swapped into @shard. Its memory is freed incrementally. */
+void order_discard(struct shard *shard);
 /* Call after adding @effect, which creates or deletes an element, to the open batch. */
 void order_note(struct shard *shard, const struct effect *effect);
 /* Call after batches were retired or dropped, and after effects of the open batch were rolled back, respectively. */

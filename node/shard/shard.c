@@ -91,6 +91,7 @@ enum err shard_bootstrap(struct shard *shard, const struct replica_member *membe
 static COLD void forget_leading(struct shard *shard)
 {
     jobs_close(&shard->jobs);
+    roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
     order_close(&shard->order);
@@ -205,7 +206,9 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
-    if (shard->jobs.count > 0 || shard->jobs.to_free != NULL) jobs_turn(shard);
+    if (shard->jobs.count > 0 || jobs_have_memory_to_free(&shard->jobs)) jobs_turn(shard);
+    if (shard->jobs.roll_forward != NULL || store_has_commit_record(shard->store))
+        roll_forward_refresh(shard);
 }
 
 bool shard_ready(const struct shard *shard)
@@ -372,7 +375,15 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     struct head_task *head = &eval->session->head.task;
     const struct eval_mark mark = eval_here(eval);
     eval->waits = jobs->dropped_count < head->dropped_count;
-    if (!eval->waits) task_call(eval);
+    const char *error = eval->waits || jobs->ended_count < head->ended_count
+                            ? roll_forward_error(eval->shard)
+                            : NULL;
+    if (error != NULL) {
+        eval->waits = false;
+        eval_error(eval, error);
+        return;
+    }
+    if (!eval->waits && !roll_forward_blocks_scan(eval)) task_call(eval);
     jobs_order_reads(eval->shard);
     if (!jobs->is_hit) return;
     jobs->is_hit = false;
@@ -386,7 +397,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
 static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 {
     struct commandstats *commandstats = &eval->core->commandstats;
-    if (is_admitted && eval->shard->jobs.count > 0) {
+    if (is_admitted && (eval->shard->jobs.count > 0 || eval->shard->jobs.roll_forward != NULL)) {
         run_beside_jobs(eval);
     } else if (is_admitted) {
         task_call(eval);
@@ -536,6 +547,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
 {
     if (!shard->was_ready || shard->lost) return;
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
+    if (shard->jobs.roll_forward != NULL && shard_ready(shard)) roll_forward_turn(shard, now_ms);
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
     if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
@@ -547,7 +559,10 @@ void shard_end(struct shard *shard, uint64_t now_ms)
 static NOINLINE void retire(struct shard *shard)
 {
     const uint32_t flying_count = shard->batches.node_count;
-    if (batches_retire(&shard->batches, store_applied_index(shard->store))) order_retire(shard);
+    if (batches_retire(&shard->batches, store_applied_index(shard->store))) {
+        order_retire(shard);
+        if (shard->jobs.roll_forward != NULL) shard->core->more = true;
+    }
     shard->retired_effects += flying_count - shard->batches.node_count;
 }
 
@@ -578,7 +593,10 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);
     if (lazy_replicate < deadline) deadline = lazy_replicate;
     if (shard->rest_ms != 0 && shard->rest_ms < deadline) deadline = shard->rest_ms;
-    return shard->jobs.to_free != NULL || shard->heavy_ms != 0 ? now_ms : deadline;
+    if (shard->roll_forward.retry_ms != 0 && shard_ready(shard) &&
+        shard->roll_forward.retry_ms < deadline)
+        deadline = shard->roll_forward.retry_ms;
+    return jobs_have_memory_to_free(&shard->jobs) || shard->heavy_ms != 0 ? now_ms : deadline;
 }
 
 void shard_check(const struct shard *shard)

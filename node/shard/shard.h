@@ -21,6 +21,7 @@
 #include "node/shard/order.h"
 #include "node/shard/outbox.h"
 #include "node/shard/prepare.h"
+#include "node/shard/roll_forward.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"
@@ -52,6 +53,7 @@ struct shard {
     struct fetches fetches;
     struct order order;
     struct jobs jobs;
+    struct roll_forward roll_forward;
     struct gc gc;
     struct outbox outbox;
     uint64_t heavy_ms; /* The turn of this time had a long script that was not sliced; 0: not. */
@@ -129,7 +131,8 @@ uint64_t shard_value_size_max(const struct shard *shard);
 /* A job, the sweeper or a script is at work, for which commands may have to wait. */
 static inline bool shard_works_long(const struct shard *shard)
 {
-    return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0;
+    return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
+           shard->jobs.roll_forward != NULL;
 }
 /* There is room for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);

@@ -174,6 +174,11 @@ void task_work(struct eval *eval, uint64_t units)
 void task_await(struct eval *eval)
 {
     struct head *head = &eval->session->head;
+    if (eval->waits && eval->write_set != NULL && fetch_waits(head->fetch)) {
+        eval->waits = false;
+        write_set_pause(eval);
+        return;
+    }
     if (!eval->waits || eval->whole != NULL) task_abort(eval);
     if (eval->job == NULL) {
         task_exit(eval, fetch_waits(head->fetch) && ++head->task.fetches > FETCHES_MAX
@@ -187,7 +192,7 @@ void task_await(struct eval *eval)
 
 void task_release_values(struct eval *eval)
 {
-    if (eval->job == NULL) return; /* The task may have to restart. */
+    if (eval->job == NULL && eval->write_set == NULL) return; /* The task may have to restart. */
     fetch_end(eval->session->head.fetch);
     eval->session->head.fetch = NULL;
 }

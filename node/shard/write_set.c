@@ -1,9 +1,11 @@
 #include "node/shard/write_set.h"
 
-#include "node/shard/blocking.h"
+#include "node/shard/cluster_version.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
 
+/* Memory per effect beyond its bytes: its node in the view, its rank (order.h) and the lock of its key. */
+#define EFFECT_OVERHEAD_SIZE 256u
 #define TIMERS_MAX 256u /* Timers fired in one attempt. */
 
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
@@ -30,6 +32,7 @@ void write_set_open(struct write_set *write_set, struct eval *job)
         shard->jobs.write_set_id = 0;
     swap_batches(write_set);
     batches_init(&shard->batches);
+    shard->batches.arena = &write_set->arena;
     swap_batches(write_set);
 }
 
@@ -38,9 +41,11 @@ void write_set_close(struct write_set *write_set)
     struct shard *shard = write_set->job->shard;
     if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
     swap_batches(write_set);
-    order_close(&shard->order);
+    order_discard(shard);
     batches_close(&shard->batches);
     swap_batches(write_set);
+    arena_close(&write_set->arena, &shard->jobs.to_free);
+    shard->jobs.write_set_size -= write_set->memory_size;
     shard->jobs.write_set_count--;
 }
 
@@ -71,13 +76,23 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     swap_batches(write_set);
     const struct eval_mark mark = eval_here(part);
     function(part);
-    const bool is_done = is_valid(write_set) && !part->waits;
+    const bool is_done = part->overflows || (is_valid(write_set) && !part->waits);
     if (!is_done) eval_rollback(part, &mark);
+    if (is_done) batches_prune(&shard->batches, &mark.batches);
     swap_batches(write_set);
     whole->units = shard->budget.work_left;
     part->session->head.applied_batch = 0; /* That number referred to the write set's batches. */
     if (!is_done) part->out->size = begin;
     return is_done;
+}
+
+/* An idle cluster has no next entry unless something is written, and the GC removes this mark again. */
+static void await_next_entry(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    if (batches_open_empty(&shard->batches)) (void)gc_new_garbage(shard, write_set->job->database);
+    write_set->due_batch = shard->batches.open->number;
+    write_set->needs_ids = false;
 }
 
 void write_set_run(struct eval *part, void (*function)(struct eval *part))
@@ -87,6 +102,7 @@ void write_set_run(struct eval *part, void (*function)(struct eval *part))
     struct eval *job = write_set->job;
     while (!attempt(part, function)) {
         job_exit_if_aborted(job->job);
+        if (write_set->needs_ids) await_next_entry(write_set);
         do {
             job_pause(job->job, true);
         } while (job->shard->batches.retired_number < write_set->due_batch);
@@ -98,7 +114,6 @@ void write_set_run(struct eval *part, void (*function)(struct eval *part))
 void write_set_pause(struct eval *part)
 {
     struct write_set *write_set = part->write_set;
-    const uint64_t value_left = part->shard->budget.value_left;
     /* The data that the part read may change. */
     if (!is_valid(write_set)) task_exit(part, TASK_WAITS);
     write_set->part = part->task;
@@ -108,7 +123,6 @@ void write_set_pause(struct eval *part)
     write_set->part = NULL;
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
-    part->shard->budget.value_left = value_left;
 }
 
 /* Returns a copy of the job's eval for reading shared state. Its job is NULL so that no read ends the task: the part
@@ -220,6 +234,29 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
+bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size)
+{
+    struct shard *shard = write_set->job->shard;
+    const struct config *config = shard->config;
+    const uint64_t limit = config->transaction_memory_size != 0 ? config->transaction_memory_size
+                                                                : config->machine_memory_size / 2;
+    const uint64_t memory_size = size + effect_count * EFFECT_OVERHEAD_SIZE;
+    shard->jobs.write_set_size += memory_size - write_set->memory_size;
+    write_set->memory_size = memory_size;
+    if (shard->jobs.write_set_size > limit || effect_count >= INT32_MAX) {
+        write_set->error = "OOM the changes need more memory than transaction-memory-limit allows: "
+                           "nothing was changed";
+    } else if ((effect_count > config->entry_effects_max || size > COMMAND_SIZE_MAX) &&
+               !write_set->may_be_large) {
+        write_set->may_be_large = cluster_version_has(shard, WIRE_LEVEL_LARGE);
+        if (write_set->may_be_large) return true;
+        write_set->error =
+            "TOOBIG more than 32768 changes or 15 MiB at once require that all members run version "
+            "0.3 or newer, and have connected since upgrading: nothing was changed";
+    }
+    return write_set->error == NULL;
+}
+
 /* The write set's entry has this index or a higher one, and any later leader starts after it. */
 uint64_t write_set_id(struct eval *part)
 {
@@ -228,36 +265,8 @@ uint64_t write_set_id(struct eval *part)
     if (revision_index(jobs->write_set_id) != index)
         jobs->write_set_id = revision_of(index, WRITE_SET_ORDINAL_FIRST);
     if (jobs->write_set_id == revision_of(index, BATCH_EFFECTS_MAX)) {
-        part->overflows = true;
-        task_abort(part);
+        part->write_set->needs_ids = part->write_set->is_stale = true;
+        task_exit(part, TASK_WAITS);
     }
     return jobs->write_set_id++;
-}
-
-/* ---- commit ---------------------------------------------------------------------------------- */
-
-void write_set_commit(struct write_set *write_set)
-{
-    struct eval *job = write_set->job;
-    struct shard *shard = job->shard;
-    const struct batch *own = write_set->batches.open;
-    if (own->effect_count == 0) return;
-    if (!eval_fits_disk(job, own->record.size)) task_abort(job);
-
-    const uint32_t base = shard->batches.open->effect_count;
-    for (uint64_t at = RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE, size = 0;
-         at < own->record.size; at += size) {
-        struct effect effect;
-        CHECK(effect_decode_trusted(slice_of(own->record.data + at, own->record.size - at), &effect,
-                                    &size) == OK);
-        CHECK(effect.kind != EFFECT_FLUSH);
-        /* The revision is an ordinal in the same entry. */
-        if (effect.previous_revision != 0 && revision_index(effect.previous_revision) == 0)
-            effect.previous_revision += base;
-        view_add(shard, &effect);
-        if (!space_has_elements(effect.space))
-            blocking_signal(shard, space_database(effect.space), effect.key);
-    }
-    budget_charge(&job->shard->budget, own->effect_count / BUDGET_EFFECTS_PER_COMMAND);
-    job->batch = shard->batches.open->number;
 }

@@ -4,13 +4,18 @@
  * effects before write_set_commit(). Each key is locked before it is read. A part that hits a key with a change in
  * flight has read stale data: it is rolled back, and runs again once that change is applied.
  *
+ * A write set is bounded only by the option transaction-memory-limit. If it does not fit in one log entry, it commits
+ * as a large transaction (storage/prewrite.h).
+ *
  * While a part runs, the write set's batches and order replace the shared ones in the shard. */
 #ifndef KV_SHARD_WRITE_SET_H
 #define KV_SHARD_WRITE_SET_H
 
 #include "node/shard/batch.h"
 #include "node/shard/order.h"
+#include "node/util/arena.h"
 #include "storage/index/keydir.h"
+#include "storage/prewrite.h"
 
 struct eval;
 struct shard;
@@ -29,6 +34,13 @@ struct write_set {
     /* The current part must be discarded: it has to see the shared batch due_batch, or wait for other jobs. */
     bool is_stale;
     uint64_t due_batch;
+    bool
+        needs_ids; /* The part is stale because the collection ids of this log index are used up. */
+    struct arena arena;
+    uint64_t memory_size; /* Its share of jobs.write_set_size. */
+    const char *error;    /* Why it cannot grow; NULL: it can. */
+    bool may_be_large;    /* All members support large transactions. */
+    struct prewrite prewrite;
 };
 
 void write_set_open(struct write_set *write_set, struct eval *job);
@@ -38,7 +50,14 @@ void write_set_close(struct write_set *write_set); /* Allowed at any pause of th
 void write_set_set_time(const struct write_set *write_set, struct eval *eval);
 /* Evaluates @part, which has eval.write_set, with @function. The job pauses until that succeeds, or ends. */
 void write_set_run(struct eval *part, void (*function)(struct eval *part));
-/* Moves the effects to the open batch, which must not be full. The job does not pause afterwards. */
+
+/* ---- write_set_commit.c: call these in order, after the last part ---------------------------- */
+
+/* Prewrites a large transaction. May pause, and may end the job with an error. */
+void write_set_prepare(struct write_set *write_set);
+/* The job pauses until this is true. */
+bool write_set_may_commit(const struct write_set *write_set);
+/* Adds the effects or the commit record to the open batch. The job does not pause afterwards. */
 void write_set_commit(struct write_set *write_set);
 
 /* ---- from within a part ------------------------------------------------------------------------------ */
@@ -50,6 +69,8 @@ void write_set_lock_database(const struct eval *part);
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info);
 /* Call when the part's task has used up its slice. Ends the task if the part is stale. */
 void write_set_pause(struct eval *part);
+/* The write set is about to have @effect_count effects of @size bytes. False: it may not; see write_set.error. */
+bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size);
 /* The number for the id of a new collection. */
 uint64_t write_set_id(struct eval *part);
 

@@ -24,13 +24,20 @@
 #define RANDOM_TRIES 100u
 #define KEYS_TOO_LONG_TEXT "TOOBIG the reply would be longer than output-limit: use SCAN"
 
+static void dbsize_of_script(struct eval *eval)
+{
+    resp_put_int(eval->out, (int64_t)keys_in_flight_count(eval));
+}
+
 void cmd_dbsize(struct eval *eval)
 {
     struct keydir *keys = eval_keys(eval);
-    if (!eval->is_scripted) eval_note_count(eval);
-    const uint64_t count = eval->is_scripted ? keys_in_flight_count(eval)
-                                             : keydir_visible(keys) - keydir_due(keys, eval->gone);
-    resp_put_int(eval->out, (int64_t)count);
+    if (eval->is_scripted) {
+        task_run(eval, dbsize_of_script);
+        return;
+    }
+    eval_note_count(eval);
+    resp_put_int(eval->out, (int64_t)(keydir_visible(keys) - keydir_due(keys, eval->gone)));
 }
 
 /* Most of the keys that chance met are gone: once the log says so, it meets others. False: not that either. */

@@ -1,0 +1,54 @@
+/* roll_forward.h - completes a committed large transaction (storage/prewrite.h), and keeps its keys locked until then.
+ *
+ * The commit record in the log is the only state that matters, so every node knows the locks, and a new leader
+ * continues where the old one stopped. The leader adds one slice of the write set to the open batch in each event loop
+ * iteration. A command that needs a locked key waits as it does for a job (job.h). */
+#ifndef KV_SHARD_ROLL_FORWARD_H
+#define KV_SHARD_ROLL_FORWARD_H
+
+#include "storage/prewrite.h"
+
+struct eval;
+struct shard;
+
+/* Zero-initialized. jobs.roll_forward points to this while a commit record is applied or in flight. */
+struct roll_forward {
+    struct store *store;
+    struct prewrite record;
+    /* The remaining fields are used by the leader only. */
+    struct buf bytes;    /* The part of the write set that has been read. */
+    uint64_t first;      /* Offset of `bytes` in the write set, a multiple of the chunk size. */
+    struct fetch *fetch; /* The next chunks. */
+    uint64_t batch;      /* The batch of the last slice. */
+    uint64_t retry_ms;   /* After a failure, the time of the next attempt; 0: none failed. */
+    uint64_t count;      /* Transactions that this node has completed as leader. */
+};
+
+/* Sets jobs.roll_forward. Call after entries were applied, and after a job that may have committed. */
+void roll_forward_refresh(struct shard *shard);
+/* Leader: call after commands have run, if jobs.roll_forward is set. */
+void roll_forward_turn(struct shard *shard, uint64_t now_ms);
+/* Drops the leader's state. */
+void roll_forward_close(struct roll_forward *roll_forward);
+
+/* @roll_forward may be NULL in these two functions. */
+static inline bool roll_forward_locks(const struct roll_forward *roll_forward, uint32_t database,
+                                      struct slice key)
+{
+    return roll_forward != NULL &&
+           prewrite_locks(roll_forward->store, &roll_forward->record, database, key);
+}
+/* The mask of the stored databases that have locked keys. */
+static inline uint32_t roll_forward_databases(const struct roll_forward *roll_forward)
+{
+    return roll_forward != NULL ? roll_forward->record.databases : 0;
+}
+
+/* True if the command @eval scans a database that has locked keys. It then waits. */
+bool roll_forward_blocks_scan(struct eval *eval);
+/* The same for a command that flushes the stored @databases. */
+bool roll_forward_blocks_flush(struct eval *eval, uint32_t databases);
+/* The error for a waiting command if the roll forward cannot proceed; NULL: it can. */
+const char *roll_forward_error(const struct shard *shard);
+
+#endif
