@@ -140,8 +140,7 @@ struct keydir *store_keys(struct store *store); /* of space 0, which has the ser
 bool store_keys_full(const struct store *store, uint64_t max);
 /* The stored number of each database, by the name that clients give it (RESERVED_DATABASES). */
 const uint8_t *store_databases(const struct store *store);
-/* True if the commit record of a large transaction (prewrite.h) is applied. */
-bool store_has_commit_record(const struct store *store);
+bool store_has_commit_record(const struct store *store); /* applied; see prewrite.h */
 /* The value of @entry, unpacked; waits for the disk if it must (the node reads through store_value.h, which does
  * not). Borrowed until the next call of any function of this store. ERR_CORRUPT, ERR_IO: damage. */
 enum err store_value(struct store *store, const struct keydir_entry *entry, struct slice *value);
