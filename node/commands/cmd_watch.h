@@ -1,0 +1,16 @@
+/* cmd_watch.h - the check of a watched key at EXEC. See txn.h for the token that WATCH records. */
+#ifndef KV_COMMANDS_CMD_WATCH_H
+#define KV_COMMANDS_CMD_WATCH_H
+
+#include <stdbool.h>
+
+#include "storage/base/bytes.h"
+
+struct eval;
+struct txn_token;
+
+/* Is @key what it was when it was watched? What cannot be known counts as changed. The caller selects its database
+ * again afterwards. */
+bool cmd_watch_is_unchanged(struct eval *eval, struct slice key, const struct txn_token *token);
+
+#endif
