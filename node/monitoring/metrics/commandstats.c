@@ -216,6 +216,8 @@ void commandstats_end(struct core *core, struct session *session,
     rearm(core, commandstats_row(commandstats, command));
     if ((commandstats->seen & COMMANDSTATS_FLUSHED) != 0)
         flushes_confirm(core, session, call->is_done);
+    if (ns >= 1000000 && command != NULL)
+        slowlog_record_stall(core, session, command, ns / 1000000);
     if (!call->is_done) {
         const bool is_sliced = session->head.fetch != NULL || session->head.prepare != NULL ||
                                session->head.query != NULL;

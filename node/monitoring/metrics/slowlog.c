@@ -119,8 +119,8 @@ static void add(struct core *core, struct slice body, uint64_t node)
     slowlog_trim(slowlog, core->config->slowlog_max);
 }
 
-static void record_stall(struct core *core, const struct session *session,
-                         const struct command *command, uint64_t ms)
+void slowlog_record_stall(struct core *core, const struct session *session,
+                          const struct command *command, uint64_t ms)
 {
     const char *inner = command->kind == COMMAND_ACL_CHANGE ? "acl" : "exec";
     const struct stalls_command slow = {.name = command->name[0] == '\r' ? inner : command->name,
@@ -136,7 +136,6 @@ void slowlog_record(struct core *core, const struct session *session,
     struct buf body = {0};
     const bool is_slow_here = us >= core->config->slowlog_us;
     const bool is_slow_at_origin = session_is_proxy(session) && us >= session->origin_slow_us;
-    if (us >= 1000) record_stall(core, session, call->command, us / 1000);
     if (!is_slow_here && !is_slow_at_origin) return;
     put_call(core, &body, session, call, us);
     if (is_slow_here) add(core, buf_slice(&body), core->identity.node_id);

@@ -22,6 +22,7 @@
 #define SLOWLOG_ARG_SIZE_MAX 128u
 #define SLOWLOG_REDACTED "(redacted)"
 
+struct command;
 struct core;
 struct commandstats_call;
 struct session;
@@ -55,6 +56,9 @@ void slowlog_trim(struct slowlog *slowlog, uint64_t count);
 /* Records a command that this node executed in @us microseconds. */
 void slowlog_record(struct core *core, const struct session *session,
                     const struct commandstats_call *call, uint64_t us);
+/* Reports that @command ran for @ms without a pause. The slices of a job together stall nobody. */
+void slowlog_record_stall(struct core *core, const struct session *session,
+                          const struct command *command, uint64_t ms);
 /* Handles a SLOW frame. Returns ERR_CORRUPT if it is malformed. */
 enum err slowlog_receive(struct core *core, const struct wire_frame *frame);
 /* Returns false if @body is malformed. */
