@@ -89,12 +89,18 @@ enum err guard_encode_wish(const struct guard_configuration *configuration, stru
     return ERR_INVALID;
 }
 
-enum guard_role guard_role(const struct guard_configuration *configuration, uint64_t id)
+const struct guard_member *guard_find(const struct guard_configuration *configuration, uint64_t id)
 {
     for (uint32_t i = 0; i < configuration->count; i++) {
-        if (configuration->members[i].id == id) return configuration->members[i].role;
+        if (configuration->members[i].id == id) return &configuration->members[i];
     }
-    return GUARD_NO_MEMBER;
+    return NULL;
+}
+
+enum guard_role guard_role(const struct guard_configuration *configuration, uint64_t id)
+{
+    const struct guard_member *member = guard_find(configuration, id);
+    return member != NULL ? member->role : GUARD_NO_MEMBER;
 }
 
 bool guard_sole_voter(const struct guard_configuration *configuration, uint64_t id)

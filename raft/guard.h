@@ -56,6 +56,8 @@ void guard_encode_configuration(const struct guard_configuration *configuration,
 /* The same for members that nobody has checked. ERR_INVALID: what they encode to would not be decoded; @out is as it
  * was. */
 enum err guard_encode_wish(const struct guard_configuration *configuration, struct buf *out);
+/* NULL: @id is not a member. */
+const struct guard_member *guard_find(const struct guard_configuration *configuration, uint64_t id);
 enum guard_role guard_role(const struct guard_configuration *configuration, uint64_t id);
 /* @id is a voter and there is no other. */
 bool guard_sole_voter(const struct guard_configuration *configuration, uint64_t id);

@@ -1,89 +1,67 @@
 #include "raft/message.h"
 
+#include <stddef.h>
+
 #include "storage/base/limits.h"
 #include "storage/record.h"
 
 #define AT_COUNT 32u
+#define FIELDS_MAX 8u
 
-static void zeros(struct buf *out, uint64_t count)
-{
-    memset(buf_extend(out, count), 0, count);
-}
+/* A member of struct message. On the wire it has the same size and, like the host, is little-endian. */
+struct field {
+    uint8_t offset;
+    uint8_t size;
+    bool is_bool;
+};
+#define MEMBER(name) (((struct message *)NULL)->name)
+#define IS_BOOL(name) __builtin_types_compatible_p(__typeof__(MEMBER(name)), bool)
+#define FIELD(name)                                                                                \
+    {                                                                                              \
+        offsetof(struct message, name), sizeof MEMBER(name), IS_BOOL(name)                         \
+    }
 
-static void encode_append(const struct message *message, struct buf *out)
-{
-    buf_u64(out, message->prev_index);
-    buf_u64(out, message->prev_term);
-    buf_u64(out, message->commit);
-    buf_u32(out, message->count);
-    buf_u8(out, message->version);
-    zeros(out, 3);
-    buf_append(out, message->records.data, message->records.size);
-}
+/* The fixed part of each body, as message.h lists it: the fields in order, then zeros up to @size. */
+static const struct layout {
+    uint8_t size;
+    struct field fields[FIELDS_MAX + 1]; /* ends with a size of 0 */
+} layouts[] = {
+    [WIRE_APPEND] = {MESSAGE_APPEND_SIZE,
+                     {FIELD(term), FIELD(prev_index), FIELD(prev_term), FIELD(commit), FIELD(count),
+                      FIELD(version)}},
+    [WIRE_APPEND_RESULT] = {48,
+                            {FIELD(term), FIELD(rejected), FIELD(last_index), FIELD(conflict_term),
+                             FIELD(held_index), FIELD(features), FIELD(capacity), FIELD(version)}},
+    [WIRE_VOTE] = {40,
+                   {FIELD(term), FIELD(candidate), FIELD(last_index), FIELD(last_term),
+                    FIELD(version), FIELD(disrupt_leader), FIELD(pre_vote)}},
+    [WIRE_VOTE_RESULT] = {16,
+                          {FIELD(term), FIELD(features), FIELD(capacity), FIELD(version),
+                           FIELD(granted), FIELD(pre_vote)}},
+    [WIRE_INSTALL] = {40,
+                      {FIELD(term), FIELD(last_index), FIELD(last_term), FIELD(change_index),
+                       FIELD(version)}},
+    [WIRE_TIMEOUT_NOW] = {32, {FIELD(term), FIELD(last_index), FIELD(last_term), FIELD(version)}},
+};
 
-static void encode_append_result(const struct message *message, struct buf *out)
+static bool has_layout(uint8_t type)
 {
-    buf_u64(out, message->rejected);
-    buf_u64(out, message->last_index);
-    buf_u64(out, message->conflict_term);
-    buf_u64(out, message->held_index);
-    buf_u16(out, message->features);
-    buf_u16(out, message->capacity);
-    buf_u8(out, message->version);
-    zeros(out, 3);
-}
-
-static void encode_vote(const struct message *message, struct buf *out)
-{
-    buf_u64(out, message->candidate);
-    buf_u64(out, message->last_index);
-    buf_u64(out, message->last_term);
-    buf_u8(out, message->version);
-    buf_u8(out, message->disrupt_leader);
-    buf_u8(out, message->pre_vote);
-    zeros(out, 5);
-}
-
-static void encode_vote_result(const struct message *message, struct buf *out)
-{
-    buf_u16(out, message->features);
-    buf_u16(out, message->capacity);
-    buf_u8(out, message->version);
-    buf_u8(out, message->granted);
-    buf_u8(out, message->pre_vote);
-    zeros(out, 1);
-}
-
-static void encode_install(const struct message *message, struct buf *out)
-{
-    buf_u64(out, message->last_index);
-    buf_u64(out, message->last_term);
-    buf_u64(out, message->change_index);
-    buf_u8(out, message->version);
-    zeros(out, 7);
-    buf_sized(out, message->change);
-    buf_sized(out, message->manifest);
-}
-
-static void encode_timeout_now(const struct message *message, struct buf *out)
-{
-    buf_u64(out, message->last_index);
-    buf_u64(out, message->last_term);
-    buf_u8(out, message->version);
-    zeros(out, 7);
+    return type < sizeof layouts / sizeof layouts[0] && layouts[type].size > 0;
 }
 
 void message_encode(const struct message *message, struct buf *out)
 {
-    buf_u64(out, message->term);
-    switch (message->type) {
-    case WIRE_APPEND: encode_append(message, out); return;
-    case WIRE_APPEND_RESULT: encode_append_result(message, out); return;
-    case WIRE_VOTE: encode_vote(message, out); return;
-    case WIRE_VOTE_RESULT: encode_vote_result(message, out); return;
-    case WIRE_INSTALL: encode_install(message, out); return;
-    case WIRE_TIMEOUT_NOW: encode_timeout_now(message, out); return;
-    default: UNREACHABLE();
+    CHECK(has_layout(message->type));
+    const struct layout *layout = &layouts[message->type];
+    uint8_t *at = memset(buf_extend(out, layout->size), 0, layout->size);
+    for (const struct field *field = layout->fields; field->size > 0; field++) {
+        at = mempcpy(at, (const uint8_t *)message + field->offset, field->size);
+    }
+    if (message->type == WIRE_APPEND) {
+        buf_append(out, message->records.data, message->records.size);
+    } else if (message->type == WIRE_INSTALL) {
+        buf_sized(out, message->change);
+        buf_sized(out, message->manifest);
     }
 }
 
@@ -93,102 +71,31 @@ void message_set_count(struct buf *out, uint64_t start, uint32_t count)
     put_u32(out->data + start + AT_COUNT, count);
 }
 
-/* Bytes that are zero in this version: whoever sets them means something we do not know. */
-static void expect_zeros(struct reader *reader, uint32_t count)
-{
-    for (uint32_t i = 0; i < count; i++) {
-        if (reader_u8(reader) != 0) reader->bad = true;
-    }
-}
-
-static bool read_bool(struct reader *reader)
-{
-    const uint8_t value = reader_u8(reader);
-    if (value > 1) reader->bad = true;
-    return value == 1;
-}
-
-static void decode_append(struct reader *reader, struct message *message)
-{
-    message->prev_index = reader_u64(reader);
-    message->prev_term = reader_u64(reader);
-    message->commit = reader_u64(reader);
-    message->count = reader_u32(reader);
-    message->version = reader_u8(reader);
-    expect_zeros(reader, 3);
-    if (reader->bad) return;
-    message->records = reader_bytes(reader, (uint64_t)(reader->end - reader->at));
-}
-
-static void decode_append_result(struct reader *reader, struct message *message)
-{
-    message->rejected = reader_u64(reader);
-    message->last_index = reader_u64(reader);
-    message->conflict_term = reader_u64(reader);
-    message->held_index = reader_u64(reader);
-    message->features = reader_u16(reader);
-    message->capacity = reader_u16(reader);
-    message->version = reader_u8(reader);
-    expect_zeros(reader, 3);
-}
-
-static void decode_vote(struct reader *reader, struct message *message)
-{
-    message->candidate = reader_u64(reader);
-    message->last_index = reader_u64(reader);
-    message->last_term = reader_u64(reader);
-    message->version = reader_u8(reader);
-    message->disrupt_leader = read_bool(reader);
-    message->pre_vote = read_bool(reader);
-    expect_zeros(reader, 5);
-}
-
-static void decode_vote_result(struct reader *reader, struct message *message)
-{
-    message->features = reader_u16(reader);
-    message->capacity = reader_u16(reader);
-    message->version = reader_u8(reader);
-    message->granted = read_bool(reader);
-    message->pre_vote = read_bool(reader);
-    expect_zeros(reader, 1);
-}
-
-static void decode_install(struct reader *reader, struct message *message)
-{
-    message->last_index = reader_u64(reader);
-    message->last_term = reader_u64(reader);
-    message->change_index = reader_u64(reader);
-    message->version = reader_u8(reader);
-    expect_zeros(reader, 7);
-    message->change = reader_sized(reader);
-    message->manifest = reader_sized(reader);
-}
-
-static void decode_timeout_now(struct reader *reader, struct message *message)
-{
-    message->last_index = reader_u64(reader);
-    message->last_term = reader_u64(reader);
-    message->version = reader_u8(reader);
-    expect_zeros(reader, 7);
-}
-
 enum err message_decode(uint8_t type, struct slice body, struct message *message)
 {
-    struct reader reader = reader_of(body);
     memset(message, 0, sizeof *message);
     message->type = type;
-    message->term = reader_u64(&reader);
-    switch (type) {
-    case WIRE_APPEND: decode_append(&reader, message); break;
-    case WIRE_APPEND_RESULT: decode_append_result(&reader, message); break;
-    case WIRE_VOTE: decode_vote(&reader, message); break;
-    case WIRE_VOTE_RESULT: decode_vote_result(&reader, message); break;
-    case WIRE_INSTALL: decode_install(&reader, message); break;
-    case WIRE_TIMEOUT_NOW: decode_timeout_now(&reader, message); break;
-    default: return ERR_NEWER;
+    if (!has_layout(type)) return ERR_NEWER;
+    const struct layout *layout = &layouts[type];
+    if (body.size < layout->size) return ERR_CORRUPT;
+    const uint8_t *at = body.data;
+    for (const struct field *field = layout->fields; field->size > 0; field++) {
+        if (field->is_bool && *at > 1) return ERR_CORRUPT;
+        memcpy((uint8_t *)message + field->offset, at, field->size);
+        at += field->size;
     }
-    if (reader.bad || reader.at != reader.end) return ERR_CORRUPT;
-    return OK;
+    /* Bytes that are zero in this version: whoever sets them means something we do not know. */
+    for (; at < body.data + layout->size; at++) {
+        if (*at != 0) return ERR_CORRUPT;
+    }
+    struct reader rest = reader_of(slice_of(at, body.size - layout->size));
+    if (type == WIRE_APPEND) {
+        message->records = reader_bytes(&rest, body.size - layout->size);
+    } else if (type == WIRE_INSTALL) {
+        message->change = reader_sized(&rest);
+        message->manifest = reader_sized(&rest);
+    }
+    return rest.bad || rest.at != rest.end ? ERR_CORRUPT : OK;
 }
 
 enum err message_entries(const struct message *message, uint16_t shard,

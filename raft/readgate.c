@@ -140,8 +140,7 @@ void readgate_encode(uint64_t term, uint64_t round, struct buf *out)
 
 void readgate_encode_result(uint64_t term, uint64_t round, bool is_ok, struct buf *out)
 {
-    buf_u64(out, term);
-    buf_u64(out, round);
+    readgate_encode(term, round, out);
     buf_u64(out, is_ok ? 1 : 0);
 }
 

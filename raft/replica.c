@@ -1,6 +1,5 @@
 #include "raft/replica_inner.h"
 #include "storage/store_ship.h"
-#include "storage/store_space.h"
 
 #include <stdio.h>
 

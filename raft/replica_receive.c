@@ -2,15 +2,13 @@
 #include "raft/replica_inner.h"
 #include "storage/manifest.h"
 
-static void receive_event(struct raft_event *event, struct raft_message *message, uint64_t from,
-                          const char *address)
+static int step_received(struct replica *replica, uint64_t from, const char *address,
+                         struct raft_message *received, const struct replica_source *source)
 {
-    memset(event, 0, sizeof *event);
-    memset(message, 0, sizeof *message);
-    event->type = RAFT_RECEIVE;
-    event->receive.message = message;
-    message->server_id = from;
-    message->server_address = address;
+    struct raft_event event = {.type = RAFT_RECEIVE, .receive.message = received};
+    received->server_id = from;
+    received->server_address = address;
+    return replica_step(replica, &event, source);
 }
 
 /* The library frees this, or gives it back, in place of the entries' own memory, which is the
@@ -64,9 +62,6 @@ static uint32_t clip(const struct replica *replica, struct message *message)
 static int step_append(struct replica *replica, uint64_t from, const char *address,
                        const struct message *message, const struct message_entry *parts)
 {
-    struct raft_event event;
-    struct raft_message received;
-    receive_event(&event, &received, from, address);
     void *batch = message->count > 0 ? token() : NULL;
     for (uint32_t i = 0; i < message->count; i++) {
         memset(&replica->entries[i], 0, sizeof replica->entries[i]);
@@ -76,7 +71,7 @@ static int step_append(struct replica *replica, uint64_t from, const char *addre
         replica->entries[i].buf.len = parts[i].payload.size;
         replica->entries[i].batch = batch;
     }
-    received.type = RAFT_APPEND_ENTRIES;
+    struct raft_message received = {.type = RAFT_APPEND_ENTRIES};
     received.append_entries = (struct raft_append_entries){
         .version = message->version,
         .term = message->term,
@@ -93,7 +88,7 @@ static int step_append(struct replica *replica, uint64_t from, const char *addre
         .owns_batch = true,
         .is_stale = message->term < replica->raft.current_term,
     };
-    const int rv = replica_step(replica, &event, &source);
+    const int rv = step_received(replica, from, address, &received, &source);
     if (rv == 0) replica_settle(replica);
     return rv;
 }
@@ -170,10 +165,7 @@ static enum err receive_append(struct replica *replica, uint64_t from, const cha
 static enum err step_append_result(struct replica *replica, uint64_t from, const char *address,
                                    const struct message *message)
 {
-    struct raft_event event;
-    struct raft_message received;
-    receive_event(&event, &received, from, address);
-    received.type = RAFT_APPEND_ENTRIES_RESULT;
+    struct raft_message received = {.type = RAFT_APPEND_ENTRIES_RESULT};
     received.append_entries_result = (struct raft_append_entries_result){
         .version = message->version,
         .term = message->term,
@@ -182,7 +174,8 @@ static enum err step_append_result(struct replica *replica, uint64_t from, const
         .features = message->features,
         .capacity = message->capacity,
     };
-    return blame(replica_step(replica, &event, &(struct replica_source){.message = message}));
+    return blame(step_received(replica, from, address, &received,
+                               &(struct replica_source){.message = message}));
 }
 
 /* What was on its way did not fit there: it may be sent again. */
@@ -252,15 +245,12 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
 static COLD enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
                                   const struct message *message)
 {
-    struct raft_event event;
-    struct raft_message received;
     struct guard_configuration members;
     const struct guard_view view = replica_view(replica);
     const uint64_t silent_ms = replica->has_contact ? replica->now_ms - replica->contact_ms
                                                     : UINT64_MAX;
     replica_newest_members(replica, &members);
-    receive_event(&event, &received, from, address);
-    received.type = RAFT_REQUEST_VOTE;
+    struct raft_message received = {.type = RAFT_REQUEST_VOTE};
     received.request_vote = (struct raft_request_vote){
         .version = message->version,
         .term = message->term,
@@ -275,16 +265,13 @@ static COLD enum err receive_vote(struct replica *replica, uint64_t from, const 
         .message = message,
         .votes_anyway = guard_w13_votes(&view, guard_role(&members, replica->config.id)),
     };
-    return blame(replica_step(replica, &event, &source));
+    return blame(step_received(replica, from, address, &received, &source));
 }
 
 static COLD enum err receive_vote_result(struct replica *replica, uint64_t from,
                                          const char *address, const struct message *message)
 {
-    struct raft_event event;
-    struct raft_message received;
-    receive_event(&event, &received, from, address);
-    received.type = RAFT_REQUEST_VOTE_RESULT;
+    struct raft_message received = {.type = RAFT_REQUEST_VOTE_RESULT};
     received.request_vote_result = (struct raft_request_vote_result){
         .version = message->version,
         .term = message->term,
@@ -293,16 +280,14 @@ static COLD enum err receive_vote_result(struct replica *replica, uint64_t from,
         .features = message->features,
         .capacity = message->capacity,
     };
-    return blame(replica_step(replica, &event, &(struct replica_source){.message = message}));
+    return blame(step_received(replica, from, address, &received,
+                               &(struct replica_source){.message = message}));
 }
 
 static COLD enum err receive_timeout_now(struct replica *replica, uint64_t from,
                                          const char *address, const struct message *message)
 {
-    struct raft_event event;
-    struct raft_message received;
-    receive_event(&event, &received, from, address);
-    received.type = RAFT_TIMEOUT_NOW;
+    struct raft_message received = {.type = RAFT_TIMEOUT_NOW};
     received.timeout_now = (struct raft_timeout_now){
         .version = message->version,
         .term = message->term,
@@ -311,7 +296,8 @@ static COLD enum err receive_timeout_now(struct replica *replica, uint64_t from,
     };
     /* Who cannot write must not become leader. */
     if (replica_is_stalled(replica)) return OK;
-    return blame(replica_step(replica, &event, &(struct replica_source){.message = message}));
+    return blame(step_received(replica, from, address, &received,
+                               &(struct replica_source){.message = message}));
 }
 
 /* ---- install ------------------------------------------------------------------------------------- */
@@ -338,8 +324,6 @@ static enum err check_manifest(const struct replica *replica, const struct messa
 static COLD enum err receive_install(struct replica *replica, uint64_t from, const char *address,
                                      const struct message *message)
 {
-    struct raft_event event;
-    struct raft_message received;
     struct guard_configuration configuration;
     if (guard_decode_configuration(message->change, &configuration) != OK) return ERR_CORRUPT;
     if (check_manifest(replica, message) != OK) return ERR_CORRUPT;
@@ -371,21 +355,22 @@ static COLD enum err receive_install(struct replica *replica, uint64_t from, con
         return OK;
     }
 
-    receive_event(&event, &received, from, address);
-    received.type = RAFT_INSTALL_SNAPSHOT;
-    received.install_snapshot.version = message->version;
-    received.install_snapshot.term = message->term;
-    received.install_snapshot.last_index = message->last_index;
-    received.install_snapshot.last_term = message->last_term;
-    received.install_snapshot.conf_index = message->change_index;
-    received.install_snapshot.data = (struct raft_buffer){token(), 1};
+    struct raft_message received = {.type = RAFT_INSTALL_SNAPSHOT};
+    received.install_snapshot = (struct raft_install_snapshot){
+        .version = message->version,
+        .term = message->term,
+        .last_index = message->last_index,
+        .last_term = message->last_term,
+        .conf_index = message->change_index,
+        .data = {token(), 1},
+    };
     replica_configuration(&configuration, &received.install_snapshot.conf);
     const struct replica_source source = {
         .message = message,
         .is_stale = message->term < replica->raft.current_term,
     };
     const bool was_installing = replica->is_installing;
-    const int rv = replica_step(replica, &event, &source);
+    const int rv = step_received(replica, from, address, &received, &source);
     if (rv != 0) return blame(rv);
     if (replica->is_installing && !was_installing) {
         const uint64_t election_ms = replica->config.election_timeout_ms;

@@ -1,7 +1,6 @@
 /* Messages of the library, and our own, to the queues of the peers. */
 #include "raft/replica_inner.h"
 #include "storage/store_ship.h"
-#include "storage/store_space.h"
 
 #define CLOCK_SIZE 16u
 

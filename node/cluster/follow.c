@@ -150,10 +150,8 @@ void follow_list(struct core *core)
     add_members(core, &committed);
     add_members(core, &newest);
     peers_set_votes(&core->peers, &newest, &committed);
-    for (uint32_t i = 0; i < newest.count; i++) {
-        if (newest.members[i].id == core->identity.node_id)
-            advertise_self(core, &newest.members[i]);
-    }
+    const struct guard_member *self = guard_find(&newest, core->identity.node_id);
+    if (self != NULL) advertise_self(core, self);
     announce_change(core);
 }
 

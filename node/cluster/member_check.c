@@ -65,15 +65,6 @@ static bool reaches(const struct member_check_view *view, const struct member_ch
     return false;
 }
 
-static const struct guard_member *member_of(const struct guard_configuration *configuration,
-                                            uint64_t id)
-{
-    for (uint32_t i = 0; i < configuration->count; i++) {
-        if (configuration->members[i].id == id) return &configuration->members[i];
-    }
-    return NULL;
-}
-
 static bool is_voter(const struct guard_member *member)
 {
     return member->role == GUARD_VOTER;
@@ -272,7 +263,7 @@ static void find_step(struct proposal *proposal)
 {
     for (uint32_t i = 0; i < proposal->to->count; i++) {
         const struct guard_member *after = &proposal->to->members[i];
-        const struct guard_member *before = member_of(proposal->from, after->id);
+        const struct guard_member *before = guard_find(proposal->from, after->id);
         proposal->member = after;
         if (before == NULL) {
             proposal->step = STEP_ADD;
@@ -287,7 +278,7 @@ static void find_step(struct proposal *proposal)
     for (uint32_t i = 0; i < proposal->from->count; i++) {
         proposal->member = &proposal->from->members[i];
         proposal->step = STEP_REMOVE;
-        if (member_of(proposal->to, proposal->member->id) == NULL) return;
+        if (guard_find(proposal->to, proposal->member->id) == NULL) return;
     }
     proposal->member = NULL;
     proposal->step = STEP_NONE;
@@ -379,7 +370,7 @@ static enum member_check_answer check_quarantine(const struct proposal *proposal
         const struct member_check_node *node = node_of(view, member->id);
         if (!is_voter(member)) continue;
         if (node->quarantined) {
-            if (member_of(proposal->to, member->id) != NULL) quarantined = node;
+            if (guard_find(proposal->to, member->id) != NULL) quarantined = node;
         } else if (health_of(view, node) == HEALTH_UNREACHABLE) {
             down = node;
         } else {

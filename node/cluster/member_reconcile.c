@@ -42,10 +42,8 @@ const char *member_reconcile_why(const struct core *core, uint64_t id)
 
 struct guard_member *member_reconcile_member(struct guard_configuration *members, uint64_t id)
 {
-    for (uint32_t i = 0; i < members->count; i++) {
-        if (members->members[i].id == id) return &members->members[i];
-    }
-    return NULL;
+    const struct guard_member *member = guard_find(members, id);
+    return member != NULL ? &members->members[member - members->members] : NULL;
 }
 
 void member_reconcile_remove(struct guard_configuration *members, const struct guard_member *member)
