@@ -81,7 +81,7 @@ int64_t kv_time_left(struct kv *kv)
 
 /* ---- life ------------------------------------------------------------------------------------ */
 
-void *kv_resize_with_libc(void *context, void *pointer, size_t size)
+static void *kv_resize_with_libc(void *context, void *pointer, size_t size)
 {
     (void)context;
     if (size == 0) {

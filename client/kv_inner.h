@@ -29,8 +29,6 @@ enum kv_err kv_nodes_parse(struct kv_nodes *nodes, const char *list, char *messa
 void kv_nodes_add(struct kv_nodes *nodes, const char *address, size_t size);
 /* The node at @address is asked next; it is added when it is new. */
 void kv_nodes_prefer(struct kv_nodes *nodes, const char *address, size_t size);
-/* The node to ask when it is the turn of *@next, which is moved on over those that failed while there are others. */
-const char *kv_nodes_choose(const struct kv_nodes *nodes, uint32_t *next);
 void kv_nodes_failed(struct kv_nodes *nodes, const char *address);
 void kv_nodes_met(struct kv_nodes *nodes, const char *address); /* it answers */
 /* A name may have several addresses, all nodes or one: which of them is tried first (kv_socket_target). */
@@ -102,7 +100,6 @@ void kv_item_give_up(struct kv_item *item, enum kv_err err);
  * would not be harmless. When there is no deadline (KV_NEVER): how long the node may be silent. */
 int64_t kv_patience_ms(const struct kv_batch *batch, size_t first, size_t end, int64_t left_ms);
 enum kv_err kv_batch_first_failure(const struct kv_batch *batch);
-const char *kv_socket_words(enum kv_socket_status status);
 /* How @bytes begin, for people: what came instead of the protocol. @text has KV_STRANGE_SIZE bytes. */
 void kv_strange_text(char *text, struct slice bytes);
 /* Why a node that was greeted is of no use; @strange is its kv_strange_text(). Fills @why (KV_MESSAGE_SIZE). */
@@ -165,7 +162,6 @@ bool kv_cursor_entry(const struct kv_cursor *cursor, const struct kv_reply *item
 bool kv_options_take(const struct kv_options *options, struct kv_options *taken);
 /* Takes the texts, which are borrowed, out of a copy that is kept. */
 void kv_options_forget(struct kv_options *options);
-void *kv_resize_with_libc(void *context, void *pointer, size_t size);
 
 /* ---- kv_words.c: commands and answers -------------------------------------------------------- */
 

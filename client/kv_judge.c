@@ -8,7 +8,7 @@
 #define SILENCE_MS 60000      /* and without a deadline so long without a word */
 #define MESSAGE_TEXT_MAX 400u /* bytes of a server's words in a message */
 
-const char *kv_socket_words(enum kv_socket_status status)
+static const char *kv_socket_words(enum kv_socket_status status)
 {
     switch (status) {
     case KV_SOCKET_TIMEOUT: return "no answer in time";

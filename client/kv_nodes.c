@@ -57,7 +57,8 @@ void kv_nodes_missed(struct kv_nodes *nodes, const char *address)
     if (at < nodes->count) nodes->turns[at]++;
 }
 
-const char *kv_nodes_choose(const struct kv_nodes *nodes, uint32_t *next)
+/* The node to ask when it is the turn of *@next, which is moved on over those that failed while there are others. */
+static const char *kv_nodes_choose(const struct kv_nodes *nodes, uint32_t *next)
 {
     *next %= nodes->count;
     for (uint32_t i = 0; i < nodes->count; i++) {

@@ -202,19 +202,17 @@ int64_t ctl_wall_ms(void);
 
 /* A JSON object on standard output: begin, fields, end. */
 void ctl_json_begin(void);
-void ctl_json_end(void);
+void ctl_json_end(void);      /* of an object or a list */
+void ctl_json_end_line(void); /* ends the outermost object and its line */
 void ctl_json_bytes(const char *name,
                     struct kv_bytes bytes); /* NAME, or NAME_base64 when it is not UTF-8 */
-void ctl_json_text(const char *name, const char *text);
+void ctl_json_text(const char *name, const char *text); /* no @name within a list */
 void ctl_json_uint(const char *name, uint64_t number);
 void ctl_json_int(const char *name, int64_t number);
 /* @text as a number, if it is digits with a point between them; else null. */
 void ctl_json_decimal(const char *name, const char *text);
 void ctl_json_double(const char *name, double number); /* or the text "inf" or "-inf" */
-void ctl_json_true(const char *name);
 void ctl_json_bool(const char *name, bool value);
-void ctl_json_list_begin(const char *name); /* objects may follow */
-void ctl_json_item(const char *text);       /* or texts */
-void ctl_json_list_end(void);
+void ctl_json_list_begin(const char *name); /* objects or texts may follow */
 
 #endif

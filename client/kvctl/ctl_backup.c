@@ -12,12 +12,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
-#include <sys/random.h>
-#include <time.h>
 #include <unistd.h>
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_files.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/backup.h"
 
 #define TRIES_MAX 10
@@ -142,19 +141,14 @@ static enum job_result partial_begin(struct job *job)
     struct backup_header header = {.storage_id = job->manifest.cluster_id,
                                    .cluster_id = job->cluster_id,
                                    .node_id = job->node_id};
-    struct timespec now;
     backup_close(&job->backup);
     backup_init(&job->backup, &job->files.disk, job->fd);
     job->out.size = 0;
     job->written = 0;
     job->synced = 0;
     if (ftruncate(job->fd, 0) != 0) return fail_file(job, "cannot write");
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    header.made_ms = (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
-    while (getrandom(&header.backup_id, sizeof header.backup_id, 0) !=
-           (ssize_t)sizeof header.backup_id) {
-        if (errno != EINTR) return fail_file(job, "no random number");
-    }
+    header.made_ms = (uint64_t)ctl_wall_ms();
+    if (!ctl_random(&header.backup_id)) return fail_file(job, "no random number");
     backup_put_header(&job->backup, &header, &job->out);
     return JOB_DONE;
 }
@@ -201,10 +195,9 @@ static bool hex_field(const struct kv_reply *map, const char *name, uint64_t *nu
 /* Everything acknowledged so far lies up to this index. */
 static enum job_result ask_index(struct job *job, uint64_t *index)
 {
-    const struct kv_bytes args[] = {kv_text("KV.INDEX")};
     const struct kv_reply *reply = NULL;
     job->node = NULL;
-    const enum kv_err err = kv_command(job->ctl->kv, KV_READ, args, 1, &reply);
+    const enum kv_err err = ctl_query(job->ctl->kv, "KV.INDEX", NULL, &reply);
     if (err != KV_OK) {
         const enum job_result result = judge(job, job->ctl->kv, err);
         if (result != JOB_OTHER) return result;
@@ -437,8 +430,7 @@ static enum job_result back_up(struct job *job)
         const bool is_last = try + 1 == TRIES_MAX || next_node(job) == NULL;
         if (!job->ctl->json && !is_last)
             (void)fprintf(stderr, "kvctl: %s (retrying the save)\n", job->trouble);
-        const struct timespec pause = {.tv_sec = 0, .tv_nsec = PAUSE_MS * 1000000L};
-        if (result == JOB_AGAIN) (void)nanosleep(&pause, NULL);
+        if (result == JOB_AGAIN) ctl_sleep_ms(PAUSE_MS);
     }
     const enum ctl_exit exit = job->exit != CTL_DONE ? job->exit : CTL_NO_ANSWER;
     return fail(job, exit == CTL_UNKNOWN ? CTL_NO_ANSWER : exit, "backup", job->trouble);
@@ -468,8 +460,7 @@ static void tell(const struct job *job)
     ctl_json_uint("stamp_ms", manifest->stamp_ms);
     ctl_json_uint("files", manifest->file_count);
     ctl_json_uint("bytes", job->written);
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args)

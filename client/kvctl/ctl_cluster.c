@@ -4,22 +4,17 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <strings.h>
-#include <time.h>
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
 
 #define LOOK_MS 20          /* between two looks whether the leadership has moved */
 #define CONFIRM_MIN_MS 1000 /* for confirming a quorum, even if silent nodes used up the timeout */
 
-static bool is(const char *a, const char *b)
-{
-    return strcmp(a, b) == 0;
-}
-
 bool ctl_is_member(const struct kv_cluster *cluster, size_t at, const char *wanted)
 {
-    if (is(cluster->nodes[at].name, wanted)) return true;
+    if (streq(cluster->nodes[at].name, wanted)) return true;
     size_t alike = 0;
     for (size_t i = 0; i < cluster->node_count; i++) {
         alike += strcasecmp(cluster->nodes[i].name, wanted) == 0;
@@ -35,7 +30,7 @@ static bool has_answered(const struct kv_node *node)
 /* It runs, and rejected kvctl's connection or credentials. */
 static bool has_rejected(const struct kv_node *node)
 {
-    return !has_answered(node) && !is(node->role, "down");
+    return !has_answered(node) && !streq(node->role, "down");
 }
 
 static void put_size(struct ctl_table *table, size_t column, uint64_t bytes)
@@ -47,9 +42,8 @@ static void put_size(struct ctl_table *table, size_t column, uint64_t bytes)
 /* What all members understand, as the node at hand has it; 0: it does not say. */
 static uint64_t ask_level(struct ctl *ctl)
 {
-    const struct kv_bytes args[] = {kv_text("KV.STATUS")};
     const struct kv_reply *reply = NULL;
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, &reply);
+    const enum kv_err err = ctl_query(ctl->kv, "KV.STATUS", NULL, &reply);
     return err == KV_OK ? ctl_field_number(reply, "level") : 0;
 }
 
@@ -78,31 +72,30 @@ static void put_status_json(const struct ctl *ctl, const struct kv_cluster *clus
         ctl_json_text("health", node->health);
         ctl_json_list_begin("warnings");
         for (size_t at = 0; kv_status_warning(ctl->kv, i, at) != NULL; at++) {
-            ctl_json_item(kv_status_warning(ctl->kv, i, at));
+            ctl_json_text(NULL, kv_status_warning(ctl->kv, i, at));
         }
-        ctl_json_list_end();
-        if (has_rejected(node)) ctl_json_true("rejected");
+        ctl_json_end();
+        if (has_rejected(node)) ctl_json_bool("rejected", true);
         ctl_json_end();
     }
-    ctl_json_list_end();
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 static void put_status_row(struct ctl_table *table, const struct kv_node *node)
 {
     enum ctl_colour role = CTL_PLAIN;
-    const bool down = is(node->role, "down");
-    if (is(node->role, "leader")) role = CTL_GREEN;
+    const bool down = streq(node->role, "down");
+    if (streq(node->role, "leader")) role = CTL_GREEN;
     if (down) role = CTL_RED;
     ctl_table_row(table);
     ctl_table_cell(table, 0, CTL_PLAIN, "%s", node->name);
     ctl_table_cell(table, 1, role, "%s", node->role);
     ctl_table_cell(table, 2, CTL_PLAIN, "%s", node->client);
     ctl_table_cell(table, 10,
-                   is(node->health, "ok") ? CTL_GREEN
-                   : down                 ? CTL_RED
-                                          : CTL_YELLOW,
+                   streq(node->health, "ok") ? CTL_GREEN
+                   : down                    ? CTL_RED
+                                             : CTL_YELLOW,
                    "%s%s%s", has_rejected(node) ? "running, but rejects kvctl: " : "", node->health,
                    ctl_access_hint(node->health));
     if (!has_answered(node)) return;
@@ -149,7 +142,7 @@ static bool is_down(const struct kv_cluster *cluster, const char *id)
 {
     for (size_t i = 0; i < cluster->node_count; i++) {
         const struct kv_node *node = &cluster->nodes[i];
-        if (is(node->role, "down") && (id == NULL || is(node->id, id))) return true;
+        if (streq(node->role, "down") && (id == NULL || streq(node->id, id))) return true;
     }
     return false;
 }
@@ -157,19 +150,18 @@ static bool is_down(const struct kv_cluster *cluster, const char *id)
 /* Whether kvctl itself has seen a majority of the voters running. */
 static bool has_seen_quorum(struct ctl *ctl, const struct kv_cluster *cluster)
 {
-    const struct kv_bytes args[] = {kv_text("KV.MEMBERS")};
     const struct kv_reply *rows = NULL;
     size_t voters = 0;
     size_t up = 0;
     if (!is_down(cluster, NULL)) return true;
     /* The status does not say whether a node that is down votes. */
-    if (kv_command(ctl->kv, KV_READ, args, 1, &rows) != KV_OK || rows->type != KV_ARRAY)
+    if (ctl_query(ctl->kv, "KV.MEMBERS", NULL, &rows) != KV_OK || rows->type != KV_ARRAY)
         return false;
     for (size_t i = 0; i < rows->count; i++) {
         const struct kv_reply *row = rows->items[i].items;
         if (rows->items[i].type != KV_ARRAY || rows->items[i].count < 5) return false;
         if (row[1].type != KV_STRING || row[4].type != KV_STRING) return false;
-        if (!is(row[4].data, "voter")) continue;
+        if (!streq(row[4].data, "voter")) continue;
         voters++;
         up += !is_down(cluster, row[1].data);
     }
@@ -180,17 +172,15 @@ static bool has_seen_quorum(struct ctl *ctl, const struct kv_cluster *cluster)
  * without that permission the evidence is a leader that does not step down until @until_ms. */
 static bool confirms_quorum(struct ctl *ctl, int64_t until_ms)
 {
-    const struct kv_bytes args[] = {kv_text("KV.INDEX")};
-    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
     const char *name = NULL;
     const char *client = NULL;
     const int64_t left_ms = until_ms - ctl_now_ms();
     kv_next_timeout(ctl->kv, left_ms > CONFIRM_MIN_MS ? left_ms : CONFIRM_MIN_MS);
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, args, 1, NULL);
+    const enum kv_err err = ctl_query(ctl->kv, "KV.INDEX", NULL, NULL);
     if (err != KV_ERR_FAILED) return err == KV_OK;
     while (kv_leader(ctl->kv, &name, &client) == KV_OK) {
         if (ctl_now_ms() >= until_ms) return true;
-        (void)nanosleep(&pause, NULL);
+        ctl_sleep_ms(LOOK_MS);
     }
     return false;
 }
@@ -232,7 +222,7 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
 {
     const char *name = NULL;
     const char *client = NULL;
-    if (args->count > 0 && !is(args->words[0].data, "0")) {
+    if (args->count > 0 && !streq(args->words[0].data, "0")) {
         return ctl_complain(ctl, CTL_REFUSED, "not_found", "there is only shard 0");
     }
     enum kv_err err = kv_leader(ctl->kv, &name, &client);
@@ -248,8 +238,7 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
         ctl_json_begin();
         ctl_json_text("leader", name);
         ctl_json_text("client", client);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else {
         (void)printf("%s %s\n", name, client);
     }
@@ -259,14 +248,13 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
 /* The leader answers before it hands over, and may give up. Who is about to stop it has to know. */
 static enum ctl_exit await_leader(struct ctl *ctl, const char *name)
 {
-    const struct timespec pause = {.tv_nsec = LOOK_MS * 1000000L};
     const char *leader = "";
     const char *client = "";
     for (int64_t waited_ms = 0; waited_ms <= ctl->timeout_ms; waited_ms += LOOK_MS) {
         const enum kv_err err = kv_leader(ctl->kv, &leader, &client);
         if (err != KV_OK && err != KV_ERR_NOT_FOUND) return ctl_failed(ctl, err);
         if (err == KV_OK && strcasecmp(leader, name) == 0) return CTL_DONE;
-        (void)nanosleep(&pause, NULL);
+        ctl_sleep_ms(LOOK_MS);
     }
     if (leader[0] == 0) return no_leader(ctl);
     return ctl_complain(ctl, CTL_REFUSED, "not_transferred",
@@ -284,9 +272,8 @@ enum ctl_exit ctl_leader_transfer(struct ctl *ctl, const struct ctl_args *args)
     if (exit != CTL_DONE) return exit;
     if (ctl->json) {
         ctl_json_begin();
-        ctl_json_true("ok");
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_bool("ok", true);
+        ctl_json_end_line();
     } else {
         (void)printf("%s leads\n", name);
     }

@@ -37,7 +37,7 @@ static void put_json_fields(struct kv_bytes value)
         ctl_json_bytes("value", string_at(&fields, at + 1));
         ctl_json_end();
     }
-    ctl_json_list_end();
+    ctl_json_end();
     resp_reply_close(&fields);
 }
 
@@ -57,7 +57,7 @@ static void put_json_element(enum kv_key_type type, const struct kv_element *ele
     ctl_json_begin();
     if (has_name(type, is_change)) ctl_json_bytes("name", element->name);
     if (element->value.data == NULL) {
-        ctl_json_true("removed");
+        ctl_json_bool("removed", true);
     } else if (type == KV_KEY_ZSET) {
         ctl_json_double("score", element->score);
     } else if (type == KV_KEY_STREAM) {
@@ -80,9 +80,9 @@ void ctl_json_content(struct kv_bytes value, const struct kv_collection *collect
     if (is_change) {
         ctl_json_list_begin("events");
         for (size_t i = 0; i < 2 && collection->events[i] != NULL; i++) {
-            ctl_json_item(collection->events[i]);
+            ctl_json_text(NULL, collection->events[i]);
         }
-        ctl_json_list_end();
+        ctl_json_end();
         ctl_json_text("extent", extents[collection->extent]);
     }
     if (collection->extent == KV_UNTOLD) return;
@@ -90,7 +90,7 @@ void ctl_json_content(struct kv_bytes value, const struct kv_collection *collect
     for (size_t i = 0; i < collection->elements.count; i++) {
         put_json_element(collection->type, &collection->elements.items[i], is_change);
     }
-    ctl_json_list_end();
+    ctl_json_end();
 }
 
 static void put_element(enum kv_key_type type, const struct kv_element *element, bool is_change,

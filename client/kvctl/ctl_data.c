@@ -9,17 +9,18 @@
 
 #include "storage/base/limits.h"
 
-/* An object on a line of its own that says no more than that it is done. */
-static void put_done(const struct ctl *ctl)
+/* The failure, or an object on a line of its own that says no more than that it is done. */
+static enum ctl_exit put_outcome(struct ctl *ctl, enum kv_err err)
 {
+    if (err != KV_OK) return ctl_failed(ctl, err);
     if (ctl->json) {
         ctl_json_begin();
-        ctl_json_true("ok");
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_bool("ok", true);
+        ctl_json_end_line();
     } else {
         (void)puts("OK");
     }
+    return CTL_DONE;
 }
 
 /* The option --rev. False: it is no revision. */
@@ -60,8 +61,7 @@ enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args)
         ctl_json_content(bytes, &collection, false);
         ctl_json_uint("revision", value.revision);
         ctl_json_int("ttl_ms", value.ttl_ms);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else if (collection.type != KV_KEY_STRING) {
         ctl_put_elements(&collection);
     } else {
@@ -134,9 +134,7 @@ static enum ctl_exit set_from_file(struct ctl *ctl, const struct ctl_args *args,
     const enum kv_err err = kv_set(ctl->kv, args->words[0], kv_bytes_of(bytes, size), options,
                                    NULL);
     free(bytes);
-    if (err != KV_OK) return ctl_failed(ctl, err);
-    put_done(ctl);
-    return CTL_DONE;
+    return put_outcome(ctl, err);
 }
 
 enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args)
@@ -167,9 +165,7 @@ enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args)
     }
     if (ctl_is_given(args, CTL_FILE)) return set_from_file(ctl, args, &options);
     const enum kv_err err = kv_set(ctl->kv, args->words[0], args->words[1], &options, NULL);
-    if (err != KV_OK) return ctl_failed(ctl, err);
-    put_done(ctl);
-    return CTL_DONE;
+    return put_outcome(ctl, err);
 }
 
 enum ctl_exit ctl_del(struct ctl *ctl, const struct ctl_args *args)
@@ -180,8 +176,7 @@ enum ctl_exit ctl_del(struct ctl *ctl, const struct ctl_args *args)
     if (ctl->json) {
         ctl_json_begin();
         ctl_json_uint("deleted", deleted);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else {
         (void)printf("%" PRIu64 " deleted\n", deleted);
     }
@@ -201,8 +196,7 @@ enum ctl_exit ctl_incr(struct ctl *ctl, const struct ctl_args *args)
         ctl_json_begin();
         ctl_json_bytes("key", args->words[0]);
         ctl_json_int("value", value);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else {
         (void)printf("%" PRId64 "\n", value);
     }
@@ -218,8 +212,7 @@ enum ctl_exit ctl_ttl(struct ctl *ctl, const struct ctl_args *args)
         ctl_json_begin();
         ctl_json_bytes("key", args->words[0]);
         ctl_json_int("ttl_ms", ttl_ms);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else if (ttl_ms < 0) {
         (void)puts("never expires");
     } else {

@@ -3,9 +3,9 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <time.h>
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/ctl_util.h"
 
 #define MUCH_BYTES (1u << 20) /* written, from which on a ratio means something */
 #define NODES_MAX 64u
@@ -63,8 +63,7 @@ static struct kv *connect_node(const struct ctl *ctl, const char *name, const ch
 static enum ctl_exit ask(const struct ctl *ctl, struct kv *kv, const char *name, const char *word,
                          const char *second, const struct kv_reply **reply)
 {
-    const struct kv_bytes args[] = {kv_text(word), kv_text(second != NULL ? second : "")};
-    const enum kv_err err = kv_command(kv, KV_READ, args, second != NULL ? 2 : 1, reply);
+    const enum kv_err err = ctl_query(kv, word, second, reply);
     if (err == KV_OK) return CTL_DONE;
     return ctl_complain(ctl, ctl_exit_of(err), kv_err_name(err), "%s: %s", name, kv_message(kv));
 }
@@ -112,9 +111,8 @@ static void put_disk_json(const char *name, const struct kv_reply *disk)
         }
         ctl_json_end();
     }
-    ctl_json_list_end();
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 static unsigned percent(uint64_t part, uint64_t whole)
@@ -213,12 +211,6 @@ enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args)
 
 /* ---- compact --------------------------------------------------------------------------------- */
 
-static void pause_ms(long ms)
-{
-    const struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000L};
-    (void)nanosleep(&pause, NULL);
-}
-
 struct compacted {
     uint64_t freed; /* since the node was started */
     uint64_t kept;
@@ -275,7 +267,7 @@ static enum ctl_exit wait_compacted(struct ctl *ctl, struct kv *kv, const char *
                 "%s: no progress for %d s: its disk may be full; compaction resumes automatically",
                 name, SILENT_MS / 1000);
         }
-        pause_ms(POLL_MS);
+        ctl_sleep_ms(POLL_MS);
     }
 }
 
@@ -308,8 +300,7 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
         ctl_json_text("node", name);
         ctl_json_uint("bytes_freed", freed);
         ctl_json_uint("bytes_kept", result.kept);
-        ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     } else {
         (void)printf("%s: %s reclaimed", name, ctl_size_text(freed, size));
         if (result.kept > 0) {
@@ -420,7 +411,7 @@ static enum ctl_exit run_check(struct ctl *ctl, const struct kv_reply **round)
                                 "status`, or give a longer --timeout",
                                 wait_ms, missing[0] != 0 ? ": " : "", missing);
         }
-        pause_ms(POLL_MS);
+        ctl_sleep_ms(POLL_MS);
         if (ctl->has_timeout)
             kv_next_timeout(ctl->kv, left_ms > REPLY_MIN_MS ? left_ms : REPLY_MIN_MS);
         exit = ask(ctl, ctl->kv, "check", "KV.CHECK", is_over ? "START" : NULL, round);
@@ -448,9 +439,8 @@ static void put_check_json(const struct kv_reply *round)
         ctl_json_text("recount", node_text(node, 3));
         ctl_json_end();
     }
-    ctl_json_list_end();
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 static void put_check_text(const struct ctl *ctl, const struct kv_reply *round)

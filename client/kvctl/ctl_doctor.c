@@ -142,7 +142,7 @@ static void put_json(const struct ctl_doctor *doctor)
         }
         ctl_json_end();
     }
-    ctl_json_list_end();
+    ctl_json_end();
     ctl_json_list_begin("findings");
     for (uint32_t i = 0; i < findings->count; i++) {
         const struct finding *finding = &findings->list[i];
@@ -155,9 +155,8 @@ static void put_json(const struct ctl_doctor *doctor)
         ctl_json_text("advice", finding->advice);
         ctl_json_end();
     }
-    ctl_json_list_end();
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 /* ---- the command ----------------------------------------------------------------------------- */

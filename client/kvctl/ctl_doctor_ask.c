@@ -69,11 +69,6 @@ static void classify_failure(struct ctl_doctor_probe *probe, enum kv_err err)
     COPY(probe->why, why);
 }
 
-static size_t count_of(const struct kv_reply *list)
-{
-    return list->type == KV_ARRAY ? list->count : 0;
-}
-
 static const char *text_of(const struct kv_reply *reply)
 {
     return reply->type == KV_STRING ? reply->data : "";
@@ -90,7 +85,7 @@ static void read_status(struct ctl_doctor_probe *probe, const struct kv_reply *s
     COPY(probe->health, ctl_field_text(status, "health"));
     probe->term = ctl_field_number(status, "term");
     probe->warning[0] = 0;
-    for (size_t i = 0; i < count_of(warnings) && probe->warning[0] == 0; i++) {
+    for (size_t i = 0; i < ctl_count_of(warnings, SIZE_MAX) && probe->warning[0] == 0; i++) {
         const char *warning = text_of(&warnings->items[i]);
         if (strstr(warning, "--insecure allows") == NULL) COPY(probe->warning, warning);
     }
@@ -99,9 +94,10 @@ static void read_status(struct ctl_doctor_probe *probe, const struct kv_reply *s
 static void read_members(struct ctl_doctor_probe *probe, const struct kv_reply *members)
 {
     probe->row_count = 0;
-    for (size_t i = 0; i < count_of(members) && probe->row_count < CTL_DOCTOR_MEMBERS_MAX; i++) {
+    for (size_t i = 0;
+         i < ctl_count_of(members, SIZE_MAX) && probe->row_count < CTL_DOCTOR_MEMBERS_MAX; i++) {
         const struct kv_reply *fields = members->items[i].items;
-        if (count_of(&members->items[i]) < 6) continue;
+        if (ctl_count_of(&members->items[i], SIZE_MAX) < 6) continue;
         struct ctl_doctor_row *row = &probe->rows[probe->row_count++];
         COPY(row->name, text_of(&fields[0]));
         if (row->name[0] == 0) COPY(row->name, text_of(&fields[1]));
@@ -119,7 +115,7 @@ static void read_findings(struct ctl_doctor_probe *probe, const struct kv_reply 
     const uint64_t local_ms = (uint64_t)ctl_wall_ms();
     const bool is_skewed = (local_ms > remote_ms ? local_ms - remote_ms : remote_ms - local_ms) >=
                            CLOCK_SKEW_MS;
-    for (size_t i = 0; i < count_of(list); i++) {
+    for (size_t i = 0; i < ctl_count_of(list, SIZE_MAX); i++) {
         const struct kv_reply *fields = &list->items[i];
         const char *severity = ctl_field_text(fields, "severity");
         struct finding finding = {.since_ms = ctl_field_number(fields, "since_ms")};

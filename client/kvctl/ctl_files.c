@@ -49,8 +49,7 @@ static enum err files_read(void *context, disk_file file, uint64_t offset, void 
     uint8_t *at = data;
     (void)context;
     while (size > 0) {
-        const ssize_t got = pread(file, at, size, (off_t)offset);
-        if (got < 0 && errno == EINTR) continue;
+        const ssize_t got = TEMP_FAILURE_RETRY(pread(file, at, size, (off_t)offset));
         if (got < 0) return ERR_IO;
         if (got == 0) return ERR_CORRUPT;
         at += got;
@@ -63,8 +62,7 @@ static enum err files_read(void *context, disk_file file, uint64_t offset, void 
 static enum err write_all(int file, uint64_t offset, struct slice data)
 {
     while (data.size > 0) {
-        const ssize_t put = pwrite(file, data.data, data.size, (off_t)offset);
-        if (put < 0 && errno == EINTR) continue;
+        const ssize_t put = TEMP_FAILURE_RETRY(pwrite(file, data.data, data.size, (off_t)offset));
         if (put < 0) return err_of_errno(errno);
         data = slice_of(data.data + put, data.size - (uint64_t)put);
         offset += (uint64_t)put;
@@ -250,9 +248,8 @@ static void run(void *context, struct disk_op *op)
     struct stat status;
     switch (op->kind) {
     case DISK_WRITE:
-        op->result = write_all(op->file, op->offset, op->data);
-        if (op->result == OK && op->sync && fdatasync(op->file) != 0)
-            op->result = err_of_errno(errno);
+        op->result = op->sync ? files_write_sync(context, op->file, op->offset, op->data)
+                              : write_all(op->file, op->offset, op->data);
         break;
     case DISK_CREATE:
         op->result = files_create(context, op->name, op->size, op->data, &op->file);

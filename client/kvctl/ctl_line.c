@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <stdlib.h>
 
+#include "client/resp/resp.h"
 #include "storage/base/input.h"
 
 bool ctl_number(struct kv_bytes text, int64_t least, int64_t most, int64_t *value)
@@ -29,37 +30,10 @@ bool ctl_ms(struct kv_bytes text, int64_t least, int64_t most, int64_t *value)
     return true;
 }
 
-static bool is_space(char byte)
-{
-    return byte == ' ' || (byte >= '\t' && byte <= '\r');
-}
-
-static int hex_value(char byte)
-{
-    if (byte >= '0' && byte <= '9') return byte - '0';
-    if (byte >= 'a' && byte <= 'f') return byte - 'a' + 10;
-    if (byte >= 'A' && byte <= 'F') return byte - 'A' + 10;
-    return -1;
-}
-
-/* Takes one escape of a double-quoted text, @at is behind the backslash. */
-static const char *unescape(const char *at, char *out)
-{
-    static const char names[] = "nrtba";
-    static const char bytes[] = "\n\r\t\b\a";
-    const char *name = strchr(names, *at);
-    if (*at == 'x' && hex_value(at[1]) >= 0 && hex_value(at[2]) >= 0) {
-        *out = (char)(hex_value(at[1]) * 16 + hex_value(at[2]));
-        return at + 3;
-    }
-    *out = name != NULL ? bytes[name - names] : *at;
-    return at + 1;
-}
-
 /* Copies one word to @out; gives where it ends, or NULL: its quote is not closed. */
 static const char *take_word(const char *at, char *out, size_t *size)
 {
-    while (*at != 0 && !is_space(*at)) {
+    while (*at != 0 && !resp_is_space((uint8_t)*at)) {
         const char quote = *at == '"' || *at == '\'' ? *at++ : 0;
         if (quote == 0) {
             out[(*size)++] = *at++;
@@ -67,7 +41,8 @@ static const char *take_word(const char *at, char *out, size_t *size)
         }
         while (*at != 0 && *at != quote) {
             char byte = *at++;
-            if (byte == '\\' && quote == '"' && *at != 0) at = unescape(at, &byte);
+            if (byte == '\\' && quote == '"' && *at != 0)
+                at += resp_unescape(slice_of(at, strnlen(at, 3)), (uint8_t *)&byte);
             if (byte == '\\' && quote == '\'' && *at == '\'') byte = *at++;
             out[(*size)++] = byte;
         }
@@ -80,8 +55,8 @@ static const char *take_word(const char *at, char *out, size_t *size)
 static bool begins_comment(const char *at, bool is_first)
 {
     if (is_first) return *at == '#' || *at == ';';
-    if (*at++ != '#' || !is_space(*at)) return false;
-    while (is_space(*at)) at++;
+    if (*at++ != '#' || !resp_is_space((uint8_t)*at)) return false;
+    while (resp_is_space((uint8_t)*at)) at++;
     return *at != 0;
 }
 
@@ -112,7 +87,7 @@ int ctl_split(const char *line, struct kv_bytes *words, size_t *columns, char **
     columns[0] = 1;
     while (*wrong == NULL) {
         size_t size = 0;
-        while (is_space(*at)) at++;
+        while (resp_is_space((uint8_t)*at)) at++;
         if (*at == 0 || begins_comment(at, count == 0)) return count;
         const char *begin = at;
         if (count == (int)CTL_WORDS_MAX) {

@@ -1,8 +1,6 @@
 /* Inspects the source server: whether it can be imported, and what happened to it without a notification. */
 #include "client/kvctl/ctl_live.h"
 
-#include <inttypes.h>
-
 #include "storage/base/hash.h"
 
 #define NODE_FIELD_COUNT 8u /* of a line of CLUSTER NODES, before its slots */

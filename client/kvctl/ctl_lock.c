@@ -15,8 +15,9 @@
 #include <sys/prctl.h>
 #endif
 #include <sys/wait.h>
-#include <time.h>
 #include <unistd.h>
+
+#include "client/kvctl/ctl_util.h"
 
 #define TTL_DEFAULT_MS 10000
 #define TTL_MAX_MS 86400000
@@ -37,12 +38,6 @@ static volatile sig_atomic_t signal_to_pass;
 static void note_signal(int number)
 {
     signal_to_pass = number;
-}
-
-static void sleep_ms(long ms)
-{
-    const struct timespec pause = {.tv_sec = ms / 1000, .tv_nsec = ms % 1000 * 1000000};
-    (void)nanosleep(&pause, NULL);
 }
 
 /* ---- the lock ------------------------------------------------------------------------------------------ */
@@ -121,7 +116,7 @@ static void end_child(struct held *held)
     (void)kill(held->child, SIGTERM);
     while (!has_ended(held)) {
         if (kv_lock_left(&held->lock) == 0) (void)kill(held->child, SIGKILL);
-        sleep_ms(LOOK_MS);
+        ctl_sleep_ms(LOOK_MS);
     }
 }
 
@@ -143,7 +138,7 @@ static bool attend(struct held *held)
             end_child(held);
             return false;
         }
-        sleep_ms(LOOK_MS);
+        ctl_sleep_ms(LOOK_MS);
     }
     return true;
 }

@@ -113,13 +113,12 @@ static void put_members_json(const struct members *members, bool is_stale)
     ctl_json_begin();
     ctl_json_list_begin("members");
     put_json(members, false);
-    ctl_json_list_end();
+    ctl_json_end();
     ctl_json_list_begin("expected");
     put_json(members, true);
-    ctl_json_list_end();
-    if (is_stale) ctl_json_true("stale");
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    if (is_stale) ctl_json_bool("stale", true);
+    ctl_json_end_line();
 }
 
 static void put_members_text(const struct ctl *ctl, const struct members *members,
@@ -414,12 +413,11 @@ static void await_followers(struct ctl *ctl)
 static void put_change_json(const struct change *change)
 {
     ctl_json_begin();
-    ctl_json_true("ok");
+    ctl_json_bool("ok", true);
     ctl_json_bool("dry_run", change->is_dry_run);
     ctl_json_text("code", change->code);
     ctl_json_text("message", change->text);
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 static void put_start(const struct ctl *ctl, const struct change *change)

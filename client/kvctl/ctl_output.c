@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <locale.h>
 #include <math.h>
+#include <openssl/evp.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -20,7 +21,8 @@
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
-static bool is_utf8(struct kv_bytes bytes)
+/* True if @bytes are valid UTF-8 with no control characters but those in @allowed; NULL allows all. */
+static bool is_utf8(struct kv_bytes bytes, const char *allowed)
 {
     const uint8_t *at = bytes.data;
     size_t left = bytes.size;
@@ -28,21 +30,9 @@ static bool is_utf8(struct kv_bytes bytes)
         uint32_t point = 0;
         const size_t size = utf8_decode(at, left, &point);
         if (size == 0) return false;
-        at += size;
-        left -= size;
-    }
-    return true;
-}
-
-static bool is_readable(struct kv_bytes bytes, bool one_line)
-{
-    const uint8_t *at = bytes.data;
-    size_t left = bytes.size;
-    while (left > 0) {
-        uint32_t point = 0;
-        const size_t size = utf8_decode(at, left, &point);
-        if (size == 0) return false;
-        if (utf8_is_control(point) && (one_line || (*at != '\n' && *at != '\t'))) return false;
+        if (allowed != NULL && utf8_is_control(point) &&
+            memchr(allowed, *at, strlen(allowed)) == NULL)
+            return false;
         at += size;
         left -= size;
     }
@@ -78,7 +68,7 @@ static void put_escaped(struct kv_bytes bytes)
 
 void ctl_put_text(struct kv_bytes bytes, bool one_line)
 {
-    if (is_readable(bytes, one_line)) {
+    if (is_utf8(bytes, one_line ? "" : "\n\t")) {
         (void)fwrite(bytes.data != NULL ? bytes.data : "", 1, bytes.size, stdout);
     } else {
         put_escaped(bytes);
@@ -100,7 +90,7 @@ static size_t character_width(uint32_t point)
 
 size_t ctl_text_width(struct kv_bytes bytes)
 {
-    const bool is_escaped = !is_readable(bytes, true);
+    const bool is_escaped = !is_utf8(bytes, "");
     const uint8_t *at = bytes.data;
     size_t width = 0;
     for (size_t left = bytes.size; left > 0;) {
@@ -263,17 +253,11 @@ static void put_raw(const char *name, const char *encoded)
 
 static void put_base64(struct kv_bytes bytes)
 {
-    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    const uint8_t *at = bytes.data;
-    for (size_t i = 0; i < bytes.size; i += 3) {
-        const size_t left = bytes.size - i;
-        uint32_t group = (uint32_t)at[i] << 16;
-        if (left > 1) group |= (uint32_t)at[i + 1] << 8;
-        if (left > 2) group |= at[i + 2];
-        (void)fputc(digits[group >> 18], stdout);
-        (void)fputc(digits[group >> 12 & 63], stdout);
-        (void)fputc(left > 1 ? digits[group >> 6 & 63] : '=', stdout);
-        (void)fputc(left > 2 ? digits[group & 63] : '=', stdout);
+    const uint8_t *data = bytes.data;
+    for (size_t at = 0; at < bytes.size; at += 3) {
+        unsigned char group[5]; /* four digits and a NUL */
+        (void)EVP_EncodeBlock(group, data + at, bytes.size - at < 3 ? (int)(bytes.size - at) : 3);
+        (void)fwrite(group, 1, 4, stdout);
     }
 }
 
@@ -290,9 +274,15 @@ void ctl_json_end(void)
     print_pending();
 }
 
+void ctl_json_end_line(void)
+{
+    ctl_json_end();
+    (void)fputc('\n', stdout);
+}
+
 void ctl_json_bytes(const char *name, struct kv_bytes bytes)
 {
-    if (is_utf8(bytes)) {
+    if (is_utf8(bytes, NULL)) {
         json_bytes(&writer, name, slice_of(bytes.data, bytes.size));
         print_pending();
         return;
@@ -340,11 +330,6 @@ void ctl_json_double(const char *name, double number)
     (void)printf(isfinite(number) ? "%s" : "\"%s\"", text);
 }
 
-void ctl_json_true(const char *name)
-{
-    put_raw(name, "true");
-}
-
 void ctl_json_bool(const char *name, bool value)
 {
     json_bool(&writer, name, value);
@@ -355,16 +340,6 @@ void ctl_json_list_begin(const char *name)
 {
     json_list(&writer, name);
     print_pending();
-}
-
-void ctl_json_item(const char *text)
-{
-    ctl_json_text(NULL, text);
-}
-
-void ctl_json_list_end(void)
-{
-    ctl_json_end();
 }
 
 /* ---- errors ---------------------------------------------------------------------------------- */
@@ -389,7 +364,7 @@ static void say(const struct ctl *ctl, const char *head, char *message, const ch
     for (char *at = message; *at != 0; at++) {
         if ((unsigned char)*at < ' ' || *at == 127) *at = ' ';
     }
-    for (char *at = message; !is_utf8(kv_text(message)) && *at != 0; at++) {
+    for (char *at = message; !is_utf8(kv_text(message), NULL) && *at != 0; at++) {
         if ((unsigned char)*at > 127) *at = '?';
     }
     if (ctl->json) {

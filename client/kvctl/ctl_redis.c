@@ -34,11 +34,7 @@ void ctl_redis_fail(struct ctl_redis *redis, enum ctl_redis_state state, const c
 static bool await(const struct ctl_redis *redis, short events)
 {
     struct pollfd slot = {.fd = redis->fd, .events = events};
-    int count = 0;
-    do {
-        count = poll(&slot, 1, (int)redis->url->timeout_ms);
-    } while (count < 0 && errno == EINTR);
-    return count > 0;
+    return TEMP_FAILURE_RETRY(poll(&slot, 1, (int)redis->url->timeout_ms)) > 0;
 }
 
 static void fail_connection(struct ctl_redis *redis)

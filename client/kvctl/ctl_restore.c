@@ -5,11 +5,11 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/random.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "client/kvctl/ctl_files.h"
+#include "client/kvctl/ctl_util.h"
 #include "node/setup/restore.h"
 
 struct source {
@@ -98,8 +98,7 @@ static void tell(const struct ctl *ctl, const char *path, const struct backup *b
     ctl_json_uint("keys", facts->keys);
     ctl_json_uint("files", facts->files);
     ctl_json_uint("bytes", backup->size);
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args)
@@ -121,14 +120,6 @@ enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args)
 }
 
 /* ---- restore --------------------------------------------------------------------------------- */
-
-static bool random_number(uint64_t *number)
-{
-    while (getrandom(number, sizeof *number, 0) != (ssize_t)sizeof *number) {
-        if (errno != EINTR) return false;
-    }
-    return true;
-}
 
 static enum ctl_exit read_config(const struct ctl *ctl, const struct ctl_args *args,
                                  struct config *config)
@@ -161,7 +152,7 @@ static enum ctl_exit run_restore(struct ctl *ctl, struct source *source, struct 
     char message[ERR_MESSAGE_SIZE] = "";
     struct ctl_progress progress;
     uint64_t random = 0;
-    if (!random_number(&random)) {
+    if (!ctl_random(&random)) {
         return ctl_complain(ctl, CTL_REFUSED, "random", "no random number: %s", strerror(errno));
     }
     ctl_progress_begin(&progress, ctl, "restoring");
@@ -212,8 +203,7 @@ static void tell_restored(const struct ctl *ctl, const char *data, const struct 
     ctl_json_uint("index", index);
     ctl_json_uint("revision", index * 65536 + 65535);
     ctl_json_uint("ttls_resume_from_ms", made_ms);
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args)

@@ -10,6 +10,7 @@
 #include <termios.h>
 #include <unistd.h>
 
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/input.h"
 
 #define GENERATED_SIZE 32u /* random bytes, as in ACL GENPASS */
@@ -128,4 +129,9 @@ bool ctl_secret_is_in_line(const char *line)
     }
     if (strcasestr(line, "--pass") != NULL || has_url_credentials(line)) return true;
     return has_word(line, "user") && (has_word(line, "add") || strpbrk(line, "><#!") != NULL);
+}
+
+bool ctl_random(uint64_t *number)
+{
+    return TEMP_FAILURE_RETRY(getrandom(number, sizeof *number, 0)) == (ssize_t)sizeof *number;
 }

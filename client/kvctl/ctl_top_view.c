@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/json.h"
 
 #define NESTING_MAX 4u /* deeper maps and lists are printed as null */
@@ -22,12 +23,6 @@ static uint64_t number_of(const struct kv_reply *value)
 {
     const bool is_known = value->type == KV_INTEGER && value->integer >= 0;
     return is_known ? (uint64_t)value->integer : CTL_TOP_UNKNOWN;
-}
-
-static size_t count_of(const struct kv_reply *list, size_t most)
-{
-    if (list->type != KV_ARRAY) return 0;
-    return list->count < most ? list->count : most;
 }
 
 static void parse_metrics(uint64_t *metrics, const struct kv_reply *map)
@@ -57,7 +52,7 @@ static void parse_metrics(uint64_t *metrics, const struct kv_reply *map)
 static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *list, const char *kind,
                           const char *text, const char *time)
 {
-    const size_t count = count_of(list, CTL_TOP_NOTES_MAX);
+    const size_t count = ctl_count_of(list, CTL_TOP_NOTES_MAX);
     for (size_t i = 0; i < count; i++) {
         COPY(notes[i].kind, &list->items[i], kind);
         COPY(notes[i].member, &list->items[i], "member");
@@ -70,14 +65,14 @@ static size_t parse_notes(struct ctl_top_note *notes, const struct kv_reply *lis
 bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *reply)
 {
     const struct kv_reply *members = ctl_field(reply, "members");
-    if (count_of(members, 1) == 0) return false;
+    if (ctl_count_of(members, 1) == 0) return false;
     COPY(view->node, reply, "node");
     COPY(view->cluster, reply, "cluster");
     COPY(view->leader, reply, "leader");
     view->term = number_of(ctl_field(reply, "term"));
     view->time_ms = ctl_field_number(reply, "time_ms");
     parse_metrics(view->total, ctl_field(reply, "total"));
-    view->member_count = count_of(members, CTL_TOP_MEMBERS_MAX);
+    view->member_count = ctl_count_of(members, CTL_TOP_MEMBERS_MAX);
     for (size_t i = 0; i < view->member_count; i++) {
         const struct kv_reply *item = &members->items[i];
         struct ctl_top_member *member = &view->members[i];
@@ -102,7 +97,7 @@ bool ctl_top_load_overview(struct ctl_top_view *view, const struct kv_reply *rep
 
 static void parse_points(struct ctl_top_points *points, const struct kv_reply *list)
 {
-    points->count = count_of(list, CTL_TOP_POINTS_MAX);
+    points->count = ctl_count_of(list, CTL_TOP_POINTS_MAX);
     for (size_t i = 0; i < points->count; i++) {
         points->values[i] = number_of(&list->items[list->count - 1 - i]);
     }

@@ -255,7 +255,7 @@ static void put_json(const struct kv_reply *reply)
     case KV_DOUBLE: ctl_json_double("number", reply->number); break;
     case KV_INTEGER: ctl_json_int("integer", reply->integer); break;
     case KV_ERROR: ctl_json_text("error", reply->data); break;
-    default: ctl_json_true("null"); break;
+    default: ctl_json_bool("null", true); break;
     }
     ctl_json_end();
 }
@@ -285,7 +285,7 @@ static void put_reply(const struct ctl *ctl, const struct kv_reply *reply)
         if (level->left == 0) {
             depth--;
             if (ctl->json && depth > 0) {
-                ctl_json_list_end();
+                ctl_json_end();
                 ctl_json_end();
             }
             continue;
@@ -334,9 +334,8 @@ static enum ctl_exit put_result(const struct ctl *ctl, const struct kv_reply *re
         if (!ctl->json) (void)fputc('\n', stdout);
     }
     if (ctl->json) {
-        ctl_json_list_end();
         ctl_json_end();
-        (void)fputc('\n', stdout);
+        ctl_json_end_line();
     }
     if (failed == 0) return is_done ? CTL_DONE : CTL_REFUSED;
     return ctl_complain(ctl, CTL_REFUSED, "failed",

@@ -64,10 +64,9 @@ static void put_list_json(const struct kv_reply *lines, bool is_stale)
         ctl_json_end();
         buf_close(&user.rules);
     }
-    ctl_json_list_end();
-    if (is_stale) ctl_json_true("stale");
     ctl_json_end();
-    (void)fputc('\n', stdout);
+    if (is_stale) ctl_json_bool("stale", true);
+    ctl_json_end_line();
 }
 
 /* Does not use struct ctl_table, which would truncate long rules and long lists. */
@@ -145,8 +144,7 @@ static void put_result(const struct ctl *ctl, struct kv_bytes name, bool is_done
     ctl_json_bool("ok", is_done);
     ctl_json_bytes("user", name);
     if (generated != NULL) ctl_json_text("password", generated);
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 /* Executes an ACL command, and waits until the members that clients authenticate with have applied it. */

@@ -35,8 +35,7 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
     if (watch->with_previous && event->previous.data != NULL) {
         ctl_json_bytes("previous", kv_bytes_of(event->previous.data, event->previous.size));
     }
-    ctl_json_end();
-    (void)fputc('\n', stdout);
+    ctl_json_end_line();
 }
 
 static void put_text(const struct watch *watch, const struct kv_event *event,

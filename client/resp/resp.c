@@ -91,7 +91,7 @@ static enum resp_status finish(struct resp_parser *parser, const uint8_t *base)
 
 /* ---- inline requests ------------------------------------------------------------------------- */
 
-static bool is_space(uint8_t byte)
+bool resp_is_space(uint8_t byte)
 {
     return byte == ' ' || (byte >= '\t' && byte <= '\r');
 }
@@ -104,22 +104,18 @@ static int hex_value(uint8_t byte)
     return -1;
 }
 
-/* Takes one escape sequence of a double-quoted string; @at is behind the backslash. */
-static const uint8_t *unescape(const uint8_t *at, const uint8_t *end, uint8_t *out)
+uint32_t resp_unescape(struct slice text, uint8_t *out)
 {
-    if (*at == 'x' && end - at >= 3 && hex_value(at[1]) >= 0 && hex_value(at[2]) >= 0) {
+    static const char names[] = "nrtba";
+    static const char bytes[] = "\n\r\t\b\a";
+    const uint8_t *at = text.data;
+    const char *name = memchr(names, *at, sizeof names - 1);
+    if (*at == 'x' && text.size >= 3 && hex_value(at[1]) >= 0 && hex_value(at[2]) >= 0) {
         *out = (uint8_t)(hex_value(at[1]) * 16 + hex_value(at[2]));
-        return at + 3;
+        return 3;
     }
-    switch (*at) {
-    case 'n': *out = '\n'; break;
-    case 'r': *out = '\r'; break;
-    case 't': *out = '\t'; break;
-    case 'b': *out = '\b'; break;
-    case 'a': *out = '\a'; break;
-    default: *out = *at;
-    }
-    return at + 1;
+    *out = name != NULL ? (uint8_t)bytes[name - names] : *at;
+    return 1;
 }
 
 /* Copies one quoted part, @at is behind its opening @quote. Gives the place behind the closing quote,
@@ -130,7 +126,7 @@ static const uint8_t *take_quoted(const uint8_t *at, const uint8_t *end, uint8_t
     while (at < end && *at != quote) {
         uint8_t byte = *at++;
         if (byte == '\\' && at < end && quote == '"') {
-            at = unescape(at, end, &byte);
+            at += resp_unescape(slice_of(at, (uint64_t)(end - at)), &byte);
         } else if (byte == '\\' && at < end && *at == '\'') {
             byte = *at++; /* The only escape within single quotes. */
         }
@@ -138,7 +134,7 @@ static const uint8_t *take_quoted(const uint8_t *at, const uint8_t *end, uint8_t
     }
     if (at == end) return NULL;
     at++;
-    return at == end || is_space(*at) ? at : NULL;
+    return at == end || resp_is_space(*at) ? at : NULL;
 }
 
 /* Copies one word. A quote may open in its middle; vertical tab and form feed separate words only
@@ -167,7 +163,7 @@ static enum resp_status parse_inline(struct resp_parser *parser, const struct re
     (void)buf_reserve(copy, (uint64_t)(end - at) + 1);
     parser->is_inline = true;
     while (true) {
-        while (at < end && is_space(*at)) at++;
+        while (at < end && resp_is_space(*at)) at++;
         if (at == end) break;
         if (parser->arg_count >= limits->args_max) return bad(parser, "invalid multibulk length");
         const uint64_t offset = copy->size;

@@ -62,6 +62,11 @@ struct resp_parser {
         [128]; /* after RESP_BAD: Redis' text, e.g. "ERR Protocol error: invalid bulk length" */
 };
 
+/* True for the bytes that separate the words of an inline request. */
+bool resp_is_space(uint8_t byte);
+/* Decodes one escape of a double-quoted string and returns its size. @text follows the backslash and is not empty. */
+uint32_t resp_unescape(struct slice text, uint8_t *out);
+
 void resp_parser_init(struct resp_parser *parser);
 void resp_parser_close(struct resp_parser *parser);
 /* @data is the start of the request, each time with all its bytes so far. After RESP_OK use args, then call
