@@ -87,7 +87,6 @@ static enum err note(struct shard *shard, const struct damage_fault *fault)
                                       .since_ms = context_wall_ms(shard->core),
                                       .fault = *fault};
     loss->is_lifted = false;
-    loss->entered_count++;
     /* A loss in the middle of a quarantine: one folder, or nobody would remove that of the earlier one. */
     const bool is_shared = earlier > 0 && !shard->config->keep_damaged;
     enum err err = OK;

@@ -101,7 +101,6 @@ static enum err take(struct shard *shard, uint64_t from, struct slice body)
         return OK;
     }
     value_repair_give(values, want, stored, is_packed == 1);
-    shard->integrity->values.taken_total++;
     return OK;
 }
 

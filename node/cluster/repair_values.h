@@ -33,7 +33,6 @@ struct repair_values {
     bool is_held;    /* all who ask have enough on their way to them */
     struct store_read read;
     uint64_t given_total; /* values given to others */
-    uint64_t taken_total; /* values that others gave */
 };
 
 void repair_values_close(struct repair_values *repair);

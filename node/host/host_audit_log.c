@@ -28,8 +28,7 @@ static uint64_t write_all(int to, struct slice bytes)
 {
     uint64_t done = 0;
     while (done < bytes.size) {
-        const ssize_t written = write(to, bytes.data + done, bytes.size - done);
-        if (written < 0 && errno == EINTR) continue;
+        const ssize_t written = TEMP_FAILURE_RETRY(write(to, bytes.data + done, bytes.size - done));
         if (written <= 0) break;
         done += (uint64_t)written;
     }

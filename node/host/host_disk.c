@@ -45,8 +45,8 @@ static void check_name(const char *name)
 static enum err write_all(int file, uint64_t offset, struct slice data)
 {
     while (data.size > 0) {
-        const ssize_t written = pwrite(file, data.data, data.size, (off_t)offset);
-        if (written < 0 && errno == EINTR) continue;
+        const ssize_t written = TEMP_FAILURE_RETRY(
+            pwrite(file, data.data, data.size, (off_t)offset));
         if (written < 0) return err_of_errno(errno);
         if (written == 0) return ERR_IO;
         data = slice_of(data.data + written, data.size - (uint64_t)written);
@@ -58,20 +58,12 @@ static enum err write_all(int file, uint64_t offset, struct slice data)
 /* Only being interrupted is no failure: after any other error nobody knows what the disk holds. */
 static enum err sync_all(int file)
 {
-    int code;
-    do {
-        code = fsync(file);
-    } while (code != 0 && errno == EINTR);
-    return result_of(code);
+    return result_of((int)TEMP_FAILURE_RETRY(fsync(file)));
 }
 
 static enum err sync_data(int file)
 {
-    int code;
-    do {
-        code = fdatasync(file);
-    } while (code != 0 && errno == EINTR);
-    return result_of(code);
+    return result_of((int)TEMP_FAILURE_RETRY(fdatasync(file)));
 }
 
 /* Writes @data to a new file and syncs it bit by bit, and at the end the file as a whole. */
@@ -114,11 +106,7 @@ static enum err sync_parent(struct host_disk *disk, const char *name)
 static enum err reserve(struct host_disk *disk, int file, uint64_t size)
 {
     if (size == 0) return OK;
-    int code;
-    do {
-        code = fallocate(file, 0, 0, (off_t)size);
-    } while (code != 0 && errno == EINTR);
-    if (code == 0) return OK;
+    if (TEMP_FAILURE_RETRY(fallocate(file, 0, 0, (off_t)size)) == 0) return OK;
     if (errno != EOPNOTSUPP) return err_of_errno(errno);
     if (!atomic_exchange(&disk->is_sparse_warned, true)) {
         host_log_line(2, "no_fallocate",
@@ -471,11 +459,8 @@ static enum err trim(int handle, uint64_t size)
     struct stat status;
     if (fstat(handle, &status) != 0) return err_of_errno(errno);
     if ((uint64_t)status.st_size <= size) return OK;
-    int code;
-    do {
-        code = ftruncate(handle, (off_t)size);
-    } while (code != 0 && errno == EINTR);
-    return code != 0 ? err_of_errno(errno) : sync_all(handle);
+    return TEMP_FAILURE_RETRY(ftruncate(handle, (off_t)size)) != 0 ? err_of_errno(errno)
+                                                                   : sync_all(handle);
 }
 
 static enum err trim_file(struct host_disk *disk, disk_file file, uint64_t size)

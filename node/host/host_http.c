@@ -1,7 +1,5 @@
 #include "node/host/host_http.h"
 
-#include <stdio.h>
-
 #include "node/host/host_access.h"
 #include "node/users/login.h"
 #include "node/users/throttle.h"

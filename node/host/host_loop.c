@@ -7,7 +7,6 @@
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/random.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -204,7 +203,6 @@ static void share_files(struct host *host)
  * meanwhile does not count. Asking for that costs half a microsecond, so short rounds are taken together. */
 static void measure(struct host *host, uint64_t due_ms)
 {
-    struct timespec busy;
     const uint64_t now_ns = uv_hrtime();
     if (now_ns - host->measured_ns < MEASURE_NS) return;
     /* It stood still since this turn began, or since it was due: a process is mostly stopped in its sleep. */
@@ -214,8 +212,8 @@ static void measure(struct host *host, uint64_t due_ms)
                                             : host->measured_ns)) /
                              1000000;
     host->measured_ns = now_ns;
-    if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return;
-    const uint64_t busy_us = (uint64_t)busy.tv_sec * 1000000 + (uint64_t)busy.tv_nsec / 1000;
+    const uint64_t busy_us = host_process_busy_ns() / 1000;
+    if (busy_us == 0) return;
     const uint64_t spent_us = busy_us - host->busy_us;
     /* Nobody waits for a loop that polls. */
     const uint64_t polled_us = host->poll.polled_ns / 1000 - host->net.net.polled_us;
@@ -410,15 +408,6 @@ static void warn_of_names(const struct config *config)
                         "connect (check /etc/hosts)",
                         config_listener_name(at), address->host);
     }
-}
-
-static uint64_t random_seed(void)
-{
-    uint64_t seed = 0;
-    while (getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed) {
-        CHECK(errno == EINTR);
-    }
-    return seed;
 }
 
 /* A port of 0 is known only now; advertised addresses that came from the listener follow. */
@@ -643,7 +632,7 @@ static void stop(struct host *host)
 int host_loop_run(struct host_options *options, struct config *config)
 {
     char message[ERR_MESSAGE_SIZE] = "";
-    const uint64_t seed = random_seed();
+    const uint64_t seed = host_process_random();
     bool is_over = false;
     (void)umask(077);
     if (host_auth_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);

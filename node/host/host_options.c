@@ -7,7 +7,9 @@
 #include <unistd.h>
 
 #include "node/commands/manual.h"
+#include "node/host/host_files.h"
 #include "node/monitoring/metrics/metrics.h"
+#include "node/setup/identity.h"
 #include "node/version.h"
 
 #define FILE_SIZE_MAX (256u * KIB)
@@ -185,19 +187,14 @@ static enum err load_arguments(const struct host_options *options, struct config
 
 /* ---- all of them ------------------------------------------------------------------------------------------ */
 
-static bool is_used(const char *folder)
-{
-    char path[CONFIG_PATH_MAX + 16];
-    (void)snprintf(path, sizeof path, "%s/identity", folder);
-    return access(path, F_OK) == 0;
-}
-
 /* A release that took the quotes around a path for a part of it made a folder with them in its name. Whoever has data
  * there must not start with an empty directory beside it. */
 static enum err find_quoted_folder(const struct config *config, char *message)
 {
     if (strcmp(config->data, config->data_verbatim) == 0) return OK;
-    if (is_used(config->data) || !is_used(config->data_verbatim)) return OK;
+    if (host_files_exists(config->data, IDENTITY_FILE) ||
+        !host_files_exists(config->data_verbatim, IDENTITY_FILE))
+        return OK;
     SAY("data: the data of this node is in a directory whose name is [%s], quotes and spaces "
         "included; rename it to [%s]",
         config->data_verbatim, config->data);

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/random.h>
 #include <sys/resource.h>
 #include <sys/stat.h>
 #include <time.h>
@@ -14,6 +15,7 @@
 #include <uv.h>
 
 #include "node/host/host_maps.h"
+#include "storage/base/check.h"
 
 static void net_process(void *context, struct net_process *process)
 {
@@ -60,6 +62,13 @@ uint64_t host_process_busy_ns(void)
     struct timespec busy;
     if (clock_gettime(CLOCK_THREAD_CPUTIME_ID, &busy) != 0) return 0;
     return (uint64_t)busy.tv_sec * 1000000000 + (uint64_t)busy.tv_nsec;
+}
+
+uint64_t host_process_random(void)
+{
+    uint64_t number = 0;
+    while (getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number) CHECK(errno == EINTR);
+    return number;
 }
 
 static uint64_t net_busy_ns(void *context)

@@ -8,6 +8,7 @@
 void host_process_bind(struct net *net);
 /* Returns the CPU time of the calling thread; 0: unknown. */
 uint64_t host_process_busy_ns(void);
+uint64_t host_process_random(void); /* from the kernel */
 /* Returns the whole CPUs that the cgroup quota allows, at least 1, or UINT32_MAX without a quota. Reads /proc and
  * /sys under the directory @root. */
 uint32_t host_process_quota(const char *root);

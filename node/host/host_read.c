@@ -15,8 +15,7 @@ enum err host_read(int handle, uint64_t offset, void *data, uint64_t size)
 {
     uint8_t *to = data;
     while (size > 0) {
-        const ssize_t got = pread(handle, to, size, (off_t)offset);
-        if (got < 0 && errno == EINTR) continue;
+        const ssize_t got = TEMP_FAILURE_RETRY(pread(handle, to, size, (off_t)offset));
         if (got < 0) return ERR_IO;
         if (got == 0) return ERR_CORRUPT;
         to += got;

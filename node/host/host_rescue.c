@@ -3,12 +3,12 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <stdio.h>
-#include <sys/random.h>
 #include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "node/host/host_disk.h"
+#include "node/host/host_process.h"
 #include "node/setup/rescue.h"
 #include "storage/base/check.h"
 
@@ -118,13 +118,6 @@ static bool is_confirmed(const struct rescue *rescue)
 
 /* ---- doing it ---------------------------------------------------------------------------------------------- */
 
-static uint64_t random_number(void)
-{
-    uint64_t number = 0;
-    while (getrandom(&number, sizeof number, 0) != (ssize_t)sizeof number) CHECK(errno == EINTR);
-    return number;
-}
-
 static int complain(enum err err, const char *message)
 {
     fprintf(stderr, "kvnode: %s\n", message[0] != 0 ? message : err_name(err));
@@ -136,7 +129,7 @@ static int go_on_alone(struct host_disk *disk, const char *data)
     static struct rescue rescue; /* too big for the stack */
     char message[ERR_MESSAGE_SIZE] = "";
     int code = 0;
-    enum err err = rescue_open(&rescue, &disk->disk, random_number(), message);
+    enum err err = rescue_open(&rescue, &disk->disk, host_process_random(), message);
     if (err != OK) {
         rescue_close(&rescue);
         return complain(err, message);
@@ -154,7 +147,7 @@ static int go_on_alone(struct host_disk *disk, const char *data)
         fprintf(stderr, "kvnode: the confirmation does not match: nothing was changed\n");
         code = EXIT_BAD_CONFIG;
     } else {
-        err = rescue_run(&rescue, random_number(), message);
+        err = rescue_run(&rescue, host_process_random(), message);
         if (err != OK) code = complain(err, message);
     }
     if (code == 0) {

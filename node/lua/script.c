@@ -159,10 +159,10 @@ static void run_in_sandbox(struct request *request, lua_CFunction function)
     script_reply_error(machine, "", is_text ? script_string(lua, -1) : slice_text("unknown error"));
 }
 
-static inline void reset_buffer(struct buf *buf)
+static void reset_buffer(struct buf *buf)
 {
     buf->size = 0;
-    if (buf->capacity > BUFFER_KEEP_SIZE) buf_close(buf);
+    buf_trim(buf, BUFFER_KEEP_SIZE);
 }
 
 /* Appends the run's output to @done, which may be NULL, or its error to @failed. */

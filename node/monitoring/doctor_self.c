@@ -1,6 +1,5 @@
 /* doctor_self.c - health checks of this node's disk, data, certificates and listeners. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "node/core_inner.h"
 #include "node/monitoring/doctor_inner.h"

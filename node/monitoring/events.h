@@ -6,7 +6,6 @@
 #ifndef KV_MONITORING_EVENTS_H
 #define KV_MONITORING_EVENTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "storage/base/limits.h"

@@ -9,7 +9,6 @@
 #ifndef KV_MONITORING_FINDING_H
 #define KV_MONITORING_FINDING_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include "storage/base/bytes.h"

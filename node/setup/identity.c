@@ -157,10 +157,10 @@ enum err identity_make(const struct config *config, uint64_t origin, uint64_t ra
     return OK;
 }
 
-static bool is_restoring(struct disk *disk)
+bool identity_has_file(struct disk *disk, const char *name)
 {
     disk_file file = -1;
-    if (disk->open(disk->context, IDENTITY_RESTORING_FILE, false, &file) != OK) return false;
+    if (disk->open(disk->context, name, false, &file) != OK) return false;
     disk->close(disk->context, file);
     return true;
 }
@@ -174,14 +174,14 @@ static enum err make(const struct config *config, struct disk *disk, uint64_t ra
     const bool is_used = err == OK && names.size > 0;
     buf_close(&names);
     if (err != OK && err != ERR_NOT_FOUND) return err;
-    if (is_used && !is_restoring(disk)) {
+    if (is_used && !identity_has_file(disk, IDENTITY_RESTORING_FILE)) {
         (void)snprintf(
             message, 512,
             "file identity is missing but folder shard-0000 is not empty; put the file back from a "
             "copy; " ADVICE_DAMAGED);
         return ERR_CORRUPT;
     }
-    if (is_restoring(disk)) {
+    if (identity_has_file(disk, IDENTITY_RESTORING_FILE)) {
         (void)snprintf(message, 512,
                        "a backup was being restored here, and that was not finished: run kvctl "
                        "backup restore again");
@@ -274,12 +274,8 @@ enum err identity_save(struct disk *disk, const struct identity *identity)
 
 enum err identity_begin(struct disk *disk, struct identity *identity)
 {
-    struct buf bytes = {0};
     identity->is_begun = true;
-    encode(identity, &bytes);
-    const enum err err = disk->replace(disk->context, IDENTITY_FILE, buf_slice(&bytes));
-    buf_close(&bytes);
-    return err;
+    return identity_save(disk, identity);
 }
 
 enum err identity_decode_peer(struct slice bytes, uint32_t at, struct peer_identity *peer)

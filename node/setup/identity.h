@@ -74,6 +74,8 @@ enum err identity_make(const struct config *config, uint64_t origin, uint64_t ra
 enum err identity_decode(struct slice bytes, struct identity *identity);
 /* Row @at of the file `peers`: ERR_NOT_FOUND past the end; ERR_CORRUPT, ERR_NEWER. */
 enum err identity_decode_peer(struct slice bytes, uint32_t at, struct peer_identity *peer);
+/* True if DIR/@name can be opened. */
+bool identity_has_file(struct disk *disk, const char *name);
 /* Reads DIR/identity and changes nothing. ERR_NOT_FOUND; @message (512 bytes) for all other errors. */
 enum err identity_read(struct disk *disk, struct identity *identity, char *message);
 

@@ -21,8 +21,7 @@ enum err restore_members(struct store *store, const struct identity_member *memb
         configuration.members[i] = (struct guard_member){
             .id = members[i].id, .address = members[i].address, .role = GUARD_VOTER};
     }
-    guard_encode_configuration(&configuration, &payload);
-    enum err err = guard_decode_configuration(buf_slice(&payload), &configuration);
+    enum err err = guard_encode_wish(&configuration, &payload);
     if (err == OK) {
         const uint64_t last = store_last_index(store);
         const uint64_t last_term = store_term_at(store, last);
@@ -39,8 +38,6 @@ enum err restore_members(struct store *store, const struct identity_member *memb
         store_save_ballot(store, term, 0);
         store_append(store, buf_slice(&bytes));
         err = store_flush_wait(store);
-    } else {
-        err = ERR_INVALID;
     }
     buf_close(&payload);
     buf_close(&bytes);
@@ -48,14 +45,6 @@ enum err restore_members(struct store *store, const struct identity_member *memb
 }
 
 /* ---- begin ----------------------------------------------------------------------------------------- */
-
-static bool exists(struct disk *disk, const char *name)
-{
-    disk_file file = -1;
-    if (disk->open(disk->context, name, false, &file) != OK) return false;
-    disk->close(disk->context, file);
-    return true;
-}
 
 /* Removes what an interrupted restore left: the directory was made by it, so everything in the folder is. */
 static enum err empty(struct disk *disk, const char *folder)
@@ -78,7 +67,7 @@ static enum err prepare_folder(struct restore *restore, char *message)
 {
     struct disk *disk = restore->disk;
     struct buf note = {0};
-    if (exists(disk, IDENTITY_FILE)) {
+    if (identity_has_file(disk, IDENTITY_FILE)) {
         return err_say(
             ERR_EXISTS, message,
             "this directory holds a node already: nothing was changed, choose an empty one");
