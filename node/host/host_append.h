@@ -1,5 +1,5 @@
 /* host_append.h - the log's disk lane, with two optimizations for small group commits.
- * docs/internals/decisions/0012-the-way-to-the-disk.md gives the reasons.
+ * docs/internals/decisions/0012-log-write-path.md gives the reasons.
  *
  * Prewriting zeros. The first write to a block reserved by fallocate() changes the file's extents, and the fsync
  * must write those too. While groups are small, a group that reaches such blocks also writes HOST_APPEND_ZEROS_SIZE

@@ -25,7 +25,7 @@ struct sandbox;
  *
  * An instruction that walks a long string or colliding keys counts like any other. @work is therefore also called at
  * least every 256 instructions, and more often while the sandbox holds large objects, even with 0 units. A caller
- * with a clock should check it there. docs/internals/decisions/0010-lua-in-a-box.md lists what cannot be
+ * with a clock should check it there. docs/internals/decisions/0010-lua-sandbox.md lists what cannot be
  * interrupted. */
 struct sandbox_run {
     bool (*work)(void *context, uint64_t units);
