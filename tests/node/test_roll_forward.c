@@ -211,6 +211,20 @@ TEST(roll_forward, memory_is_bounded_by_the_option)
     end();
 }
 
+TEST(roll_forward, f11_a_full_disk_stalls_it_and_waiting_commands_get_the_reason)
+{
+    begin_small();
+    fixture.config.compress_above_size = 0;
+    commit("for i = 1, 300 do redis.call('set', 'k' .. i, string.rep('x', 30000)) end");
+    fixture.disk.capacity = 0;
+    EXPECT_BEGINS(ask("strlen k300"), "-NOSPACE the disk is full, and a large transaction");
+    assert_string_equal(ask("get free"), "$-1 ");
+    fixture.disk.capacity = UINT64_MAX;
+    UNTIL(shard()->jobs.roll_forward == NULL)
+    assert_string_equal(ask("strlen k300"), ":30000 ");
+    end();
+}
+
 TEST(roll_forward, a_power_cut_at_any_point_leaves_all_or_nothing)
 {
     uint32_t outcomes[2] = {0};
