@@ -104,7 +104,9 @@ void core_client_closed(struct core *core, struct session *session)
 
 static FLATTEN NOINLINE void flush_session(struct core *core, struct session *session)
 {
-    const uint64_t size = session->released - session->sent;
+    const uint64_t size = core->tracking.holds.table.count > 0
+                              ? reply_holds_sendable(&core->tracking.holds, session)
+                              : session->released - session->sent;
     if (size > 0 && !session->clogged) {
         const uint64_t sent = core->net->client_send(
             core->net->context, session->connection,

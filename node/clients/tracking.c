@@ -16,6 +16,7 @@ void tracking_init(struct tracking *tracking)
     list_init(&tracking->busy);
     list_init(&tracking->ages);
     list_init(&tracking->gathering);
+    reply_holds_init(&tracking->holds);
 }
 
 /* ---- trackers ------------------------------------------------------------------------------------------------ */
@@ -111,6 +112,27 @@ void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
     tracking_table_add(core, tracker, key, tracking_number(tracker->session));
     /* In broadcast mode a read matters only until it is answered. */
     if ((tracker->flags & TRACKING_BCAST) != 0) mark_busy(&core->tracking, tracker);
+}
+
+/* ---- writes through this node -------------------------------------------------------------------------------- */
+
+void tracking_executed(struct core *core, const struct session *session, uint64_t begin)
+{
+    if (session_is_proxy(session) || session->wait_count == 0) return;
+    const struct session_wait *wait = session_last_wait(session);
+    if (wait->wrote) reply_holds_add(&core->tracking.holds, session, begin, wait->batch, 0);
+}
+
+bool tracking_has_key(struct core *core, struct slice key)
+{
+    return tracking_table_find(core, key) != NULL ||
+           spans_first(&core->tracking.prefixes, key) != NULL;
+}
+
+bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write)
+{
+    return tracker->write_number != 0 && tracking_hold_delays(&core->tracking, tracker, is_write,
+                                                              core->shard.batches.open->number);
 }
 
 /* ---- messages ------------------------------------------------------------------------------------------------ */
@@ -353,10 +375,12 @@ void tracking_turn(struct core *core)
     LIST_EACH(struct tracker, tracker, &tracking->busy, busy) serve(core, tracker);
     tracking->left = share;
     evict(core);
+    tracking_hold_turn(core, tracking, core->stage >= CORE_CLOSING ? 0 : TRACKING_HOLD_TIMEOUT_MS);
 }
 
 void tracking_close(struct core *core)
 {
     core->tracking.left = INT64_MAX;
+    tracking_hold_turn(core, &core->tracking, 0);
     LIST_EACH(struct tracker, tracker, &core->tracking.busy, busy) serve(core, tracker);
 }

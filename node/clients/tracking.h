@@ -8,11 +8,15 @@
  *     invalidation. So commands are numbered, and the invalidation is deferred until the read has been answered.
  *   - When keys cannot be invalidated individually, clients must drop their whole cache. This happens after a flush,
  *     after SWAPDB, when this node has missed entries, and every TRACKING_PROBE_TIMEOUT_MS while it cannot prove that
- *     it has seen everything the leader has committed. */
+ *     it has seen everything the leader has committed.
+ *   - A client never reads a cached value that it has overwritten through this node, on any connection. While the node
+ *     has tracking clients, it holds the reply to a write until it has processed the write's entry (tracking_hold.c).
+ *     A follower learns how far to go from a read index, and so needs nothing new from the leader. */
 #ifndef KV_CLIENTS_TRACKING_H
 #define KV_CLIENTS_TRACKING_H
 
 #include "node/clients/span.h"
+#include "node/session/reply_holds.h"
 #include "storage/base/hashtable.h"
 #include "storage/base/limits.h"
 #include "storage/base/list.h"
@@ -20,6 +24,8 @@
 #define TRACKING_CHANNEL "__redis__:invalidate"
 #define TRACKING_PROBE_MS 500u          /* Interval between freshness probes. */
 #define TRACKING_PROBE_TIMEOUT_MS 2000u /* Timeout of one probe. */
+/* The longest wait of a reply for its invalidations. Then all keys are invalidated instead. */
+#define TRACKING_HOLD_TIMEOUT_MS 500u
 /* Table size limit; above it the oldest keys are invalidated. */
 #define TRACKING_SIZE_MAX (256u * MIB)
 #define TRACKING_PREFIXES_MAX 256u     /* Prefixes per client. */
@@ -54,6 +60,8 @@ struct tracker {
     uint64_t due_number; /* The lowest number in `due`. */
     uint64_t all_number; /* Invalidate everything once this command is answered; 0: none. */
     uint64_t all_last;   /* Invalidate everything again after this command. */
+    /* The last write that may invalidate a key of this client; 0: later commands need not wait. */
+    uint64_t write_number;
     /* Used by node/commands/server/cmd_tracking.c. */
     /* 2 * the number of the last command examined, plus 1 if it was forwarded. */
     uint64_t noted;
@@ -93,6 +101,7 @@ struct tracking {
     uint64_t probe_ms; /* When the last probe started. */
     uint64_t ticket;   /* Ticket of the pending probe (node/cluster/readindex.h); 0: none. */
     uint64_t probe_index;
+    struct reply_holds holds; /* node/cluster/forward.c adds those of forwarded writes. */
     uint64_t evicted_total, doubts_total;
 };
 
@@ -117,13 +126,21 @@ void tracking_read(struct core *core, struct tracker *tracker, struct slice key)
  * @effect_count if the open batch is still @batch, otherwise all of them. */
 void tracking_wrote(struct core *core, const struct session *session, uint64_t batch,
                     uint32_t effect_count);
+/* Leader only, while the node has tracking clients. Holds the reply at output position @begin if its command wrote. */
+void tracking_executed(struct core *core, const struct session *session, uint64_t begin);
+/* Returns whether a change of @key may cause an invalidation. */
+bool tracking_has_key(struct core *core, struct slice key);
+/* Returns whether the head command must wait, so that the invalidations of the client's own writes precede its reply.
+ * Consecutive writes stay pipelined: their replies are sent together with their invalidations. */
+bool tracking_delays(struct core *core, struct tracker *tracker, bool is_write);
 /* Call when the rules of the session's user change. The client may have cached keys whose changes it must no longer
  * see, so its whole cache is invalidated. */
 void tracking_follow_user(struct core *core, const struct session *session);
 
 static inline bool tracking_is_used(const struct tracking *tracking)
 {
-    return tracking->client_count > 0 || !list_empty(&tracking->busy);
+    return tracking->client_count > 0 || !list_empty(&tracking->busy) ||
+           tracking->holds.table.count > 0;
 }
 /* Call each once per event loop iteration: the first after the open batch may have been proposed, the second after
  * entries were applied and replies released. */

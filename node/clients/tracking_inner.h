@@ -39,6 +39,14 @@ void tracking_table_remove(struct tracking *tracking, struct tracking_read *read
 void tracking_changed(struct core *core, struct slice key, uint64_t writer);
 void tracking_changed_all(struct core *core);
 
+/* ---- tracking_hold.c ---- */
+
+/* See tracking_delays(). */
+bool tracking_hold_delays(const struct tracking *tracking, struct tracker *tracker, bool is_write,
+                          uint64_t open_batch);
+/* Releases replies. Call after the invalidations of this iteration are queued, so that they are sent first. */
+void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms);
+
 /* ---- tracking_log.c ---- */
 
 /* Call when the first tracker starts. Entries applied from now on cause invalidations. */

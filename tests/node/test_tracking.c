@@ -258,6 +258,92 @@ TEST(tracking, a_blocked_client_is_told_at_once_and_a_forwarded_script_by_its_ke
     trio_close(&trio);
 }
 
+/* Returns the first output that the client of @at gets for @lines, in a single event loop iteration. */
+static const char *first_output(struct trio *trio, int at, const char *lines)
+{
+    say(trio, at, lines);
+    for (int i = 0; i < 2000 && trio->members[at].client.out.size == 0; i++) trio_run(trio, 1);
+    return heard(trio, at);
+}
+
+TEST(tracking, an_own_write_is_invalidated_with_its_reply_and_before_the_next)
+{
+    static const struct {
+        const char *lines, *output;
+    } writes[] = {
+        {"SET a 1\r\n", OK_TEXT DROP("a")},
+        {"SET b 1\r\nDEL a\r\n", OK_TEXT ":1\r\n" DROP("a")},
+        {"BLPOP a 0\r\n", "*2\r\n$1\r\na\r\n$1\r\nx\r\n" DROP("a")},
+        {"EVAL \"return redis.call('del','a')\" 0\r\n", ":1\r\n" DROP("a")},
+        {"EXEC\r\n", "*1\r\n:1\r\n" DROP("a")},
+        {"FLUSHDB\r\n", OK_TEXT DROP_ALL},
+        {"SWAPDB 0 1\r\n", OK_TEXT DROP_ALL},
+    };
+    for (int round = 0; round < 4; round++) {
+        struct trio trio;
+        const int at = round % 2;
+        trio_open(&trio);
+        (void)trio_ask(&trio, at,
+                       round < 2 ? "HELLO 3\r\nCLIENT TRACKING ON\r\n"
+                                 : "HELLO 3\r\nCLIENT TRACKING ON BCAST PREFIX a\r\n",
+                       10);
+        for (size_t i = 0; i < sizeof writes / sizeof writes[0]; i++) {
+            char lines[128];
+            (void)trio_ask(&trio, at, "DEL a\r\nRPUSH a x\r\n", 200);
+            (void)trio_ask(&trio, at, "LLEN a\r\n", 50);
+            if (strcmp(writes[i].lines, "EXEC\r\n") == 0)
+                (void)trio_ask(&trio, at, "MULTI\r\nDEL a\r\n", 10);
+            (void)snprintf(lines, sizeof lines, "%sPING\r\n", writes[i].lines);
+            EXPECT_TEXT(first_output(&trio, at, lines), writes[i].output);
+            trio_run(&trio, 5);
+            EXPECT_TEXT(heard(&trio, at), "+PONG\r\n");
+        }
+        EXPECT_EQ(core_at(&trio, at)->tracking.doubts_total, 0);
+        trio_close(&trio);
+    }
+}
+
+TEST(tracking, the_reply_to_another_connection_waits_for_the_invalidation)
+{
+    for (int redirects = 0; redirects < 2; redirects++) {
+        struct trio trio;
+        struct fixture_client writer = {.take_max = UINT64_MAX};
+        char line[64];
+        open_follower(&trio, redirects ? "CLIENT TRACKING OFF\r\n" : "CLIENT TRACKING ON\r\n");
+        struct core *core = core_at(&trio, 1);
+        (void)trio_ask(&trio, 1, "GET a\r\n", 50);
+        writer.session = core_client_open(core, &writer, CORE_FACE_CLIENT, "127.0.0.1:2");
+        (void)snprintf(line, sizeof line, "CLIENT TRACKING ON REDIRECT %llu\r\nGET a\r\n",
+                       (unsigned long long)trio.members[1].client.session->id);
+        if (redirects) core_client_bytes(core, writer.session, (const uint8_t *)line, strlen(line));
+        trio_run(&trio, 50);
+        writer.out.size = 0;
+        /* The pipeline never runs empty, and still gets replies. */
+        for (int i = 0; i < 100 && writer.out.size == 0; i++) {
+            core_client_bytes(core, writer.session, (const uint8_t *)"SET a 1\r\n", 9);
+            trio_run(&trio, 1);
+        }
+        EXPECT_TRUE(writer.out.size > 0);
+        EXPECT_TEXT(heard(&trio, 1), DROP("a"));
+        trio_close(&trio); /* Some replies are still held. */
+        buf_close(&writer.out);
+    }
+}
+
+TEST(tracking, a_held_reply_is_sent_with_a_full_invalidation_when_the_leader_is_lost)
+{
+    struct trio trio;
+    open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    (void)trio_ask(&trio, 1, "GET a\r\n", 50);
+    say(&trio, 1, "SET a 1\r\n");
+    for (int i = 0; i < 100 && core_at(&trio, 1)->tracking.holds.table.count == 0; i++)
+        trio_run(&trio, 1);
+    trio_stop_first(&trio);
+    trio_run(&trio, TRACKING_HOLD_TIMEOUT_MS + 10);
+    EXPECT_TEXT(heard(&trio, 1), OK_TEXT DROP_ALL);
+    trio_close(&trio);
+}
+
 TEST(tracking, a_read_that_comes_back_to_a_new_leader_is_still_tracked)
 {
     struct trio trio;

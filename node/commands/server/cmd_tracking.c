@@ -50,23 +50,46 @@ static bool is_read(const struct command *command)
     return (command->flags & CMD_READ) != 0 && command->kind == COMMAND_ORDINARY;
 }
 
-void cmd_tracking_note(struct core *core, struct session *session, const struct command *command,
+/* Returns whether a write may cause an invalidation on its own connection. */
+static bool may_invalidate(struct core *core, const struct tracker *tracker,
+                           const struct command *command, const struct slice *args, uint32_t count)
+{
+    bool has_keys = false;
+    if (tracker->redirect != 0 || (tracker->flags & TRACKING_NOLOOP) != 0) return false;
+    if (command->kind != COMMAND_ORDINARY) return true;
+    const struct getkeys_run runs[] = {getkeys_fixed(command, count),
+                                       getkeys_movable(command, args, count)};
+    for (uint32_t i = 0; i < sizeof runs / sizeof runs[0]; i++) {
+        for (uint32_t at = runs[i].first; at < runs[i].end; at += runs[i].step) {
+            if (tracking_has_key(core, args[at])) return true;
+            has_keys = true;
+        }
+    }
+    return !has_keys;
+}
+
+bool cmd_tracking_note(struct core *core, struct session *session, const struct command *command,
                        const struct slice *args, uint32_t count, bool is_forwarded)
 {
     struct tracker *tracker = tracking_of(session);
     const uint64_t noted = 2 * tracking_number(session) + is_forwarded;
     struct within within;
     struct getkeys_part part;
-    if (noted <= tracker->noted) return;
+    const bool is_write = (command->flags & CMD_WRITE) != 0 && !txn_is_open(session);
+    if (noted <= tracker->noted) return true;
+    if (tracking_delays(core, tracker, is_write)) return false;
+    if (is_write && may_invalidate(core, tracker, command, args, count))
+        tracker->write_number = tracking_number(session);
     tracker->noted = noted;
     advance_caching(tracker, command);
-    if (txn_is_open(session) || !should_track(tracker)) return;
+    if (txn_is_open(session) || !should_track(tracker)) return true;
     within_init(&within, command, args, count);
     while ((command = within_next(&within, &part)) != NULL) {
         if (is_read(command) || (is_forwarded && command->kind == COMMAND_SCRIPT))
             note_keys(core, tracker, command, &part);
     }
     within_close(&within);
+    return true;
 }
 
 void cmd_tracking_note_call(const struct eval *part)

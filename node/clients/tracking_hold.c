@@ -1,0 +1,79 @@
+/* tracking_hold.c - holds the reply to a write until this node has queued the invalidations that the write causes. */
+#include "node/clients/push.h"
+#include "node/clients/tracking_inner.h"
+#include "node/cluster/readindex.h"
+#include "node/session/session.h"
+#include "node/session/sessions.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+
+bool tracking_hold_delays(const struct tracking *tracking, struct tracker *tracker, bool is_write,
+                          uint64_t open_batch)
+{
+    const struct reply_hold *hold = reply_holds_find(&tracking->holds, tracker->session);
+    if (hold != NULL) return !is_write || hold->first.batch != open_batch;
+    if (tracker->session->forward_count > 0) return !is_write;
+    if (tracker->write_number < tracking_number(tracker->session)) tracker->write_number = 0;
+    return false;
+}
+
+/* Returns true once the log was processed up to the last of @writes. */
+static bool is_processed(struct core *core, const struct tracking *tracking,
+                         struct held_writes *writes)
+{
+    const struct shard *shard = context_shard(core);
+    if (writes->batch > shard->batches.retired_number) return false;
+    if (writes->since_ms == 0) writes->since_ms = context_now_ms(core);
+    if (writes->index == 0) {
+        uint64_t index = 0;
+        if (writes->ticket != 0 && readindex_get(core, writes->ticket, &index) != READINDEX_OK)
+            return false;
+        const uint64_t applied = store_applied_index(shard->store);
+        writes->index = index > applied ? index : applied;
+    }
+    return writes->index < tracking->next;
+}
+
+/* Returns true if the replies to @writes may be sent. After @timeout_ms, a full invalidation replaces the wait. */
+static bool settle(struct core *core, struct tracking *tracking, struct held_writes *writes,
+                   uint64_t timeout_ms)
+{
+    if (tracking->client_count == 0 || is_processed(core, tracking, writes)) return true;
+    if (writes->since_ms == 0 || context_now_ms(core) - writes->since_ms < timeout_ms) return false;
+    if (!tracking->is_all_invalidated) tracking->doubts_total++;
+    tracking_changed_all(core);
+    return true;
+}
+
+static void advance(struct core *core, struct tracking *tracking, struct reply_hold *hold,
+                    struct session *session, uint64_t timeout_ms)
+{
+    const struct tracker *tracker = tracking_of(session);
+    /* Its own invalidations lie behind all of its replies, so these are released at once. */
+    const bool is_ordered = tracker != NULL && tracker->write_number != 0;
+    while (settle(core, tracking, &hold->first, timeout_ms)) {
+        sessions_mark_dirty(core, session);
+        if (hold->next.begin == 0) {
+            reply_holds_drop(&tracking->holds, hold);
+            if (!is_ordered) return;
+            if (session->head.query == NULL) push_settle(core, session);
+            if (session_input(session) > 0) context_wake(core);
+            return;
+        }
+        hold->first = hold->next;
+        hold->next = (struct held_writes){0};
+        if (!is_ordered) hold->limit = hold->first.begin;
+    }
+}
+
+void tracking_hold_turn(struct core *core, struct tracking *tracking, uint64_t timeout_ms)
+{
+    LIST_EACH(struct reply_hold, hold, &tracking->holds.list, all) {
+        struct session *session = sessions_find(core, hold->link.hash);
+        if (session == NULL) {
+            reply_holds_drop(&tracking->holds, hold);
+        } else {
+            advance(core, tracking, hold, session, timeout_ms);
+        }
+    }
+}

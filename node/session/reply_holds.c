@@ -1,0 +1,47 @@
+#include "node/session/reply_holds.h"
+
+#include "node/session/session.h"
+#include "storage/base/mem.h"
+
+void reply_holds_init(struct reply_holds *holds)
+{
+    *holds = (struct reply_holds){0};
+    list_init(&holds->list);
+}
+
+struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struct session *session)
+{
+    HASHTABLE_EACH(struct reply_hold, hold, &holds->table, session->id, link) return hold;
+    return NULL;
+}
+
+void reply_holds_drop(struct reply_holds *holds, struct reply_hold *hold)
+{
+    hashtable_remove(&holds->table, &hold->link);
+    list_remove(&hold->all);
+    mem_free(hold);
+}
+
+void reply_holds_add(struct reply_holds *holds, const struct session *session, uint64_t begin,
+                     uint64_t batch, uint64_t ticket)
+{
+    struct reply_hold *hold = reply_holds_find(holds, session);
+    if (hold == NULL) {
+        hold = mem_alloc(sizeof *hold);
+        *hold = (struct reply_hold){.limit = begin,
+                                    .first = {.begin = begin, .batch = batch, .ticket = ticket}};
+        hashtable_insert(&holds->table, &hold->link, session->id);
+        list_append(&holds->list, &hold->all);
+    }
+    if (hold->first.batch == batch && hold->first.ticket == ticket) return;
+    if (hold->next.begin == 0) hold->next.begin = begin;
+    if (batch != 0) hold->next.batch = batch;
+    if (ticket != 0) hold->next.ticket = ticket;
+}
+
+uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session)
+{
+    const struct reply_hold *hold = reply_holds_find(holds, session);
+    if (hold == NULL || hold->limit >= session->released) return session->released - session->sent;
+    return hold->limit > session->sent ? hold->limit - session->sent : 0;
+}
