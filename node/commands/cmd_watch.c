@@ -7,8 +7,36 @@
 #include "node/shard/databases.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
+#include "node/shard/view.h"
+#include "storage/store_past.h"
 
-#define REVISION_UNKNOWN 1u /* No real one: the first entry has a higher one. */
+/* Older leaders report only 0 for an absent key, and this for a key in flight. Real revisions are higher. */
+#define REVISION_UNKNOWN 1u
+/* Flags in the revision of a token. To an older leader, such a revision matches no key. */
+#define REVISION_ABSENT (UINT64_C(1) << 62)    /* The key did not exist at this revision. */
+#define REVISION_IN_FLIGHT (UINT64_C(1) << 61) /* The revision was not committed yet. */
+#define REVISION_FLAGS (REVISION_ABSENT | REVISION_IN_FLIGHT)
+
+/* The open batch most likely becomes the next entry. If another entry precedes it, the result is too low, and the key
+ * counts as changed. */
+static uint64_t revision_in_flight(const struct shard *shard, const struct batch_hit *hit)
+{
+    const uint64_t index = hit->index != 0 ? hit->index : store_last_index(shard->store) + 1;
+    return revision_of(index, hit->ordinal) | REVISION_IN_FLIGHT |
+           (hit->exists ? 0 : REVISION_ABSENT);
+}
+
+/* Returns the revision for the token of @key. */
+static uint64_t watched_revision(struct eval *eval, struct slice key)
+{
+    const struct shard *shard = eval->shard;
+    const struct item item = eval_find(eval, key);
+    if (!eval->is_local && !eval->is_applied) {
+        const struct batch_hit hit = batches_find(&shard->batches, eval_space(eval, key), key);
+        if (hit.is_flying && hit.exists == item.exists) return revision_in_flight(shard, &hit);
+    }
+    return item.exists ? item.revision : store_newest_revision(shard->store) | REVISION_ABSENT;
+}
 
 /* For a client: notes what the keys are. For another node: the term and the count of changes, then their revisions. */
 void cmd_watch(struct eval *eval)
@@ -17,12 +45,8 @@ void cmd_watch(struct eval *eval)
     struct txn_token token = {.term = eval->is_local ? 0 : eval->shard->term,
                               .database = eval->selected};
     const uint32_t count = eval->count - 1;
-    for (uint32_t i = 0; i < count; i++) {
-        const struct item item = eval_find(eval, eval->args[i + 1]);
-        buf_u64(&revisions, !item.exists         ? 0
-                            : item.revision != 0 ? item.revision
-                                                 : REVISION_UNKNOWN);
-    }
+    for (uint32_t i = 0; i < count; i++)
+        buf_u64(&revisions, watched_revision(eval, eval->args[i + 1]));
     if (eval->shard->jobs.is_hit) { /* It is retried after a job, and would keep this token. */
         buf_close(&revisions);
         return;
@@ -59,20 +83,40 @@ static bool is_swapped_in(struct eval *eval, struct slice key, uint64_t since)
     return false;
 }
 
+/* Does the applied state and the newest effect in flight show that the key has not changed since @token? */
+static bool has_revision(const struct eval *eval, uint16_t space, struct slice key,
+                         const struct txn_token *token)
+{
+    const struct shard *shard = eval->shard;
+    const uint64_t revision = token->revision & ~REVISION_FLAGS;
+    const bool is_same_term = token->term == shard->term;
+    if (revision <= REVISION_UNKNOWN) return false;
+    /* If the entry was lost with its leader, other changes have its revisions. */
+    if ((token->revision & REVISION_IN_FLIGHT) != 0 && !is_same_term &&
+        store_term_at(shard->store, revision_index(revision)) != token->term)
+        return false;
+    const struct batch_hit hit = batches_find(&shard->batches, space, key);
+    if (hit.is_hidden) return false;
+    if (hit.is_flying) return is_same_term && token->revision == revision_in_flight(shard, &hit);
+    const struct item item = view_find(shard, space, key, true);
+    if ((token->revision & REVISION_ABSENT) == 0) return item.exists && item.revision == revision;
+    if (item.exists || store_may_have_deleted(shard->store, space, key, revision)) return false;
+    return is_same_term || (shard->swap_number <= shard->batches.retired_number &&
+                            store_swap_revision(shard->store, space_database(space)) <= revision);
+}
+
 bool cmd_watch_is_unchanged(struct eval *eval, struct slice key, const struct txn_token *token)
 {
     const struct shard *shard = eval->shard;
-    const bool existed = token->revision != 0;
+    const bool existed = token->revision != 0 && (token->revision & REVISION_ABSENT) == 0;
+    const bool is_same_term = token->term == shard->term;
     databases_select(eval, token->database);
-    if (shard->batches.swap_changes[eval->database] > token->count && token->term == shard->term) {
+    if (is_same_term && shard->batches.swap_changes[eval->database] > token->count)
         return !existed && !is_swapped_in(eval, key, token->count);
-    }
-    const struct item item = eval_find(eval,
-                                       key); /* One that expired meanwhile is touched by this. */
-    if (token->term == shard->term &&
-        !batches_touched(&shard->batches, eval_space(eval, key), key, token->count, existed)) {
+    /* This deletes the key if it has expired. */
+    if (eval_find(eval, key).exists != existed) return false;
+    const uint16_t space = eval_space(eval, key);
+    if (is_same_term && !batches_touched(&shard->batches, space, key, token->count, existed))
         return true;
-    }
-    if (token->revision <= REVISION_UNKNOWN) return false;
-    return item.exists && item.flight == 0 && item.revision == token->revision;
+    return has_revision(eval, space, key, token);
 }

@@ -24,17 +24,10 @@ class Settings:
     poll_delay = 0.02
 
 
-async def enqueue(pool, *arguments, **options):
-    """A change of leader fails a WATCH of a missing key, which arq takes for a job that is there already."""
-    while (job := await pool.enqueue_job(*arguments, **options)) is None:
-        assert os.environ["ROUND"] == "2", "only then does leadership move"
-    return job
-
-
 async def main():
     pool = await create_pool(Settings.redis_settings)
-    retried = await enqueue(pool, "third_time_lucky")
-    jobs = [await enqueue(pool, "square", n, _defer_by=0.5) for n in range(60)]
+    retried = await pool.enqueue_job("third_time_lucky")
+    jobs = [await pool.enqueue_job("square", n, _defer_by=0.5) for n in range(60)]
     assert await pool.enqueue_job("square", 1, _job_id=jobs[-1].job_id) is None, "an id is taken once"
     assert [await job.result(poll_delay=0.02) for job in jobs] == [n * n for n in range(60)]
     assert await retried.result(poll_delay=0.02) == 3
