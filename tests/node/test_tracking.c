@@ -305,7 +305,9 @@ TEST(tracking, an_own_write_is_invalidated_with_its_reply_and_before_the_next)
 
 TEST(tracking, the_reply_to_another_connection_waits_for_the_invalidation)
 {
-    for (int redirects = 0; redirects < 2; redirects++) {
+    for (int round = 0; round < 4; round++) {
+        const bool redirects = round % 2 == 1;
+        const bool is_endless = round >= 2;
         struct trio trio;
         struct fixture_client writer = {.take_max = UINT64_MAX};
         char line[64];
@@ -318,14 +320,15 @@ TEST(tracking, the_reply_to_another_connection_waits_for_the_invalidation)
         if (redirects) core_client_bytes(core, writer.session, (const uint8_t *)line, strlen(line));
         trio_run(&trio, 50);
         writer.out.size = 0;
-        /* The pipeline never runs empty, and still gets replies. */
+        /* A pipeline that never runs empty still gets replies. */
         for (int i = 0; i < 100 && writer.out.size == 0; i++) {
-            core_client_bytes(core, writer.session, (const uint8_t *)"SET a 1\r\n", 9);
+            if (i == 0 || is_endless)
+                core_client_bytes(core, writer.session, (const uint8_t *)"SET a 1\r\n", 9);
             trio_run(&trio, 1);
         }
         EXPECT_TRUE(writer.out.size > 0);
         EXPECT_TEXT(heard(&trio, 1), DROP("a"));
-        trio_close(&trio); /* Some replies are still held. */
+        trio_close(&trio); /* Some replies may still be held. */
         buf_close(&writer.out);
     }
 }
