@@ -371,6 +371,7 @@ static bool all_answered(const struct core *core)
 {
     /* A worker takes a large reply in pieces, also of a client that reads at once. */
     if (core->config->io_threads > 1 && core->output_limits.count > 0) return false;
+    if (core->tracking.holds.table.count > 0) return false;
     return list_empty(&core->waiting) && list_empty(&core->forwarding) && list_empty(&core->dirty);
 }
 

@@ -257,7 +257,10 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
     const uint32_t effect_count = shard->batches.open->effect_count;
     if (!shard_evaluate(shard, session, command, call->args, call->count))
         return done_if(session->head.blocked != NULL && relay_answer_marks(session->head.blocked));
-    if (session->push != NULL) tracking_wrote(shard->core, session, batch, effect_count);
+    if (shard->core->tracking.client_count > 0) {
+        tracking_wrote(shard->core, session, batch, effect_count);
+        tracking_executed(shard->core, session, end);
+    }
     if (session->head.blocked != NULL) relay_add_receipt(session->head.blocked, end);
     if (command->kind == COMMAND_TRANSACTION) {
         const struct buf *out = &session->out;
@@ -502,7 +505,8 @@ static enum core_result dispatch(struct core *core, struct session *session,
         if (session->push->tracker != NULL) {
             const bool is_forwarded = where_of(core, group_of(core), session, call) ==
                                       WHERE_FORWARDED;
-            cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded);
+            if (!cmd_tracking_note(core, session, command, call->args, call->count, is_forwarded))
+                return CORE_LATER;
         }
     }
     if (session->debugs && command->kind == COMMAND_SCRIPT)

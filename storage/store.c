@@ -57,6 +57,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
         return err;
     }
     store->load = spaces_load(&store->spaces);
+    recent_deletes_start(&store->recent_deletes, store_newest_revision(store));
     *out = store;
     return OK;
 }
@@ -71,6 +72,7 @@ void store_close(struct store *store)
     store_tidy_settle(store);
     log_close(&store->log);
     ballot_close(&store->ballot);
+    recent_deletes_close(&store->recent_deletes);
     destroy(store);
 }
 

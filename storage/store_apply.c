@@ -53,6 +53,9 @@ void store_apply_entry(struct store *store, struct shelf_file *file, const struc
     if (!list_empty(&store->pasts)) store_pasts_note(store, entry);
     store_apply_to(&store->spaces, &store->shelf, file, entry);
     if (reserved_in(entry->space, entry->key)) store_note_reserved(store, entry);
+    if (entry->kind == EFFECT_PUT) return;
+    if (entry->kind == EFFECT_DELETE && !space_has_elements(entry->space))
+        recent_deletes_add(&store->recent_deletes, entry->space, entry->key, entry->revision);
     if (entry->kind != EFFECT_FLUSH) return;
     store->flush_revisions[space_database(entry->space)] = entry->revision;
     store->is_burying = spaces_bury(&store->spaces, 0);

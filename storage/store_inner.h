@@ -10,6 +10,7 @@
 #include "storage/log.h"
 #include "storage/manifest.h"
 #include "storage/offsets.h"
+#include "storage/recent_deletes.h"
 #include "storage/shelf.h"
 #include "storage/store.h"
 #include "storage/store_compact.h"
@@ -114,6 +115,7 @@ struct store {
     struct store_pins pins;
     uint64_t user_written; /* bytes of keys and values in the effects that were applied */
     bool is_burying;       /* what a flush removed is still being freed */
+    struct recent_deletes recent_deletes;
     uint64_t flush_revisions[SPACE_DATABASES]; /* the newest: older effects do not matter */
     uint64_t swap_revisions[SPACE_DATABASES];  /* store_swap_revision() */
     struct install install;

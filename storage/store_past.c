@@ -49,6 +49,13 @@ uint64_t store_swap_revision(const struct store *store, uint32_t database)
     return store->swap_revisions[database];
 }
 
+bool store_may_have_deleted(const struct store *store, uint16_t space, struct slice key,
+                            uint64_t revision)
+{
+    return store->flush_revisions[space_database(space)] > revision ||
+           recent_deletes_has(&store->recent_deletes, space, key, revision);
+}
+
 /* ---- pieces of files --------------------------------------------------------------------------------- */
 
 static void store_chunk_done(struct disk_op *op)

@@ -25,6 +25,9 @@ uint64_t store_oldest_revision(const struct store *store, uint32_t database);
 /* When the stored @database got its name by SWAPDB; 0: never, or before what the files tell. After a start it may be
  * that of a later flush, which put the table again. */
 uint64_t store_swap_revision(const struct store *store, uint32_t database);
+/* False: @key was certainly neither deleted nor flushed after @revision (recent_deletes.h). */
+bool store_may_have_deleted(const struct store *store, uint16_t space, struct slice key,
+                            uint64_t revision);
 /* The revision of the state as it is now. */
 uint64_t store_newest_revision(const struct store *store);
 

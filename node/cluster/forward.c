@@ -345,6 +345,8 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
     } else {
         buf_append(&session->out, reply.data, reply.size);
     }
+    if (forward->is_write && core->tracking.client_count > 0)
+        reply_holds_add(&core->tracking.holds, session, end, 0, readindex_want(core));
     if (forward->is_exec) session_note_exec(session, reply, NULL);
     if (forward->is_mute) session_drop_replies(session, end, 0);
     return ok;

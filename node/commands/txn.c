@@ -210,7 +210,7 @@ const char *txn_watch_refusal(const struct core *core, const struct session *ses
 {
     if (txn_is_open(session)) return "ERR WATCH inside MULTI is not allowed";
     if (txn_watches(session) + count - 1 > TXN_WATCHES_MAX) {
-        return "TOOBIG a connection watches at most 10000 keys";
+        return "TOOBIG a connection watches at most 50000 keys";
     }
     const uint64_t size = size_of_args(args, count) + (count - 1) * (TXN_TOKEN_SIZE + 16);
     return no_room(core, session->txn, size);

@@ -11,8 +11,8 @@
  *
  * A token (TXN_TOKEN_SIZE bytes) says what the key was when it was watched: its revision, and the term and count of
  * changes of the leader that answered. As long as that one leads its counting tells whether the key was touched since
- * (batch.h); otherwise the key is unchanged if it still has the same revision. What cannot be known counts as changed:
- * a key that did not exist under another leader. One more byte names its database, unless that is 0. */
+ * (batch.h); otherwise the key is unchanged if it still has the same revision, or is still absent and was not deleted
+ * (cmd_watch.c). What cannot be known counts as changed. One more byte names its database, unless that is 0. */
 #ifndef KV_COMMANDS_TXN_H
 #define KV_COMMANDS_TXN_H
 
@@ -42,11 +42,11 @@ struct session;
 #define TXN_SIZE_MAX (16u * MIB) /* and bytes, those of watched keys included */
 #define TXN_SMALL_SIZE                                                                             \
     (64u * KIB) /* always; more than that only while all together are within bounds */
-#define TXN_WATCHES_MAX 10000u
+#define TXN_WATCHES_MAX 50000u
 #define TXN_TOKEN_SIZE 24u
 
 struct txn_token {
-    uint64_t revision; /* 0: it did not exist; 1: not known yet */
+    uint64_t revision; /* with the flags of cmd_watch.c */
     uint64_t term;     /* 0: none whose count means anything */
     uint64_t count;
     uint8_t database; /* as clients name it */

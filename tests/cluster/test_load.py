@@ -180,8 +180,8 @@ class Commands(unittest.TestCase):
             "COMMAND LIST": ([("COMMAND", "LIST", "FILTERBY", "PATTERN", BOMB)] * 200, False),
             "COMMAND DOCS of too many": ([("COMMAND", "DOCS", *["set"] * 1025)], True),
             "COMMAND INFO of too many": ([("COMMAND", "INFO", *["set"] * 1025)], True),
-            "WATCH": ([("WATCH", *range(10_000))], False),
-            "WATCH of one more": ([("WATCH", *range(10_000)), ("WATCH", "more")], True),
+            "WATCH": ([("WATCH", *range(50_000))], False),
+            "WATCH of one more": ([("WATCH", *range(50_000)), ("WATCH", "more")], True),
             "WATCH of a million": ([("WATCH", *range(1_000_000))], True),
             "SUBSCRIBE": ([("SUBSCRIBE", number) for number in range(10_001)], True),
         }

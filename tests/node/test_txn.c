@@ -249,7 +249,7 @@ TEST(txn, what_it_may_hold_is_bounded)
     buf_printf(&text, "*%u\r\n$5\r\nWATCH\r\n", TXN_WATCHES_MAX + 2);
     for (uint32_t i = 0; i <= TXN_WATCHES_MAX; i++) buf_printf(&text, "$5\r\n%05u\r\n", i);
     EXPECT_TEXT(fixture_ask(&f, 0, text.data, text.size),
-                "-TOOBIG a connection watches at most 10000 keys\r\n");
+                "-TOOBIG a connection watches at most 50000 keys\r\n");
     EXPECT_EQ(f.core->txn_size, 0);
     buf_close(&text);
     fixture_close(&f);
@@ -531,17 +531,6 @@ TEST(txn, watched_keys_that_exist_survive_a_change_of_leader)
     say(&trio, leader_of(&trio) == 0 ? 1 : 0, "SET j 2\r\n");
     trio_run(&trio, 100);
     EXPECT_TEXT(trio_ask(&trio, 2, "INCR k\r\nEXEC\r\n", 100), "+QUEUED\r\n*-1\r\n");
-    trio_close(&trio);
-}
-
-/* It may have come and gone meanwhile: only the leader that was asked could know. */
-TEST(txn, a_watched_key_that_did_not_exist_counts_as_changed_by_a_change_of_leader)
-{
-    struct trio trio;
-    trio_open(&trio);
-    (void)trio_ask(&trio, 2, "WATCH none\r\nMULTI\r\nINCR none\r\n", 50);
-    change_leader(&trio);
-    EXPECT_TEXT(trio_ask(&trio, 2, "EXEC\r\nEXISTS none\r\n", 100), "*-1\r\n:0\r\n");
     trio_close(&trio);
 }
 
