@@ -2,7 +2,7 @@
 #include "node/clients/tracking_inner.h"
 #include "node/core_inner.h"
 #include "storage/base/mem.h"
-#include "storage/effect.h"
+#include "storage/prewrite.h"
 
 #define OWNS_MAX 65536u /* Above this count, NOLOOP clients are notified of their own writes. */
 
@@ -100,7 +100,8 @@ static void process_effect(struct core *core, const struct effect *effect, uint6
     } else if (!effect_is_internal(effect)) {
         const bool has_expired = (effect->flags & EFFECT_FLAG_EXPIRED) != 0;
         tracking_changed(core, effect->key, has_expired ? 0 : writer);
-    } else if (slice_equal(effect->key, reserved_databases())) {
+    } else if (slice_equal(effect->key, reserved_databases()) || prewrite_is_commit(effect)) {
+        /* A large transaction is acknowledged before its effects appear in the log. */
         tracking_changed_all(core);
     }
 }

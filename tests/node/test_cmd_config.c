@@ -58,6 +58,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"once-retention", "5000"},
                                             {"script-time-limit", "2000"},
                                             {"script-memory-limit", "32mb"},
+                                            {"transaction-memory-limit", "1gb"},
                                             {"retention", "64mb"},
                                             {"ship-rate", "1mb"},
                                             {"compaction-rate", "3mb"},

@@ -114,7 +114,7 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
         {"local s = ('x'):rep(4e5) return {s, s, s}",
          "-TOOBIG the reply of the script would be longer than output-limit", false},
         {"for i = 1, 4e4 do pcall(redis.call, 'incr', 'n') end",
-         "-TOOBIG a script may change at most 32768 keys", false},
+         "-OOM the changes need more memory than transaction-memory-limit", false},
         {"for i = 1, 99 do redis.call('publish', 'c', ('x'):rep(1e5)) end",
          "-TOOBIG a script may publish at most 4 MiB", false},
         {"while true do pcall(function() " FOR_EVER " end) end",
@@ -125,6 +125,7 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
     begin();
     fixture.config.script_time_ms = 300;
     fixture.config.script_memory_size = 2 * MIB;
+    fixture.config.transaction_memory_size = 4 * MIB;
     fixture.config.output_limit_size = MIB;
     for (uint32_t i = 0; i < 2 * sizeof ends / sizeof ends[0]; i++) {
         (void)snprintf(script, sizeof script, "redis.call('incr', 'n') %s %s", i % 2 ? SPIN : "",

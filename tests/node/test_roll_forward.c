@@ -88,6 +88,16 @@ TEST(roll_forward, other_keys_and_keys_that_were_only_read_do_not_wait)
     end();
 }
 
+TEST(roll_forward, client_side_caches_are_invalidated_at_the_commit)
+{
+    begin_small();
+    post(1, "hello 3\r\nclient tracking on\r\nget k300");
+    (void)answer(1);
+    commit(FILL);
+    assert_string_equal(fixture_got_flat(&fixture, 1), ">2 $10 invalidate _ ");
+    end();
+}
+
 TEST(roll_forward, a_blocked_client_is_served_at_the_end)
 {
     begin_small();
