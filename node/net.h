@@ -14,6 +14,7 @@
 struct net_process {
     uint64_t id;
     uint64_t resident_size;      /* bytes; 0: not known */
+    uint64_t host_memory_size;   /* physical memory in bytes; 0: not known */
     uint64_t user_us, system_us; /* of processor time */
 };
 

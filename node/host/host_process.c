@@ -21,6 +21,8 @@ static void net_process(void *context, struct net_process *process)
     struct rusage usage;
     *process = (struct net_process){.id = (uint64_t)getpid()};
     process->resident_size = host_maps_resident();
+    const long pages = sysconf(_SC_PHYS_PAGES);
+    if (pages > 0) process->host_memory_size = (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE);
     if (getrusage(RUSAGE_SELF, &usage) != 0) return;
     process->user_us = (uint64_t)usage.ru_utime.tv_sec * 1000000 + (uint64_t)usage.ru_utime.tv_usec;
     process->system_us = (uint64_t)usage.ru_stime.tv_sec * 1000000 +

@@ -7,12 +7,17 @@
 
 #include "storage/base/check.h"
 
-static _Atomic uint64_t used_size;
+static _Atomic uint64_t used_size, peak_size;
 
 static void *counted(void *pointer, size_t size)
 {
     if (pointer == NULL) fatal(EXIT_BUG, "out of memory: cannot allocate %zu bytes", size);
-    atomic_fetch_add_explicit(&used_size, malloc_usable_size(pointer), memory_order_relaxed);
+    const uint64_t added = malloc_usable_size(pointer);
+    const uint64_t used = atomic_fetch_add_explicit(&used_size, added, memory_order_relaxed) +
+                          added;
+    for (uint64_t peak = mem_peak(); used > peak;) {
+        if (atomic_compare_exchange_weak(&peak_size, &peak, used)) break;
+    }
     return pointer;
 }
 
@@ -67,4 +72,9 @@ void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size
 uint64_t mem_used(void)
 {
     return atomic_load_explicit(&used_size, memory_order_relaxed);
+}
+
+uint64_t mem_peak(void)
+{
+    return atomic_load_explicit(&peak_size, memory_order_relaxed);
 }

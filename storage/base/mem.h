@@ -17,5 +17,6 @@ void mem_free(void *pointer);                  /* takes; NULL is allowed */
  * capacity is a power of two, or 0 before there is a ring. */
 void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size);
 uint64_t mem_used(void); /* bytes now allocated through this module */
+uint64_t mem_peak(void); /* the highest value of mem_used() since the process started */
 
 #endif

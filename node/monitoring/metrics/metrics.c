@@ -19,11 +19,25 @@ static void put_number(struct buf *out, uint64_t value, uint32_t fraction)
     buf_append(out, text + at, sizeof text - at);
 }
 
+/* Appends a size as Redis does: 1023B, 1.00K, 2.50G. */
+static void put_human(struct buf *out, uint64_t size)
+{
+    static const char units[] = "BKMGTP";
+    uint32_t unit = 0;
+    while (units[unit + 1] != 0 && size >> (10 * (unit + 1)) > 0) unit++;
+    if (unit == 0) put_number(out, size, 0);
+    if (unit > 0) buf_printf(out, "%.2f", (double)size / (double)(1ull << (10 * unit)));
+    buf_u8(out, (uint8_t)units[unit]);
+}
+
 /* @in_seconds: convert times to seconds, as /metrics requires. */
 static void put_in_unit(const struct metric *row, uint64_t value, bool in_seconds, struct buf *out)
 {
-    if (row->unit == UNIT_HUNDREDTHS) {
+    if (row->unit == UNIT_HUNDREDTHS || row->unit == UNIT_PERCENT) {
         put_number(out, value, 2);
+        if (row->unit == UNIT_PERCENT) buf_u8(out, '%');
+    } else if (row->unit == UNIT_HUMAN) {
+        put_human(out, value);
     } else if (row->unit == UNIT_SECONDS || (in_seconds && row->unit == UNIT_US)) {
         put_number(out, value, 6);
     } else if (in_seconds && row->unit == UNIT_MS) {

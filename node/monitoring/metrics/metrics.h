@@ -30,6 +30,8 @@ enum metric_unit {
     UNIT_US,
     UNIT_SECONDS,    /* kept in microseconds */
     UNIT_HUNDREDTHS, /* 162 is printed as 1.62 */
+    UNIT_PERCENT,    /* 162 is printed as 1.62% */
+    UNIT_HUMAN,      /* bytes; 1536 is printed as 1.50K */
 };
 
 /* Sources of values. A source is collected at most once per request, and only if a requested row needs it. */
@@ -41,6 +43,7 @@ enum metric_part {
     METRIC_OF_CLIENTS,
     METRIC_OF_DISK,
     METRIC_OF_FDS,
+    METRIC_OF_MEMORY,
 };
 
 /* C type of the value. */
@@ -97,12 +100,11 @@ const struct metrics_section *metrics_section(uint32_t at); /* NULL past the end
 /* Values computed from this node's local state. */
 struct metrics_node {
     const char *mode, *run_id, *disk_status, *disk_io, *socket_io, *role, *leader, *refusal;
-    uint64_t port, time_us, uptime_s, uptime_days, clients_max, io_threads, polled_us;
+    uint64_t port, time_us, time_s, uptime_s, uptime_days, clients_max, io_threads, polled_us;
     bool has_io_threads, is_cpu_starved, is_polling;
     uint64_t commands_s, input_kib_s, output_kib_s; /* the last two in hundredths */
     uint64_t index_entries;
-    uint64_t memory, index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size,
-        value_ratio;
+    uint64_t index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size, value_ratio;
     uint64_t elements, garbage, jobs, scripts, watch_lag;
     uint64_t turns_over_5ms, turns_over_10ms;
     uint64_t first, last, persisted, applied, base, committed, term;
@@ -121,12 +123,35 @@ struct metrics_node {
     char host[ADDRESS_SIZE_MAX + 1];
 };
 
+/* What memory is allocated for. */
+enum metrics_owner {
+    OWNER_INDEX,
+    OWNER_LOG_TAIL,
+    OWNER_CLIENTS,
+    OWNER_PEERS,
+    OWNER_SCRIPTS,
+    OWNER_IN_FLIGHT,
+    OWNER_OTHER,
+    OWNER_COUNT
+};
+
+/* Sizes are in bytes. */
+struct metrics_memory {
+    uint64_t used, peak, owners[OWNER_COUNT];
+    uint64_t overhead;    /* allocated, but not for the index */
+    uint64_t unallocated; /* resident, but not allocated */
+    uint64_t index_share,
+        peak_share;         /* index of used, and used of peak, in hundredths of a percent */
+    uint64_t fragmentation; /* resident divided by used, in hundredths */
+};
+
 /* The values collected for one request. Initialize core and session, and zero the other fields. */
 struct metrics {
     struct core *core;
     const struct session *session; /* the client that sent INFO, or NULL */
     uint32_t collected;            /* a bit per enum metric_part already collected */
     struct metrics_node node;
+    struct metrics_memory memory; /* collecting it also collects process */
     struct {
         struct store_stats stats;
         struct store_compaction space;
@@ -134,7 +159,7 @@ struct metrics {
         uint64_t amplification; /* in hundredths */
     } store;
     struct {
-        uint64_t id, resident_size, user_us, system_us, cpu_us, started_ms;
+        uint64_t id, resident_size, host_memory_size, user_us, system_us, cpu_us, started_ms;
     } process;
     struct {
         uint64_t blocked, listening, watching, watched;
@@ -147,6 +172,8 @@ struct metrics {
     } fds;
 };
 
+/* Fills @part of @metrics, unless it is filled already. */
+void metrics_collect_part(struct metrics *metrics, enum metric_part part);
 /* Returns a pointer to the value of @row, which must not be a constant. */
 const void *metrics_collect(struct metrics *metrics, const struct metric *row);
 void metrics_histogram(const struct latency *latency, struct metric_series *series);

@@ -4,7 +4,7 @@
 #include "node/clients/push.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
-#include "node/monitoring/metrics/metrics.h"
+#include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/vitals.h"
 #include "node/scripting/scripts.h"
 #include "node/setup/exposure.h"
@@ -120,6 +120,7 @@ static void collect_node(struct metrics *metrics)
                      ->port;
     node->run_id = core->run_id;
     node->time_us = shard->now.wall_ms * 1000;
+    node->time_s = shard->now.wall_ms / 1000;
     node->uptime_s = (core->now_ms - core->started_ms) / 1000;
     node->uptime_days = node->uptime_s / 86400;
     node->is_cpu_starved = commit_delay_is_cpu_starved(&shard->commit_delay, core->now_ms);
@@ -129,7 +130,6 @@ static void collect_node(struct metrics *metrics)
     node->commands_s = core->rates.commands_s;
     node->input_kib_s = core->rates.bytes_in_s * 100 / KIB;
     node->output_kib_s = core->rates.bytes_out_s * 100 / KIB;
-    node->memory = mem_used();
     node->output_limit_size = core->output_limits.size + core->output_limits.messages;
     node->turns_over_5ms = latency_above(&core->rounds, 5000);
     node->turns_over_10ms = latency_above(&core->rounds, 10000);
@@ -174,6 +174,30 @@ static void collect_process(struct metrics *metrics)
     metrics->process.started_ms = metrics->core->started_wall_ms;
     metrics->process.resident_size = process.resident_size != 0 ? process.resident_size
                                                                 : METRIC_UNKNOWN;
+    metrics->process.host_memory_size = process.host_memory_size != 0 ? process.host_memory_size
+                                                                      : METRIC_UNKNOWN;
+}
+
+static void collect_memory(struct metrics *metrics)
+{
+    struct metrics_memory *memory = &metrics->memory;
+    collect_process(metrics);
+    metrics->collected |= 1u << METRIC_OF_PROCESS;
+    metrics_owner_sizes(metrics->core, memory->owners);
+    const uint64_t resident = metrics->process.resident_size;
+    const uint64_t used = mem_used();
+    const uint64_t index = memory->owners[OWNER_INDEX] < used ? memory->owners[OWNER_INDEX] : used;
+    CHECK(used > 0); /* The core itself is allocated. */
+    memory->used = used;
+    /* Another thread may have allocated, and not raised the peak yet. */
+    memory->peak = mem_peak() > used ? mem_peak() : used;
+    memory->overhead = used - index;
+    memory->index_share = index * 10000 / used;
+    memory->peak_share = used * 10000 / memory->peak;
+    memory->fragmentation = memory->unallocated = METRIC_UNKNOWN;
+    if (resident == METRIC_UNKNOWN) return;
+    memory->fragmentation = resident * 100 / used;
+    memory->unallocated = resident > used ? resident - used : 0;
 }
 
 static void collect_clients(struct metrics *metrics)
@@ -201,16 +225,22 @@ static void collect_fds(struct metrics *metrics)
     metrics->fds.count = metrics->fds.max = METRIC_UNKNOWN;
 }
 
-const void *metrics_collect(struct metrics *metrics, const struct metric *row)
+void metrics_collect_part(struct metrics *metrics, enum metric_part part)
 {
     static void (*const collectors[])(struct metrics * metrics) = {
         [METRIC_OF_NODE] = collect_node,       [METRIC_OF_STORE] = collect_store,
         [METRIC_OF_PROCESS] = collect_process, [METRIC_OF_CLIENTS] = collect_clients,
         [METRIC_OF_DISK] = collect_disk,       [METRIC_OF_FDS] = collect_fds,
+        [METRIC_OF_MEMORY] = collect_memory,
     };
-    const uint32_t bit = 1u << row->part;
-    if (row->part == METRIC_OF_CORE) return (const uint8_t *)metrics->core + row->offset;
-    if ((metrics->collected & bit) == 0) collectors[row->part](metrics);
+    const uint32_t bit = 1u << part;
+    if ((metrics->collected & bit) == 0) collectors[part](metrics);
     metrics->collected |= bit;
+}
+
+const void *metrics_collect(struct metrics *metrics, const struct metric *row)
+{
+    if (row->part == METRIC_OF_CORE) return (const uint8_t *)metrics->core + row->offset;
+    metrics_collect_part(metrics, row->part);
     return (const uint8_t *)metrics + row->offset;
 }

@@ -33,7 +33,8 @@ static void put_name(struct buf *out, const char *before, const char *name)
 static void put_row(struct buf *out, const struct metric *row)
 {
     static const char *const types[] = {"gauge", "counter", "histogram", "text", "list"};
-    static const char *const units[] = {"", ", bytes", ", ms", ", µs", ", seconds", ""};
+    static const char *const units[] = {"",          ", bytes", ", ms",      ", µs",
+                                        ", seconds", "",        ", percent", ", with unit"};
     buf_text(out, "| ");
     put_name(out, "", row->info);
     buf_text(out, " | ");

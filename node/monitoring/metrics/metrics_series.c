@@ -137,16 +137,6 @@ static uint64_t peers_size(struct core *core)
     return size;
 }
 
-enum owner {
-    OWNER_INDEX,
-    OWNER_LOG_TAIL,
-    OWNER_CLIENTS,
-    OWNER_PEERS,
-    OWNER_SCRIPTS,
-    OWNER_IN_FLIGHT,
-    OWNER_OTHER
-};
-
 /* For OWNER_OTHER, returns all allocated memory. */
 static uint64_t owner_size(struct core *core, uint32_t owner)
 {
@@ -163,17 +153,29 @@ static uint64_t owner_size(struct core *core, uint32_t owner)
     }
 }
 
+const char *metrics_owner_name(uint32_t owner)
+{
+    static const char *const names[OWNER_COUNT] = {"index",   "log_tail",  "clients", "peers",
+                                                   "scripts", "in_flight", "other"};
+    return names[owner];
+}
+
+void metrics_owner_sizes(struct core *core, uint64_t sizes[OWNER_COUNT])
+{
+    sizes[OWNER_OTHER] = owner_size(core, OWNER_OTHER);
+    for (uint32_t i = 0; i < OWNER_OTHER; i++) {
+        sizes[i] = owner_size(core, i);
+        sizes[OWNER_OTHER] -= sizes[i] < sizes[OWNER_OTHER] ? sizes[i] : sizes[OWNER_OTHER];
+    }
+}
+
 bool metrics_of_memory(struct core *core, uint32_t at, struct metric_series *series)
 {
-    static const char *const names[] = {"index",   "log_tail",  "clients", "peers",
-                                        "scripts", "in_flight", "other"};
-    if (at > OWNER_OTHER) return false;
-    series->name = names[at];
-    series->value = owner_size(core, at);
-    for (uint32_t i = 0; at == OWNER_OTHER && i < OWNER_OTHER; i++) {
-        const uint64_t size = owner_size(core, i);
-        series->value -= size < series->value ? size : series->value;
-    }
+    uint64_t sizes[OWNER_COUNT];
+    if (at >= OWNER_COUNT) return false;
+    if (at == OWNER_OTHER) metrics_owner_sizes(core, sizes);
+    series->name = metrics_owner_name(at);
+    series->value = at == OWNER_OTHER ? sizes[at] : owner_size(core, at);
     return true;
 }
 

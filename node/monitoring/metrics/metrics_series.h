@@ -26,4 +26,8 @@ bool metrics_of_findings(struct core *core, uint32_t at, struct metric_series *s
 bool metrics_of_stalls(struct core *core, uint32_t at, struct metric_series *series);
 bool metrics_of_build(struct core *core, uint32_t at, struct metric_series *series);
 
+/* The label values of metrics_of_memory(), by enum metrics_owner, and all its values at once. */
+const char *metrics_owner_name(uint32_t owner);
+void metrics_owner_sizes(struct core *core, uint64_t sizes[OWNER_COUNT]);
+
 #endif

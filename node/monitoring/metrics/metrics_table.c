@@ -22,6 +22,8 @@
 #define US .unit = UNIT_US
 #define SECONDS .unit = UNIT_SECONDS
 #define HUNDREDTHS .unit = UNIT_HUNDREDTHS
+#define PERCENT .unit = UNIT_PERCENT
+#define HUMAN .unit = UNIT_HUMAN
 
 /* Value sources; see enum metric_part. */
 #define TYPE_OF(value)                                                                             \
@@ -39,6 +41,7 @@
 #define CLIENTS(field) VALUE(METRIC_OF_CLIENTS, struct metrics, clients.field)
 #define DISK(field) VALUE(METRIC_OF_DISK, struct metrics, disk.field)
 #define FDS(field) VALUE(METRIC_OF_FDS, struct metrics, fds.field)
+#define MEMORY(field) VALUE(METRIC_OF_MEMORY, struct metrics, memory.field)
 #define BY(name, function) .label = (name), .series = (function)
 #define MEMBER(which) BY("member", metrics_of_member), .column = (which)
 #define FAMILY(which) BY("family", metrics_of_family), .column = (which)
@@ -147,7 +150,7 @@ static const struct metric clients[] = {
 };
 
 static const struct metric memory[] = {
-    {GAUGE(.info = "used_memory", .metric = "memory_bytes", BYTES, NODE(memory),
+    {GAUGE(.info = "used_memory", .metric = "memory_bytes", BYTES, MEMORY(used),
            .help = "Memory allocated by the node.")},
     {GAUGE(.info = "number_of_cached_scripts", .metric = "scripts", NODE(scripts),
            .help = "Scripts cached for `EVALSHA`. A script that ran with `EVAL` before it was "
@@ -180,6 +183,7 @@ static const struct metric memory[] = {
            .help = "Allocated memory by purpose: `index`, `log_tail` (the most recent part of the "
                    "log), `clients`, `peers`, `scripts`, `in_flight` (entries and values in "
                    "flight), `other`.")},
+#include "node/monitoring/metrics/metrics_memory.def"
 };
 
 static const struct metric persistence[] = {
@@ -189,6 +193,17 @@ static const struct metric persistence[] = {
            .help = "Always 1. Every write is on disk before it is acknowledged.")},
     {TEXT(.info = "aof_last_write_status", NODE(disk_status),
           .help = "`err` while this node's disk is full, otherwise `ok`.")},
+    {GAUGE(.info = "aof_current_size", BYTES, FILES(disk_size), .help = "Same as `disk_bytes`.")},
+    {GAUGE(.info = "aof_rewrite_in_progress", SPACE(is_forced),
+           .help = "1 until the compaction started by `BGREWRITEAOF` or `KV.COMPACT` is done.")},
+    {GAUGE(.info = "aof_rewrite_scheduled", .text = "0", .help = "Always 0.")},
+    {GAUGE(.info = "rdb_changes_since_last_save", .text = "0",
+           .help = "Always 0. Acknowledged writes are on disk.")},
+    {GAUGE(.info = "rdb_bgsave_in_progress", .text = "0", .help = "Always 0.")},
+    {GAUGE(.info = "rdb_last_save_time", NODE(time_s),
+           .help = "Current Unix time, as `LASTSAVE`.")},
+    {TEXT(.info = "rdb_last_bgsave_status", NODE(disk_status),
+          .help = "Same as `aof_last_write_status`.")},
     {GAUGE(.info = "log_first_index", NODE(first), .help = "Lowest retained log index.")},
     {GAUGE(.info = "log_last_index", NODE(last), .help = "Highest log index.")},
     {GAUGE(.info = "log_persisted_index", .metric = "persisted_index", NODE(persisted),
