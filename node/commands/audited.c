@@ -98,7 +98,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
         {"acl " ACL_CHANGE, "setuser deluser load", "users"},
         {"config", "set resetstat", "config"},
         {"kv.member", "add address promote remove replace", "members"},
-        {"kv.join kv.transfer", NULL, "members"},
+        {"failover kv.join kv.transfer", NULL, "members"},
         {"kv.backup", "begin end", "backup"},
         {"client", "kill pause unpause", "clients"},
     };

@@ -12,25 +12,26 @@
 
 /* Operator commands are in no category that an application is granted, whatever they read or write. */
 #define OPERATOR_COMMANDS                                                                          \
-    "kv.backup kv.check kv.compact kv.disk kv.doctor kv.join kv.member kv.transfer"
+    "bgrewriteaof bgsave failover kv.backup kv.check kv.compact kv.disk kv.doctor kv.join "        \
+    "kv.member kv.transfer lastsave save"
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */
 #define FOREIGN_NAMES                                                                              \
     "@array @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk @vectorset "              \
     "arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget "   \
-    "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys msetex "         \
+    "armset arnext arop arring arscan arseek arset clusterscan commandlog hotkeys "                \
     "trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem "      \
-    "vsetattr vsim xackdel xcfgset xdelex xidmprecord xnack"
+    "vsetattr vsim xcfgset xidmprecord xnack"
 #define FOREIGN_SUBCOMMANDS                                                                        \
     "client|import-source cluster|cancelslotmigrations cluster|flushslot "                         \
     "cluster|getslotmigrations cluster|migrateslots cluster|migration cluster|slot-stats "         \
-    "cluster|syncslots config|rewrite memory|doctor memory|malloc-stats memory|purge "             \
-    "memory|stats script|show"
+    "cluster|syncslots script|show"
 /* Command prefixes (before the dot) of Redis and Valkey modules. */
 #define MODULES "_ft bf cf cms ft json search tdigest timeseries topk ts"
 #define DANGEROUS "flushall flushdb info keys kv.overview restore sort sort_ro swapdb"
 #define STORE_COMMANDS                                                                             \
-    "bitop geosearchstore sdiffstore sunionstore zdiffstore zinterstore zrangestore zunionstore"
+    "bitop geosearchstore sdiffstore sinterstore sunionstore zdiffstore zinterstore zrangestore "  \
+    "zunionstore"
 #define MOVE_COMMANDS "blmove brpoplpush lmove rpoplpush smove"
 #define NO_AUTH_COMMANDS "auth hello quit reset"
 #define ANY_USER_COMMANDS                                                                          \
@@ -96,7 +97,7 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
 {
     static const struct manual_group writes[] = {
         {"OW insert", "msetnx setnx"},
-        {"OW update", "mset psetex restore setex " STORE_COMMANDS},
+        {"OW update", "mset msetex psetex restore setex " STORE_COMMANDS},
         {"RM delete", "del delex delifeq kv.unlock unlink"},
         {"RO access", "copy georadius georadiusbymember sort xreadgroup"},
         {"RW access", "pfcount pfdebug"},
@@ -104,13 +105,14 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
                              "lpop rename renamenx rpop spop zmpop zpopmax zpopmin " MOVE_COMMANDS},
         {"RW access insert", "pfmerge"},
         {"RW access update variable_flags", "bitfield set"},
-        {"RW delete", "hdel lrem ltrim srem xautoclaim xdel xtrim zrem "
+        {"RW delete", "hdel lrem ltrim srem xautoclaim xdel xdelex xtrim zrem "
                       "zremrangebylex zremrangebyrank zremrangebyscore"},
         {"RW insert", "append hsetnx linsert lpush lpushx pfadd rpush rpushx sadd"},
         {"RW update",
          "expire expireat geoadd hexpire hexpireat hmset hpersist hpexpire hpexpireat hset hsetex "
-         "kv.renew lset persist pexpire pexpireat setrange sinterstore xack xadd xclaim xgroup "
+         "kv.renew lset persist pexpire pexpireat setrange xack xadd xclaim xgroup "
          "xsetid zadd"},
+        {"RW update delete", "xackdel"},
         {"RW access update", NULL},
     };
     static const struct manual_group reads[] = {
@@ -122,7 +124,7 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
     static const struct manual_group others[] = {
         {"OW insert", "renamenx"},
         {"OW update", "copy georadius georadiusbymember rename sort"},
-        {"RO access", "pfmerge sinterstore " STORE_COMMANDS},
+        {"RO access", "pfmerge " STORE_COMMANDS},
         {"RW insert", MOVE_COMMANDS},
         {NULL, NULL}, /* Same as the first key. */
     };

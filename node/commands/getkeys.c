@@ -13,6 +13,11 @@ uint32_t getkeys_count_arg(const struct command *command)
     return command->kind == COMMAND_SCRIPT ? 2 : command->key_count_arg;
 }
 
+uint32_t getkeys_count_step(const struct command *command)
+{
+    return strcmp(command->name, "msetex") == 0 ? 2 : 1;
+}
+
 bool getkeys_stores(const struct command *command)
 {
     return manual_lists("georadius georadiusbymember sort", slice_text(command->name));
@@ -105,7 +110,10 @@ struct getkeys_run getkeys_movable(const struct command *command, const struct s
     /* With a wrong count it is refused before it looks at a key. */
     if (!take_count(&call, at, &key_count) || key_count == 0 || key_count >= count - at)
         return none;
-    return (struct getkeys_run){.first = at + 1, .end = at + 1 + key_count, .step = 1};
+    const uint32_t step = command->kind == COMMAND_SCRIPT ? 1 : getkeys_count_step(command);
+    const uint32_t last = at + 1 + (key_count - 1) * step;
+    if (last >= count) return none;
+    return (struct getkeys_run){.first = at + 1, .end = last + 1, .step = step};
 }
 
 struct slice getkeys_first(const struct command *command, const struct slice *args, uint32_t count)

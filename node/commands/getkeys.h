@@ -25,6 +25,8 @@ struct getkeys_key {
 bool getkeys_moves(const struct command *command);
 /* Returns the index of the numkeys argument, or 0 if there is none. */
 uint32_t getkeys_count_arg(const struct command *command);
+/* Returns the distance between the keys that follow the numkeys argument. */
+uint32_t getkeys_count_step(const struct command *command);
 /* Returns whether an option can name a destination key. */
 bool getkeys_stores(const struct command *command);
 /* Returns whether the keys follow the word STREAMS. */

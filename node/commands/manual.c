@@ -49,18 +49,19 @@ const char *manual_origin(const struct command *command)
 /* ---- unsupported commands -------------------------------------------------------------------------------- */
 
 static const struct manual_family families[] = {
-    {"HyperLogLog internals", "these commands only serve Redis' own tests", "pfdebug pfselftest"},
+    {"HyperLogLog internals", "these commands only serve Redis' own tests, use PFCOUNT or GET",
+     "pfdebug pfselftest"},
     {"Sharded Pub/Sub", "there is only one shard, use SUBSCRIBE and PUBLISH",
      "spublish ssubscribe sunsubscribe"},
     {"Key migration", "a node does not send keys to other servers, use DUMP and RESTORE",
      "migrate restore-asking"},
-    {"Persistence", "acknowledged writes are already on disk; use kvctl backup for backups",
-     "bgrewriteaof bgsave lastsave save"},
     {"Redis replication",
-     "replication is automatic, use kvctl leader transfer to change the leader",
-     "failover psync replconf replicaof slaveof sync"},
-    {"Server control", "a node is controlled by options and signals, see INFO and CONFIG GET",
-     "debug lolwut module shutdown"},
+     "replication is automatic, use kvctl member to add nodes and kvctl import to copy from Redis",
+     "replicaof slaveof"},
+    {"Replication stream", "use kvctl backup for a snapshot and KV.WATCH to follow changes",
+     "psync replconf sync"},
+    {"Server control", "send SIGTERM to stop a node, and use INFO or KV.DOCTOR to inspect it",
+     "debug shutdown"},
 };
 
 const struct manual_family *manual_family_at(uint32_t at)

@@ -78,9 +78,9 @@ void subcommand_run(struct eval *eval)
 
 void subcommand_refused(struct eval *eval)
 {
-    eval_errorf(eval, "ERR %.*s %.*s is not supported: use kvctl member and kvctl leader",
-                NAME_IN_CAPITALS(eval->command), (int)eval->args[1].size,
-                (const char *)eval->args[1].data);
+    eval_errorf(eval, "ERR %.*s %.*s is not supported: %s", NAME_IN_CAPITALS(eval->command),
+                (int)eval->args[1].size, (const char *)eval->args[1].data,
+                subcommand_find(eval->command, eval->args[1])->summary);
 }
 
 void subcommand_help(struct eval *eval)

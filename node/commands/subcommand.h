@@ -15,7 +15,8 @@ enum subcommand_flag {
     SUBCOMMAND_REFUSED = 4, /* Only known to be refused in words that help; listed nowhere. */
     SUBCOMMAND_MAP = 8,     /* Tells where the leader is: waits until one is known. */
     SUBCOMMAND_READS = 16,  /* It changes nothing, though others of its command do. */
-    SUBCOMMAND_LOCAL = 32,  /* It is about the connection, though its command is for the leader. */
+    SUBCOMMAND_LOCAL =
+        32, /* It is about the connection or node, though its command is for the leader. */
 };
 
 struct subcommand {
@@ -24,8 +25,8 @@ struct subcommand {
     void (*function)(struct eval *eval);
     int8_t arity; /* as in the command table: both names included */
     const char *since;
-    const char *syntax; /* begins with its own name */
-    const char *summary;
+    const char *syntax;  /* begins with its own name */
+    const char *summary; /* With SUBCOMMAND_REFUSED: what to use instead. */
     uint8_t flags;
     const char *tips; /* Redis' words for proxies and clients, separated by a space each; or NULL */
 };

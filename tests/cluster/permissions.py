@@ -17,6 +17,7 @@ CALLS = [call.split() for call in f"""
     KV.ONCE id 1 GET <r>, KV.RANGE <r> <same>, KV.RENEW <rw> 1 me, KV.UNLOCK <rw> me,
     KV.TXN IF 1 EXISTS <r> THEN 1 2 DEL <w> ELSE 1 2 GET <r>, KV.WATCH KEY <r>, KV.WATCH PREFIX <r>,
     KV.WATCH RANGE <r> <same>, MEMORY USAGE <e>, MGET <r> <r>, MOVE <rw> 1, MSET <w> 1 <w> 1, MSETNX <w> 1 <w> 1,
+    MSETEX 2 <w> 1 <w> 1 EX 99,
     OBJECT ENCODING <e>, PERSIST <w>, PEXPIRE <w> 99, PEXPIREAT <w> 9, PEXPIRETIME <r>, PSETEX <w> 99 1, PTTL <r>,
     RENAME <rw> <w>, RENAMENX <rw> <w>, SET <w> 1, SET <w> get NX EX 9, SET <rw> 1 GET, SET <rw> 1 IFEQ 1,
     SETEX <w> 9 1, SETNX <w> 1, SETRANGE <w> 0 1, STRLEN <e>, SUBSTR <r> 0 1, TOUCH <e> <e>, TTL <r>, TYPE <e>,
@@ -54,7 +55,7 @@ CALLS = [call.split() for call in f"""
     XGROUP CREATECONSUMER <w> g c, XGROUP DELCONSUMER <w> g c, XGROUP DESTROY <w> g, XGROUP SETID <w> g 0,
     XINFO CONSUMERS <r> g, XINFO GROUPS <r>, XINFO STREAM <r>, XLEN <e>, XPENDING <r> g, XRANGE <r> - +,
     XREAD COUNT 1 BLOCK 1 STREAMS <r> <r> 0 0, XREADGROUP GROUP g streams NOACK STREAMS <r> <r> 0 0, XREVRANGE <r> + -,
-    XSETID <w> 1, XTRIM <w> MAXLEN 1,
+    XSETID <w> 1, XTRIM <w> MAXLEN 1, XACKDEL <w> g IDS 1 1, XDELEX <w> IDS 1 1,
 
     GEOADD <w> 0 0 x, GEODIST <r> x y, GEOHASH <r> x, GEOPOS <r> x, GEORADIUS <r> 0 0 1 m,
     GEORADIUS <r> 0 0 1 m ASC STORE <w>, GEORADIUSBYMEMBER <r> store 1 m STOREDIST <w>, GEORADIUSBYMEMBER_RO <r> x 1 m,
@@ -63,7 +64,7 @@ CALLS = [call.split() for call in f"""
 """.split(",")]
 
 OF_REDIS_8 = """HEXPIRE HEXPIREAT HEXPIRETIME HGETDEL HGETEX HPERSIST HPEXPIRE HPEXPIREAT HPEXPIRETIME HPTTL HSETEX HTTL
-    INCREX""".split()
+    INCREX MSETEX XACKDEL XDELEX""".split()
 
 RULES = ("%R~r:*", "%W~w:*", "~rw:*")
 ALLOWED = {"r": ("r", "rw"), "w": ("w", "rw"), "rw": ("rw",), "e": ("r", "w", "rw")}

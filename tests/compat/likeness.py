@@ -79,6 +79,18 @@ def timed(is_free):
     return compare
 
 
+def without_newer_fields(reply):
+    """XINFO of Redis 8 also describes idempotent producers and XNACK."""
+    if reply.parts is None:
+        return reply
+    dropped = {at + step for at, part in enumerate(reply.parts) for step in (0, 1)
+               if part.parts is None and part.value.startswith((b"idmp-", b"pids-", b"iids-", b"nacked-"))}
+    parts = [without_newer_fields(part) for at, part in enumerate(reply.parts) if at not in dropped]
+    kind = reply.raw[:1]
+    raw = b"%s%d\r\n" % (kind, len(parts) // (2 if kind == b"%" else 1)) + b"".join(part.raw for part in parts)
+    return reply._replace(raw=raw, value=[part.value for part in parts], parts=parts)
+
+
 STREAM_TIMES = (b"idle", b"inactive", b"seen-time", b"active-time")
 STREAM_FIELDS = (*STREAM_TIMES, b"pending", b"radix-tree-keys", b"radix-tree-nodes")
 
@@ -107,6 +119,8 @@ def same(command, theirs, ours):
     name = b"|".join(command[:2 if command[0] == b"OBJECT" else 1]).upper()
     if name.startswith((b"Z", b"BZ")) and each(same_zero, theirs, ours):
         return True
+    if name == b"XINFO":
+        theirs = without_newer_fields(theirs)
     if name == b"SETRANGE":  # Limits: max-value here.
         return theirs.raw.startswith(b"-ERR string exceeds maximum") and ours.raw.startswith(b"-TOOBIG")
     if name == b"OBJECT|IDLETIME":
@@ -121,5 +135,7 @@ def same_in_any_release(command, theirs, ours):
             return one.raw[:1] == two.raw[:1] and math.isclose(*(float(it.value.lstrip(b",")) for it in (one, two)))
         except ValueError:
             return False
+    if command[0] in (b"BITCOUNT", b"BITPOS") and theirs.raw in (b":0\r\n", b":-1\r\n") and is_error(ours):
+        return True  # Before 7.4, Redis does not check the range of a missing key.
     return (same(command, theirs, ours) or (is_error(theirs) and is_error(ours)) or
             (command[0].startswith((b"Z", b"BZ", b"GEO")) and each(same_number, theirs, ours)))

@@ -35,7 +35,7 @@ HINCRBYFLOAT key name decimal
 HRANDFIELD key [count] [WITHVALUES]
 !HSCAN key 0|0|0|X [MATCH,pattern] [COUNT,count]
 """
-# Redis 7.2 cuts the index of LSET to 32 bits, so it gets no huge one.
+# Redis 7 cuts the index of LSET to 32 bits, so it gets no huge one.
 LISTS = """
 LPUSH|RPUSH|LPUSHX|RPUSHX key name...
 LPUSH|RPUSH key value...
@@ -175,6 +175,35 @@ TRIMS = """
 !XTRIM key MAXLEN|MINID ~ length [LIMIT,length|LIMIT,0]
 !XTRIM key MAXLEN length
 """
+LAST_ENTRIES = """
+XADD key top name value
+XDEL key id...
+XTRIM key MAXLEN 0|1|length
+XREAD [COUNT,count] STREAMS key,+|key,key,+,after|key,key,after,+
+!XREAD BLOCK wait STREAMS key,+|key,key,+,$
+!XREADGROUP GROUP group consumer STREAMS key +
+"""
+# Redis applies LIMIT to whole blocks, so ~ comes without one.
+REFERENCES = """
+XDELEX key [policy] IDS ids
+XDELEX key IDS ids [policy] [policy]
+XACKDEL key group [policy] IDS ids
+XACKDEL key group IDS ids policy
+XADD key [policy] [MAXLEN,length|MAXLEN,count|MINID,id] top name value
+XTRIM key MAXLEN,length|MAXLEN,count|MINID,id [policy]
+!XTRIM key DELREF|ACKED MAXLEN|MINID ~ length
+XACK key group id...
+!XGROUP CREATE key H 0|$|length
+!XGROUP SETID,key,group,length|SETID,key,group,$|DESTROY,key,group
+!XREADGROUP GROUP group consumer COUNT 1|3|length [NOACK] STREAMS key >
+!XPENDING key group
+!XRANGE key - +
+"""
+PAIRS = """
+!MSETEX pairs [NX|XX] [EX,seconds|PX,milliseconds|KEEPTTL]
+MSETEX pairs [NX|XX|KEEPTTL] [EXAT,future|PXAT,futurems|EXAT,0] [NX|XX|KEEPTTL]
+GET|PTTL|DEL key
+"""
 FIELDS = """
 HSET key name,value...
 HINCRBY key name digit
@@ -255,6 +284,11 @@ WORDS = {
     "unit": lambda rng, _: mostly(rng, rng.choice(["km", "KM", "mi"]), ["m", "ft", "x"]),
     "shape": lambda rng, size: expand(rng, size, "BYRADIUS,distance|BYBOX,distance,distance unit"),
     "id": entry_id,
+    "ids": lambda rng, size: counted(rng, size, "id"),
+    "policy": lambda rng, _: rng.choice(["KEEPREF", "DELREF", "delref", "ACKED", "ACKED"]),
+    "pairs": lambda rng, size: (lambda words: [len(words) // 2, *words])(expand(rng, size, "key,value...")),
+    "future": lambda rng, _: 2**33 + random_strings.far(rng),
+    "futurems": lambda rng, _: 2**43 + random_strings.far(rng) * 1000,
     "top": lambda _, size: f"{size + 5}-*",
     "after": lambda rng, size: rng.choice([0, "$", entry_id(rng, size), entry_id(rng, size)]),
     "end": lambda rng, size: rng.choice(["-", "+", *[rng.choice(["", "", "("]) + str(entry_id(rng, size))] * 4]),
@@ -364,6 +398,8 @@ OF_7_0 = [
     Family("hyperloglogs", HYPERLOGLOGS, "PFADD", lambda _, number: [number]),
     Family("places", PLACES, "GEOADD", lambda rng, number: [*point(rng), number]),
 ]
-OF_7_2 = [*OF_7_0, Family("scores", "ZINCRBY key decimal name\nZRANK|ZREVRANK key name [WITHSCORE]", "ZADD", scored),
-          Streams("streams", STREAMS, None, None), Streams("trims", TRIMS, None, None)]
-OF_8 = [Family("fields", FIELDS, "HSET", lambda _, number: [number, number]), Family("increx", INCREX, None, None)]
+OF_7_4 = [*OF_7_0, Family("scores", "ZINCRBY key decimal name\nZRANK|ZREVRANK key name [WITHSCORE]", "ZADD", scored),
+          Streams("streams", STREAMS, None, None), Streams("trims", TRIMS, None, None),
+          Streams("last entries", LAST_ENTRIES, None, None)]
+OF_8 = [Family("fields", FIELDS, "HSET", lambda _, number: [number, number]), Family("increx", INCREX, None, None),
+        Family("pairs", PAIRS, None, None), Streams("references", REFERENCES, None, None)]

@@ -12,7 +12,7 @@ import harness  # noqa: E402
 import tools  # noqa: E402
 from harness import free_port, spawn, wait_until, work_directory  # noqa: E402
 
-RELEASES = {"7.2": "redis-server=7.2.11", "8.8": "redis-server=8.8.0"}
+RELEASES = {"7.2": "redis-server=7.2.11", "7.4": "redis-server=7.4.7", "8.8": "redis-server=8.8.0"}
 
 # `value` is a bulk string as bytes, an aggregate as a list of values, anything else as its line. Aggregates have `parts`.
 Reply = collections.namedtuple("Reply", "raw value parts")

@@ -6,6 +6,7 @@ import collections
 import contextlib
 import os
 import random
+import re
 import shutil
 import sys
 import time
@@ -52,7 +53,8 @@ class CommandTable(unittest.TestCase):
     def compare(self, ours, theirs):
         name = ours[0]
         self.assertEqual(theirs[3:6], ours[3:6], "places of keys")
-        self.assertEqual(theirs[8], ours[8], "specification of keys")
+        if name != "sinterstore":  # Its flags changed in 7.4: see test_keys_of_every_command.
+            self.assertEqual(theirs[8], ours[8], "specification of keys")
         if name not in self.NEWER:
             self.assertEqual(theirs[1], ours[1], "arity")
             self.assertEqual(theirs[7], ours[7], "tips")
@@ -67,12 +69,39 @@ class CommandTable(unittest.TestCase):
                 with self.subTest(name):
                     self.compare(ours[name.lower()], theirs[name.lower()])
 
+    def test_every_command_of_redis_7_4_is_listed_or_rejected_with_advice(self):
+        with Redis("7.4") as redis, Cluster(1) as cluster:
+            client = self.enterContext(harness.Client(cluster.nodes[0].cluster_client_port))
+            theirs, ours = self.table(redis.port), self.table(cluster.nodes[0].client_port)
+            for name in sorted(set(theirs) - set(ours)):
+                words = name.split("|")
+                words += ["1"] * (abs(theirs[name][1]) - len(words))
+                with self.subTest(name):
+                    self.assertRegex(str(client.pipeline([words])[0]), r"(not supported: |\().*\b(use|edit) ")
+
+    def test_administration_replies_are_those_of_redis_7_4(self):
+        lines = """SAVE, SAVE x, BGSAVE x, BGSAVE SCHEDULE x, BGSAVE SCHEDULE, LASTSAVE x, MODULE LIST, MODULE LIST x, MODULE x,
+            MEMORY PURGE, MEMORY STATS x, LOLWUT VERSION x, FAILOVER, FAILOVER ABORT, FAILOVER ABORT x, FAILOVER TIMEOUT 0,
+            FAILOVER TIMEOUT x, FAILOVER TO a, FAILOVER TO a x, FAILOVER FORCE FORCE, CLIENT KILL MAXAGE 0,
+            CLIENT KILL MAXAGE x, CLIENT KILL MAXAGE 9999, SADD s a, SSCAN s 0 NOVALUES, HSET h f v, HSCAN h 0 NOVALUES,
+            BITCOUNT no x 1, BITCOUNT s 0, BITCOUNT no -1 -2 x, BITPOS no 1 x""".split(",")
+        with Redis("7.4") as redis, Cluster(1) as cluster:
+            with contextlib.closing(Both(redis, cluster.nodes[0], 3, likeness.same)) as both:
+                both.exchange([line.encode().split() for line in lines])
+                servers = (both.theirs, both.ours)
+                self.assertEqual(*(re.findall(rb" (\S+?)=", server.ask([b"CLIENT", b"INFO"]).value) for server in servers))
+                for command in (b"LASTSAVE", b"LOLWUT", b"MEMORY DOCTOR", b"MEMORY MALLOC-STATS", b"MEMORY STATS"):
+                    self.assertEqual(*(server.ask(command.split()).raw[:1] for server in servers), command)
+                theirs, ours = ({(name.value, value.raw[:1]) for name, value in
+                                 likeness.pairs(server.ask([b"MEMORY", b"STATS"]).parts)} for server in servers)
+                self.assertLessEqual(ours, theirs)
+
     def test_keys_of_every_command(self):
         calls = [[f"key{at}" if word[0] == "<" else word for at, word in enumerate(call)]
                  for call in permissions.CALLS if permissions.is_of_redis_7(call)]
         calls += [line.split() for line in ("ZUNION 3 a b", "ZUNION 0 a", "LMPOP x a LEFT", "ZINTERSTORE a -1 b", "SORT a STORE")]
         asked = [("COMMAND", part, *call) for call in calls for part in ("GETKEYS", "GETKEYSANDFLAGS")]
-        with Redis("7.2") as redis, Cluster(1) as cluster:
+        with Redis("7.4") as redis, Cluster(1) as cluster:
             with harness.Client(redis.port) as theirs, cluster.nodes[0].client() as ours:
                 for question, *replies in zip(asked, theirs.pipeline(asked), ours.pipeline(asked)):
                     with self.subTest(question):
@@ -334,14 +363,14 @@ class LikeRedis(unittest.TestCase):
     def test_strings_and_keys(self):
         self.compare(Redis(), 60, [random_types.Strings()])
 
-    def test_all_types_beside_redis_7_2(self):
-        self.compare(Redis("7.2"), 10, random_types.OF_7_2)
+    def test_all_types_beside_redis_7_4(self):
+        self.compare(Redis("7.4"), 10, random_types.OF_7_4)
 
-    def test_field_expiry_and_increx_beside_redis_8(self):
+    def test_newer_commands_beside_redis_8(self):
         self.compare(Redis("8.8"), 10, random_types.OF_8)
 
     def test_all_types_beside_the_redis_of_this_machine(self):
-        """It may be as old as 7.0, or newer than 7.2."""
+        """It may be as old as 7.0, or newer than 7.4."""
         self.compare(Redis(), 4, random_types.OF_7_0, likeness.same_in_any_release)
 
 

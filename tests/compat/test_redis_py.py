@@ -296,8 +296,6 @@ class RedisPy(unittest.TestCase):
     def test_cache_of_a_client_of_a_follower_follows_writes_across_a_change_of_leader(self):
         from redis.cache import CacheConfig
 
-        self.redis.connection.CacheProxyConnection.MIN_ALLOWED_VERSION = "7.2.0"  # as docs/using/caching.md says
-
         def hears_of(value):
             harness.wait_until(f"the cache gives {value}", lambda: cached.get("k") == value)
 

@@ -39,7 +39,16 @@ class RedisCli(unittest.TestCase):
             self.assertEqual("1", self.cli(two, "dbsize"))
             self.assertEqual("2", self.cli(one, "-n", "3", "lpush", "a", "b", "c"))
             self.assertRegex(self.cli(two, "-n", "3", "--bigkeys"), r"Biggest +list found .*a.* has 2 items")
-            self.assertIn("ERR unknown command", self.cli(one, "bgsave"))
+            self.assertIn("ERR unknown command", self.cli(one, "replicaof", "no", "one"))
+
+    def test_memkeys_finds_the_largest_key_of_each_type(self):
+        with Cluster() as cluster, cluster.followers()[0].client() as client:
+            client.pipeline([("SET", "byte", "x"), ("SET", "page", os.urandom(5000)), ("SET", "blank", " " * 1_000_000),
+                             ("RPUSH", "many", *range(2000)), ("RPUSH", "long", *(os.urandom(90_000) for _ in range(5))),
+                             ("HSET", "wide", *range(2000)), ("HSET", "deep", "f", " " * 900_000)])
+            report = self.cli(cluster.followers()[1], "--memkeys")
+            for kind, key in (("string", "blank"), ("list", "long"), ("hash", "deep")):
+                self.assertRegex(report, rf"Biggest +{kind} found .*{key}")
 
     def test_cluster_mode_follows_moved(self):
         with Cluster() as cluster:
@@ -78,7 +87,7 @@ class RedisCli(unittest.TestCase):
             leader = cluster.leader()
             for node in cluster.nodes:
                 info = dict(line.split(":", 1) for line in self.cli(node, "info").splitlines() if ":" in line)
-                self.assertEqual("7.2.4", info["redis_version"])
+                self.assertEqual("7.4.7", info["redis_version"])
                 self.assertEqual("standalone", info["redis_mode"])
                 self.assertEqual("0", info["loading"])
                 self.assertEqual(str(node.client_port), info["tcp_port"])

@@ -430,7 +430,7 @@ TEST(core, protocol_three)
                 "-ERR unknown subcommand 'FOO'. Try CLIENT HELP.\r\n");
     EXPECT_TEXT(fixture_say(&f, "SELECT 0"), "+OK\r\n");
     EXPECT_TEXT(fixture_say(&f, "SELECT 16"), "-ERR DB index is out of range\r\n");
-    EXPECT_TRUE(strstr(fixture_say(&f, "INFO"), "redis_version:7.2.4") != NULL);
+    EXPECT_TRUE(strstr(fixture_say(&f, "INFO"), "redis_version:7.4.7") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&f, "INFO replication"), "role:master") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&f, "CONFIG GET save"), "$4\r\nsave\r\n$0\r\n") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&f, "COMMAND INFO get"), "get") != NULL);

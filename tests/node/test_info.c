@@ -41,6 +41,19 @@ TEST(info, clients_that_wait_listen_or_watch_are_counted)
     fixture_close(&fixture);
 }
 
+TEST(info, kill_by_age_spares_younger_connections)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    say_at(&fixture, 1, "PING\r\n");
+    fixture_run(&fixture, 6000);
+    say_at(&fixture, 2, "PING\r\n");
+    EXPECT_TEXT(fixture_say(&fixture, "CLIENT KILL MAXAGE 60"), ":0\r\n");
+    EXPECT_TEXT(fixture_say(&fixture, "CLIENT KILL MAXAGE 5"), ":1\r\n");
+    EXPECT_TEXT(fixture_say_as(&fixture, 2, "PING"), "+PONG\r\n");
+    fixture_close(&fixture);
+}
+
 TEST(info, rates_are_of_the_last_second)
 {
     struct fixture fixture;

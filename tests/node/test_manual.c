@@ -138,7 +138,7 @@ TEST(manual, lists_and_shapes)
     struct fixture f;
     fixture_open(&f);
     EXPECT_TEXT(fixture_say(&f, "COMMAND LIST FILTERBY PATTERN mset*"),
-                "*2\r\n$4\r\nmset\r\n$6\r\nmsetnx\r\n");
+                "*3\r\n$4\r\nmset\r\n$6\r\nmsetex\r\n$6\r\nmsetnx\r\n");
     EXPECT_TEXT(fixture_say(&f, "COMMAND LIST FILTERBY MODULE any"), "*0\r\n");
     EXPECT_TEXT(fixture_say(&f, "COMMAND LIST FILTERBY ACLCAT transaction"),
                 "*5\r\n$7\r\ndiscard\r\n$4\r\nexec\r\n$5\r\nmulti\r\n$7\r\nunwatch\r\n"

@@ -22,6 +22,31 @@ TEST(stream, an_empty_one_is_a_key_like_any_other)
     play(steps, COUNT_OF(steps));
 }
 
+TEST(stream, plus_reads_the_last_entry_and_waits_if_there_is_none)
+{
+    static const struct step steps[] = {
+        {0, "XREAD BLOCK 0 STREAMS s +", ""},
+        {1, "XADD s 1-1 f a", "1-1"},
+        {0, NULL, ONLY("s", "1-1", "a")},
+        {0, "XADD s 2-0 f b\nXADD s 3-0 f c\nXDEL s 3", "2-0 3-0 :1"},
+        {0, "XREAD COUNT 5 BLOCK 0 STREAMS s +", ONLY("s", "2-0", "b")},
+    };
+    play(steps, COUNT_OF(steps));
+}
+
+TEST(stream, acked_deletes_an_entry_once_the_last_group_has_acknowledged_it)
+{
+    static const struct step steps[] = {
+        {0, "XADD s 1 f a\nXGROUP CREATE s g 0\nXGROUP CREATE s h 0", "1-0 +OK +OK"},
+        {0, "XREADGROUP GROUP g c STREAMS s >", ONLY("s", "1-0", "a")},
+        {0, "XACKDEL s g ACKED IDS 2 1 1\nXTRIM s MAXLEN 0 ACKED", "*2 :2 :-1 :0"},
+        {0, "XREADGROUP GROUP h c STREAMS s >", ONLY("s", "1-0", "a")},
+        {0, "XDELEX s ACKED IDS 1 1\nXADD s ACKED MAXLEN 0 2 f b\nXLEN s", "*1 :2 2-0 :2"},
+        {0, "XACKDEL s h ACKED IDS 1 1\nXRANGE s - +", "*1 :1 *1 " ENTRY("2-0", "b")},
+    };
+    play(steps, COUNT_OF(steps));
+}
+
 TEST(stream, kv_get_tells_its_entries_or_that_there_are_none)
 {
     struct stage stage;

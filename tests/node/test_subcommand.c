@@ -41,7 +41,7 @@ TEST(subcommand, rows_are_in_order_and_belong_to_commands)
         if (before != NULL) EXPECT_TRUE(subcommand_find(command, slice_text("help")) != NULL);
         EXPECT_TRUE(subcommand_find(command, slice_text("")) == NULL);
     }
-    EXPECT_EQ(containers, 16);
+    EXPECT_EQ(containers, 17);
     EXPECT_TRUE(rows > 80);
 }
 
@@ -105,10 +105,10 @@ TEST(subcommand, help_lists_what_is_not_refused)
 {
     struct fixture fixture;
     fixture_open(&fixture);
-    EXPECT_TEXT(fixture_say(&fixture, "MEMORY HELP"),
-                "*5\r\n+MEMORY <subcommand> [<argument> ...]. Subcommands are:\r\n+HELP\r\n"
-                "+    Shows this help.\r\n+USAGE key [SAMPLES count]\r\n"
-                "+    Returns the bytes that a key uses in the index.\r\n");
+    EXPECT_TEXT(fixture_say(&fixture, "MODULE HELP"),
+                "*5\r\n+MODULE <subcommand> [<argument> ...]. Subcommands are:\r\n+HELP\r\n"
+                "+    Shows this help.\r\n+LIST\r\n"
+                "+    Returns an empty list: there are no modules.\r\n");
     EXPECT_TRUE(strstr(fixture_say(&fixture, "SENTINEL HELP"), "FAILOVER") == NULL);
     fixture_close(&fixture);
 }
@@ -129,8 +129,8 @@ TEST(subcommand, command_tells_of_them)
     EXPECT_TRUE(strstr(fixture_say(&fixture, "COMMAND INFO memory"), "memory|usage") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&fixture, "COMMAND DOCS memory"), "subcommands") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&fixture, "COMMAND DOCS memory|usage"), "SAMPLES") != NULL);
-    EXPECT_TEXT(fixture_say(&fixture, "COMMAND LIST FILTERBY PATTERN memory*"),
-                "*3\r\n$6\r\nmemory\r\n$11\r\nmemory|help\r\n$12\r\nmemory|usage\r\n");
+    EXPECT_TEXT(fixture_say(&fixture, "COMMAND LIST FILTERBY PATTERN module*"),
+                "*3\r\n$6\r\nmodule\r\n$11\r\nmodule|help\r\n$11\r\nmodule|list\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "COMMAND LIST FILTERBY MODULE any"), "*0\r\n");
     EXPECT_TRUE(strstr(fixture_say(&fixture, "COMMAND LIST FILTERBY ACLCAT admin"), "config|set") !=
                 NULL);

@@ -354,13 +354,13 @@ TEST(users, keys_in_progress_goes_by_the_changed_user)
 TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
 {
     static const char *const taken[] = {"alldbs",
-                                        "+xdelex",
+                                        "+xnack",
                                         "-@array",
                                         "+commandlog|get",
                                         "-JSON.SET",
                                         "+@search",
                                         "+cluster|slot-stats",
-                                        "\"(alldbs +msetex)\""};
+                                        "\"(alldbs +xcfgset)\""};
     static const char *const refused[] = {"db=0",     "resetdbs",   "\"(db=1,2 +get)\"",
                                           "-flushal", "-@dangerus", "-config|sett",
                                           "-kv.lok",  "-.get"};

@@ -107,15 +107,10 @@ static void advance_to(struct eval *eval, struct span *span, uint64_t bit_offset
     span->first = bit_offset;
 }
 
-static uint64_t count_ones(struct eval *eval, struct slice value)
+static uint64_t count_ones(struct eval *eval, struct slice value, struct range range)
 {
-    struct range range;
     uint64_t count = 0;
-    if (eval->count == 3 || eval->count > 5) task_fail(eval, "ERR syntax error");
-    range.start = read_int(eval, 2, 0);
-    range.stop = read_int(eval, 3, -1);
     if (range.start < 0 && range.start > range.stop) return 0;
-    range.unit = read_unit(eval, 4);
     for (struct span left = span_of(eval, value, range); left.first < left.end;) {
         const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
         count += bitmap_count(left.bytes, left.first, end);
@@ -124,22 +119,21 @@ static uint64_t count_ones(struct eval *eval, struct slice value)
     return count;
 }
 
-/* As in Redis 7.2, the range is not validated if the key is missing. */
 void cmd_bitcount(struct eval *eval)
 {
     struct item item;
     struct slice value;
+    struct range range;
+    if (eval->count == 3 || eval->count > 5) task_fail(eval, "ERR syntax error");
+    range.start = read_int(eval, 2, 0);
+    range.stop = read_int(eval, 3, -1);
+    range.unit = read_unit(eval, 4);
     if (!cmd_find_string(eval, eval->args[1], &item, &value)) task_abort(eval);
-    resp_put_int(eval->out, item.exists ? (int64_t)count_ones(eval, value) : 0);
+    resp_put_int(eval->out, item.exists ? (int64_t)count_ones(eval, value, range) : 0);
 }
 
-static int64_t find_bit(struct eval *eval, struct slice value, bool bit)
+static int64_t find_bit(struct eval *eval, struct slice value, struct range range, bool bit)
 {
-    struct range range;
-    if (eval->count > 6) task_fail(eval, "ERR syntax error");
-    range.start = read_int(eval, 3, 0);
-    range.unit = read_unit(eval, 5);
-    range.stop = read_int(eval, 4, -1);
     struct span left = span_of(eval, value, range);
     while (left.first < left.end) {
         const uint64_t end = smaller(left.first + PIECE_BITS, left.end);
@@ -156,9 +150,14 @@ void cmd_bitpos(struct eval *eval)
     struct slice value;
     const int64_t bit = read_int(eval, 2, 0);
     if (bit != 0 && bit != 1) task_fail(eval, "ERR The bit argument must be 1 or 0.");
+    struct range range;
+    if (eval->count > 6) task_fail(eval, "ERR syntax error");
+    range.start = read_int(eval, 3, 0);
+    range.unit = read_unit(eval, 5);
+    range.stop = read_int(eval, 4, -1);
     if (!cmd_find_string(eval, eval->args[1], &item, &value)) task_abort(eval);
     if (item.exists) {
-        resp_put_int(eval->out, find_bit(eval, value, bit == 1));
+        resp_put_int(eval->out, find_bit(eval, value, range, bit == 1));
     } else {
         resp_put_int(eval->out, bit == 1 ? -1 : 0);
     }

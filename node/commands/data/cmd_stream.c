@@ -1,8 +1,9 @@
-/* cmd_stream.c - the entries of streams: adding, ranges, deleting, trimming. */
+/* cmd_stream.c - the entries of streams: adding, ranges, trimming. */
 #include "node/commands/data/cmd_stream.h"
 
 #include "node/shard/shard.h"
 #include "node/types/number.h"
+#include "node/types/stream_references.h"
 #include "storage/base/limits.h"
 
 #define ID_TEXT "ERR Invalid stream ID specified as stream command argument"
@@ -35,11 +36,11 @@ struct stream_id cmd_stream_id(struct eval *eval, uint32_t at)
     return id_of(eval, eval->args[at], 0);
 }
 
-struct stream_id *cmd_stream_ids(struct eval *eval, uint32_t at)
+struct stream_id *cmd_stream_ids(struct eval *eval, uint32_t at, uint32_t count)
 {
-    struct stream_id *ids = task_alloc(eval, (eval->count - at) * sizeof *ids);
-    task_work(eval, (eval->count - at) / 8);
-    for (uint32_t i = at; i < eval->count; i++) ids[i - at] = cmd_stream_id(eval, i);
+    struct stream_id *ids = task_alloc(eval, count * sizeof *ids);
+    task_work(eval, count / 8);
+    for (uint32_t i = 0; i < count; i++) ids[i] = cmd_stream_id(eval, at + i);
     return ids;
 }
 
@@ -116,6 +117,7 @@ struct trim {
     uint64_t length;
     struct stream_id id;
     uint64_t limit; /* 0: none */
+    enum stream_references_policy policy;
 };
 
 static uint64_t read_unsigned(struct eval *eval, uint32_t at, const char *error)
@@ -130,6 +132,11 @@ static bool read_trim(struct eval *eval, uint32_t *at, struct trim *trim)
 {
     const struct slice word = eval->args[*at];
     const uint32_t left = eval->count - *at - 1;
+    const enum stream_references_policy policy = stream_references_named(word);
+    if (policy != STREAM_POLICY_NONE && trim->policy == STREAM_POLICY_NONE) {
+        trim->policy = policy;
+        return true;
+    }
     if (left == 0) return false;
     if (slice_equal_fold(word, "limit")) {
         trim->limit = read_unsigned(eval, ++*at, "ERR The LIMIT argument must be >= 0.");
@@ -177,11 +184,39 @@ static uint64_t excess_of(const struct entries *stream, const struct trim *trim,
                  (incoming != NULL && stream_id_compare(*incoming, trim->id) < 0);
     }
     if (trim->limit > 0 && excess > trim->limit) excess = trim->limit;
-    if (!trim->is_approximate || excess == all) return excess;
+    /* As in Redis, DELREF and ACKED do not trim by blocks. */
+    if (!trim->is_approximate || trim->policy > STREAM_KEEPREF || excess == all) return excess;
     /* Blocks are counted from the first entry that was ever added. */
     const uint64_t beyond = (stream->metadata->added_count - all + excess) %
                             cmd_stream_block_count(stream->eval);
     return excess > beyond ? excess - beyond : 0;
+}
+
+/* Deletes up to @excess of the oldest entries that the policy releases, and returns their number. Must precede any
+ * other change. */
+static uint64_t trim_stored(const struct entries *stream, const struct trim *trim,
+                            const struct stream_references *references, uint64_t excess)
+{
+    struct stream_entries_entry entry;
+    struct stream_id high = trim->kind == TRIM_MINID ? trim->id : STREAM_ID_MAX;
+    uint64_t count = 0;
+    if (excess > stream->metadata->count) excess = stream->metadata->count;
+    if (excess == 0) return 0;
+    if (references->group_count == 0) {
+        collection_raw_trim(stream->collection, excess);
+        return excess;
+    }
+    if (trim->kind == TRIM_MINID) CHECK(stream_id_previous(&high)); /* An entry is below it. */
+    if (stream_id_compare(references->last, high) < 0) high = references->last;
+    struct collection_raw_walk *walk = stream_entries_walk(
+        stream, (struct stream_id){0}, high, trim->policy == STREAM_ACKED ? UINT64_MAX : excess,
+        WALK_NAMES, NULL);
+    while (count < excess && stream_entries_next(walk, &entry)) {
+        if (!stream_references_release(references, entry.id)) continue;
+        stream_entries_remove(stream, entry.id);
+        count++;
+    }
+    return count;
 }
 
 void cmd_xtrim(struct eval *eval)
@@ -193,11 +228,11 @@ void cmd_xtrim(struct eval *eval)
     check_trim(eval, &trim, true);
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
     const uint64_t excess = excess_of(&stream, &trim, NULL);
-    if (excess > 0) {
-        collection_event(stream.collection, EVENT_XTRIM);
-        collection_raw_trim(stream.collection, excess);
-    }
-    resp_put_int(eval->out, (int64_t)excess);
+    const struct stream_references references = stream_references_open(
+        &stream, excess > 0 ? trim.policy : STREAM_KEEPREF);
+    const uint64_t count = trim_stored(&stream, &trim, &references, excess);
+    if (count > 0) collection_event(stream.collection, EVENT_XTRIM);
+    resp_put_int(eval->out, (int64_t)count);
 }
 
 /* ---- adding ----------------------------------------------------------------------------------------------- */
@@ -257,15 +292,19 @@ static void add(const struct entries *stream, const struct stream_entries_entry 
                 const struct trim *trim)
 {
     struct metadata *metadata = stream->metadata;
-    const uint64_t count = metadata->count;
     metadata->last = entry->id;
     metadata->added_count++;
     const uint64_t excess = excess_of(stream, trim, &entry->id);
+    const struct stream_references references = stream_references_open(
+        stream, excess > 0 ? trim->policy : STREAM_KEEPREF);
     collection_event(stream->collection, EVENT_XADD);
-    if (excess > 0 && count > 0)
-        collection_raw_trim(stream->collection, excess < count ? excess : count);
-    stream_entries_change(stream, excess > 0 ? EVENT_XTRIM : EVENT_XADD);
-    if (excess <= count) stream_entries_append(stream, entry);
+    const uint64_t count = trim_stored(stream, trim, &references, excess);
+    const bool is_trimmed = count < excess &&
+                            (trim->kind == TRIM_MAXLEN ||
+                             stream_id_compare(entry->id, trim->id) < 0) &&
+                            stream_references_release(&references, entry->id);
+    stream_entries_change(stream, count > 0 || is_trimmed ? EVENT_XTRIM : EVENT_XADD);
+    if (!is_trimmed) stream_entries_append(stream, entry);
 }
 
 void cmd_xadd(struct eval *eval)
@@ -298,7 +337,7 @@ void cmd_xadd(struct eval *eval)
     cmd_stream_put_id(eval, entry.id);
 }
 
-/* ---- XLEN, XRANGE, XDEL, XSETID -------------------------------------------------------------------------- */
+/* ---- XLEN, XRANGE, XSETID -------------------------------------------------------------------------------- */
 
 void cmd_xlen(struct eval *eval)
 {
@@ -332,25 +371,6 @@ void cmd_xrange(struct eval *eval)
 void cmd_xrevrange(struct eval *eval)
 {
     range(eval, WALK_REVERSE);
-}
-
-void cmd_xdel(struct eval *eval)
-{
-    const struct entries stream = stream_entries_open(eval, eval->args[1]);
-    const uint64_t before = stream.metadata->count;
-    if (stream_entries_exist(&stream)) {
-        const struct stream_id *ids = cmd_stream_ids(eval, 2);
-        const struct stream_id deleted = stream_entries_deleted(&stream);
-        struct stream_id highest = deleted;
-        for (uint32_t i = 0; i < eval->count - 2; i++) {
-            if (!stream_entries_get(&stream, ids[i], NULL)) continue;
-            stream_entries_change(&stream, EVENT_XDEL);
-            stream_entries_remove(&stream, ids[i]);
-            if (stream_id_compare(ids[i], highest) > 0) highest = ids[i];
-        }
-        if (stream_id_compare(highest, deleted) > 0) stream_entries_note_deleted(&stream, highest);
-    }
-    resp_put_int(eval->out, (int64_t)(before - stream.metadata->count));
 }
 
 #define BELOW_TEXT "ERR The ID specified in XSETID is smaller than "

@@ -20,8 +20,8 @@ static inline bool cmd_stream_is(struct slice word, char sign)
 /* @refusal is the error message, or NULL for the default. */
 int64_t cmd_stream_int(struct eval *eval, uint32_t at, const char *refusal);
 struct stream_id cmd_stream_id(struct eval *eval, uint32_t at);
-/* Parses all arguments from @at on as ids. */
-struct stream_id *cmd_stream_ids(struct eval *eval, uint32_t at);
+/* Parses @count arguments from @at on as ids. */
+struct stream_id *cmd_stream_ids(struct eval *eval, uint32_t at, uint32_t count);
 /* Like cmd_stream_id(), but also accepts - and +. */
 struct stream_id cmd_stream_any_id(struct eval *eval, uint32_t at, uint64_t sequence);
 /* Parses a range bound. The prefix "(" makes it exclusive. */

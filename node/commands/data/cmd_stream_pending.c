@@ -23,7 +23,7 @@ void cmd_xack(struct eval *eval)
     int64_t count = 0;
     const struct entries stream = stream_entries_open(eval, eval->args[1]);
     if (stream_groups_find(&stream, eval->args[2], &group)) {
-        const struct stream_id *ids = cmd_stream_ids(eval, 3);
+        const struct stream_id *ids = cmd_stream_ids(eval, 3, eval->count - 3);
         for (uint32_t i = 0; i < eval->count - 3; i++) {
             if (!stream_groups_find_pending(&group, ids[i], &pending)) continue;
             stream_groups_remove_pending(&group, &pending);

@@ -5,6 +5,10 @@
 
 #define SYNTAX_TEXT "ERR syntax error"
 #define ONLY_TEXT " option is only supported by XREADGROUP. You called XREAD instead."
+#define MEANINGLESS_TEXT(id)                                                                       \
+    "ERR The " id " ID is meaningless in the context of XREADGROUP: you want to read the history " \
+    "of this consumer by specifying a proper ID, or use the > ID to get new messages. The " id     \
+    " ID would just return an empty result set."
 #define SEEN_STEP_MS 50 /* The minimum interval between log writes for a consumer's empty polls. */
 
 struct source {
@@ -105,13 +109,12 @@ static void open_source(const struct read *read, uint32_t i)
                     STREAM_NAME(read->keys[i]), STREAM_NAME(read->group));
         task_abort(eval);
     }
-    if (cmd_stream_is(eval->args[at], '$')) {
-        if (read->is_grouped) {
-            task_fail(eval, "ERR The $ ID is meaningless in the context of XREADGROUP: you want to "
-                            "read the history of this consumer by specifying a proper ID, or use "
-                            "the > ID to get new messages. The $ ID would just return an empty "
-                            "result set.");
-        }
+    if (cmd_stream_is(eval->args[at], '+')) {
+        if (read->is_grouped) task_fail(eval, MEANINGLESS_TEXT("+"));
+        source->after = stream_entries_edge(&source->stream, WALK_REVERSE);
+        if (!stream_id_is_zero(source->after)) CHECK(stream_id_previous(&source->after));
+    } else if (cmd_stream_is(eval->args[at], '$')) {
+        if (read->is_grouped) task_fail(eval, MEANINGLESS_TEXT("$"));
         const struct slice marks = blocking_marks(eval);
         source->after = marks.size == (uint64_t)read->key_count * STREAM_ID_SIZE
                             ? stream_id_at(marks.data + (uint64_t)i * STREAM_ID_SIZE)

@@ -1,4 +1,4 @@
-/* cmd_command.c - COMMAND: what the command table and manual.h say of the commands, in the shapes of Redis 7.2. */
+/* cmd_command.c - COMMAND: what the command table and manual.h say of the commands, in the shapes of Redis 7.4. */
 #include <stdio.h>
 
 #include "node/commands/command.h"
@@ -72,8 +72,9 @@ static void put_flags(struct eval *eval, const struct command *command)
     }
     word_if(&words, (flags & CMD_WRITE) != 0, "write");
     word_if(&words, (flags & CMD_WRITE) != 0 && (flags & (CMD_FREES | CMD_EXPIRY)) == 0, "denyoom");
-    word_if(&words, (flags & CMD_READ) != 0, "readonly");
-    word_if(&words, is_any(command, "kv.slowlog monitor"), "admin");
+    word_if(&words, (flags & CMD_READ) != 0 && !is_any(command, "failover"), "readonly");
+    word_if(&words, is_any(command, "bgrewriteaof bgsave failover kv.slowlog monitor save"),
+            "admin");
     word_if(&words, is_in_group(command, "pubsub"), "pubsub");
     word_if(&words, (flags & CMD_BLOCKS) != 0, "blocking");
     word_if(&words, (flags & CMD_LOCAL) != 0, "loading");
@@ -146,7 +147,7 @@ static void put_key_spec(struct eval *eval, const struct command *command, struc
     if (spec.kind == SPEC_COUNTED) {
         eval_field_int(eval, "keynumidx", 0);
         eval_field_int(eval, "firstkey", 1);
-        eval_field_int(eval, "keystep", 1);
+        eval_field_int(eval, "keystep", getkeys_count_step(command));
     } else {
         eval_field_int(eval, "lastkey",
                        (uint64_t)(spec.last <= 0 ? spec.last : spec.last - spec.first));
@@ -203,7 +204,7 @@ static const char *tips_of(const struct command *command)
 {
     static const struct manual_group rows[] = {
         {"nondeterministic_output",
-         "dump hpttl hrandfield hscan httl pttl spop srandmember sscan time ttl xadd "
+         "dump hpttl hrandfield hscan httl lastsave pttl spop srandmember sscan time ttl xadd "
          "xautoclaim xclaim xpending xtrim zrandmember zscan"},
         {"nondeterministic_output_order",
          "command hgetall hkeys hvals sdiff sinter smembers sunion"},
@@ -216,7 +217,7 @@ static const char *tips_of(const struct command *command)
         {"request_policy:all_shards response_policy:special nondeterministic_output", "randomkey"},
         {"request_policy:multi_shard", "mget"},
         {"request_policy:multi_shard response_policy:agg_sum", "del exists touch unlink"},
-        {"request_policy:multi_shard response_policy:all_succeeded", "mset"},
+        {"request_policy:multi_shard response_policy:all_succeeded", "mset msetex"},
         {"", NULL},
     };
     return manual_words(rows, command);

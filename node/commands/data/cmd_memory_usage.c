@@ -1,0 +1,133 @@
+/* cmd_memory_usage.c - MEMORY USAGE: the size of a key, as its index entries plus its uncompressed values.
+ *
+ * Most values are on disk, but tools use this command to find large keys, so they count all the same. */
+#include "node/shard/order.h"
+#include "node/shard/view.h"
+#include "storage/base/limits.h"
+
+/* A large collection is estimated from runs of adjacent elements, spread evenly over each of its sections. */
+#define RUN_COUNT 32u
+#define RUN_LENGTH_MIN 4u
+#define RUN_LENGTH_MAX 32u
+/* Only the value itself holds its uncompressed size. At most so many values are read for that, and none once so many
+ * bytes have been read. The other compressed values are assumed to have the same ratio. */
+#define READ_COUNT_MAX 8u
+#define READ_SIZE_MAX MIB
+
+struct estimate {
+    struct eval *eval;
+    uint32_t run_length;
+    uint32_t read_count;            /* Compressed values that were read, */
+    uint64_t stored_size, raw_size; /* and their total sizes. */
+};
+
+static uint64_t entry_size(const struct keydir *keydir, struct slice key, uint64_t value_size,
+                           bool has_expiry)
+{
+    return keydir_cost(keydir, key.size, value_size, has_expiry) +
+           (value_size > VALUE_INLINE_MAX ? value_size : 0);
+}
+
+/* Returns false as eval_value() does. */
+static bool element_value_size(struct estimate *estimate, struct item *item, uint64_t *size)
+{
+    const bool is_in_keydir = !item->has_value && item->batch == 0;
+    if (is_in_keydir) CHECK(item->entry != NULL);
+    const uint64_t stored = is_in_keydir ? keydir_info(item->entry).value_size : item->value.size;
+    *size = stored;
+    if (!item->is_packed) return true;
+    if (estimate->read_count == READ_COUNT_MAX || estimate->stored_size >= READ_SIZE_MAX) {
+        *size = stored * estimate->raw_size / estimate->stored_size;
+        return true;
+    }
+    if (!eval_value_size(estimate->eval, item, size)) return false;
+    estimate->read_count++;
+    estimate->stored_size += stored;
+    estimate->raw_size += *size;
+    return true;
+}
+
+/* Adds the size of one section to *@total. Returns false as eval_value() does. */
+static bool add_section(struct estimate *estimate, const struct element_id *id, uint8_t section,
+                        uint64_t *total)
+{
+    struct eval *eval = estimate->eval;
+    const struct keydir_entry *entries[RUN_LENGTH_MAX];
+    const uint16_t space = space_of_elements(eval->database);
+    const bool is_applied = eval->is_local || eval->is_applied;
+    const struct order_range range = order_range(eval->shard, space, id, section, is_applied);
+    const uint64_t all = order_count(&range);
+    const uint64_t runs = all <= RUN_LENGTH_MIN ? 1 : RUN_COUNT;
+    for (uint64_t run = 0; run < runs; run++) {
+        const uint64_t first = all * run / runs;
+        const uint64_t share = all * (run + 1) / runs - first;
+        const uint32_t count = share < estimate->run_length ? (uint32_t)share
+                                                            : estimate->run_length;
+        uint64_t sampled = 0;
+        if (count == 0) continue;
+        budget_charge_work(&eval->shard->budget, 2 + count);
+        order_list(&range, first, count, entries);
+        for (uint32_t i = 0; i < count; i++) {
+            const struct slice key = keydir_info(entries[i]).key;
+            struct item item = view_find(eval->shard, space, key, is_applied);
+            uint64_t size = 0;
+            if (item.exists && !element_value_size(estimate, &item, &size)) return false;
+            sampled += entry_size(range.applied.keys, key, size, item.expiry_ms != 0);
+        }
+        *total += sampled * share / count;
+    }
+    return true;
+}
+
+static bool add_elements(struct estimate *estimate, const struct metadata *metadata,
+                         uint64_t *total)
+{
+    const bool is_stream = (metadata->flags & METADATA_STREAM) != 0;
+    const uint8_t last = is_stream ? ELEMENT_OWNED : ELEMENT_DUE;
+    for (uint8_t section = is_stream ? ELEMENT_ENTRY : ELEMENT_NAME; section <= last; section++) {
+        if (!add_section(estimate, &metadata->id, section, total)) return false;
+    }
+    return true;
+}
+
+static bool read_samples(struct eval *eval, uint32_t *run_length)
+{
+    int64_t samples = 1;
+    for (uint32_t at = 3; at < eval->count; at += 2) {
+        if (!slice_equal_fold(eval->args[at], "samples") || at + 1 >= eval->count)
+            return eval_syntax_error(eval);
+        if (!eval_int(eval, at + 1, &samples)) return false;
+        if (samples < 0) return eval_syntax_error(eval);
+    }
+    const uint64_t wanted = samples == 0 ? RUN_LENGTH_MAX : ((uint64_t)samples - 1) / RUN_COUNT + 1;
+    *run_length = wanted > RUN_LENGTH_MAX ? RUN_LENGTH_MAX : (uint32_t)wanted;
+    if (*run_length < RUN_LENGTH_MIN) *run_length = RUN_LENGTH_MIN;
+    return true;
+}
+
+void cmd_memory_usage(struct eval *eval)
+{
+    struct estimate estimate = {.eval = eval};
+    const struct slice key = eval->args[2];
+    uint64_t size = 0;
+    uint64_t total = 0;
+    if (!read_samples(eval, &estimate.run_length)) return;
+    struct item item = eval_find(eval, key);
+    if (!item.exists) {
+        resp_put_null(eval->out, eval->protocol);
+        return;
+    }
+    if (item.type != KEY_STRING) {
+        struct metadata metadata;
+        struct slice value;
+        if (!eval_any_value(eval, &item, &value)) return;
+        size = value.size;
+        if (metadata_decode(value, &metadata) && (metadata.flags & METADATA_SUBKEYS) != 0 &&
+            !add_elements(&estimate, &metadata, &total))
+            return;
+    } else if (!eval_value_size(eval, &item, &size)) {
+        return;
+    }
+    total += entry_size(eval_keys(eval), key, size, item.expiry_ms != 0);
+    resp_put_int(eval->out, (int64_t)total);
+}
