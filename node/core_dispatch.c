@@ -229,7 +229,7 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
     struct core *core = shard->core;
     const struct command *command = call->command;
     const uint64_t max = core->config->max_value_size;
-    const bool is_one = command->key_last == command->key_first; /* MSET sets several. */
+    const bool is_one = command->key_last == 1; /* MSET and MSETEX set several keys. */
     const struct prepare_rules rules = {.pack_above = core->config->compress_above_size,
                                         .value_arg = is_one ? command->value_arg : 0};
     if (command->value_arg == 0) return true;           /* No argument is stored as a value. */

@@ -50,7 +50,7 @@ TEST(command, traits_fit_together)
         /* core_dispatch.c prepares the value of a write for its first key, */
         if (command->value_arg != 0) {
             EXPECT_TRUE((flags & CMD_WRITE) != 0);
-            EXPECT_EQ(command->key_first, 1);
+            EXPECT_EQ(command->key_first, command->key_count_arg == 0 ? 1 : 0);
             EXPECT_LT(command->key_first, command->value_arg);
         }
         /* and these are answered without asking where the leader is. */

@@ -120,6 +120,7 @@ struct chosen {
     uint32_t id_count;
     struct slice address, listener, user; /* data NULL: any */
     const char *type;                     /* NULL: any */
+    uint64_t age_min_s;                   /* 0: any */
     bool skips_self;
 };
 
@@ -137,6 +138,7 @@ static bool is_chosen(const struct core *core, const struct session *session,
         int64_t id = 0;
         found = slice_int64(chosen->ids[i], &id) && (uint64_t)id == session->id;
     }
+    if ((core->now_ms - session->opened_ms) / 1000 < chosen->age_min_s) return false;
     if (chosen->type != NULL &&
         strcmp(chosen->type, push_is_used(session) ? "pubsub" : "normal") != 0) {
         return false;
@@ -215,6 +217,7 @@ void cmd_client_describe(const struct core *core, const struct session *session,
                (core->now_ms - session->active_ms) / 1000, flags, session_database(session),
                push == NULL ? 0 : push->channel_count, push == NULL ? 0 : push->pattern_count,
                txn_is_open(session) ? (int)txn_count(session) : -1);
+    buf_printf(out, " watch=%" PRIu64, (uint64_t)txn_watches(session));
     put_buffers(session, out);
     buf_printf(out, " cmd=%s%s%s user=%s redir=%" PRId64 " resp=%u lib-name=%s lib-ver=%s\n",
                session->last_command != NULL ? session->last_command : "NULL",
@@ -296,6 +299,12 @@ static bool parse_filters(struct eval *eval, struct chosen *chosen)
                 return false;
         } else if (slice_equal_fold(name, "type")) {
             if (!parse_type(eval, value, chosen)) return false;
+        } else if (slice_equal_fold(name, "maxage")) {
+            int64_t age_s = 0;
+            if (!slice_int64(value, &age_s))
+                return eval_error(eval, "ERR maxage is not an integer or out of range");
+            if (age_s <= 0) return eval_error(eval, "ERR maxage should be greater than 0");
+            chosen->age_min_s = (uint64_t)age_s;
         } else if (slice_equal_fold(name, "addr")) {
             chosen->address = value;
         } else if (slice_equal_fold(name, "laddr")) {
