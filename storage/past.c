@@ -15,6 +15,7 @@ void past_open(struct past *past, uint64_t revision, struct slice from, struct s
                bool is_reverse)
 {
     *past = (struct past){.revision = revision,
+                          .newest = revision,
                           .from = from,
                           .to = to,
                           .is_reverse = is_reverse,
@@ -144,7 +145,7 @@ void past_note(struct past *past, struct slice key, const struct keydir_entry *b
         const struct keydir_info info = keydir_info(before);
         const struct slice value = info.is_inline ? info.inline_value
                                                   : slice_of(NULL, info.value_size);
-        CHECK(info.revision <= past->revision);
+        CHECK(info.revision <= past->newest);
         keydir_put(past->undo, key, value, keydir_flags(info.type, info.is_packed), info.revision,
                    info.expiry_ms, info.place, NULL);
     }
@@ -163,7 +164,7 @@ void past_note_effect(struct past *past, const struct effect *effect, uint64_t r
     const bool is_expired = effect->kind == EFFECT_DELETE &&
                             (effect->flags & EFFECT_FLAG_EXPIRED) != 0 &&
                             moment_passed(past->now, effect->expiry_ms);
-    if (before == 0 || before > past->revision || is_expired) {
+    if (before == 0 || before > past->newest || is_expired) {
         add_absent(past, effect->key);
     } else {
         keydir_put(past->undo, effect->key, slice_of(NULL, UNKNOWN_SIZE), 0, before, 0,
@@ -172,6 +173,11 @@ void past_note_effect(struct past *past, const struct effect *effect, uint64_t r
         if (before > past->wanted_max) past->wanted_max = before;
     }
     limit(past);
+}
+
+void past_include(struct past *past, uint64_t revision)
+{
+    if (revision > past->newest) past->newest = revision;
 }
 
 bool past_wants(const struct past *past, struct slice key)
@@ -373,7 +379,7 @@ void past_check(const struct past *past)
         const struct keydir_info info = keydir_info(entry);
         CHECK(in_window(past, info.key));
         CHECK(in_range(past, info.key));
-        CHECK(info.revision <= past->revision);
+        CHECK(info.revision <= past->newest);
         wanting += info.revision != 0 && info.place.file == 0;
     }
     CHECK(wanting == past->wanting);

@@ -25,6 +25,7 @@
 struct past {
     struct list link;  /* In the store's list. */
     uint64_t revision; /* Changes up to it are in the past. */
+    uint64_t newest;   /* No key is newer. Above `revision` only after past_include(). */
     struct moment now; /* Time there. */
     struct slice from; /* The range, borrowed: inclusive, */
     struct slice to;   /* exclusive; empty: the end. */
@@ -57,6 +58,9 @@ void past_close(struct past *past);
 void past_note(struct past *past, struct slice key, const struct keydir_entry *before);
 /* The same from the log, in the order of the log: effect @effect of revision @revision changed a key. */
 void past_note_effect(struct past *past, const struct effect *effect, uint64_t revision);
+/* The effect at @revision belongs to the past although it is later, so the caller does not note it. It must precede
+ * every noted change of its key. */
+void past_include(struct past *past, uint64_t revision);
 /* Some entries do not know their place. Is that of @key one of them? */
 bool past_wants(const struct past *past, struct slice key);
 /* The effect @entry lies at @place. Files come from the newest to the oldest, the effects of each in their order. */

@@ -5,6 +5,7 @@
 #include "storage/base/mem.h"
 #include "storage/hint_build.h"
 #include "storage/log_index.h"
+#include "storage/prewrite.h"
 #include "storage/store_inner.h"
 
 #define EFFECTS_MIN 64u
@@ -47,6 +48,14 @@ uint64_t store_oldest_revision(const struct store *store, uint32_t database)
 uint64_t store_swap_revision(const struct store *store, uint32_t database)
 {
     return store->swap_revisions[database];
+}
+
+bool store_range_is_locked(struct store *store, uint32_t database, struct slice from,
+                           struct slice to)
+{
+    struct prewrite prewrite;
+    return prewrite_applied(store, &prewrite) &&
+           prewrite_locks_range(store, &prewrite, database, from, to);
 }
 
 /* ---- pieces of files --------------------------------------------------------------------------------- */
@@ -194,15 +203,25 @@ static void lose(struct store_past *past, enum err why)
     past->why = why;
 }
 
+/* Call this once the past has seen all applied entries. Elements need no check, because their key is read first. */
+static bool is_incomplete(const struct store_past *past)
+{
+    if (past->is_physical || past->has_met_commit || space_has_elements(past->space)) return false;
+    return store_range_is_locked(past->store, space_database(past->space), past->keys.from,
+                                 past->keys.to);
+}
+
 static void begin(struct store_past *past)
 {
     struct store *store = past->store;
     struct past *keys = &past->keys;
     past->next = revision_index(keys->revision);
     past->effect_at = 0;
+    past->has_met_commit = false;
     if (keys->revision >= store_newest_revision(store)) {
         keys->now = store_moment(store);
         past->state = STORE_PAST_READY;
+        if (is_incomplete(past)) lose(past, ERR_LOCKED);
         return;
     }
     past->state = STORE_PAST_SCAN;
@@ -311,6 +330,19 @@ void store_pasts_note(struct store *store, const struct hint_entry *entry)
 
 /* ---- from the log --------------------------------------------------------------------------------------- */
 
+/* Roll forwards never overlap, so rolled effects before the next commit record were committed in the past. */
+static void scan_effect(struct store_past *past, const struct effect *effect, uint64_t revision)
+{
+    if (revision <= past->keys.revision) return;
+    if (prewrite_is_commit(effect)) past->has_met_commit = true;
+    if (effect->space != past->space) return;
+    if ((effect->flags & EFFECT_FLAG_ROLLED) != 0 && !past->has_met_commit && !past->is_physical) {
+        past_include(&past->keys, revision);
+    } else {
+        past_note_effect(&past->keys, effect, revision);
+    }
+}
+
 /* Effects of one entry, as many as the budget allows, and some whatever it is: to read a large entry may cost more than
  * all that a turn gives. */
 static enum err scan_entry(struct store_past *past, const struct record *record, int64_t *budget)
@@ -328,7 +360,7 @@ static enum err scan_entry(struct store_past *past, const struct record *record,
         const uint64_t revision = revision_of(record->index, walk.ordinal);
         if (is_flushed_by(past, effect.kind, effect.space) && revision > past->keys.revision)
             return ERR_NOT_FOUND;
-        if (effect.space == past->space) past_note_effect(&past->keys, &effect, revision);
+        scan_effect(past, &effect, revision);
     }
     past->effect_at = 0;
     return err == ERR_NOT_FOUND ? OK : ERR_CORRUPT;
@@ -536,12 +568,14 @@ static enum err go_on(struct store_past *past, int64_t *budget)
         past_restart(&past->keys);
         begin(past);
     }
+    if (past->state == STORE_PAST_LOST) return past->why;
     if (past->state == STORE_PAST_SCAN || past->state == STORE_PAST_RESOLVE) {
         if (is_gone(past)) return ERR_NOT_FOUND;
     }
     if (past->state == STORE_PAST_SCAN) {
         err = scan(past, budget);
         if (err != OK) return err;
+        if (is_incomplete(past)) return ERR_LOCKED;
         past->state = STORE_PAST_READY;
         if (past->wants_values && past->keys.wanting > 0) resolve_begin(past);
     }

@@ -4,6 +4,9 @@
  * oldest revision that is kept on everything can be told: what a key was before a change, each entry names (the
  * revision that the key had before), and where the value of that revision lies the hints of the files say.
  *
+ * A large transaction (prewrite.h) takes effect at the revision of its commit record. A past at or after that revision
+ * therefore includes all of its rolled effects, even those with greater revisions.
+ *
  * All work comes in slices: a budget of units, one for an effect or key that is looked at, is handed in and counted
  * down. Nothing here waits for the disk; ERR_AGAIN asks to be called again in a later turn. */
 #ifndef KV_STORAGE_STORE_PAST_H
@@ -27,6 +30,10 @@ uint64_t store_oldest_revision(const struct store *store, uint32_t database);
 uint64_t store_swap_revision(const struct store *store, uint32_t database);
 /* The revision of the state as it is now. */
 uint64_t store_newest_revision(const struct store *store);
+
+/* True if a large transaction that is still being rolled forward locks a key of the range. An empty @to: no end. */
+bool store_range_is_locked(struct store *store, uint32_t database, struct slice from,
+                           struct slice to);
 
 /* ---- entries of the log ---------------------------------------------------------------------------- */
 
@@ -66,6 +73,9 @@ struct store_past {
     enum store_past_state state;
     enum err why;      /* LOST: the error. */
     bool wants_values; /* Else only keys are asked for. */
+    /* Later rolled effects are undone like any others. The caller may set this before the first step. */
+    bool is_physical;
+    bool has_met_commit; /* The scan has passed the commit record of a later large transaction. */
     uint64_t pin;
     uint64_t next;      /* Entry of the log to look at next. */
     uint32_t effect_at; /* Effects of it that were dealt with. */
@@ -83,6 +93,7 @@ struct store_past *store_past_open(struct store *store, uint16_t space, uint64_t
                                    bool wants_values);
 /* Goes on until the past is complete where its walk is: OK. Call it again after past_pass_window() and past_rewind().
  *   ERR_AGAIN      the budget is used up, or something is being read (store_past_waits)
+ *   ERR_LOCKED     the range is incomplete at this revision: open a new past once store_range_is_locked() is false
  *   ERR_NOT_FOUND  what it needs is not kept any more, or the store was closed
  *   ERR_CORRUPT, ERR_IO  the disk does not give it */
 enum err store_past_step(struct store_past *past, int64_t *budget);

@@ -169,17 +169,9 @@ static bool parse(struct query *query, struct eval *eval)
 
 /* ---- waiting -------------------------------------------------------------------------------------------- */
 
-static enum query_result wait_for_state(struct query *query, struct eval *eval)
+static enum query_result choose_revision(struct query *query, struct eval *eval)
 {
-    struct core *core = eval->core;
-    struct session *session = eval->session;
     const struct store *store = eval->shard->store;
-    if (session->forward_count > 0 || session->wait_count > 0) return QUERY_MORE;
-    const enum readindex_state state = readindex_is_spared(core)
-                                           ? READINDEX_OK
-                                           : readindex_ready(core, &session->head.read);
-    if (state == READINDEX_WAITS) return QUERY_MORE;
-    if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
     const uint64_t newest = store_newest_revision(store);
     query->database = eval->database;
     query->has_subkeys = false;
@@ -190,9 +182,51 @@ static enum query_result wait_for_state(struct query *query, struct eval *eval)
         return QUERY_DONE;
     }
     query->stage = query->kind == QUERY_HISTORY ? QUERY_LOG : QUERY_OPEN;
-    query->next = store_applied_index(store);
-    query->since_ms = core->now_ms;
+    query->since_ms = eval->core->now_ms;
     return QUERY_AGAIN;
+}
+
+static enum query_result wait_for_state(struct query *query, struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct session *session = eval->session;
+    if (session->forward_count > 0 || session->wait_count > 0) return QUERY_MORE;
+    const enum readindex_state state = readindex_is_spared(core)
+                                           ? READINDEX_OK
+                                           : readindex_ready(core, &session->head.read);
+    if (state == READINDEX_WAITS) return QUERY_MORE;
+    if (state == READINDEX_FAILED) return query_error(eval, READINDEX_FAILED_TEXT);
+    return choose_revision(query, eval);
+}
+
+bool query_is_locked(const struct query *query)
+{
+    return store_range_is_locked(query->core->shard.store, query->database, buf_slice(&query->from),
+                                 buf_slice(&query->to));
+}
+
+enum query_result query_wait_for_locks(struct query *query)
+{
+    query_close_pasts(query);
+    query->stage = QUERY_LOCKED;
+    query->since_ms = query->core->now_ms;
+    query->epoch_locked = query->core->shard.fetches.epoch;
+    return QUERY_AGAIN;
+}
+
+/* Any leader completes the roll forward, so only the lack of one ends the wait early. */
+static enum query_result wait_for_unlock(struct query *query, struct eval *eval)
+{
+    const struct core *core = eval->core;
+    /* A reopened store may have applied less than the read index. */
+    if (query->epoch_locked != core->shard.fetches.epoch) {
+        query->stage = QUERY_WAIT;
+        return QUERY_AGAIN;
+    }
+    if (!query_is_locked(query)) return choose_revision(query, eval);
+    if (replica_leader(core->shard.replica) != 0) query->since_ms = core->now_ms;
+    if (core->now_ms - query->since_ms <= core->config->park_ms) return QUERY_MORE;
+    return query_error(eval, READINDEX_FAILED_TEXT);
 }
 
 /* Returns whether @query requests the page that follows @page. */
@@ -326,6 +360,7 @@ static enum query_result abort_range(struct query *query, struct eval *eval)
 /* Handles data that is no longer retained or cannot be read. */
 static enum query_result handle_read_error(struct query *query, struct eval *eval, enum err err)
 {
+    if (!query->has_begun && err == ERR_LOCKED) return query_wait_for_locks(query);
     if (query->has_begun && err == ERR_NOT_FOUND) return abort_range(query, eval);
     if (query->has_begun) {
         /* Close the connection, so that the client retries on another node. */
@@ -632,7 +667,8 @@ void query_drop(struct session *session)
 
 static bool is_waiting(const struct query *query, const struct session *session)
 {
-    if (query->stage == QUERY_WAIT || query->stage == QUERY_OPEN) return true;
+    if (query->stage == QUERY_WAIT || query->stage == QUERY_LOCKED || query->stage == QUERY_OPEN)
+        return true;
     if (query->past != NULL && store_past_waits(query->past)) return true;
     if (query->staged != NULL && store_past_waits(query->staged)) return true;
     if (store_records_waits(&query->records) || fetch_waits(session->head.fetch)) return true;
@@ -646,6 +682,7 @@ static enum query_result run_slice(struct query *query, struct eval *eval, int64
     while (result == QUERY_AGAIN && *budget > 0) {
         switch (query->stage) {
         case QUERY_WAIT: result = wait_for_state(query, eval); break;
+        case QUERY_LOCKED: result = wait_for_unlock(query, eval); break;
         case QUERY_OPEN: result = open_past(query, eval); break;
         case QUERY_COUNT:
         case QUERY_ELEMENTS: result = walk(query, eval, budget); break;

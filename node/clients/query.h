@@ -9,6 +9,9 @@
  * Whoever reads a range in pages asks for the next one at the revision of the first, from the key behind the last. The
  * keys of a page are kept for some seconds for that, so that they need not be found in the log again.
  *
+ * A query waits while its range has a key of a large transaction (storage/prewrite.h) that is committed at the
+ * query's revision but not yet rolled forward on this node.
+ *
  * What is asked for can go while it is being told (a client so slow that retention and compaction overtake it, a base
  * that is received, FLUSHALL). Once elements have left, the reply goes on as long as its header says: in the place of
  * the first element that is missing stands the error COMPACTED, in those of the others null. When the disk does not

@@ -176,11 +176,12 @@ enum query_result query_history(struct query *query, struct eval *eval, int64_t 
         query->gathered.size = 0;
         change_close(&query->change);
         query->done = 0;
-        query->next = store_applied_index(store);
         query->is_log_opened = false;
         query->has_below = false;
     }
     if (!query->is_log_opened) {
+        if (query_is_locked(query)) return query_wait_for_locks(query);
+        query->next = store_applied_index(store);
         const enum err err = look_at_present(query, eval, budget);
         if (err == ERR_AGAIN) return QUERY_MORE;
         if (err != OK) return fail(eval);

@@ -11,6 +11,7 @@
 
 enum query_stage {
     QUERY_WAIT,     /* Waiting until this node has applied all acknowledged writes. */
+    QUERY_LOCKED,   /* Waiting until a large transaction is rolled forward. */
     QUERY_OPEN,     /* Waiting for a slot: concurrent reads of old revisions are limited. */
     QUERY_COUNT,    /* Counting the range. */
     QUERY_ELEMENTS, /* Sending the range. */
@@ -43,9 +44,10 @@ struct query {
     bool has_slot; /* Only keys in `slot` match. */
     uint32_t slot;
     struct query_options options;
-    uint8_t database;  /* The stored database number. */
-    uint64_t revision; /* The revision being read. */
-    uint64_t since_ms; /* When the query began to wait for a slot. */
+    uint8_t database;      /* The stored database number. */
+    uint64_t revision;     /* The revision being read. */
+    uint64_t since_ms;     /* When the query began to wait for a slot or for a leader. */
+    uint64_t epoch_locked; /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
     uint32_t restarts;
     struct store_past *past;
     bool is_blocked;     /* A value is being read from disk. */
@@ -80,6 +82,10 @@ enum query_result {
 
 /* Runs the QUERY_LOG stage. */
 enum query_result query_history(struct query *query, struct eval *eval, int64_t *budget);
+/* True if a large transaction locks a key in the query's range. */
+bool query_is_locked(const struct query *query);
+/* Enters the QUERY_LOCKED stage. The query starts again once its range is unlocked. */
+enum query_result query_wait_for_locks(struct query *query);
 /* Makes one error the whole reply. */
 enum query_result query_error(struct eval *eval, const char *text);
 enum query_result query_compacted(struct query *query, struct eval *eval);

@@ -24,6 +24,8 @@ void query_subkeys_note(struct query *query, const struct keydir_info *info,
     subkeys->now = query->past->keys.now;
     subkeys->revision = query->revision;
     if (query->revision == revision_of(index, BATCH_EFFECTS_MAX)) return;
+    /* A newer key belongs to a large transaction, which a past at this revision includes completely. */
+    if (info->revision > query->revision) return;
     /* Within an entry, elements may change before their metadata does. */
     subkeys->revision = revision_index(info->revision) == index
                             ? info->revision
