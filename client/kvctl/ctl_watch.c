@@ -40,9 +40,12 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
 }
 
 static void put_text(const struct watch *watch, const struct kv_event *event,
-                     const struct kv_collection *collection)
+                     const struct kv_collection *collection, uint64_t transaction)
 {
-    (void)printf("%" PRIu64 "\t%s", event->value.revision, name_of(event->kind));
+    /* The changes of a large transaction have revisions above its own. --from with those would skip other changes. */
+    const uint64_t revision = event->value.revision < transaction ? event->value.revision
+                                                                  : transaction;
+    (void)printf("%" PRIu64 "\t%s", revision, name_of(event->kind));
     if (event->key != NULL) {
         (void)fputc('\t', stdout);
         ctl_put_text(kv_bytes_of(event->key, event->key_size), true);
@@ -64,7 +67,7 @@ static void show(struct watch *watch, const struct kv_feed_news *news)
         if (watch->ctl->json) {
             put_json(watch, &news->events[i], &news->collections[i], news->revision);
         } else {
-            put_text(watch, &news->events[i], &news->collections[i]);
+            put_text(watch, &news->events[i], &news->collections[i], news->revision);
         }
         if (watch->left > 0 && --watch->left == 0) {
             watch->is_over = true;

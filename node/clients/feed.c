@@ -4,6 +4,7 @@
 
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "storage/prewrite.h"
 
 STATIC_CHECK(FEED_PROGRESS_MAX_MS >> FEED_MARKS == 0, "each interval has its list");
 
@@ -25,8 +26,8 @@ uint64_t feed_oldest(const struct core *core, uint32_t database)
     return kept > swapped ? kept : swapped;
 }
 
-/* Returns the revision up to which all of the feed's events have been sent. */
-static uint64_t sent_revision(const struct feeds *feeds, const struct feed *feed)
+/* Returns the revision up to which all of the feed's events have been sent or gathered. */
+static uint64_t read_revision(const struct feeds *feeds, const struct feed *feed)
 {
     const bool is_passed = feed->state == FEED_RESTS && feed->told < feeds->seen;
     return is_passed ? feeds->seen : feed->told;
@@ -41,13 +42,6 @@ static void scan_from_now(struct core *core)
     feeds->next = applied + 1;
     feeds->ordinal = 0;
     feeds->seen = store_newest_revision(core->shard.store);
-}
-
-/* Returns the index of the entry with the first change after @revision. Log indexes start at 1. */
-static uint64_t entry_after(uint64_t revision)
-{
-    const uint64_t index = revision_index(revision + 1);
-    return index > 0 ? index : 1;
 }
 
 static void set_state(struct feeds *feeds, struct feed *feed, enum feed_state state)
@@ -68,6 +62,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     list_init(&feed->own);
     list_init(&feed->mark);
     if (feeds->count == 0) scan_from_now(core);
+    feed->feeds = feeds;
     feed->push = push;
     feed->id = ++push->last_watch;
     feed->database = want->database;
@@ -87,7 +82,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     if (want->revision < feeds->seen) {
         /* The entry that is being scanned has not been matched against this feed either. */
         feed->until = revision_of(revision_index(feeds->seen), BATCH_EFFECTS_MAX);
-        feed->next = entry_after(want->revision);
+        feed->next = feed_entry_after(want->revision);
         set_state(feeds, feed, FEED_BEHIND);
         core->more = true;
     }
@@ -188,6 +183,13 @@ static void match_databases(struct core *core, const struct effect *effect, uint
     }
 }
 
+/* A caught-up feed that is not gathering has no use for rolled effects. */
+static bool is_ignored(const struct feed *feed, const struct effect *effect)
+{
+    return (effect->flags & EFFECT_FLAG_ROLLED) != 0 && feed->state == FEED_RESTS &&
+           feed->gather.commit == 0;
+}
+
 /* Returns the number of feeds examined. */
 static uint32_t match_effect(struct core *core, const struct effect *effect, uint64_t revision)
 {
@@ -198,10 +200,17 @@ static uint32_t match_effect(struct core *core, const struct effect *effect, uin
         match_databases(core, effect, revision);
         return feeds->count;
     }
+    if (prewrite_is_commit(effect) || prewrite_is_end(effect)) {
+        LIST_EACH(struct feed, feed, &feeds->all, all) {
+            if (!is_ignored(feed, effect)) match_feed(feeds, feed, revision);
+        }
+        return feeds->count;
+    }
     if (!feed_is_public(effect)) return 0;
     struct span *span = spans_first(&feeds->spans[space_database(effect->space)], effect->key);
     for (; span != NULL; span = spans_next(span, effect->key), count++) {
-        match_feed(feeds, LIST_ITEM(span, struct feed, span), revision);
+        struct feed *feed = LIST_ITEM(span, struct feed, span);
+        if (!is_ignored(feed, effect)) match_feed(feeds, feed, revision);
     }
     return count;
 }
@@ -245,8 +254,8 @@ static void abort_scan(struct core *core)
     struct feeds *feeds = &core->feeds;
     LIST_EACH(struct feed, feed, &feeds->all, all) {
         if (feed->state == FEED_RESTS) {
-            feed->told = sent_revision(feeds, feed);
-            feed->next = entry_after(feed->told);
+            feed->told = read_revision(feeds, feed);
+            feed->next = feed_entry_after(feed->told);
             feed->ordinal = 0;
         }
         if (feed->state != FEED_BEHIND) set_state(feeds, feed, FEED_BEHIND);
@@ -319,7 +328,8 @@ void feeds_tick(struct core *core)
             if (age_ms < 1ull << i) break; /* The remaining feeds sent a message more recently. */
             if (age_ms < feed->progress_ms || feed_is_full(core, feed)) continue;
             struct buf *out = feed_message_begin(feed, 3, "kv.progress");
-            resp_put_int(out, (int64_t)sent_revision(&core->feeds, feed));
+            const uint64_t revision = read_revision(&core->feeds, feed);
+            resp_put_int(out, (int64_t)feed_resume_revision(feed, revision));
             feed_message_end(core, feed);
         }
     }
@@ -334,8 +344,12 @@ void feeds_close(struct core *core)
 void feeds_check(const struct feeds *feeds)
 {
     uint32_t count = 0;
+    uint64_t gathered_size = 0;
     LIST_EACH(const struct feed, feed, &feeds->all, all) {
         count++;
+        gathered_size += feed->gather.size;
+        if (feed->state == FEED_RESTS) CHECK(!feed->gather.is_complete);
+        if (feed->state == FEED_RESTS && feeds->gatherer == feed) CHECK(feed->gather.commit != 0);
         CHECK((feed->state == FEED_RESTS) == list_empty(&feed->busy));
         if (feed->state == FEED_RESTS) CHECK(feed->told >= feed->until);
         if (feed->state == FEED_RESTS) CHECK(feed->row_count == 0 && !feed->is_reader);
@@ -343,6 +357,7 @@ void feeds_check(const struct feeds *feeds)
               revision_index(feed->until) == revision_index(feeds->seen));
     }
     CHECK(count == feeds->count);
+    CHECK(gathered_size == feeds->gathered_size);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) spans_check(&feeds->spans[i]);
 }
 

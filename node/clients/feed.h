@@ -13,6 +13,9 @@
  * kind: put, delete, expired, expire-change or flush (without a key). A feed that begins FROM the revision of any
  * message, on any node, goes on behind it. The put of a collection has more items (change.h).
  *
+ * The message of a large transaction (storage/prewrite.h) has the revision of its commit record. Its rows have the
+ * greater revisions of the rolled effects (feed_gather.c).
+ *
  * A feed is of one database. SWAPDB of that ends it with COMPACTED. */
 #ifndef KV_CLIENTS_FEED_H
 #define KV_CLIENTS_FEED_H
@@ -53,10 +56,13 @@ struct feeds {
     uint32_t ordinal;  /* of the next effect; 0: the entry was not begun */
     uint64_t seen;     /* revision of what was looked at last */
     struct store_records records;
-    struct list concerned; /* those to be told of the command that is looked at, by busy, */
-    bool is_whole;         /* once all of it was */
-    uint32_t readers;      /* of them have bytes from the disk */
-    uint32_t makers;       /* of them hold a long message that is not whole yet */
+    struct list concerned;  /* those to be told of the command that is looked at, by busy, */
+    bool is_whole;          /* once all of it was */
+    uint32_t readers;       /* of them have bytes from the disk */
+    uint32_t makers;        /* of them hold a long message that is not whole yet */
+    uint64_t gathered_size; /* Bytes that all feeds hold for large transactions. */
+    const struct feed
+        *gatherer; /* The one feed that may exceed the limit on those bytes, or NULL. */
     struct places places;
     struct chains chains; /* for histories, too */
     uint64_t messages, effects, compacted, disk_reads;

@@ -5,6 +5,8 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "storage/prewrite.h"
+
 #define WAY_STEPS_MAX                                                                              \
     64u /* changes of the expiry between a value and what became of it that are read one by one */
 #define ROW_ITEMS 6u
@@ -72,6 +74,7 @@ static void begin_anew(struct core *core, struct feed *feed)
 void feed_stop(struct core *core, struct feed *feed)
 {
     begin_anew(core, feed);
+    feed_gather_close(core, feed);
     buf_close(&feed->past_from);
     buf_close(&feed->past_to);
     set_reader(core, feed, false);
@@ -124,21 +127,32 @@ static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
 {
     char text[128];
     const uint64_t oldest = feed_oldest(core, feed->database);
-    (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64, feed->told,
+    (void)snprintf(text, sizeof text, "revision %" PRIu64 " %s: the oldest is %" PRIu64,
+                   feed_resume_revision(feed, feed->told),
                    is_swapped(core, feed) ? "precedes a SWAPDB" : "is no longer retained", oldest);
     core->feeds.compacted++;
     return close_with(core, feed, "COMPACTED", text, oldest);
 }
 
-static void tell_rows(struct core *core, struct feed *feed)
+void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint32_t count,
+               struct slice rows)
 {
     struct buf *out = feed_message_begin(feed, 4, "kv.watch");
-    resp_put_int(out, (int64_t)feed->row_revision);
-    resp_put_array(out, feed->row_count);
-    buf_append(out, feed->rows.data, feed->rows.size);
+    resp_put_int(out, (int64_t)revision);
+    resp_put_array(out, count);
+    buf_append(out, rows.data, rows.size);
     feed_message_end(core, feed);
     core->feeds.messages++;
-    core->feeds.effects += feed->row_count;
+    core->feeds.effects += count;
+}
+
+static void tell_rows(struct core *core, struct feed *feed)
+{
+    if (feed->gather.commit != 0) {
+        feed_gather_add(core, feed);
+    } else {
+        feed_send(core, feed, feed->row_revision, feed->row_count, buf_slice(&feed->rows));
+    }
     feed->told = feed->row_revision;
     feed->row_count = 0;
     feed->rows.size = 0;
@@ -150,6 +164,8 @@ static void tell_rows(struct core *core, struct feed *feed)
 
 static bool is_wanted(const struct feed *feed, const struct effect *effect)
 {
+    const bool is_rolled = (effect->flags & EFFECT_FLAG_ROLLED) != 0;
+    if (is_rolled ? feed->gather.commit == 0 : feed->gather.reread != 0) return false;
     return effect->space == space_of_keys(feed->database) && feed_is_public(effect) &&
            (effect->kind == EFFECT_FLUSH || span_has(&feed->span, effect->key));
 }
@@ -198,6 +214,7 @@ static enum err previous_in_files(struct core *core, struct feed *feed, struct s
             close_past(feed);
             return ERR_AGAIN; /* There are too many at this moment. */
         }
+        feed->past->is_physical = true;
     }
     if (fetch_waits(feed->fetch)) return ERR_AGAIN;
     enum err err = store_past_step(feed->past, budget);
@@ -320,6 +337,7 @@ static enum err put_row(struct core *core, struct feed *feed, struct slice paylo
         feed->row_ordinal = feed->ordinal;
     }
     feed->row_revision = revision;
+    feed->is_rolled = (effect->flags & EFFECT_FLAG_ROLLED) != 0;
     *budget -= (int64_t)((rows->size - begin_size) / KIB);
     if (!is_collection) return OK;
     feed->change.revision = revision;
@@ -336,11 +354,31 @@ bool feed_is_full(const struct core *core, const struct feed *feed)
            session_end(session) - session->sent >= pause_size;
 }
 
+/* A feed that is still gathering sends nothing, so a slow client does not hold it back. */
+static bool must_pause(const struct core *core, const struct feed *feed)
+{
+    return (feed->gather.commit == 0 || feed->gather.is_complete) && feed_is_full(core, feed);
+}
+
 static bool is_too_big(const struct core *core, const struct feed *feed)
 {
     const struct config *config = core->config;
-    return feed->rows.size >
+    return feed->rows.size + (feed->is_rolled ? feed->gather.rows.size : 0) >
            config->output_limit_size + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
+}
+
+/* Handles the commit point of a large transaction or the end of its roll forward. ERR_MORE: it was handled. */
+static enum err pass_boundary(struct core *core, struct feed *feed, const struct effect *effect,
+                              uint64_t revision)
+{
+    if (feed->row_count > 0) tell_rows(core, feed);
+    if (prewrite_is_end(effect)) {
+        feed->gather.is_complete = feed->gather.commit != 0;
+    } else if (feed_gather_begin(core, feed, effect, revision) != OK) {
+        return ERR_CORRUPT;
+    }
+    feed->told = revision;
+    return ERR_MORE;
 }
 
 /* Goes on in the entry @record. OK: it is done. ERR_MORE: the slice is over, or the client has enough. ERR_TOO_BIG: a
@@ -360,11 +398,14 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
         if (err != OK) return err;
         if (feed->row_count > 0 && (effect.flags & EFFECT_FLAG_JOINED) == 0) {
             tell_rows(core, feed);
-            if (feed_is_full(core, feed)) return ERR_MORE;
+            if (must_pause(core, feed)) return ERR_MORE;
         }
         if (--*budget < 0) return ERR_MORE;
         const uint64_t revision = revision_of(record->index, walk.ordinal);
-        if (revision <= feed->told || !is_wanted(feed, &effect)) continue;
+        if (revision <= feed->told) continue;
+        if (prewrite_is_commit(&effect) || prewrite_is_end(&effect))
+            return pass_boundary(core, feed, &effect, revision);
+        if (!is_wanted(feed, &effect)) continue;
         if (!change_has_more(&feed->change))
             err = put_row(core, feed, record->payload, &effect, revision, budget);
         if (err == OK) err = change_continue(core, &feed->change, record->payload, budget);
@@ -383,14 +424,14 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
 
 static enum feed_outcome fail(struct core *core, struct feed *feed, enum err err)
 {
+    const uint64_t sent = feed_resume_revision(feed, feed->told);
     if (err == ERR_NOT_FOUND) return close_compacted(core, feed);
     if (err == ERR_TOO_BIG) {
         return close_with(core, feed, "TOOBIG",
-                          "the changes of a transaction exceed output-limit for one message",
-                          feed->told);
+                          "the changes of a transaction exceed output-limit for one message", sent);
     }
     return close_with(core, feed, "ERR",
-                      "the log on this node's disk is corrupt; resume on another node", feed->told);
+                      "the log on this node's disk is corrupt; resume on another node", sent);
 }
 
 /* The entry that is next. ERR_AGAIN: it is being read, or others read already. */
@@ -418,36 +459,58 @@ static bool may_hold(struct core *core, struct feed *feed)
     return false;
 }
 
+/* The client is not reading, so the feed releases what other feeds may be waiting for. */
+static void pause_feed(struct core *core, struct feed *feed)
+{
+    close_past(feed);
+    if (feed->is_builder) begin_anew(core, feed);
+    if (core->feeds.gatherer == feed) feed_gather_restart(core, feed);
+    if (!store_records_waits(&feed->records)) set_reader(core, feed, false);
+}
+
+/* Continues in the next entry. OK or ERR_MORE: call again. ERR_AGAIN: the feed must wait. */
+static enum err tell_next(struct core *core, struct feed *feed, int64_t *budget)
+{
+    struct record record;
+    enum err err = read_next(core, feed, &record);
+    if (err == OK && record.type == RECORD_COMMAND) err = tell_entry(core, feed, &record, budget);
+    if (err != OK && err != ERR_AGAIN && err != ERR_MORE) return err;
+    if (!feed_gather_may_keep(core, feed)) {
+        begin_anew(core, feed);
+        feed_gather_restart(core, feed);
+        set_reader(core, feed, false);
+        return ERR_AGAIN;
+    }
+    if (err != OK) return may_hold(core, feed) ? err : ERR_AGAIN;
+    --*budget;
+    const uint64_t end_revision = revision_of(feed->next, BATCH_EFFECTS_MAX);
+    if (end_revision > feed->told) feed->told = end_revision;
+    feed->next++;
+    feed->ordinal = 0;
+    stop_making(core, feed);
+    return OK;
+}
+
 enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget)
 {
     const uint64_t applied = store_applied_index(core->shard.store);
-    while (feed->told < feed->until) {
-        struct record record;
+    while (feed->told < feed->until || feed->gather.is_complete) {
         if (feed->next > applied) return OUTCOME_WAITS; /* This node began anew, from less. */
-        if (feed_is_full(core, feed)) {
-            /* Its memory is for those who go on. */
-            close_past(feed);
-            if (feed->is_builder) begin_anew(core, feed);
-            if (!store_records_waits(&feed->records)) set_reader(core, feed, false);
+        if (must_pause(core, feed)) {
+            pause_feed(core, feed);
             return OUTCOME_WAITS;
         }
         if (is_swapped(core, feed)) return close_compacted(core, feed);
+        if (!feed_gather_may_run(feed)) return OUTCOME_WAITS;
         if (feed->wants_builder && !become_maker(core, feed)) return OUTCOME_WAITS;
         if (*budget <= 0) return OUTCOME_MORE;
-        enum err err = read_next(core, feed, &record);
-        if (err == OK && record.type == RECORD_COMMAND) {
-            err = tell_entry(core, feed, &record, budget);
+        if (feed->gather.is_complete) {
+            feed_gather_send(core, feed, budget);
+            continue;
         }
-        if ((err == ERR_AGAIN || err == ERR_MORE) && !may_hold(core, feed)) return OUTCOME_WAITS;
+        const enum err err = tell_next(core, feed, budget);
         if (err == ERR_AGAIN) return OUTCOME_WAITS;
-        if (err == ERR_MORE) continue;
-        if (err != OK) return fail(core, feed, err);
-        --*budget;
-        const uint64_t end_revision = revision_of(feed->next, BATCH_EFFECTS_MAX);
-        if (end_revision > feed->told) feed->told = end_revision;
-        feed->next++;
-        feed->ordinal = 0;
-        stop_making(core, feed);
+        if (err != OK && err != ERR_MORE) return fail(core, feed, err);
     }
     set_reader(core, feed, false);
     return OUTCOME_IDLE;
