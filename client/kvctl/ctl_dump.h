@@ -64,7 +64,11 @@ struct ctl_dump_change {
 };
 void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change);
 void ctl_dump_expiry(struct ctl_dump *dump, const char *name, uint64_t expiry_ms);
+/* Prints a key, but not the rules and password hashes in the key of a user. */
+void ctl_dump_key(struct ctl_dump *dump, struct slice key);
 /* ctl_dump_collection.c */
+/* Prints the fields of a commit record (storage/prewrite.h), or nothing if @value is malformed. */
+void ctl_dump_commit_record(struct ctl_dump *dump, struct slice value);
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key); /* false: it is none */
 void ctl_dump_events(struct ctl_dump *dump, uint8_t first, uint8_t second);
 /* Ends the line of its key. Embedded elements follow as values do, a line each. */

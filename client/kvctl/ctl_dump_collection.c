@@ -6,6 +6,7 @@
 
 #include "node/types/score.h"
 #include "storage/metadata.h"
+#include "storage/prewrite.h"
 
 #define HEX_SHOWN 32u
 
@@ -77,6 +78,34 @@ static bool put_stream_key(struct ctl_dump *dump, struct slice key)
     return true;
 }
 
+/* The sections of storage/prewrite.h. */
+static bool put_prewrite_key(struct ctl_dump *dump, struct slice key)
+{
+    const bool is_chunk = key.data[ELEMENT_ID_SIZE] == ELEMENT_CHUNK;
+    const struct slice rest = skip_bytes(key, ELEMENT_PREFIX_SIZE);
+    if (is_chunk ? rest.size != 8 : rest.size < 2) return false;
+    put_hex(dump, "transaction", slice_of(key.data, ELEMENT_ID_SIZE));
+    ctl_dump_text(dump, "section", is_chunk ? "chunk" : "lock");
+    if (is_chunk) {
+        ctl_dump_number(dump, "number", element_number(rest.data));
+    } else {
+        ctl_dump_number(dump, "locked_database", rest.data[0]);
+        ctl_dump_key(dump, skip_bytes(rest, 1));
+    }
+    return true;
+}
+
+void ctl_dump_commit_record(struct ctl_dump *dump, struct slice value)
+{
+    struct prewrite prewrite;
+    if (!prewrite_decode(value, &prewrite)) return;
+    put_hex(dump, "transaction", slice_of(prewrite.id.bytes, ELEMENT_ID_SIZE));
+    ctl_dump_number(dump, "subkey_database", prewrite.database);
+    ctl_dump_number(dump, "locked_databases", prewrite.databases);
+    ctl_dump_number(dump, "write_set_bytes", prewrite.size);
+    ctl_dump_number(dump, "rolled_bytes", prewrite.offset);
+}
+
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
 {
     static const char *const names[] = {NULL, "name", "score", "position", "due"};
@@ -84,6 +113,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     if (key.size > 0 && key.data[0] >= ELEMENT_MERGE) return put_gc_task(dump, key);
     const uint8_t section = key.size >= ELEMENT_PREFIX_SIZE ? key.data[ELEMENT_ID_SIZE] : 0;
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
+    if (section == ELEMENT_CHUNK || section == ELEMENT_LOCK) return put_prewrite_key(dump, key);
     if (section > ELEMENT_DUE) return put_stream_key(dump, key);
     if (section == 0 || key.size < name_offset) return false;
     put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));

@@ -10,6 +10,7 @@
 #include "storage/compress.h"
 #include "storage/effect.h"
 #include "storage/moment.h"
+#include "storage/prewrite.h"
 #include "storage/reserved.h"
 #include "storage/segment.h"
 #include "storage/table.h"
@@ -37,15 +38,24 @@ static const char *change_name(uint8_t kind)
     return kind < sizeof names / sizeof names[0] ? names[kind] : "?";
 }
 
+/* A chunk holds raw effects, whose keys may include the password hashes of users. */
+static bool is_chunk(const struct ctl_dump_change *change)
+{
+    const struct slice key = change->key;
+    return space_has_elements(change->space) && key.size >= ELEMENT_PREFIX_SIZE &&
+           key.data[0] < ELEMENT_MERGE && key.data[ELEMENT_ID_SIZE] == ELEMENT_CHUNK;
+}
+
 static void put_value(struct ctl_dump *dump, const struct ctl_dump_change *change)
 {
     struct buf raw = {0};
     struct slice value = change->value;
+    const bool is_shown = dump->values && !is_chunk(change);
     if ((change->flags & EFFECT_FLAG_LZ4) != 0 && compress_valid(value)) {
         ctl_dump_number(dump, "raw_bytes", compress_raw_size(value));
-        if (dump->values && compress_unpack(value, &raw) == OK) value = buf_slice(&raw);
+        if (is_shown && compress_unpack(value, &raw) == OK) value = buf_slice(&raw);
     }
-    if (dump->values) ctl_dump_bytes(dump, "value", value, CTL_DUMP_VALUE_SHOWN);
+    if (is_shown) ctl_dump_bytes(dump, "value", value, CTL_DUMP_VALUE_SHOWN);
     buf_close(&raw);
 }
 
@@ -55,18 +65,23 @@ void ctl_dump_expiry(struct ctl_dump *dump, const char *name, uint64_t expiry_ms
     ctl_dump_time(dump, name, (uint64_t)moment_unix(offset_ms, expiry_ms));
 }
 
-static void put_key(struct ctl_dump *dump, const struct ctl_dump_change *change)
+void ctl_dump_key(struct ctl_dump *dump, struct slice key)
 {
-    const uint32_t database = space_database(change->space);
-    if (database != 0) ctl_dump_number(dump, "database", database);
-    if (space_has_elements(change->space) && ctl_dump_element_key(dump, change->key)) return;
-    struct slice key = change->key;
+    const uint64_t size = key.size;
     if (reserved_is_user(key)) { /* Its name, without its rules. */
         key.size = RESERVED_PREFIX_SIZE + strnlen((const char *)key.data + RESERVED_PREFIX_SIZE,
                                                   key.size - RESERVED_PREFIX_SIZE);
     }
     if (key.size > 0) ctl_dump_bytes(dump, "key", key, CTL_DUMP_KEY_SHOWN);
-    if (change->key.size > CTL_DUMP_KEY_SHOWN) ctl_dump_number(dump, "key_bytes", change->key.size);
+    if (size > CTL_DUMP_KEY_SHOWN) ctl_dump_number(dump, "key_bytes", size);
+}
+
+static void put_key(struct ctl_dump *dump, const struct ctl_dump_change *change)
+{
+    const uint32_t database = space_database(change->space);
+    if (database != 0) ctl_dump_number(dump, "database", database);
+    if (space_has_elements(change->space) && ctl_dump_element_key(dump, change->key)) return;
+    ctl_dump_key(dump, change->key);
 }
 
 void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change)
@@ -91,6 +106,9 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     }
     if ((change->flags & EFFECT_FLAG_EXPIRED) != 0) ctl_dump_text(dump, "why", "expired");
     if ((change->flags & EFFECT_FLAG_LZ4) != 0) ctl_dump_text(dump, "packed", "lz4");
+    if ((change->flags & EFFECT_FLAG_ROLLED) != 0) ctl_dump_text(dump, "rolled", "yes");
+    if (has_value && change->space == RESERVED_SPACE && slice_equal(change->key, prewrite_key()))
+        ctl_dump_commit_record(dump, change->value);
     if (has_value && is_collection) {
         ctl_dump_metadata(dump, change->offset, type, change->value);
         return;
