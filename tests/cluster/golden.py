@@ -20,6 +20,10 @@ from harness import Cluster
 OPTIONS = {"advertise_peer": "golden.invalid:7379", "cluster": "node1=golden.invalid:7379", "segment_size": "64kb",
            "max_value": "2kb", "retention": "64kb", "election_timeout": 100, "heartbeat": 20}
 EXPIRY_MS = 4_000_000_000_000  # in the year 2096
+# A large transaction in database 3. The node is killed while it rolls this forward.
+TRANSACTION = """for i = 1, 34000 do redis.call('SET', 'counter:' .. i % 10, math.ceil(i / 1000)) end
+                 for i = 1, 200 do redis.call('RPUSH', 'list', i) end"""
+TRANSACTION_CONTENT = [[b"34"] * 10, [b"%d" % number for number in range(1, 201)]]
 
 
 def operations():
@@ -77,6 +81,16 @@ def has_streams(path):
     return has_types(path) and os.path.basename(path) != "v5.tar.gz"
 
 
+def has_transaction(path):
+    return has_streams(path) and os.path.basename(path) != "v6.tar.gz"
+
+
+def read_transaction(node):
+    with node.client(30) as client:
+        return client.pipeline([("SELECT", 3), ("MGET", *(f"counter:{number}" for number in range(10))),
+                                ("LRANGE", "list", 0, -1)])[1:]
+
+
 def main():
     if len(sys.argv) != 3:
         print(__doc__, file=sys.stderr)
@@ -105,6 +119,11 @@ def main():
             typed.fill(node, 14, "logged", typed.stream_rows)
         with node.client(20) as client:
             client.call("SET", "last", "not marked")
+            if has_transaction(sys.argv[2]):
+                client.call("SELECT", 3)
+                client.call("EVAL", TRANSACTION, 0)
+                # Check with kvctl dump that the commit record is advanced but not deleted.
+                client.call("SET", "interleaved", 1)
             node.kill()
         pack(node.data, sys.argv[2])
 

@@ -15,6 +15,16 @@ from harness import Cluster
 FOLDER = os.path.join(os.path.dirname(os.path.abspath(__file__)), "golden")
 
 
+def unpack(path, folder):
+    os.makedirs(folder, mode=0o700, exist_ok=True)
+    with tarfile.open(path) as archive:
+        for member in archive:
+            target = os.path.join(folder, member.name)
+            os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
+            with open(target, "wb") as file:
+                file.write(archive.extractfile(member).read())
+
+
 class Golden(unittest.TestCase):
     def expect_content(self, node, more):
         wanted = dict(golden.content(), **more)
@@ -31,13 +41,7 @@ class Golden(unittest.TestCase):
     def start_on(self, path):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:
             node = cluster.nodes[0]
-            os.makedirs(node.data, mode=0o700)
-            with tarfile.open(path) as archive:
-                for member in archive:
-                    target = os.path.join(node.data, member.name)
-                    os.makedirs(os.path.dirname(target), mode=0o700, exist_ok=True)
-                    with open(target, "wb") as file:
-                        file.write(archive.extractfile(member).read())
+            unpack(path, node.data)
             node.start().wait_serving()
             last = {"last": (b"not marked", -1)}
             self.expect_content(node, last)
@@ -53,6 +57,8 @@ class Golden(unittest.TestCase):
             if golden.has_streams(path):
                 typed.verify(node, 2, "compacted", typed.stream_rows)
                 typed.verify(node, 14, "logged", typed.stream_rows)
+            if golden.has_transaction(path):
+                self.assertEqual(golden.TRANSACTION_CONTENT, golden.read_transaction(node))
             if golden.has_users(path):
                 with node.client() as client:
                     replies = client.pipeline([("AUTH", "app", "golden"), ("GET", "last"), ("GET", "more")])

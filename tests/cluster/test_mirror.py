@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A program keeps an exact copy of all types from a feed, by the rules of docs/using/change-feeds.md, under random commands."""
 
+import json
 import os
 import random
 import unittest
@@ -25,6 +26,8 @@ FORMS = """RPUSH <l> * <v>, LPUSH <l> * <v>, LPOP <l>, RPOP <l> <n>, LSET <l> <n
     EXPIRE <k> 9999, PERSIST <k>""".split(",")
 MORE_FORMS = """SPOP <s> <n>, SET h1 <v>, HEXPIRE <h> 9999 FIELDS 2 <m> <m>, HPERSIST <h> FIELDS 1 <m>""".split(",")
 KEYS = [f"{kind}{number}".encode() for kind in "hlsxz" for number in range(2)]
+LARGE_SCRIPT = """for _, command in ipairs(cjson.decode(ARGV[1])) do redis.pcall(unpack(command)) end
+                  for i = 1, 33000 do redis.call('SET', '~pad', i) end"""
 
 
 def random_command(rng, forms, sizes):
@@ -58,6 +61,28 @@ class Mirror:
         self.client = client
         self.keys = {}
         self.extents = set()
+
+    def apply_message(self, message_revision, rows):
+        final = set()  # Keys that were read as a large transaction left them.
+        for row in rows:
+            key = row[1]
+            if key in final:
+                continue
+            if row[3] > message_revision and row[9:10] == [b"untold"]:
+                final.add(key)
+                self.reload(key, row[3])
+            else:
+                self.apply(*row)
+        return final
+
+    def reload(self, key, revision):
+        reply = self.client.call("KV.GET", key, "AT", revision)
+        if reply is None:
+            self.keys.pop(key, None)
+        elif reply[0] is None:
+            self.keys[key] = (reply[3], {name: (value, expiry) for name, value, expiry in reply[4]})
+        else:
+            self.keys[key] = (b"string", reply[0])
 
     def apply(self, kind, key, value, revision, _previous, _expiry, *collection):
         if kind == b"flush":
@@ -163,6 +188,26 @@ class Mirrors(unittest.TestCase):
                     self.assertTrue(rows[at:] == rows_to_mark(resumed), SEED)
             self.assertEqual({b"whole", b"changes", b"untold"}, {extent for _, extent in mirror.extents})
             self.assertEqual(5, sum(extent == b"changes" for _, extent in mirror.extents))
+
+    def test_copy_is_exact_with_large_transactions(self):
+        rng = random.Random(SEED)
+        with Cluster(1) as cluster:
+            client, feed = self.connect(cluster.nodes[0]), self.connect(cluster.nodes[0])
+            mirror = Mirror(client)
+            feed.call("KV.WATCH", "RANGE", "", "~pad")
+            reloaded = set()
+            for _ in range(50 if harness.LONG else 4):
+                commands = [random_command(rng, FORMS, (1, 2, 5, 170, 170, 2500)) for _ in range(60)]
+                commands = [[word.decode() if isinstance(word, bytes) else str(word) for word in command]
+                            for command in commands]
+                client.call("EVAL", LARGE_SCRIPT, 0, json.dumps(commands))
+                client.call("SET", "~mark", 1)
+                _, _, revision, rows = feed.read()
+                self.assertLess(revision, rows[0][3])
+                reloaded |= mirror.apply_message(revision, rows)
+                self.assertEqual(1, len(rows_to_mark(feed)))
+                self.check_reads(client, mirror, rows)
+            self.assertTrue(reloaded)
 
 
 if __name__ == "__main__":

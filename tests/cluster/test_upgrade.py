@@ -10,6 +10,7 @@ import subprocess
 import unittest
 
 import data
+import golden
 import harness
 import typed
 from applications import Applications
@@ -18,6 +19,7 @@ from history import Load
 from test_backup import contents
 from test_catchup import INSTALLED, make_leader
 from test_damage import sealed
+from test_golden import FOLDER, unpack
 
 BEFORE = harness.RELEASE_0_1
 RELEASE_0_2 = os.path.join(TOP, "build/release-0.2/bin")
@@ -280,6 +282,17 @@ class Afterwards(unittest.TestCase):
                 node.call("KV.COMPACT")
                 wait_until("it has a hint", lambda node=node: sealed(node))
                 self.expect_newer(node)
+
+    def test_release_0_2_rejects_an_interrupted_roll_forward_as_newer(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "v7.tar.gz"), node.data)
+            node.bin = RELEASE_0_2
+            self.assertNotEqual(EXIT_CLEAN, node.start().wait_exit())
+            self.assertIn("newer version", node.log())
+            node.bin = TODAY
+            node.start().wait_serving()
+            self.assertEqual(golden.TRANSACTION_CONTENT, golden.read_transaction(node))
 
     def expect_newer(self, node):
         said = len(node.log())
