@@ -4,6 +4,7 @@
 
 #include "node/commands/server/cmd_face.h"
 #include "node/core_inner.h"
+#include "node/output_stall.h"
 
 /* Returns whether the session's command is blocked, and for how long. WAIT does not count: it acquires nothing for
  * its client, and bulk loads rely on backpressure behind it. */
@@ -24,14 +25,21 @@ static bool is_blocked(const struct core *core, const struct session *session, u
     return first->is_patient && first->is_write; /* KV.LOCK with WAIT */
 }
 
+static uint64_t room_below(const struct core *core, uint64_t limit)
+{
+    return core->backlog_size < limit ? limit - core->backlog_size : 0;
+}
+
 /* Returns the bytes by which the backlog of @session may grow. */
 static uint64_t growth_allowed(const struct core *core, const struct session *session)
 {
     uint64_t waited_ms = 0;
-    if (!is_blocked(core, session, &waited_ms)) return 0;
+    if (!is_blocked(core, session, &waited_ms)) {
+        if (!output_stall_is_full(core, session)) return 0;
+        return room_below(core, core->config->max_inflight_size / 2);
+    }
     if (waited_ms >= BACKLOG_SHORT_WAIT_MS) return UINT64_MAX;
-    const uint64_t limit = core->config->max_inflight_size / 4;
-    return core->backlog_size < limit ? limit - core->backlog_size : 0;
+    return room_below(core, core->config->max_inflight_size / 4);
 }
 
 bool backlog_update(struct core *core, struct session *session)
@@ -53,10 +61,12 @@ static void disconnect(struct core *core, struct session *session)
 {
     /* A pop may be pending at the leader. Recall it first, so that an element in flight is still delivered. */
     if (session->head.blocked != NULL && !blocking_cancel(session, BLOCKING_AS_OVERFLOW)) return;
-    logger_write(core, CONFIG_WARN, "client_closed",
-                 "client %s has pipelined %" PRIu64 " bytes behind a blocking command: closed at "
-                 "max-inflight; give blocking commands a connection of their own",
-                 session->address, session_input(session));
+    logger_write(core, CONFIG_WARN, "client_closed", "client %s has pipelined %" PRIu64 " bytes %s",
+                 session->address, session_input(session),
+                 output_stall_is_full(core, session)
+                     ? "without reading its replies: closed at max-inflight; use shorter pipelines"
+                     : "behind a blocking command: closed at max-inflight; give blocking commands "
+                       "a connection of their own");
     if (session->head.blocked == NULL) cmd_client_close(core, session);
 }
 

@@ -10,7 +10,10 @@
  *
  * On a follower, every blocking command looks blocked for one round trip. A bulk pipeline of such commands must meet
  * backpressure rather than the limit, so a wait may use more than a quarter of the budget only after
- * BACKLOG_SHORT_WAIT_MS. */
+ * BACKLOG_SHORT_WAIT_MS.
+ *
+ * A session whose replies have filled output-limit also gets a backlog, up to half of the budget. Its client may be
+ * writing a whole pipeline before it reads, and commands usually take much less memory than their replies. */
 #ifndef KV_NODE_BACKLOG_H
 #define KV_NODE_BACKLOG_H
 
@@ -21,7 +24,7 @@
 struct core;
 struct session;
 
-/* Updates the backlog of @session. True: it is blocked and must be read, however much input it has. */
+/* Updates the backlog of @session. True: it must be read, however much input it has. */
 bool backlog_update(struct core *core, struct session *session);
 /* Disconnects clients while the budget is exceeded. */
 void backlog_tick(struct core *core);

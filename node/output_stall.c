@@ -13,13 +13,18 @@
 #define TIMEOUT_MS 10000u      /* timeout of a client whose allowance is at the maximum */
 #define WAIT_TIMEOUT_MS 30000u /* timeout of a client that waits for a larger allowance */
 
-/* Returns true if the client's commands are paused until it reads. Half of the allowance counts as full: queries
- * pause there, and a leader lags by at most that much. */
-static bool is_stalled(const struct core *core, const struct session *session)
+/* Returns true if the client's commands wait until it reads. Half of the allowance counts as full: queries pause
+ * there, and a leader lags by at most that much. */
+static bool is_not_reading(const struct core *core, const struct session *session)
 {
-    return session->paused && !list_empty(&session->unread.all) &&
+    return !list_empty(&session->unread.all) &&
            2 * (session_end(session) - session->sent) >= session->unread.room &&
            core->now_ms - session->unread.taken_ms >= STALL_MS;
+}
+
+bool output_stall_is_full(const struct core *core, const struct session *session)
+{
+    return session->unread.room >= core->config->output_limit_size && is_not_reading(core, session);
 }
 
 static void close_stalled(struct core *core, struct session *session)
@@ -71,11 +76,16 @@ static bool grow_allowance(struct core *core, struct unread *unread, bool is_fir
 void output_stall_tick(struct core *core, struct session *session, bool *first)
 {
     struct unread *unread = &session->unread;
-    const uint64_t room_max = core->config->output_limit_size;
-    if (!is_stalled(core, session)) return;
+    const bool is_full = output_stall_is_full(core, session);
+    if (!session->paused && !(is_full && session->backlog_size > 0)) return;
+    if (!is_not_reading(core, session)) return;
     const uint64_t stalled_ms = core->now_ms - unread->taken_ms;
-    if (unread->room >= room_max) {
-        if (stalled_ms >= TIMEOUT_MS) close_stalled(core, session);
+    if (is_full) {
+        if (stalled_ms >= TIMEOUT_MS) {
+            close_stalled(core, session);
+        } else if (session->paused) {
+            sessions_mark_ready(core, session); /* Reading resumes if its backlog may grow. */
+        }
         return;
     }
     if (grow_allowance(core, unread, *first)) {

@@ -8,6 +8,8 @@
 struct core;
 struct session;
 
+/* True if the client has stopped reading and its output buffer cannot grow any further. */
+bool output_stall_is_full(const struct core *core, const struct session *session);
 /* Call periodically for each client, oldest connection first. Grants the client more buffer space or disconnects it.
  * *@first is true while no earlier client has been waiting for space. */
 void output_stall_tick(struct core *core, struct session *session, bool *first);

@@ -109,6 +109,51 @@ TEST(unread, so_it_is_on_a_node_that_does_not_lead)
     trio_close(&trio);
 }
 
+TEST(unread, replies_to_a_pipeline_may_exceed_output_limit)
+{
+    for (int at = 0; at < 2; at++) { /* The leader, then a follower. */
+        struct trio trio;
+        struct writer writer;
+        trio_open(&trio);
+        for (int i = 0; i < 3; i++) trio.members[i].core->config->output_limit_size = 2 * MIB;
+        writer_init(&writer, 400);
+        struct core *core = trio.members[at].core;
+        struct fixture_client *client = &trio.members[at].client;
+        say_bytes(&trio, at, "", 0);
+        client->take_max = 0;
+        for (int i = 0; i < 5000 && !write_some(&writer, core, client); i++) trio_run(&trio, 1);
+        EXPECT_EQ(writer.written, writer.text.size);
+        EXPECT_TRUE(core->output_limits.size < 4 * MIB);
+        begin_reading(core, client);
+        trio_run(&trio, 3000);
+        EXPECT_TRUE(slice_equal(buf_slice(&client->out), buf_slice(&writer.want)));
+        EXPECT_EQ(core->backlog_size, 0);
+        writer_close(&writer);
+        trio_close(&trio);
+    }
+}
+
+TEST(unread, backlog_of_a_client_that_never_reads_is_bounded)
+{
+    struct fixture f;
+    struct writer writer;
+    fixture_open(&f);
+    f.config.output_limit_size = 2 * MIB;
+    f.config.max_inflight_size = 4 * MIB;
+    writer_init(&writer, 200);
+    struct fixture_client *client = fixture_client(&f, 0);
+    client->take_max = 0;
+    for (int i = 0; i < 12000 && !client->is_closed; i++) {
+        (void)write_some(&writer, f.core, client);
+        fixture_run(&f, 1);
+    }
+    EXPECT_TRUE(writer.written > 4 * MIB && writer.written < 5 * MIB);
+    EXPECT_EQ(f.core->stats.output_limit_closed, 1);
+    EXPECT_EQ(f.core->backlog_size, 0);
+    writer_close(&writer);
+    fixture_close(&f);
+}
+
 /* Each command has one reply, whatever it says. */
 static uint32_t count_replies(struct slice out)
 {
