@@ -26,6 +26,11 @@ enum fragment_class fragment_class(uint8_t type)
     return FRAGMENT_CLASS_COUNT;
 }
 
+static uint64_t frame_size_max(uint8_t type)
+{
+    return type == WIRE_FORWARD_REPLY ? FORWARD_LARGE_REPLY_SIZE_MAX + 4096 : PEER_FRAME_SIZE_MAX;
+}
+
 /* ---- out ------------------------------------------------------------------------------------------------ */
 
 void fragment_lane_close(struct fragment_lane *lane)
@@ -62,7 +67,7 @@ void fragment_item_end(struct fragment_lane *lane, uint64_t start, bool is_whole
     item.rest = rest;
     item.is_whole = is_whole;
     CHECK(item.stored >= WIRE_HEADER_SIZE);
-    CHECK(item_size(&item) <= PEER_FRAME_SIZE_MAX);
+    CHECK(item_size(&item) <= frame_size_max(wire_type(lane->queue.data + start)));
     memcpy(lane->queue.data + start - sizeof item, &item, sizeof item);
     lane->waiting += item_size(&item);
     lane->count++;
@@ -202,7 +207,7 @@ enum err fragment_take(struct fragment_part *parts, struct wire_frame *frame)
     }
     if (offset == 0) {
         if (part->size > 0) return ERR_CORRUPT;
-        if (size > PEER_FRAME_SIZE_MAX - WIRE_HEADER_SIZE) return ERR_CORRUPT;
+        if (size > frame_size_max((uint8_t)type) - WIRE_HEADER_SIZE) return ERR_CORRUPT;
         part->size = size;
         part->type = (uint8_t)type;
         part->number = number;

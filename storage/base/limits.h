@@ -12,6 +12,8 @@
 #define KEY_SIZE_MAX (64u * KIB)
 #define VALUE_SIZE_MAX (64u * MIB) /* ceiling of the option max-value */
 #define VALUE_INLINE_MAX (63u)     /* values up to this size live in the keydir itself */
+/* One argument and one DUMP payload: the largest value with its RDB framing. */
+#define ARGUMENT_SIZE_MAX (VALUE_SIZE_MAX + MIB)
 #define COMMAND_ARGS_MAX (131072u)
 #define COMMAND_INLINE_SIZE_MAX (64u * KIB)
 #define BATCH_EFFECTS_MAX (65535u)   /* a revision has 16 bits for the place within an entry */
@@ -44,6 +46,8 @@
 #define FORWARD_QUEUE_SIZE_MAX (72u * MIB) /* unanswered commands of one connection on their way */
 #define FORWARD_REPLY_SIZE_MAX (72u * MIB) /* one reply that travels back */
 #define REQUEST_SIZE_MAX (80u * MIB)       /* one command, all its arguments */
+/* Replaces FORWARD_REPLY_SIZE_MAX for an origin node of WIRE_LEVEL_LARGE. */
+#define FORWARD_LARGE_REPLY_SIZE_MAX (512u * MIB)
 #define NAME_SIZE_MAX (63u)
 #define CLIENT_TEXT_SIZE_MAX (1024u) /* what a client says of itself: its name, its library */
 #define ADDRESS_SIZE_MAX (255u)
@@ -71,7 +75,9 @@ STATIC_CHECK(FORWARD_QUEUE_SIZE_MAX + 4096 <= PEER_FRAME_SIZE_MAX,
              "what is sent again fits in a frame");
 STATIC_CHECK(FORWARD_SIZE_MAX <= FORWARD_QUEUE_SIZE_MAX, "one command fits in the queue");
 STATIC_CHECK(FORWARD_REPLY_SIZE_MAX + 4096 <= PEER_FRAME_SIZE_MAX, "a reply fits in a frame");
-STATIC_CHECK(VALUE_SIZE_MAX + KEY_SIZE_MAX + 4096 <= FORWARD_SIZE_MAX, "any SET can travel");
+STATIC_CHECK(ARGUMENT_SIZE_MAX + KEY_SIZE_MAX + 4096 <= FORWARD_SIZE_MAX,
+             "any SET or RESTORE can be forwarded");
+STATIC_CHECK(ARGUMENT_SIZE_MAX + 4096 <= FORWARD_REPLY_SIZE_MAX, "so can the reply to any DUMP");
 STATIC_CHECK(PUBLISH_SIZE_MAX + 4096 <= PEER_WHOLE_SIZE_MAX, "a message travels whole");
 
 #endif

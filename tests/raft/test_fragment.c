@@ -274,13 +274,14 @@ TEST(fragment, one_that_does_not_follow_closes_the_link)
         {WIRE_APPEND, 1000, 200, 1, 801},             /* more than there is to come */
         {WIRE_APPEND, 2000, 0, 2, 100},               /* a second one at once */
         {WIRE_FORWARD, PEER_FRAME_SIZE_MAX, 0, 1, 1}, /* bigger than any frame */
-        {WIRE_FORWARD, 10, 0, 1, 11},                 /* its own size does not hold it */
-        {WIRE_FORWARD, 0, 0, 1, 0},                   /* gives up what never began */
-        {WIRE_APPEND, 1000, 0, 1, 0},                 /* neither gives up nor goes on */
-        {WIRE_PROBE, 1000, 0, 1, 10},                 /* a frame that is always small */
-        {WIRE_FRAGMENT, 1000, 0, 1, 10},              /* fragments of fragments */
-        {WIRE_HELLO, 1000, 0, 1, 10},                 /* a handshake */
-        {WIRE_FORWARD | 256, 1000, 0, 1, 10},         /* a zero that is none */
+        {WIRE_FORWARD_REPLY, FORWARD_LARGE_REPLY_SIZE_MAX + 4096, 0, 1, 1},
+        {WIRE_FORWARD, 10, 0, 1, 11},         /* its own size does not hold it */
+        {WIRE_FORWARD, 0, 0, 1, 0},           /* gives up what never began */
+        {WIRE_APPEND, 1000, 0, 1, 0},         /* neither gives up nor goes on */
+        {WIRE_PROBE, 1000, 0, 1, 10},         /* a frame that is always small */
+        {WIRE_FRAGMENT, 1000, 0, 1, 10},      /* fragments of fragments */
+        {WIRE_HELLO, 1000, 0, 1, 10},         /* a handshake */
+        {WIRE_FORWARD | 256, 1000, 0, 1, 10}, /* a zero that is none */
     };
     for (uint32_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         struct pair pair;

@@ -6,7 +6,6 @@
 #include "node/types/collection.h"
 #include "node/types/type.h"
 
-#define DUMP_SIZE_MAX (VALUE_SIZE_MAX + MIB)
 #define FREQUENCY_MAX 255
 
 static void charge_work(void *eval, uint64_t size)
@@ -18,7 +17,7 @@ static void charge_work(void *eval, uint64_t size)
 
 void cmd_dump_check_size(struct eval *eval, uint64_t size)
 {
-    if (size > DUMP_SIZE_MAX)
+    if (size > ARGUMENT_SIZE_MAX)
         task_fail(eval, "TOOBIG a DUMP must not exceed 65 MiB: read this key in parts");
 }
 
@@ -81,6 +80,8 @@ void cmd_dump(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
         return;
     }
+    /* The earlier checks miss the last element's name and the trailer, and RESTORE must accept the payload. */
+    cmd_dump_check_size(eval, writer.out->size);
     buf_printf(eval->out, "$%" PRIu64 "\r\n", writer.out->size);
     task_append(eval, eval->out, buf_slice(writer.out));
     buf_text(eval->out, "\r\n");
