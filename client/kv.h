@@ -50,7 +50,7 @@
  *
  * Limits. Beyond them a call fails at once, and nothing happens:
  *   KV_ERR_INVALID  131072 words of a command, 512 MiB of one; 256 writes with ids in an asynchronous batch.
- *   KV_ERR_FAILED   keys of 64 KiB, values of the server's option max-value (8 MiB), 15 MiB or 32768 changes of one
+ *   KV_ERR_FAILED   keys of 64 KiB, values of the server's option max-value (64 MiB), 15 MiB or 32768 changes of one
  *                   command; with options.once an answer of 16 KiB (a value before, replies of a transaction); a full
  *                   disk or index. kv_message() names the limit.
  * An answer larger than options.reply_size_max is KV_ERR_FAILED for a read, KV_ERR_UNKNOWN for a write. Of more than 64

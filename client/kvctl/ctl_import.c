@@ -170,7 +170,7 @@ static void resume(struct ctl_import *import, const struct kv_reply *saved)
     delete_everywhere(import, import->partial);
 }
 
-/* Returns the default if the user may not read the option. */
+/* If the user may not read the option, returns the lowest default of any release. */
 static uint64_t query_value_size_max(struct kv *kv)
 {
     const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("max-value")};

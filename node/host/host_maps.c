@@ -471,11 +471,16 @@ static void probe_mincore(void)
     (void)mincore(NULL, 0, &none);
 }
 
-void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t size_max)
+uint64_t host_maps_memory_size(void)
 {
     const uint64_t allowed = uv_get_constrained_memory(); /* 0: no limit is known */
-    uint64_t memory = uv_get_total_memory();
-    if (allowed > 0 && (allowed < memory || memory == 0)) memory = allowed;
+    const uint64_t memory = uv_get_total_memory();
+    return allowed > 0 && (allowed < memory || memory == 0) ? allowed : memory;
+}
+
+void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t size_max)
+{
+    const uint64_t memory = host_maps_memory_size();
     maps->loop = loop;
     maps->size_max = memory > 0 && memory < size_max / MEMORY_FACTOR ? memory * MEMORY_FACTOR
                                                                      : size_max;

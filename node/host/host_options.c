@@ -7,6 +7,7 @@
 #include <unistd.h>
 
 #include "node/commands/manual.h"
+#include "node/host/host_maps.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/version.h"
 
@@ -210,6 +211,7 @@ enum err host_options_load(struct host_options *options, struct config *config, 
     const char *file;
     if (gethostname(host, sizeof host - 1) != 0) host[0] = 0;
     config_defaults(config, host);
+    config_fit_memory(config, host_maps_memory_size());
     enum err err = find_special(options, &file, message);
     if (err != OK || options->wish != HOST_ACTION_RUN) return err;
     if (file != NULL) err = load_file(config, file, message);

@@ -77,7 +77,8 @@ void output_limit_count(struct core *core, struct session *session, uint64_t tak
 static uint64_t admission_limit(const struct core *core, const struct session *session)
 {
     const uint64_t half = output_limit_max(core) / 2;
-    const uint64_t least = core->config->output_limit_size;
+    const uint64_t limit = core->config->output_limit_size;
+    const uint64_t least = limit < VALUE_SIZE_MAX ? limit : VALUE_SIZE_MAX;
     if (session_end(session) == session->sent) return half;
     return half - half / 8 > least ? half - half / 8 : least;
 }

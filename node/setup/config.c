@@ -9,6 +9,7 @@
 
 /* Both travel in one text of a node's greeting (raft/handshake.h). */
 #define ADVERTISE_TLS_SIZE_MAX (ADDRESS_SIZE_MAX - 15u)
+#define SCRIPT_MEMORY_DEFAULT_MIN (128u * MIB)
 
 /* ---- values --------------------------------------------------------------------------------------------- */
 
@@ -390,6 +391,15 @@ void config_defaults(struct config *config, const char *host_name)
     if (size == 0) (void)copy_text(config->name, sizeof config->name, slice_text("node"));
 }
 
+void config_fit_memory(struct config *config, uint64_t memory_size)
+{
+    /* Four long scripts may run at once. Together they get half of the memory. */
+    const uint64_t share = memory_size / 8 / MIB * MIB;
+    if (share >= config->script_memory_size) return;
+    config->script_memory_size = share > SCRIPT_MEMORY_DEFAULT_MIN ? share
+                                                                   : SCRIPT_MEMORY_DEFAULT_MIN;
+}
+
 /* ---- relations ------------------------------------------------------------------------------------------ */
 
 static const struct config_member *find_self(const struct config *config)
@@ -441,9 +451,6 @@ static const char *bad_relation(const struct config *config)
     }
     if (config->election_timeout_ms < 3 * config->heartbeat_ms) {
         return "election-timeout: it must be at least 3 times heartbeat";
-    }
-    if (config->max_inflight_size < config->max_value_size) {
-        return "max-inflight: it must be at least max-value";
     }
     return NULL;
 }

@@ -134,6 +134,8 @@ struct config {
 };
 
 void config_defaults(struct config *config, const char *host_name);
+/* Lowers defaults to suit a process that may use @memory_size bytes (0: unknown). Call before setting options. */
+void config_fit_memory(struct config *config, uint64_t memory_size);
 
 /* Sets one option. Names and values take the forms of storage/base/input.h: '_' and a blank are as good as '-' in a
  * name, words are taken in any case, values may be in quotes. ERR_INVALID: @message says what is wrong and what is

@@ -144,7 +144,7 @@ class Crowds(unittest.TestCase):
 class Commands(unittest.TestCase):
     def test_f35_the_largest_is_taken_and_a_byte_more_is_refused_before_the_log(self):
         key, value = b"k" * 64 * KIB, os.urandom(8 * MIB)
-        with steady_cluster() as cluster:
+        with steady_cluster(max_value="8mb") as cluster:
             leader = cluster.leader()
             for node in (leader, cluster.followers()[0]):
                 with node.client(60) as client:

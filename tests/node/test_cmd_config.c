@@ -138,8 +138,7 @@ TEST(cmd_config, all_of_the_pairs_or_none)
     SAYS("CONFIG SET park 1 segment-size 64mb",
          FAILED("segment-size") "can't set immutable config: set it in the options of the node, "
                                 "which are read when it starts\r\n");
-    SAYS("CONFIG SET park 1 max-inflight 1mb",
-         FAILED("park") "max-inflight: it must be at least max-value\r\n");
+    SAYS("CONFIG SET max-inflight 1mb", "+OK\r\n");
     SAYS("CONFIG SET park 1 limit-key-bytes 7",
          FAILED("limit-key-bytes") "can't set immutable config: it is the same on every node\r\n");
     SAYS("CONFIG SET park", "-ERR wrong number of arguments for 'config|set' command\r\n");

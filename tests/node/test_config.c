@@ -45,7 +45,7 @@ TEST(config, defaults_are_those_of_the_table)
     EXPECT_TEXT(config.client.host, "127.0.0.1");
     EXPECT_EQ(config.client.port, 6379);
     EXPECT_EQ(config.cluster_client.host[0], 0);
-    EXPECT_EQ(config.max_value_size, 8u * MIB);
+    EXPECT_EQ(config.max_value_size, 64u * MIB);
     EXPECT_EQ(config.compress_above_size, 1u * KIB);
     EXPECT_EQ(config.max_connections, 10000);
     EXPECT_EQ(config.reads, CONFIG_READS_QUORUM);
@@ -56,6 +56,17 @@ TEST(config, defaults_are_those_of_the_table)
     EXPECT_TEXT(config.advertise_client, "127.0.0.1:6379");
     EXPECT_TEXT(config.advertise_peer, "127.0.0.1:7379");
     EXPECT_TEXT(config.advertise_cluster_client, "");
+}
+
+TEST(config, default_script_memory_follows_the_available_memory)
+{
+    /* In MiB: the available memory and the resulting limit. */
+    const uint64_t cases[][2] = {{0, 128}, {512, 128}, {2048, 256}, {8192, 1024}, {65536, 1024}};
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct config config = defaults();
+        config_fit_memory(&config, cases[i][0] * MIB);
+        EXPECT_EQ(config.script_memory_size, cases[i][1] * MIB);
+    }
 }
 
 TEST(config, every_option_reads_back_what_it_was_set_to)
@@ -424,8 +435,8 @@ TEST(config, relations_between_options)
     set(&config, "heartbeat", "400");
     expect_unfit(config, "election-timeout: it must be at least 3 times heartbeat");
     config = defaults();
-    set(&config, "max-inflight", "1mb");
-    expect_unfit(config, "max-inflight:");
+    set(&config, "max-inflight", "1mb"); /* A larger command is read on its own. */
+    EXPECT_EQ(config_finish(&config, message), OK);
     config = defaults();
     set(&config, "max-value", "64mb");
     set(&config, "segment-size", "64kb"); /* An entry that does not fit gets a file of its own. */

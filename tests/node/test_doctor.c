@@ -464,6 +464,7 @@ TEST(doctor, scripts_that_keep_running_into_their_limit_are_told_with_their_clie
 {
     struct fixture fixture;
     fixture_open(&fixture);
+    fixture.config.script_time_ms = 5000;
     fixture_put(&fixture, 0, "CLIENT SETNAME shop\r\n");
     for (int i = 0; i < 3; i++) {
         if (i < 2) EXPECT_FOUND(fixture.core, "");
