@@ -16,19 +16,18 @@
 #define INPUT_PAUSE_SIZE                                                                           \
     (256u * KIB) /* unread input at which reading stops while the session waits */
 #define UNAUTHENTICATED_SIZE                                                                       \
-    (16u * KIB) /* of an argument, of input that waits, and of unread replies */
-#define BULK_SLACK (64u * KIB)
+    (16u * KIB)            /* of an argument, of input that waits, and of unread replies */
 #define BULKY_MS 2000u     /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u      /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u /* as do at most so many in one tick */
 
 /* ---- input -------------------------------------------------------------------------------------------- */
 
-static struct resp_limits limits_of(const struct core *core)
+/* The commands enforce max-value, because not every argument is a value: RESTORE gets a whole collection as one. */
+static struct resp_limits limits_of(void)
 {
-    const uint64_t max = core->config->max_value_size;
     return (struct resp_limits){.args_max = COMMAND_ARGS_MAX,
-                                .bulk_max = (max > KEY_SIZE_MAX ? max : KEY_SIZE_MAX) + BULK_SLACK,
+                                .bulk_max = ARGUMENT_SIZE_MAX,
                                 .request_max = REQUEST_SIZE_MAX,
                                 .inline_max = COMMAND_INLINE_SIZE_MAX};
 }
@@ -200,7 +199,7 @@ static bool gives_way(const struct core *core)
 static bool run_session(struct core *core, struct session *session, const struct list *work,
                         uint32_t commands_max)
 {
-    const struct resp_limits limits = limits_of(core);
+    const struct resp_limits limits = limits_of();
     struct resp_parser *parser = &session->parser;
     if (session->head.is_paused || (session->head.lock != NULL && locks_sleeps(session)))
         return false;

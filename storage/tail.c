@@ -23,7 +23,13 @@ static void evict_oldest(struct tail *tail)
     buf_close(&image->bytes);
     tail->start = (tail->start + 1) & (tail->capacity - 1);
     tail->count--;
+    if (tail->evicted == tail->large_number) tail->raised_size_max = 0;
     tail->evicted++;
+}
+
+static uint64_t current_size_max(const struct tail *tail)
+{
+    return tail->raised_size_max > tail->size_max ? tail->raised_size_max : tail->size_max;
 }
 
 void tail_close(struct tail *tail)
@@ -80,7 +86,13 @@ struct slice tail_add(struct tail *tail, uint32_t file, uint32_t offset, struct 
         const struct tail_image *newest = image_at(tail, tail->count - 1);
         CHECK(newest->place + newest->bytes.size <= place_of(file, offset));
     }
-    while (tail->count > 0 && tail->size + bytes->capacity > tail->size_max) evict_oldest(tail);
+    if (bytes->size > TAIL_LARGE_SIZE) {
+        const uint64_t wanted = 2 * (bytes->size + MIB);
+        if (wanted > tail->raised_size_max) tail->raised_size_max = wanted;
+        tail->large_number = tail->evicted + tail->count;
+    }
+    while (tail->count > 0 && tail->size + bytes->capacity > current_size_max(tail))
+        evict_oldest(tail);
     if (tail->count == tail->capacity) grow(tail);
     struct tail_image *image = image_at(tail, tail->count);
     *image = (struct tail_image){.place = place_of(file, offset), .bytes = *bytes};
@@ -122,7 +134,7 @@ struct slice tail_find(const struct tail *tail, uint32_t file, uint32_t offset, 
 void tail_check(const struct tail *tail)
 {
     CHECK(tail->count <= tail->capacity);
-    CHECK(tail->count <= 1 || tail->size <= tail->size_max);
+    CHECK(tail->count <= 1 || tail->size <= current_size_max(tail));
     if (tail->count > 0) CHECK(image_at(tail, 0)->bytes.size > 0);
     if (tail->count > 0) CHECK(image_at(tail, 0)->place == tail->oldest_place);
 }

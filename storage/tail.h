@@ -1,7 +1,9 @@
 /* tail.h - the newest groups in memory, as they were written: for peers, apply and young values.
  *
  * Groups come in the order in which they are in the files and leave oldest first when together they
- * take more than the limit. The newest one always stays: it may still be on its way to the disk.
+ * take more than the limit. The newest one always stays: it may still be on its way to the disk. A group
+ * above TAIL_LARGE_SIZE raises the limit to twice its size until it is evicted, so that the groups behind it do not
+ * evict it before it is replicated and applied.
  *
  * A place is found without a search: a ring has a guide for each block of the files, which names the image that the
  * block begins in. A guide is only a guess. Where it is wrong, the images are searched. */
@@ -11,7 +13,9 @@
 #include <stdint.h>
 
 #include "storage/base/bytes.h"
+#include "storage/base/limits.h"
 
+#define TAIL_LARGE_SIZE (9u * MIB)
 #define TAIL_FILES 16u /* Guides lead into so many of the newest files. */
 
 struct tail_image {
@@ -21,6 +25,8 @@ struct tail_image {
 
 struct tail {
     uint64_t size_max;
+    uint64_t raised_size_max;  /* The limit while a large image is held; otherwise 0. */
+    uint32_t large_number;     /* Number of the newest large image. */
     uint64_t size;             /* Allocated by all images. */
     struct tail_image *images; /* Ring of @capacity, a power of two or zero. */
     uint32_t capacity;

@@ -28,7 +28,7 @@ static const struct known {
     [SESSION_UNCERTAIN] = {"\r\nUNCERTAIN", UNCERTAIN_TEXT},
     [SESSION_TRY_AGAIN] = {"\r\nTRYAGAIN", TRY_AGAIN_TEXT},
     [SESSION_LONG_ARG] = {"\r\nTOOBIG",
-                          "TOOBIG an argument exceeds max-value: the command was not executed"},
+                          "TOOBIG an argument exceeds 65 MiB: the command was not executed"},
     [SESSION_MANY_ARGS] = {"\r\nTOOMANY",
                            "TOOBIG the command exceeds 131072 arguments: it was not executed"},
     [SESSION_LONG_REQUEST] = {"\r\nTOOLONG",
@@ -332,8 +332,10 @@ static void abandon(struct core *core, struct session *session, bool is_undone)
     sessions_mark_ready(core, session);
 }
 
-/* The reply to the first request of @session: the client's, unless it is for us. False: nonsense. */
-static bool take_reply(struct core *core, struct session *session, struct slice reply)
+/* The reply to the first request of @session: the client's, unless it is for us. False: nonsense. @owner: a buffer that
+ * holds @reply and may be taken, or NULL. */
+static bool take_reply(struct core *core, struct session *session, struct slice reply,
+                       struct buf *owner)
 {
     const struct session_forward *forward = session_first_forward(session);
     bool ok = true;
@@ -342,6 +344,14 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
         const struct slice request = slice_of(session->forwarded.data + session->forwarded_start,
                                               forward->size);
         ok = forward->take(core, session, request, reply, &session->out);
+    } else if (owner != NULL && session->out.size == 0) {
+        /* Copying a large reply to new memory would stall the node with page faults. */
+        buf_close(&session->out);
+        session->out = *owner;
+        *owner = (struct buf){0};
+        buf_shift(&session->out, (uint64_t)(reply.data - session->out.data));
+        session->out.size = reply.size;
+        reply = buf_slice(&session->out);
     } else {
         buf_append(&session->out, reply.data, reply.size);
     }
@@ -384,7 +394,7 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
             if (session->head.blocked != NULL) abandon(core, session, true);
             return OK;
         }
-        if (!take_reply(core, session, reply)) return ERR_CORRUPT;
+        if (!take_reply(core, session, reply, count == 1 ? frame->owner : NULL)) return ERR_CORRUPT;
         session_add_wait(session, (struct session_wait){0});
         session_drop_forward(session);
         session->forward_answered++;

@@ -501,8 +501,6 @@ static int start(struct host *host, uint64_t seed, char *message)
 {
     struct config *config = host->config;
     int code = EXIT_BAD_DATA;
-    const uint64_t memory_size = host_maps_memory_size();
-    if (memory_size > 0) config->machine_memory_size = memory_size;
     host->given = mem_copy(config, sizeof *config);
     if (config->is_excepted) host->given->insecure = false;
     if (host_certs_open(&host->certs, config, message) != OK) return EXIT_BAD_CONFIG;

@@ -89,7 +89,4 @@ void host_maps_forget(struct host_maps *maps, disk_file file);
 /* Returns the resident size of the process without file-backed pages, which the kernel can reclaim. 0: unknown. */
 uint64_t host_maps_resident(void);
 
-/* The memory of the machine, or the cgroup's limit if that is lower; 0: unknown. */
-uint64_t host_maps_memory_size(void);
-
 #endif

@@ -280,15 +280,15 @@ struct script_host eval_script_host(struct eval_script_run *run)
 {
     struct shard *shard = run->whole->shard;
     const uint64_t limit = shard->config->output_limit_size;
-    return (struct script_host){
-        .context = run,
-        .work = charge_lua,
-        .call = call,
-        .check = check,
-        .log = buffer_log_line,
-        .memory_max = shard->config->script_memory_size,
-        .reply_size_max = limit < FORWARD_REPLY_SIZE_MAX ? limit : FORWARD_REPLY_SIZE_MAX,
-        .seed = shard_random(shard)};
+    const uint64_t forward_max = shard_forward_reply_size_max(shard, run->whole->session);
+    return (struct script_host){.context = run,
+                                .work = charge_lua,
+                                .call = call,
+                                .check = check,
+                                .log = buffer_log_line,
+                                .memory_max = shard->config->script_memory_size,
+                                .reply_size_max = limit < forward_max ? limit : forward_max,
+                                .seed = shard_random(shard)};
 }
 
 void eval_script_close(struct eval_script_run *run, bool is_final)

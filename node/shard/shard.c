@@ -12,6 +12,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"
+#include "storage/tail.h"
 
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
@@ -44,11 +45,13 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
                           message);
 }
 
-/* Two files, or two of the largest values: what was just written is not read back to be applied. */
+/* Two files, or two of the largest values: what was just written is not read back to be applied. The tail
+ * grows by itself for values above TAIL_LARGE_SIZE. */
 static uint64_t tail_size(const struct config *config)
 {
     const uint64_t files = 2 * config->segment_size;
-    const uint64_t values = 2 * (config->max_value_size + MIB);
+    const uint64_t value = config->max_value_size + MIB;
+    const uint64_t values = 2 * (value < TAIL_LARGE_SIZE ? value : TAIL_LARGE_SIZE);
     return files > values ? files : values;
 }
 
@@ -228,6 +231,14 @@ bool shard_is_full(const struct shard *shard)
 uint64_t shard_value_size_max(const struct shard *shard)
 {
     return shard->config->output_limit_size + VALUE_SPARE_SIZE;
+}
+
+uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct session *session)
+{
+    if (!session_is_proxy(session)) return UINT64_MAX;
+    const struct peer *origin = peers_find(shard->peers, session->origin_node);
+    return origin != NULL && origin->level >= WIRE_LEVEL_LARGE ? FORWARD_LARGE_REPLY_SIZE_MAX
+                                                               : FORWARD_REPLY_SIZE_MAX;
 }
 
 static bool keys_fit(struct eval *eval)
@@ -463,7 +474,8 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     const uint64_t begin = session->out.size;
     shard->budget.value_left = shard_value_size_max(shard);
     if (!run(&eval, shard_admits(&eval), begin)) return false;
-    if (session_is_proxy(session) && session->out.size - begin > FORWARD_REPLY_SIZE_MAX) {
+    if (session_is_proxy(session) && session->out.size - begin > FORWARD_REPLY_SIZE_MAX &&
+        session->out.size - begin > shard_forward_reply_size_max(shard, session)) {
         CHECK(!eval.wrote); /* What a write answers is at most one value. */
         session->out.size = begin;
         eval_error(&eval, "TOOBIG the reply exceeds the forwarding limit: request less at once");

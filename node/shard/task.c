@@ -43,11 +43,15 @@ static void check_reply(struct eval *eval)
 {
     const struct config *config = eval->shard->config;
     const uint64_t size = eval->out->size - eval->task->reply_begin;
+    /* A reply to a script goes into the script's memory and not to the client. */
+    if (eval->is_scripted && size <= config->script_memory_size) return;
     if (size > config->output_limit_size && size > config->max_value_size + 2 * KEY_SIZE_MAX) {
+        if (eval->is_scripted)
+            task_fail(eval, "TOOBIG the reply would exceed script-memory-limit: request a range");
         task_fail(eval, "TOOBIG the reply would be longer than output-limit: ask for a range, or "
                         "use HSCAN, SSCAN or ZSCAN");
     }
-    if (size > FORWARD_REPLY_SIZE_MAX && session_is_proxy(eval->session)) {
+    if (size > shard_forward_reply_size_max(eval->shard, eval->session)) {
         task_fail(eval, "TOOBIG the reply exceeds the forwarding limit: request less at once");
     }
 }
@@ -175,6 +179,7 @@ void task_await(struct eval *eval)
 {
     struct head *head = &eval->session->head;
     if (eval->waits && eval->write_set != NULL && fetch_waits(head->fetch)) {
+        /* Restarting for every uncached value would make a script's long read quadratic. */
         eval->waits = false;
         write_set_pause(eval);
         return;

@@ -72,7 +72,7 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     write_set->is_stale = false;
     write_set_set_time(write_set, part);
     shard->budget.work_left = whole->units;
-    shard->budget.value_left = shard_value_size_max(shard);
+    shard->budget.value_left = shard_value_size_max(shard) + shard->config->script_memory_size;
     swap_batches(write_set);
     const struct eval_mark mark = eval_here(part);
     function(part);

@@ -34,6 +34,19 @@ TEST(tail, finds_what_is_inside_an_image_and_nothing_else)
     tail_close(&tail);
 }
 
+TEST(tail, grows_for_a_large_image_until_that_is_evicted)
+{
+    struct tail tail;
+    tail_init(&tail, 2 * MIB);
+    add(&tail, 1, 0, 16 * MIB, 'a');
+    for (uint32_t i = 0; i < 8; i++) add(&tail, 2, i * MIB, MIB, 'b');
+    EXPECT_TRUE(tail_find(&tail, 1, 0, 1).data != NULL);
+    for (uint32_t i = 8; i < 20; i++) add(&tail, 2, i * MIB, MIB, 'b');
+    EXPECT_TRUE(tail_find(&tail, 1, 0, 1).data == NULL);
+    EXPECT_TRUE(tail.size <= 2 * MIB);
+    tail_close(&tail);
+}
+
 TEST(tail, evicts_the_oldest_and_always_keeps_the_newest)
 {
     struct tail tail;
