@@ -4,6 +4,7 @@
 #include "node/clients/push.h"
 #include "node/clients/query.h"
 #include "node/cluster/forward.h"
+#include "node/cluster/role.h"
 #include "node/commands/access.h"
 #include "node/commands/audited.h"
 #include "node/commands/barrier.h"
@@ -24,6 +25,7 @@
 
 #define FORWARD_COUNT_MAX 2048u
 #define REFUSAL_SIZE_MAX 192u
+#define RELAYED_WRITE_SIZE_MAX (256u * KIB)
 
 /* One command as the client sent it. */
 struct call {
@@ -98,24 +100,74 @@ static enum where where_of(struct core *core, const struct shard *shard,
                        : where_follower(core, session, call->command, state);
 }
 
-/* Holds the command while there is no leader, up to the time in the option park. */
-static COLD enum core_result park(struct core *core, struct session *session)
-{
-    session->head.applied_batch = 0;
-    if (session->parked_ms == 0) {
-        session->parked_ms = core->now_ms;
-        core->stats.parked_total++;
-    }
-    if (core->now_ms - session->parked_ms < core->config->park_ms) return CORE_LATER;
-    return fail(session, FORWARD_NO_LEADER_TEXT);
-}
-
 static bool is_blocking_pop(const struct call *call)
 {
     const uint32_t skip = call->command->kind == COMMAND_KV_ONCE ? 3 : 0;
     const struct command *command = skip > 0 ? command_find(call->args[skip]) : call->command;
     return blocking_is_pop(command) &&
            getkeys_may_block(command, call->args + skip, call->count - skip);
+}
+
+/* A client that wraps its pops in KV.ONCE retries after an error, so only plain ones mark a worker. */
+static NOINLINE void note_worker(struct core *core, struct session *session,
+                                 const struct call *call)
+{
+    if (call->command->kind != COMMAND_KV_ONCE && is_blocking_pop(call))
+        workers_add(&core->relay.workers, session);
+}
+
+/* Holds the command while there is no leader, up to the time in the option park. A worker waits longer. */
+static COLD enum core_result park(struct core *core, struct session *session,
+                                  const struct call *call)
+{
+    session->head.applied_batch = 0;
+    if (session->parked_ms == 0) {
+        session->parked_ms = core->now_ms;
+        core->stats.parked_total++;
+    }
+    /* The pop's timeout runs from now on, and nothing is popped if its client leaves meanwhile. */
+    if (session->forward_count == 0 && is_blocking_pop(call))
+        blocking_begin(core, session)->has_waited = true;
+    const uint64_t waited_ms = core->now_ms - session->parked_ms;
+    if (waited_ms < core->config->park_ms) return CORE_LATER;
+    if ((call->command->flags & CMD_TOPOLOGY) != 0 ||
+        !workers_include(&core->relay.workers, session))
+        return fail(session, FORWARD_NO_LEADER_TEXT);
+    /* A client that has timed out may send the command again on another connection. */
+    if (session->is_eof || waited_ms >= workers_park_ms(core, &core->relay.workers, session))
+        workers_disconnect(core, session);
+    return CORE_LATER;
+}
+
+/* Returns true for a worker's write whose outcome the log can establish (relay.h) without holding up a pipeline. */
+static NOINLINE bool is_relayed_write(struct core *core, struct session *session,
+                                      const struct call *call)
+{
+    const struct command *command = call->command;
+    const bool is_exec = command->kind == COMMAND_TRANSACTION;
+    if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
+    if (session->forward_count > 0 || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
+    if (!is_exec) {
+        if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
+        if ((command->flags & (CMD_ALONE | CMD_BLOCKS | CMD_APPLIED | CMD_RETRYABLE)) != 0 &&
+            !blocking_is_pop(command))
+            return false;
+        if (session_input(session) > call->request.size) return false;
+    }
+    return cmd_kv_txn_may_write(command, call->args, call->count) &&
+           workers_include(&core->relay.workers, session);
+}
+
+static enum core_result relay(struct core *core, struct session *session, const struct call *call,
+                              const struct peer *leader, bool is_ordinary)
+{
+    if (session->forward_count > 0) return CORE_LATER;
+    struct blocked *blocked = blocking_begin(core, session);
+    blocked->is_read = !is_ordinary && (call->command->flags & CMD_WRITE) == 0;
+    blocked->is_ordinary = is_ordinary;
+    blocked->is_exec = call->command->kind == COMMAND_TRANSACTION;
+    relay_forward(core, session, leader->identity.node_id, call->args, call->count);
+    return CORE_LATER;
 }
 
 /* Forwards the command to the leader, or redirects the client there. */
@@ -147,11 +199,10 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
         FORWARD_QUEUE_SIZE_MAX) {
         return CORE_LATER;
     }
-    if (is_blocking_pop(call) && leader->level >= WIRE_LEVEL_TYPES) {
-        if (session->forward_count > 0) return CORE_LATER;
-        relay_forward(core, session, leader->identity.node_id, call->args, call->count);
-        session->head.blocked->is_read = (call->command->flags & CMD_WRITE) == 0;
-        return CORE_LATER;
+    if (leader->level >= WIRE_LEVEL_TYPES) {
+        if (is_blocking_pop(call)) return relay(core, session, call, leader, false);
+        if (session->client.may_be_worker && is_relayed_write(core, session, call))
+            return relay(core, session, call, leader, true);
     }
     struct buf encoded = {0};
     if (request.data[0] != '*') { /* An inline command is forwarded as an array. */
@@ -177,10 +228,15 @@ static NOINLINE enum core_result forward_or_redirect(struct core *core, struct s
 static NOINLINE enum core_result run_local(struct shard *shard, struct session *session,
                                            const struct call *call)
 {
+    if (role_needs_probe(shard->core, session) && strcmp(call->command->name, "info") == 0) {
+        role_probe(shard->core, session);
+        return CORE_LATER;
+    }
     struct eval eval = eval_begin(shard, session, call->command, call->args, call->count);
     call->command->function(&eval);
     if (eval.is_later) return CORE_LATER;
     shard->core->commandstats.seen |= COMMANDSTATS_RAN;
+    workers_note_names(&shard->core->relay.workers, session);
     if (shard->core->successor.size > 0) return CORE_EXEC;
     session_add_wait(session, (struct session_wait){0});
     return CORE_DONE;
@@ -212,6 +268,9 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
         if (session->wait_count > 0) return CORE_LATER;
         const enum readindex_state state = read_state(shard->core, shard, session);
         if (state == READINDEX_WAITS) return CORE_LATER;
+        if (state == READINDEX_FAILED && session->client.is_worker &&
+            leader_peer(shard->core) == NULL)
+            return park(shard->core, session, call);
         if (state == READINDEX_FAILED) return fail(session, READINDEX_FAILED_TEXT);
     }
     return done_if(
@@ -256,6 +315,8 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
         return done_if(session->head.blocked != NULL && relay_answer_marks(session->head.blocked));
     if (session->push != NULL) tracking_wrote(shard->core, session, batch, effect_count);
     if (session->head.blocked != NULL) relay_add_receipt(session->head.blocked, end);
+    if (session->client.may_be_worker)
+        relay_retain(shard->core, session, command, call->request, end);
     if (command->kind == COMMAND_TRANSACTION) {
         const struct buf *out = &session->out;
         const uint64_t begin = end - session->out_base;
@@ -280,12 +341,33 @@ static enum core_result result_of(struct session *session, enum blocking_step st
     return step == BLOCKING_RETURNS ? return_to_origin(session) : done_if(step == BLOCKING_DONE);
 }
 
+/* Returns true if the leader gives the same reply to this local command, and it changes nothing here. */
+static bool is_same_on_leader(const struct session *session, const struct call *call)
+{
+    int64_t database = 0;
+    const char *name = call->command->name;
+    if (strcmp(name, "ping") == 0) return session->protocol != 2 || !push_is_used(session);
+    if (strcmp(name, "select") == 0)
+        return slice_int64(call->args[1], &database) && database == session->database;
+    return strcmp(name, "echo") == 0 || strcmp(name, "time") == 0;
+}
+
+/* Local execution waits for forwarded commands, which drains the pipeline. Some commands can follow them instead. */
+static NOINLINE enum core_result follow_forwarded(struct core *core, struct session *session,
+                                                  const struct call *call)
+{
+    if (!is_same_on_leader(session, call) || leader_peer(core) == NULL ||
+        call->request.size > FORWARD_FRAME_SIZE_MAX)
+        return CORE_LATER;
+    return forward_or_redirect(core, session, call, false);
+}
+
 static enum core_result execute(struct core *core, struct session *session, const struct call *call)
 {
     struct shard *shard = group_of(core);
     const enum where where = where_of(core, shard, session, call);
-    /* Local execution waits for forwarded commands. */
-    if (where <= WHERE_INDEXED && session->forward_count > 0) return CORE_LATER;
+    if (where <= WHERE_INDEXED && session->forward_count > 0)
+        return follow_forwarded(core, session, call);
     switch (where) {
     case WHERE_LOCAL: return run_local(shard, session, call);
     case WHERE_SLICES:
@@ -298,7 +380,7 @@ static enum core_result execute(struct core *core, struct session *session, cons
     case WHERE_RETURNED: return return_to_origin(session);
     case WHERE_PARKED: break;
     }
-    return park(core, session);
+    return park(core, session, call);
 }
 
 /* ---- transactions --------------------------------------------------------------------------------------- */
@@ -409,6 +491,10 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
     if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
+    if (role_is_probe(session, call->args, call->count)) {
+        role_answer_probe(core, &core->sessions, session, call->args[1]);
+        return CORE_DONE;
+    }
     if (session->forward_count > 0) return CORE_LATER;
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;
@@ -467,6 +553,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (session_is_proxy(session) && session->moved) return return_to_origin(session);
     if (session->head.blocked != NULL) {
         const enum blocking_step step = relay_resume(session->head.blocked);
+        if (step == BLOCKING_DONE && core->successor.size > 0) return CORE_EXEC;
         if (step != BLOCKING_RUNS) return result_of(session, step);
     }
     if (command == NULL) return reject_unknown(core, session, call);
@@ -505,6 +592,7 @@ static enum core_result dispatch(struct core *core, struct session *session,
     if (session->debugs && command->kind == COMMAND_SCRIPT)
         return fail_txn(session, CMD_SCRIPT_DEBUGGER_TEXT);
     if (is_for_transaction(session, command)) return in_transaction(core, session, call);
+    if ((command->flags & CMD_BLOCKS) != 0) note_worker(core, session, call);
     if (subcommand == NULL || (subcommand->flags & SUBCOMMAND_LOCAL) == 0)
         return execute(core, session, call);
     return session->forward_count > 0 ? CORE_LATER : run_local(group_of(core), session, call);

@@ -50,6 +50,11 @@ const char *forward_answer(enum session_answer answer)
     return known_answers[answer].text;
 }
 
+bool forward_reply_begins(struct slice reply, const char *prefix)
+{
+    return reply.size >= strlen(prefix) && memcmp(reply.data, prefix, strlen(prefix)) == 0;
+}
+
 /* ---- origin: sending ----------------------------------------------------------------------------------- */
 
 /* Is a big request of @session, the last that was sent, just leaving for its leader? */
@@ -332,6 +337,26 @@ static void abandon(struct core *core, struct session *session, bool is_undone)
     sessions_mark_ready(core, session);
 }
 
+/* Closes a worker's connection in place of an error for its first outstanding request. */
+static void disconnect_worker(struct core *core, struct session *session)
+{
+    (void)recall(core, session);
+    while (session->forward_count > 0) session_drop_forward(session);
+    session->forward_epoch++;
+    session->retry_ms = 0;
+    list_remove(&session->waiting);
+    workers_disconnect(core, session);
+}
+
+/* True if a deposed leader's error must not reach the client. A relayed command handles that error itself. */
+static COLD bool disconnects(struct core *core, struct session *session, struct slice error)
+{
+    if (session->head.blocked != NULL) return false;
+    const bool is_uncertain = forward_reply_begins(error, FORWARD_DEPOSED_PREFIX);
+    if (!is_uncertain && !forward_reply_begins(error, FORWARD_DROPPED_PREFIX)) return false;
+    return workers_include(&core->relay.workers, session);
+}
+
 /* The reply to the first request of @session: the client's, unless it is for us. False: nonsense. */
 static bool take_reply(struct core *core, struct session *session, struct slice reply)
 {
@@ -382,6 +407,10 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
             if (session->head.blocked != NULL) abandon(core, session, true);
             return OK;
         }
+        if (reply.size > 0 && reply.data[0] == '-' && disconnects(core, session, reply)) {
+            disconnect_worker(core, session);
+            return OK;
+        }
         if (!take_reply(core, session, reply)) return ERR_CORRUPT;
         session_add_wait(session, (struct session_wait){0});
         session_drop_forward(session);
@@ -417,6 +446,11 @@ static void lose(struct core *core, struct session *session)
             forward->answer = SESSION_TRY_AGAIN;
         }
     }
+    if (is_before_write && workers_include(&core->relay.workers, session)) {
+        core->stats.uncertain_total++;
+        disconnect_worker(core, session);
+        return;
+    }
     session->forward_epoch++; /* Answers that are still under way do not count any more, */
     session->forward_losses = core->forward_losses - 1; /* nor what that node remembers. */
     session->forward_unsent = session->forward_count;
@@ -442,6 +476,10 @@ void forward_lost(struct core *core, uint64_t node)
 /* Nobody can be asked for longer than `park`: the reads that wait to be sent again are answered so. */
 static void give_up(struct core *core, struct session *session)
 {
+    if (session->client.is_worker) {
+        disconnect_worker(core, session);
+        return;
+    }
     while (session->forward_count > 0) {
         /* It may have happened when it was asked before. */
         struct session_forward *first = session_first_forward(session);
@@ -483,7 +521,10 @@ static void tick_all(struct core *core, struct list *sessions)
         forward_credit(core, session); /* Once more if the queue was full when it was due. */
         if (!session->login->is_told) forward_update_login(core, session);
         if (session->retry_ms != 0) {
-            if (core->now_ms >= session->retry_ms + core->config->park_ms) give_up(core, session);
+            const uint64_t park_ms = session->is_eof
+                                         ? core->config->park_ms
+                                         : workers_park_ms(core, &core->relay.workers, session);
+            if (core->now_ms >= session->retry_ms + park_ms) give_up(core, session);
         } else if (leader == session->forward_node) {
             session->forward_lost_ms = 0;
             if (!is_unheard(core, session)) continue;

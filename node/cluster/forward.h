@@ -8,7 +8,8 @@
  * The origin numbers a session's requests from 0 within an epoch; the leader answers in order. Status 1 says that the
  * request was not executed, and so were none behind it of that epoch: the origin begins a new epoch and sends them
  * again, in order, to whoever leads then. When a connection breaks, writes that were sent and not answered are
- * UNCERTAIN; reads are sent again. Answers to an old epoch are ignored. */
+ * UNCERTAIN; reads are sent again. Answers to an old epoch are ignored. A worker (workers.h) is disconnected
+ * instead of getting such an error. */
 #ifndef KV_CLUSTER_FORWARD_H
 #define KV_CLUSTER_FORWARD_H
 
@@ -35,6 +36,11 @@ enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
 /* What a client hears when there was nobody to send its command to for as long as `park`. */
 #define FORWARD_NO_LEADER_TEXT                                                                     \
     "CLUSTERDOWN no leader is known: the command was not executed, try again later"
+
+/* How a deposed leader's replies begin for a write that it proposed, and for a command before such a write. */
+#define FORWARD_DEPOSED_PREFIX "-UNCERTAIN leadership was lost"
+#define FORWARD_DROPPED_PREFIX "-CLUSTERDOWN leadership was lost"
+bool forward_reply_begins(struct slice reply, const char *prefix);
 
 /* A request that never came from a client: it stands in a session's input in the place of a command whose answer is
  * known already, so that the answer leaves in its turn. The error text, or NULL: @name is an ordinary command. */

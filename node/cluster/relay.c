@@ -50,8 +50,9 @@ static bool handle_reply(struct core *core, struct session *session, struct slic
 {
     (void)core;
     (void)request;
-    if (begins_with(reply, slice_text("-UNCERTAIN"))) return true; /* the log decides */
-    if (begins_with(reply, slice_text("="))) return read_marks(session->head.blocked, reply);
+    if (forward_reply_begins(reply, FORWARD_DEPOSED_PREFIX)) return true; /* the log decides */
+    if (!session->head.blocked->is_ordinary && begins_with(reply, slice_text("=")))
+        return read_marks(session->head.blocked, reply);
     buf_append(out, reply.data, reply.size);
     session->head.blocked->away.fate = BLOCKING_REPLIED;
     return true;
@@ -135,7 +136,8 @@ void relay_forward(struct core *core, struct session *session, uint64_t node,
     struct session_forward *forward = send(blocked, node, &request);
     forward->take = handle_reply;
     forward->is_write = true;
-    forward->is_patient = true;
+    forward->is_exec = blocked->is_exec;
+    forward->is_patient = !blocked->is_ordinary;
     forward->is_mute = session->mute != SESSION_REPLIES;
     budget_charge(&core->shard.budget, count);
     if (blocking_is_cancelled(blocked)) recall(blocked);
@@ -192,14 +194,39 @@ void relay_turn(struct core *core)
 
 /* ---- the origin: lost replies ----------------------------------------------------------------------------- */
 
+/* A worker that timed out and left while its pop was in doubt would lose the element, so the command becomes a push
+ * that returns it. The reply of BLPOP and BRPOP is the key and the element, which are the arguments of that push. */
+static bool returns_element(struct blocked *blocked)
+{
+    static const char pair[] = "*2\r\n";
+    struct session *session = blocked->session;
+    struct buf *push = &blocked->core->successor;
+    if (!session->is_eof || !session->client.is_worker || blocked->away.lost_ms == 0) return false;
+    if (blocked->is_ordinary || !forward_reply_begins(buf_slice(&blocked->reply), pair))
+        return false;
+    const bool is_left = strcmp(session->last_command, "blpop") == 0;
+    if (!is_left && strcmp(session->last_command, "brpop") != 0) return false;
+    resp_put_array(push, 3);
+    resp_put_text(push, is_left ? "LPUSH" : "RPUSH");
+    buf_append(push, blocked->reply.data + strlen(pair), blocked->reply.size - strlen(pair));
+    session->mute = SESSION_MUTE;
+    return true;
+}
+
 /* Answers with the reply from the receipt, if there is one. */
 static enum blocking_step reply_from_receipt(struct blocked *blocked)
 {
     struct session *session = blocked->session;
+    if (returns_element(blocked)) return BLOCKING_DONE;
     if (blocked->reply.size > 0) {
         buf_append(&session->out, blocked->reply.data, blocked->reply.size);
+        if (blocked->is_exec) session_note_exec(session, buf_slice(&blocked->reply), NULL);
     } else {
-        resp_put_error(&session->out, forward_answer(SESSION_UNCERTAIN));
+        if (session->client.is_worker) {
+            workers_disconnect(blocked->core, session);
+        } else {
+            resp_put_error(&session->out, forward_answer(SESSION_UNCERTAIN));
+        }
         blocked->core->stats.uncertain_total++;
     }
     session_add_wait(session, (struct session_wait){0});
@@ -214,17 +241,39 @@ static bool is_settled(const struct blocked *blocked)
            store_term_at(blocked->core->shard.store, seen) > blocked->order.term;
 }
 
+/* The outcome of a command that this node proposed before it was deposed. */
+static enum blocking_step resolve_own(struct blocked *blocked)
+{
+    struct core *core = blocked->core;
+    const uint64_t applied = store_applied_index(core->shard.store);
+    const uint64_t index = applied < blocked->away.own_index ? applied : blocked->away.own_index;
+    const uint64_t term = store_term_at(core->shard.store, index); /* 0: it is in a snapshot. */
+    const bool is_reached = index == blocked->away.own_index;
+    if (is_reached && term == blocked->order.term) return reply_from_receipt(blocked);
+    if (term > blocked->order.term || (is_reached && term != 0)) {
+        buf_close(&blocked->reply);
+        blocked->away = (struct blocking_remote){.fate = BLOCKING_NOT_EXECUTED};
+        return BLOCKING_RUNS;
+    }
+    const uint64_t park_ms = workers_park_ms(core, &core->relay.workers, blocked->session);
+    if (!is_reached && core->now_ms - blocked->away.lost_ms < park_ms) return BLOCKING_WAITS;
+    buf_close(&blocked->reply);
+    return reply_from_receipt(blocked);
+}
+
 static enum blocking_step resolve_outcome(struct blocked *blocked)
 {
     struct core *core = blocked->core;
     struct blocking_remote *away = &blocked->away;
+    if (away->own_index != 0) return resolve_own(blocked);
     if (away->gap_count != core->relay.gap_count) return reply_from_receipt(blocked);
     if (is_settled(blocked)) {
         away->fate = BLOCKING_NOT_EXECUTED;
         return BLOCKING_RUNS;
     }
     if (away->lost_ms == 0) away->lost_ms = core->now_ms;
-    if (core->now_ms - away->lost_ms >= core->config->park_ms) return reply_from_receipt(blocked);
+    const uint64_t park_ms = workers_park_ms(core, &core->relay.workers, blocked->session);
+    if (core->now_ms - away->lost_ms >= park_ms) return reply_from_receipt(blocked);
     const struct peer *leader = leader_peer(core);
     const bool is_same = leader != NULL && replica_term(core->shard.replica) == blocked->order.term;
     if (is_same && away->settled_index == UINT64_MAX && core->now_ms >= away->again_ms) {
@@ -350,4 +399,83 @@ void relay_add_receipt(const struct blocked *blocked, uint64_t begin)
                                           .key = receipt_key(),
                                           .previous_revision = batches->open->effect_count});
     buf_close(&receipt);
+}
+
+/* ---- a deposed leader ------------------------------------------------------------------------------------- */
+
+void relay_retain(struct core *core, struct session *session, const struct command *command,
+                  struct slice request, uint64_t begin)
+{
+    struct session_retained *retained = &session->client.retained;
+    const struct blocked *blocked = session->head.blocked;
+    if (session->wait_count != 1 || request.size > RELAY_RETAINED_SIZE_MAX) return;
+    if ((command->flags & (CMD_READ | CMD_WRITE)) == 0) return; /* Its effect is not in the log. */
+    if ((command->flags & CMD_AUDITED) != 0) return;            /* Its arguments may be secret. */
+    if (blocked != NULL && blocked->marks.bytes.size > 0) return; /* A retry would skip entries. */
+    if (!workers_include(&core->relay.workers, session)) return;
+    retained->request.size = 0;
+    buf_trim(&retained->request, 4 * KIB);
+    buf_append(&retained->request, request.data, request.size);
+    retained->reply_begin = begin;
+    retained->term = core->shard.term;
+    retained->is_ordinary = !blocking_is_pop(command);
+    retained->is_exec = command->kind == COMMAND_TRANSACTION;
+}
+
+/* True if the retained request has the only unreleased reply, and the next command has not begun. */
+static bool can_take_back(const struct session *session)
+{
+    if (session->client.retained.request.size == 0 ||
+        session->client.retained.reply_begin != session->released)
+        return false;
+    if (session->wait_count != 1 || session_last_wait(session)->end != session_end(session))
+        return false;
+    return session_input(session) == 0 && !session->parser.too_big && !session->closing &&
+           session->mute == SESSION_REPLIES;
+}
+
+/* Returns the log index of the batch @number; 0 if it was not proposed. */
+static uint64_t index_of(const struct batches *batches, uint64_t number)
+{
+    LIST_EACH(const struct batch, batch, &batches->flying, all) {
+        if (batch->number == number) return batch->index;
+    }
+    return 0;
+}
+
+static void take_back(struct core *core, struct session *session)
+{
+    struct session_retained *retained = &session->client.retained;
+    const struct session_wait *wait = session_last_wait(session);
+    const uint64_t index = wait->wrote ? index_of(&core->shard.batches, wait->batch) : 0;
+    session_unread(session, &retained->request);
+    session->returned_count++;
+    session->exec = (struct session_exec){0};
+    if (index == 0) return; /* It had no effect, and runs as if it had just arrived. */
+    struct blocked *blocked = blocking_begin(core, session);
+    blocked->has_waited = true;
+    blocked->is_ordinary = retained->is_ordinary;
+    blocked->is_exec = retained->is_exec;
+    blocked->order.term = retained->term;
+    blocked->away = (struct blocking_remote){
+        .fate = BLOCKING_IN_DOUBT, .own_index = index, .lost_ms = core->now_ms};
+    buf_append(&blocked->reply, session->out.data + (session->released - session->out_base),
+               wait->end - session->released);
+}
+
+void relay_deposed(struct core *core, struct session *session, uint64_t retired_batch,
+                   uint64_t confirmed_read)
+{
+    if (!workers_include(&core->relay.workers, session)) return;
+    (void)session_release(session, retired_batch, confirmed_read); /* These replies are final. */
+    sessions_mark_dirty(core, session);
+    if (session->wait_count == 0) return;
+    const struct session_wait *wait = session_last_wait(session);
+    /* A write whose batch is applied, and which only lacks its read round, must not be retried. */
+    if (can_take_back(session) && (!wait->wrote || wait->batch > retired_batch)) {
+        take_back(core, session);
+    } else {
+        workers_disconnect(core, session);
+    }
+    session_drop_replies(session, session->released, 0);
 }

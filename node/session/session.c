@@ -70,6 +70,7 @@ void session_destroy(struct session *session)
     buf_close(&session->preparse.words);
     buf_close(&session->out);
     buf_close(&session->forwarded);
+    buf_close(&session->client.retained.request);
     CHECK(session->txn == NULL);
     CHECK(session->push == NULL);
     mem_free(session->certified);

@@ -116,6 +116,7 @@ struct session {
     uint64_t indexed; /* What was applied here when a read last waited for that: it will do for */
     uint64_t indexed_size; /* so many bytes of input, which had come before it began. */
     uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: not. */
+    struct session_client client;
 
     /* Forwarding, the origin's side. */
     struct buf forwarded;             /* Bytes of the requests not answered yet, in order, */
@@ -183,9 +184,8 @@ static inline bool session_is_proxy(const struct session *session)
     return session->connection == NULL;
 }
 
-/* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They stay where
- * they are and become out, if what is there fits in front of them. False: it does not, nothing happened. Places in
- * out from before mean nothing afterwards. */
+/* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
+ * place, if what is there fits in front of them; former pointers into out are invalid. False: nothing happened. */
 bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offset, uint64_t size);
 /* Forgets replies that did not leave: those behind position @end, with their waits, down to @wait_count. */
 void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count);

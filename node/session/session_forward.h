@@ -35,4 +35,22 @@ struct session_forward {
     uint8_t answer;
 };
 
+/* A worker's latest request that this node executed as the leader, kept in case the node is deposed before it replies
+ * (node/cluster/relay.h). */
+struct session_retained {
+    struct buf request;
+    uint64_t reply_begin; /* Position of its reply in the output. */
+    uint64_t term;
+    bool is_ordinary, is_exec; /* As in struct blocked. */
+};
+
+/* What the node has learned about the client, which decides how its commands are forwarded. */
+struct session_client {
+    bool is_worker;               /* It waits out a loss of quorum (node/cluster/workers.h). */
+    bool may_be_worker;           /* is_worker is set, or the connection has named its library. */
+    bool is_probed, knows_leader; /* The probe is sent, and its result (node/cluster/role.h). */
+    uint64_t workers_version;     /* workers.version when it was last found not to be a worker. */
+    struct session_retained retained;
+};
+
 #endif

@@ -319,7 +319,8 @@ bool blocking_sleeps(const struct session *session)
 bool blocking_is_blocked(const struct session *session)
 {
     const struct head *head = &session->head;
-    if (head->blocked != NULL || head->lock != NULL || head->acks.is_begun) return true;
+    if (head->blocked != NULL) return !head->blocked->is_ordinary;
+    if (head->lock != NULL || head->acks.is_begun) return true;
     return session->forward_count > 0 && session_forward_at(session, 0)->is_patient;
 }
 
@@ -331,7 +332,7 @@ bool blocking_is_cancelled(const struct blocked *blocked)
 bool blocking_cancel(struct session *session, enum blocking_cancel how)
 {
     struct blocked *blocked = session->head.blocked;
-    if (blocked == NULL || blocking_is_cancelled(blocked)) return false;
+    if (blocked == NULL || blocked->is_ordinary || blocking_is_cancelled(blocked)) return false;
     if (blocked->away.fate >= BLOCKING_EXECUTED) return false;
     blocked->cancel = how;
     wake(blocked);

@@ -66,8 +66,10 @@ struct blocking_remote {
     enum blocking_outcome fate;
     uint64_t gap_count;     /* relay.gap_count at the time of the request. */
     uint64_t settled_index; /* No receipt can follow this index; UINT64_MAX: unknown. */
-    uint64_t lost_ms;       /* When the reply became known to be lost; 0: not lost. */
-    uint64_t again_ms;      /* Earliest time of the next request. */
+    uint64_t
+        own_index; /* The entry in which this node, now deposed, proposed the command; 0: none. */
+    uint64_t lost_ms;  /* When the reply became known to be lost; 0: not lost. */
+    uint64_t again_ms; /* Earliest time of the next request. */
 };
 
 /* State that a command captured when it began to wait and uses from then on: the ids that $ stands for. A deposed
@@ -88,6 +90,8 @@ struct blocked {
     enum blocking_cancel cancel;
     bool has_waited; /* The command cannot be cancelled until this is set. */
     bool is_read;    /* The command is read-only, wherever it runs. */
+    /* The command never blocks, and is only relayed (node/cluster/relay.h); it may be an EXEC. */
+    bool is_ordinary, is_exec;
     struct blocking_marks marks;
     /* State while the command is in this node's wait queues. */
     bool is_asleep;

@@ -261,7 +261,8 @@ class Ipv6(unittest.TestCase):
                 shard = fields(cluster_client.call("CLUSTER", "SHARDS")[0])
                 self.assertIn(host, [fields(node)["endpoint"] for node in shard["nodes"]])
                 self.assertIn(f"master_host:{host}\r\nmaster_port:6379\r\n", text(cluster_client.call("INFO", "replication")))
-                self.assertEqual(["slave", host, 6379], text(client.call("ROLE"))[:3])
+                self.assertEqual(["slave", host, 6379], text(cluster_client.call("ROLE"))[:3])
+                self.assertEqual("master", text(client.call("ROLE"))[0])
                 self.assertRegex(text(leader.call("INFO", "replication")), f"slave.:ip={own},port=6379,")
                 self.assertEqual([host, "6379"], text(client.call("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")))
                 replicas = [fields(row) for row in client.call("SENTINEL", "REPLICAS", "mymaster")]

@@ -264,10 +264,26 @@ TEST(blocking, a_pop_through_a_follower_happens_exactly_once)
     }
 }
 
-TEST(blocking, what_cannot_be_known_is_uncertain)
+TEST(blocking, an_unknown_outcome_closes_the_connection)
 {
     struct stage stage;
     stage_open(&stage, 1);
+    put(&stage, 0, "RPUSH q ");
+    for (uint32_t i = 0; i < RELAY_REPLY_SIZE_MAX / 8; i++) put(&stage, 0, "too-long");
+    EXPECT_TEXT(ask(&stage, 0, " b"), ":2");
+    put(&stage, 0, "BLPOP q 0\n");
+    trio_lose_answers(&stage.trio, 2);
+    EXPECT_TEXT(await(&stage, 0), "");
+    EXPECT_TRUE(stage.clients[0].is_closed);
+    EXPECT_TEXT(ask(&stage, 1, "LPOP q"), "b");
+    stage_close(&stage);
+}
+
+TEST(blocking, what_cannot_be_known_is_uncertain_for_libkvclient)
+{
+    struct stage stage;
+    stage_open(&stage, 1);
+    EXPECT_TEXT(ask(&stage, 0, "CLIENT SETINFO LIB-NAME kvclient"), "+OK");
     put(&stage, 0, "RPUSH q ");
     for (uint32_t i = 0; i < RELAY_REPLY_SIZE_MAX / 8; i++) put(&stage, 0, "too-long");
     EXPECT_TEXT(ask(&stage, 0, " b"), ":2");

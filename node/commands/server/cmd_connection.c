@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "node/clients/push.h"
+#include "node/cluster/role.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_face.h"
@@ -39,7 +40,6 @@ static void reply_hello(struct eval *eval)
     struct core *core = eval->core;
     struct session *session = eval->session;
     const bool is_cluster = session->face == CORE_FACE_CLUSTER;
-    const bool leads = replica_role(core->shard.replica) == REPLICA_LEADER;
     resp_put_map(eval->out, 7, session->protocol);
     eval_field(eval, "server", "redis");
     eval_field(eval, "version", KV_REDIS_VERSION);
@@ -47,8 +47,7 @@ static void reply_hello(struct eval *eval)
     eval_field_int(eval, "id", session->id);
     eval_field(eval, "mode", is_cluster ? "cluster" : "standalone");
     resp_put_text(eval->out, "role");
-    /* On the standalone face every node takes every write: clients must not look for another master. */
-    resp_put_text(eval->out, !is_cluster || leads ? "master" : "replica");
+    resp_put_text(eval->out, role_is_replica(core, session) ? "replica" : "master");
     resp_put_text(eval->out, "modules");
     resp_put_array(eval->out, 0);
 }

@@ -1,5 +1,6 @@
 /* cmd_server.c - INFO, TIME and ROLE: the commands that describe this node to Redis clients. */
 #include "node/clients/advertise.h"
+#include "node/cluster/role.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
@@ -57,14 +58,16 @@ void cmd_role(struct eval *eval)
     const struct replica *replica = context_shard(core)->replica;
     const struct peer *leader = peers_find(context_peers(core), replica_leader(replica));
     const uint64_t applied = store_applied_index(context_shard(core)->store);
-    if (replica_role(replica) != REPLICA_LEADER && leader != NULL) {
+    if (role_is_replica(core, eval->session)) {
         struct config_address client = {0};
-        (void)advertise_find(core, advertise_of(eval->session, false), &leader->identity, &client);
+        if (leader != NULL)
+            (void)advertise_find(core, advertise_of(eval->session, false), &leader->identity,
+                                 &client);
         resp_put_array(eval->out, 5);
         resp_put_text(eval->out, "slave");
         resp_put_text(eval->out, client.host);
         resp_put_int(eval->out, client.port);
-        resp_put_text(eval->out, leader->is_connected ? "connected" : "connect");
+        resp_put_text(eval->out, leader != NULL && leader->is_connected ? "connected" : "connect");
         resp_put_int(eval->out, (int64_t)applied);
         return;
     }

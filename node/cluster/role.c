@@ -1,0 +1,86 @@
+#include "node/cluster/role.h"
+
+#include "node/cluster/forward.h"
+#include "node/cluster/leader.h"
+#include "node/cluster/workers.h"
+#include "node/core.h"
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+
+#define PROBE_NAME "\r\nPROBE"
+#define PROBE_DELAY_MS 50u    /* Time for the client's connection to the leader to catch up. */
+#define PROBE_WINDOW_MS 1000u /* An older connection belongs to another client. */
+#define PROBE_SCAN_MAX 4096u  /* Connections that one probe examines. */
+
+bool role_is_replica(const struct core *core, const struct session *session)
+{
+    if (session == NULL || replica_role(context_shard(core)->replica) == REPLICA_LEADER)
+        return false;
+    return session->face == CORE_FACE_CLUSTER || session->client.knows_leader;
+}
+
+static bool is_glide(const struct session *session)
+{
+    return session->library != NULL && session->face != CORE_FACE_CLUSTER &&
+           strncmp(session->library, "Glide", 5) == 0;
+}
+
+bool role_needs_probe(struct core *core, const struct session *session)
+{
+    if (session->client.is_probed || !is_glide(session)) return false;
+    const struct peer *leader = leader_peer(core);
+    return leader != NULL && leader->level >= WIRE_LEVEL_LARGE;
+}
+
+static bool take_answer(struct core *core, struct session *session, struct slice request,
+                        struct slice reply, struct buf *out)
+{
+    (void)core;
+    (void)request;
+    (void)out;
+    session->client.knows_leader = slice_equal(reply, slice_text(":1\r\n"));
+    return true;
+}
+
+void role_probe(struct core *core, struct session *session)
+{
+    if (session->forward_count > 0 || session->wait_count > 0) return;
+    if (context_now_ms(core) < session->active_ms + PROBE_DELAY_MS &&
+        context_now_ms(core) < session->opened_ms + PROBE_WINDOW_MS)
+        return;
+    struct buf request = {0};
+    const struct slice args[] = {slice_text(PROBE_NAME), workers_host(session)};
+    resp_put_command(&request, args, 2);
+    struct session_forward *forward = forward_add(
+        core, session, leader_peer(core)->identity.node_id, buf_slice(&request));
+    forward->take = take_answer;
+    forward->is_mute = true; /* The client must not see an error if the probe fails. */
+    session->client.is_probed = true;
+    buf_close(&request);
+}
+
+bool role_is_probe(const struct session *session, const struct slice *args, uint32_t count)
+{
+    return session_is_proxy(session) && count == 2 && slice_equal(args[0], slice_text(PROBE_NAME));
+}
+
+static bool is_connecting(const struct session *session)
+{
+    if (!is_glide(session) || session->is_eof || session->last_command == NULL) return false;
+    return strcmp(session->last_command, "info") == 0 ||
+           strcmp(session->last_command, "client") == 0;
+}
+
+void role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
+                       struct slice host)
+{
+    bool is_found = false;
+    const struct list *at = sessions->prev;
+    for (uint32_t i = 0; i < PROBE_SCAN_MAX && at != sessions && !is_found; i++, at = at->prev) {
+        const struct session *session = LIST_ITEM(at, struct session, all);
+        if (context_now_ms(core) > session->opened_ms + PROBE_WINDOW_MS) break;
+        is_found = is_connecting(session) && slice_equal(workers_host(session), host);
+    }
+    resp_put_int(&proxy->out, is_found);
+    session_add_wait(proxy, (struct session_wait){0});
+}

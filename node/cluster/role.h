@@ -1,0 +1,28 @@
+/* role.h - the replication role that ROLE, INFO and HELLO report to a connection.
+ *
+ * On the standalone port every node accepts writes, so every node is a master: many clients do not write to a replica.
+ * On the cluster port only the leader is.
+ *
+ * Valkey GLIDE in standalone mode connects to all its addresses at once, sends INFO to each, and requires exactly one
+ * master. A follower must be a replica if the client also has the leader's address, and a master if it does not. Before
+ * the first INFO of a GLIDE connection, a follower therefore forwards a probe:
+ *
+ *   "\r\nPROBE" host    1 if a GLIDE client on that host has just connected to the leader and has sent no command
+ *                       after INFO, because it still waits for its other nodes; otherwise 0 */
+#ifndef KV_CLUSTER_ROLE_H
+#define KV_CLUSTER_ROLE_H
+
+#include "node/session/session.h"
+
+bool role_is_replica(const struct core *core, const struct session *session);
+
+/* True if the INFO at the head of @session must wait for role_probe(). */
+bool role_needs_probe(struct core *core, const struct session *session);
+/* Sends the probe when it is due. */
+void role_probe(struct core *core, struct session *session);
+bool role_is_probe(const struct session *session, const struct slice *args, uint32_t count);
+/* Replies to a probe about @host. @sessions are the clients of this node, oldest first. */
+void role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
+                       struct slice host);
+
+#endif
