@@ -356,6 +356,9 @@ static bool is_same_on_leader(const struct session *session, const struct call *
 static NOINLINE enum core_result follow_forwarded(struct core *core, struct session *session,
                                                   const struct call *call)
 {
+    /* Behind a command that blocks, the input is better kept here (node/backlog.h). */
+    if (session_first_forward(session)->is_patient || session_last_forward(session)->is_patient)
+        return CORE_LATER;
     if (!is_same_on_leader(session, call) || leader_peer(core) == NULL ||
         call->request.size > FORWARD_FRAME_SIZE_MAX)
         return CORE_LATER;
