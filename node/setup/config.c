@@ -394,6 +394,7 @@ void config_defaults(struct config *config, const char *host_name)
 
 void config_fit_memory(struct config *config, uint64_t memory_size)
 {
+    if (memory_size > 0) config->machine_memory_size = memory_size;
     /* Four long scripts may run at once. Together they get half of the memory. */
     const uint64_t share = memory_size / 8 / MIB * MIB;
     if (share >= config->script_memory_size) return;
