@@ -11,7 +11,7 @@
 static bool is_blocked(const struct core *core, const struct session *session, uint64_t *waited_ms)
 {
     if (session->closing) return false;
-    if (session->head.blocked != NULL) {
+    if (session->head.blocked != NULL && !session->head.blocked->is_ordinary) {
         *waited_ms = core->now_ms - session->head.blocked->since_ms;
         return true;
     }

@@ -253,6 +253,7 @@ static COLD void lose_leadership(struct core *core)
     for (struct list *at = core->waiting.next, *next; at != &core->waiting; at = next) {
         next = at->next;
         struct session *session = LIST_ITEM(at, struct session, waiting);
+        relay_deposed(core, session, retired, confirmed);
         session_fail_waits(session, retired, confirmed, open);
         if (session_is_proxy(session)) {
             proxy_release(core, session, UINT64_MAX, UINT64_MAX);

@@ -2,6 +2,7 @@
 #include <stdio.h>
 
 #include "node/clients/push.h"
+#include "node/cluster/role.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/monitoring/metrics/metrics_series.h"
@@ -13,8 +14,8 @@
 #include "storage/store_disk.h"
 #include "storage/store_ship.h"
 
-/* A standalone client may write to any node, so every node reports itself as a master. */
-static void collect_roles(struct core *core, bool is_tls, struct metrics_node *node)
+static void collect_roles(struct core *core, const struct session *session, bool is_tls,
+                          struct metrics_node *node)
 {
     const struct peer *leader = peers_find(&core->peers, replica_leader(core->shard.replica));
     struct config_address master = {0};
@@ -24,7 +25,7 @@ static void collect_roles(struct core *core, bool is_tls, struct metrics_node *n
     for (uint32_t i = 0; node->is_leader && i < core->peers.count; i++) {
         node->followers += core->peers.list[i].is_known && core->peers.list[i].is_connected;
     }
-    if (node->is_leader || !node->is_cluster) return;
+    if (!role_is_replica(core, session)) return;
     if (leader != NULL) {
         (void)config_parse_address(peer_client_address(&leader->identity, false, is_tls), &master);
     }
@@ -145,7 +146,7 @@ static void collect_node(struct metrics *metrics)
     node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
     collect_replica(shard, node);
     collect_keys(shard, node);
-    collect_roles(core, is_tls, node);
+    collect_roles(core, metrics->session, is_tls, node);
     collect_tls(&core->tls, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(&core->users);

@@ -512,7 +512,8 @@ static const struct metric stats[] = {
 
 static const struct metric replication[] = {
     {TEXT(.info = "role", NODE(redis_role),
-          .help = "`slave` on the `cluster-client` listener of a follower, otherwise `master`.")},
+          .help = "`slave` on a follower, for Cluster clients and for Valkey GLIDE clients that "
+                  "also use the leader; otherwise `master`.")},
     {GAUGE(.info = "connected_slaves", NODE(followers), .help = "Members connected to this leader.",
            .act = "If below the number of other members, find the unreachable member")},
     {LIST(.info = "slave*", .list = put_followers,
