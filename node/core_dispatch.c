@@ -277,7 +277,7 @@ static NOINLINE enum core_result run_applied(struct shard *shard, struct session
         return CORE_DONE;
     /* Only a leader can complete the large transaction that the command waits for. */
     const bool is_stuck = shard->jobs.roll_forward != NULL && !leader_in_reach(shard->core);
-    return is_stuck ? park(shard->core, session) : CORE_LATER;
+    return is_stuck ? park(shard->core, session, call) : CORE_LATER;
 }
 
 /* Compresses the command's large values before it is evaluated (prepare.h). Returns false if that must continue in
