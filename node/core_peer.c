@@ -91,6 +91,7 @@ void core_peer_up(struct core *core, uint64_t node_id)
 void core_peer_down(struct core *core, uint64_t node_id)
 {
     peering_lost(core, node_id);
+    pubsub_tick(core);
 }
 
 static void give_up_peer(struct core *core, struct peer *peer, const char *why)
@@ -151,6 +152,7 @@ void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, u
     }
     if (peer->is_connected && !was_connected) {
         core->dial_said[peer - core->peers.list].text = 0;
+        pubsub_peer_up(core, peer);
         logger_write(core, CONFIG_INFO, "peer_connected", "connected to %s%s", peer->identity.name,
                      peer->certified != NULL ? " over TLS" : "");
         if (strcmp(peer->identity.peer_address, peer->listed_address) != 0) {
@@ -223,6 +225,7 @@ static void link_gone(struct core *core, struct core_link *link)
     const uint64_t from = link->link.from;
     core_link_free(core, link);
     if (from == 0) return;
+    pubsub_peer_lost(core, from);
     forward_lost(core, from);
     readindex_lost(core, from);
     /* Another one is there only for as long as supersede() takes, which drops them itself. */
@@ -292,6 +295,9 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
         return OK;
     }
     if (frame->type == WIRE_VITALS || frame->type == WIRE_HISTORY) return take_vitals(core, frame);
+    /* Dropping one of these would leave the sender's counts or credit wrong. */
+    if (frame->type >= WIRE_MESSAGE && frame->type <= WIRE_PUBSUB_ACK)
+        return pubsub_receive(core, frame);
     /* There is no state yet that anything else could be for. */
     if (repair_records_under_way(&core->integrity.records)) return OK;
     if (frame->type == WIRE_PROBE) return take_probe(core, frame);
@@ -428,6 +434,7 @@ static void part_with(struct core *core, struct core_link *link)
 
 void core_tick_links(struct core *core)
 {
+    pubsub_tick(core);
     for (struct list *at = core->links.next, *next; at != &core->links; at = next) {
         next = at->next;
         struct core_link *link = LIST_ITEM(at, struct core_link, all);

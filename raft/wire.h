@@ -69,7 +69,7 @@ enum wire_type {
     WIRE_VALUE_GIVE = 71,
     WIRE_RECORDS_WANT = 72,
     WIRE_RECORDS_GIVE = 73,
-    /* A message to subscribers, see node/clients/pubsub.h. */
+    /* A message to subscribers, see node/clients/pubsub_peer.h. */
     WIRE_PUBLISH = 80,
     /* What a linearizable read must have applied, see node/cluster/readindex.h. */
     WIRE_READ_ASK = 84,
@@ -86,6 +86,10 @@ enum wire_type {
     WIRE_MONITOR_WANT = 95,
     WIRE_MONITOR_LINES = 96,
     WIRE_SLOW = 97,
+    /* Pub/sub from WIRE_LEVEL_LARGE on, see node/clients/pubsub_peer.h. */
+    WIRE_MESSAGE = 100,
+    WIRE_SUBSCRIPTIONS = 101,
+    WIRE_PUBSUB_ACK = 102,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

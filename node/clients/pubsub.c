@@ -3,31 +3,51 @@
 #include "node/core_inner.h"
 
 #include "node/util/glob.h"
+#include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 
 #define LIST_STEPS_MAX (32u * MIB) /* of comparing a pattern with all channels */
+#define REAP_COUNT 2048u           /* subscriptions of closed connections removed at a time */
+
+STATIC_CHECK(sizeof(struct subscription) <= PUBSUB_SUBSCRIPTION_SIZE, "it is accounted for");
+
+struct pubsub *pubsub_of(const struct core *core)
+{
+    return (struct pubsub *)&core->pubsub;
+}
 
 void pubsub_init(struct pubsub *pubsub, uint32_t events)
 {
-    pubsub->channels = hashtable_of(pubsub->buckets, PUBSUB_BUCKETS);
+    for (uint32_t kind = 0; kind < PUBSUB_KINDS; kind++) list_init(&pubsub->all[kind]);
+    list_init(&pubsub->closed);
     list_init(&pubsub->queue);
+    list_init(&pubsub->changes);
+    pubsub->next_removal = &pubsub->changes;
     pubsub->events = events;
 }
 
+static void drop(struct pubsub *pubsub, struct channel *channel);
+
 void pubsub_close(struct core *core)
 {
-    store_records_close(core->shard.store, &core->pubsub.records);
+    struct pubsub *pubsub = &core->pubsub;
+    store_records_close(core->shard.store, &pubsub->records);
     pubsub_drop_queue(core);
+    pubsub_peers_close(pubsub);
+    while (!list_empty(&pubsub->closed)) pubsub_reap(core);
+    for (uint32_t kind = 0; kind < PUBSUB_KINDS; kind++) {
+        LIST_EACH(struct channel, channel, &pubsub->all[kind], of_kind) drop(pubsub, channel);
+    }
 }
 
-/* ---- who listens ------------------------------------------------------------------------------------------- */
+/* ---- channels ---------------------------------------------------------------------------------------------- */
 
-struct channel *pubsub_find(const struct pubsub *pubsub, struct slice name, bool is_pattern)
+struct channel *pubsub_find(const struct pubsub *pubsub, struct slice name, enum pubsub_kind kind)
 {
     const uint64_t hash = hash64(name.data, name.size);
     HASHTABLE_EACH(struct channel, one, &pubsub->channels, hash, link) {
-        if (one->is_pattern == is_pattern && slice_equal(buf_slice(&one->name), name)) return one;
+        if (one->kind == kind && slice_equal(one->name, name)) return one;
     }
     return NULL;
 }
@@ -40,165 +60,297 @@ static struct slice beginning_of(struct slice pattern)
     return slice_of(pattern.data, size);
 }
 
-static struct channel *make(struct pubsub *pubsub, struct slice name, bool is_pattern)
+/* Memory of a channel, with its share of the hash table. A span holds two copies of the pattern's prefix. */
+static uint64_t size_of(struct slice name, enum pubsub_kind kind)
 {
-    struct channel *channel = mem_zero(sizeof *channel);
+    const uint64_t size = sizeof(struct channel) + name.size + 32;
+    return kind == PUBSUB_PATTERN ? size + sizeof(struct pattern_span) + 2 * (name.size + 64)
+                                  : size;
+}
+
+struct channel *pubsub_make(struct pubsub *pubsub, struct slice name, enum pubsub_kind kind)
+{
+    struct channel *channel = mem_zero(sizeof *channel + name.size);
+    if (name.size > 0) memcpy(channel + 1, name.data, name.size);
+    channel->name = slice_of(channel + 1, name.size);
+    channel->kind = kind;
+    channel->epoch = pubsub->epoch;
     list_init(&channel->subscribers);
-    channel->is_pattern = is_pattern;
-    (void)buf_reserve(&channel->name, name.size + 1); /* Also the empty name is one. */
-    buf_append(&channel->name, name.data, name.size);
-    hashtable_link(&pubsub->channels, &channel->link, hash64(name.data, name.size));
-    if (is_pattern) spans_add_prefix(&pubsub->patterns, &channel->span, beginning_of(name));
-    *(is_pattern ? &pubsub->pattern_count : &pubsub->channel_count) += 1;
+    list_init(&channel->change);
+    list_init(&channel->of_kind);
+    list_append(&pubsub->all[kind], &channel->of_kind);
+    hashtable_insert(&pubsub->channels, &channel->link, hash64(name.data, name.size));
+    if (kind == PUBSUB_PATTERN) {
+        struct pattern_span *pattern = mem_zero(sizeof *pattern);
+        pattern->channel = channel;
+        channel->span = &pattern->span;
+        spans_add_prefix(&pubsub->patterns, channel->span, beginning_of(name));
+    }
+    pubsub->size += size_of(name, kind);
     return channel;
 }
 
 static void drop(struct pubsub *pubsub, struct channel *channel)
 {
-    hashtable_unlink(&pubsub->channels, &channel->link);
+    CHECK(channel->count == 0);
+    hashtable_remove(&pubsub->channels, &channel->link);
     pubsub_pass_channel(pubsub, channel);
-    if (channel->is_pattern) spans_remove(&pubsub->patterns, &channel->span);
-    *(channel->is_pattern ? &pubsub->pattern_count : &pubsub->channel_count) -= 1;
-    buf_close(&channel->name);
+    if (pubsub->next_sweep == &channel->of_kind) pubsub->next_sweep = channel->of_kind.next;
+    list_remove(&channel->of_kind);
+    if (channel->span != NULL) {
+        spans_remove(&pubsub->patterns, channel->span);
+        mem_free(LIST_ITEM(channel->span, struct pattern_span, span));
+    }
+    pubsub->size -= size_of(channel->name, channel->kind);
     mem_free(channel);
 }
+
+void pubsub_prune(struct pubsub *pubsub, struct channel *channel)
+{
+    pubsub_sync_clear_void(pubsub, channel);
+    if (channel->count > 0 || !list_empty(&channel->change)) return;
+    for (uint32_t place = 0; place < PEERS_MAX; place++) {
+        if (channel->remote[place] > 0) return;
+    }
+    drop(pubsub, channel);
+}
+
+/* ---- subscriptions ----------------------------------------------------------------------------------------- */
 
 /* Looks where there are fewer: at the channel's subscribers, or at what the client listens to. */
 static struct subscription *find_own(const struct push *push, const struct channel *channel)
 {
-    const bool is_pattern = channel->is_pattern;
-    const struct list *own = is_pattern ? &push->patterns : &push->channels;
-    if ((is_pattern ? push->pattern_count : push->channel_count) < channel->count) {
-        LIST_EACH(struct subscription, one, own, of_session) {
+    const struct subscriber *subscriber = push->subscriber;
+    if (subscriber == NULL || channel == NULL) return NULL;
+    if (push->counts[channel->kind] < channel->count) {
+        LIST_EACH(struct subscription, one, &subscriber->subscriptions[channel->kind], of_session) {
             if (one->channel == channel) return one;
         }
         return NULL;
     }
     LIST_EACH(struct subscription, one, &channel->subscribers, of_channel) {
-        if (one->push == push) return one;
+        if (one->subscriber == subscriber) return one;
     }
     return NULL;
 }
 
-const char *pubsub_refusal(const struct core *core, const struct push *push, struct slice name,
-                           bool is_pattern)
+static struct subscriber *subscriber_of(struct push *push)
 {
-    const struct pubsub *pubsub = &core->pubsub;
-    if (name.size > (is_pattern ? PATTERN_SIZE_MAX : PUBSUB_CHANNEL_SIZE_MAX)) {
-        return "TOOBIG a channel name must not exceed 4096 bytes, or a pattern 1024";
-    }
-    if (push->channel_count + push->pattern_count >= PUBSUB_SESSION_MAX) {
-        return "TOOBIG a connection must not exceed 10000 subscriptions";
-    }
-    if (pubsub->subscription_count >= PUBSUB_MAX) {
-        return "TRYAGAIN this node has reached its limit of 1000000 subscriptions";
-    }
-    if (is_pattern && pubsub->pattern_count >= PUBSUB_PATTERNS_MAX &&
-        pubsub_find(pubsub, name, true) == NULL) {
-        return "TRYAGAIN this node has reached its limit of 4096 different patterns";
-    }
-    return NULL;
+    if (push->subscriber != NULL) return push->subscriber;
+    struct subscriber *subscriber = mem_zero(sizeof *subscriber);
+    subscriber->push = push;
+    list_init(&subscriber->closed);
+    for (uint32_t kind = 0; kind < PUBSUB_KINDS; kind++)
+        list_init(&subscriber->subscriptions[kind]);
+    push->subscriber = subscriber;
+    return subscriber;
 }
 
-bool pubsub_add(struct core *core, struct push *push, struct slice name, bool is_pattern)
+const char *pubsub_add(struct core *core, struct push *push, struct slice name,
+                       enum pubsub_kind kind)
 {
     struct pubsub *pubsub = &core->pubsub;
-    struct channel *channel = pubsub_find(pubsub, name, is_pattern);
-    if (channel != NULL && find_own(push, channel) != NULL) return false;
-    if (channel == NULL) channel = make(pubsub, name, is_pattern);
+    if (name.size > pubsub_name_size_max(kind))
+        return "TOOBIG a channel name must not exceed 4096 bytes, or a pattern 1024";
+    struct channel *channel = pubsub_find(pubsub, name, kind);
+    if (find_own(push, channel) != NULL) return NULL;
+    if (pubsub->local_size >= PUBSUB_SIZE_MAX) {
+        return "TRYAGAIN the subscriptions on this node use 1 GiB of memory: unsubscribe, or "
+               "connect to another node";
+    }
+    if (channel == NULL) channel = pubsub_make(pubsub, name, kind);
     struct subscription *one = mem_zero(sizeof *one);
     list_init(&one->of_channel);
     list_init(&one->of_session);
     one->channel = channel;
-    one->push = push;
+    one->subscriber = subscriber_of(push);
     one->serial = ++pubsub->serial;
     list_append(&channel->subscribers, &one->of_channel);
-    list_append(is_pattern ? &push->patterns : &push->channels, &one->of_session);
-    channel->count++;
+    list_append(&one->subscriber->subscriptions[kind], &one->of_session);
+    if (channel->count++ == 0) {
+        pubsub->counts[kind]++;
+        pubsub->local_size += size_of(name, kind);
+    }
     pubsub->subscription_count++;
-    *(is_pattern ? &push->pattern_count : &push->channel_count) += 1;
-    return true;
+    pubsub->size += PUBSUB_SUBSCRIPTION_SIZE;
+    pubsub->local_size += PUBSUB_SUBSCRIPTION_SIZE;
+    push->counts[kind]++;
+    pubsub_sync_note(pubsub, channel);
+    return NULL;
 }
 
-static void end(struct core *core, struct subscription *one)
+static void end(struct pubsub *pubsub, struct subscription *one)
 {
-    struct pubsub *pubsub = &core->pubsub;
     struct channel *channel = one->channel;
-    struct push *push = one->push;
     pubsub_pass_subscription(pubsub, one);
     list_remove(&one->of_channel);
     list_remove(&one->of_session);
-    *(channel->is_pattern ? &push->pattern_count : &push->channel_count) -= 1;
-    pubsub->subscription_count--;
-    if (--channel->count == 0) drop(pubsub, channel);
     mem_free(one);
+    if (--channel->count == 0) {
+        pubsub->counts[channel->kind]--;
+        pubsub->local_size -= size_of(channel->name, channel->kind);
+    }
+    pubsub->subscription_count--;
+    pubsub->size -= PUBSUB_SUBSCRIPTION_SIZE;
+    pubsub->local_size -= PUBSUB_SUBSCRIPTION_SIZE;
+    pubsub_sync_note(pubsub, channel);
 }
 
-bool pubsub_remove(struct core *core, struct push *push, struct slice name, bool is_pattern)
+void pubsub_remove(struct core *core, struct push *push, struct slice name, enum pubsub_kind kind)
 {
-    const struct channel *channel = pubsub_find(&core->pubsub, name, is_pattern);
-    struct subscription *one = channel == NULL ? NULL : find_own(push, channel);
-    if (one == NULL) return false;
-    end(core, one);
-    return true;
+    struct subscription *one = find_own(push, pubsub_find(&core->pubsub, name, kind));
+    if (one == NULL) return;
+    push->counts[kind]--;
+    end(&core->pubsub, one);
 }
 
-struct slice pubsub_first(const struct push *push, bool is_pattern)
+void pubsub_hold_replies(struct core *core, struct session *session)
 {
-    const struct list *own = is_pattern ? &push->patterns : &push->channels;
-    if (list_empty(own)) return (struct slice){0};
-    return buf_slice(&LIST_ITEM(own->next, struct subscription, of_session)->channel->name);
+    const struct pubsub *pubsub = &core->pubsub;
+    const bool is_confirmed = pubsub->confirmed_sequence == pubsub->sequence;
+    session_add_wait(
+        session, (struct session_wait){.change = is_confirmed ? 0 : (uint32_t)pubsub->sequence});
+}
+
+/* Returns true if a reply of @session waited for a change up to @change. */
+static bool confirm_waits(const struct session *session, uint32_t change)
+{
+    bool any = false;
+    for (uint32_t i = 0; i < session->wait_count; i++) {
+        struct session_wait *wait = session_wait_at(session, i);
+        if (wait->change == 0) continue;
+        if (change - wait->change > INT32_MAX) break; /* The numbers wrap around. */
+        wait->change = 0;
+        any = true;
+    }
+    return any;
+}
+
+void pubsub_release_replies(struct core *core)
+{
+    const uint32_t confirmed = (uint32_t)core->pubsub.confirmed_sequence;
+    LIST_EACH(struct session, session, &core->waiting, waiting) {
+        if (session_is_proxy(session) || !confirm_waits(session, confirmed)) continue;
+        if (!session_release(session, core->shard.retired_seen, core->shard.confirmed_seen))
+            continue;
+        if (session->wait_count == 0) list_remove(&session->waiting);
+        sessions_mark_dirty(core, session);
+        if (session_input(session) > 0) core->more = true;
+    }
+}
+
+struct slice pubsub_first(const struct push *push, enum pubsub_kind kind)
+{
+    if (push->counts[kind] == 0) return (struct slice){0};
+    const struct list *own = &push->subscriber->subscriptions[kind];
+    return LIST_ITEM(own->next, struct subscription, of_session)->channel->name;
 }
 
 bool pubsub_all_pass(const struct push *push,
-                     bool (*may)(const struct user *user, struct slice name, bool is_pattern))
+                     bool (*may)(const struct user *user, struct slice name, enum pubsub_kind kind))
 {
-    const struct list *const all[] = {&push->channels, &push->patterns};
-    for (uint32_t i = 0; i < 2; i++) {
-        LIST_EACH(const struct subscription, one, all[i], of_session) {
-            if (!may(push->session->user, buf_slice(&one->channel->name), one->channel->is_pattern))
-                return false;
+    for (uint32_t kind = 0; push->subscriber != NULL && kind < PUBSUB_KINDS; kind++) {
+        const struct list *own = &push->subscriber->subscriptions[kind];
+        LIST_EACH(const struct subscription, one, own, of_session) {
+            if (!may(push->session->user, one->channel->name, kind)) return false;
         }
     }
     return true;
+}
+
+/* Removes at most @left subscriptions, and frees @subscriber if that was all. */
+static void reap(struct core *core, struct subscriber *subscriber, uint32_t *left)
+{
+    for (uint32_t kind = 0; kind < PUBSUB_KINDS; kind++) {
+        LIST_EACH(struct subscription, one, &subscriber->subscriptions[kind], of_session) {
+            if (*left == 0) return;
+            --*left;
+            end(&core->pubsub, one);
+        }
+    }
+    list_remove(&subscriber->closed);
+    mem_free(subscriber);
+}
+
+void pubsub_reap(struct core *core)
+{
+    uint32_t left = REAP_COUNT;
+    LIST_EACH(struct subscriber, subscriber, &core->pubsub.closed, closed) {
+        reap(core, subscriber, &left);
+        core->more = true;
+        if (left == 0) return;
+    }
 }
 
 void pubsub_drop_all(struct core *core, struct push *push)
 {
-    struct list *const all[] = {&push->channels, &push->patterns};
-    for (uint32_t i = 0; i < 2; i++) {
-        while (!list_empty(all[i])) {
-            end(core, LIST_ITEM(all[i]->next, struct subscription, of_session));
-        }
-    }
+    struct subscriber *subscriber = push->subscriber;
+    uint32_t left = REAP_COUNT;
+    if (subscriber == NULL) return;
+    subscriber->push = NULL;
+    push->subscriber = NULL;
+    memset(push->counts, 0, sizeof push->counts);
+    list_append(&core->pubsub.closed, &subscriber->closed);
+    reap(core, subscriber, &left);
+    if (left == 0) core->pubsub.is_due = true;
+    if (core->pubsub.is_due) core->more = true;
 }
 
 /* ---- what there is ------------------------------------------------------------------------------------------- */
 
-uint64_t pubsub_listeners(const struct core *core, struct slice channel)
+static uint64_t count_for(const struct core *core, const struct session *session,
+                          const struct channel *channel)
 {
-    const struct channel *named = pubsub_find(&core->pubsub, channel, false);
-    return named == NULL ? 0 : named->count;
+    if (channel == NULL) return 0;
+    if (session->face == CORE_FACE_CLUSTER) return channel->count;
+    return channel->count + pubsub_sync_count(&core->pubsub, channel);
 }
 
-bool pubsub_list(const struct core *core, const struct user *user, const struct slice *pattern,
-                 uint64_t *count, struct buf *out)
+uint64_t pubsub_listeners(const struct core *core, const struct session *session, struct slice name,
+                          enum pubsub_kind kind)
+{
+    return count_for(core, session, pubsub_find(&core->pubsub, name, kind));
+}
+
+uint64_t pubsub_receivers(const struct core *core, const struct session *session,
+                          const struct pubsub_message *message, uint64_t steps_max, uint64_t *steps)
+{
+    const struct slice channel = message->channel;
+    uint64_t count = pubsub_listeners(core, session, channel, message->kind);
+    if (message->kind == PUBSUB_SHARD) return count;
+    const struct span *at = spans_first(&core->pubsub.patterns, channel);
+    for (; at != NULL && *steps < steps_max; at = spans_next(at, channel)) {
+        const struct channel *pattern = pubsub_pattern_of(at);
+        if (glob_match_counting(pattern->name, channel, steps))
+            count += count_for(core, session, pattern);
+    }
+    return count;
+}
+
+uint64_t pubsub_pattern_count(const struct core *core, const struct session *session)
+{
+    const struct pubsub *pubsub = &core->pubsub;
+    uint64_t count = 0;
+    if (session->face == CORE_FACE_CLUSTER || pubsub->live_places == 0)
+        return pubsub->counts[PUBSUB_PATTERN];
+    LIST_EACH(const struct channel, pattern, &pubsub->all[PUBSUB_PATTERN], of_kind) {
+        if (count_for(core, session, pattern) > 0) count++;
+    }
+    return count;
+}
+
+bool pubsub_list(const struct core *core, const struct session *session, enum pubsub_kind kind,
+                 const struct slice *pattern, uint64_t *count, struct buf *out)
 {
     uint64_t steps = 0;
     *count = 0;
-    for (uint32_t i = 0; i < PUBSUB_BUCKETS && steps <= LIST_STEPS_MAX; i++) {
-        const struct hashtable_node *at = core->pubsub.buckets[i];
-        for (; at != NULL && steps <= LIST_STEPS_MAX; at = at->next) {
-            const struct channel *channel = LIST_ITEM(at, struct channel, link);
-            if (channel->is_pattern || !user_sees_channel(user, buf_slice(&channel->name), false))
-                continue;
-            if (pattern != NULL &&
-                !glob_match_counting(*pattern, buf_slice(&channel->name), &steps)) {
-                continue;
-            }
-            resp_put_bulk(out, buf_slice(&channel->name));
-            *count += 1;
-        }
+    LIST_EACH(const struct channel, channel, &core->pubsub.all[kind], of_kind) {
+        if (steps > LIST_STEPS_MAX) return false;
+        if (count_for(core, session, channel) == 0) continue;
+        if (!user_sees_channel(session->user, channel->name, false)) continue;
+        if (pattern != NULL && !glob_match_counting(*pattern, channel->name, &steps)) continue;
+        resp_put_bulk(out, channel->name);
+        *count += 1;
     }
     return steps <= LIST_STEPS_MAX;
 }

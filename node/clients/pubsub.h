@@ -1,9 +1,7 @@
 /* pubsub.h - channels, patterns and who listens to them; keyspace notifications.
  *
  * Fire and forget: a message goes to who is subscribed at this moment, here and on the nodes that are connected. It is
- * not in the log. When the connection to a node is broken or has much to send it is dropped there.
- *
- *   PUBLISH   0 u32 size of the channel   4 u32 size of the message   8 channel, message
+ * not in the log. pubsub_peer.h describes what the nodes exchange.
  *
  * Keyspace notifications are made on each node from the entries that it applies, for its own clients; they are what
  * the effects tell, so every put is "set". Whoever needs all of them, in order, asks for a feed (feed.h). */
@@ -13,26 +11,33 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/clients/pubsub_peer.h"
 #include "node/clients/push.h"
 #include "node/clients/span.h"
-#include "raft/wire.h"
 #include "storage/base/hashtable.h"
 #include "storage/store_past.h"
-
-#define PUBSUB_BUCKETS 4096u
 
 struct channel;
 struct session;
 
+struct pubsub_message {
+    enum pubsub_kind kind; /* PUBSUB_CHANNEL or PUBSUB_SHARD */
+    struct slice channel;
+    struct slice text;
+};
+
 struct pubsub {
-    struct hashtable channels; /* by name; its fixed size determines the order of pubsub_list() */
-    struct hashtable_node *buckets[PUBSUB_BUCKETS];
-    struct spans patterns; /* struct channel, by span */
-    uint32_t channel_count;
-    uint32_t pattern_count; /* different ones */
+    bool is_due;                   /* There may be work for the peers, or cleanup. */
+    struct hashtable channels;     /* struct channel, by name */
+    struct list all[PUBSUB_KINDS]; /* The same, by kind. */
+    struct spans patterns;         /* struct pattern_span */
+    uint32_t counts[PUBSUB_KINDS]; /* Distinct names with local subscribers. */
     uint64_t subscription_count;
-    uint64_t serial; /* of the newest subscription */
-    uint32_t events; /* notify-keyspace-events: enum config_event */
+    uint64_t size;       /* Memory of all channels and subscriptions. */
+    uint64_t local_size; /* The part that this node's clients cause. */
+    struct list closed;  /* struct subscriber, whose subscriptions are being removed */
+    uint64_t serial;     /* of the newest subscription */
+    uint32_t events;     /* notify-keyspace-events: enum config_event */
     /* Messages that are not told yet, or not to all, and where the first of them is. */
     struct list queue; /* struct message */
     uint64_t queue_size;
@@ -47,23 +52,44 @@ struct pubsub {
     uint32_t ordinal;                   /* 0: at its beginning */
     uint8_t databases[SPACE_DATABASES]; /* store_databases(), as it was there */
     uint64_t published, delivered, dropped, taken, missed;
+    /* Subscriber counts (pubsub_sync.c). */
+    struct list changes;
+    uint64_t sequence;           /* Of the newest change to a local count. */
+    uint64_t confirmed_sequence; /* All peers that are not stalled have acknowledged this. */
+    struct list *next_removal;   /* In `changes`; all channels before it have local subscribers. */
+    uint64_t epoch;              /* Incremented when the counts of a peer become void. */
+    struct list *next_sweep;     /* In all[sweep_kind]; NULL: no void counts remain. */
+    uint32_t sweep_kind;
+    uint32_t live_places; /* Bit mask of the peers whose subscribers are counted. */
+    /* Peers, by place in peers.list (pubsub_peer.c). */
+    uint64_t stream_count;
+    uint64_t backlog_size; /* Messages that wait for any peer, each counted once. */
+    struct pubsub_sender senders[PEERS_MAX];
+    struct pubsub_receiver receivers[PEERS_MAX];
 };
+
+static inline uint64_t pubsub_name_size_max(enum pubsub_kind kind)
+{
+    return kind == PUBSUB_PATTERN ? PATTERN_SIZE_MAX : PUBSUB_CHANNEL_SIZE_MAX;
+}
 
 void pubsub_init(struct pubsub *pubsub, uint32_t events);
 void pubsub_close(struct core *core);
 
-/* False: it is there already. */
-bool pubsub_add(struct core *core, struct push *push, struct slice name, bool is_pattern);
-/* Why no more can be added; NULL: they can. */
-const char *pubsub_refusal(const struct core *core, const struct push *push, struct slice name,
-                           bool is_pattern);
-bool pubsub_remove(struct core *core, struct push *push, struct slice name, bool is_pattern);
+/* Adds a subscription unless it exists. Returns NULL, or the error with which it is rejected. */
+const char *pubsub_add(struct core *core, struct push *push, struct slice name,
+                       enum pubsub_kind kind);
+/* Removes a subscription if it exists. */
+void pubsub_remove(struct core *core, struct push *push, struct slice name, enum pubsub_kind kind);
+/* Holds the replies just added to @session until the peers count its subscriptions. */
+void pubsub_hold_replies(struct core *core, struct session *session);
 /* The name of the first one, borrowed; data is NULL when there is none. */
-struct slice pubsub_first(const struct push *push, bool is_pattern);
+struct slice pubsub_first(const struct push *push, enum pubsub_kind kind);
 void pubsub_drop_all(struct core *core, struct push *push);
 /* Whether its user @may have each of its subscriptions. */
 bool pubsub_all_pass(const struct push *push,
-                     bool (*may)(const struct user *user, struct slice name, bool is_pattern));
+                     bool (*may)(const struct user *user, struct slice name,
+                                 enum pubsub_kind kind));
 
 /* To the clients of this node: at once, or as far as a turn allows and then in the order of the messages. */
 void pubsub_tell(struct core *core, struct slice channel, struct slice text);
@@ -80,30 +106,32 @@ enum pubsub_audience {
 enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls);
 void pubsub_tell_some(struct core *core, struct slice channel, struct slice text,
                       enum pubsub_audience audience);
-/* To those of all nodes. True: it was told here, to @count clients. False: that is going on; head.publish of
- * @session will have the number of clients (NULL: nobody wants to know). @channel and @text together have at most
- * PUBLISH_SIZE_MAX bytes. */
-bool pubsub_publish(struct core *core, struct session *session, struct slice channel,
-                    struct slice text, uint64_t *count);
-/* How many clients of this node would get it now. Beyond @steps_max of comparing it with patterns, which @steps counts,
- * only those who listen to the channel itself. */
-uint64_t pubsub_receivers(const struct core *core, struct slice channel, uint64_t steps_max,
-                          uint64_t *steps);
-/* So much waits to be told that clients wait before they publish more. */
-bool pubsub_is_full(const struct core *core);
-/* Frame 80. ERR_CORRUPT: malformed. */
-enum err pubsub_receive(struct core *core, const struct wire_frame *frame);
+/* To those of all nodes. True: it was told here, and has @count receivers. False: that is going on; head.publish of
+ * @session will have the count (NULL: nobody wants to know). */
+bool pubsub_publish(struct core *core, struct session *session,
+                    const struct pubsub_message *published, uint64_t *count);
+/* True if @session must wait before it publishes: a queue is full, or its message would overtake those of a script. */
+bool pubsub_must_wait(struct core *core, const struct session *session);
 
 /* Once a turn: tells what waits, then makes notifications of what was applied. */
 void pubsub_turn(struct core *core);
-/* Tells what waits, as far as the turn allows. */
+/* Tells what waits and serves the peers, as far as the turn allows. */
 void pubsub_work(struct core *core);
 
+/* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port. */
+
+/* How many would get @message now. Patterns are skipped once @steps of matching reaches @steps_max. */
+uint64_t pubsub_receivers(const struct core *core, const struct session *session,
+                          const struct pubsub_message *message, uint64_t steps_max,
+                          uint64_t *steps);
 /* Subscribers of a channel, without those to patterns. */
-uint64_t pubsub_listeners(const struct core *core, struct slice channel);
+uint64_t pubsub_listeners(const struct core *core, const struct session *session, struct slice name,
+                          enum pubsub_kind kind);
+/* Distinct patterns. */
+uint64_t pubsub_pattern_count(const struct core *core, const struct session *session);
 /* The @count channels that match, in an order of no meaning, as bulk strings; NULL: all. False: to compare them with
  * this pattern would take too long. */
-bool pubsub_list(const struct core *core, const struct user *user, const struct slice *pattern,
-                 uint64_t *count, struct buf *out);
+bool pubsub_list(const struct core *core, const struct session *session, enum pubsub_kind kind,
+                 const struct slice *pattern, uint64_t *count, struct buf *out);
 
 #endif

@@ -156,7 +156,8 @@ void pubsub_turn(struct core *core)
     struct pubsub *pubsub = &core->pubsub;
     struct store *store = core->shard.store;
     const uint64_t applied = store_applied_index(store);
-    if (core->shard.outbox.sealed > 0 || !list_empty(&pubsub->queue)) pubsub_work(core);
+    if (pubsub->is_due || core->shard.outbox.sealed > 0 || !list_empty(&pubsub->queue))
+        pubsub_work(core);
     if (!is_wanted(pubsub) || pubsub->next == 0 || pubsub->next > applied + 1) {
         pubsub->next = applied + 1; /* From now on; also after a start from an older state. */
         pubsub->ordinal = 0;

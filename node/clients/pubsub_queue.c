@@ -2,7 +2,7 @@
  *
  * A message is told at once when that is little work. Otherwise (thousands of subscribers, patterns that are slow to
  * compare) it waits in a queue, in the order in which messages came, and so much of it is told in each turn. Whoever
- * published it waits for its answer, what other nodes publish is dropped when the queue is full, and notifications are
+ * published it waits for its answer, other nodes get no credit while the queue is full, and notifications are
  * not made before it is empty: so neither a turn nor the queue is ever long. */
 #include "node/clients/pubsub_inner.h"
 #include "node/core_inner.h"
@@ -11,8 +11,8 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define HEAD_SIZE 8u
 #define TURN_WORK_MIN 512u /* deliveries in a turn however much it has done already */
+#define SKIP_STEPS 32u     /* for skipping a pattern that only other nodes use */
 
 struct message {
     struct list all; /* In pubsub.queue; alone: it is told at once. */
@@ -21,6 +21,8 @@ struct message {
     uint64_t serial;  /* Of the newest subscription that it is for. */
     uint64_t count;   /* Clients that got it. */
     bool is_begun;
+    bool counts_remote; /* `count` includes the subscribers of other nodes. */
+    enum pubsub_kind kind;
     enum pubsub_audience audience;
     struct slice channel;
     struct slice text;
@@ -37,19 +39,27 @@ static void tell_channel(struct pubsub *pubsub, struct channel *channel)
     pubsub->next_subscriber = channel != NULL ? channel->subscribers.next : NULL;
 }
 
+static void visit(struct pubsub *pubsub, struct message *message, struct channel *channel)
+{
+    tell_channel(pubsub, channel);
+    if (channel != NULL && message->counts_remote)
+        message->count += pubsub_sync_count(pubsub, channel);
+}
+
 static void begin(struct pubsub *pubsub, struct message *message)
 {
     message->is_begun = true;
-    pubsub->next_pattern = spans_first(&pubsub->patterns, message->channel);
-    tell_channel(pubsub, pubsub_find(pubsub, message->channel, false));
+    if (message->kind == PUBSUB_CHANNEL)
+        pubsub->next_pattern = spans_first(&pubsub->patterns, message->channel);
+    visit(pubsub, message, pubsub_find(pubsub, message->channel, message->kind));
 }
 
 void pubsub_pass_channel(struct pubsub *pubsub, const struct channel *channel)
 {
     if (pubsub->telling == channel) tell_channel(pubsub, NULL);
-    if (channel->is_pattern && pubsub->next_pattern == &channel->span) {
+    if (channel->span != NULL && pubsub->next_pattern == channel->span) {
         const struct message *message = LIST_ITEM(pubsub->queue.next, struct message, all);
-        pubsub->next_pattern = spans_next(&channel->span, message->channel);
+        pubsub->next_pattern = spans_next(channel->span, message->channel);
     }
 }
 
@@ -64,15 +74,24 @@ void pubsub_pass_subscription(struct pubsub *pubsub, const struct subscription *
 
 static struct push_text *make_text(struct core *core, const struct message *message, int protocol)
 {
+    static const char *const names[] = {
+        [PUBSUB_CHANNEL] = "message", [PUBSUB_PATTERN] = "pmessage", [PUBSUB_SHARD] = "smessage"};
     const struct channel *channel = core->pubsub.telling;
-    struct buf out = {0};
-    resp_put_push(&out, channel->is_pattern ? 4 : 3, protocol);
-    resp_put_text(&out, channel->is_pattern ? "pmessage" : "message");
-    if (channel->is_pattern) resp_put_bulk(&out, buf_slice(&channel->name));
-    resp_put_bulk(&out, message->channel);
-    resp_put_bulk(&out, message->text);
-    struct push_text *text = push_make(core, buf_slice(&out));
-    buf_close(&out);
+    struct buf head = {0};
+    resp_put_push(&head, channel->kind == PUBSUB_PATTERN ? 4 : 3, protocol);
+    resp_put_text(&head, names[channel->kind]);
+    if (channel->kind == PUBSUB_PATTERN) resp_put_bulk(&head, channel->name);
+    resp_put_bulk(&head, message->channel);
+    buf_u8(&head, '$');
+    char digits[20];
+    uint32_t at = sizeof digits;
+    for (uint64_t rest = message->text.size; rest > 0 || at == sizeof digits; rest /= 10)
+        digits[--at] = (char)('0' + rest % 10);
+    buf_append(&head, digits + at, sizeof digits - at);
+    buf_text(&head, "\r\n");
+    const struct slice parts[] = {buf_slice(&head), message->text, slice_text("\r\n")};
+    struct push_text *text = push_join(core, parts, 3);
+    buf_close(&head);
     return text;
 }
 
@@ -102,7 +121,11 @@ static void tell_one(struct core *core, struct push *push, struct message *messa
     const int protocol = push->session->protocol;
     struct push_text **text = &message->texts[protocol - 2];
     if (*text == NULL) *text = make_text(core, message, protocol);
-    push_send(core, push, *text);
+    if ((*text)->size > OUTPUT_LIMIT_LARGE_SIZE) {
+        push_send_large(core, push, *text);
+    } else {
+        push_send(core, push, *text);
+    }
 }
 
 /* The next channel or pattern gets another text. */
@@ -124,12 +147,13 @@ static bool deliver(struct core *core, struct message *message, int64_t *left)
         if (*left <= 0) return false;
         pubsub->next_subscriber = one->of_channel.next;
         --*left;
-        if (one->push->session->closing || one->serial > message->serial) continue;
+        struct push *push = one->subscriber->push;
+        if (push == NULL || push->session->closing || one->serial > message->serial) continue;
         uint64_t steps = 0;
-        const bool is_told = is_for(message, one->push->session, &steps);
+        const bool is_told = is_for(message, push->session, &steps);
         *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
         if (!is_told) continue;
-        tell_one(core, one->push, message);
+        tell_one(core, push, message);
         *left -= (int64_t)(message->text.size / KIB);
         message->count++;
         pubsub->delivered++;
@@ -151,26 +175,34 @@ static bool tell_some(struct core *core, struct message *message, int64_t *left)
         drop_texts(core, message);
         if (pubsub->next_pattern == NULL) return true;
         if (*left <= 0) return false;
-        struct channel *pattern = LIST_ITEM(pubsub->next_pattern, struct channel, span);
-        pubsub->next_pattern = spans_next(&pattern->span, message->channel);
-        if (glob_match_counting(buf_slice(&pattern->name), message->channel, &steps)) {
-            tell_channel(pubsub, pattern);
+        struct channel *pattern = pubsub_pattern_of(pubsub->next_pattern);
+        pubsub->next_pattern = spans_next(pattern->span, message->channel);
+        if (pattern->count == 0 && !message->counts_remote) {
+            steps += SKIP_STEPS;
+        } else if (glob_match_counting(pattern->name, message->channel, &steps)) {
+            visit(pubsub, message, pattern);
         }
         *left -= (int64_t)(steps / BUDGET_STEPS_PER_UNIT);
         steps %= BUDGET_STEPS_PER_UNIT;
     }
 }
 
-static void append(struct pubsub *pubsub, const struct message *message)
+/* Takes the memory of @owner, which holds the message, or makes a copy if it is NULL. */
+static void append(struct pubsub *pubsub, const struct message *message, struct buf *owner)
 {
     struct message *copy = mem_alloc(sizeof *copy);
     *copy = *message;
     list_init(&copy->all);
-    (void)buf_reserve(&copy->bytes, message->channel.size + message->text.size + 1);
-    buf_append(&copy->bytes, message->channel.data, message->channel.size);
-    buf_append(&copy->bytes, message->text.data, message->text.size);
-    copy->channel = slice_of(copy->bytes.data, message->channel.size);
-    copy->text = slice_of(copy->bytes.data + message->channel.size, message->text.size);
+    if (owner != NULL) {
+        copy->bytes = *owner;
+        *owner = (struct buf){0};
+    } else {
+        (void)buf_reserve(&copy->bytes, message->channel.size + message->text.size + 1);
+        buf_append(&copy->bytes, message->channel.data, message->channel.size);
+        buf_append(&copy->bytes, message->text.data, message->text.size);
+        copy->channel = slice_of(copy->bytes.data, message->channel.size);
+        copy->text = slice_of(copy->bytes.data + message->channel.size, message->text.size);
+    }
     list_append(&pubsub->queue, &copy->all);
     pubsub->queue_size += sizeof *copy + copy->bytes.size;
 }
@@ -187,17 +219,21 @@ static void forget(struct core *core, struct message *message)
 
 void pubsub_drop_queue(struct core *core)
 {
-    const struct pubsub *pubsub = &core->pubsub;
+    struct pubsub *pubsub = &core->pubsub;
+    pubsub->next_pattern = NULL;
+    tell_channel(pubsub, NULL);
     while (!list_empty(&pubsub->queue)) {
         forget(core, LIST_ITEM(pubsub->queue.next, struct message, all));
     }
 }
 
 /* True: all was told. False: the rest follows. */
-static bool tell(struct core *core, struct message *message)
+static bool tell(struct core *core, struct message *message, struct buf *owner)
 {
     struct pubsub *pubsub = &core->pubsub;
-    if (pubsub->subscription_count == 0 && list_empty(&pubsub->queue)) return true;
+    const uint64_t count = message->counts_remote ? pubsub->channels.count
+                                                  : pubsub->subscription_count;
+    if (count == 0 && list_empty(&pubsub->queue)) return true;
     message->number = ++pubsub->last_number;
     message->serial = pubsub->serial;
     if (list_empty(&pubsub->queue)) {
@@ -207,7 +243,7 @@ static bool tell(struct core *core, struct message *message)
         budget_charge_pubsub(&core->shard.budget, (uint64_t)(given - left));
         if (is_told) return true;
     }
-    append(pubsub, message);
+    append(pubsub, message, owner);
     core->more = true;
     return false;
 }
@@ -216,7 +252,7 @@ void pubsub_tell_some(struct core *core, struct slice channel, struct slice text
                       enum pubsub_audience audience)
 {
     struct message message = {.channel = channel, .text = text, .audience = audience};
-    (void)tell(core, &message); /* Nobody waits for it. */
+    (void)tell(core, &message, NULL); /* Nobody waits for it. */
 }
 
 void pubsub_tell(struct core *core, struct slice channel, struct slice text)
@@ -233,28 +269,36 @@ static void answer(struct core *core, const struct message *message)
     sessions_mark_ready(core, session);
 }
 
-/* What scripts have published goes out with their replies. */
-static void take_outbox(struct core *core)
+static bool is_full(const struct core *core)
 {
-    struct shard *shard = &core->shard;
-    struct slice channel;
-    struct slice text;
-    uint64_t count = 0;
-    while (!pubsub_is_full(core) && outbox_pop(&shard->outbox, shard->retired_seen,
-                                               shard->confirmed_seen, &channel, &text)) {
-        (void)pubsub_publish(core, NULL, channel, text, &count); /* In its time. */
-        if (budget_pubsub_left(&core->shard.budget) > 0) continue;
-        core->more = true;
-        return;
-    }
+    return core->pubsub.queue_size >= PUBLISH_QUEUE_SIZE || pubsub_has_backlog(core);
 }
 
-void pubsub_work(struct core *core)
+/* What scripts have published goes out with their replies. Returns false if some of that is left. */
+static bool take_outbox(struct core *core)
+{
+    struct shard *shard = &core->shard;
+    struct outbox_message next;
+    uint64_t count = 0;
+    while (!is_full(core)) {
+        if (!outbox_pop(&shard->outbox, shard->retired_seen, shard->confirmed_seen, &next))
+            return true;
+        const struct pubsub_message message = {.kind = next.is_sharded ? PUBSUB_SHARD
+                                                                       : PUBSUB_CHANNEL,
+                                               .channel = next.channel,
+                                               .text = next.text};
+        (void)pubsub_publish(core, NULL, &message, &count); /* In its time. */
+        if (budget_pubsub_left(&shard->budget) > 0) continue;
+        core->more = true;
+        break;
+    }
+    return false;
+}
+
+static void take_queue(struct core *core)
 {
     struct pubsub *pubsub = &core->pubsub;
-    if (core->shard.outbox.sealed > 0) take_outbox(core);
     int64_t left = budget_pubsub_left(&core->shard.budget);
-    if (list_empty(&pubsub->queue)) return;
     if (left < TURN_WORK_MIN) left = TURN_WORK_MIN;
     const int64_t given = left;
     while (!list_empty(&pubsub->queue)) {
@@ -267,80 +311,52 @@ void pubsub_work(struct core *core)
     core->more = true; /* The rest, or who waited for an answer. */
 }
 
+NOINLINE void pubsub_work(struct core *core)
+{
+    struct pubsub *pubsub = &core->pubsub;
+    if (core->shard.outbox.sealed > 0) (void)take_outbox(core); /* The rest follows later. */
+    if (!list_empty(&pubsub->queue)) take_queue(core);
+    if (!pubsub->is_due) return;
+    pubsub_reap(core);
+    const bool has_messages = pubsub_peers_turn(core);
+    const bool has_changes = pubsub_sync_turn(core);
+    pubsub->is_due = has_messages || has_changes || !list_empty(&pubsub->closed);
+}
+
 /* ---- across nodes --------------------------------------------------------------------------------------------- */
 
-uint64_t pubsub_receivers(const struct core *core, struct slice channel, uint64_t steps_max,
-                          uint64_t *steps)
+bool pubsub_must_wait(struct core *core, const struct session *session)
 {
-    const struct pubsub *pubsub = &core->pubsub;
-    const struct span *at = spans_first(&pubsub->patterns, channel);
-    uint64_t count = pubsub_listeners(core, channel);
-    for (; at != NULL && *steps < steps_max; at = spans_next(at, channel)) {
-        const struct channel *pattern = LIST_ITEM(at, const struct channel, span);
-        if (glob_match_counting(buf_slice(&pattern->name), channel, steps)) {
-            count += pattern->count;
-        }
-    }
-    return count;
+    const struct outbox *outbox = &core->shard.outbox;
+    if (outbox->start == outbox->sealed) return is_full(core);
+    if (!take_outbox(core)) return true;
+    /* The rest is not committed, and may come from a script that this client has pipelined. */
+    return outbox->start < outbox->sealed && session->wait_count > 0;
 }
 
-bool pubsub_is_full(const struct core *core)
+bool pubsub_publish(struct core *core, struct session *session,
+                    const struct pubsub_message *published, uint64_t *count)
 {
-    return core->pubsub.queue_size >= PUBLISH_QUEUE_SIZE;
-}
-
-static void send_to_others(struct core *core, struct slice channel, struct slice text)
-{
-    for (uint32_t i = 0; i < core->peers.count; i++) {
-        struct peer *peer = &core->peers.list[i];
-        if (!peer_exists(peer)) continue;
-        uint64_t start = 0;
-        struct buf *body = NULL;
-        /* What the nodes have to agree on goes first. */
-        if (peer->is_connected && peer_queued(peer) < PUBLISH_QUEUE_SIZE) {
-            body = peer_frame_begin(&core->peers, peer, WIRE_PUBLISH, &start);
-        }
-        if (body == NULL) {
-            core->pubsub.dropped++;
-            continue;
-        }
-        buf_u32(body, (uint32_t)channel.size);
-        buf_u32(body, (uint32_t)text.size);
-        buf_append(body, channel.data, channel.size);
-        buf_append(body, text.data, text.size);
-        (void)peer_frame_end(peer, start); /* It is small: it is not dropped any more. */
-    }
-}
-
-bool pubsub_publish(struct core *core, struct session *session, struct slice channel,
-                    struct slice text, uint64_t *count)
-{
-    struct message message = {
-        .channel = channel, .text = text, .session = session != NULL ? session->id : 0};
-    CHECK(channel.size + text.size <= PUBLISH_SIZE_MAX);
+    struct message message = {.kind = published->kind,
+                              .channel = published->channel,
+                              .text = published->text,
+                              .session = session != NULL ? session->id : 0,
+                              .counts_remote = session != NULL &&
+                                               session->face != CORE_FACE_CLUSTER};
+    CHECK(message.text.size <= VALUE_SIZE_MAX);
     core->pubsub.published++;
-    budget_charge_pubsub(&core->shard.budget, 1 + text.size / KIB);
-    send_to_others(core, channel, text);
-    const bool is_told = tell(core, &message);
+    budget_charge_pubsub(&core->shard.budget, 1 + message.text.size / KIB);
+    pubsub_send(core, published);
+    const bool is_told = tell(core, &message, NULL);
     *count = message.count;
     if (!is_told && session != NULL) session->head.publish.number = message.number;
     return is_told;
 }
 
-enum err pubsub_receive(struct core *core, const struct wire_frame *frame)
+void pubsub_deliver(struct core *core, const struct pubsub_message *received, struct buf *owner)
 {
-    const struct slice body = frame->body;
-    if (body.size < HEAD_SIZE || body.size > HEAD_SIZE + PUBLISH_SIZE_MAX) return ERR_CORRUPT;
-    const uint64_t channel_size = get_u32(body.data);
-    const uint64_t text_size = get_u32(body.data + 4);
-    if (channel_size > PUBSUB_CHANNEL_SIZE_MAX) return ERR_CORRUPT;
-    if (channel_size + text_size != body.size - HEAD_SIZE) return ERR_CORRUPT;
-    const uint8_t *at = body.data + HEAD_SIZE;
-    if (pubsub_is_full(core)) {
-        core->pubsub.dropped++; /* This node tells its clients more slowly than others publish. */
-        return OK;
-    }
+    struct message message = {
+        .kind = received->kind, .channel = received->channel, .text = received->text};
     core->pubsub.taken++;
-    pubsub_tell(core, slice_of(at, channel_size), slice_of(at + channel_size, text_size));
-    return OK;
+    (void)tell(core, &message, owner); /* Nobody waits for it. */
 }

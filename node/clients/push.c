@@ -9,7 +9,8 @@
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
 
-#define FLUSH_SIZE (128u * KIB) /* bytes of queued messages sent per client and iteration */
+#define TURN_LARGE_SIZE (4u * MIB) /* bytes of large messages copied per iteration */
+#define FLUSH_SIZE (128u * KIB)    /* bytes of queued messages sent per client and iteration */
 
 struct push *push_of(struct session *session)
 {
@@ -18,8 +19,6 @@ struct push *push_of(struct session *session)
     struct push *push = mem_zero(sizeof *push);
     push->session = session;
     list_init(&push->watches);
-    list_init(&push->channels);
-    list_init(&push->patterns);
     list_init(&push->monitor);
     list_init(&push->holding);
     session->push = push;
@@ -29,13 +28,14 @@ struct push *push_of(struct session *session)
 bool push_is_used(const struct session *session)
 {
     const struct push *push = session->push;
-    return push != NULL && push->watch_count + push->channel_count + push->pattern_count > 0;
+    return push != NULL &&
+           push->watch_count + push->counts[PUBSUB_SHARD] + push_subscriptions(session) > 0;
 }
 
 uint32_t push_subscriptions(const struct session *session)
 {
     const struct push *push = session->push;
-    return push == NULL ? 0 : push->channel_count + push->pattern_count;
+    return push == NULL ? 0 : push->counts[PUBSUB_CHANNEL] + push->counts[PUBSUB_PATTERN];
 }
 
 const char *push_refusal(const struct session *session, const struct command *command, char *text)
@@ -55,14 +55,23 @@ const char *push_refusal(const struct session *session, const struct command *co
 
 /* ---- messages ---------------------------------------------------------------------------------------------- */
 
-struct push_text *push_make(struct core *core, struct slice bytes)
+struct push_text *push_join(struct core *core, const struct slice *parts, uint32_t count)
 {
-    struct push_text *text = mem_alloc(sizeof *text + bytes.size);
-    text->references = 1;
-    text->size = bytes.size;
-    memcpy(text->bytes, bytes.data, bytes.size);
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < count; i++) size += parts[i].size;
+    struct push_text *text = mem_alloc(sizeof *text + size);
+    *text = (struct push_text){.references = 1};
+    for (uint32_t i = 0; i < count; i++) {
+        if (parts[i].size > 0) memcpy(text->bytes + text->size, parts[i].data, parts[i].size);
+        text->size += parts[i].size;
+    }
     core->output_limits.messages += sizeof *text + text->size;
     return text;
+}
+
+struct push_text *push_make(struct core *core, struct slice bytes)
+{
+    return push_join(core, &bytes, 1);
 }
 
 void push_release(struct core *core, struct push_text *text)
@@ -94,7 +103,10 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     text->references++;
     push->held[(push->held_first + push->held_count++) & (push->held_capacity - 1)] = text;
     push->held_size += text->size;
-    push->is_over = push->held_size > core->config->output_limit_size;
+    /* One message may be as large as the limit. */
+    const struct push_text *first = push->held[push->held_first];
+    push->is_over = push->held_size - (first->is_large ? first->size : 0) >
+                    core->config->output_limit_size;
     if (push->is_over) core->more = true;
     if ((push->is_over || push->session->head.query != NULL) && list_empty(&push->holding)) {
         list_append(&core->holding, &push->holding);
@@ -118,6 +130,7 @@ static void flush_held(struct core *core, struct push *push, uint64_t size)
     if (push->held_count == 0) return;
     while (push->held_count > 0 && flushed < size) {
         struct push_text *text = push->held[push->held_first];
+        if (text->is_large && flushed > 0 && size != UINT64_MAX) break; /* See push_turn(). */
         buf_append(&push->session->out, text->bytes, text->size);
         flushed += text->size;
         push->held_size -= text->size;
@@ -142,6 +155,13 @@ void push_send(struct core *core, struct push *push, struct push_text *text)
     }
     buf_append(&push->session->out, text->bytes, text->size);
     note_sent(core, push->session);
+}
+
+void push_send_large(struct core *core, struct push *push, struct push_text *text)
+{
+    text->is_large = true;
+    enqueue(core, push, text);
+    push_resume(core, push->session);
 }
 
 struct buf *push_begin(struct push *push)
@@ -186,17 +206,42 @@ void push_settle(struct core *core, struct session *session)
     if (session->push != NULL) flush_held(core, session->push, UINT64_MAX);
 }
 
+/* Flushes the large message at the front, and charges it to @left. Returns false if it must wait. */
+static bool flush_large(struct core *core, struct push *push, uint64_t *left)
+{
+    const uint64_t size = push->held[push->held_first]->size;
+    if (*left == 0) core->more = true;
+    if (*left == 0 || !output_limit_admits(core, push->session, size)) return false;
+    flush_held(core, push, size);
+    output_limit_replied(core, push->session);
+    budget_drain(left, size);
+    return true;
+}
+
 void push_turn(struct core *core)
 {
+    struct list served; /* These go last, so that one client's large messages starve no other. */
+    uint64_t large_left = TURN_LARGE_SIZE;
+    list_init(&served);
     LIST_EACH(struct push, push, &core->holding, holding) {
         struct session *session = push->session;
         if (session->head.query != NULL) continue;
-        if (!session->clogged) flush_held(core, push, FLUSH_SIZE);
+        if (!session->clogged && push->held_count > 0 && push->held[push->held_first]->is_large) {
+            if (!flush_large(core, push, &large_left)) continue;
+            list_remove(&push->holding);
+            list_append(&served, &push->holding);
+        } else if (!session->clogged) {
+            flush_held(core, push, FLUSH_SIZE);
+        }
         if (session->clogged || push->held_count == 0) {
             list_remove(&push->holding); /* push_resume() adds it again. */
         } else {
             core->more = true;
         }
+    }
+    LIST_EACH(struct push, push, &served, holding) {
+        list_remove(&push->holding);
+        list_append(&core->holding, &push->holding);
     }
 }
 

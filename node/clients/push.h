@@ -18,11 +18,16 @@
 struct command;
 struct core;
 struct session;
+struct subscriber;
 struct user;
+
+/* The separate namespaces of SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE. */
+enum pubsub_kind { PUBSUB_CHANNEL, PUBSUB_PATTERN, PUBSUB_SHARD, PUBSUB_KINDS };
 
 /* A message as it leaves, for as many as wait for it. */
 struct push_text {
     uint32_t references;
+    bool is_large; /* See push_send_large(). */
     uint64_t size;
     uint8_t bytes[];
 };
@@ -32,14 +37,12 @@ struct push {
     struct session *session;
     struct list watches; /* struct feed, by own */
     uint32_t watch_count;
-    uint64_t last_watch;  /* id of the newest */
-    struct list channels; /* struct subscription, by of_session, */
-    struct list patterns; /* likewise */
-    uint32_t channel_count;
-    uint32_t pattern_count;
-    struct tracker *tracker; /* NULL: it caches nothing. */
-    struct buf message;      /* One that is being made while others are held. */
-    struct push_text **held; /* A ring, */
+    uint64_t last_watch;           /* id of the newest */
+    struct subscriber *subscriber; /* NULL: it has never subscribed. */
+    uint32_t counts[PUBSUB_KINDS]; /* Subscriptions. */
+    struct tracker *tracker;       /* NULL: it caches nothing. */
+    struct buf message;            /* One that is being made while others are held. */
+    struct push_text **held;       /* A ring, */
     uint32_t held_capacity;
     uint32_t held_first;
     uint32_t held_count;
@@ -64,7 +67,11 @@ uint32_t push_subscriptions(const struct session *session);
 const char *push_refusal(const struct session *session, const struct command *command, char *text);
 /* A message for many: make it, tell each, let go of it. */
 struct push_text *push_make(struct core *core, struct slice bytes);
+struct push_text *push_join(struct core *core, const struct slice *parts, uint32_t count);
 void push_send(struct core *core, struct push *push, struct push_text *text);
+/* Holds @text until the client has read its output and there is space for a copy, as for a large value
+ * (output_limit.h). Many copies at once would exceed max-output. */
+void push_send_large(struct core *core, struct push *push, struct push_text *text);
 void push_release(struct core *core, struct push_text *text); /* NULL is allowed */
 /* One message for one client: begin, append it to the result, end. */
 struct buf *push_begin(struct push *push);

@@ -312,11 +312,15 @@ static bool may_watch(const struct user *user, struct slice from, struct slice t
     return false;
 }
 
-static bool may_subscribe(const struct user *user, struct slice name, bool is_pattern)
+static bool may_subscribe(const struct user *user, struct slice name, enum pubsub_kind kind)
 {
+    static const char *const commands[] = {[PUBSUB_CHANNEL] = "subscribe",
+                                           [PUBSUB_PATTERN] = "psubscribe",
+                                           [PUBSUB_SHARD] = "ssubscribe"};
+    const bool is_pattern = kind == PUBSUB_PATTERN;
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         const struct user_selector *selector = &user->selectors[i];
-        if (has_command(selector, is_pattern ? "psubscribe" : "subscribe") &&
+        if (has_command(selector, commands[kind]) &&
             (is_sentinel_channel(name) ||
              user_has_channel(selector, name, is_pattern, &(uint64_t){0})))
             return true;

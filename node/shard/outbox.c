@@ -2,12 +2,13 @@
 
 #define KEEP_SIZE (64u * KIB)
 
-void outbox_encode(struct buf *messages, struct slice channel, struct slice text)
+void outbox_encode(struct buf *messages, const struct outbox_message *message)
 {
     buf_u64(messages, 0);
     buf_u64(messages, 0);
-    buf_sized(messages, channel);
-    buf_sized(messages, text);
+    buf_sized(messages, message->channel);
+    buf_sized(messages, message->text);
+    buf_u8(messages, message->is_sharded);
 }
 
 void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round)
@@ -17,12 +18,12 @@ void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round)
         put_u64(at, batch);
         put_u64(at + 8, round);
         const uint64_t channel_size = get_u32(at + 16);
-        outbox->sealed += 24 + channel_size + get_u32(at + 20 + channel_size);
+        outbox->sealed += 25 + channel_size + get_u32(at + 20 + channel_size);
     }
 }
 
-bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
-                struct slice *text)
+bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round,
+                struct outbox_message *message)
 {
     if (outbox->start > outbox->bytes.size / 2) {
         buf_shift(&outbox->bytes, outbox->start);
@@ -34,8 +35,9 @@ bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round, struct sl
     struct reader reader = reader_of(
         slice_of(outbox->bytes.data + outbox->start, outbox->sealed - outbox->start));
     if (reader_u64(&reader) > batch || reader_u64(&reader) > round) return false;
-    *channel = reader_sized(&reader);
-    *text = reader_sized(&reader);
+    message->channel = reader_sized(&reader);
+    message->text = reader_sized(&reader);
+    message->is_sharded = reader_u8(&reader) != 0;
     outbox->start = (uint64_t)(reader.at - outbox->bytes.data);
     return true;
 }

@@ -6,23 +6,27 @@
 #include "storage/base/bytes.h"
 #include "storage/base/limits.h"
 
-/* Limit per command. While this much is pending, no further command is accepted. */
-#define OUTBOX_SIZE_MAX (4u * MIB)
+struct outbox_message {
+    bool is_sharded; /* From SPUBLISH. */
+    struct slice channel;
+    struct slice text;
+};
 
 /* Zero-initialized. */
 struct outbox {
-    struct buf bytes; /* For each message: u64 batch, u64 round, sized channel, sized text. */
-    uint64_t start;   /* Messages before this offset have been delivered. */
-    uint64_t sealed;  /* Messages after this offset belong to the current command. */
+    struct buf
+        bytes; /* For each message: u64 batch, u64 round, sized channel, sized text, u8 is_sharded. */
+    uint64_t start;  /* Messages before this offset have been delivered. */
+    uint64_t sealed; /* Messages after this offset belong to the current command. */
 };
 
 /* Appends a message to @messages, which the caller later appends to outbox.bytes. */
-void outbox_encode(struct buf *messages, struct slice channel, struct slice text);
+void outbox_encode(struct buf *messages, const struct outbox_message *message);
 /* Call when the current command has been executed and its reply waits for @batch and @round. */
 void outbox_seal(struct outbox *outbox, uint64_t batch, uint64_t round);
 /* Removes the first message if @batch and @round satisfy it. The slices are borrowed until the next call. */
-bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round, struct slice *channel,
-                struct slice *text);
+bool outbox_pop(struct outbox *outbox, uint64_t batch, uint64_t round,
+                struct outbox_message *message);
 void outbox_close(struct outbox *outbox); /* Resets @outbox to its initial state. */
 
 #endif

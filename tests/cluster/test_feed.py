@@ -214,7 +214,7 @@ class Feed(unittest.TestCase):
             for client in clients:
                 client.call("SUBSCRIBE", "news")
             for number, node in enumerate(cluster.nodes):
-                self.assertEqual(1, node.call("PUBLISH", "news", f"from {number}"))
+                self.assertEqual(3, node.call("PUBLISH", "news", f"from {number}"))
             for client in clients:
                 got = sorted(client.read()[2] for _ in cluster.nodes)
                 self.assertEqual([b"from 0", b"from 1", b"from 2"], got)

@@ -71,27 +71,52 @@ TEST(pubsub, what_is_too_much_is_refused)
     struct fixture fixture;
     struct buf line = {0};
     fixture_open(&fixture);
-    buf_printf(&line, "*%u\r\n$9\r\nSUBSCRIBE\r\n", PUBSUB_SESSION_MAX + 2);
-    for (uint32_t i = 0; i <= PUBSUB_SESSION_MAX; i++) buf_printf(&line, "$6\r\n%06u\r\n", i);
-    (void)fixture_got_flat(&fixture, 1);
-    (void)fixture_ask(&fixture, 1, line.data, line.size);
-    const char *text = fixture_got_flat(&fixture, 1);
-    if (strstr(text, "-TOOBIG a connection must not exceed 10000 subscriptions ") == NULL) {
-        EXPECT_TEXT(text + strlen(text) - 100, "-TOOBIG");
-    }
-    EXPECT_EQ(fixture.core->pubsub.subscription_count, PUBSUB_SESSION_MAX);
-    core_client_closed(fixture.core, fixture.clients[1].session);
-    fixture.clients[1].session = NULL;
-    EXPECT_EQ(fixture.core->pubsub.subscription_count, 0);
-    EXPECT_EQ(fixture.core->pubsub.channel_count, 0);
-    line.size = 0;
-    buf_printf(&line, "*3\r\n$7\r\nPUBLISH\r\n$1\r\na\r\n$%u\r\n", PUBLISH_SIZE_MAX);
-    memset(buf_extend(&line, PUBLISH_SIZE_MAX), 'x', PUBLISH_SIZE_MAX);
+    struct pubsub *pubsub = &fixture.core->pubsub;
+    EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a"), "*3 $9 subscribe $1 a :1 ");
+    pubsub->local_size += PUBSUB_SIZE_MAX;
+    EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a b"),
+                "*3 $9 subscribe $1 a :1 -TRYAGAIN the subscriptions on this node use 1 GiB of "
+                "memory: unsubscribe, or connect to another node ");
+    pubsub->local_size -= PUBSUB_SIZE_MAX;
+    (void)ask(&fixture, 1, "RESET");
+    EXPECT_EQ(pubsub->local_size, 0);
+    fixture.config.max_value_size = MIB;
+    buf_printf(&line, "*3\r\n$7\r\nPUBLISH\r\n$1\r\na\r\n$%u\r\n", MIB + 1);
+    memset(buf_extend(&line, MIB + 1), 'x', MIB + 1);
     buf_text(&line, "\r\n");
     (void)fixture_ask(&fixture, 0, line.data, line.size);
-    EXPECT_TEXT(fixture_got_flat(&fixture, 0),
-                "-TOOBIG a channel name must not exceed 4096 bytes, or "
-                "262144 together with the message ");
+    EXPECT_TEXT(fixture_got_flat(&fixture, 0), "-TOOBIG the message is larger than max-value ");
+    buf_close(&line);
+    fixture_close(&fixture);
+}
+
+TEST(pubsub, many_subscriptions_of_one_connection_come_and_go_in_slices)
+{
+    static const char *const commands[] = {"SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE"};
+    static const char *const endings[] = {"UNSUBSCRIBE\r\n", "RESET\r\n", "QUIT\r\n"};
+    struct fixture fixture;
+    struct buf line = {0};
+    fixture_open(&fixture);
+    const struct pubsub *pubsub = &fixture.core->pubsub;
+    for (int at = 0; at < 3; at++) {
+        line.size = 0;
+        buf_printf(&line, "*30001\r\n$%zu\r\n%s\r\n", strlen(commands[at]), commands[at]);
+        for (uint32_t i = 0; i < 30000; i++) buf_printf(&line, "$6\r\n%06u\r\n", i);
+        core_client_bytes(fixture.core, fixture_client(&fixture, at)->session, line.data,
+                          line.size);
+        fixture_run(&fixture, 1);
+        EXPECT_TRUE(pubsub->subscription_count < 10000);
+        fixture_run(&fixture, 50);
+        EXPECT_EQ(pubsub->subscription_count, 30000);
+        const char *text = fixture_got_flat(&fixture, at);
+        EXPECT_TEXT(text + strlen(text) - 14, "029999 :30000 ");
+        fixture_put(&fixture, at, endings[at]);
+        fixture_run(&fixture, 1);
+        EXPECT_TRUE(pubsub->subscription_count > 20000);
+        fixture_run(&fixture, 50);
+        EXPECT_EQ(pubsub->subscription_count, 0);
+        EXPECT_EQ(pubsub->size, 0);
+    }
     buf_close(&line);
     fixture_close(&fixture);
 }
@@ -167,7 +192,7 @@ TEST(pubsub, messages_reach_clients_of_all_nodes_and_changes_those_of_each)
     trio_run(&trio, 50);
     EXPECT_TEXT(heard(&trio, 0), ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n");
     EXPECT_TEXT(heard(&trio, 1), ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n");
-    EXPECT_TEXT(heard(&trio, 2), ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n:1\r\n");
+    EXPECT_TEXT(heard(&trio, 2), ">3\r\n$7\r\nmessage\r\n$4\r\nnews\r\n$5\r\nhello\r\n:3\r\n");
     say(&trio, 1, "SET k v\r\n");
     trio_run(&trio, 200);
     for (int at = 0; at < NODES; at++) {
@@ -324,9 +349,10 @@ TEST(pubsub, only_patterns_that_begin_as_the_channel_does_are_compared_with_it)
         fixture_put(&fixture, 1, line);
     }
     fixture_run(&fixture, 10);
-    EXPECT_EQ(fixture.core->pubsub.pattern_count, 4000);
-    const struct slice channel = slice_text("__keyspace@0__:user:0007:x");
-    EXPECT_EQ(pubsub_receivers(fixture.core, channel, UINT64_MAX, &steps), 0);
+    EXPECT_EQ(fixture.core->pubsub.counts[PUBSUB_PATTERN], 4000);
+    const struct session *session = fixture.clients[1].session;
+    const struct pubsub_message channel = {.channel = slice_text("__keyspace@0__:user:0007:x")};
+    EXPECT_EQ(pubsub_receivers(fixture.core, session, &channel, UINT64_MAX, &steps), 0);
     EXPECT_EQ(steps, 0);
     EXPECT_TEXT(ask(&fixture, 1, "PUNSUBSCRIBE u*:0007:\\y"),
                 ">3 $12 punsubscribe $10 u*:0007:\\y :3999 ");
@@ -335,8 +361,8 @@ TEST(pubsub, only_patterns_that_begin_as_the_channel_does_are_compared_with_it)
         fixture_put(&fixture, 1, line);
     }
     fixture_run(&fixture, 10);
-    const struct slice other = slice_text("user:0007:x");
-    EXPECT_EQ(pubsub_receivers(fixture.core, other, UINT64_MAX, &steps), 1);
+    const struct pubsub_message other = {.channel = slice_text("user:0007:x")};
+    EXPECT_EQ(pubsub_receivers(fixture.core, session, &other, UINT64_MAX, &steps), 1);
     EXPECT_TRUE(steps < 50);
     fixture_close(&fixture);
 }
@@ -378,7 +404,7 @@ TEST(pubsub, clients_that_go_while_a_message_is_told_are_passed_over)
     fixture_close(&fixture);
 }
 
-/* What other nodes publish counts as well, and what would not fit into the queue is dropped and counted. */
+/* What nodes of older releases publish counts as well, and what would not fit into the queue is dropped and counted. */
 TEST(pubsub, messages_of_other_nodes_do_not_make_a_turn_long)
 {
     struct fixture fixture;

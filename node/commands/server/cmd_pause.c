@@ -10,7 +10,7 @@
 /* Exempt from a pause, so that an operator can authenticate and end PAUSE ALL. */
 #define AUTH_COMMANDS "auth hello quit reset"
 /* Commands that Redis clients expect to be paused like writes. */
-#define LIKE_WRITES "pfcount publish " TXN_PUBLISH
+#define LIKE_WRITES "pfcount publish spublish " TXN_PUBLISH
 
 void cmd_client_pause(struct eval *eval)
 {

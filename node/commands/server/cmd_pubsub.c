@@ -1,23 +1,34 @@
 /* cmd_pubsub.c - SUBSCRIBE and its kin; answered by the node that the client talks to. */
 #include <inttypes.h>
 
+#include "client/resp/slot.h"
 #include "node/clients/pubsub.h"
 #include "node/commands/access.h"
 #include "node/commands/server/cmd_push.h"
+#include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
 
+#define SLICE_COUNT 2048u /* subscriptions that one command changes per iteration */
+
 /* ["subscribe", name or nil, subscriptions] */
-static void confirm(struct eval *eval, const char *what, struct slice name)
+static void confirm(struct eval *eval, struct slice name, uint32_t count)
 {
     resp_put_push(eval->out, 3, eval->protocol);
-    resp_put_text(eval->out, what);
+    resp_put_text(eval->out, eval->command->name);
     if (name.data != NULL) {
         resp_put_bulk(eval->out, name);
     } else {
         resp_put_null(eval->out, eval->protocol);
     }
-    resp_put_int(eval->out, push_subscriptions(eval->session));
+    resp_put_int(eval->out, count);
+    budget_charge(&eval->shard->budget, 1);
+}
+
+/* As in Redis, shard channels are counted apart from channels and patterns. */
+static uint32_t count_of(const struct session *session, enum pubsub_kind kind)
+{
+    return kind == PUBSUB_SHARD ? session->push->counts[kind] : push_subscriptions(session);
 }
 
 static bool is_client(struct eval *eval)
@@ -26,83 +37,128 @@ static bool is_client(struct eval *eval)
     return eval_error(eval, "ERR this command cannot be forwarded");
 }
 
-static void subscribe(struct eval *eval, bool is_pattern)
+/* Ends a slice of confirmations. The command continues in the next iteration if it @has_more. */
+static void end_slice(struct eval *eval, bool has_more)
 {
-    if (!is_client(eval)) return;
-    for (uint32_t i = 1; i < eval->count; i++) {
-        const struct slice name = eval->args[i];
-        struct push *push = push_of(eval->session);
-        const char *refusal = pubsub_refusal(eval->core, push, name, is_pattern);
-        if (refusal != NULL) {
-            eval_error(eval, refusal);
-            return;
-        }
-        (void)pubsub_add(eval->core, push, name, is_pattern); /* Twice is confirmed twice. */
-        confirm(eval, is_pattern ? "psubscribe" : "subscribe", name);
-    }
+    pubsub_hold_replies(eval->core, eval->session);
+    eval->is_later = has_more;
+    if (has_more) eval->core->more = true;
 }
 
-static void unsubscribe(struct eval *eval, bool is_pattern)
+static void change_named(struct eval *eval, enum pubsub_kind kind, bool adds)
 {
-    const char *what = is_pattern ? "punsubscribe" : "unsubscribe";
-    if (!is_client(eval)) return;
     struct push *push = push_of(eval->session);
-    for (uint32_t i = 1; i < eval->count; i++) {
-        (void)pubsub_remove(eval->core, push, eval->args[i], is_pattern); /* It may not be there. */
-        confirm(eval, what, eval->args[i]);
+    uint32_t *done = &eval->session->head.publish.next;
+    const char *refusal = NULL;
+    for (uint32_t i = 0; i < SLICE_COUNT && *done + 1 < eval->count; i++) {
+        const struct slice name = eval->args[++*done];
+        if (adds) refusal = pubsub_add(eval->core, push, name, kind);
+        if (refusal != NULL) break;
+        if (!adds) pubsub_remove(eval->core, push, name, kind);
+        confirm(eval, name, count_of(eval->session, kind));
     }
-    if (eval->count > 1) return;
-    if (pubsub_first(push, is_pattern).data == NULL) confirm(eval, what, (struct slice){0});
-    while (pubsub_first(push, is_pattern).data != NULL) {
-        struct buf name = {0};
-        const struct slice first = pubsub_first(push, is_pattern);
-        (void)buf_reserve(&name, first.size + 1);
-        buf_append(&name, first.data, first.size);
-        (void)pubsub_remove(eval->core, push, buf_slice(&name), is_pattern);
-        confirm(eval, what, buf_slice(&name));
-        buf_close(&name);
+    end_slice(eval, refusal == NULL && *done + 1 < eval->count);
+    if (refusal != NULL) eval_error(eval, refusal);
+}
+
+static void remove_all(struct eval *eval, enum pubsub_kind kind)
+{
+    struct push *push = push_of(eval->session);
+    if (push->counts[kind] == 0) confirm(eval, (struct slice){0}, count_of(eval->session, kind));
+    for (uint32_t i = 0; i < SLICE_COUNT && push->counts[kind] > 0; i++) {
+        const struct slice name = pubsub_first(push, kind);
+        confirm(eval, name, count_of(eval->session, kind) - 1); /* Removal may free the name. */
+        pubsub_remove(eval->core, push, name, kind);
+    }
+    end_slice(eval, push->counts[kind] > 0);
+}
+
+static void subscribe(struct eval *eval, enum pubsub_kind kind)
+{
+    if (is_client(eval)) change_named(eval, kind, true);
+}
+
+static void unsubscribe(struct eval *eval, enum pubsub_kind kind)
+{
+    if (!is_client(eval)) return;
+    if (eval->count > 1) {
+        change_named(eval, kind, false);
+    } else {
+        remove_all(eval, kind);
     }
 }
 
 void cmd_subscribe(struct eval *eval)
 {
-    subscribe(eval, false);
+    subscribe(eval, PUBSUB_CHANNEL);
 }
 
 void cmd_psubscribe(struct eval *eval)
 {
-    subscribe(eval, true);
+    subscribe(eval, PUBSUB_PATTERN);
+}
+
+void cmd_ssubscribe(struct eval *eval)
+{
+    const struct session *session = eval->session;
+    if (session->face == CORE_FACE_CLUSTER && session->head.publish.next == 0) {
+        const uint32_t slot = slot_of_key(eval->args[1]);
+        for (uint32_t i = 2; i < eval->count; i++) {
+            if (slot_of_key(eval->args[i]) == slot) continue;
+            eval_error(eval, "CROSSSLOT Keys in request don't hash to the same slot");
+            return;
+        }
+    }
+    subscribe(eval, PUBSUB_SHARD);
 }
 
 void cmd_unsubscribe(struct eval *eval)
 {
-    unsubscribe(eval, false);
+    unsubscribe(eval, PUBSUB_CHANNEL);
 }
 
 void cmd_punsubscribe(struct eval *eval)
 {
-    unsubscribe(eval, true);
+    unsubscribe(eval, PUBSUB_PATTERN);
 }
 
-bool cmd_publish_fits(struct eval *eval)
+void cmd_sunsubscribe(struct eval *eval)
 {
-    const uint64_t size = eval->args[1].size;
-    if (size <= PUBSUB_CHANNEL_SIZE_MAX && size + eval->args[2].size <= PUBLISH_SIZE_MAX) {
-        return true;
-    }
-    return eval_error(
-        eval,
-        "TOOBIG a channel name must not exceed 4096 bytes, or 262144 together with the message");
+    unsubscribe(eval, PUBSUB_SHARD);
+}
+
+/* Returns the error for a message that is too large, or NULL. */
+static const char *size_refusal(const struct core *core, const struct pubsub_message *message)
+{
+    if (message->channel.size > PUBSUB_CHANNEL_SIZE_MAX)
+        return "TOOBIG a channel name must not exceed 4096 bytes";
+    if (message->channel.size + message->text.size <= PUBLISH_LEGACY_SIZE_MAX) return NULL;
+    if (message->text.size > core->config->max_value_size)
+        return "TOOBIG the message is larger than max-value";
+    if (peers_level(&core->peers, WIRE_LEVEL, 0) >= WIRE_LEVEL_LARGE) return NULL;
+    return "TOOBIG a message and its channel name must not exceed 256 KiB until all nodes are "
+           "upgraded";
+}
+
+bool cmd_publish_parse(struct eval *eval, struct pubsub_message *message)
+{
+    const bool is_sharded = strcmp(eval->command->name, "spublish") == 0;
+    *message = (struct pubsub_message){.kind = is_sharded ? PUBSUB_SHARD : PUBSUB_CHANNEL,
+                                       .channel = eval->args[1],
+                                       .text = eval->args[2]};
+    const char *refusal = size_refusal(eval->core, message);
+    return refusal == NULL || eval_error(eval, refusal);
 }
 
 void cmd_publish(struct eval *eval)
 {
     const struct head_publish *wait = &eval->session->head.publish;
+    struct pubsub_message message;
     uint64_t count = wait->count;
-    if (!is_client(eval) || !cmd_publish_fits(eval)) return;
-    const bool is_first = wait->number == 0 && !pubsub_is_full(eval->core);
-    if (wait->is_told || (is_first && pubsub_publish(eval->core, eval->session, eval->args[1],
-                                                     eval->args[2], &count))) {
+    if (!is_client(eval) || !cmd_publish_parse(eval, &message)) return;
+    const bool is_first = wait->number == 0 && !pubsub_must_wait(eval->core, eval->session);
+    if (wait->is_told ||
+        (is_first && pubsub_publish(eval->core, eval->session, &message, &count))) {
         resp_put_int(eval->out, (int64_t)count);
     } else {
         eval->is_later = true;
@@ -118,12 +174,12 @@ static bool is_decided(const struct eval *eval)
 }
 
 /* A client can spell the name of the internal command, too. */
-static bool may_publish(struct eval *eval, const struct slice *message)
+static bool may_publish(struct eval *eval, const struct pubsub_message *message)
 {
     char text[ACCESS_TEXT_SIZE];
-    const struct slice args[] = {slice_text("publish"), message[0], message[1]};
-    return message[0].size <= PUBSUB_CHANNEL_SIZE_MAX &&
-           message[0].size + message[1].size <= PUBLISH_SIZE_MAX &&
+    const struct slice args[] = {slice_text(message->kind == PUBSUB_SHARD ? "spublish" : "publish"),
+                                 message->channel, message->text};
+    return size_refusal(eval->core, message) == NULL &&
            access_check_part(eval->core, eval->session, args, 3, "multi", NULL, text) == NULL;
 }
 
@@ -137,15 +193,20 @@ void cmd_publish_all(struct eval *eval)
         return;
     }
     if (!eval->session->exec.is_done) return;
+    const struct slice kinds = eval->count % 2 == 0 ? eval->args[eval->count - 1] : slice_text("");
     for (; 2 * *next + 2 < eval->count; *next += 1) {
-        const struct slice *message = eval->args + 1 + 2 * *next;
-        if (pubsub_is_full(eval->core) || budget_pubsub_is_spent(&eval->shard->budget)) {
-            eval->core->more = true;
+        const bool is_sharded = *next < kinds.size && kinds.data[*next] == TXN_SHARDED;
+        const struct pubsub_message message = {.kind = is_sharded ? PUBSUB_SHARD : PUBSUB_CHANNEL,
+                                               .channel = eval->args[1 + 2 * *next],
+                                               .text = eval->args[2 + 2 * *next]};
+        const bool is_spent = budget_pubsub_is_spent(&eval->shard->budget);
+        if (is_spent || pubsub_must_wait(eval->core, eval->session)) {
+            if (is_spent) eval->core->more = true;
             eval->is_later = true;
             return;
         }
-        if (!may_publish(eval, message)) continue;
-        (void)pubsub_publish(eval->core, NULL, message[0], message[1], &count); /* In its time. */
+        if (!may_publish(eval, &message)) continue;
+        (void)pubsub_publish(eval->core, NULL, &message, &count); /* In its time. */
     }
 }
 
@@ -154,16 +215,15 @@ void cmd_pubsub_channels(struct eval *eval)
     struct buf list = {0};
     const struct slice sub = eval->args[1];
     const struct slice *pattern = eval->count > 2 ? &eval->args[2] : NULL;
+    const enum pubsub_kind kind = slice_equal_fold(sub, "channels") ? PUBSUB_CHANNEL : PUBSUB_SHARD;
     uint64_t count = 0;
     if (eval->count > 3) {
         eval_errorf(eval,
                     "ERR unknown subcommand or wrong number of arguments for '%.*s'. Try "
                     "PUBSUB HELP.",
                     (int)sub.size, (const char *)sub.data);
-    } else if (slice_equal_fold(sub, "shardchannels")) {
-        resp_put_array(eval->out, 0); /* There are none. */
     } else if (pattern == NULL || eval_pattern_fits(eval, *pattern)) {
-        if (pubsub_list(eval->core, eval->session->user, pattern, &count, &list)) {
+        if (pubsub_list(eval->core, eval->session, kind, pattern, &count, &list)) {
             resp_put_array(eval->out, count);
             buf_append(eval->out, list.data, list.size);
         } else {
@@ -175,18 +235,19 @@ void cmd_pubsub_channels(struct eval *eval)
 
 void cmd_pubsub_numpat(struct eval *eval)
 {
-    resp_put_int(eval->out, eval->core->pubsub.pattern_count);
+    resp_put_int(eval->out, (int64_t)pubsub_pattern_count(eval->core, eval->session));
 }
 
 void cmd_pubsub_numsub(struct eval *eval)
 {
-    const bool is_shard = slice_equal_fold(eval->args[1], "shardnumsub");
+    const enum pubsub_kind kind = slice_equal_fold(eval->args[1], "numsub") ? PUBSUB_CHANNEL
+                                                                            : PUBSUB_SHARD;
     resp_put_array(eval->out, 2 * (eval->count - 2));
     for (uint32_t i = 2; i < eval->count; i++) {
         const bool is_seen = user_sees_channel(eval->session->user, eval->args[i], false);
-        const uint64_t listeners = is_shard || !is_seen
-                                       ? 0
-                                       : pubsub_listeners(eval->core, eval->args[i]);
+        const uint64_t listeners = is_seen ? pubsub_listeners(eval->core, eval->session,
+                                                              eval->args[i], kind)
+                                           : 0;
         resp_put_bulk(eval->out, eval->args[i]);
         resp_put_int(eval->out, (int64_t)listeners);
     }

@@ -4,9 +4,11 @@
 
 #include <stdbool.h>
 
+#include "node/clients/pubsub.h"
+
 struct eval;
 
-/* The arguments of PUBLISH are not too long; else an error is replied. */
-bool cmd_publish_fits(struct eval *eval);
+/* Reads the arguments of PUBLISH or SPUBLISH into @message. False after an error reply. */
+bool cmd_publish_parse(struct eval *eval, struct pubsub_message *message);
 
 #endif
