@@ -315,6 +315,8 @@ static NOINLINE void fill(struct core *core, struct peer *peer)
             replica_give(core->shard.replica, peer, &piece);
         } else if (piece.type == WIRE_FORWARD) {
             forward_give(core, peer, &piece);
+        } else if (piece.type == WIRE_MESSAGE) {
+            pubsub_supply_fragment(core, peer, &piece);
         } else {
             proxy_supply_fragment(core, peer, &piece);
         }

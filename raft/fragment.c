@@ -23,7 +23,7 @@ enum fragment_class fragment_class(uint8_t type)
     if (type == WIRE_FORWARD_REPLY) return FRAGMENT_REPLY;
     if (type >= WIRE_FORWARD && type <= WIRE_FORWARD_CREDIT) return FRAGMENT_REQUEST;
     if (type > WIRE_FORWARD_CREDIT && type < WIRE_FRAGMENT) return FRAGMENT_FILES;
-    return FRAGMENT_CLASS_COUNT;
+    return type == WIRE_MESSAGE ? FRAGMENT_MESSAGE : FRAGMENT_CLASS_COUNT;
 }
 
 static uint64_t frame_size_max(uint8_t type)

@@ -27,6 +27,7 @@ enum fragment_class {
     FRAGMENT_FILES,   /* 48 .. 63 and 68 .. 75: files, values and records for repair */
     FRAGMENT_REQUEST, /* FORWARD, FORWARD_CLOSE, FORWARD_CREDIT */
     FRAGMENT_REPLY,   /* FORWARD_REPLY */
+    FRAGMENT_MESSAGE, /* MESSAGE */
     FRAGMENT_CLASS_COUNT,
 };
 /* FRAGMENT_CLASS_COUNT: frames of this type are always small. */

@@ -128,6 +128,7 @@ const char *catalog_key_flags(const struct command *command, bool is_other)
         {"RW insert", MOVE_COMMANDS},
         {NULL, NULL}, /* Same as the first key. */
     };
+    if (strcmp(command->group, "pubsub") == 0) return "not_key"; /* A shard channel. */
     const char *flags = is_other ? manual_words(others, command) : NULL;
     if (flags != NULL) return flags;
     return manual_words((command->flags & CMD_WRITE) != 0 ? writes : reads, command);
@@ -187,8 +188,8 @@ static uint8_t scope_of(const struct command *command)
                                         [CATALOG_RANGE] = "kv.range",
                                         [CATALOG_FEED] = "kv.watch",
                                         [CATALOG_EVERY_KEY] = "flushall flushdb kv.backup swapdb",
-                                        [CATALOG_CHANNEL] = "publish",
-                                        [CATALOG_CHANNELS] = "subscribe",
+                                        [CATALOG_CHANNEL] = "publish spublish",
+                                        [CATALOG_CHANNELS] = "ssubscribe subscribe",
                                         [CATALOG_PATTERNS] = "psubscribe"};
     for (uint32_t reach = 0; reach < sizeof names / sizeof names[0]; reach++) {
         if (names[reach] != NULL && is_any(command, names[reach])) return (uint8_t)reach;

@@ -201,6 +201,8 @@ static bool has_keys(const struct command *command, const struct getkeys_part *r
         part = subcommand_find(command, range->args[1]);
         return part != NULL && (part->flags & SUBCOMMAND_KEY) != 0;
     }
+    /* Shard channels have key positions only so that Cluster clients can route by them. */
+    if (strcmp(command->group, "pubsub") == 0) return false;
     return command->key_first != 0 || getkeys_moves(command);
 }
 

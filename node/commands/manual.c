@@ -51,8 +51,6 @@ const char *manual_origin(const struct command *command)
 static const struct manual_family families[] = {
     {"HyperLogLog internals", "these commands only serve Redis' own tests, use PFCOUNT or GET",
      "pfdebug pfselftest"},
-    {"Sharded Pub/Sub", "there is only one shard, use SUBSCRIBE and PUBLISH",
-     "spublish ssubscribe sunsubscribe"},
     {"Key migration", "a node does not send keys to other servers, use DUMP and RESTORE",
      "migrate restore-asking"},
     {"Redis replication",

@@ -179,8 +179,8 @@ static void put_limits(struct buf *out)
         "| Unread replies per client | `output-limit` (128mb) |\n"
         "| Unread replies and messages of all clients | `max-output` (256mb) |\n"
         "| Pending commands of all clients | `max-inflight` (64mb) |\n"
-        "| Message plus channel name | %u KiB |\n"
-        "| Subscriptions per connection | %u |\n"
+        "| Message | `max-value` |\n"
+        "| Memory for subscriptions per node | %u MiB |\n"
         "| Retained revisions | as many as fit in `retention` (256mb) of log |\n"
         "\n"
         "A command that exceeds an argument or size limit is read completely and rejected with "
@@ -190,8 +190,7 @@ static void put_limits(struct buf *out)
         "512 MiB closes the connection, because the start of the next command is then uncertain.\n"
         "\n",
         KEY_SIZE_MAX, VALUE_SIZE_MAX / MIB, COMMAND_ARGS_MAX, REQUEST_SIZE_MAX / MIB,
-        COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX / MIB, SESSION_PIPELINE_MAX, PUBLISH_SIZE_MAX / KIB,
-        PUBSUB_SESSION_MAX);
+        COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX / MIB, SESSION_PIPELINE_MAX, PUBSUB_SIZE_MAX / MIB);
 }
 
 /* Whether @name, which ends at a space or zero, is a command here. */

@@ -286,6 +286,7 @@ bool txn_watched(struct core *core, struct session *session, struct slice reques
 /* What the transaction will publish. */
 struct messages {
     struct buf bulks; /* channel and message of each */
+    struct buf kinds; /* see TXN_SHARDED */
     uint32_t count;
     uint64_t steps; /* of comparing them with patterns so far */
 };
@@ -293,12 +294,14 @@ struct messages {
 /* PUBLISH in a transaction: remembers the message, and answers how many clients would get it now. */
 static void note_message(struct eval *eval, struct messages *messages)
 {
-    const struct slice channel = eval->args[1];
-    if (!cmd_publish_fits(eval)) return;
-    resp_put_bulk(&messages->bulks, channel);
-    resp_put_bulk(&messages->bulks, eval->args[2]);
+    struct pubsub_message message;
+    if (!cmd_publish_parse(eval, &message)) return;
+    resp_put_bulk(&messages->bulks, message.channel);
+    resp_put_bulk(&messages->bulks, message.text);
+    buf_u8(&messages->kinds, message.kind == PUBSUB_SHARD ? TXN_SHARDED : '-');
     messages->count++;
-    const uint64_t count = pubsub_receivers(eval->core, channel, COUNT_STEPS_MAX, &messages->steps);
+    const uint64_t count = pubsub_receivers(eval->core, eval->session, &message, COUNT_STEPS_MAX,
+                                            &messages->steps);
     resp_put_int(eval->out, (int64_t)count);
 }
 
@@ -422,10 +425,13 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     buf_append(out, txn->watched.data, txn->watched.size);
     buf_append(out, body.data, body.size);
     if (messages.count > 0) {
-        resp_put_array(out, 1 + 2 * messages.count);
+        const bool has_kinds = memchr(messages.kinds.data, TXN_SHARDED, messages.count) != NULL;
+        resp_put_array(out, 1 + 2 * messages.count + has_kinds);
         resp_put_text(out, TXN_PUBLISH);
         buf_append(out, messages.bulks.data, messages.bulks.size);
+        if (has_kinds) resp_put_bulk(out, buf_slice(&messages.kinds));
     }
+    buf_close(&messages.kinds);
     buf_close(&messages.bulks);
     buf_close(&body);
 }

@@ -34,6 +34,8 @@ struct session;
 /* What stands behind EXEC when PUBLISH was among the commands: channel and message of each. They go out once the
  * transaction is committed, or not at all. */
 #define TXN_PUBLISH "\r\npublish"
+/* If any came from SPUBLISH, a last argument has one byte per message, and this byte marks them. */
+#define TXN_SHARDED 's'
 
 #define TXN_PACKED "*"
 

@@ -130,7 +130,7 @@ static void store_script(struct eval *eval, const struct eval_script *script)
 
 static bool outbox_is_full(const struct shard *shard)
 {
-    return shard->outbox.bytes.size - shard->outbox.start >= OUTBOX_SIZE_MAX;
+    return shard->outbox.bytes.size - shard->outbox.start >= output_limit_max(shard->core);
 }
 
 /* ---- compilation and admission --------------------------------------------------------------- */

@@ -25,7 +25,7 @@
 #define LINE_SIZE_MAX 900u
 
 /* The local commands and the keyspace scans that scripts may call. */
-#define LOCAL_COMMANDS "time publish select ping echo info cluster command pubsub slowlog"
+#define LOCAL_COMMANDS "time publish spublish select ping echo info cluster command pubsub slowlog"
 #define SCAN_COMMANDS "keys scan dbsize randomkey"
 #define UNSLICED "flushall flushdb swapdb"
 
@@ -148,12 +148,16 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
 static void publish(struct eval_script_run *run, struct eval *part)
 {
     const uint64_t steps = run->steps;
-    if (!cmd_publish_fits(part)) return;
-    outbox_encode(&run->messages, part->args[1], part->args[2]);
-    if (run->messages.size > OUTBOX_SIZE_MAX)
-        run->refusal = "TOOBIG a script may publish at most 4 MiB: nothing was changed";
-    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->args[1], COUNT_STEPS_MAX,
-                                                      &run->steps));
+    struct pubsub_message message;
+    if (!cmd_publish_parse(part, &message)) return;
+    outbox_encode(&run->messages,
+                  &(struct outbox_message){.is_sharded = message.kind == PUBSUB_SHARD,
+                                           .channel = message.channel,
+                                           .text = message.text});
+    if (run->messages.size > output_limit_max(part->core))
+        run->refusal = "TOOBIG the messages of the script exceed max-output: nothing was changed";
+    resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->session, &message,
+                                                      COUNT_STEPS_MAX, &run->steps));
     /* call() charges more work afterwards and checks the result. */
     (void)work(run, (run->steps - steps) / BUDGET_STEPS_PER_UNIT);
 }

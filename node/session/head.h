@@ -25,7 +25,7 @@ struct head_publish {
     uint64_t number; /* Number of the message being delivered to many clients; 0: none. */
     bool is_told;    /* The message has been delivered. */
     uint64_t count;  /* Number of clients that received the message. */
-    uint32_t next;   /* With several messages, the first one not yet sent (TXN_PUBLISH). */
+    uint32_t next;   /* Messages of TXN_PUBLISH, or channels of (UN)SUBSCRIBE, already done. */
 };
 
 /* The command waits for up-to-date users, or for the rate limit on password attempts. */

@@ -127,7 +127,7 @@ const struct session_wait *session_last_wait(const struct session *session)
 void session_add_wait(struct session *session, struct session_wait wait)
 {
     const uint64_t end = session_end(session);
-    if (session->wait_count == 0 && wait.batch == 0 && wait.read == 0 &&
+    if (session->wait_count == 0 && wait.batch == 0 && wait.read == 0 && wait.change == 0 &&
         !session_is_proxy(session)) {
         session->released = end; /* Nothing to wait for, and nothing waits before it. */
         return;
@@ -161,7 +161,7 @@ bool session_release(struct session *session, uint64_t retired_batch, uint64_t c
     bool any = false;
     while (session->wait_count > 0) {
         const struct session_wait *wait = session_wait_at(session, 0);
-        if (!wait_holds(wait, retired_batch, confirmed_read)) break;
+        if (!wait_holds(wait, retired_batch, confirmed_read) || wait->change != 0) break;
         session->released = wait->end;
         session->wait_first = (session->wait_first + 1) & (session->wait_capacity - 1);
         session->wait_count--;

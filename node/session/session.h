@@ -28,11 +28,12 @@ struct session;
 
 /* A reply that may not leave yet. */
 struct session_wait {
-    uint64_t end;   /* Position in the output behind the reply's last byte. */
-    uint64_t batch; /* Batch that must be applied; 0: none. */
-    uint64_t read;  /* Read round that must be confirmed; 0: none. */
-    bool wrote;     /* It put something into that batch: lost leadership makes it UNCERTAIN. */
-    bool moved;     /* Proxy only: not executed here, the origin must take it elsewhere. */
+    uint64_t end;    /* Position in the output behind the reply's last byte. */
+    uint64_t batch;  /* Batch that must be applied; 0: none. */
+    uint64_t read;   /* Read round that must be confirmed; 0: none. */
+    bool wrote;      /* It put something into that batch: lost leadership makes it UNCERTAIN. */
+    bool moved;      /* Proxy only: not executed here, the origin must take it elsewhere. */
+    uint32_t change; /* Subscription change that the peers must acknowledge; 0: none. */
 };
 
 /* What came of the last EXEC: what it was to publish waits for that. */
@@ -87,8 +88,7 @@ struct session {
     uint64_t command_count;
     uint64_t commit_delay_mark; /* commit_delay.h */
     uint64_t returned_count;    /* Of those, forwarded ones that were put back into the input. */
-    uint64_t
-        work_ns; /* What the head command took in former turns (node/monitoring/metrics/commandstats.h); 0: none. */
+    uint64_t work_ns; /* What the head command took in former turns (commandstats.h); 0: none. */
     const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
 
     struct push *push; /* What it is told unasked (node/clients/push.h); NULL: nothing */

@@ -107,8 +107,7 @@ struct config {
     uint64_t script_memory_size;
     uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of machine_memory_size */
     uint64_t machine_memory_size;     /* Not an option: see config_fit_memory(). */
-    /* Not an option: a write set with more effects is a large transaction. Tests lower it. */
-    uint32_t entry_effects_max;
+    uint32_t entry_effects_max;       /* Not an option: more effects make a large transaction. */
     uint64_t retention_size;
     uint64_t ship_rate;
     uint64_t compaction_rate;

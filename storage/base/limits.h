@@ -53,13 +53,12 @@
 #define ADDRESS_SIZE_MAX (255u)
 
 /* Messages between clients. */
-#define PUBLISH_SIZE_MAX (256u * KIB) /* name of the channel and message */
-#define PUBLISH_QUEUE_SIZE (4u * MIB) /* queued to a peer, beyond which messages are dropped */
+#define PUBLISH_LEGACY_SIZE_MAX (256u * KIB) /* channel and message, for peers of release 0.2 */
+#define PUBLISH_QUEUE_SIZE (4u * MIB) /* awaiting local delivery, beyond which publishers wait */
 #define PUBSUB_CHANNEL_SIZE_MAX (4096u)
 #define PATTERN_SIZE_MAX (1024u) /* of channels and of keys: comparing takes pattern x text steps */
-#define PUBSUB_SESSION_MAX (10000u) /* subscriptions of one connection, */
-#define PUBSUB_MAX (1000000u)       /* of all, */
-#define PUBSUB_PATTERNS_MAX (4096u) /* and different patterns: each message is compared with all */
+#define PUBSUB_SIZE_MAX (1024u * MIB)  /* memory for the subscriptions of one node's clients */
+#define PUBSUB_SUBSCRIPTION_SIZE (64u) /* of that, for each subscription besides its channel */
 
 STATIC_CHECK(BATCH_SIZE_MAX + 2 * KEY_SIZE_MAX + 4096 <= RECORD_SIZE_MAX,
              "an entry fits in a record");
@@ -78,6 +77,6 @@ STATIC_CHECK(FORWARD_REPLY_SIZE_MAX + 4096 <= PEER_FRAME_SIZE_MAX, "a reply fits
 STATIC_CHECK(ARGUMENT_SIZE_MAX + KEY_SIZE_MAX + 4096 <= FORWARD_SIZE_MAX,
              "any SET or RESTORE can be forwarded");
 STATIC_CHECK(ARGUMENT_SIZE_MAX + 4096 <= FORWARD_REPLY_SIZE_MAX, "so can the reply to any DUMP");
-STATIC_CHECK(PUBLISH_SIZE_MAX + 4096 <= PEER_WHOLE_SIZE_MAX, "a message travels whole");
+STATIC_CHECK(PUBLISH_LEGACY_SIZE_MAX + 4096 <= PEER_WHOLE_SIZE_MAX, "a message travels whole");
 
 #endif

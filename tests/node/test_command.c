@@ -38,7 +38,10 @@ TEST(command, rows_are_whole)
         const uint32_t kinds = command->flags & (CMD_LOCAL | CMD_READ | CMD_WRITE);
         EXPECT_TRUE(kinds == CMD_LOCAL || kinds == CMD_READ || kinds == CMD_WRITE);
         if (command->key_first > 0) EXPECT_TRUE(command->key_step > 0);
-        if (kinds == CMD_LOCAL) EXPECT_EQ(command->key_first, 0);
+        const bool has_shard_channel = strcmp(command->name, "spublish") == 0 ||
+                                       strcmp(command->name, "ssubscribe") == 0 ||
+                                       strcmp(command->name, "sunsubscribe") == 0;
+        if (kinds == CMD_LOCAL) EXPECT_EQ(command->key_first, has_shard_channel ? 1 : 0);
     }
 }
 

@@ -116,7 +116,7 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
         {"for i = 1, 4e4 do pcall(redis.call, 'incr', 'n') end",
          "-OOM the changes need more memory than transaction-memory-limit", false},
         {"for i = 1, 99 do redis.call('publish', 'c', ('x'):rep(1e5)) end",
-         "-TOOBIG a script may publish at most 4 MiB", false},
+         "-TOOBIG the messages of the script exceed max-output", false},
         {"while true do pcall(function() " FOR_EVER " end) end",
          "-TOOBIG the script ran for more than 300 ms (script-time-limit)", false},
         {"redis.call('flushall') " FOR_EVER, "-TOOBIG a script that calls FLUSHALL", false},
@@ -127,6 +127,7 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
     fixture.config.script_memory_size = 2 * MIB;
     fixture.config.transaction_memory_size = 4 * MIB;
     fixture.config.output_limit_size = MIB;
+    fixture.config.max_output_size = 4 * MIB;
     for (uint32_t i = 0; i < 2 * sizeof ends / sizeof ends[0]; i++) {
         (void)snprintf(script, sizeof script, "redis.call('incr', 'n') %s %s", i % 2 ? SPIN : "",
                        ends[i / 2].rest);

@@ -210,12 +210,14 @@ void cmd_client_describe(const struct core *core, const struct session *session,
     flags_of(session, flags);
     buf_printf(out,
                "id=%" PRIu64 " addr=%s laddr=%s fd=%d name=%s age=%" PRIu64 " idle=%" PRIu64
-               " flags=%s db=%u sub=%u psub=%u ssub=0 multi=%d",
+               " flags=%s db=%u sub=%u psub=%u ssub=%u multi=%d",
                session->id, session->address, listener_of(core, session),
                has_file ? net->client_file(net->context, session->connection) : -1,
                text_of(session->name), (core->now_ms - session->opened_ms) / 1000,
                (core->now_ms - session->active_ms) / 1000, flags, session_database(session),
-               push == NULL ? 0 : push->channel_count, push == NULL ? 0 : push->pattern_count,
+               push == NULL ? 0 : push->counts[PUBSUB_CHANNEL],
+               push == NULL ? 0 : push->counts[PUBSUB_PATTERN],
+               push == NULL ? 0 : push->counts[PUBSUB_SHARD],
                txn_is_open(session) ? (int)txn_count(session) : -1);
     buf_printf(out, " watch=%" PRIu64, (uint64_t)txn_watches(session));
     put_buffers(session, out);

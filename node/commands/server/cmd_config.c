@@ -52,15 +52,21 @@ static const struct {
 static const struct {
     const char *name;
     uint64_t value;
-} limits[] = {
-    {"limit-arguments", COMMAND_ARGS_MAX},     {"limit-channel-bytes", PUBSUB_CHANNEL_SIZE_MAX},
-    {"limit-changes", COMMAND_EFFECTS_MAX},    {"limit-changes-bytes", COMMAND_SIZE_MAX},
-    {"limit-command-bytes", REQUEST_SIZE_MAX}, {"limit-key-bytes", KEY_SIZE_MAX},
-    {"limit-message-bytes", PUBLISH_SIZE_MAX}, {"limit-pattern-bytes", PATTERN_SIZE_MAX},
-    {"limit-pipeline", SESSION_PIPELINE_MAX},  {"limit-subscriptions", PUBSUB_SESSION_MAX},
-    {"limit-transaction-bytes", TXN_SIZE_MAX}, {"limit-transaction-commands", TXN_COMMANDS_MAX},
-    {"limit-transaction-words", TXN_ARGS_MAX}, {"limit-value-bytes", VALUE_SIZE_MAX},
-    {"limit-watched-keys", TXN_WATCHES_MAX}};
+} limits[] = {{"limit-arguments", COMMAND_ARGS_MAX},
+              {"limit-channel-bytes", PUBSUB_CHANNEL_SIZE_MAX},
+              {"limit-changes", COMMAND_EFFECTS_MAX},
+              {"limit-changes-bytes", COMMAND_SIZE_MAX},
+              {"limit-command-bytes", REQUEST_SIZE_MAX},
+              {"limit-key-bytes", KEY_SIZE_MAX},
+              {"limit-message-bytes", VALUE_SIZE_MAX},
+              {"limit-pattern-bytes", PATTERN_SIZE_MAX},
+              {"limit-pipeline", SESSION_PIPELINE_MAX},
+              {"limit-subscriptions", PUBSUB_SIZE_MAX / PUBSUB_SUBSCRIPTION_SIZE},
+              {"limit-transaction-bytes", TXN_SIZE_MAX},
+              {"limit-transaction-commands", TXN_COMMANDS_MAX},
+              {"limit-transaction-words", TXN_ARGS_MAX},
+              {"limit-value-bytes", VALUE_SIZE_MAX},
+              {"limit-watched-keys", TXN_WATCHES_MAX}};
 #define LIMITS ((uint32_t)(sizeof limits / sizeof limits[0]))
 
 /* ---- GET ---------------------------------------------------------------------------------------------------- */
