@@ -78,8 +78,7 @@ if(protocol_sources)
   kv_library(kv_protocol ${protocol_sources} LINK kv_storage)
 endif()
 if(core_sources)
-  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM
-    PkgConfig::BITOP PkgConfig::LUA m)
+  kv_library(kv_core ${core_sources} LINK kv_raft kv_protocol PkgConfig::SODIUM kv_lua m)
 endif()
 if(host_sources)
   kv_library(kv_host ${host_sources} LINK kv_core kvclient_static PkgConfig::UV PkgConfig::SSL

@@ -257,6 +257,7 @@ struct sandbox *sandbox_create(void)
     lua_State *lua = sandbox->lua = lua_newstate(sandbox_allocate, sandbox);
     CHECK(lua != NULL);
     lua_atpanic(lua, panic);
+    sandbox_intern_check(lua);
     lua_pushcfunction(lua, open_libraries);
     lua_call(lua, 0, 0);
     for (size_t i = 0; i < sizeof(pinned) / sizeof(pinned[0]); i++) {

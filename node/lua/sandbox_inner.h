@@ -77,6 +77,11 @@ void sandbox_collect_stale(struct sandbox *sandbox, lua_State *lua);
 void sandbox_collect(struct sandbox *sandbox, lua_State *lua);
 int sandbox_collectgarbage(lua_State *lua);
 
+/* ---- sandbox_intern.c ---- */
+
+/* Verifies, on a new state, that the linked Lua has the expected layout and uses our string interning. */
+void sandbox_intern_check(lua_State *lua);
+
 /* ---- sandbox_seal.c ---- */
 
 /* Checks that the argument is a table, and replaces a read-only table with its backing table. A script must never
