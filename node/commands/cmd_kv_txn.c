@@ -9,11 +9,13 @@
 
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/subcommand.h"
-#include "node/commands/txn.h"
 #include "node/shard/eval.h"
 #include "storage/base/check.h"
+
+#define ARGS_PER_PART 4u /* An estimate, from 3 SET key value. */
 
 enum target { TARGET_VALUE, TARGET_REVISION, TARGET_EXISTS, TARGET_ABSENT, TARGET_COUNT };
 
@@ -114,13 +116,10 @@ static bool read_section(struct eval *eval, const char *name, uint32_t *at,
     if (*at >= eval->count || !slice_int64(eval->args[*at], &count) || count < 0) {
         return wrong_at(eval, *at, "a count is expected");
     }
-    if (count > TXN_COMMANDS_MAX) {
-        return eval_error(
-            eval, "TOOBIG a transaction must not exceed 32768 conditions or 32768 commands");
-    }
     *at += 1;
     parts->first = *at;
     for (; parts->count < count; parts->count++) {
+        if (eval->write_set != NULL) write_set_work(eval, 1);
         if (!read(eval, at)) return false;
     }
     parts->end = *at;
@@ -215,6 +214,7 @@ void cmd_kv_txn(struct eval *eval)
     struct kv_txn txn;
     bool ok = true;
     const uint64_t begin = eval->out->size;
+    if (eval_job_resume(eval) || !cmd_parts_fit(eval, eval->count / ARGS_PER_PART)) return;
     if (!read_all(eval, &txn)) return;
     const bool hold = conditions_hold(eval, &txn.conditions, &ok);
     if (!ok || eval->waits) return;

@@ -13,6 +13,7 @@
 
 #include "node/commands/cmd_txn.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/once_timed.h"
@@ -39,7 +40,7 @@ struct once {
     uint64_t forgotten;
     uint32_t count;
     struct once_entry entries[ONCE_WINDOW];
-    struct buf bytes; /* of the replies */
+    struct buf *bytes; /* of the replies */
 };
 
 /* One whole reply as RESP2 writes it, and nothing else: it goes out to clients as it is. */
@@ -62,8 +63,8 @@ static bool is_reply(struct slice reply)
 
 static bool read_record(struct once *once, struct slice value)
 {
-    buf_append(&once->bytes, value.data, value.size);
-    struct reader reader = reader_of(buf_slice(&once->bytes));
+    buf_append(once->bytes, value.data, value.size);
+    struct reader reader = reader_of(buf_slice(once->bytes));
     if (reader_u8(&reader) != ONCE_FORM) return false;
     once->forgotten = reader_u64(&reader);
     while (reader.at != reader.end && !reader.bad && once->count < ONCE_WINDOW) {
@@ -214,23 +215,25 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
                       struct once_entry *entry, struct buf *reply)
 {
     struct eval_mark mark;
-    struct buf value = {0};
+    struct buf local = {0};
     const int protocol = eval->protocol;
     struct item item = eval_find(eval, key);
     const bool is_new = !item.exists;
-    eval_mark(eval, &mark);
+    eval_mark_transaction(eval, &mark);
     if (once_timed_is(eval->args[1])) {
         if (!once_timed_admits(eval, entry->sequence)) {
             if (eval->waits) eval_rollback(eval, &mark);
             return;
         }
-        if (is_new) once_timed_evict(eval);
+        /* The eviction scans the keydir, so it must not pause. */
+        if (is_new && eval->write_set == NULL) once_timed_evict(eval);
     }
     eval->protocol = 2;
     const bool ok = eval_nested(eval, eval->args + 3, eval->count - 3, reply);
     eval->protocol = protocol;
     /* That of a script may also be nested too deeply. */
     const bool is_long = reply->size > ONCE_REPLY_SIZE_MAX || (ok && !is_reply(buf_slice(reply)));
+    struct buf *value = eval_job_buf(eval, &local);
     bool has_room = false;
     /* A retry may succeed, so such an error is not remembered. */
     const bool is_error = reply->size > 0 && reply->data[0] == '-';
@@ -239,11 +242,12 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
     if (ok && !is_long && !has_failed) {
         entry->reply = buf_slice(reply);
         remember(once, *entry);
-        write_record(once, &value);
-        has_room = eval_reserved_room(eval, is_new, value.size);
+        write_record(once, value);
+        has_room = eval_reserved_room(eval, is_new, value->size);
+        const uint64_t expiry_ms = has_room ? expiry_of(eval, once) : 0;
         item = eval_find(eval, key); /* The command may have been a flush. */
         if (has_room) {
-            eval_put(eval, key, buf_slice(&value), expiry_of(eval, once), &item);
+            eval_put(eval, key, buf_slice(value), expiry_ms, &item);
         }
     }
     if (has_room && !eval->overflows) {
@@ -251,16 +255,16 @@ static void carry_out(struct eval *eval, struct slice key, struct once *once,
     } else {
         const bool overflows = eval->overflows;
         eval_rollback(eval, &mark);
-        if (overflows) eval_error_overflow(eval);
+        if (overflows && !eval->waits) eval_overflow(eval);
         if (has_failed) eval_error_split(eval);
         if (!overflows && !eval->waits && !has_failed) refuse(eval, is_long);
     }
-    buf_close(&value);
+    eval_job_buf_close(eval, value);
 }
 
 static void run(struct eval *eval, struct slice key, struct once *once, uint64_t sequence)
 {
-    struct buf reply = {0};
+    struct buf local = {0};
     struct slice stored;
     struct item item = eval_find(eval, key);
     if (item.exists) {
@@ -279,37 +283,39 @@ static void run(struct eval *eval, struct slice key, struct once *once, uint64_t
         eval_error(eval, refusal);
         return;
     }
-    carry_out(eval, key, once, &entry, &reply);
-    buf_close(&reply);
+    struct buf *reply = eval_job_buf(eval, &local);
+    carry_out(eval, key, once, &entry, reply);
+    eval_job_buf_close(eval, reply);
 }
 
 void cmd_kv_once(struct eval *eval)
 {
-    struct once once = {0};
-    struct buf key = {0};
+    struct buf locals[2] = {0};
     uint64_t sequence = 0;
-    if (!arguments_fit(eval, &sequence)) return;
+    if (eval_job_resume(eval) || !arguments_fit(eval, &sequence)) return;
     const struct slice *inner = eval->args + 3;
     if (!eval->session->is_unrestricted &&
         !cmd_kv_txn_may_write(command_find(inner[0]), inner, eval->count - 3)) {
         /* It may be repeated anyway, and its user may have no right to put anything into the log. */
         struct eval_mark mark;
-        eval_mark(eval, &mark);
+        eval_mark_transaction(eval, &mark);
         if (eval_nested(eval, inner, eval->count - 3, eval->out)) return;
         eval_rollback(eval, &mark);
-        if (eval->overflows && eval->whole == NULL) eval_error_overflow(eval);
+        if (eval->overflows && !eval->waits) eval_overflow(eval);
         return;
     }
-    eval_reserved_key(&key, "once:", eval->args[1]);
+    struct buf *key = eval_job_buf(eval, &locals[0]);
+    struct once once = {.bytes = eval_job_buf(eval, &locals[1])};
+    eval_reserved_key(key, "once:", eval->args[1]);
     if (eval->session->login->name != NULL) {
         /* Each user has ids of its own: longer ones than default can name. */
-        for (uint64_t size = eval->args[1].size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(&key, 0);
-        buf_u8(&key, (uint8_t)eval->args[1].size);
+        for (uint64_t size = eval->args[1].size; size < ONCE_ID_SIZE_MAX; size++) buf_u8(key, 0);
+        buf_u8(key, (uint8_t)eval->args[1].size);
         struct password name;
         password_sha256(slice_text(eval->session->login->name), &name);
-        buf_append(&key, name.hash, ONCE_USER_SIZE);
+        buf_append(key, name.hash, ONCE_USER_SIZE);
     }
-    run(eval, buf_slice(&key), &once, sequence);
-    buf_close(&once.bytes);
-    buf_close(&key);
+    run(eval, buf_slice(key), &once, sequence);
+    eval_job_buf_close(eval, once.bytes);
+    eval_job_buf_close(eval, key);
 }

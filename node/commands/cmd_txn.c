@@ -4,15 +4,19 @@
 #include "node/commands/access.h"
 #include "node/commands/cmd_watch.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/server/cmd_monitor.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/session/traceparent.h"
 #include "node/shard/databases.h"
+#include "node/shard/task.h"
 #include "node/types/number.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
+
+#define INLINE_PARTS_MAX 8192u /* Several milliseconds. */
 
 void cmd_multi(struct eval *eval)
 {
@@ -72,6 +76,25 @@ bool cmd_parts_next(const struct eval *eval, const struct cmd_parts *parts, uint
     return true;
 }
 
+bool cmd_parts_fit(struct eval *eval, uint64_t count)
+{
+    if (count <= INLINE_PARTS_MAX || !write_set_may_promote(eval)) return true;
+    eval->overflows = true;
+    eval_overflow(eval);
+    return false;
+}
+
+void cmd_parts_show(struct core *core, struct monitors_lines *lines)
+{
+    if (core->monitors != NULL) monitors_move(&core->monitors->within, lines);
+}
+
+/* Charges a job for looking at a part, and may pause. */
+static void charge(struct eval *eval, uint64_t units)
+{
+    if (eval->write_set != NULL) write_set_work(eval, units);
+}
+
 const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
 {
     const char *text = NULL;
@@ -79,6 +102,7 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
     for (uint32_t at = parts->first; at < parts->end && text == NULL;) {
         struct cmd_part part;
         CHECK(cmd_parts_next(eval, parts, &at, &part));
+        charge(eval, 1);
         if (part.count == 0) continue;
         const struct command *command = command_find_again(part.args[0], before);
         if (command == NULL || command == before) continue; /* The same answer as before. */
@@ -91,22 +115,25 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
 static uint64_t reply_max(const struct eval *eval)
 {
     const uint64_t limit = eval->shard->config->output_limit_size;
-    return limit < FORWARD_REPLY_SIZE_MAX ? limit : FORWARD_REPLY_SIZE_MAX;
+    return limit < FORWARD_REPLY_SIZE_MAX || !session_is_proxy(eval->session)
+               ? limit
+               : FORWARD_REPLY_SIZE_MAX;
 }
 
 void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)
 {
     struct eval_mark mark;
     bool is_long = false;
-    eval_mark(eval, &mark);
+    eval_mark_transaction(eval, &mark);
     resp_put_array(eval->out, parts->count);
     for (uint32_t at = parts->first; at < parts->end && !is_long;) {
         struct cmd_part part;
         CHECK(cmd_parts_next(eval, parts, &at, &part));
         struct monitors *monitors = eval->core->monitors;
         if (monitors != NULL && part.count > 0 && eval->command->kind == COMMAND_TRANSACTION)
-            cmd_monitor_part(eval->core, &monitors->within, eval->session, eval->selected,
-                             part.args, part.count);
+            cmd_monitor_part(
+                eval->core, eval->write_set != NULL ? &eval_job_of(eval)->lines : &monitors->within,
+                eval->session, eval->selected, part.args, part.count);
         if (part.count == 0) {
             if (part.selects) databases_select(eval, part.database);
             buf_append(eval->out, part.args[0].data, part.args[0].size);
@@ -114,15 +141,15 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
             if (eval->overflows || !eval_wants_more(eval)) break;
         }
         is_long = eval->out->size - begin > reply_max(eval);
+        if (eval->write_set != NULL && eval_is_split(eval)) break;
     }
     const bool is_split = eval_is_split(eval);
     if (!eval->waits && !eval->overflows && !is_long && !is_split) return;
     eval_rollback(eval, &mark);
     if (eval->waits) return;
-    if (eval->overflows && eval->whole != NULL) return; /* That is undone, too. */
     eval->out->size = begin;
     if (eval->overflows) {
-        eval_error_overflow(eval);
+        eval_overflow(eval);
     } else if (is_split) {
         eval_error_split(eval);
     } else {
@@ -133,8 +160,8 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
 
 /* Where a transaction has its parts, when they are packed. */
 struct unpacked {
-    struct buf bytes;
-    struct resp_parser parser;
+    struct buf *bytes;
+    struct resp_parser *parser;
 };
 
 /* Packed parts become the arguments of @eval. False: nonsense. */
@@ -187,10 +214,11 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         if (key.size == 0 || key.size > KEY_SIZE_MAX) return false;
         if (!txn_token_get(eval->args[4 + 2 * i], &token)) return false;
     }
-    if (!unpack(eval, &unpacked->bytes, &unpacked->parser, parts)) return false;
+    if (!unpack(eval, unpacked->bytes, unpacked->parser, parts)) return false;
     for (uint32_t at = parts->first; at < parts->end; parts->count++) {
         struct cmd_part part;
         if (!cmd_parts_next(eval, parts, &at, &part)) return false;
+        charge(eval, 1);
         if (part.selects && eval->session->face == CORE_FACE_CLUSTER) return false;
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
@@ -215,6 +243,8 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
     for (uint32_t at = parts->first; at < parts->end && refusal == NULL;) {
         struct cmd_part part;
         CHECK(cmd_parts_next(eval, parts, &at, &part));
+        charge(eval, part.count);
+        if (eval->write_set != NULL) steps = 0; /* The limit is for one iteration. */
         if (part.selects) { /* A client can spell the name of the internal command, too. */
             char number[NUMBER_INT_SIZE];
             const struct slice select[] = {slice_text("select"),
@@ -230,26 +260,45 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
            eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);
 }
 
+static bool are_unchanged(struct eval *eval, const struct slice *watched, uint32_t count)
+{
+    const uint8_t selected = eval->selected;
+    bool holds = true;
+    for (uint32_t i = 0; i < count && holds; i++) {
+        struct txn_token token;
+        CHECK(txn_token_get(watched[2 * i + 1], &token));
+        if (eval->job != NULL) task_work(eval, 4);
+        holds = cmd_watch_is_unchanged(eval, watched[2 * i], &token);
+    }
+    databases_select(eval, selected);
+    return holds;
+}
+
+/* A job compares the keys with the shared batches. It thereby locks them, so they stay unchanged until its commit. */
+static bool watches_hold(struct eval *eval, const struct slice *watched, uint32_t count)
+{
+    struct write_set *write_set = eval->write_set;
+    if (count == 0) return true;
+    if (write_set == NULL) return are_unchanged(eval, watched, count);
+    write_set_leave(write_set);
+    const bool holds = are_unchanged(write_set->job, watched, count);
+    job_await_applied(write_set->job->job);
+    write_set_enter(write_set);
+    return holds;
+}
+
 static void exec_parts(struct eval *eval, struct unpacked *unpacked)
 {
     struct cmd_parts parts;
     uint32_t watches = 0;
-    bool holds = true;
-    const uint8_t selected = eval->selected;
     const uint64_t begin = eval->out->size;
     const struct slice *watched = eval->args + 3;
     if (!read_outline(eval, &watches, unpacked, &parts)) {
         eval_error(eval, "ERR malformed transaction");
         return;
     }
-    if (!is_allowed(eval, watched, watches, &parts)) return;
-    for (uint32_t i = 0; i < watches && holds; i++) {
-        struct txn_token token;
-        CHECK(txn_token_get(watched[2 * i + 1], &token));
-        holds = cmd_watch_is_unchanged(eval, watched[2 * i], &token);
-    }
-    databases_select(eval, selected);
-    if (!holds) {
+    if (!cmd_parts_fit(eval, parts.count) || !is_allowed(eval, watched, watches, &parts)) return;
+    if (!watches_hold(eval, watched, watches)) {
         resp_put_null_array(eval->out, eval->protocol);
         return;
     }
@@ -263,9 +312,14 @@ static void exec_parts(struct eval *eval, struct unpacked *unpacked)
 
 void cmd_exec_parts(struct eval *eval)
 {
-    struct unpacked unpacked = {0};
-    resp_parser_init(&unpacked.parser);
+    struct buf bytes = {0};
+    struct resp_parser parser;
+    if (eval_job_resume(eval)) return;
+    resp_parser_init(&parser);
+    struct unpacked unpacked = {.bytes = eval_job_buf(eval, &bytes),
+                                .parser = eval->write_set != NULL ? &eval_job_of(eval)->parser
+                                                                  : &parser};
     exec_parts(eval, &unpacked);
-    resp_parser_close(&unpacked.parser);
-    buf_close(&unpacked.bytes);
+    resp_parser_close(&parser);
+    eval_job_buf_close(eval, unpacked.bytes);
 }

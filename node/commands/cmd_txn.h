@@ -7,7 +7,9 @@
 
 struct buf;
 struct command;
+struct core;
 struct eval;
+struct monitors_lines;
 struct resp_parser;
 struct slice;
 
@@ -33,6 +35,10 @@ bool cmd_parts_of_exec(struct eval *eval, struct buf *bytes, struct resp_parser 
 /* The part at *@at, which goes on to the next one. False: nonsense. */
 bool cmd_parts_next(const struct eval *eval, const struct cmd_parts *parts, uint32_t *at,
                     struct cmd_part *part);
+/* False if @count parts are too many to try inline: the command returns, and is restarted as a job. */
+bool cmd_parts_fit(struct eval *eval, uint64_t count);
+/* Gives monitors the @lines of a job's parts along with the current command. */
+void cmd_parts_show(struct core *core, struct monitors_lines *lines);
 /* Why a part would be refused now for want of room, hence the whole is; NULL: none. */
 const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts);
 /* Carries them out, at one moment or not at all, and appends the array of their replies. When that cannot be, an

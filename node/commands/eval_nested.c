@@ -5,6 +5,7 @@
 
 #include "node/commands/access.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/commands/manual.h"
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
@@ -14,6 +15,17 @@
 #include "storage/base/limits.h"
 
 #define DEPTH_MAX 2u /* KV.ONCE of KV.TXN of commands */
+#define INLINE_UNITS (16 * BUDGET_SLICE_UNITS)
+#define PART_UNITS 4u
+
+void eval_mark_transaction(struct eval *eval, struct eval_mark *mark)
+{
+    const bool is_outermost = eval->root == NULL;
+    eval_mark(eval, mark);
+    if (!is_outermost || !write_set_may_promote(eval)) return;
+    eval->shard->budget.work_left = INLINE_UNITS;
+    eval->shard->budget.digest_left = (uint64_t)INLINE_UNITS * BUDGET_DIGEST_BYTES_PER_UNIT;
+}
 
 static uint32_t depth_of(const struct eval *eval)
 {
@@ -66,6 +78,7 @@ struct eval eval_part(struct eval *eval, const struct command *command, const st
     part.is_applied = eval->is_applied;
     part.whole = eval;
     part.root = eval->root;
+    part.write_set = eval->write_set;
     part.overflows = eval->overflows;
     databases_select(&part, eval->selected);
     return part;
@@ -99,6 +112,17 @@ bool eval_part_end(struct eval *eval, const struct eval *part, uint64_t begin)
     return !part->waits && !part->overflows;
 }
 
+static NOINLINE void run_in_job(struct eval *eval, struct eval *part)
+{
+    const uint64_t begin = part->out->size;
+    write_set_leave(eval->write_set);
+    eval_job_run_part(part);
+    write_set_enter(eval->write_set);
+    write_set_set_time(eval->write_set, eval);
+    write_set_work(eval, PART_UNITS + part->count / BUDGET_ARGS_PER_COMMAND +
+                             (part->out->size - begin) / BUDGET_CALL_BYTES_PER_UNIT);
+}
+
 bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, struct buf *out)
 {
     char text[ACCESS_TEXT_SIZE];
@@ -116,7 +140,11 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
         return true;
     }
     const uint64_t begin = out->size;
-    eval_part_run(&part);
+    if (eval->write_set != NULL) {
+        run_in_job(eval, &part);
+    } else {
+        eval_part_run(&part);
+    }
     return eval_part_end(eval, &part, begin);
 }
 
@@ -127,27 +155,21 @@ bool eval_is_split(const struct eval *eval)
 
 void eval_error_split(struct eval *eval)
 {
+    const char *failure = eval->write_set != NULL ? eval->write_set->failure : eval->shard->failure;
     if (eval->command->kind == COMMAND_TRANSACTION) {
-        eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", eval->shard->failure);
+        eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", failure);
     } else {
-        eval_error(eval, eval->shard->failure);
+        eval_error(eval, failure);
     }
 }
 
-void eval_error_overflow(struct eval *eval)
+void eval_overflow(struct eval *eval)
 {
-    char text[256];
-    (void)snprintf(text, sizeof text,
-                   "TOOBIG a transaction may change at most %u keys and %u bytes, counting the key "
-                   "and elements of each command separately: nothing was executed; split it, or "
-                   "send a pipeline without MULTI",
-                   COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
-    if (budget_work_is_exceeded(&eval->shard->budget)) {
-        (void)snprintf(text, sizeof text,
-                       "TOOBIG a transaction may read about %d elements, or run scripts for as "
-                       "long: nothing was executed; run this outside a transaction",
-                       BUDGET_TRANSACTION_UNITS);
+    if (eval->whole != NULL) return; /* That is undone, too. */
+    if (eval->write_set == NULL) {
+        write_set_promote(eval);
+    } else {
+        CHECK(eval->write_set->error != NULL);
+        eval_error(eval, eval->write_set->error);
     }
-    eval->overflows = false;
-    eval_error(eval, text);
 }

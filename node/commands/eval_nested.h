@@ -2,12 +2,15 @@
  *
  * Each part is evaluated like any other command, against the same view, which shows it what the parts before it did.
  * All effects go into the open batch, hence into one entry, behind a savepoint: when a part has to wait for a value, or
- * all together change too much, everything since the savepoint is undone, so nobody ever sees a piece of it. */
+ * all together change too much, everything since the savepoint is undone, so nobody ever sees a piece of it.
+ * A command that changed too much is then restarted as a job (eval_job.h). */
 #ifndef KV_COMMANDS_EVAL_NESTED_H
 #define KV_COMMANDS_EVAL_NESTED_H
 
 #include "node/shard/eval.h"
 
+/* Like eval_mark(), for a transaction. */
+void eval_mark_transaction(struct eval *eval, struct eval_mark *mark);
 /* Evaluates the command @args as a part of @eval and appends its reply to @out; an error of the command is a reply
  * like any other, and so is that it is unknown, has too few arguments or is not for transactions. It goes to the
  * leader's view (or the applied keys if @eval does), all its effects into the same entry. The caller marked before the
@@ -26,6 +29,7 @@ const char *eval_unfit(const struct command *command, const struct slice *args, 
  * a client cannot expect that. The error to reply after the rollback. */
 bool eval_is_split(const struct eval *eval);
 void eval_error_split(struct eval *eval);
-void eval_error_overflow(struct eval *eval); /* after the rollback */
+/* Call after the rollback if eval.overflows is set. Restarts the outermost command as a job, or fails that job. */
+void eval_overflow(struct eval *eval);
 
 #endif

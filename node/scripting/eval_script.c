@@ -5,10 +5,12 @@
 
 #include "client/resp/slot.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/core_inner.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/metrics/slowlog.h"
 #include "node/monitoring/stalls.h"
+#include "node/scripting/cmd_script.h"
 #include "node/scripting/eval_script_inner.h"
 #include "node/scripting/libraries.h"
 #include "node/scripting/scripts.h"
@@ -17,6 +19,8 @@
 
 #define INLINE_UNITS (2 * BUDGET_SLICE_UNITS)
 #define WARN_AFTER_MS 1000u
+#define PENDING_COUNT_MAX 256u /* Scripts that one job stores. */
+#define PENDING_SIZE_MAX (4u * MIB)
 #define FETCHES_MAX 4u /* Each fetch restarts the script. */
 
 static bool is_library(const struct eval_script *script)
@@ -98,31 +102,26 @@ static void reply_aborted(struct eval *eval, const struct eval_script_run *run, 
     } else if (end == SCRIPT_TOO_LONG) {
         eval_error(eval, "TOOBIG the reply of the script would be longer than output-limit: "
                          "nothing was changed");
-    } else if (run->write_set == NULL && budget_work_is_exceeded(&eval->shard->budget)) {
-        eval_error(eval, "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may run for about "
-                         "100 ms: nothing was changed");
-    } else if (run->write_set != NULL && run->write_set->error != NULL) {
-        eval_error(eval, run->write_set->error);
     } else {
-        eval_errorf(eval,
-                    "TOOBIG a script that calls FLUSHALL, FLUSHDB or SWAPDB may make at most %u "
-                    "changes of %u bytes: nothing was changed",
-                    COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
+        CHECK(run->write_set != NULL); /* An inline script that overflows becomes a job. */
+        CHECK(run->write_set->error != NULL);
+        eval_error(eval, run->write_set->error);
     }
 }
 
 /* Stores the script for EVALSHA. For a read-only command, this does not count as a write. */
-static void store_script(struct eval *eval, const struct eval_script *script)
+static void store_script(struct eval *eval, enum scripts_queue which,
+                         const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
     if (script->text.data == NULL || eval->is_local || eval->is_applied) return;
-    if (scripts_find(eval, script->call.sha).exists) return;
+    if (which == SCRIPTS_SEEN && scripts_find(eval, script->call.sha).exists) return;
     const bool writes = (eval->command->flags & CMD_WRITE) != 0;
     if (replica_nospace(shard->replica) || (!writes && shard_is_full(shard))) return;
     struct eval writer = *eval;
     writer.command = command_find(slice_text("eval"));
     /* On failure, EVALSHA returns NOSCRIPT. */
-    (void)scripts_add(&writer, SCRIPTS_SEEN, script->call.sha, script->text);
+    (void)scripts_add(&writer, which, script->call.sha, script->text);
     eval->batch = writer.batch;
     eval->overflows = writer.overflows;
     if (writes) eval->wrote = writer.wrote;
@@ -154,7 +153,8 @@ static enum script_end compile(struct script_machine *machine, struct eval_scrip
 
 bool eval_script_load(struct eval *eval, const char *sha, struct slice text, struct buf *outline)
 {
-    struct eval_script_run run = {.whole = eval, .is_unsliced = true};
+    struct eval_script_run run = {
+        .whole = eval, .is_unsliced = eval->whole == NULL || !write_set_may_promote(eval)};
     const uint64_t begin = eval->out->size;
     if (is_throttled(eval)) return false;
     const enum script_end end = compile(machine_of(eval->shard), &run, sha, text, outline,
@@ -240,28 +240,23 @@ static bool promote_to_job(struct eval *eval)
     const bool is_long = eval->waits
                              ? fetch_waits(head->fetch) && ++head->task.fetches > FETCHES_MAX
                              : eval->overflows || budget_work_is_exceeded(&eval->shard->budget);
-    if (!is_long) return false;
-    head->task.is_long = true;
-    head->task.kill_count = eval->shard->jobs.kill_count;
-    eval->overflows = false;
-    eval->waits = eval->core->more = true;
+    if (!is_long || (eval->waits && head->task.is_unsliced)) return false;
+    write_set_promote(eval);
     return true;
 }
 
 static void run_inline(struct eval *eval, const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
-    const struct head_task *head = &eval->session->head.task;
     struct eval_mark mark;
     const bool is_top_level = eval->whole == NULL;
-    const bool may_become_job = is_top_level && !head->is_unsliced;
-    struct eval_script_run run = {.whole = eval, .is_unsliced = !may_become_job};
+    struct eval_script_run run = {.whole = eval, .is_unsliced = !write_set_may_promote(eval)};
     const uint64_t begin = eval->out->size;
     if (is_throttled(eval)) return;
     eval_mark(eval, &mark);
     enum script_end end = SCRIPT_DONE;
     if (ensure_compiled(eval, script)) {
-        if (!run.is_unsliced) shard->budget.work_left = INLINE_UNITS;
+        if (is_top_level && !run.is_unsliced) shard->budget.work_left = INLINE_UNITS;
         end = execute(shard->machine, eval, &run, script);
         budget_charge(&eval->shard->budget, run.units / BUDGET_UNITS_PER_COMMAND);
         if (end <= SCRIPT_FAILED && run.messages.size > 0 && outbox_is_full(shard)) {
@@ -271,16 +266,14 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
         }
         /* Storing the script is not one of the script's own changes. */
         if (is_top_level) eval->root = NULL;
-        if (end <= SCRIPT_FAILED) store_script(eval, script);
+        if (end <= SCRIPT_FAILED) store_script(eval, SCRIPTS_SEEN, script);
     }
     if (end <= SCRIPT_FAILED) {
         buf_append(&shard->outbox.bytes, run.messages.data, run.messages.size);
     } else {
         eval_rollback(eval, &mark);
         eval->out->size = begin;
-        const bool will_retry = (may_become_job && promote_to_job(eval)) || eval->waits;
-        if (!will_retry && budget_work_is_exceeded(&shard->budget))
-            report_limit(eval, "that cannot be time-sliced took too long");
+        const bool will_retry = (is_top_level && promote_to_job(eval)) || eval->waits;
         /* A transaction that exceeds its limits is rolled back as a whole. */
         if (!will_retry && (is_top_level || !eval->overflows)) reply_aborted(eval, &run, end);
     }
@@ -289,100 +282,200 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
 
 /* ---- as a job -------------------------------------------------------------------------------------------- */
 
-struct script_job {
-    struct eval_script_run run;
-    struct eval whole;
-    struct eval_mark root;
-    struct write_set write_set;
-    struct script_machine *machine;
+/* A script that the job stores, or a function that it has called. */
+struct used_script {
+    char sha[SHA1_TEXT_SIZE + 1];
+    struct slice function, text; /* One of them has data. Both last as long as the job. */
+    enum scripts_queue which;
 };
 
-static void close_job(void *context)
+struct eval_script_job {
+    struct script_machine *machine;
+    struct eval_script_run run;
+    struct eval whole; /* A copy of the running script's command, which outlives the job's stack. */
+    struct buf *used;  /* struct used_script */
+    uint64_t text_count, text_size;
+    struct buf *text, *outline;
+};
+
+static struct eval_script_job *scripts_of(struct eval_job *state)
 {
-    struct script_job *state = context;
-    const enum task_end end = state->write_set.job->task->end;
-    script_destroy(state->machine);
-    write_set_close(&state->write_set);
-    eval_script_close(&state->run, end == TASK_DONE || end == TASK_FAILED);
+    struct eval *job = state->write_set.job;
+    if (state->scripts != NULL) return state->scripts;
+    struct eval_script_job *scripts = task_alloc(job, sizeof *scripts);
+    *scripts = (struct eval_script_job){.machine = script_create(),
+                                        .used = task_buf(job),
+                                        .text = task_buf(job),
+                                        .outline = task_buf(job)};
+    job->shard->jobs.script_count++;
+    state->scripts = scripts;
+    return scripts;
 }
 
-static struct script_job *open_job(struct eval *eval, const struct script_call *call)
+void eval_script_close_job(struct eval_job *state, bool is_final)
 {
-    struct script_job *state = task_alloc(eval, sizeof *state);
-    *state = (struct script_job){.run = {.whole = &state->whole, .write_set = &state->write_set},
-                                 .machine = script_create()};
-    job_set_cleanup(eval->job, close_job, state);
-    state->whole = *eval;
-    write_set_open(&state->write_set, eval);
+    struct eval_script_job *scripts = state->scripts;
+    if (scripts == NULL) return;
+    script_destroy(scripts->machine);
+    if (scripts->run.whole != NULL) eval_script_close(&scripts->run, is_final);
+    state->write_set.job->shard->jobs.script_count--;
+}
+
+void eval_script_open_job(struct eval_job *state)
+{
+    struct eval *job = state->write_set.job;
+    int64_t key_count = 0;
+    (void)scripts_of(state); /* SCRIPT KILL applies from now on. */
+    CHECK(slice_int64(job->args[2], &key_count));
     /* Locking the declared keys from the start spares most scripts a conflict. */
-    for (uint32_t i = 0; i < call->key_count; i++) {
-        job_declare(eval->job, eval->database, call->keys[i]);
-        job_exit_if_aborted(eval->job);
-        task_work(eval, 1);
+    for (int64_t i = 0; i < key_count; i++) {
+        job_declare(job->job, job->database, job->args[3 + i]);
+        job_exit_if_aborted(job->job);
+        task_work(job, 1);
     }
-    job_prepare(eval->job);
-    /* A flush or SWAPDB in flight may affect keys that the script has not named yet. */
-    job_await_applied(eval->job);
-    state->whole = *eval;
-    state->whole.task = NULL;
-    state->whole.job = NULL;
-    state->whole.root = &state->root;
-    state->root.batches = batches_mark(&state->write_set.batches);
-    return state;
+    job_prepare(job->job);
+}
+
+static struct used_script *used_at(const struct eval_script_job *scripts, uint64_t at)
+{
+    if (scripts == NULL || at >= scripts->used->size / sizeof(struct used_script)) return NULL;
+    return (struct used_script *)(void *)scripts->used->data + at;
+}
+
+static struct used_script *find_used(const struct eval_script_job *scripts, const char *sha,
+                                     struct slice function)
+{
+    struct used_script *used = NULL;
+    for (uint64_t at = 0; (used = used_at(scripts, at)) != NULL; at++) {
+        if (strcmp(used->sha, sha) == 0 && slice_equal(used->function, function)) break;
+    }
+    return used;
+}
+
+static void note_used(struct eval_script_job *scripts, const struct eval_script *script,
+                      enum scripts_queue which)
+{
+    struct used_script used = {
+        .function = script->call.function, .text = script->text, .which = which};
+    struct used_script *known = find_used(scripts, script->call.sha, used.function);
+    if (known != NULL && which == SCRIPTS_LOADED) known->which = which;
+    if (known != NULL) return;
+    if (!is_library(script)) {
+        if (used.text.data == NULL || scripts->text_count == PENDING_COUNT_MAX ||
+            scripts->text_size >= PENDING_SIZE_MAX)
+            return;
+        scripts->text_count++;
+        scripts->text_size += used.text.size;
+    }
+    memcpy(used.sha, script->call.sha, sizeof used.sha);
+    buf_append(scripts->used, &used, sizeof used);
+}
+
+bool eval_script_is_pending(const struct eval *eval, const char *sha)
+{
+    return eval->write_set != NULL &&
+           find_used(eval_job_of(eval)->scripts, sha, (struct slice){0}) != NULL;
 }
 
 /* Once FUNCTION LOAD or DELETE is acknowledged, the old code must not change anything. */
-static bool is_replaced(struct eval *eval, const struct eval_script *script)
+bool eval_script_is_replaced(struct eval_job *state)
 {
-    char sha[SHA1_TEXT_SIZE + 1];
-    uint32_t flags = 0;
-    if (!is_library(script)) return false;
-    return !libraries_find_function(eval, script->call.function, sha, &flags) ||
-           strcmp(sha, script->call.sha) != 0;
+    const struct used_script *used = NULL;
+    for (uint64_t at = 0; (used = used_at(state->scripts, at)) != NULL; at++) {
+        char sha[SHA1_TEXT_SIZE + 1];
+        uint32_t flags = 0;
+        if (used->function.data != NULL &&
+            (!libraries_find_function(state->write_set.job, used->function, sha, &flags) ||
+             strcmp(sha, used->sha) != 0))
+            return true;
+    }
+    return false;
 }
 
-static void run_as_job(struct eval *eval, const struct eval_script *script)
+void eval_script_store_all(struct eval_job *state)
 {
-    struct shard *shard = eval->shard;
+    const struct used_script *used = NULL;
+    for (uint64_t at = 0; (used = used_at(state->scripts, at)) != NULL; at++) {
+        store_script(state->write_set.job, used->which,
+                     &(struct eval_script){.call.sha = used->sha, .text = used->text});
+    }
+}
+
+/* Copies the source, which a pause would invalidate. False: as eval_value(). */
+static bool read_text(struct eval *eval, struct eval_script_job *scripts,
+                      const struct eval_script *script)
+{
     struct slice text = script->text;
-    while (script->text.data == NULL && !stored_text(eval, script, &text)) {
-        task_await(eval);
-        if (is_replaced(eval, script)) task_exit(eval, TASK_WAITS);
-    }
-    text = task_copy(eval, text);
+    const struct used_script *pending = find_used(scripts, script->call.sha, (struct slice){0});
+    if (text.data == NULL && pending != NULL && !is_library(script)) text = pending->text;
+    if (text.data == NULL && !stored_text(eval, script, &text)) return false;
+    scripts->text->size = scripts->outline->size = 0;
+    buf_append(scripts->text, text.data, text.size);
     task_release_values(eval);
-    struct script_job *state = open_job(eval, &script->call);
-    struct eval_script_run *run = &state->run;
-    enum script_end end = compile(state->machine, run, script->call.sha, text,
-                                  is_library(script) ? task_buf(eval) : NULL, eval->out);
-    if (end == SCRIPT_DONE) end = execute(state->machine, eval, run, script);
-    if (run->flushes) {
-        eval->session->head.task.is_unsliced = true;
-        task_exit(eval, TASK_WAITS);
+    return true;
+}
+
+/* Compiles @script in the job's machine, and runs it if @which is SCRIPTS_SEEN. True if it compiles. */
+static bool run_in_job(struct eval *eval, const struct eval_script *script,
+                       enum scripts_queue which)
+{
+    struct eval_job *state = eval_job_of(eval);
+    struct eval_script_job *scripts = scripts_of(state);
+    struct eval_script_run *run = &scripts->run;
+    struct eval *whole = &scripts->whole;
+    const struct eval_mark mark = eval_here(eval);
+    uint32_t flags = 0;
+    enum script_end end = SCRIPT_DONE;
+    bool is_compiled = script_is_compiled(scripts->machine, script->call.sha, is_library(script),
+                                          &flags);
+    if (!is_compiled && !read_text(eval, scripts, script)) return false;
+    *whole = *eval;
+    *run = (struct eval_script_run){.whole = whole,
+                                    .write_set = eval->write_set,
+                                    .begun_ms = job_age_ms(eval->write_set->job->job),
+                                    .kill_count = eval->shard->jobs.kill_count};
+    write_set_leave(eval->write_set);
+    if (!is_compiled) {
+        end = compile(scripts->machine, run, script->call.sha, buf_slice(scripts->text),
+                      is_library(script) ? scripts->outline : NULL, eval->out);
+        is_compiled = end == SCRIPT_DONE;
     }
-    if (end > SCRIPT_FAILED) {
+    if (is_compiled && which == SCRIPTS_SEEN) end = execute(scripts->machine, whole, run, script);
+    write_set_enter(eval->write_set);
+    *eval = *whole;
+    if (end <= SCRIPT_FAILED) {
+        buf_append(&state->messages, run->messages.data, run->messages.size);
+        if (is_compiled) note_used(scripts, script, which);
+    } else {
         if (end == SCRIPT_NO_MEMORY) report_limit(eval, "was ended by script-memory-limit");
-        reply_aborted(eval, run, end);
-        return;
+        eval_rollback(eval, &mark);
+        if (eval->whole == NULL || !eval->overflows) reply_aborted(eval, run, end);
+        /* Any reason to stop a script also fails a transaction that writes. */
+        if (eval->whole != NULL && eval->failure == EVAL_NO_FAILURE && run->refusal != NULL) {
+            eval->failure = EVAL_REJECTED;
+            (void)snprintf(state->write_set.failure, sizeof state->write_set.failure, "%s",
+                           run->refusal);
+        }
     }
-    write_set_prepare(&state->write_set);
-    while (!write_set_may_commit(&state->write_set) ||
-           (run->messages.size > 0 && outbox_is_full(shard)))
-        job_pause(eval->job, true);
-    if (is_replaced(eval, script)) task_exit(eval, TASK_WAITS);
-    write_set_commit(&state->write_set);
-    eval->task->is_script = true;
-    eval->wrote = state->whole.wrote;
-    eval->hits = state->whole.hits;
-    eval->misses = state->whole.misses;
-    buf_append(&shard->outbox.bytes, run->messages.data, run->messages.size);
-    store_script(eval, script);
+    eval_script_close(run, true);
+    run->whole = NULL;
+    return is_compiled;
+}
+
+void eval_script_load_at_commit(struct eval *eval)
+{
+    char sha[SHA1_TEXT_SIZE + 1];
+    const struct eval_script script = {.call.sha = sha, .text = eval->args[2]};
+    if (!cmd_script_text_fits(eval, script.text.size)) return;
+    sha1_text(script.text, sha);
+    if (cmd_script_lock_is_known(sha) || run_in_job(eval, &script, SCRIPTS_LOADED))
+        resp_put_text(eval->out, sha);
 }
 
 void eval_script_run(struct eval *eval, const struct eval_script *script)
 {
-    if (eval->job != NULL) {
-        run_as_job(eval, script);
+    if (eval->write_set != NULL) {
+        (void)run_in_job(eval, script, SCRIPTS_SEEN); /* Any error is in the reply. */
     } else {
         run_inline(eval, script);
     }
@@ -391,7 +484,7 @@ void eval_script_run(struct eval *eval, const struct eval_script *script)
 static void run_slice(struct eval *eval)
 {
     struct head_task *head = &eval->session->head.task;
-    job_run(eval, eval->command->function);
+    CHECK(eval_job_resume(eval));
     if (head->job == NULL || job_age_ms(head->job) <= WARN_AFTER_MS) return;
     if (!head->is_told)
         log_warning(eval, "has been running for a second (use SCRIPT KILL to stop it)");
@@ -403,11 +496,11 @@ bool eval_script_resume_job(struct eval *eval)
 {
     const struct head_task *head = &eval->session->head.task;
     const struct shard *shard = eval->shard;
-    if (!head->is_long || eval->job != NULL || eval->whole != NULL || eval->is_local) return false;
+    if (!write_set_is_promoted(eval)) return false;
     const uint64_t limit_ms = shard->config->script_time_ms;
     if (head->kill_count != shard->jobs.kill_count) {
         job_drop(head->job);
-        eval_error(eval, "ERR Script killed by user with SCRIPT KILL: nothing was changed");
+        eval_error(eval, EVAL_SCRIPT_KILLED_TEXT);
     } else if (head->job != NULL && job_age_ms(head->job) > limit_ms) {
         job_drop(head->job);
         report_limit(eval, "was ended by script-time-limit");
@@ -415,7 +508,7 @@ bool eval_script_resume_job(struct eval *eval)
                     "TOOBIG the script ran for more than %" PRIu64
                     " ms (script-time-limit): nothing was changed",
                     limit_ms);
-    } else if (head->job == NULL && shard->jobs.write_set_count >= EVAL_SCRIPT_JOBS_MAX) {
+    } else if (head->job == NULL && shard->jobs.script_count >= EVAL_SCRIPT_JOBS_MAX) {
         eval->waits = true;
     } else {
         run_slice(eval);
@@ -425,7 +518,7 @@ bool eval_script_resume_job(struct eval *eval)
 
 bool eval_script_kill(struct shard *shard)
 {
-    if (shard->jobs.write_set_count == 0) return false;
+    if (shard->jobs.script_count == 0) return false;
     shard->jobs.kill_count++;
     shard->core->more = true;
     return true;

@@ -2,7 +2,7 @@
  * entry.
  *
  * A script first runs inline, in the shard's machine. If its work does not fit in one event loop iteration, it is
- * rolled back and restarted as a job, with its own machine and batch (node/shard/write_set.h). A job can be dropped
+ * rolled back and restarted as a job, with its own machine and batch (node/commands/eval_job.h). A job can be dropped
  * at any pause, which is how the time limit and SCRIPT KILL end it.
  *
  * As in Redis, a script that raises an error keeps its earlier writes. A script that exceeds a limit is rolled back. */
@@ -13,6 +13,8 @@
 #include "node/shard/eval.h"
 
 #define EVAL_SCRIPT_JOBS_MAX 4u
+
+struct eval_job;
 
 struct eval_script {
     struct script_call call;
@@ -28,6 +30,19 @@ void eval_script_run(struct eval *eval, const struct eval_script *script);
 /* Compiles a script, or a library if @outline is given (see script_load_library()). All calls in one command or
  * transaction share the work budget of eval_mark(). False if an error was replied or eval.overflows is set. */
 bool eval_script_load(struct eval *eval, const char *sha, struct slice text, struct buf *outline);
+
+/* ---- scripts in a job. They share a machine, and are stored when the job commits ------------- */
+
+/* For a job whose command is a script: locks the declared keys, and calls job_prepare(). */
+void eval_script_open_job(struct eval_job *state);
+/* SCRIPT LOAD as a part of a job. */
+void eval_script_load_at_commit(struct eval *eval);
+/* True if the job of @eval, if any, will store the script @sha. */
+bool eval_script_is_pending(const struct eval *eval, const char *sha);
+/* True if a function that the job has called was replaced or deleted since. */
+bool eval_script_is_replaced(struct eval_job *state);
+void eval_script_store_all(struct eval_job *state);
+void eval_script_close_job(struct eval_job *state, bool is_final);
 
 /* False if no script is running. */
 bool eval_script_kill(struct shard *shard);

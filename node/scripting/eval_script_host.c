@@ -2,6 +2,7 @@
 #include "client/resp/slot.h"
 #include "node/commands/access.h"
 #include "node/commands/command.h"
+#include "node/commands/eval_job.h"
 #include "node/commands/eval_nested.h"
 #include "node/commands/getkeys.h"
 #include "node/commands/manual.h"
@@ -27,7 +28,20 @@
 /* The local commands and the keyspace scans that scripts may call. */
 #define LOCAL_COMMANDS "time publish select ping echo info cluster command pubsub slowlog"
 #define SCAN_COMMANDS "keys scan dbsize randomkey"
-#define UNSLICED "flushall flushdb swapdb"
+
+/* The limits of a script that is a part. eval_script_resume_job() enforces those of any other. */
+static bool may_continue(struct eval_script_run *run)
+{
+    const struct shard *shard = run->whole->shard;
+    if (run->kill_count != shard->jobs.kill_count) {
+        run->refusal = EVAL_SCRIPT_KILLED_TEXT;
+    } else if (job_age_ms(run->write_set->job->job) >
+               run->begun_ms + shard->config->script_time_ms) {
+        run->refusal =
+            "TOOBIG the script ran for longer than script-time-limit: nothing was changed";
+    }
+    return run->refusal == NULL;
+}
 
 static bool work(struct eval_script_run *run, uint64_t units)
 {
@@ -35,7 +49,7 @@ static bool work(struct eval_script_run *run, uint64_t units)
     run->units += units;
     if (run->write_set != NULL) {
         task_work(run->write_set->job, units);
-        return true;
+        return run->whole->whole == NULL || may_continue(run);
     }
     budget_charge_work(&shard->budget, units < INT32_MAX ? units : INT32_MAX);
     if (run->is_unsliced && shard->budget.work_left < BUDGET_TRANSACTION_UNITS - HEAVY_UNITS) {
@@ -150,7 +164,8 @@ static void publish(struct eval_script_run *run, struct eval *part)
     const uint64_t steps = run->steps;
     if (!cmd_publish_fits(part)) return;
     outbox_encode(&run->messages, part->args[1], part->args[2]);
-    if (run->messages.size > OUTBOX_SIZE_MAX)
+    const uint64_t earlier_size = run->write_set != NULL ? eval_job_of(part)->messages.size : 0;
+    if (earlier_size + run->messages.size > OUTBOX_SIZE_MAX)
         run->refusal = "TOOBIG a script may publish at most 4 MiB: nothing was changed";
     resp_put_int(part->out, (int64_t)pubsub_receivers(part->core, part->args[1], COUNT_STEPS_MAX,
                                                       &run->steps));
@@ -186,15 +201,11 @@ static void note_rejection(struct eval_script_run *run, const struct eval *part)
 
 static void run_on_keys(struct eval_script_run *run, struct eval *part)
 {
-    const struct command *command = part->command;
     cmd_tracking_note_call(part);
     if (run->write_set == NULL) {
         eval_part_run(part);
-    } else if (command->key_first == 0 && is_any(command, UNSLICED)) {
-        run->flushes = true;
     } else {
-        part->write_set = run->write_set;
-        write_set_run(part, eval_part_run);
+        eval_job_run_part(part);
     }
 }
 
@@ -221,8 +232,7 @@ static bool call(void *context, const struct slice *args, uint32_t count, int pr
             cmd_monitor_part(part.core, &run->calls, NULL, run->whole->selected, args, count);
         if (!part.waits) note_rejection(run, &part);
         part.overflows |= run->whole->overflows;
-        if (!eval_part_end(run->whole, &part, 0) || run->refusal != NULL || run->flushes)
-            return false;
+        if (!eval_part_end(run->whole, &part, 0) || run->refusal != NULL) return false;
     }
     uint64_t size = run->reply.size;
     for (uint32_t i = 0; i < count; i++) size += args[i].size;
@@ -295,7 +305,9 @@ void eval_script_close(struct eval_script_run *run, bool is_final)
 {
     if (is_final && run->line_count > 0) write_lines(run);
     if (is_final && run->calls.text.size > 0 && run->whole->core->monitors != NULL)
-        monitors_move(&run->whole->core->monitors->within, &run->calls);
+        monitors_move(run->write_set != NULL ? &eval_job_of(run->whole)->lines
+                                             : &run->whole->core->monitors->within,
+                      &run->calls);
     buf_close(&run->calls.text);
     buf_close(&run->reply);
     buf_close(&run->messages);

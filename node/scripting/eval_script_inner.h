@@ -8,6 +8,7 @@
 #include "node/monitoring/monitors.h"
 #include "node/scripting/eval_script.h"
 
+#define EVAL_SCRIPT_KILLED_TEXT "ERR Script killed by user with SCRIPT KILL: nothing was changed"
 #define EVAL_SCRIPT_NO_SLOT UINT32_MAX
 
 struct eval_script_run {
@@ -28,7 +29,8 @@ struct eval_script_run {
     struct monitors_lines calls;
     /* Why the script was stopped, unless by whole.waits or whole.overflows. */
     const char *refusal;
-    bool flushes; /* The script flushes, which a write set does not support. */
+    /* In a transaction's job: the job's age and jobs.kill_count when the script started. */
+    uint64_t begun_ms, kill_count;
 };
 
 struct script_host eval_script_host(struct eval_script_run *run);

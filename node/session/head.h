@@ -43,7 +43,8 @@ struct head_task {
     uint64_t dropped_count;
     bool is_long;            /* The command needs a job, and therefore the leader. */
     bool is_large;           /* The job also needs a delta. */
-    bool is_unsliced;        /* A script that cannot run as a job. */
+    bool is_unsliced;        /* A script or transaction that cannot run as a job. */
+    bool is_oversized;       /* It cannot run inline either (node/commands/eval_job.h). */
     bool is_heavy;           /* An unsliced script that is throttled. */
     bool is_told;            /* The command has been reported in the log. */
     bool pauses_expiry;      /* The next job pauses expiry, after a conflict (job.h). */

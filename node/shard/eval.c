@@ -17,7 +17,8 @@
 #include "storage/store_disk.h"
 #include "storage/store_value.h"
 
-#define GC_TASKS_MAX 3u /* for one key: its garbage, and two timers */
+#define GC_TASKS_MAX 3u      /* for one key: its garbage, and two timers */
+#define SLICED_KEYS_MIN 256u /* A part with fewer keys does not pause. */
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
@@ -143,7 +144,7 @@ static NOINLINE bool expire_found(struct eval *eval, struct slice key,
     return true;
 }
 
-static NOINLINE void look_for_script(const struct eval *eval, struct slice key)
+static NOINLINE void look_for_script(struct eval *eval, struct slice key)
 {
     if (eval->write_set != NULL) {
         write_set_lock_key(eval, key);
@@ -169,9 +170,9 @@ static COLD bool waits_for_roll_forward(struct eval *eval, uint16_t space, struc
 static struct item find(struct eval *eval, struct slice key, bool is_counted)
 {
     const uint16_t space = eval_space(eval, key);
+    if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
     if (eval->shard->jobs.roll_forward != NULL && waits_for_roll_forward(eval, space, key))
         return (struct item){0};
-    if (eval->is_scripted || eval->write_set != NULL) look_for_script(eval, key);
     if (eval->job != NULL && !job_lock_key(eval->job, space_database(space), key))
         job_exit_if_aborted(eval->job);
     struct item item = view_find(eval->shard, space, key, eval->is_local || eval->is_applied);
@@ -230,6 +231,8 @@ static NOINLINE bool no_value(struct eval *eval, enum err err)
             eval, "ERR the value could not be read from the disk of this node: it is "
                   "damaged; see the node's log");
     }
+    if (eval->shard->budget.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
+        eval->overflows = true;
     return eval_error(
         eval, eval->shard->budget.value_left == 0
                   ? "TOOBIG the values to read exceed output-limit: read fewer at once"
@@ -351,7 +354,7 @@ static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
     struct buf bytes = {0};
     uint64_t offset = 0;
     /* A reply that may be undone stays where it is. */
-    const bool is_final = eval->whole == NULL && eval->task == NULL &&
+    const bool is_final = eval->whole == NULL && eval->task == NULL && eval->write_set == NULL &&
                           eval->shard->jobs.paused_ms == 0 &&
                           eval->shard->jobs.roll_forward == NULL &&
                           (eval->shard->jobs.count == 0 || (eval->command->flags & CMD_WRITE) == 0);
@@ -436,15 +439,13 @@ static uint64_t gc_tasks_of_keys(const struct eval *eval)
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
 {
     /* A single value is bounded by max-value; many changes at once would hold up everybody else. */
-    if (effects <= 1 || eval->write_set != NULL) return true;
-    if (effects > COMMAND_EFFECTS_MAX / (1 + GC_TASKS_MAX) && effects <= COMMAND_EFFECTS_MAX)
-        effects += gc_tasks_of_keys(eval);
-    if (effects <= COMMAND_EFFECTS_MAX && bytes <= COMMAND_SIZE_MAX) return true;
-    return eval_errorf(
-        eval,
-        "TOOBIG one command may change at most %u keys and %u bytes, this one %" PRIu64
-        " and %" PRIu64,
-        COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX, effects, bytes);
+    const uint64_t max = eval->shard->config->entry_effects_max;
+    if (effects <= 1) return true;
+    if (eval->write_set != NULL)
+        return (effects < SLICED_KEYS_MIN && bytes < MIB) || write_set_slice_keys(eval);
+    if (write_set_is_promoted(eval)) return write_set_slice_keys(eval);
+    if (effects > max / (1 + GC_TASKS_MAX) && effects <= max) effects += gc_tasks_of_keys(eval);
+    return (effects <= max && bytes <= COMMAND_SIZE_MAX) || write_set_slice_keys(eval);
 }
 
 static bool may_have_elements(const struct item *item)
@@ -500,7 +501,7 @@ static struct slice stored_form(struct eval *eval, struct slice value, bool *is_
     struct shard *shard = eval->shard;
     const uint64_t above = shard->config->compress_above_size;
     struct prepare_value prepared;
-    if (eval->session->head.prepare != NULL && eval->whole == NULL &&
+    if (eval->session->head.prepare != NULL && eval->whole == NULL && eval->write_set == NULL &&
         prepare_find(eval->session->head.prepare, eval->args, value, &prepared)) {
         *is_packed = prepared.is_packed;
         *built = prepared.built;
@@ -731,29 +732,36 @@ void eval_mark(struct eval *eval, struct eval_mark *mark)
 bool eval_may_walk(struct eval *eval, uint64_t keys)
 {
     struct budget *budget = &eval->shard->budget;
-    if (eval->is_scripted) budget_charge_work(budget, keys);
+    if (eval->is_scripted || eval->write_set != NULL) budget_charge_work(budget, keys);
     if (eval->whole == NULL || eval->is_scripted || budget_take(&budget->walk_left, keys))
         return true;
-    return eval_errorf(
-        eval,
-        "TOOBIG a transaction may scan at most %u keys: run this command outside the transaction",
-        BUDGET_WALK_KEYS);
+    eval->overflows = eval->write_set == NULL;
+    if (eval->overflows) return false;
+    return eval_errorf(eval,
+                       "TOOBIG a command in a transaction may scan at most %u keys: run this "
+                       "command outside the transaction",
+                       WRITE_SET_WALK_KEYS);
 }
 
 bool eval_may_digest(struct eval *eval, uint64_t size)
 {
     struct budget *budget = &eval->shard->budget;
     budget_charge(budget, size / BUDGET_VALUE_BYTES_PER_COMMAND);
-    if (eval->is_scripted) budget_charge_work(budget, size / BUDGET_DIGEST_BYTES_PER_UNIT);
-    if (eval->whole == NULL || eval->is_scripted || budget_take(&budget->digest_left, size))
-        return true;
-    return eval_error(eval, "TOOBIG a transaction may hash at most 256 MiB for digests: run this "
-                            "command outside the transaction");
+    const bool is_charged = eval->is_scripted || eval->write_set != NULL;
+    if (is_charged) budget_charge_work(budget, size / BUDGET_DIGEST_BYTES_PER_UNIT);
+    if (eval->whole == NULL || is_charged || budget_take(&budget->digest_left, size)) return true;
+    eval->overflows = true;
+    return false;
 }
 
 NOINLINE void eval_rollback(struct eval *eval, const struct eval_mark *mark)
 {
     struct shard *shard = eval->shard;
+    if (eval->is_outer) {
+        eval->write_set->is_discarded |= eval->wrote || (eval->whole == NULL && !eval->waits);
+        eval->wrote = false;
+        return;
+    }
     /* A write set that overflows is discarded as a whole, which is much faster. */
     if (eval->write_set == NULL || !eval->overflows) {
         batches_rollback(&shard->batches, &mark->batches);

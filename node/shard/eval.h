@@ -56,8 +56,9 @@ struct eval {
     bool overflows;               /* The parts change more than one command may: to be undone. */
     uint8_t failure;              /* The worst enum eval_failure of it and its parts. */
     bool has_failed_write;        /* One of the parts that failed so is a write. */
-    bool is_scripted;             /* A script has called it, */
-    struct write_set *write_set;  /* a long one (write_set.h); NULL: not. */
+    bool is_scripted;             /* A script has called it. */
+    bool is_outer, is_sliced;     /* See write_set.h; with the second, eval_find() may pause. */
+    struct write_set *write_set;  /* NULL: it uses the shared batches. */
 };
 
 /* A command that is about to be evaluated: its reply goes to @session, and it sees what the leader does. */
@@ -79,9 +80,8 @@ struct keydir *eval_keys(const struct eval *eval);
 
 struct item {
     bool exists;
-    uint8_t type; /* enum key_type */
-    bool
-        is_left_over; /* It does not exist, but a collection that has expired may not be deleted yet. */
+    uint8_t type;       /* enum key_type */
+    bool is_left_over;  /* It is absent, but an expired collection may not be deleted yet. */
     uint64_t expiry_ms; /* 0: never */
     uint64_t revision;  /* Of the applied state; 0 when only in flight or absent. */
     uint64_t previous;  /* What an effect names as the revision before it (effect.h). */
@@ -143,7 +143,7 @@ bool eval_entry_value(struct eval *eval, const struct keydir_entry *entry, struc
  * transaction an error is replied for a key that this very transaction changed. */
 bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revision);
 
-/* Room for effects: false when one command may not make so many bytes or effects (an error was replied). */
+/* Call before the first of many keys is looked up. False: return at once; a job calls the function again. */
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes);
 void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
               const struct item *before);
@@ -191,8 +191,8 @@ struct eval_mark eval_here(const struct eval *eval);
 void eval_mark(struct eval *eval, struct eval_mark *mark);
 /* Undoes all effects and messages since the mark, those of expired keys too. Replies are the caller's. */
 void eval_rollback(struct eval *eval, const struct eval_mark *mark);
-/* It is about to look at @keys more keys in a walk. False: within a transaction, which has one turn for all of it, that
- * is too much (an error was replied). */
+/* It is about to look at @keys more keys in a walk. False: that is too much for a transaction in one iteration
+ * (eval.overflows is set, or an error was replied). */
 bool eval_may_walk(struct eval *eval, uint64_t keys);
 /* The same for digests of @size bytes. */
 bool eval_may_digest(struct eval *eval, uint64_t size);

@@ -4,6 +4,7 @@
 
 #include "node/shard/eval.h"
 #include "node/shard/shard.h"
+#include "node/shard/write_set.h"
 #include "node/util/errors.h"
 
 #define ERROR_SIZE_MAX (CONFIG_MESSAGE_SIZE + 256u)
@@ -17,8 +18,11 @@ static void note_failure(struct eval *eval, enum eval_failure failure, const cha
 {
     if (eval->whole == NULL) return;
     if (failure > eval->failure) eval->failure = (uint8_t)failure;
-    if (text != eval->shard->failure)
+    struct write_set *write_set = eval->write_set;
+    if (write_set == NULL && text != eval->shard->failure)
         (void)snprintf(eval->shard->failure, sizeof eval->shard->failure, "%s", text);
+    if (write_set != NULL && text != write_set->failure)
+        (void)snprintf(write_set->failure, sizeof write_set->failure, "%s", text);
 }
 
 static bool is_rejection(const char *text)

@@ -12,7 +12,9 @@
 #define IN_FLIGHT_SIZE_MAX (4u * MIB)
 /* A job whose session does not run for this long is dropped, which unlocks its keys. */
 #define STALLED_MS 10000u
-#define FREE_STEPS 10u  /* About a millisecond of keydir_bury(). */
+#define FREE_STEPS 10u       /* About a millisecond of keydir_bury(). */
+#define COPY_SIZE (2u * MIB) /* Arguments copied in one iteration. */
+#define COPY_OVERHEAD_SIZE 64u
 #define RESTARTS_MAX 8u /* Not counting restarts that exclude their cause. */
 
 static void job_function(struct eval *eval)
@@ -46,11 +48,25 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     job->eval.job = job;
     job->eval.out = arena_buf(&job->task.arena);
     job->shadows = arena_buf(&job->task.arena);
-    struct slice *args = task_alloc(&job->eval, eval->count * sizeof *args);
-    for (uint32_t i = 0; i < eval->count; i++) args[i] = task_copy(&job->eval, eval->args[i]);
-    job->eval.args = args;
+    job->args = task_alloc(&job->eval, eval->count * sizeof *job->args);
+    job->eval.args = job->args;
     shard->jobs.list[shard->jobs.count++] = job;
     return job;
+}
+
+/* False if some arguments of @eval are left for the next iteration. */
+static bool copy_arguments(struct job *job, const struct eval *eval)
+{
+    uint64_t size = 0;
+    for (; job->copied_count < eval->count && size < COPY_SIZE; job->copied_count++) {
+        const struct slice arg = eval->args[job->copied_count];
+        job->args[job->copied_count] = task_copy(&job->eval, arg);
+        size += arg.size + COPY_OVERHEAD_SIZE;
+    }
+    if (job->copied_count == eval->count) return true;
+    job->ran_ms = context_now_ms(eval->core);
+    context_wake(eval->core);
+    return false;
 }
 
 void job_drop(struct job *job)
@@ -137,7 +153,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     const struct head_task before = *head;
     eval->waits = true;
     if (head->job == NULL && may_begin(eval)) head->job = job_create(eval, function);
-    if (head->job == NULL || !run_slice(head->job)) return;
+    if (head->job == NULL || !copy_arguments(head->job, eval) || !run_slice(head->job)) return;
 
     const enum task_end end = head->job->task.end;
     if (end == TASK_DONE || end == TASK_FAILED) move_result(head->job, eval);
@@ -148,7 +164,7 @@ void job_run(struct eval *eval, void (*function)(struct eval *eval))
     /* The job releases its own locks while it waits, so there is no deadlock. */
     if (end == TASK_LOCKED) head->ended_count = eval->shard->jobs.ended_count + 1;
     job_drop(head->job);
-    if (eval->wrote) roll_forward_refresh(eval->shard);
+    if (end == TASK_DONE) roll_forward_refresh(eval->shard);
     const bool is_cause_excluded = head->pauses_expiry != before.pauses_expiry ||
                                    head->held_databases != before.held_databases;
     if (end != TASK_CONFLICT || is_cause_excluded || ++head->restarts < RESTARTS_MAX) return;
@@ -255,6 +271,7 @@ void jobs_check(const struct shard *shard)
     CHECK(jobs->running == NULL);
     CHECK(!jobs->is_hit);
     if (jobs->write_set_count == 0) CHECK(jobs->write_set_size == 0);
+    CHECK(jobs->script_count <= jobs->write_set_count);
     for (uint32_t i = 0; i < jobs->count; i++) {
         const struct job *job = jobs->list[i];
         is_any_fixed |= job->is_time_fixed;

@@ -47,9 +47,10 @@ struct jobs {
     /* The committed large transaction that has keys locked (roll_forward.h); NULL: none. */
     const struct roll_forward *roll_forward;
     uint64_t write_set_size;  /* Memory of all write sets. */
-    uint32_t write_set_count; /* Number of jobs that are scripts (write_set.h). */
-    uint64_t write_set_id;    /* Next collection number for those scripts. */
-    uint64_t kill_count;      /* Number of requests to kill those scripts. */
+    uint32_t write_set_count; /* Number of jobs that have one (write_set.h). */
+    uint64_t write_set_id;    /* Next collection number for those jobs. */
+    uint32_t script_count;    /* Number of those jobs that have a Lua machine. */
+    uint64_t kill_count;      /* Number of requests to kill their scripts. */
     /* The log's time of the oldest job that pauses expiry; 0: none does. */
     uint64_t paused_ms;
     /* A script of the current command has called TIME. */

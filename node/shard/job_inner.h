@@ -13,6 +13,8 @@ struct job {
     struct task task;
     struct fiber *fiber;
     void (*function)(struct eval *eval);
+    struct slice *args;
+    uint32_t copied_count; /* Arguments copied so far. The job starts when it has all. */
     uint64_t begun_ms, ran_ms;
     bool is_timer_stopped;
     void (*close)(void *context); /* NULL: none */

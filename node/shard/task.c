@@ -74,7 +74,7 @@ static void execute(struct eval *eval)
     struct task *task = eval->task;
     task->function(eval);
     if (eval->waits || eval->overflows) task_abort(eval);
-    if (task->is_script) return;
+    if (task->is_committed) return;
     if (eval->out->size > task->reply_begin && eval->out->data[task->reply_begin] == '-') {
         eval->shard->error_offset = task->reply_begin;
         task_abort(eval);

@@ -7,8 +7,7 @@
  *
  * A task whose work does not fit in one iteration is restarted as a job (job.h), which pauses inside these
  * functions. Any of them invalidates the results of eval_find() and eval_value(); the arguments stay valid. A
- * command in a transaction cannot pause, and is rejected if it exceeds its work limit. A command in a long script
- * can pause (write_set.h). */
+ * command in a transaction or script can pause only if that has a write set (write_set.h). */
 #ifndef KV_SHARD_TASK_H
 #define KV_SHARD_TASK_H
 

@@ -26,7 +26,7 @@ struct task {
     int64_t units;         /* Work left until the next pause. */
     uint64_t reply_begin;
     bool uses_delta;
-    bool is_script; /* An error reply does not roll back the effects. */
+    bool is_committed; /* Its write set is committed, even if the reply is an error. */
     enum task_end end;
     jmp_buf *exit;
     struct collections *collections;   /* The collections that the task has opened. */

@@ -6,6 +6,7 @@
 
 /* Memory per effect beyond its bytes: its node in the view, its rank (order.h) and the lock of its key. */
 #define EFFECT_OVERHEAD_SIZE 256u
+#define KEY_UNITS 6u    /* To lock, find and change a key. */
 #define TIMERS_MAX 256u /* Timers fired in one attempt. */
 
 STATIC_CHECK(WRITE_SET_ORDINAL_FIRST > SHARD_BATCH_EFFECTS_SOFT + COMMAND_EFFECTS_MAX + 1024,
@@ -62,25 +63,40 @@ void write_set_set_time(const struct write_set *write_set, struct eval *eval)
     eval->gone = write_set->job->gone;
 }
 
+void write_set_enter(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    shard->budget.work_left = write_set->job->task->units;
+    shard->budget.value_left = shard_value_size_max(shard);
+    write_set->is_stale = false;
+    swap_batches(write_set);
+}
+
+void write_set_leave(struct write_set *write_set)
+{
+    struct shard *shard = write_set->job->shard;
+    const uint64_t max = shard_value_size_max(shard);
+    const uint64_t read_size = shard->budget.value_left < max ? max - shard->budget.value_left : 0;
+    swap_batches(write_set);
+    budget_charge_work(&shard->budget,
+                       read_size / BUDGET_VALUE_BYTES_PER_COMMAND * BUDGET_UNITS_PER_COMMAND);
+    write_set->job->task->units = shard->budget.work_left;
+}
+
 /* False if the part was rolled back. */
 static bool attempt(struct eval *part, void (*function)(struct eval *part))
 {
     struct write_set *write_set = part->write_set;
     struct shard *shard = part->shard;
-    struct task *whole = write_set->job->task;
     const uint64_t begin = part->out->size;
-    write_set->is_stale = false;
     write_set_set_time(write_set, part);
-    shard->budget.work_left = whole->units;
-    shard->budget.value_left = shard_value_size_max(shard);
-    swap_batches(write_set);
+    write_set_enter(write_set);
     const struct eval_mark mark = eval_here(part);
     function(part);
     const bool is_done = part->overflows || (is_valid(write_set) && !part->waits);
     if (!is_done) eval_rollback(part, &mark);
     if (is_done) batches_prune(&shard->batches, &mark.batches);
-    swap_batches(write_set);
-    whole->units = shard->budget.work_left;
+    write_set_leave(write_set);
     part->session->head.applied_batch = 0; /* That number referred to the write set's batches. */
     if (!is_done) part->out->size = begin;
     return is_done;
@@ -95,20 +111,58 @@ static void await_next_entry(struct write_set *write_set)
     write_set->needs_ids = false;
 }
 
+/* Pauses until what made a read stale may have passed. */
+static void await_retry(struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    job_exit_if_aborted(job->job);
+    if (write_set->needs_ids) await_next_entry(write_set);
+    do {
+        job_pause(job->job, true);
+    } while (job->shard->batches.retired_number < write_set->due_batch);
+}
+
 void write_set_run(struct eval *part, void (*function)(struct eval *part))
 {
     const struct eval fresh = *part;
-    struct write_set *write_set = part->write_set;
-    struct eval *job = write_set->job;
     while (!attempt(part, function)) {
-        job_exit_if_aborted(job->job);
-        if (write_set->needs_ids) await_next_entry(write_set);
-        do {
-            job_pause(job->job, true);
-        } while (job->shard->batches.retired_number < write_set->due_batch);
+        await_retry(part->write_set);
         *part = fresh;
     }
-    task_release_values(job);
+    task_release_values(part->write_set->job);
+}
+
+void write_set_call(struct eval *eval, void (*function)(struct eval *eval))
+{
+    struct write_set *write_set = eval->write_set;
+    const uint64_t begin = eval->out->size;
+    eval->is_outer = eval->is_sliced = true;
+    const struct eval fresh = *eval;
+    for (;;) {
+        write_set_set_time(write_set, eval);
+        function(eval);
+        if (!eval->waits) return;
+        CHECK(!eval->wrote); /* It reads its own values before its first part. */
+        eval->session->head.applied_batch = 0;
+        eval->out->size = begin;
+        write_set_leave(write_set);
+        await_retry(write_set);
+        write_set_enter(write_set);
+        *eval = fresh;
+    }
+}
+
+void write_set_work(struct eval *eval, uint64_t units)
+{
+    struct write_set *write_set = eval->write_set;
+    struct budget *budget = &eval->shard->budget;
+    budget_charge_work(budget, units);
+    if (!budget_work_is_exceeded(budget)) return;
+    write_set_leave(write_set);
+    job_exit_if_aborted(write_set->job->job);
+    job_pause(write_set->job->job, false);
+    write_set_enter(write_set);
+    write_set_set_time(write_set, eval);
 }
 
 void write_set_pause(struct eval *part)
@@ -121,6 +175,7 @@ void write_set_pause(struct eval *part)
     job_pause(write_set->job->job, false);
     swap_batches(write_set);
     write_set->part = NULL;
+    part->shard->budget.value_left = shard_value_size_max(part->shard);
     write_set_set_time(write_set, part);
     part->task->units = write_set->job->task->units;
 }
@@ -172,13 +227,22 @@ static void lock_key(const struct eval *part, uint32_t database, struct slice ke
     if (is_valid(write_set)) expire_fields(part, &look, key);
 }
 
-void write_set_lock_key(const struct eval *part, struct slice key)
+void write_set_lock_key(struct eval *part, struct slice key)
 {
+    struct write_set *write_set = part->write_set;
     const uint16_t space = eval_space(part, key);
+    if (part->is_sliced) write_set_work(part, KEY_UNITS + key.size / BUDGET_BYTES_PER_UNIT);
     if (batches_find(&part->shard->batches, space, key).is_flying) return;
-    swap_batches(part->write_set);
-    lock_key(part, space_database(space), key);
-    swap_batches(part->write_set);
+    for (;;) {
+        swap_batches(write_set);
+        lock_key(part, space_database(space), key);
+        swap_batches(write_set);
+        if (!part->is_sliced || is_valid(write_set)) return;
+        write_set_leave(write_set);
+        await_retry(write_set);
+        write_set_enter(write_set);
+        write_set_set_time(write_set, part);
+    }
 }
 
 /* Hashes whose last field has expired must be gone before keys are listed or counted. @from: as gc_timer.due. */
@@ -234,13 +298,21 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
+uint64_t write_set_memory_limit(const struct shard *shard)
+{
+    const struct config *config = shard->config;
+    return config->transaction_memory_size != 0 ? config->transaction_memory_size
+                                                : config->machine_memory_size / 2;
+}
+
 bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size)
 {
     struct shard *shard = write_set->job->shard;
     const struct config *config = shard->config;
-    const uint64_t limit = config->transaction_memory_size != 0 ? config->transaction_memory_size
-                                                                : config->machine_memory_size / 2;
+    const uint64_t limit = write_set_memory_limit(shard);
     const uint64_t memory_size = size + effect_count * EFFECT_OVERHEAD_SIZE;
+    if (memory_size > write_set->memory_size)
+        budget_charge_work(&shard->budget, (memory_size - write_set->memory_size) / KIB);
     shard->jobs.write_set_size += memory_size - write_set->memory_size;
     write_set->memory_size = memory_size;
     if (shard->jobs.write_set_size > limit || effect_count >= INT32_MAX) {

@@ -1,31 +1,40 @@
-/* write_set.h - a private batch for a job (job.h) that interleaves reads and writes: a long script.
+/* write_set.h - a private batch for a job (job.h) that interleaves reads and writes: a long script, a large
+ * transaction, or a command with very many keys.
  *
- * The script's commands (parts) see the applied keys overlaid with their own effects. No other command sees these
+ * The job's commands (parts) see the applied keys overlaid with their own effects. No other command sees these
  * effects before write_set_commit(). Each key is locked before it is read. A part that hits a key with a change in
  * flight has read stale data: it is rolled back, and runs again once that change is applied.
  *
  * A write set is bounded only by the option transaction-memory-limit. If it does not fit in one log entry, it commits
  * as a large transaction (storage/prewrite.h).
  *
- * While a part runs, the write set's batches and order replace the shared ones in the shard. */
+ * The command's own function, and any part that has parts itself, is an outer command (eval.is_outer). It cannot be
+ * rolled back: eval_find() pauses until the key is settled, and eval_rollback() of a write discards the write set.
+ *
+ * While the write set is entered, its batches and order replace the shared ones in the shard, and budget.work_left is
+ * what remains of the job's slice. The job pauses and ends only while it is not entered. */
 #ifndef KV_SHARD_WRITE_SET_H
 #define KV_SHARD_WRITE_SET_H
 
+#include "node/setup/config.h"
 #include "node/shard/batch.h"
+#include "node/shard/eval.h"
 #include "node/shard/order.h"
 #include "node/util/arena.h"
 #include "storage/index/keydir.h"
 #include "storage/prewrite.h"
 
-struct eval;
 struct shard;
 struct task;
 
 /* No collection is created at or above this ordinal in an entry, so write sets can use these ordinals for ids. */
 #define WRITE_SET_ORDINAL_FIRST 40960u
+#define WRITE_SET_WALK_KEYS 100000u /* Keys that a part may scan without a pause. */
 
 struct write_set {
-    struct eval *job;       /* The job's copy of the command. */
+    struct eval *job;  /* The job's copy of the command. */
+    struct eval whole; /* The copy that the command's function gets. */
+    struct eval_mark root;
     struct batches batches; /* The batches that are currently swapped out of the shard. */
     struct order order;
     uint32_t walked;   /* Bit mask of the stored databases that are locked as a whole. */
@@ -37,9 +46,11 @@ struct write_set {
     bool
         needs_ids; /* The part is stale because the collection ids of this log index are used up. */
     struct arena arena;
-    uint64_t memory_size; /* Its share of jobs.write_set_size. */
-    const char *error;    /* Why it cannot grow; NULL: it can. */
-    bool may_be_large;    /* All members support large transactions. */
+    uint64_t memory_size;              /* Its share of jobs.write_set_size. */
+    const char *error;                 /* Why it cannot grow; NULL: it can. */
+    bool may_be_large;                 /* All members support large transactions. */
+    bool is_discarded;                 /* An outer command has failed and rolled back. */
+    char failure[CONFIG_MESSAGE_SIZE]; /* Replaces shard.failure, which others overwrite. */
     struct prewrite prewrite;
 };
 
@@ -50,6 +61,30 @@ void write_set_close(struct write_set *write_set); /* Allowed at any pause of th
 void write_set_set_time(const struct write_set *write_set, struct eval *eval);
 /* Evaluates @part, which has eval.write_set, with @function. The job pauses until that succeeds, or ends. */
 void write_set_run(struct eval *part, void (*function)(struct eval *part));
+
+void write_set_enter(struct write_set *write_set);
+void write_set_leave(struct write_set *write_set);
+/* Evaluates the outer command @eval with @function, again while it sets eval.waits. The write set is entered. */
+void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
+/* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */
+void write_set_work(struct eval *eval, uint64_t units);
+/* The value of the option transaction-memory-limit. */
+uint64_t write_set_memory_limit(const struct shard *shard);
+
+/* ---- write_set_command.c --------------------------------------------------------------------- */
+
+/* True if @eval runs inline with a small budget, and its outermost command becomes a job if it overflows. */
+bool write_set_may_promote(const struct eval *eval);
+/* Makes the outermost command @eval, which has changed nothing, wait to be restarted as a job. */
+void write_set_promote(struct eval *eval);
+/* True if @eval was promoted, and must call write_set_run_job(), which is like job_run(). */
+bool write_set_is_promoted(const struct eval *eval);
+void write_set_run_job(struct eval *eval, void (*function)(struct eval *job));
+/* Calls the function of the job's command, and then write_set_prepare(). False after an error reply. */
+bool write_set_execute(struct write_set *write_set);
+/* For a command with too many keys for one iteration. True: it continues, and eval_find() may pause. False: it
+ * returns at once, and a job calls it again. */
+bool write_set_slice_keys(struct eval *eval);
 
 /* ---- write_set_commit.c: call these in order, after the last part ---------------------------- */
 
@@ -63,7 +98,7 @@ void write_set_commit(struct write_set *write_set);
 /* ---- from within a part ------------------------------------------------------------------------------ */
 
 /* Call before the part reads @key, or all keys of its database. */
-void write_set_lock_key(const struct eval *part, struct slice key);
+void write_set_lock_key(struct eval *part, struct slice key);
 void write_set_lock_database(const struct eval *part);
 /* As eval_note_expired(). */
 void write_set_note_expired(const struct eval *part, const struct keydir_info *info);

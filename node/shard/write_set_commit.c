@@ -167,6 +167,7 @@ static void copy_effects(const struct write_set *write_set)
 
 void write_set_commit(struct write_set *write_set)
 {
+    write_set->job->task->is_committed = true;
     if (write_set->batches.open->effect_count == 0) return;
     CHECK(write_set_may_commit(write_set));
     if (is_large(write_set)) {
@@ -175,4 +176,5 @@ void write_set_commit(struct write_set *write_set)
         copy_effects(write_set);
     }
     write_set->job->batch = write_set->job->shard->batches.open->number;
+    write_set->job->wrote = write_set->whole.wrote;
 }

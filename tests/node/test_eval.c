@@ -114,17 +114,17 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
         {"local s = ('x'):rep(4e5) return {s, s, s}",
          "-TOOBIG the reply of the script would be longer than output-limit", false},
         {"for i = 1, 4e4 do pcall(redis.call, 'incr', 'n') end",
-         "-TOOBIG a script may change at most 32768 keys", false},
+         "-OOM the changes need more memory than transaction-memory-limit", false},
         {"for i = 1, 99 do redis.call('publish', 'c', ('x'):rep(1e5)) end",
          "-TOOBIG a script may publish at most 4 MiB", false},
         {"while true do pcall(function() " FOR_EVER " end) end",
          "-TOOBIG the script ran for more than 300 ms (script-time-limit)", false},
-        {"redis.call('flushall') " FOR_EVER, "-TOOBIG a script that calls FLUSHALL", false},
+        {"redis.call('flushall') " FOR_EVER, "-TOOBIG the script ran for more than 300 ms", false},
     };
     char script[512];
     begin();
     fixture.config.script_time_ms = 300;
-    fixture.config.script_memory_size = 2 * MIB;
+    fixture.config.script_memory_size = fixture.config.transaction_memory_size = 2 * MIB;
     fixture.config.output_limit_size = MIB;
     for (uint32_t i = 0; i < 2 * sizeof ends / sizeof ends[0]; i++) {
         (void)snprintf(script, sizeof script, "redis.call('incr', 'n') %s %s", i % 2 ? SPIN : "",
@@ -136,14 +136,16 @@ TEST(eval, an_error_leaves_what_was_done_and_a_limit_leaves_nothing)
     end();
 }
 
-TEST(eval, in_a_transaction_it_is_a_part_with_the_bound_of_the_whole)
+TEST(eval, in_a_transaction_it_is_a_part_that_can_fail_the_whole)
 {
     begin();
+    fixture.config.script_time_ms = 300;
     EXPECT_TEXT(ask("multi\r\nincr n\r\neval \"redis.call('select', 1) " SPIN
                     " return redis.call('incr', 'n')\" 0\r\nincr n\r\nexec"),
                 "+OK +QUEUED +QUEUED +QUEUED *3 :1 :1 :2 ");
-    EXPECT_BEGINS(ask("multi\r\nincr n\r\neval \"" FOR_EVER "\" 0\r\nexec"),
-                  "+OK +QUEUED +QUEUED -TOOBIG a transaction may read");
+    EXPECT_BEGINS(
+        ask("multi\r\nincr n\r\neval \"" FOR_EVER "\" 0\r\nexec"),
+        "+OK +QUEUED +QUEUED -EXECABORT Transaction discarded because of: TOOBIG the script ran");
     for (int i = 0; i < 2; i++)
         EXPECT_TEXT(ask("kv.once me 1 eval \"return redis.call('incr', 'n')\" 0"), ":3 ");
     EXPECT_BEGINS(ask("kv.once me 2 eval \"redis.call('incr', 'n') local t = {} "
@@ -173,6 +175,7 @@ TEST(eval, with_a_full_index_it_may_delete_but_is_not_left_half_done)
 TEST(eval, messages_leave_once_and_only_with_the_entry)
 {
     begin();
+    fixture.config.script_time_ms = 300;
     post(1, "subscribe c");
     (void)answer(1);
     post_script(0, "redis.call('set', 'a', 1) return redis.call('publish', 'c', 'short')");
@@ -182,7 +185,7 @@ TEST(eval, messages_leave_once_and_only_with_the_entry)
     EXPECT_TEXT(run("redis.call('publish', 'c', 'long')" SPIN), "$-1 ");
     EXPECT_BEGINS(ask("multi\r\neval \"redis.call('publish', 'c', 'undone')\" 0\r\neval \"" FOR_EVER
                       "\" 0\r\nexec"),
-                  "+OK +QUEUED +QUEUED -TOOBIG");
+                  "+OK +QUEUED +QUEUED -EXECABORT");
     EXPECT_TEXT(answer(1), "*3 $7 message $1 c $5 short *3 $7 message $1 c $4 long ");
     end();
 }

@@ -264,9 +264,10 @@ TEST(job, values_of_a_stage_and_of_a_walk_come_from_the_disk)
 TEST(task, limits_refuse_the_whole_command)
 {
     open_with_zset();
+    fixture.config.output_limit_size = MIB;
     post(0, "multi\r\nzrem z 1");
     for (int i = 0; i < 100; i++) post(0, "zrange z 0 -1");
-    assert_non_null(strstr(ask("exec"), "-TOOBIG a transaction may read about 500000 elements"));
+    assert_non_null(strstr(ask("exec"), "-TOOBIG the replies of the transaction would be longer"));
     fixture.config.output_limit_size = fixture.config.max_value_size = KIB;
     assert_memory_equal(ask("zrandmember z -100000000"), "-TOOBIG the reply", 17);
     close_with(2 * MANY);
@@ -380,13 +381,16 @@ TEST(gc, f31_a_field_that_was_gone_stays_gone_when_the_wall_clock_goes_back)
     close_with(1);
 }
 
-TEST(gc, its_gc_tasks_count_toward_what_one_command_may_change)
+TEST(gc, its_gc_tasks_count_toward_what_one_command_may_change_inline)
 {
     open_with_zset();
+    const uint64_t ended_count = shard()->jobs.ended_count;
+    post_many("del", "y", COMMAND_EFFECTS_MAX - 1, 1, 1);
+    assert_string_equal(answer(0), ":0 ");
+    assert_int_equal(shard()->jobs.ended_count, ended_count);
     post_many("del", "z", COMMAND_EFFECTS_MAX - 1, 1, 1);
-    assert_memory_equal(answer(0), "-TOOBIG", 7);
-    post_many("del", "z", COMMAND_EFFECTS_MAX - 2, 1, 1);
     assert_string_equal(answer(0), ":1 ");
+    assert_int_equal(shard()->jobs.ended_count, ended_count + 1);
     close_with(0);
 }
 

@@ -127,7 +127,7 @@ TEST(kv_txn, mistakes_are_named_with_their_place)
         {"KV.TXN THEN 1 2 WATCH k", "-ERR 'watch' is not allowed inside a transaction"},
         {"KV.TXN THEN 1 1 DBSIZE", "-ERR 'dbsize' is not allowed inside of KV.TXN"},
         {"KV.TXN THEN 1 3 KV.TXN THEN 0", "-ERR 'kv.txn' is not allowed inside of KV.TXN"},
-        {"KV.TXN IF 99999 EXISTS k", "-TOOBIG "},
+        {"KV.TXN IF 99999 EXISTS k", "-ERR syntax error at argument 5 of KV.TXN: VALUE"},
         {"KV.TXN", "-ERR wrong number of arguments for 'kv.txn' command"},
     };
     for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {

@@ -144,7 +144,7 @@ TEST(nested, errors_of_parts_are_replies)
     world_close(&w);
 }
 
-TEST(nested, too_many_changes_are_refused_and_undone)
+TEST(nested, too_many_changes_are_undone_and_need_a_job)
 {
     struct world w;
     bool ok = true;
@@ -160,9 +160,9 @@ TEST(nested, too_many_changes_are_refused_and_undone)
     EXPECT_TRUE(w.eval.overflows);
     EXPECT_FALSE(part(&w, "SET another v")); /* It stays so until it is undone. */
     eval_rollback(&w.eval, &w.mark);
-    w.out.size = 0;
-    eval_error_overflow(&w.eval);
-    EXPECT_TRUE(strncmp(text(&w), "-TOOBIG a transaction may change at most", 40) == 0);
+    eval_overflow(&w.eval);
+    EXPECT_TRUE(w.eval.waits);
+    EXPECT_TRUE(w.eval.session->head.task.is_long);
     EXPECT_TRUE(batches_open_empty(&w.f.core->shard.batches));
     world_close(&w);
 }
@@ -255,7 +255,7 @@ TEST(nested, revisions_of_changes_on_their_way)
     world_close(&w);
 }
 
-TEST(nested, digests_of_a_transaction_are_bounded)
+TEST(nested, digests_of_a_transaction_are_sliced)
 {
     struct fixture fixture;
     struct buf line = {0};
@@ -275,23 +275,15 @@ TEST(nested, digests_of_a_transaction_are_bounded)
     struct resp_reply reply = {0};
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 40);
-    EXPECT_EQ(reply.nodes[33].kind, RESP_BULK);
-    EXPECT_EQ(reply.nodes[34].kind, RESP_ERROR); /* 272 million bytes */
-    /* With a write it would be executed in part. */
-    buf_text(&line, "SET after 1\r\n");
-    (void)fixture_ask(&fixture, 0, line.data, line.size);
-    (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
-    fixture_run(&fixture, 500);
-    EXPECT_TRUE(strstr((const char *)out->data,
-                       "-EXECABORT Transaction discarded because of: TOOBIG") != NULL);
-    EXPECT_TEXT(fixture_say(&fixture, "GET after"), "$-1\r\n");
+    EXPECT_EQ(reply.nodes[40].kind, RESP_BULK);
+    EXPECT_EQ(fixture.core->shard.jobs.ended_count, 1);
     resp_reply_close(&reply);
     buf_close(&line);
     fixture_close(&fixture);
 }
 
 /* A value that is packed in the log is unpacked by each command that looks at it, however little that replies. */
-TEST(nested, values_read_by_a_transaction_are_bounded)
+TEST(nested, values_read_by_each_command_of_a_transaction_are_bounded)
 {
     struct fixture fixture;
     struct buf line = {0};
@@ -316,8 +308,8 @@ TEST(nested, values_read_by_a_transaction_are_bounded)
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
     EXPECT_EQ(reply.nodes[0].count, 20);
-    EXPECT_EQ(reply.nodes[17].kind, RESP_BULK);
-    EXPECT_EQ(reply.nodes[20].kind, RESP_ERROR);
+    EXPECT_EQ(reply.nodes[20].kind, RESP_BULK);
+    EXPECT_EQ(fixture.core->shard.jobs.ended_count, 1);
     EXPECT_TEXT(fixture_say(&fixture, "GETRANGE big 1 2"), "$2\r\nvv\r\n");
     resp_reply_close(&reply);
     buf_close(&line);
@@ -325,7 +317,7 @@ TEST(nested, values_read_by_a_transaction_are_bounded)
 }
 
 /* Each of them looks at all keys that a flush keeps. */
-TEST(nested, flushes_of_a_transaction_are_bounded)
+TEST(nested, many_flushes_of_a_transaction_run_as_a_job)
 {
     struct fixture fixture;
     struct buf line = {0};
@@ -338,10 +330,9 @@ TEST(nested, flushes_of_a_transaction_are_bounded)
     (void)fixture_ask(&fixture, 0, "EXEC\r\n", 6);
     const struct buf *out = &fixture_client(&fixture, 0)->out;
     EXPECT_EQ(resp_read(&reply, buf_slice(out)), RESP_OK);
-    EXPECT_EQ(reply.nodes[0].kind, RESP_ERROR);
-    EXPECT_TRUE(strstr((const char *)out->data, "because of: TOOBIG a transaction may scan") !=
-                NULL);
-    EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":1\r\n:0\r\n");
+    EXPECT_EQ(reply.nodes[0].count, 60);
+    EXPECT_TRUE(fixture.core->shard.jobs.ended_count > 0);
+    EXPECT_TEXT(fixture_say(&fixture, "EXISTS a\r\nEXISTS k"), ":0\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "FLUSHALL\r\nDBSIZE"), "+OK\r\n:0\r\n");
     EXPECT_TEXT(fixture_say(&fixture, "KV.ONCE id 1 SET a 1\r\nDBSIZE"), "+OK\r\n:0\r\n");
     resp_reply_close(&reply);

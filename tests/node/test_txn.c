@@ -352,7 +352,7 @@ TEST(txn, open_transactions_of_all_connections_are_bounded_together)
     fixture_close(&f);
 }
 
-TEST(txn, too_much_change_is_refused_as_a_whole)
+TEST(txn, its_changes_may_exceed_one_entry)
 {
     struct fixture f;
     struct buf text = {0};
@@ -365,10 +365,8 @@ TEST(txn, too_much_change_is_refused_as_a_whole)
     fixture_run(&f, 200);
     buf_u8(&f.clients[0].out, 0);
     EXPECT_TRUE(strstr((const char *)f.clients[0].out.data,
-                       "+QUEUED\r\n-TOOBIG a transaction may change at most 32768 keys and "
-                       "15728640 bytes, counting the key and elements of each command "
-                       "separately: nothing was executed;") != NULL);
-    EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":0\r\n");
+                       "+QUEUED\r\n*4\r\n+OK\r\n+OK\r\n:6291457\r\n:6291458\r\n") != NULL);
+    EXPECT_TEXT(fixture_say(&f, "DBSIZE"), ":2\r\n");
     buf_close(&text);
     fixture_close(&f);
 }
@@ -413,7 +411,7 @@ TEST(txn, walks_show_the_same_moment_as_everything_else)
     fixture_close(&f);
 }
 
-TEST(txn, walks_are_bounded)
+TEST(txn, long_walks_run_as_jobs)
 {
     struct fixture f;
     char line[64];
@@ -430,9 +428,9 @@ TEST(txn, walks_are_bounded)
     static const char *const walks[] = {"KEYS *", "KV.RANGE \"\" \"\" KEYS"};
     for (uint32_t i = 0; i < sizeof walks / sizeof walks[0]; i++) {
         (void)snprintf(line, sizeof line, "MULTI\r\n%s\r\nEXEC\r\n", walks[i]);
-        EXPECT_TEXT(fixture_ask_lines(&f, line),
-                    "+OK\r\n+QUEUED\r\n*1\r\n-TOOBIG a transaction may scan at most "
-                    "10000 keys: run this command outside the transaction\r\n");
+        const char *wanted = "+OK\r\n+QUEUED\r\n*1\r\n*11000\r\n";
+        EXPECT_TRUE(strncmp(fixture_ask_lines(&f, line), wanted, strlen(wanted)) == 0);
+        EXPECT_EQ(f.core->shard.jobs.ended_count, i + 1);
     }
     EXPECT_TRUE(strncmp(fixture_ask_lines(&f, "KEYS *\r\n"), "*11000\r\n", 8) == 0);
     fixture_close(&f);

@@ -1,0 +1,202 @@
+#include "node/commands/eval_job.h"
+
+#include "node/commands/cmd_txn.h"
+#include "node/commands/eval_nested.h"
+#include "node/commands/manual.h"
+#include "node/scripting/eval_script.h"
+#include "node/shard/blocking.h"
+#include "node/shard/keys_in_flight.h"
+#include "node/shard/task_run.h"
+#include "node/shard/view.h"
+
+#define PART_UNITS 4u
+#define FLUSH_STEP 64u
+
+struct buf *eval_job_buf(const struct eval *eval, struct buf *local)
+{
+    struct eval_job *state = eval_job_of(eval);
+    if (state == NULL) return local;
+    CHECK(state->buf_count < sizeof state->bufs / sizeof state->bufs[0]);
+    struct buf **buf = &state->bufs[state->buf_count++];
+    if (*buf == NULL) *buf = task_buf(state->write_set.job);
+    (*buf)->size = 0;
+    return *buf;
+}
+
+void eval_job_buf_close(const struct eval *eval, struct buf *buf)
+{
+    struct eval_job *state = eval_job_of(eval);
+    if (state == NULL) {
+        buf_close(buf);
+    } else {
+        CHECK(state->bufs[--state->buf_count] == buf);
+    }
+}
+
+/* ---- flushes --------------------------------------------------------------------------------- */
+
+static void list_key(void *context, struct slice key, enum key_type type)
+{
+    (void)type;
+    if (!reserved_key(key)) buf_sized(context, key);
+}
+
+static void list_entry(void *context, const struct keydir_entry *entry)
+{
+    list_key(context, keydir_entry_key(entry), KEY_STRING);
+}
+
+/* Deletes the listed @keys, and empties the list. */
+static void delete_keys(struct eval *eval, struct buf *keys)
+{
+    for (struct reader reader = reader_of(buf_slice(keys)); reader.at != reader.end;) {
+        const struct slice key = reader_sized(&reader);
+        task_work(eval, 2 * PART_UNITS + key.size / BUDGET_BYTES_PER_UNIT);
+        const struct item item = eval_peek(eval, key);
+        if (item.exists) eval_delete(eval, key, &item);
+        if (eval->overflows) task_abort(eval);
+    }
+    keys->size = 0;
+}
+
+static void flush_by_key(struct eval *eval)
+{
+    const bool is_all = strcmp(eval->command->name, "flushall") == 0;
+    const uint8_t first = is_all ? 0 : eval->database;
+    const uint8_t last = is_all ? SPACE_DATABASES - 1 : eval->database;
+    struct buf *keys = task_buf(eval);
+    for (eval->database = first; eval->database <= last; eval->database++)
+        write_set_lock_database(eval);
+    if (eval->write_set->is_stale) task_exit(eval, TASK_WAITS);
+    for (eval->database = first; eval->database <= last; eval->database++) {
+        uint64_t cursor = 0;
+        keys_in_flight_new_keys(eval, list_key, keys);
+        do {
+            task_work(eval, PART_UNITS);
+            cursor = keydir_scan(eval_keys(eval), cursor, FLUSH_STEP, list_entry, keys);
+            delete_keys(eval, keys);
+        } while (cursor != 0);
+    }
+    eval->database = first;
+    eval_ok(eval);
+}
+
+static void run_flush(struct eval *part)
+{
+    if (part->count > 2 || (part->count == 2 && !manual_lists("async sync", part->args[1]))) {
+        eval_syntax_error(part);
+    } else if (shard_admits(part)) {
+        task_run(part, flush_by_key);
+    }
+}
+
+/* ---- parts ----------------------------------------------------------------------------------- */
+
+static bool is_any(const struct eval *part, const char *names)
+{
+    return part->command->key_first == 0 && manual_lists(names, slice_text(part->command->name));
+}
+
+/* A pop that blocks would keep its key locked against the push that it waits for. */
+static bool needs_shared_batch(const struct eval *part)
+{
+    if (blocking_is_pop(part->command)) return blocking_is_allowed(part);
+    return is_any(part, "flushall flushdb swapdb script function") &&
+           cmd_kv_txn_may_write(part->command, part->args, part->count);
+}
+
+static void run_unsliceable(struct eval *part)
+{
+    struct head_task *head = &part->session->head.task;
+    struct eval *job = part->write_set->job;
+    if (!head->is_oversized) {
+        head->is_unsliced = true;
+        task_exit(job, TASK_WAITS);
+    }
+    if (is_any(part, "flushall flushdb")) {
+        write_set_run(part, run_flush);
+        return;
+    }
+    eval_errorf(job,
+                "TOOBIG a transaction or script with '%s' may make at most %u changes of %u bytes, "
+                "and run for about 100 ms: nothing was changed",
+                part->command->name, COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
+    task_abort(job);
+}
+
+/* The transaction does not write, so the applied keys of a locked database are all that there is to see. */
+static void run_applied_scan(struct eval *part)
+{
+    write_set_lock_database(part);
+    part->shard->budget.walk_left = WRITE_SET_WALK_KEYS;
+    if (!part->write_set->is_stale) eval_part_run(part);
+}
+
+static void run_outer(struct eval *part, void (*function)(struct eval *part))
+{
+    write_set_enter(part->write_set);
+    write_set_call(part, function);
+    write_set_leave(part->write_set);
+}
+
+void eval_job_run_part(struct eval *part)
+{
+    const struct command *command = part->command;
+    const struct eval *job = part->write_set->job;
+    if (command->kind != COMMAND_ORDINARY) {
+        run_outer(part, eval_part_run);
+    } else if (is_any(part, "script") && slice_equal_fold(part->args[1], "load")) {
+        run_outer(part, eval_script_load_at_commit);
+    } else if (needs_shared_batch(part)) {
+        run_unsliceable(part);
+    } else if ((command->flags & CMD_SCANS) == 0 || part->is_scripted ||
+               (job->command->flags & CMD_APPLIED) == 0) {
+        write_set_run(part, eval_part_run);
+    } else {
+        /* These scans have a sliced form for scripts. */
+        part->is_scripted = is_any(part, "keys scan dbsize randomkey");
+        part->is_applied = !part->is_scripted;
+        write_set_run(part, part->is_scripted ? eval_part_run : run_applied_scan);
+    }
+}
+
+/* ---- the job --------------------------------------------------------------------------------- */
+
+static void close_job(void *context)
+{
+    struct eval_job *state = context;
+    struct eval *job = state->write_set.job;
+    const bool is_final = job->task->end == TASK_DONE || job->task->end == TASK_FAILED;
+    eval_script_close_job(state, is_final);
+    if (is_final) cmd_parts_show(job->core, &state->lines);
+    write_set_close(&state->write_set);
+    resp_parser_close(&state->parser);
+    buf_close(&state->lines.text);
+    buf_close(&state->messages);
+}
+
+static void run_job(struct eval *job)
+{
+    struct outbox *outbox = &job->shard->outbox;
+    struct eval_job *state = task_alloc(job, sizeof *state);
+    *state = (struct eval_job){0};
+    resp_parser_init(&state->parser);
+    write_set_open(&state->write_set, job);
+    job_set_cleanup(job->job, close_job, state);
+    if (job->command->kind == COMMAND_SCRIPT) eval_script_open_job(state);
+    if (!write_set_execute(&state->write_set)) return;
+    while (!write_set_may_commit(&state->write_set) ||
+           (state->messages.size > 0 && outbox->bytes.size - outbox->start >= OUTBOX_SIZE_MAX))
+        job_pause(job->job, true);
+    if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
+    write_set_commit(&state->write_set);
+    buf_append(&outbox->bytes, state->messages.data, state->messages.size);
+    eval_script_store_all(state);
+}
+
+bool eval_job_resume(struct eval *eval)
+{
+    if (!write_set_is_promoted(eval)) return false;
+    write_set_run_job(eval, run_job);
+    return true;
+}

@@ -1,0 +1,98 @@
+/* write_set_command.c - restarts a command as a job with a write set, and runs its function there. See write_set.h. */
+#include "node/shard/task_run.h"
+#include "node/shard/view.h"
+#include "node/shard/write_set.h"
+#include "node/util/context.h"
+
+#define WRITE_SETS_MAX (JOBS_MAX - 2) /* The other jobs are left to collection commands. */
+
+bool write_set_may_promote(const struct eval *eval)
+{
+    return eval->write_set == NULL && !eval->session->head.task.is_unsliced;
+}
+
+void write_set_promote(struct eval *eval)
+{
+    struct head_task *head = &eval->session->head.task;
+    head->is_oversized |= head->is_unsliced;
+    head->is_unsliced = false;
+    head->is_long = true;
+    head->kill_count = eval->shard->jobs.kill_count;
+    eval->overflows = false;
+    eval->waits = true;
+    context_wake(eval->core);
+}
+
+bool write_set_is_promoted(const struct eval *eval)
+{
+    return eval->session->head.task.is_long && eval->write_set == NULL && eval->whole == NULL &&
+           !eval->is_local;
+}
+
+void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
+{
+    if (eval->session->head.task.job == NULL &&
+        eval->shard->jobs.write_set_count >= WRITE_SETS_MAX) {
+        eval->waits = true;
+    } else {
+        job_run(eval, function);
+    }
+}
+
+bool write_set_execute(struct write_set *write_set)
+{
+    struct eval *job = write_set->job;
+    struct eval *whole = &write_set->whole;
+    /* A flush or SWAPDB in flight may affect keys that the command has not named yet. */
+    job_await_applied(job->job);
+    *whole = *job;
+    whole->task = NULL;
+    whole->job = NULL;
+    whole->write_set = write_set;
+    whole->root = &write_set->root;
+    write_set->root.batches = batches_mark(&write_set->batches);
+    write_set_enter(write_set);
+    write_set_call(whole, whole->command->function);
+    write_set_leave(write_set);
+    job_exit_if_aborted(job->job);
+    job->hits = whole->hits;
+    job->misses = whole->misses;
+    if (write_set->error == NULL && !write_set->is_discarded) {
+        write_set_prepare(write_set);
+        return true;
+    }
+    if (job->out->size > 0 && job->out->data[0] == '-') return false;
+    job->out->size = 0;
+    return eval_error(job, write_set->error != NULL ? write_set->error : write_set->failure);
+}
+
+static void close_job(void *context)
+{
+    write_set_close(context);
+}
+
+static void run_keys_job(struct eval *job)
+{
+    struct write_set *write_set = task_alloc(job, sizeof *write_set);
+    write_set_open(write_set, job);
+    job_set_cleanup(job->job, close_job, write_set);
+    if (!write_set_execute(write_set)) return;
+    while (!write_set_may_commit(write_set)) job_pause(job->job, true);
+    write_set_commit(write_set);
+}
+
+bool write_set_slice_keys(struct eval *eval)
+{
+    if (eval->write_set != NULL) {
+        eval->is_sliced = true;
+        return true;
+    }
+    if (eval->whole != NULL) {
+        eval->overflows = true;
+    } else if (write_set_is_promoted(eval)) {
+        write_set_run_job(eval, run_keys_job);
+    } else {
+        write_set_promote(eval);
+    }
+    return false;
+}

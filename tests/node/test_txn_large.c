@@ -1,0 +1,233 @@
+/* Tests of transactions and commands that exceed one log entry, one iteration or one request. */
+#include "tests/node/trio.h"
+#include "tests/node/turn_fixture.h"
+
+#include "node/commands/txn.h"
+
+#define ENTRY_MAX 64u /* config.entry_effects_max */
+#define MANY 3000u
+
+static struct buf text;
+
+static void open_small(void)
+{
+    begin();
+    fixture.config.entry_effects_max = ENTRY_MAX;
+}
+
+static void close_small(void)
+{
+    UNTIL(shard()->jobs.roll_forward == NULL)
+    EXPECT_EQ(shard()->jobs.script_count, 0);
+    buf_close(&text);
+    end();
+}
+
+/* Appends @before, a number and @after for each number below @count. */
+static void repeat(const char *before, uint32_t count, const char *after)
+{
+    for (uint32_t i = 0; i < count; i++) buf_printf(&text, "%s%u%s", before, i, after);
+}
+
+static void send_text(int at)
+{
+    core_client_bytes(fixture.core, fixture_client(&fixture, at)->session, text.data, text.size);
+    text.size = 0;
+}
+
+static void post_multi(const char *first, uint32_t count, const char *last)
+{
+    buf_printf(&text, "MULTI\r\n%s", first);
+    repeat("SET k", count, " v\r\n");
+    buf_printf(&text, "%sEXEC\r\n", last);
+    send_text(0);
+}
+
+static const char *ask_keys(const char *first, const char *each, uint32_t count, const char *last)
+{
+    buf_text(&text, first);
+    repeat(each, count, last);
+    buf_text(&text, "\r\n");
+    send_text(0);
+    return answer(0);
+}
+
+/* All that client 0 receives, as it was sent. */
+static const char *raw_answer(void)
+{
+    struct buf *out = &fixture_client(&fixture, 0)->out;
+    UNTIL(is_answered(0))
+    buf_u8(out, 0);
+    out->size = 0;
+    return (const char *)out->data;
+}
+
+static void expect_end(const char *all, const char *last)
+{
+    const size_t size = strlen(all);
+    EXPECT_TEXT(all + (size > strlen(last) ? size - strlen(last) : 0), last);
+}
+
+static const char *raw(const char *line)
+{
+    post(0, line);
+    return raw_answer();
+}
+
+TEST(txn_large, exec_is_invisible_until_it_commits)
+{
+    open_small();
+    post_multi("RPUSH list a b\r\n", MANY, "SELECT 3\r\nSET far 1\r\nSELECT 0\r\nLLEN list\r\n");
+    UNTIL(shard()->jobs.write_set_count > 0)
+    while (!is_answered(0)) {
+        post(1, "EXISTS k0 k2999 list");
+        const char *count = answer(1);
+        EXPECT_TRUE(strchr(count, '0') != NULL || strchr(count, '3') != NULL);
+    }
+    expect_end(raw_answer(), "+OK\r\n+OK\r\n:2\r\n");
+    EXPECT_TEXT(raw("DBSIZE\r\nSELECT 3\r\nDBSIZE"), ":3001\r\n+OK\r\n:1\r\n");
+    close_small();
+}
+
+TEST(txn_large, commands_with_many_keys_are_sliced)
+{
+    open_small();
+    (void)ask_keys("MSET", " k", MANY, " v");
+    EXPECT_TEXT(raw("DBSIZE"), ":3000\r\n");
+    (void)ask_keys("MSETNX k2999 w", " n", MANY, " v");
+    EXPECT_TEXT(raw("DBSIZE"), ":3000\r\n");
+    buf_text(&text, "MULTI\r\nSET k1 w\r\nUNLINK k1 k1");
+    repeat(" k", MANY / 2, "");
+    buf_text(&text, "\r\nEXEC\r\nDEL");
+    repeat(" k", MANY, "");
+    buf_text(&text, "\r\nDBSIZE\r\n");
+    send_text(0);
+    expect_end(raw_answer(), "*2\r\n+OK\r\n:1500\r\n:1500\r\n:0\r\n");
+    close_small();
+}
+
+TEST(txn_large, a_watched_key_fails_it_or_waits_for_it)
+{
+    open_small();
+    EXPECT_TEXT(raw("WATCH w\r\nSET w 1"), "+OK\r\n+OK\r\n");
+    post_multi("", 3 * MANY, "");
+    expect_end(raw_answer(), "+QUEUED\r\n*-1\r\n");
+    /* The write comes at each point from before the job's start to after its first slices. */
+    for (uint32_t delay = 0; delay < 12; delay++) {
+        EXPECT_TEXT(raw("SET w 1\r\nWATCH w"), "+OK\r\n+OK\r\n");
+        post_multi("", MANY, "GET w\r\n");
+        UNTIL(fixture.clients[0].session->head.task.is_long)
+        pass(delay);
+        post(1, "SET w 2");
+        const char *all = raw_answer();
+        if (strstr(all, "*-1\r\n") == NULL) expect_end(all, "$1\r\n1\r\n");
+        (void)answer(1);
+    }
+    close_small();
+}
+
+TEST(txn_large, a_rejected_command_or_the_memory_limit_discards_all)
+{
+    open_small();
+    post_multi("", MANY, "SETRANGE big 100000000 x\r\nSET after 1\r\n");
+    EXPECT_TRUE(strstr(raw_answer(), "-EXECABORT Transaction discarded because of: TOOBIG"));
+    post_multi("", MANY, "KV.TXN THEN 2 3 SET a 1 4 SETRANGE big 100000000 x\r\n");
+    EXPECT_TRUE(strstr(raw_answer(), "-EXECABORT Transaction discarded because of: TOOBIG"));
+    fixture.config.transaction_memory_size = 512 * KIB;
+    post_multi("", MANY, "");
+    EXPECT_TRUE(strstr(raw_answer(), "+QUEUED\r\n-OOM the changes need more memory"));
+    EXPECT_TRUE(strstr(ask_keys("MSET", " k", MANY, " v"), "OOM the changes need more memory"));
+    EXPECT_TEXT(raw("DBSIZE"), ":0\r\n");
+    close_small();
+}
+
+TEST(txn_large, kv_txn_and_kv_once_run_as_jobs)
+{
+    open_small();
+    EXPECT_TEXT(raw("SET owner me"), "+OK\r\n");
+    (void)ask_keys("KV.TXN IF 1 VALUE owner = me THEN 3000", " 3 SET k", MANY, " v");
+    EXPECT_TEXT(raw("DBSIZE"), ":3001\r\n");
+    for (int attempt = 0; attempt < 2; attempt++) {
+        EXPECT_TRUE(strstr(ask_keys("KV.ONCE c 1 DEL", " k", MANY, ""), "3000"));
+        (void)ask_keys("KV.ONCE c 2 KV.TXN THEN 500", " 3 INCRBY n ", 500, "");
+        EXPECT_TEXT(raw("KV.ONCE c 3 EVAL \"for i = 1, 500 do redis.call('incr', 'm') end "
+                        "return redis.call('get', 'm')\" 0"),
+                    "$3\r\n500\r\n");
+    }
+    EXPECT_TEXT(raw("MGET n m\r\nDBSIZE"), "*2\r\n$6\r\n124750\r\n$3\r\n500\r\n:3\r\n");
+    /* A reply that cannot be stored discards the changes. */
+    EXPECT_TRUE(strstr(ask_keys("KV.ONCE c 4 KV.TXN THEN 3500", " 3 SET ", 3500, " v"), "TOOBIG"));
+    EXPECT_TEXT(raw("DBSIZE"), ":3\r\n");
+    close_small();
+}
+
+TEST(txn_large, scripts_in_it_pause_publish_and_are_stored)
+{
+    open_small();
+    post(2, "SUBSCRIBE news");
+    (void)answer(2);
+    post_multi("EVAL \"return 1\" 0\r\nSCRIPT LOAD \"return 2\"\r\n", MANY,
+               "EVAL \"redis.call('publish', 'news', 'hot')" SPIN
+               "return redis.call('dbsize')\" 0\r\n"
+               "EVALSHA e0e1f9fabfc9d4800c877a703b823ac0578ff8db 0\r\n"
+               "EVALSHA 7f923f79fe76194c868d7e1d0820de36700eb649 0\r\n");
+    expect_end(raw_answer(), ":3000\r\n:1\r\n:2\r\n");
+    EXPECT_TEXT(raw("SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db "
+                    "7f923f79fe76194c868d7e1d0820de36700eb649"),
+                "*2\r\n:1\r\n:1\r\n");
+    pass(20);
+    EXPECT_TRUE(strstr(answer(2), "hot"));
+
+    post_multi("DEL k0\r\n", 0, "EVAL \"" FOR_EVER "\" 0\r\n");
+    UNTIL(shard()->jobs.script_count > 0)
+    post(1, "SET other 1\r\nSCRIPT KILL");
+    EXPECT_TRUE(
+        strstr(raw_answer(), "-EXECABORT Transaction discarded because of: ERR Script kil"));
+    fixture.config.script_time_ms = 20;
+    post_multi("DEL k0\r\n", 0, "EVAL \"" FOR_EVER "\" 0\r\n");
+    EXPECT_TRUE(strstr(raw_answer(), "script-time-limit"));
+    EXPECT_TEXT(raw("EXISTS k0"), ":1\r\n");
+    close_small();
+}
+
+TEST(txn_large, a_flush_in_it_deletes_each_key)
+{
+    open_small();
+    (void)ask_keys("MSET", " old", 500, " v");
+    EXPECT_TEXT(raw("SELECT 1\r\nSET far 1\r\nSELECT 0"), "+OK\r\n+OK\r\n+OK\r\n");
+    post_multi("SET early 1\r\nFLUSHDB\r\n", MANY, "EXISTS early old1\r\n");
+    expect_end(raw_answer(), ":0\r\n");
+    EXPECT_TEXT(raw("DBSIZE\r\nSELECT 1\r\nDBSIZE\r\nSELECT 0"), ":3000\r\n+OK\r\n:1\r\n+OK\r\n");
+    EXPECT_TEXT(
+        raw("EVAL \"redis.call('flushall') for i = 1, 100 do redis.call('set', i, i) end\" 0"),
+        "$-1\r\n");
+    EXPECT_TEXT(raw("DBSIZE\r\nSELECT 1\r\nDBSIZE\r\nSELECT 0"), ":100\r\n+OK\r\n:0\r\n+OK\r\n");
+    post_multi("SWAPDB 0 1\r\n", MANY, "");
+    EXPECT_TRUE(strstr(raw_answer(), "-TOOBIG a transaction or script with 'swapdb'"));
+    EXPECT_TEXT(raw("DBSIZE"), ":100\r\n");
+    close_small();
+}
+
+TEST(txn_large, a_read_only_one_scans_any_number_of_keys)
+{
+    begin();
+    post_multi("", 12000, "");
+    (void)raw_answer();
+    expect_end(raw("MULTI\r\nKEYS k11999\r\nDBSIZE\r\nKV.RANGE k0 k1 KEYS\r\nEXEC"),
+               "*3\r\n*1\r\n$6\r\nk11999\r\n:12000\r\n*1\r\n$2\r\nk0\r\n");
+    close_small();
+}
+
+TEST(txn_large, a_client_that_leaves_changes_nothing)
+{
+    open_small();
+    post_multi("KV.ONCE c 1 EVAL \"redis.call('set', 'a', 1)" FOR_EVER "\" 0\r\n", MANY, "");
+    UNTIL(shard()->jobs.script_count > 0)
+    pass(5);
+    post(1, "CLIENT KILL TYPE normal");
+    (void)answer(1);
+    UNTIL(shard()->jobs.count == 0)
+    post(1, "DBSIZE");
+    EXPECT_TRUE(strchr(answer(1), '0') != NULL);
+    close_small();
+}
