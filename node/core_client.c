@@ -3,11 +3,13 @@
 #include "node/backlog.h"
 #include "node/clients/push.h"
 #include "node/cluster/proxy.h"
+#include "node/commands/command.h"
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/output_stall.h"
 #include "node/session/buffers.h"
+#include "node/shard/uploads.h"
 #include "node/shard/warm.h"
 #include "storage/base/mem.h"
 
@@ -18,9 +20,11 @@
 #define UNAUTHENTICATED_SIZE                                                                       \
     (16u * KIB) /* of an argument, of input that waits, and of unread replies */
 #define BULK_SLACK (64u * KIB)
-#define BULKY_MS 2000u     /* for which a proxy gives way to others after a large reply */
-#define IDLE_MS 1000u      /* after which a session gives its buffers back, */
-#define IDLE_TICK_MAX 512u /* as do at most so many in one tick */
+#define BULKY_MS 2000u            /* for which a proxy gives way to others after a large reply */
+#define IDLE_MS 1000u             /* after which a session gives its buffers back, */
+#define IDLE_TICK_MAX 512u        /* as do at most so many in one tick */
+#define UNSLICED_ARGS_MAX 131072u /* of a command that does not work on keys in slices */
+#define UPLOAD_IDLE_MS 30000u     /* after which an upload without its EXEC is dropped */
 
 /* ---- input -------------------------------------------------------------------------------------------- */
 
@@ -164,18 +168,25 @@ static bool is_loaded(struct core *core, const struct session *session)
            core->proxy_size[peer - core->peers.list] >= CORE_REPLIES_SIZE_MAX;
 }
 
-/* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. */
-static NOINLINE void succeed(struct core *core, struct session *session)
+/* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. False: it
+ * is large, and continues in run_large(). */
+static NOINLINE bool succeed(struct core *core, struct session *session)
 {
     struct buf request = {0};
     if (core->successor.size > 0) {
         session_unread(session, &core->successor);
-        return;
+        return true;
     }
     session->exec = (struct session_exec){0};
+    if (txn_is_large(session)) {
+        txn_large_begin(session);
+        sessions_mark_ready(core, session);
+        return false;
+    }
     txn_request(core, session, &request);
     txn_drop(core, session);
     session_unread(session, &request);
+    return true;
 }
 
 /* What comes is no command: the reason is the last thing that is answered. */
@@ -186,6 +197,23 @@ static COLD void break_off(struct core *core, struct session *session)
     core_reply_error(session, session->parser.error);
     session->closing = true;
     sessions_mark_dirty(core, session);
+}
+
+/* Runs or refuses a request that is not within the usual limits. */
+static COLD enum core_result run_unusual(struct core *core, struct session *session,
+                                         struct slice request)
+{
+    struct resp_parser *parser = &session->parser;
+    if (!parser->too_big) {
+        if (parser->arg_count == 0) return CORE_DONE;
+        const struct command *command = command_find(parser->args[0]);
+        if (command != NULL && command->kind != COMMAND_WATCH &&
+            (command->flags & (CMD_LOCAL | CMD_SUBCOMMANDS)) == 0)
+            return core_run(core, session, parser->args, parser->arg_count, request);
+        parser->too_big = RESP_MANY_ARGS;
+    }
+    core_refuse_big(core, session);
+    return CORE_DONE;
 }
 
 /* After a command: the turn has done enough, or others wait for what it wrote. */
@@ -233,13 +261,12 @@ static bool run_session(struct core *core, struct session *session, const struct
             return false;
         }
         const uint64_t size = parser->position;
-        enum core_result result = CORE_DONE;
-        if (parser->too_big) {
-            core_refuse_big(core, session);
-        } else if (parser->arg_count > 0) {
-            result = core_run(core, session, parser->args, parser->arg_count,
-                              slice_of(input.data, size));
-        }
+        const struct slice request = slice_of(input.data, size);
+        const enum core_result result = parser->too_big ||
+                                                parser->arg_count - 1 >= UNSLICED_ARGS_MAX
+                                            ? run_unusual(core, session, request)
+                                            : core_run(core, session, parser->args,
+                                                       parser->arg_count, request);
         if (result == CORE_LATER) {
             /* An array stays parsed: one with very many arguments may come back many times. */
             if (parser->is_inline) resp_parser_next(parser);
@@ -257,7 +284,7 @@ static bool run_session(struct core *core, struct session *session, const struct
                           (size + session_end(session) - end) / BUDGET_BYTES_PER_COMMAND);
         session_consume(session, size);
         resp_parser_next(parser);
-        if (result == CORE_EXEC) succeed(core, session);
+        if (result == CORE_EXEC && !succeed(core, session)) return true;
         /* Who has had its turn to read goes behind those that wait for theirs. */
         if (size > INPUT_PAUSE_SIZE) list_remove(&session->hog);
         if (gives_way(core)) break;
@@ -265,6 +292,23 @@ static bool run_session(struct core *core, struct session *session, const struct
     if (session_input(session) == 0) return false;
     sessions_mark_ready(core, session);
     return true;
+}
+
+/* One step of a large transaction's EXEC, in place of run_session(). */
+static NOINLINE bool run_large(struct core *core, struct session *session, const struct list *work)
+{
+    const uint64_t count = session->command_count;
+    const enum txn_step step = txn_large_step(&core->shard, session);
+    if (step == TXN_STEP_WAITS) return false;
+    if (step == TXN_STEP_RUNS) {
+        (void)run_session(core, session, work, 1); /* The next step decides whether it has more. */
+        if (session->command_count == count) return false;
+        txn_large_ran(core, session);
+    }
+    budget_charge(&core->shard.budget, BUDGET_COMMANDS / 2);
+    sessions_mark_ready(core, session);
+    core->more = true;
+    return false;
 }
 
 /* ---- what all connections ask -------------------------------------------------------------------------------- */
@@ -373,7 +417,9 @@ static FLATTEN NOINLINE bool serve(struct core *core, struct session *session,
                            --core->stages.reads.left == 0);
     const uint64_t count = session->command_count;
     const uint64_t begun_ns = is_timed ? stages_now(core) : 0;
-    const bool has_more = run_session(core, session, work, commands_max);
+    const bool has_more = session->txn != NULL && txn_large_is_running(session)
+                              ? run_large(core, session, work)
+                              : run_session(core, session, work, commands_max);
     if (is_timed) stages_served(core, session, begun_ns, session->command_count != count);
     sessions_mark_waiting(core, session);
     if (session_is_proxy(session)) {
@@ -486,6 +532,20 @@ static bool trim_idle(const struct core *core, struct session *session)
     return buffers_reclaim(session, 0);
 }
 
+static void drop_stale_uploads(struct core *core)
+{
+    for (struct upload *upload = core->shard.jobs.uploads, *next; upload != NULL; upload = next) {
+        bool is_used = false;
+        next = upload->next;
+        LIST_EACH(const struct session, proxy, &core->proxies, all) {
+            if (proxy->id != upload->session_id) continue;
+            is_used = session_input(proxy) > 0 || core->now_ms - proxy->active_ms < UPLOAD_IDLE_MS;
+            break;
+        }
+        if (!is_used) uploads_drop(&core->shard.jobs, upload->session_id);
+    }
+}
+
 void core_tick_clients(struct core *core)
 {
     const bool is_led = shard_ready(&core->shard) || leader_peer(core) != NULL;
@@ -506,5 +566,6 @@ void core_tick_clients(struct core *core)
             output_stall_tick(core, session, &is_first);
         }
     }
+    drop_stale_uploads(core);
     backlog_tick(core);
 }

@@ -12,6 +12,7 @@
 #include "node/session/traceparent.h"
 #include "node/shard/databases.h"
 #include "node/shard/task.h"
+#include "node/shard/uploads.h"
 #include "node/types/number.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
@@ -76,6 +77,87 @@ bool cmd_parts_next(const struct eval *eval, const struct cmd_parts *parts, uint
     return true;
 }
 
+/* The position of a part is the number of an argument, or an offset in the staged bytes. */
+static uint64_t begin_of(const struct cmd_parts *parts)
+{
+    return parts->staged.data != NULL ? 0 : parts->first;
+}
+
+static uint64_t end_of(const struct cmd_parts *parts)
+{
+    return parts->staged.data != NULL ? parts->staged.size : parts->end;
+}
+
+/* The arguments of @part last until the next call. */
+static NOINLINE bool next_staged(const struct eval *eval, struct slice staged, uint64_t *at,
+                                 struct cmd_part *part)
+{
+    const struct resp_limits limits = {.args_max = COMMAND_ARGS_MAX + 1,
+                                       .bulk_max = REQUEST_SIZE_MAX,
+                                       .request_max = REQUEST_SIZE_MAX + KIB,
+                                       .inline_max = COMMAND_INLINE_SIZE_MAX};
+    struct resp_parser *parser = &eval_job_of(eval)->parser;
+    uint32_t next = 0;
+    resp_parser_next(parser);
+    if (staged.data[*at] != '*' ||
+        resp_parse(parser, &limits, slice_of(staged.data + *at, staged.size - *at)) != RESP_OK ||
+        parser->too_big || parser->arg_count == 0)
+        return false;
+    *at += parser->position;
+    return cmd_parts_next(&(struct eval){.args = parser->args},
+                          &(struct cmd_parts){.end = parser->arg_count}, &next, part) &&
+           next == parser->arg_count;
+}
+
+static bool next_part(const struct eval *eval, const struct cmd_parts *parts, uint64_t *at,
+                      struct cmd_part *part)
+{
+    if (parts->staged.data != NULL) return next_staged(eval, parts->staged, at, part);
+    uint32_t next = (uint32_t)*at;
+    const bool ok = cmd_parts_next(eval, parts, &next, part);
+    *at = next;
+    return ok;
+}
+
+bool cmd_parts_are_staged(const struct slice *args, uint32_t count)
+{
+    int64_t watches = 0;
+    return slice_equal(args[count - 1], slice_text(TXN_STAGED)) && count % 2 == 0 &&
+           slice_int64(args[2], &watches) && watches == (count - 4) / 2;
+}
+
+/* The staged commands of the session. Data is NULL after an error reply. */
+static struct slice find_staged(struct eval *eval)
+{
+    struct slice staged = txn_large_parts(eval->session);
+    const struct upload *upload = uploads_find(&eval->shard->jobs, eval->session->id);
+    if (upload != NULL && upload->bytes.size == upload->size) staged = buf_slice(&upload->bytes);
+    if (staged.size > 0) return staged;
+    eval_error(eval, upload != NULL && upload->is_refused ? TXN_OOM_TEXT : TXN_MISSING_TEXT);
+    eval->session->head.is_shown = true; /* Nothing has run that monitors should see. */
+    return (struct slice){0};
+}
+
+static void receive_upload(struct eval *eval)
+{
+    int64_t offset = 0;
+    int64_t size = 0;
+    if (!slice_int64(eval->args[4], &offset) || !slice_int64(eval->args[5], &size) || offset < 0 ||
+        offset >= size) {
+        eval_error(eval, "ERR malformed transaction");
+        return;
+    }
+    /* A node that has become the leader reads its own client's commands in place. */
+    for (uint32_t at = 6; at < eval->count && session_is_proxy(eval->session); at++) {
+        uploads_add(eval->shard, eval->session->id, (uint64_t)offset, (uint64_t)size,
+                    eval->args[at]);
+        offset += offset < size - (int64_t)eval->args[at].size ? (int64_t)eval->args[at].size
+                                                               : size - offset;
+    }
+    eval->session->head.is_shown = eval->promises_nothing = true;
+    eval_ok(eval);
+}
+
 bool cmd_parts_fit(struct eval *eval, uint64_t count)
 {
     if (count <= INLINE_PARTS_MAX || !write_set_may_promote(eval)) return true;
@@ -99,10 +181,10 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
 {
     const char *text = NULL;
     const struct command *before = NULL;
-    for (uint32_t at = parts->first; at < parts->end && text == NULL;) {
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && text == NULL;) {
         struct cmd_part part;
-        CHECK(cmd_parts_next(eval, parts, &at, &part));
-        charge(eval, 1);
+        CHECK(next_part(eval, parts, &at, &part));
+        charge(eval, 1 + part.count / BUDGET_ELEMENTS_PER_UNIT);
         if (part.count == 0) continue;
         const struct command *command = command_find_again(part.args[0], before);
         if (command == NULL || command == before) continue; /* The same answer as before. */
@@ -126,9 +208,9 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
     bool is_long = false;
     eval_mark_transaction(eval, &mark);
     resp_put_array(eval->out, parts->count);
-    for (uint32_t at = parts->first; at < parts->end && !is_long;) {
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && !is_long;) {
         struct cmd_part part;
-        CHECK(cmd_parts_next(eval, parts, &at, &part));
+        CHECK(next_part(eval, parts, &at, &part));
         struct monitors *monitors = eval->core->monitors;
         if (monitors != NULL && part.count > 0 && eval->command->kind == COMMAND_TRANSACTION)
             cmd_monitor_part(
@@ -158,8 +240,9 @@ void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t be
     }
 }
 
-/* Where a transaction has its parts, when they are packed. */
+/* Where a transaction has its parts, when they are staged or packed. */
 struct unpacked {
+    struct slice staged;
     struct buf *bytes;
     struct resp_parser *parser;
 };
@@ -214,11 +297,12 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
         if (key.size == 0 || key.size > KEY_SIZE_MAX) return false;
         if (!txn_token_get(eval->args[4 + 2 * i], &token)) return false;
     }
+    parts->staged = unpacked->staged;
     if (!unpack(eval, unpacked->bytes, unpacked->parser, parts)) return false;
-    for (uint32_t at = parts->first; at < parts->end; parts->count++) {
+    for (uint64_t at = begin_of(parts); at < end_of(parts); parts->count++) {
         struct cmd_part part;
-        if (!cmd_parts_next(eval, parts, &at, &part)) return false;
-        charge(eval, 1);
+        if (!next_part(eval, parts, &at, &part)) return false;
+        charge(eval, 1 + part.count / BUDGET_ELEMENTS_PER_UNIT);
         if (part.selects && eval->session->face == CORE_FACE_CLUSTER) return false;
         if (part.count == 0) continue;
         command = command_find_again(part.args[0], command);
@@ -240,9 +324,9 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
         const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
         refusal = access_check_part(eval->core, eval->session, watch, 2, "multi", &steps, text);
     }
-    for (uint32_t at = parts->first; at < parts->end && refusal == NULL;) {
+    for (uint64_t at = begin_of(parts); at < end_of(parts) && refusal == NULL;) {
         struct cmd_part part;
-        CHECK(cmd_parts_next(eval, parts, &at, &part));
+        CHECK(next_part(eval, parts, &at, &part));
         charge(eval, part.count);
         if (eval->write_set != NULL) steps = 0; /* The limit is for one iteration. */
         if (part.selects) { /* A client can spell the name of the internal command, too. */
@@ -310,16 +394,38 @@ static void exec_parts(struct eval *eval, struct unpacked *unpacked)
     cmd_parts_run(eval, &parts, begin);
 }
 
-void cmd_exec_parts(struct eval *eval)
+static void run_exec(struct eval *eval)
 {
     struct buf bytes = {0};
     struct resp_parser parser;
-    if (eval_job_resume(eval)) return;
+    struct slice staged = {0};
+    if (cmd_parts_are_staged(eval->args, eval->count)) {
+        staged = find_staged(eval);
+        if (staged.data == NULL) return;
+        eval->session->head.task.is_oversized = true;
+        if (eval->write_set == NULL) {
+            write_set_promote(eval);
+            return;
+        }
+    }
     resp_parser_init(&parser);
-    struct unpacked unpacked = {.bytes = eval_job_buf(eval, &bytes),
+    struct unpacked unpacked = {.staged = staged,
+                                .bytes = eval_job_buf(eval, &bytes),
                                 .parser = eval->write_set != NULL ? &eval_job_of(eval)->parser
                                                                   : &parser};
     exec_parts(eval, &unpacked);
     resp_parser_close(&parser);
     eval_job_buf_close(eval, unpacked.bytes);
+}
+
+void cmd_exec_parts(struct eval *eval)
+{
+    if (eval->count > 6 && slice_equal(eval->args[3], slice_text(TXN_UPLOAD)) &&
+        slice_equal(eval->args[2], slice_text("0"))) {
+        receive_upload(eval);
+        return;
+    }
+    if (!eval_job_resume(eval)) run_exec(eval);
+    if (eval->shard->jobs.uploads != NULL && eval->write_set == NULL && !eval->waits)
+        uploads_drop(&eval->shard->jobs, eval->session->id);
 }

@@ -5,13 +5,13 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-struct buf;
+#include "storage/base/bytes.h"
+
 struct command;
 struct core;
 struct eval;
 struct monitors_lines;
 struct resp_parser;
-struct slice;
 
 /* False: it changes nothing (a KV.TXN: whatever its conditions say), so it may be repeated like any read. */
 bool cmd_kv_txn_may_write(const struct command *command, const struct slice *args, uint32_t count);
@@ -27,11 +27,15 @@ struct cmd_part {
 /* Those from argument @first to before @end, @count of them. */
 struct cmd_parts {
     uint32_t first, end, count;
+    struct slice
+        staged; /* If it has data, they are here instead (txn.h), and only a job reads them. */
 };
 /* Finds those of what EXEC becomes, without their count. Packed ones become the arguments of @eval, which then lie in
  * @bytes and @parser. False: nonsense. */
 bool cmd_parts_of_exec(struct eval *eval, struct buf *bytes, struct resp_parser *parser,
                        struct cmd_parts *parts);
+/* True if the arguments of an internal EXEC stand for a large transaction. */
+bool cmd_parts_are_staged(const struct slice *args, uint32_t count);
 /* The part at *@at, which goes on to the next one. False: nonsense. */
 bool cmd_parts_next(const struct eval *eval, const struct cmd_parts *parts, uint32_t *at,
                     struct cmd_part *part);

@@ -9,8 +9,10 @@
 #include "node/commands/getkeys.h"
 #include "node/commands/server/cmd_monitor.h"
 #include "node/commands/server/cmd_push.h"
+#include "node/commands/txn_inner.h"
 #include "node/core_inner.h"
 #include "node/shard/eval.h"
+#include "node/shard/write_set.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -18,43 +20,17 @@
 
 #define ANSWER_SIZE_MAX (64u * KIB)  /* of a command that is answered here, */
 #define ANSWERS_SIZE_MAX (32u * MIB) /* and of the whole request */
-#define PIECE_SIZE (64u * KIB)       /* of commands that are packed */
 #define COUNT_STEPS_MAX (1u * MIB)   /* of comparing channels with patterns, in one transaction */
-#define RECENT_COUNT 64u             /* watched keys among which a new one is looked for */
+#define REQUEST_ARGS_MAX 131072u     /* Leaders below WIRE_LEVEL_LARGE accept no more. */
 
 STATIC_CHECK(TXN_COMMANDS_MAX >= COMMAND_EFFECTS_MAX, "each change may be a command of its own");
 STATIC_CHECK(3 + 2 * TXN_WATCHES_MAX + 2 +
-                     (TXN_SIZE_MAX + ANSWERS_SIZE_MAX + 4 * MIB) / PIECE_SIZE <=
-                 COMMAND_ARGS_MAX,
+                     (TXN_SIZE_MAX + ANSWERS_SIZE_MAX + 4 * MIB) / TXN_PIECE_SIZE <=
+                 REQUEST_ARGS_MAX,
              "what EXEC becomes is a command like any other");
 STATIC_CHECK(TXN_SIZE_MAX + ANSWERS_SIZE_MAX + 4 * MIB <= FORWARD_SIZE_MAX, "it can travel");
-STATIC_CHECK(ANSWER_SIZE_MAX <= KEY_SIZE_MAX && PIECE_SIZE <= KEY_SIZE_MAX,
+STATIC_CHECK(ANSWER_SIZE_MAX <= KEY_SIZE_MAX && TXN_PIECE_SIZE <= KEY_SIZE_MAX,
              "every node takes such an argument");
-
-/* A queued command: its arguments as bulk strings. */
-struct queued {
-    uint64_t offset;
-    uint64_t size;
-    uint32_t arg_count;
-    bool is_local; /* Answered by this node, at EXEC. */
-};
-
-struct txn {
-    bool is_open;
-    bool is_broken;
-    bool writes;
-    bool walks;
-    uint32_t count;
-    uint32_t capacity;
-    uint32_t arg_count;
-    struct queued *list;
-    struct buf queue;
-    struct buf slot_key; /* The first key of any command. */
-    uint32_t watch_count;
-    struct buf watched;            /* Key and token of each, as bulk strings. */
-    uint64_t recent[RECENT_COUNT]; /* Their hashes, the last ones. */
-    uint64_t counted;              /* What it has in core.txn_size. */
-};
 
 /* As a bulk string. */
 static void token_put(const struct txn_token *token, struct buf *out)
@@ -108,30 +84,30 @@ static struct txn *txn_of(struct session *session)
     return session->txn;
 }
 
-static uint64_t size_of(const struct txn *txn)
+bool txn_is_large(const struct session *session)
 {
-    return txn->queue.size + txn->watched.size + txn->capacity * sizeof *txn->list;
+    return session->txn != NULL && session->txn->is_large;
 }
 
-/* Memory that transactions hold has a bound of its own: who has one open may be idle for long. */
-static void count_size(struct core *core, struct txn *txn)
+static uint64_t size_of(const struct txn *txn)
 {
-    core->txn_size += size_of(txn) - txn->counted;
-    txn->counted = size_of(txn);
+    return txn->queue.size + txn->watched.size + txn->capacity * sizeof *txn->list +
+           txn->parts.size + txn->messages.bulks.size;
+}
+
+void txn_count_size(struct core *core, struct txn *txn)
+{
+    const uint64_t change = size_of(txn) - txn->counted;
+    core->txn_size += change;
+    core->shard.jobs.queued_size += change;
+    txn->counted += change;
 }
 
 static const char *no_room(const struct core *core, const struct txn *txn, uint64_t size)
 {
     const uint64_t now = txn != NULL ? size_of(txn) : 0;
-    if (now + size > TXN_SIZE_MAX) {
-        return "TOOBIG the commands and watched keys of a transaction must not exceed 16 MiB";
-    }
-    if (now + size > TXN_SMALL_SIZE &&
-        core->txn_size + size > core->config->max_inflight_size / 2) {
-        return "TRYAGAIN the open transactions of all connections use too much memory, see "
-               "max-inflight";
-    }
-    return NULL;
+    if (now + size <= TXN_SMALL_SIZE || write_set_has_memory(&core->shard, size)) return NULL;
+    return TXN_OOM_TEXT;
 }
 
 void txn_open(struct session *session)
@@ -144,11 +120,33 @@ void txn_break(struct session *session)
     if (txn_is_open(session)) session->txn->is_broken = true;
 }
 
+void txn_discard_queue(struct core *core, struct txn *txn)
+{
+    struct buf list = {.data = (uint8_t *)txn->list, .capacity = txn->capacity * sizeof *txn->list};
+    jobs_discard_buf(&core->shard.jobs, &list);
+    jobs_discard_buf(&core->shard.jobs, &txn->queue);
+    txn->list = NULL;
+    txn->count = txn->capacity = 0;
+}
+
+/* Keeps this work away from small transactions. */
+static COLD void discard_large(struct core *core, struct session *session)
+{
+    struct txn *txn = session->txn;
+    if (txn->stage == TXN_EXECUTES) job_drop(session->head.task.job); /* It reads the parts. */
+    txn_discard_queue(core, txn);
+    jobs_discard_buf(&core->shard.jobs, &txn->parts);
+    jobs_discard_buf(&core->shard.jobs, &txn->messages.bulks);
+    buf_close(&txn->request);
+}
+
 void txn_drop(struct core *core, struct session *session)
 {
     struct txn *txn = session->txn;
     if (txn == NULL) return;
     core->txn_size -= txn->counted;
+    core->shard.jobs.queued_size -= txn->counted;
+    if (txn->is_large) discard_large(core, session);
     buf_close(&txn->queue);
     buf_close(&txn->watched);
     buf_close(&txn->slot_key);
@@ -175,21 +173,23 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     if ((walks && txn->writes) || (writes && txn->walks)) {
         return "ERR a transaction that scans all keys cannot write";
     }
-    if (txn->count >= TXN_COMMANDS_MAX)
-        return "TOOBIG a transaction must not exceed 32768 commands";
-    if (txn->arg_count + count + 1 > TXN_ARGS_MAX) {
-        return "TOOBIG a transaction must not exceed 200000 words (commands and arguments)";
+    const uint64_t size = size_of_args(args, count);
+    if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||
+                           txn->arg_count + count + 1 > TXN_ARGS_MAX)) {
+        const struct peer *leader = shard_ready(&core->shard) ? NULL : leader_peer(core);
+        if (leader != NULL && leader->level < WIRE_LEVEL_LARGE) return TXN_TOO_OLD_TEXT;
+        txn->is_large = true;
     }
-    const char *refusal = no_room(core, txn, size_of_args(args, count));
+    const char *refusal = txn->count < INT32_MAX ? no_room(core, txn, size) : TXN_OOM_TEXT;
     if (refusal != NULL) return refusal;
     if (txn->count == txn->capacity) {
         txn->capacity = txn->capacity > 0 ? txn->capacity * 2 : 8;
         txn->list = mem_resize(txn->list, txn->capacity * sizeof *txn->list);
     }
-    struct queued *queued = &txn->list[txn->count++];
-    *queued = (struct queued){.offset = txn->queue.size,
-                              .arg_count = count,
-                              .is_local = (command->flags & CMD_LOCAL) != 0};
+    struct txn_queued *queued = &txn->list[txn->count++];
+    *queued = (struct txn_queued){.offset = txn->queue.size,
+                                  .arg_count = count,
+                                  .is_local = (command->flags & CMD_LOCAL) != 0};
     for (uint32_t i = 0; i < count; i++) resp_put_bulk(&txn->queue, args[i]);
     queued->size = txn->queue.size - queued->offset;
     txn->arg_count += count + 1;
@@ -199,7 +199,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
         const struct slice key = getkeys_first(command, args, count);
         buf_append(&txn->slot_key, key.data, key.size);
     }
-    count_size(core, txn);
+    txn_count_size(core, txn);
     return NULL;
 }
 
@@ -213,6 +213,8 @@ const char *txn_watch_refusal(const struct core *core, const struct session *ses
         return "TOOBIG a connection watches at most 10000 keys";
     }
     const uint64_t size = size_of_args(args, count) + (count - 1) * (TXN_TOKEN_SIZE + 16);
+    if ((session->txn != NULL ? size_of(session->txn) : 0) + size > TXN_SIZE_MAX)
+        return "TOOBIG the watched keys of a connection must not exceed 16 MiB";
     return no_room(core, session->txn, size);
 }
 
@@ -222,14 +224,14 @@ void txn_watch(struct core *core, struct session *session, struct slice key,
     struct txn *txn = txn_of(session);
     const uint64_t hash = hash64_seeded(key.data, key.size, token->database);
     /* Watched again: what was noted first is what counts. */
-    for (uint32_t i = 0; i < RECENT_COUNT && i < txn->watch_count; i++) {
+    for (uint32_t i = 0; i < TXN_RECENT_COUNT && i < txn->watch_count; i++) {
         if (txn->recent[i] == hash) return;
     }
-    txn->recent[txn->watch_count % RECENT_COUNT] = hash;
+    txn->recent[txn->watch_count % TXN_RECENT_COUNT] = hash;
     resp_put_bulk(&txn->watched, key);
     token_put(token, &txn->watched);
     txn->watch_count++;
-    count_size(core, txn);
+    txn_count_size(core, txn);
 }
 
 /* The reply to a node: term, count, then a revision for each key. */
@@ -283,15 +285,8 @@ bool txn_watched(struct core *core, struct session *session, struct slice reques
 
 /* ---- EXEC --------------------------------------------------------------------------------------------- */
 
-/* What the transaction will publish. */
-struct messages {
-    struct buf bulks; /* channel and message of each */
-    uint32_t count;
-    uint64_t steps; /* of comparing them with patterns so far */
-};
-
 /* PUBLISH in a transaction: remembers the message, and answers how many clients would get it now. */
-static void note_message(struct eval *eval, struct messages *messages)
+static void note_message(struct eval *eval, struct txn_messages *messages)
 {
     const struct slice channel = eval->args[1];
     if (!cmd_publish_fits(eval)) return;
@@ -302,40 +297,44 @@ static void note_message(struct eval *eval, struct messages *messages)
     resp_put_int(eval->out, (int64_t)count);
 }
 
-/* The arguments in @parser borrow from @request; the caller closes both. */
-static void read_queued(const struct txn *txn, const struct queued *queued, struct buf *request,
-                        struct resp_parser *parser)
+void txn_read_queued(const struct txn *txn, const struct txn_queued *queued, struct buf *request,
+                     struct resp_parser *parser)
 {
     resp_put_array(request, queued->arg_count);
     buf_append(request, txn->queue.data + queued->offset, queued->size);
     CHECK(read_own(parser, buf_slice(request)));
 }
 
+const char *txn_denial_of(struct core *core, const struct session *session,
+                          const struct txn_queued *queued, uint64_t *steps, char *text)
+{
+    struct resp_parser parser;
+    struct buf request = {0};
+    txn_read_queued(session->txn, queued, &request, &parser);
+    const char *refusal = access_check_part(core, session, parser.args, parser.arg_count, "multi",
+                                            steps, text);
+    resp_parser_close(&parser);
+    buf_close(&request);
+    return refusal;
+}
+
 const char *txn_denial(struct core *core, const struct session *session, char *text)
 {
     const char *refusal = NULL;
     uint64_t steps = 0;
-    for (uint32_t i = 0; !session->is_unrestricted && refusal == NULL && i < txn_count(session);
-         i++) {
-        struct resp_parser parser;
-        struct buf request = {0};
-        read_queued(session->txn, &session->txn->list[i], &request, &parser);
-        refusal = access_check_part(core, session, parser.args, parser.arg_count, "multi", &steps,
-                                    text);
-        resp_parser_close(&parser);
-        buf_close(&request);
-    }
+    if (session->is_unrestricted || txn_is_large(session)) return NULL; /* It is checked later. */
+    for (uint32_t i = 0; refusal == NULL && i < txn_count(session); i++)
+        refusal = txn_denial_of(core, session, &session->txn->list[i], &steps, text);
     return refusal;
 }
 
-/* Carries out a queued command about the connection or this node, and appends the part that stands for it. */
-static void answer_here(struct core *core, struct session *session, const struct queued *queued,
-                        struct buf *out, struct messages *messages)
+void txn_answer_here(struct core *core, struct session *session, const struct txn_queued *queued,
+                     struct buf *out, struct txn_messages *messages)
 {
     struct resp_parser parser;
     struct buf request = {0};
     struct buf reply = {0};
-    read_queued(session->txn, queued, &request, &parser);
+    txn_read_queued(session->txn, queued, &request, &parser);
     const struct command *command = command_find(parser.args[0]);
     CHECK(command != NULL);
     struct eval eval = eval_begin(&core->shard, session, command, parser.args, parser.arg_count);
@@ -383,26 +382,42 @@ static uint32_t pack(struct buf *body, uint32_t count)
     buf_append(&whole, body->data, body->size);
     body->size = 0;
     resp_put_text(body, TXN_PACKED);
-    for (uint64_t at = 0; at < whole.size; at += PIECE_SIZE, pieces++) {
+    for (uint64_t at = 0; at < whole.size; at += TXN_PIECE_SIZE, pieces++) {
         const uint64_t left = whole.size - at;
-        resp_put_bulk(body, slice_of(whole.data + at, left < PIECE_SIZE ? left : PIECE_SIZE));
+        resp_put_bulk(body,
+                      slice_of(whole.data + at, left < TXN_PIECE_SIZE ? left : TXN_PIECE_SIZE));
     }
     buf_close(&whole);
     return 1 + pieces;
+}
+
+const char *txn_name(const struct txn *txn)
+{
+    if (txn->writes) return TXN_EXEC_WRITE;
+    return txn->walks ? TXN_EXEC_WALK : TXN_EXEC_READ;
+}
+
+void txn_put_head(const struct txn *txn, uint32_t count, struct buf *out)
+{
+    resp_put_array(out, 3 + 2 * txn->watch_count + count);
+    resp_put_text(out, txn_name(txn));
+    resp_put_bulk(out, buf_slice(&txn->slot_key));
+    resp_put_decimal(out, txn->watch_count);
+    buf_append(out, txn->watched.data, txn->watched.size);
 }
 
 void txn_request(struct core *core, struct session *session, struct buf *out)
 {
     const struct txn *txn = session->txn;
     struct buf body = {0};
-    struct messages messages = {0};
+    struct txn_messages messages = {0};
     const uint32_t heads = 3 + 2 * txn->watch_count;
     const uint8_t database = session->database;
     uint32_t args = 0;
     for (uint32_t i = 0; i < txn->count; i++) {
-        const struct queued *queued = &txn->list[i];
+        const struct txn_queued *queued = &txn->list[i];
         if (queued->is_local) {
-            answer_here(core, session, queued, &body, &messages);
+            txn_answer_here(core, session, queued, &body, &messages);
             args += 2;
         } else {
             resp_put_decimal(&body, queued->arg_count);
@@ -413,13 +428,8 @@ void txn_request(struct core *core, struct session *session, struct buf *out)
     session->exec_selects = session->database != database;
     session->exec_database = session->database;
     session->database = database;
-    if (heads + args > COMMAND_ARGS_MAX) args = pack(&body, args);
-    const char *reads = txn->walks ? TXN_EXEC_WALK : TXN_EXEC_READ;
-    resp_put_array(out, heads + args);
-    resp_put_text(out, txn->writes ? TXN_EXEC_WRITE : reads);
-    resp_put_bulk(out, buf_slice(&txn->slot_key));
-    resp_put_decimal(out, txn->watch_count);
-    buf_append(out, txn->watched.data, txn->watched.size);
+    if (heads + args > REQUEST_ARGS_MAX) args = pack(&body, args);
+    txn_put_head(txn, args, out);
     buf_append(out, body.data, body.size);
     if (messages.count > 0) {
         resp_put_array(out, 1 + 2 * messages.count);

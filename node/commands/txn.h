@@ -1,13 +1,18 @@
 /* txn.h - transactions of a connection: what MULTI queued and WATCH noted, on the node that the client talks to.
  *
  * Nothing here depends on the cluster: commands are queued where the client is, and EXEC sends all of them, with the
- * watched keys, as one internal command to the leader (cmd_txn.c), which carries out all of it in one entry or nothing.
+ * watched keys, as one internal command to the leader (cmd_txn.c), which carries out all of it atomically.
  *
  *   exec  name (one of TXN_EXEC_*)   a key, for MOVED   count of watched keys   {key  token}...   commands
  *         command: count of its arguments, the arguments;  or 0 and a reply, for what was answered where it was queued;
  *         or -1 - database and a reply, for a SELECT: the commands behind it are of that database
  *
  * Commands with more arguments than one command may have follow a TXN_PACKED, as one RESP array cut into pieces.
+ *
+ * A large transaction does not fit in one request. Its commands are staged in the session, each as a RESP array of the
+ * same arguments, and TXN_STAGED stands in their place. A follower first uploads them (node/shard/uploads.h):
+ *
+ *   exec  name   ""   0   TXN_UPLOAD   offset   total size   pieces...
  *
  * A token (TXN_TOKEN_SIZE bytes) says what the key was when it was watched: its revision, and the term and count of
  * changes of the leader that answered. As long as that one leads its counting tells whether the key was touched since
@@ -25,6 +30,7 @@ struct core;
 struct command;
 struct eval;
 struct session;
+struct shard;
 
 /* No client means these names. */
 #define TXN_EXEC_READ "\r\nexec.r"  /* changes nothing */
@@ -36,8 +42,17 @@ struct session;
 #define TXN_PUBLISH "\r\npublish"
 
 #define TXN_PACKED "*"
+#define TXN_STAGED "@"
+#define TXN_UPLOAD "+"
 
-#define TXN_COMMANDS_MAX 32768u  /* queued in one transaction, */
+#define TXN_MISSING_TEXT                                                                           \
+    "TRYAGAIN the leader changed while the transaction was sent to it: nothing was executed"
+#define TXN_OOM_TEXT                                                                               \
+    "OOM the queued commands need more memory than transaction-memory-limit allows: nothing was "  \
+    "executed"
+
+/* A transaction that exceeds one of these is large. */
+#define TXN_COMMANDS_MAX 32768u  /* queued commands, */
 #define TXN_ARGS_MAX 200000u     /* all their arguments, and one for each command, */
 #define TXN_SIZE_MAX (16u * MIB) /* and bytes, those of watched keys included */
 #define TXN_SMALL_SIZE                                                                             \
@@ -82,5 +97,22 @@ bool txn_watched(struct core *core, struct session *session, struct slice reques
 const char *txn_denial(struct core *core, const struct session *session, char *text);
 /* The internal commands that EXEC stands for. Commands about the connection and this node are carried out now. */
 void txn_request(struct core *core, struct session *session, struct buf *out);
+
+/* ---- txn_large.c: replaces txn_request() if txn_is_large() ----------------------------------- */
+
+enum txn_step {
+    TXN_STEP_WAITS,     /* For a reply of the leader. */
+    TXN_STEP_CONTINUES, /* Call again in the next iteration. */
+    TXN_STEP_RUNS, /* Run the first command of the input. Call txn_large_ran() if it is consumed. */
+};
+
+bool txn_is_large(const struct session *session);
+void txn_large_begin(struct session *session);
+/* True from then on until the transaction is over. The session runs only what txn_large_step() allows. */
+bool txn_large_is_running(const struct session *session);
+enum txn_step txn_large_step(struct shard *shard, struct session *session);
+void txn_large_ran(struct core *core, struct session *session);
+/* The staged commands of the EXEC that is being dispatched; data is NULL if there are none. */
+struct slice txn_large_parts(const struct session *session);
 
 #endif

@@ -52,6 +52,8 @@ const struct command *within_next(struct within *within, struct getkeys_part *pa
             getkeys_within(part, command, &within->keys, &within->parts);
         } else if (command->kind != COMMAND_TRANSACTION) {
             return command;
+        } else if (is_whole && cmd_parts_are_staged(part->args, part->count)) {
+            return command; /* Its own flags tell whether any of its commands writes. */
         } else if (is_whole) {
             open_transaction(within, part);
         }

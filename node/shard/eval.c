@@ -19,6 +19,7 @@
 
 #define GC_TASKS_MAX 3u      /* for one key: its garbage, and two timers */
 #define SLICED_KEYS_MIN 256u /* A part with fewer keys does not pause. */
+#define INLINE_READ_KEYS_MAX 65536u
 #define NAMES_COUNT_MAX 1024u
 #define NAMES_SIZE_MAX (16u * KIB)
 #define FLUSH_WALK_KEYS 500u /* A flush counts as a look at so many keys. */
@@ -446,6 +447,12 @@ bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
     if (write_set_is_promoted(eval)) return write_set_slice_keys(eval);
     if (effects > max / (1 + GC_TASKS_MAX) && effects <= max) effects += gc_tasks_of_keys(eval);
     return (effects <= max && bytes <= COMMAND_SIZE_MAX) || write_set_slice_keys(eval);
+}
+
+bool eval_room_to_read(struct eval *eval)
+{
+    const uint32_t max = eval->write_set != NULL ? SLICED_KEYS_MIN : INLINE_READ_KEYS_MAX;
+    return eval->count <= max || write_set_slice_keys(eval);
 }
 
 static bool may_have_elements(const struct item *item)

@@ -75,8 +75,7 @@ static inline uint16_t eval_space(const struct eval *eval, struct slice key)
     return eval->database == 0 || reserved_key(key) ? RESERVED_SPACE
                                                     : space_of_keys(eval->database);
 }
-/* The applied keys of the database. */
-struct keydir *eval_keys(const struct eval *eval);
+struct keydir *eval_keys(const struct eval *eval); /* The applied keys of the database. */
 
 struct item {
     bool exists;
@@ -145,6 +144,7 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
 
 /* Call before the first of many keys is looked up. False: return at once; a job calls the function again. */
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes);
+bool eval_room_to_read(struct eval *eval); /* The same for one that only reads its keys. */
 void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
               const struct item *before);
 /* The value is made of @pieces, one behind the other; one without data is so many zeros. They may borrow from what

@@ -1,6 +1,7 @@
 #include "node/shard/job.h"
 
 #include "node/shard/job_inner.h"
+#include "node/shard/uploads.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
 #include "node/util/counters.h"
@@ -234,6 +235,18 @@ void jobs_discard_keydir(struct jobs *jobs, struct keydir *keys)
     }
 }
 
+void jobs_discard_buf(struct jobs *jobs, struct buf *buf)
+{
+    struct arena arena = {0};
+    if (buf->capacity < MIB) {
+        buf_close(buf);
+        return;
+    }
+    *arena_buf(&arena) = *buf;
+    *buf = (struct buf){0};
+    arena_close(&arena, &jobs->to_free);
+}
+
 static void free_some(struct jobs *jobs)
 {
     struct buf *list = &jobs->keydirs_to_free;
@@ -259,6 +272,7 @@ void jobs_turn(struct shard *shard)
 void jobs_close(struct jobs *jobs)
 {
     while (jobs->count > 0) job_drop(jobs->list[0]);
+    while (jobs->uploads != NULL) uploads_drop(jobs, jobs->uploads->session_id);
     while (jobs_have_memory_to_free(jobs)) free_some(jobs);
     buf_close(&jobs->keydirs_to_free);
     buf_close(&jobs->reads);

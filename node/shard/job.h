@@ -46,6 +46,8 @@ struct jobs {
     struct buf keydirs_to_free;  /* Likewise: pointers to cleared keydirs. */
     /* The committed large transaction that has keys locked (roll_forward.h); NULL: none. */
     const struct roll_forward *roll_forward;
+    struct upload *uploads;   /* uploads.h */
+    uint64_t queued_size;     /* Memory of those, and of this node's open transactions. */
     uint64_t write_set_size;  /* Memory of all write sets. */
     uint32_t write_set_count; /* Number of jobs that have one (write_set.h). */
     uint64_t write_set_id;    /* Next collection number for those jobs. */
@@ -84,6 +86,8 @@ void job_add_shadow(struct job *job, const struct element_id *id);
 bool jobs_shadow(const struct jobs *jobs, const struct element_id *id);
 /* Takes @keys, which may be NULL, and destroys it incrementally. */
 void jobs_discard_keydir(struct jobs *jobs, struct keydir *keys);
+/* Likewise for the memory of @buf, which is empty afterwards. */
+void jobs_discard_buf(struct jobs *jobs, struct buf *buf);
 static inline bool jobs_have_memory_to_free(const struct jobs *jobs)
 {
     return jobs->to_free != NULL || jobs->keydirs_to_free.size > 0;

@@ -298,24 +298,24 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
-uint64_t write_set_memory_limit(const struct shard *shard)
+bool write_set_has_memory(const struct shard *shard, uint64_t size)
 {
     const struct config *config = shard->config;
-    return config->transaction_memory_size != 0 ? config->transaction_memory_size
-                                                : config->machine_memory_size / 2;
+    const uint64_t limit = config->transaction_memory_size != 0 ? config->transaction_memory_size
+                                                                : config->machine_memory_size / 2;
+    return shard->jobs.write_set_size + shard->jobs.queued_size + size <= limit;
 }
 
 bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size)
 {
     struct shard *shard = write_set->job->shard;
     const struct config *config = shard->config;
-    const uint64_t limit = write_set_memory_limit(shard);
     const uint64_t memory_size = size + effect_count * EFFECT_OVERHEAD_SIZE;
     if (memory_size > write_set->memory_size)
         budget_charge_work(&shard->budget, (memory_size - write_set->memory_size) / KIB);
     shard->jobs.write_set_size += memory_size - write_set->memory_size;
     write_set->memory_size = memory_size;
-    if (shard->jobs.write_set_size > limit || effect_count >= INT32_MAX) {
+    if (!write_set_has_memory(shard, 0) || effect_count >= INT32_MAX) {
         write_set->error = "OOM the changes need more memory than transaction-memory-limit allows: "
                            "nothing was changed";
     } else if ((effect_count > config->entry_effects_max || size > COMMAND_SIZE_MAX) &&

@@ -68,8 +68,8 @@ void write_set_leave(struct write_set *write_set);
 void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
 /* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */
 void write_set_work(struct eval *eval, uint64_t units);
-/* The value of the option transaction-memory-limit. */
-uint64_t write_set_memory_limit(const struct shard *shard);
+/* True if write sets and queued commands stay within transaction-memory-limit with @size more bytes. */
+bool write_set_has_memory(const struct shard *shard, uint64_t size);
 
 /* ---- write_set_command.c --------------------------------------------------------------------- */
 

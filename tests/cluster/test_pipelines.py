@@ -51,14 +51,25 @@ class Pipelines(unittest.TestCase):
             self.check(int(leader.options["cluster-client"].rsplit(":", 1)[1]), "cluster face")
             self.assertEqual(0, info(follower, "output_limit_closed"))
 
-    def test_a_transaction_holds_as_many_commands_as_changes(self):
+    def test_a_transaction_may_exceed_one_request_and_one_entry(self):
         with Cluster() as cluster:
             for node in (cluster.leader(), cluster.followers()[0]):
                 with node.client(20 * harness.SLOW) as client:
-                    loads = [("SET", f"bulk:{number}", number, "EX", 1000) for number in range(32768)]
+                    loads = [("SET", f"bulk:{number}", number, "EX", 1000) for number in range(40_000)]
                     replies = client.pipeline([("MULTI",), *loads, ("EXEC",)])
-                    self.assertEqual(["OK"] * 32768, replies[-1])
-                    self.assertEqual(b"32767", client.call("GET", "bulk:32767"))
+                    self.assertEqual(["OK"] * 40_000, replies[-1])
+                    self.assertEqual(b"39999", client.call("GET", "bulk:39999"))
+                    self.assertEqual(40_000, client.call("DEL", *client.call("KEYS", "bulk:*")))
+                    self.assertEqual(0, client.call("DBSIZE"))
+
+    def test_a_command_may_have_very_many_arguments(self):
+        keys = [f"k{number}" for number in range(70_000)]
+        pairs = [word for key in keys for word in (key, "v")]
+        with Cluster() as cluster, cluster.followers()[0].client(20 * harness.SLOW) as client:
+            self.assertEqual("OK", client.call("MSET", *pairs))
+            self.assertEqual([b"v"] * 70_000 + [None], client.call("MGET", *keys, "absent"))
+            self.assertEqual(70_000, client.call("EXISTS", *keys))
+            self.assertEqual(140_000, client.call("RPUSH", "list", *pairs))
 
 
 class Unread(unittest.TestCase):

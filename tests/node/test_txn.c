@@ -235,15 +235,14 @@ TEST(txn, what_it_may_hold_is_bounded)
     struct fixture f;
     struct buf text = {0};
     fixture_open(&f);
+    f.config.transaction_memory_size = MIB;
     buf_text(&text, "MULTI\r\n");
     for (uint32_t i = 0; i <= TXN_COMMANDS_MAX; i++) buf_text(&text, "INCR n\r\n");
     buf_text(&text, "EXEC\r\n");
     (void)fixture_ask(&f, 0, text.data, text.size);
     fixture_run(&f, 500);
     buf_u8(&f.clients[0].out, 0);
-    EXPECT_TRUE(strstr((const char *)f.clients[0].out.data,
-                       "-TOOBIG a transaction must not exceed 32768 commands\r\n-EXECABORT ") !=
-                NULL);
+    EXPECT_TRUE(strstr((const char *)f.clients[0].out.data, "-" TXN_OOM_TEXT "\r\n-EXECABORT "));
     EXPECT_TEXT(fixture_say(&f, "EXISTS n"), ":0\r\n");
     text.size = 0;
     buf_printf(&text, "*%u\r\n$5\r\nWATCH\r\n", TXN_WATCHES_MAX + 2);
@@ -335,14 +334,14 @@ TEST(txn, open_transactions_of_all_connections_are_bounded_together)
     struct fixture f;
     struct buf text = {0};
     fixture_open(&f);
-    f.config.max_inflight_size = 4 * MIB;
+    f.config.transaction_memory_size = 2 * MIB;
     buf_text(&text, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1048576\r\n");
     memset(buf_extend(&text, MIB), 'x', MIB);
     buf_text(&text, "\r\n");
     EXPECT_TEXT(fixture_say_as(&f, 1, "MULTI"), "+OK\r\n");
     EXPECT_TEXT(fixture_ask(&f, 1, text.data, text.size), "+QUEUED\r\n");
     EXPECT_TEXT(fixture_say_as(&f, 2, "MULTI"), "+OK\r\n");
-    EXPECT_TRUE(strncmp(fixture_ask(&f, 2, text.data, text.size), "-TRYAGAIN ", 10) == 0);
+    EXPECT_TRUE(strncmp(fixture_ask(&f, 2, text.data, text.size), "-OOM ", 5) == 0);
     EXPECT_TRUE(strncmp(fixture_say_as(&f, 2, "EXEC"), "-EXECABORT ", 11) == 0);
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nINCR n\r\nEXEC\r\n"),
                 "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n");

@@ -3,6 +3,7 @@
 #include "tests/node/turn_fixture.h"
 
 #include "node/commands/txn.h"
+#include "node/shard/uploads.h"
 
 #define ENTRY_MAX 64u /* config.entry_effects_max */
 #define MANY 3000u
@@ -18,6 +19,7 @@ static void open_small(void)
 static void close_small(void)
 {
     UNTIL(shard()->jobs.roll_forward == NULL)
+    EXPECT_EQ(shard()->jobs.queued_size, 0);
     EXPECT_EQ(shard()->jobs.script_count, 0);
     buf_close(&text);
     end();
@@ -106,6 +108,23 @@ TEST(txn_large, commands_with_many_keys_are_sliced)
     close_small();
 }
 
+TEST(txn_large, only_data_commands_take_very_many_arguments)
+{
+    static const char *const names[] = {"EXISTS", "SUBSCRIBE"};
+    static const char *const replies[] = {":0\r\n", "-TOOBIG the command exceeds"};
+    begin();
+    for (uint32_t i = 0; i < 2; i++) {
+        resp_put_array(&text, 140001);
+        resp_put_text(&text, names[i]);
+        for (uint32_t at = 0; at < 140000; at++) resp_put_text(&text, "k");
+        send_text(0);
+        EXPECT_BYTES(raw_answer(), replies[i], strlen(replies[i]));
+        EXPECT_TEXT(raw("PING"), "+PONG\r\n");
+    }
+    EXPECT_EQ(shard()->jobs.ended_count, 1);
+    close_small();
+}
+
 TEST(txn_large, a_watched_key_fails_it_or_waits_for_it)
 {
     open_small();
@@ -137,6 +156,8 @@ TEST(txn_large, a_rejected_command_or_the_memory_limit_discards_all)
     post_multi("", MANY, "");
     EXPECT_TRUE(strstr(raw_answer(), "+QUEUED\r\n-OOM the changes need more memory"));
     EXPECT_TRUE(strstr(ask_keys("MSET", " k", MANY, " v"), "OOM the changes need more memory"));
+    post_multi("", 5 * MANY, "");
+    EXPECT_TRUE(strstr(raw_answer(), "-OOM the queued commands need more memory"));
     EXPECT_TEXT(raw("DBSIZE"), ":0\r\n");
     close_small();
 }
@@ -230,4 +251,188 @@ TEST(txn_large, a_client_that_leaves_changes_nothing)
     post(1, "DBSIZE");
     EXPECT_TRUE(strchr(answer(1), '0') != NULL);
     close_small();
+}
+
+/* ---- more than one request holds ------------------------------------------------------------- */
+
+#define QUEUED (TXN_COMMANDS_MAX + 1000u)
+#define PADDING "0123456789012345678901234567890123456789012345678901234567890123456789"
+
+TEST(txn_large, local_commands_select_and_publish_work_in_a_large_queue)
+{
+    begin();
+    post(2, "SUBSCRIBE news");
+    (void)answer(2);
+    buf_text(&text, "MULTI\r\nUNWATCH\r\nSELECT 2\r\n");
+    repeat("PUBLISH news ", 2500, "\r\n");
+    repeat("SET k", QUEUED, " v\r\n");
+    buf_text(&text, "ECHO last\r\nEXEC\r\nDBSIZE\r\n");
+    send_text(0);
+    expect_end(raw_answer(), "+OK\r\n$4\r\nlast\r\n:33768\r\n");
+    pass(50);
+    expect_end(answer(2), "$4 2498 *3 $7 message $4 news $4 2499 ");
+    /* Without its commit, nothing is published and no database is selected. */
+    EXPECT_TEXT(raw("WATCH k0\r\nDEL k0"), "+OK\r\n:1\r\n");
+    post_multi("SELECT 0\r\nPUBLISH news lost\r\n", QUEUED, "");
+    expect_end(raw_answer(), "*-1\r\n");
+    EXPECT_TEXT(raw("DBSIZE"), ":33767\r\n");
+    pass(50);
+    EXPECT_TEXT(answer(2), "");
+    close_small();
+}
+
+TEST(txn_large, permissions_are_checked_at_exec)
+{
+    static const char *const rules[] = {"ACL SETUSER u +@all -echo", "ACL SETUSER u +@all -set"};
+    begin();
+    for (uint32_t i = 0; i < 2; i++) {
+        post(1, "ACL SETUSER u on nopass ~* +@all");
+        (void)answer(1);
+        buf_text(&text, "AUTH u any\r\nMULTI\r\n");
+        repeat("SET k", QUEUED, " v\r\n");
+        buf_text(&text, "ECHO last\r\n");
+        send_text(0);
+        (void)raw_answer();
+        post(1, rules[i]);
+        (void)answer(1);
+        const char *reply = raw("EXEC\r\nDBSIZE");
+        EXPECT_BEGINS(reply, "-EXECABORT Transaction discarded because of: NOPERM");
+        expect_end(reply, "\r\n:0\r\n");
+    }
+    close_small();
+}
+
+TEST(txn_large, a_client_that_tracks_its_reads_is_notified)
+{
+    begin();
+    (void)raw("HELLO 3\r\nCLIENT TRACKING ON");
+    post_multi("GET seen\r\n", QUEUED, "");
+    (void)raw_answer();
+    post(1, "SET seen 1");
+    (void)answer(1);
+    pass(20);
+    EXPECT_TRUE(strstr(raw_answer(), "invalidate\r\n*1\r\n$4\r\nseen\r\n"));
+    close_small();
+}
+
+/* Node @at has queued more than two pieces of an upload. */
+static void queue_on(struct trio *trio, int at)
+{
+    buf_text(&text, "MULTI\r\nINCR n\r\n");
+    for (uint32_t i = 0; i < QUEUED; i++) buf_text(&text, "EXISTS " PADDING PADDING "\r\n");
+    buf_text(&text, "INCR n\r\n");
+    say_bytes(trio, at, text.data, text.size);
+    buf_close(&text);
+    for (int i = 0; i < 2000 && session_input(trio->members[at].client.session) > 0; i++)
+        trio_run(trio, 1);
+    trio_run(trio, 5);
+    expect_end(heard(trio, at), "+QUEUED\r\n");
+}
+
+static void expect_executed_once(struct trio *trio, int at)
+{
+    const struct session *session = trio->members[at].client.session;
+    for (int i = 0; i < 1000 && session->txn != NULL; i++) trio_run(trio, 10);
+    trio_run(trio, 100);
+    const char *all = heard(trio, at);
+    EXPECT_BEGINS(all, "*33770\r\n:1\r\n:0\r\n");
+    expect_end(all, ":0\r\n:2\r\n$1\r\n2\r\n");
+    EXPECT_EQ(trio->members[at].core->shard.jobs.queued_size, 0);
+}
+
+TEST(txn_large, a_follower_uploads_again_if_the_leader_lacks_the_commands)
+{
+    struct trio trio;
+    trio_open(&trio);
+    struct jobs *jobs = &trio.members[0].core->shard.jobs;
+    queue_on(&trio, 1);
+    say(&trio, 1, "EXEC\r\nGET n\r\n");
+    for (int i = 0; i < 2000 && jobs->uploads == NULL; i++) trio_run(&trio, 1);
+    uploads_drop(jobs, jobs->uploads->session_id);
+    expect_executed_once(&trio, 1);
+    EXPECT_EQ(jobs->queued_size, 0);
+    trio_close(&trio);
+}
+
+/* Node 1 becomes the leader itself, and node 2 turns to it. */
+TEST(txn_large, an_upload_survives_a_leader_change)
+{
+    for (int at = 1; at <= 2; at++) {
+        struct trio trio;
+        trio_open(&trio);
+        trio.members[at].config.park_ms = 60000; /* longer than the election */
+        queue_on(&trio, at);
+        say(&trio, at, "EXEC\r\nGET n\r\n");
+        for (int i = 0; i < 2000 && trio.members[0].core->shard.jobs.uploads == NULL; i++)
+            trio_run(&trio, 1);
+        trio_stop_first(&trio);
+        EXPECT_TRUE(trio_second_leads(&trio));
+        expect_executed_once(&trio, at);
+        trio_close(&trio);
+    }
+}
+
+TEST(txn_large, the_leader_bounds_and_drops_uploads)
+{
+    struct trio trio;
+    trio_open(&trio);
+    const struct jobs *jobs = &trio.members[0].core->shard.jobs;
+    trio.members[0].config.transaction_memory_size = 3 * MIB;
+    queue_on(&trio, 1);
+    EXPECT_TEXT(trio_ask(&trio, 1, "EXEC\r\nGET n\r\n", 1000), "-" TXN_OOM_TEXT "\r\n$-1\r\n");
+    queue_on(&trio, 1);
+    say(&trio, 1, "EXEC\r\n");
+    for (int i = 0; i < 2000 && jobs->uploads == NULL; i++) trio_run(&trio, 1);
+    EXPECT_TRUE(jobs->queued_size > 0);
+    core_client_closed(trio.members[1].core, trio.members[1].client.session);
+    trio.members[1].client.session = NULL;
+    trio_run(&trio, 1500);
+    EXPECT_TRUE(jobs->uploads == NULL);
+    EXPECT_EQ(jobs->queued_size, 0);
+    trio_close(&trio);
+}
+
+TEST(txn_large, an_older_leader_gets_no_more_than_one_request)
+{
+    struct trio trio;
+    trio_open(&trio);
+    queue_on(&trio, 1);
+    struct core *core = trio.members[1].core;
+    struct peer *leader = peers_find(&core->peers, leader_peer(core)->identity.node_id);
+    leader->level = WIRE_LEVEL_LARGE - 1;
+    say(&trio, 1, "EXEC\r\n");
+    for (int i = 0; i < 200 && trio.members[1].client.session->txn != NULL; i++) {
+        leader->level = WIRE_LEVEL_LARGE - 1;
+        trio_run(&trio, 1);
+    }
+    trio_run(&trio, 5);
+    EXPECT_BEGINS(heard(&trio, 1), "-TOOBIG a transaction must not exceed 32768 commands");
+    EXPECT_EQ(trio.members[0].core->stats.forwarded_in_total, 0);
+    trio_close(&trio);
+}
+
+TEST(txn_large, a_malformed_upload_is_refused)
+{
+    static const char *const uploads[] = {"x", "*0\r\n", "*2\r\n$1\r\n2\r\n$4\r\nPING\r\n",
+                                          "*3\r\n$1\r\n1\r\n$4\r\nPING\r\n$1\r\n1\r\n",
+                                          "*2\r\n$1\r\n1\r\n$9\r\nPING\r\n"};
+    struct trio trio;
+    trio_open(&trio);
+    for (uint32_t i = 0; i < sizeof uploads / sizeof uploads[0]; i++) {
+        char size[8];
+        (void)snprintf(size, sizeof size, "%zu", strlen(uploads[i]));
+        const char *const words[] = {TXN_EXEC_WRITE, "", "0", TXN_UPLOAD, "0", size, uploads[i]};
+        struct slice args[7];
+        for (uint32_t at = 0; at < 7; at++) args[at] = slice_text(words[at]);
+        resp_put_command(&text, args, 7);
+        args[3] = slice_text(TXN_STAGED);
+        resp_put_command(&text, args, 4);
+        resp_put_command(&text, args, 4);
+        say_bytes(&trio, 1, text.data, text.size);
+        buf_close(&text);
+        trio_run(&trio, 100);
+        EXPECT_TEXT(heard(&trio, 1),
+                    "+OK\r\n-ERR malformed transaction\r\n-" TXN_MISSING_TEXT "\r\n");
+    }
+    trio_close(&trio);
 }
