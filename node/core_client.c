@@ -24,6 +24,8 @@
 #define IDLE_MS 1000u             /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u        /* as do at most so many in one tick */
 #define UNSLICED_ARGS_MAX 131072u /* of a command that does not work on keys in slices */
+#define PARSE_SIZE (1u * MIB)     /* of one request that are parsed at a time, */
+#define PARSE_ARGS 65536u         /* until a turn has parsed so many arguments */
 #define UPLOAD_IDLE_MS 30000u     /* after which an upload without its EXEC is dropped */
 
 /* ---- input -------------------------------------------------------------------------------------------- */
@@ -61,12 +63,31 @@ static bool may_run(const struct session *session)
            (session->user != NULL ? session->unread.room : UNAUTHENTICATED_SIZE);
 }
 
+/* A forwarded request arrives all at once, and may have millions of arguments. */
+static NOINLINE enum resp_status parse_some(struct core *core, struct session *session,
+                                            const struct resp_limits *limits, struct slice input)
+{
+    struct resp_parser *parser = &session->parser;
+    const uint32_t count = parser->arg_count;
+    while (parser->arg_count - count < PARSE_ARGS) {
+        const uint64_t bulk_size = parser->bulk_expected > 0 ? (uint64_t)parser->bulk_expected : 0;
+        const uint64_t size = parser->position + bulk_size + PARSE_SIZE;
+        if (size >= input.size) return resp_parse(parser, limits, input);
+        const enum resp_status status = resp_parse(parser, limits, slice_of(input.data, size));
+        if (status != RESP_MORE) return status;
+    }
+    sessions_mark_ready(core, session);
+    core->more = true;
+    return RESP_MORE;
+}
+
 static enum resp_status parse(struct core *core, struct session *session,
                               const struct resp_limits *limits, struct slice input)
 {
     struct preparse *preparse = &session->preparse;
     if (preparse->left == 0 || !preparse_take(preparse, &session->parser, limits, input))
-        return resp_parse(&session->parser, limits, input);
+        return input.size > PARSE_SIZE ? parse_some(core, session, limits, input)
+                                       : resp_parse(&session->parser, limits, input);
     core->stats.preparsed_total++;
     return RESP_OK;
 }
