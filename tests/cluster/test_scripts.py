@@ -87,14 +87,14 @@ class Scripts(unittest.TestCase):
             with node.client(PATIENCE) as client:
                 return client.pipeline([("MULTI",), ("EVAL", "while true do end", 0), ("EXEC",)])[-1]
 
-        with concurrent.futures.ThreadPoolExecutor(6) as pool, Cluster() as cluster:
+        with concurrent.futures.ThreadPoolExecutor(6) as pool, Cluster(script_time_limit=1000) as cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
             term = leader.status()["term"]
             calls = [pool.submit(endless, follower) for _ in range(6)]
             count = 0
             while not all(call.done() for call in calls):
                 count = follower.call("INCR", "n", timeout=PATIENCE)
-            self.assertEqual(["TOOBIG"] * 6, [call.result().code for call in calls])
+            self.assertEqual(["EXECABORT"] * 6, [call.result().code for call in calls])
             self.assertGreater(count, 20)
             self.assertEqual(term, leader.status()["term"])
 
