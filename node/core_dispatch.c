@@ -147,6 +147,7 @@ static NOINLINE bool is_relayed_write(struct core *core, struct session *session
     const bool is_exec = command->kind == COMMAND_TRANSACTION;
     if (session->head.blocked != NULL) return session->head.blocked->is_ordinary;
     if (session->forward_count > 0 || call->request.size > RELAYED_WRITE_SIZE_MAX) return false;
+    if (txn_large_is_running(session)) return false; /* It handles the leader's replies itself. */
     if (!is_exec) {
         if (command->kind != COMMAND_ORDINARY && command->kind != COMMAND_SCRIPT) return false;
         if ((command->flags & (CMD_ALONE | CMD_BLOCKS | CMD_APPLIED | CMD_RETRYABLE)) != 0 &&
@@ -291,6 +292,7 @@ static NOINLINE bool is_prepared(struct shard *shard, struct session *session,
     const bool is_one = command->key_last == 1; /* MSET and MSETEX set several keys. */
     const struct prepare_rules rules = {.pack_above = core->config->compress_above_size,
                                         .value_arg = is_one ? command->value_arg : 0};
+    if (session->head.task.is_long) return true;        /* A job copies its arguments. */
     if (command->value_arg == 0) return true;           /* No argument is stored as a value. */
     if (call->args[1].size > KEY_SIZE_MAX) return true; /* The command is rejected anyway. */
     for (uint32_t i = 1; i < call->count; i++) {
@@ -321,7 +323,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
         tracking_executed(shard->core, session, end);
     }
     if (session->head.blocked != NULL) relay_add_receipt(session->head.blocked, end);
-    if (session->client.may_be_worker)
+    if (session->client.may_be_worker && !txn_large_is_running(session))
         relay_retain(shard->core, session, command, call->request, end);
     if (command->kind == COMMAND_TRANSACTION) {
         const struct buf *out = &session->out;
@@ -581,8 +583,11 @@ static enum core_result dispatch(struct core *core, struct session *session,
     }
     if (!session->is_unrestricted) {
         uint64_t steps = 0;
-        const struct access_verdict verdict = access_check(&core->catalog, session->user, command,
-                                                           call->args, call->count, &steps);
+        struct access_verdict verdict = {.reason = DENIAL_NONE};
+        /* A job is restarted if the rules change. */
+        if (session->head.task.job == NULL || call->count <= SHARD_MANY_ARGS)
+            verdict = access_check(&core->catalog, session->user, command, call->args, call->count,
+                                   &steps);
         budget_charge(&core->shard.budget, steps / BUDGET_STEPS_PER_COMMAND);
         if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }

@@ -17,7 +17,8 @@
     "TRYAGAIN the connection to the leader was lost: this read was not retried, because a write "  \
     "after it may have happened"
 
-STATIC_CHECK(COMMAND_ARGS_MAX == 131072 && REQUEST_SIZE_MAX == 80 * MIB, "known_answers name them");
+STATIC_CHECK(COMMAND_ARGS_MAX == 2097152 && REQUEST_SIZE_MAX == 80 * MIB,
+             "known_answers name them");
 
 /* What is answered without the leader, and the names that stand for it in a session's input: no client means them. */
 static const struct known {
@@ -29,8 +30,8 @@ static const struct known {
     [SESSION_TRY_AGAIN] = {"\r\nTRYAGAIN", TRY_AGAIN_TEXT},
     [SESSION_LONG_ARG] = {"\r\nTOOBIG",
                           "TOOBIG an argument exceeds 65 MiB: the command was not executed"},
-    [SESSION_MANY_ARGS] = {"\r\nTOOMANY",
-                           "TOOBIG the command exceeds 131072 arguments: it was not executed"},
+    [SESSION_MANY_ARGS] = {"\r\nTOOMANY", "TOOBIG the command exceeds 2097152 arguments, or 131072 "
+                                          "if it is not a data command: it was not executed"},
     [SESSION_LONG_REQUEST] = {"\r\nTOOLONG",
                               "TOOBIG the command exceeds 80 MiB: it was not executed"},
 };

@@ -197,9 +197,8 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
 static uint64_t reply_max(const struct eval *eval)
 {
     const uint64_t limit = eval->shard->config->output_limit_size;
-    return limit < FORWARD_REPLY_SIZE_MAX || !session_is_proxy(eval->session)
-               ? limit
-               : FORWARD_REPLY_SIZE_MAX;
+    const uint64_t forward_max = shard_forward_reply_size_max(eval->shard, eval->session);
+    return limit < forward_max ? limit : forward_max;
 }
 
 void cmd_parts_run(struct eval *eval, const struct cmd_parts *parts, uint64_t begin)

@@ -186,7 +186,7 @@ static void run_job(struct eval *job)
     if (job->command->kind == COMMAND_SCRIPT) eval_script_open_job(state);
     if (!write_set_execute(&state->write_set)) return;
     while (!write_set_may_commit(&state->write_set) ||
-           (state->messages.size > 0 && outbox->bytes.size - outbox->start >= OUTBOX_SIZE_MAX))
+           (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, true);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
     write_set_commit(&state->write_set);

@@ -173,7 +173,7 @@ static void put_limits(struct buf *out)
         "| Key | 1 to %u bytes |\n"
         "| Value | `max-value` (64mb), at most %u MiB |\n"
         "| Arguments per command | %u, %u MiB in total |\n"
-        "| Changes per command or transaction | %u, %u MiB in total |\n"
+        "| Changes per command or transaction | `transaction-memory-limit` |\n"
         "| Pending commands per connection | %u; further commands are read later |\n"
         "| Connections | `max-connections` (10000) |\n"
         "| Unread replies per client | `output-limit` (128mb) |\n"
@@ -190,7 +190,7 @@ static void put_limits(struct buf *out)
         "512 MiB closes the connection, because the start of the next command is then uncertain.\n"
         "\n",
         KEY_SIZE_MAX, VALUE_SIZE_MAX / MIB, COMMAND_ARGS_MAX, REQUEST_SIZE_MAX / MIB,
-        COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX / MIB, SESSION_PIPELINE_MAX, PUBSUB_SIZE_MAX / MIB);
+        SESSION_PIPELINE_MAX, PUBSUB_SIZE_MAX / MIB);
 }
 
 /* Whether @name, which ends at a space or zero, is a command here. */

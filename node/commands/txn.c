@@ -137,6 +137,7 @@ static COLD void discard_large(struct core *core, struct session *session)
     txn_discard_queue(core, txn);
     jobs_discard_buf(&core->shard.jobs, &txn->parts);
     jobs_discard_buf(&core->shard.jobs, &txn->messages.bulks);
+    buf_close(&txn->messages.kinds);
     buf_close(&txn->request);
 }
 

@@ -26,6 +26,7 @@ struct txn_queued {
 /* What the transaction will publish. */
 struct txn_messages {
     struct buf bulks; /* channel and message of each */
+    struct buf kinds; /* see TXN_SHARDED */
     uint32_t count;
     uint64_t steps; /* of comparing them with patterns so far */
 };
@@ -67,6 +68,7 @@ struct txn {
     struct buf parts;
     struct txn_messages messages;
     uint64_t uploaded_size, published_size;
+    uint32_t published_count;
     uint32_t upload_count;   /* Uploads that a leader did not have. */
     uint64_t returned_count; /* session.returned_count when it was last examined. */
 };

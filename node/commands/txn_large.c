@@ -226,9 +226,11 @@ static bool unread_messages(struct session *session)
         count++;
     }
     if (count == 0) return false;
-    resp_put_array(&request, 1 + count);
+    resp_put_array(&request, 2 + count);
     resp_put_text(&request, TXN_PUBLISH);
     buf_append(&request, bulks->data + first, txn->published_size - first);
+    resp_put_bulk(&request, slice_of(txn->messages.kinds.data + txn->published_count, count / 2));
+    txn->published_count += count / 2;
     session_unread(session, &request);
     return true;
 }

@@ -107,7 +107,7 @@ void cmd_evalsha(struct eval *eval)
     const bool is_sha = read_sha(eval->args[1], sha);
     if (is_sha && (!read_call(eval, &script.call) || cmd_script_lock_run(eval, &script.call)))
         return;
-    if (is_sha && scripts_find(eval, sha).exists) {
+    if (is_sha && (eval_script_is_pending(eval, sha) || scripts_find(eval, sha).exists)) {
         scripts_use(eval->core, sha);
         eval_script_run(eval, &script);
     } else {

@@ -129,7 +129,7 @@ static void store_script(struct eval *eval, enum scripts_queue which,
 
 static bool outbox_is_full(const struct shard *shard)
 {
-    return shard->outbox.bytes.size - shard->outbox.start >= output_limit_max(shard->core);
+    return outbox_size(&shard->outbox) >= output_limit_max(shard->core);
 }
 
 /* ---- compilation and admission --------------------------------------------------------------- */

@@ -20,6 +20,11 @@ struct outbox {
     uint64_t sealed; /* Messages after this offset belong to the current command. */
 };
 
+/* Bytes of the messages that wait. */
+static inline uint64_t outbox_size(const struct outbox *outbox)
+{
+    return outbox->bytes.size - outbox->start;
+}
 /* Appends a message to @messages, which the caller later appends to outbox.bytes. */
 void outbox_encode(struct buf *messages, const struct outbox_message *message);
 /* Call when the current command has been executed and its reply waits for @batch and @round. */

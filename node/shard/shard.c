@@ -329,8 +329,16 @@ const char *shard_refusal(struct shard *shard, uint32_t flags)
     return write_refusal(shard, flags, replica_nospace(shard->replica));
 }
 
+/* A job's command is dispatched again for each slice, which must not take time for each argument. */
+static bool is_admitted_job(const struct eval *eval)
+{
+    return eval->count > SHARD_MANY_ARGS && eval->whole == NULL &&
+           eval->session->head.task.job != NULL;
+}
+
 bool shard_admits(struct eval *eval)
 {
+    if (is_admitted_job(eval)) return true;
     if (!keys_fit(eval)) return false;
     const uint32_t flags = eval->command->flags;
     if ((flags & CMD_WRITE) == 0) return true;
@@ -394,7 +402,12 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
         eval_error(eval, error);
         return;
     }
-    if (!eval->waits && !roll_forward_blocks_scan(eval)) task_call(eval);
+    if (!eval->waits && is_admitted_job(eval) && eval->command->kind == COMMAND_ORDINARY &&
+        (eval->command->flags & CMD_TASK) == 0) {
+        job_run(eval, NULL);
+    } else if (!eval->waits && !roll_forward_blocks_scan(eval)) {
+        task_call(eval);
+    }
     jobs_order_reads(eval->shard);
     if (!jobs->is_hit) return;
     jobs->is_hit = false;

@@ -27,6 +27,7 @@
 #include "storage/disk.h"
 #include "storage/store.h"
 
+#define SHARD_MANY_ARGS 1024u /* More arguments are checked only before their job starts. */
 #define SHARD_BATCH_EFFECTS_SOFT 2048u /* an entry is applied as a whole, on every node */
 
 struct command;

@@ -14,7 +14,7 @@
 #define VALUE_INLINE_MAX (63u)     /* values up to this size live in the keydir itself */
 /* One argument and one DUMP payload: the largest value with its RDB framing. */
 #define ARGUMENT_SIZE_MAX (VALUE_SIZE_MAX + MIB)
-#define COMMAND_ARGS_MAX (131072u)
+#define COMMAND_ARGS_MAX (2097152u)
 #define COMMAND_INLINE_SIZE_MAX (64u * KIB)
 #define BATCH_EFFECTS_MAX (65535u)   /* a revision has 16 bits for the place within an entry */
 #define BATCH_SIZE_SOFT (1u * MIB)   /* a batch is closed when it reaches this */

@@ -133,7 +133,7 @@ TEST(cmd_config, all_of_the_pairs_or_none)
     SAYS("CONFIG SET maxclients 5 max-connections 6",
          FAILED("max-connections") "duplicate parameter\r\n");
     SAYS("CONFIG SET maxmemory 1 MAXMEMORY 2", FAILED("MAXMEMORY") "duplicate parameter\r\n");
-    SAYS("CONFIG SET databases 16 limit-arguments 131072", "+OK\r\n");
+    SAYS("CONFIG SET databases 16 limit-arguments 2097152", "+OK\r\n");
     SAYS("CONFIG SET park 1 nosuch 2",
          "-ERR Unknown option or number of arguments for CONFIG SET - 'nosuch'\r\n");
     SAYS("CONFIG SET park 1 segment-size 64mb",

@@ -560,9 +560,9 @@ TEST(forward, commands_with_too_many_arguments_are_refused_in_their_turn)
     for (int at = 0; at < 2; at++) {
         say_bytes(&trio, at, text.data, text.size);
         trio_run(&trio, 100);
-        EXPECT_TEXT(heard(&trio, at),
-                    "+OK\r\n$1\r\nv\r\n-TOOBIG the command exceeds 131072 arguments: "
-                    "it was not executed\r\n$1\r\nv\r\n");
+        EXPECT_TEXT(heard(&trio, at), "+OK\r\n$1\r\nv\r\n-TOOBIG the command exceeds 2097152 "
+                                      "arguments, or 131072 if it is not a data command: "
+                                      "it was not executed\r\n$1\r\nv\r\n");
         say(&trio, at, "MULTI\r\n");
         say_bytes(&trio, at, text.data, text.size);
         trio_run(&trio, 100);

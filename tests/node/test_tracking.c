@@ -210,8 +210,7 @@ TEST(tracking, a_transaction_whose_commands_are_packed_is_tracked)
     struct fixture fixture;
     struct buf lines = {0};
     open_tracking(&fixture, "CLIENT TRACKING ON\r\nMULTI\r\nGET a");
-    for (uint32_t i = 0; i < COMMAND_ARGS_MAX; i++)
-        buf_text(&lines, i % 1024 == 0 ? "\r\nEXISTS b" : " b");
+    for (uint32_t i = 0; i < 131072; i++) buf_text(&lines, i % 1024 == 0 ? "\r\nEXISTS b" : " b");
     buf_text(&lines, "\r\nEXEC\r\n");
     (void)fixture_ask(&fixture, 1, lines.data, lines.size);
     fixture_run(&fixture, 200);

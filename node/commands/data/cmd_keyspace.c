@@ -237,10 +237,9 @@ static bool scan_options(struct eval *eval, struct found *found, int64_t *count)
     return true;
 }
 
-void cmd_scan(struct eval *eval)
+static void scan(struct eval *eval, struct buf *keys)
 {
-    struct buf keys = {0};
-    struct found found = {.eval = eval, .keys = &keys, .steps_max = UINT64_MAX};
+    struct found found = {.eval = eval, .keys = keys, .steps_max = UINT64_MAX};
     int64_t cursor = 0;
     int64_t count = 10;
     if (!slice_int64(eval->args[1], &cursor) || cursor < 0) {
@@ -267,10 +266,26 @@ void cmd_scan(struct eval *eval)
              found.visited < SCAN_VISITS_MAX && found.size < SCAN_SIZE_MAX &&
              found.steps < SCAN_STEPS_MAX);
     count_work(&found);
+    if (eval->task != NULL) task_work(eval, wanted + found.steps / BUDGET_STEPS_PER_UNIT);
     resp_put_array(eval->out, 2);
     resp_put_decimal(eval->out, next);
     resp_put_array(eval->out, found.count);
-    buf_append(eval->out, keys.data, keys.size);
+    buf_append(eval->out, keys->data, keys->size);
+}
+
+static void scan_as_task(struct eval *eval)
+{
+    scan(eval, task_buf(eval));
+}
+
+void cmd_scan(struct eval *eval)
+{
+    struct buf keys = {0};
+    if (eval->write_set != NULL) { /* Its walk over the write set pauses. */
+        task_run(eval, scan_as_task);
+        return;
+    }
+    scan(eval, &keys);
     buf_close(&keys);
 }
 
