@@ -22,6 +22,62 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "large: a follower ignores locks",
+        "node/shard/roll_forward.c",
+        "    if (prewrite_applied(shard->store, &roll_forward->record) ||",
+        "    if ((shard->was_ready && prewrite_applied(shard->store, &roll_forward->record)) ||",
+        ["sim --large"],
+    ),
+    (
+        "large: the sweeper expires a locked key",
+        "node/shard/expiry.c",
+        "if (roll_forward_locks(",
+        "if (false && roll_forward_locks(",
+        ["sim --large"],
+    ),
+    (
+        "large: it commits before its locks are applied",
+        "node/shard/write_set_commit.c",
+        "    job_await_applied(job->job);",
+        "",
+        ["sim --large"],
+    ),
+    (
+        "large: the offset in the commit record does not advance",
+        "node/shard/roll_forward.c",
+        "    end_slice(shard, &record, first_ordinal);",
+        "    if (record.offset < record.size) record.offset = begin;\n    end_slice(shard, &record, first_ordinal);",
+        ["sim --large"],
+    ),
+    (
+        "large: the garbage mark stays at the commit",
+        "node/shard/write_set_commit.c",
+        "    gc_change_task(job->shard,",
+        "    if (false) gc_change_task(job->shard,",
+        ["sim --large"],
+    ),
+    (
+        "large: a flush does not wait",
+        "node/shard/eval.c",
+        "if (roll_forward_blocks_flush(",
+        "if (false && roll_forward_blocks_flush(",
+        ["sim --large"],
+    ),
+    (
+        "large: a scan does not wait",
+        "node/shard/roll_forward.c",
+        "(eval->command->flags & CMD_SCANS) != 0 &&",
+        "false &&",
+        ["sim --large"],
+    ),
+    (
+        "large: its subkeys stay after the roll forward",
+        "node/shard/roll_forward.c",
+        "    gc_change_task(shard,",
+        "    if (false) gc_change_task(shard,",
+        ["sim --large"],
+    ),
+    (
         "jobs: a key may expire under a job",
         "node/shard/job_isolation.c",
         "    depend_on(job, item->expiry_ms);\n",

@@ -19,7 +19,7 @@ static bool seek(const struct sim *sim, struct sim_feed_client *client,
                  struct check_past_change *change)
 {
     while (check_past_change_at(&sim->past, client->offset, change)) {
-        if (change->revision > client->position && is_in_range(client, &change->effect)) {
+        if (change->position > client->position && is_in_range(client, &change->effect)) {
             return true;
         }
         client->offset += change->size;
@@ -45,7 +45,7 @@ static bool before(const struct sim *sim, const struct check_past_change *change
         }
         index = revision_index(wanted);
         uint64_t offset = 0;
-        while (check_past_change_at(&sim->past, offset, &other) && other.revision < wanted)
+        while (check_past_change_at(&sim->past, offset, &other) && other.revision != wanted)
             offset += other.size;
         if (other.revision != wanted) return false;
         *value = other.value;
@@ -99,6 +99,7 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
 {
     struct check_past_change change;
     const struct resp_node *row = rows + 1;
+    uint64_t position = client->position;
     if (revision <= client->position) {
         fail(sim, client, revision, "it was told before", 0);
         return;
@@ -118,7 +119,7 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
             fail(sim, client, revision, "another value was there before", change.revision);
             return;
         }
-        client->position = change.revision;
+        position = change.position;
         client->offset += change.size;
         row += row->span;
         /* The rest of what the command did, if it is of interest, must be in this message. */
@@ -135,6 +136,7 @@ void check_feed_events(struct sim *sim, struct sim_feed_client *client, uint64_t
             return;
         }
     }
+    client->position = position;
     if (rows->count == 0 || client->position != revision) {
         fail(sim, client, revision, "its revision is not that of its last change",
              client->position);
@@ -152,7 +154,7 @@ void check_feed_mark(struct sim *sim, struct sim_feed_client *client, uint64_t r
         if (revision_index(revision) > sim->past.last) {
             fail(sim, client, revision, "a mark is ahead of what is committed", 0);
         }
-        if (seek(sim, client, &change) && change.revision <= revision) {
+        if (seek(sim, client, &change) && change.position <= revision) {
             fail(sim, client, revision, "a mark passes a change that was not told",
                  change.revision);
         }

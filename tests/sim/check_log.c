@@ -30,6 +30,15 @@ struct check_log_entry *check_log_entry(struct check_log *log, uint64_t index)
     return &log->entries[index];
 }
 
+/* For the models that depend on the order in which changes take effect. */
+static void take_effect(struct sim *sim, uint64_t index, const struct effect *effect)
+{
+    sim_large_effect(sim, effect);
+    if (effect->space != 0) return;
+    sim_bank_effect(sim, index, effect);
+    sim_once_effect(sim, index, effect);
+}
+
 /* Tells the clients what an entry writes. Its own checksum was verified. */
 static void check_effects(struct sim *sim, const struct record *record)
 {
@@ -47,10 +56,13 @@ static void check_effects(struct sim *sim, const struct record *record)
             return;
         }
         rest = slice_of(rest.data + size, rest.size - size);
-        if (effect.space != 0) continue;
-        sim_client_effect(sim, &effect);
-        sim_bank_effect(sim, record->index, &effect);
-        sim_once_effect(sim, record->index, &effect);
+        if (effect.space == 0) sim_client_effect(sim, &effect);
+        if ((effect.flags & EFFECT_FLAG_ROLLED) == 0) take_effect(sim, record->index, &effect);
+        if (sim->past.has_gap || record->index != sim->past.last + 1) continue;
+        check_large_effect(sim, record, &effect);
+        if (!prewrite_is_commit(&effect)) continue;
+        for (uint64_t offset = 0; check_large_next(&sim->large.model, &offset, &effect);)
+            take_effect(sim, record->index, &effect);
     }
 }
 

@@ -14,6 +14,9 @@
 #include "storage/store.h"
 #include "tests/sim/sim.h"
 
+#define CHANGE_HEADER_SIZE 24u
+#define PREVIOUS_OFFSET 24u /* In an encoded effect. */
+
 void check_past_close(struct check_past *past)
 {
     for (uint32_t i = 0; i < SPACE_COUNT; i++) {
@@ -73,6 +76,43 @@ static void check_previous(struct sim *sim, uint64_t revision, const struct effe
     }
 }
 
+static void add_change(struct check_past *past, struct effect effect, uint64_t revision,
+                       uint64_t position)
+{
+    buf_u64(&past->changes, revision);
+    buf_u64(&past->changes, value_hash(&effect));
+    buf_u64(&past->changes, position);
+    effect.value = (struct slice){0};
+    effect.flags &= (uint8_t)~EFFECT_FLAG_LZ4;
+    effect_encode(&effect, &past->changes);
+}
+
+/* A large transaction is one command, at the revision of its commit record. */
+static void add_write_set(struct sim *sim, uint64_t position)
+{
+    struct effect effect;
+    uint8_t joined = 0;
+    sim->past.unrolled = sim->past.changes.size;
+    for (uint64_t offset = 0; check_large_next(&sim->large.model, &offset, &effect);) {
+        if (effect.space != 0) continue;
+        effect.flags = (uint8_t)((effect.flags & ~EFFECT_FLAG_JOINED) | joined);
+        joined = EFFECT_FLAG_JOINED;
+        add_change(&sim->past, effect, UINT64_MAX, position);
+    }
+}
+
+/* check_large.h has verified that @effect is the next one of the write set. */
+static void note_rolled(struct check_past *past, const struct effect *effect, uint64_t revision)
+{
+    struct check_past_change change;
+    if (prewrite_is_record(effect)) return;
+    CHECK(check_past_change_at(past, past->unrolled, &change));
+    uint8_t *at = past->changes.data + past->unrolled;
+    put_u64(at, revision);
+    put_u64(at + CHANGE_HEADER_SIZE + PREVIOUS_OFFSET, effect->previous_revision);
+    past->unrolled += change.size;
+}
+
 void check_past_entry(struct sim *sim, const struct record *record)
 {
     struct check_past *past = &sim->past;
@@ -80,7 +120,7 @@ void check_past_entry(struct sim *sim, const struct record *record)
     struct effect effect;
     if (past->last == 0 && record->index == 1) buf_u64(&past->stamps, 0);
     if (record->index != past->last + 1) past->has_gap = true;
-    if (past->has_gap) return;
+    if (past->has_gap || sim->has_failed) return;
     past->last = record->index;
     buf_u64(&past->stamps, record->stamp_ms);
     if (record->type != RECORD_COMMAND) return;
@@ -88,20 +128,20 @@ void check_past_entry(struct sim *sim, const struct record *record)
     bool has_kept = false; /* Something of the command at hand. */
     while (effect_walk_next(&walk, &effect) == OK) {
         if (!effect_is_change(effect.kind)) continue;
-        check_previous(sim, revision_of(record->index, walk.ordinal), &effect);
+        const uint64_t revision = revision_of(record->index, walk.ordinal);
+        check_previous(sim, revision, &effect);
         if ((effect.flags & EFFECT_FLAG_JOINED) == 0) has_kept = false;
         if (effect.space != 0) continue;
+        if ((effect.flags & EFFECT_FLAG_ROLLED) != 0) {
+            note_rolled(past, &effect, revision);
+            continue;
+        }
         if (!has_kept) effect.flags &= (uint8_t)~EFFECT_FLAG_JOINED;
         has_kept = true;
-        buf_u64(&past->changes, revision_of(record->index, walk.ordinal));
-        buf_u64(&past->changes, value_hash(&effect));
-        if (effect.kind == EFFECT_PUT) {
-            offsets_note(&past->offsets, effect.key, effect.value,
-                         revision_of(record->index, walk.ordinal));
-        }
-        effect.value = (struct slice){0};
-        effect.flags &= (uint8_t)~EFFECT_FLAG_LZ4;
-        effect_encode(&effect, &past->changes);
+        if (effect.kind == EFFECT_PUT)
+            offsets_note(&past->offsets, effect.key, effect.value, revision);
+        add_change(past, effect, revision, revision);
+        if (prewrite_is_commit(&effect)) add_write_set(sim, revision);
     }
 }
 
@@ -111,11 +151,13 @@ bool check_past_change_at(const struct check_past *past, uint64_t offset,
     uint64_t size = 0;
     if (offset >= past->changes.size) return false;
     const uint8_t *at = past->changes.data + offset;
-    const struct slice rest = slice_of(at + 16, past->changes.size - offset - 16);
+    const struct slice rest = slice_of(at + CHANGE_HEADER_SIZE,
+                                       past->changes.size - offset - CHANGE_HEADER_SIZE);
     change->revision = get_u64(at);
     change->value = get_u64(at + 8);
+    change->position = get_u64(at + 16);
     CHECK(effect_decode_trusted(rest, &change->effect, &size) == OK);
-    change->size = 16 + size;
+    change->size = CHANGE_HEADER_SIZE + size;
     return true;
 }
 
@@ -214,7 +256,7 @@ static struct keydir *model_at(const struct check_past *past, uint64_t revision)
     struct check_past_change change;
     for (uint64_t at = 0; check_past_change_at(past, at, &change); at += change.size) {
         const struct effect *effect = &change.effect;
-        if (change.revision > revision) break;
+        if (change.position > revision) break;
         if (effect->kind == EFFECT_PUT) {
             keydir_put(keys, effect->key, slice_of(past->changes.data + at + 8, 8), 0,
                        change.revision, effect->expiry_ms, (struct place){.file = 1}, NULL);
@@ -389,7 +431,7 @@ static bool take_key(struct sim *sim, const struct check_past_question *question
     if (past->has_gap || revision_index(revision) > past->last) return true;
     for (uint64_t at = 0; check_past_change_at(past, at, &change); at += change.size) {
         const uint8_t kind = change.effect.kind;
-        if (change.revision > revision) break;
+        if (change.position > revision) break;
         if (!concerns(&change, question->key)) continue;
         if (kind == EFFECT_DELETE || kind == EFFECT_FLUSH) state.revision = 0;
         if (kind == EFFECT_EXPIRE_AT && state.revision != 0) {
@@ -464,6 +506,7 @@ static void check_history(struct sim *sim, const struct check_past_question *que
         const uint8_t *item = offsets->data + at - 16;
         CHECK(check_past_change_at(&sim->past, get_u64(item), &change));
         const uint64_t index = revision_index(change.revision);
+        const bool is_later = revision_index(change.position) > question->floor;
         if (told < list->count && (uint64_t)row[1].integer == change.revision) {
             const bool is_gone = list->count == 1 && (first == 0 || index < first);
             if (!is_row(&sim->past, row, &change, get_u64(item + 8), false) &&
@@ -473,12 +516,12 @@ static void check_history(struct sim *sim, const struct check_past_question *que
             }
             row += row->span;
             told++;
-        } else if (told == 0 && list->count > 0 && index > question->floor) {
-            continue; /* It came later. */
+        } else if (told == 0 && list->count > 0 && is_later) {
+            continue;
         } else if (told < list->count) {
             fail_history(sim, question, change.revision, "is left out");
             return;
-        } else if (first != 0 && index >= first && (told > 0 || index <= question->floor)) {
+        } else if (first != 0 && index >= first && (told > 0 || !is_later)) {
             fail_history(sim, question, change.revision, "is left out, and it is kept");
             return;
         }

@@ -23,11 +23,12 @@ struct sim;
 
 struct check_past {
     struct buf
-        changes; /* u64 revision, u64 hash of the value, then the effect without its value, encoded */
+        changes; /* u64 revision, u64 hash of the value, u64 position, the encoded effect without its value */
     struct buf stamps;                /* u64, by index */
     struct keydir *keys[SPACE_COUNT]; /* with the revision that each has after the newest entry */
     uint64_t last;                    /* index of the newest entry; all before it are here */
-    struct offsets offsets;           /* of the wall clock */
+    uint64_t unrolled;      /* Offset in `changes` of the next one to be rolled forward. */
+    struct offsets offsets; /* of the wall clock */
     bool
         has_gap; /* One was never seen, because everybody had it in a base: nothing can be held against it. */
     uint64_t told[CHECK_PAST_TOLD_MAX]; /* revisions that some range was told at */
@@ -35,8 +36,9 @@ struct check_past {
 };
 
 struct check_past_change {
-    uint64_t revision;
-    uint64_t value; /* hash */
+    uint64_t revision; /* UINT64_MAX: it is not rolled forward yet. */
+    uint64_t position; /* Where it takes effect: its revision, or that of its commit record. */
+    uint64_t value;    /* hash */
     struct effect effect;
     uint64_t size; /* in check_past.changes */
 };

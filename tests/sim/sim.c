@@ -591,6 +591,7 @@ void sim_destroy(struct sim *sim)
     buf_close(&sim->users.in);
     sim_lives_close(sim);
     sim_jobs_close(sim);
+    sim_large_close(sim);
     sim_member_close(sim);
     check_member_close(&sim->member);
     check_log_close(&sim->log);

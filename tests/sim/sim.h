@@ -22,6 +22,7 @@
 #include "tests/sim/sim_disk.h"
 #include "tests/sim/sim_feed.h"
 #include "tests/sim/sim_jobs.h"
+#include "tests/sim/sim_large.h"
 #include "tests/sim/sim_lives.h"
 #include "tests/sim/sim_machine.h"
 #include "tests/sim/sim_member.h"
@@ -38,7 +39,8 @@
 #define SIM_LIVES_FIRST (SIM_TYPES_FIRST + SIM_TYPES_CLIENTS)
 #define SIM_USERS_FIRST (SIM_LIVES_FIRST + SIM_LIVES_CLIENTS)
 #define SIM_JOBS_FIRST (SIM_USERS_FIRST + SIM_USERS_CLIENTS)
-#define SIM_OPERATOR (SIM_JOBS_FIRST + SIM_JOBS_CLIENTS)
+#define SIM_LARGE_FIRST (SIM_JOBS_FIRST + SIM_JOBS_CLIENTS)
+#define SIM_OPERATOR (SIM_LARGE_FIRST + SIM_LARGE_CLIENTS)
 #define SIM_MACHINES_FIRST (SIM_OPERATOR + 1)
 
 enum sim_event_kind {
@@ -110,6 +112,7 @@ struct sim_options {
     bool members;      /* They change. */
     bool types;        /* Collections are used; else by seed. */
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
+    bool large;        /* Transactions are large (sim_large.h); else by seed. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
     bool is_crowded;   /* All nodes are short of processors. */
     uint32_t clients;  /* 0: by seed */
@@ -125,6 +128,8 @@ struct sim_counts {
     uint64_t once_sequences, once_repeats, once_unknown, locks, revocations;
     uint64_t types_ok, types_unknown, embedded, subkeys;
     uint64_t lives, lives_by_wall, quiets, long_scripts;
+    uint64_t large_committed, large_aborted;
+    uint64_t large_inherited; /* Their roll forward ended in a later term. */
     uint64_t ranges, past_keys, histories, ranges_gone, flushes;
     uint64_t ops_ok, ops_failed, ops_unknown, keys_checked, entries, resets, dials, frames_changed;
     uint64_t quarantines, repairs; /* repairs of a log */
@@ -153,6 +158,7 @@ struct sim {
     struct sim_users users;
     struct sim_lives lives;
     struct sim_jobs jobs;
+    struct sim_large large;
     struct sim_members members;
     uint64_t quiet_until; /* Nobody but these asks for anything. */
     struct check_log log;

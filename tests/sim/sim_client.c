@@ -495,6 +495,8 @@ void sim_client_bytes(struct sim *sim, uint32_t number, struct slice bytes)
             sim_machine_bytes(sim, number - SIM_MACHINES_FIRST, bytes);
         } else if (number == SIM_OPERATOR) {
             sim_member_bytes(sim, bytes);
+        } else if (number >= SIM_LARGE_FIRST) {
+            sim_large_bytes(sim, number, bytes);
         } else if (number >= SIM_JOBS_FIRST) {
             sim_jobs_bytes(sim, number, bytes);
         } else if (number >= SIM_USERS_FIRST) {
@@ -546,6 +548,8 @@ void sim_client_lost(struct sim *sim, uint32_t number)
             sim_machine_lost(sim, number - SIM_MACHINES_FIRST);
         } else if (number == SIM_OPERATOR) {
             sim_member_lost(sim);
+        } else if (number >= SIM_LARGE_FIRST) {
+            sim_large_lost(sim, number);
         } else if (number >= SIM_JOBS_FIRST) {
             sim_jobs_lost(sim, number);
         } else if (number >= SIM_USERS_FIRST) {
@@ -575,6 +579,8 @@ void sim_client_step(struct sim *sim, uint32_t number, uint64_t step)
             sim_machine_step(sim, number - SIM_MACHINES_FIRST, step);
         } else if (number == SIM_OPERATOR) {
             sim_member_step(sim, step);
+        } else if (number >= SIM_LARGE_FIRST) {
+            sim_large_step(sim, number, step);
         } else if (number >= SIM_JOBS_FIRST) {
             sim_jobs_step(sim, number, step);
         } else if (number >= SIM_USERS_FIRST) {

@@ -1,10 +1,11 @@
 /* sim - random runs of whole clusters in virtual time, one per seed.
  *
- *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--twice]
- *       [-v]
+ *   sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] [--members] [--types] [--jobs] [--large]
+ *       [--twice] [-v]
  *
  * With --members nodes join and leave in each run. With --types each run has collections, not only two of seven.
- * With --jobs each run checks sliced work, not only one of seven.
+ * With --jobs each run checks sliced work, not only one of seven. With --large each run has large transactions, not
+ * only one of five.
  * Each seed runs in a process of its own, so that a failed CHECK is one failed seed and not the end. Prints each
  * failure with the command that repeats it, then a line of figures, then "N passed, N failed". */
 #include <inttypes.h>
@@ -66,6 +67,10 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
         }
         if (strcmp(argv[i], "--jobs") == 0) {
             arguments->options.jobs = true;
+            continue;
+        }
+        if (strcmp(argv[i], "--large") == 0) {
+            arguments->options.large = true;
             continue;
         }
         if (strcmp(argv[i], "--twice") == 0) {
@@ -162,6 +167,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     if (arguments->options.members) printf(" --members");
     if (arguments->options.types) printf(" --types");
     if (arguments->options.jobs) printf(" --jobs");
+    if (arguments->options.large) printf(" --large");
     printf(" -v\n");
     return false;
 }
@@ -204,6 +210,9 @@ static void print_counts(const struct sim_counts *c)
            " were embedded, %" PRIu64 " spread\n",
            c->types_ok, c->types_unknown, c->embedded, c->subkeys);
     printf("%" PRIu64 " long scripts were checked\n", c->long_scripts);
+    printf("%" PRIu64 " large transactions were committed, %" PRIu64 " aborted, %" PRIu64
+           " finished by another leader\n",
+           c->large_committed, c->large_aborted, c->large_inherited);
     if (c->joins == 0) return;
     printf("%" PRIu64 " nodes joined, %" PRIu64 " set their data aside; agreed: %" PRIu64
            " to come, %" PRIu64 " to come back, %" PRIu64 " to go, %" PRIu64 " to vote, %" PRIu64
@@ -217,17 +226,20 @@ static void print_counts(const struct sim_counts *c)
 static bool all_happened(const struct sim_counts *c)
 {
     const uint64_t floors[] = {
-        c->crashes,     c->power_cuts,    c->stops,          c->freezes,       c->partitions,
-        c->resets,      c->disk_full,     c->jumps,          c->torn_writes,   c->lost_sectors,
-        c->torn_tails,  c->seals,         c->cuts,           c->installs,      c->frames_changed,
-        c->ops_unknown, c->refusals,      c->compactions,    c->decays,        c->losses,
-        c->strangers,   c->mended,        c->repairs,        c->last_copies,   c->fragments,
-        c->transfers,   c->transfers_not, c->bank_reads,     c->ranges,        c->past_keys,
-        c->histories,   c->ranges_gone,   c->feed_messages,  c->feed_changes,  c->feed_resumes,
-        c->feeds_gone,  c->feed_previous, c->once_sequences, c->once_repeats,  c->once_unknown,
-        c->locks,       c->flushes,       c->lives,          c->lives_by_wall, c->quiets,
-        c->revocations, c->types_ok,      c->types_unknown,  c->embedded,      c->subkeys,
-        c->ahead_turns, c->ahead_cuts,    c->long_scripts};
+        c->crashes,       c->power_cuts,      c->stops,          c->freezes,
+        c->partitions,    c->resets,          c->disk_full,      c->jumps,
+        c->torn_writes,   c->lost_sectors,    c->torn_tails,     c->seals,
+        c->cuts,          c->installs,        c->frames_changed, c->ops_unknown,
+        c->refusals,      c->compactions,     c->decays,         c->losses,
+        c->strangers,     c->mended,          c->repairs,        c->last_copies,
+        c->fragments,     c->transfers,       c->transfers_not,  c->bank_reads,
+        c->ranges,        c->past_keys,       c->histories,      c->ranges_gone,
+        c->feed_messages, c->feed_changes,    c->feed_resumes,   c->feeds_gone,
+        c->feed_previous, c->once_sequences,  c->once_repeats,   c->once_unknown,
+        c->locks,         c->flushes,         c->lives,          c->lives_by_wall,
+        c->quiets,        c->revocations,     c->types_ok,       c->types_unknown,
+        c->embedded,      c->subkeys,         c->ahead_turns,    c->ahead_cuts,
+        c->long_scripts,  c->large_committed, c->large_aborted,  c->large_inherited};
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) {
         if (floors[i] == 0) return false;
     }
@@ -249,7 +261,7 @@ int main(int argc, char **argv)
     uint64_t failed = 0;
     if (!arguments_read(argc, argv, &arguments)) {
         fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
-                        "[--members] [--types] [--jobs] [--twice] [-v]\n");
+                        "[--members] [--types] [--jobs] [--large] [--twice] [-v]\n");
         return 2;
     }
     struct outcome *outcome = mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE,
@@ -262,7 +274,8 @@ int main(int argc, char **argv)
     const bool has_happened = arguments.options.members ? members_changed(&sum)
                                                         : all_happened(&sum);
     const bool is_typical = arguments.options.nodes == 0 && !arguments.options.types &&
-                            !arguments.options.jobs && arguments.seeds >= FIGURES_SEEDS_MIN;
+                            !arguments.options.jobs && !arguments.options.large &&
+                            arguments.seeds >= FIGURES_SEEDS_MIN;
     if (is_typical && !has_happened) {
         printf("something never happened in all these runs: they do not count\n");
         failed = arguments.seeds;

@@ -182,6 +182,7 @@ void sim_run_settle(struct sim *sim)
     sim->types.is_final = true;
     serve(sim);
     if (sim->jobs.is_on) sim_jobs_finish(sim);
+    if (sim->large.is_on) sim_large_finish(sim);
     /* A node that lags may wait for longer than a client does: first everybody has everything. */
     sim->clients.is_quiet = true;
     if (!sim_run_until_true(sim, HEAL_MS, all_quiet) && !sim->has_failed) {
@@ -202,6 +203,7 @@ void sim_run_settle(struct sim *sim)
     if (is_broken_off || sim->clients.failed_count != failed) {
         fail_with_states(sim, "commands are refused in a healthy cluster");
     }
+    if (sim->large.is_on) check_large_finish(sim);
     if (sim->types.is_on) {
         sim_types_read_all(sim);
         sim_types_check(sim);
@@ -218,6 +220,8 @@ void sim_run_settle(struct sim *sim)
     }
     check_space(sim);
     if (!sim->has_failed) sim_client_check(sim);
+    /* After a gap in the log, the write sets are unknown. */
+    if (sim->large.is_on && sim->past.has_gap) return;
     if (!sim->has_failed) sim_bank_check(sim);
     if (!sim->has_failed) sim_once_check(sim);
 }
@@ -288,6 +292,7 @@ static void choose_kind(struct sim *sim)
     sim->take_at = sim->now + sim->options.time_ms * (450 + sim_below(sim, 400));
     sim->jobs.is_on = sim->options.jobs || (!sim->options.types && sim->options.seed % 7 == 3);
     sim->types.is_on = !sim->jobs.is_on && (sim->options.types || sim->options.seed % 7 < 2);
+    sim->large.is_on = sim->options.large || sim->options.seed % 5 == 4;
     sim->types.large_left = sim->options.seed % 28 == 8;
     /* Those of collections or jobs take the place of some others, so that the run takes no longer. */
     if ((sim->types.is_on || sim->jobs.is_on) && sim->options.clients == 0) sim->clients.count = 2;
@@ -307,6 +312,7 @@ bool sim_run(struct sim *sim)
         /* Now and then somebody is late for the first start. */
         sim_restart_later(sim, i, sim_chance(sim, 100) ? 3000 : sim_below(sim, 50));
     }
+    if (sim->large.is_on) sim_large_start(sim);
     sim_client_start(sim);
     if (sim->types.is_on) {
         sim_types_start(sim);
@@ -316,7 +322,7 @@ bool sim_run(struct sim *sim)
         sim_bank_start(sim);
     }
     sim_feed_start(sim);
-    sim_once_start(sim);
+    if (!sim->large.is_on) sim_once_start(sim); /* KV.ONCE is limited to one entry. */
     sim_users_start(sim);
     sim_lives_start(sim);
     sim_member_start(sim);

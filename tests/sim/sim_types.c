@@ -139,24 +139,27 @@ static void ask(struct sim *sim, struct sim_types_client *client, uint32_t numbe
     for (uint32_t i = 0; i < client->pending_end && number != SIM_TYPES_ALL; i++) {
         if (client->pending[i].family == number) op->check.before = client->pending[i].op;
     }
+    const bool is_script = count > 1 && sim->large.is_on;
+    const bool is_multi = count > 1 && !is_script;
     client->pending[client->pending_end++] = (struct sim_types_pending){
         .family = number,
         .op = family->op_count - 1,
         .selects = database != client->database,
-        .queue_count = count > 1 ? 1 + count : 0};
+        .queue_count = is_multi ? 1 + count : 0};
     if (database != client->database) buf_printf(&client->out, "SELECT %u\r\n", database);
     client->database = database;
-    if (count > 1) buf_text(&client->out, "MULTI\r\n");
+    if (is_multi) buf_text(&client->out, "MULTI\r\n");
+    if (is_script) sim_types_write_script(&sim->types, number, commands, count, &client->out);
     for (uint32_t i = 0; i < count; i++) {
         const struct model_command *command = &commands[i];
-        sim_types_write(&sim->types, number, command, &client->out);
+        if (!is_script) sim_types_write(&sim->types, number, command, &client->out);
         sim_note(sim,
                  "family %u op %u: client %u asks n%u %s; k %u n %d v %d c %d f %d t %d timer %d",
                  number, family->op_count - 1, op->check.client, client->conn->to + 1,
                  command->verb->form, command->key, command->name, command->value, command->count,
                  command->from, command->to, command->timer);
     }
-    if (count > 1) buf_text(&client->out, "EXEC\r\n");
+    if (is_multi) buf_text(&client->out, "EXEC\r\n");
 }
 
 /* Mostly the same one, so that commands meet while they are in flight. */
@@ -178,10 +181,13 @@ static void ask_one(struct sim *sim, struct sim_types_client *client)
     }
     const uint32_t number = family_any(sim);
     struct sim_family *family = &sim->types.families[number];
-    const bool is_transaction = family->size < LARGE_SIZE && below(sim, 8) == 0;
+    const bool is_transaction = family->size < LARGE_SIZE &&
+                                below(sim, sim->large.is_on ? 3 : 8) == 0;
     const uint32_t count = is_transaction ? 2 + below(sim, SIM_TYPES_PARTS_MAX - 1) : 1;
     for (uint32_t i = 0; i < count; i++) {
-        commands[i] = command_new(sim, family, key);
+        do {
+            commands[i] = command_new(sim, family, key);
+        } while (is_transaction && sim->large.is_on && strstr(commands[i].verb->form, "BLOCK"));
         if (below(sim, 3) == 0) key ^= MODEL_NAME_BIT;
     }
     family->ops_left--;
@@ -221,6 +227,8 @@ static enum outcome outcome_of(struct sim *sim, const struct resp_node *reply)
     for (uint32_t i = 0; i < sizeof refusals / sizeof refusals[0]; i++) {
         if (begins(reply->text, refusals[i])) return REFUSED;
     }
+    if (sim_large_is_premature(sim, reply->text)) return REFUSED;
+    if (sim->large.is_on && begins(reply->text, "TOOBIG the script ran for")) return REFUSED;
     if (sim_decay_any(sim) && begins(reply->text, "ERR the value could not be read"))
         return REFUSED;
     return begins(reply->text, "UNCERTAIN") ? UNKNOWN : ANSWERED;
@@ -352,7 +360,7 @@ void sim_types_start(struct sim *sim)
     struct sim_types *types = &sim->types;
     types->prng = prng_seed(hash64_seeded("types", 5, sim->options.seed));
     types->databases[0] = 1 + below(sim, 7);
-    types->databases[1] = 8 + below(sim, 8);
+    types->databases[1] = 8 + below(sim, sim->large.is_on ? 6 : 8); /* See sim_large.c. */
     types->families[SIM_TYPES_ALL].ops_left = below(sim, 2) * 6;
     types->family_count = 1;
     for (uint32_t i = 0; i < SIM_TYPES_LIVE; i++) types->live[i] = family_new(sim);

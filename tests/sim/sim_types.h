@@ -86,6 +86,9 @@ void sim_types_check(struct sim *sim); /* check_types.c */
 #define SIM_TYPES_TTL_MAX_MS 300
 void sim_types_write(const struct sim_types *types, uint32_t family,
                      const struct model_command *command, struct buf *out);
+/* The same for a script that runs @count commands and replies as EXEC does. */
+void sim_types_write_script(const struct sim_types *types, uint32_t family,
+                            const struct model_command *commands, uint32_t count, struct buf *out);
 /* False: it holds a word that nobody wrote, or an error that no model gives. */
 bool sim_types_digest(const struct sim_family *family, const struct resp_node *reply,
                       struct sim_types_part *part);

@@ -60,19 +60,44 @@ static void put_argument(const struct sim_types *types, uint32_t family,
     }
 }
 
+static void put_command(const struct sim_types *types, uint32_t family,
+                        const struct model_command *command, struct buf *line)
+{
+    for (const char *at = command->verb->form; *at != 0; at++) {
+        if (*at == '$') {
+            put_argument(types, family, command, *++at, line);
+        } else {
+            buf_u8(line, (uint8_t)*at);
+        }
+    }
+}
+
 void sim_types_write(const struct sim_types *types, uint32_t family,
                      const struct model_command *command, struct buf *out)
 {
     struct buf line = {0};
-    for (const char *at = command->verb->form; *at != 0; at++) {
-        if (*at == '$') {
-            put_argument(types, family, command, *++at, &line);
-        } else {
-            buf_u8(&line, (uint8_t)*at);
-        }
-    }
+    put_command(types, family, command, &line);
     buf_u8(&line, 0);
     sim_client_put(out, (const char *)line.data, (struct slice){0});
+    buf_close(&line);
+}
+
+void sim_types_write_script(const struct sim_types *types, uint32_t family,
+                            const struct model_command *commands, uint32_t count, struct buf *out)
+{
+    static const char script[] =
+        "local replies, first = {}, 1 for i = 1, #ARGV do if ARGV[i] == ';' then "
+        "replies[#replies + 1] = redis.pcall(unpack(ARGV, first, i - 1)) first = i + 1 end end "
+        "return replies";
+    struct buf line = {0};
+    buf_text(&line, "EVAL ? 0");
+    for (uint32_t i = 0; i < count; i++) {
+        buf_u8(&line, ' ');
+        put_command(types, family, &commands[i], &line);
+        buf_text(&line, " ;");
+    }
+    buf_u8(&line, 0);
+    sim_client_put(out, (const char *)line.data, slice_text(script));
     buf_close(&line);
 }
 

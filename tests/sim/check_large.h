@@ -1,0 +1,30 @@
+/* check_large.h - checks the large transactions (storage/prewrite.h) in the committed log.
+ *
+ * The model rebuilds each write set from its chunks. From the commit record to the end of the roll forward, the rolled
+ * effects must be those of the write set, in order and once each, and no other effect may touch its keys, its chunks
+ * or its locks. The other models receive the write set at the commit record, and ignore the rolled effects. */
+#ifndef KV_TESTS_SIM_CHECK_LARGE_H
+#define KV_TESTS_SIM_CHECK_LARGE_H
+
+#include "storage/prewrite.h"
+#include "storage/record.h"
+
+struct sim;
+
+struct check_large {
+    struct buf prewrites;   /* Those that have no commit record so far. */
+    struct buf write_set;   /* Of the newest commit record. */
+    struct prewrite record; /* The offset is that of the next effect to be rolled. */
+    uint64_t term;          /* Of the commit record. */
+    bool is_rolling;
+};
+
+/* Call for each effect of the committed log, in order. */
+void check_large_effect(struct sim *sim, const struct record *record, const struct effect *effect);
+/* Reads the effect at *@offset of the newest write set, and advances the offset. False at the end. */
+bool check_large_next(const struct check_large *model, uint64_t *offset, struct effect *effect);
+/* In a healthy cluster without new transactions: the roll forward must end, and no chunk or lock may remain. */
+void check_large_finish(struct sim *sim);
+void check_large_close(struct check_large *model);
+
+#endif
