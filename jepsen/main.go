@@ -57,11 +57,11 @@ func command() int {
 	} else {
 		t.faults = choose(*faults, nemesis.Names(), withoutUpgrade)
 	}
-	var tooNew map[string]bool
+	omitted := map[string]bool{workload.Large: true}
 	if slices.Contains(t.faults, "upgrade") {
-		tooNew = workload.OfCollections
+		omitted = workload.OfCollections
 	}
-	t.workloads = choose(*loads, workload.Names(), tooNew)
+	t.workloads = choose(*loads, workload.Names(), omitted)
 	t.directory = filepath.Join("build", "jepsen", fmt.Sprintf("seed-%d", t.seed))
 	if flag.NArg() > 0 {
 		fmt.Fprintf(os.Stderr, "jepsen: what is %q? --help names the options\n", flag.Arg(0))

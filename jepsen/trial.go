@@ -62,10 +62,14 @@ func (t *trial) run(ctx context.Context) error {
 	if err := os.MkdirAll(t.directory, 0o755); err != nil {
 		return err
 	}
+	retention := "16mb"
+	if slices.Contains(t.workloads, workload.Large) {
+		retention = "256mb" // Otherwise compaction overtakes the copy of the log.
+	}
 	var err error
 	t.cluster, err = cluster.New(cluster.Config{
 		Count: t.nodes, Programs: t.programs, Directory: t.directory, Private: t.private, Preload: "tests/cluster",
-		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"),
+		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"), Retention: retention,
 	})
 	if err != nil {
 		return err

@@ -47,6 +47,7 @@ var checkers = []struct {
 	{"registers", checkRegisters},
 	{"counters", checkCounters},
 	{"exactly once", checkOnce},
+	{"large", checkLarge},
 	{"sets", checkSets},
 	{"queues", checkQueues},
 	{"transactions", checkTransactions},

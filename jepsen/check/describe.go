@@ -89,6 +89,8 @@ func answer(result any) string {
 		return yes(result.Held)
 	case Count:
 		return fmt.Sprint(result.Value)
+	case Span:
+		return fmt.Sprintf("%d to %d", result.Low, result.High)
 	case Members:
 		return few(result.Values)
 	case Balances:

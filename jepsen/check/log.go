@@ -60,7 +60,7 @@ func traceOf(op *history.Op) (left trace, writes bool) {
 		return left, writes
 	case Take, Once, Balances:
 	default:
-		return trace{}, op.Kind == QueueTake
+		return trace{}, op.Kind == QueueTake || op.Kind == LargeAdd
 	}
 	if value == "" {
 		return trace{}, true

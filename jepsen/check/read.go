@@ -23,6 +23,8 @@ var records = map[string]record{
 	CounterRead:   {"counters", nil, Count{}},
 	OnceAdd:       {"exactly once", Once{}, Count{}},
 	OnceRead:      {"exactly once", nil, Count{}},
+	LargeAdd:      {"large", nil, Span{}},
+	LargeRead:     {"large", nil, Span{}},
 	SetAdd:        {"sets", Member{}, nil},
 	SetRead:       {"sets", nil, Members{}},
 	QueuePush:     {"queues", Job{}, nil},

@@ -66,6 +66,19 @@ type Once struct {
 	By       int64  `json:"by"`
 }
 
+// Large transactions: Op.Key names a counter of many keys. One transaction increments each of them LargeRounds times.
+const (
+	LargeAdd    = "large add"  // Input nil, Result Span
+	LargeRead   = "large read" // Input nil, Result Span
+	LargeRounds = 30
+)
+
+// Span has the lowest and the highest value among the keys that an operation saw.
+type Span struct {
+	Low  int64 `json:"low"`
+	High int64 `json:"high"`
+}
+
 // Sets: members are added and all of them read; nothing is removed. Op.Key names the set.
 const (
 	SetAdd  = "set add"  // Input Member, Result nil

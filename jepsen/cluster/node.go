@@ -23,7 +23,7 @@ const (
 
 // Small files, so that sealing, compaction and receiving a base happen in every run.
 var ordinary = []string{
-	"--segment-size", "256kb", "--max-value", "64kb", "--retention", "16mb", "--http", "off", "--check-interval", "5000",
+	"--segment-size", "256kb", "--max-value", "64kb", "--http", "off", "--check-interval", "5000",
 }
 
 // The nodes listen beyond loopback, without TLS and users. It is a variable, since the release before refuses the option.
@@ -88,6 +88,7 @@ func (n *Node) StartWith(options ...string) error {
 	arguments := append([]string{
 		program, "--name", n.Name, "--data", n.dataPath(),
 		"--client", n.ClientAddress(), "--peer", n.PeerAddress(),
+		"--retention", n.cluster.config.Retention,
 	}, ordinary...)
 	// One node serves its clients by workers. Programs of the release before do not know the option.
 	if n.Name == "node2" && n.Programs == n.cluster.config.Programs {

@@ -83,7 +83,7 @@ var refusals = map[string]bool{
 // Expected tells whether an error is one that faults explain. Any other says that the product, or the test, is wrong.
 func Expected(op history.Op) bool {
 	return op.Outcome != history.Fail || op.Error == "" || op.Error == errAborted.Error() ||
-		refusals[resp.Error(op.Error).Code()] || op.Error == connectionLost || op.Error == stoppingBefore
+		refusals[resp.Error(op.Error).Code()] || op.Error == connectionLost || op.Error == stoppingBefore || ranTooLong(op)
 }
 
 const (

@@ -35,11 +35,12 @@ var workloads = map[string]func() Workload{
 	"expiry":   func() Workload { return &expiry{keys: newKeys("expiry", 6, 30)} },
 	"queue":    func() Workload { return &queues{keys: newKeys("queue", 1, 400)} },
 	"sadd":     func() Workload { return &sets{keys: newKeys("sadd", 2, 300), native: true} },
+	Large:      func() Workload { return &large{keys: newKeys("large", 1, 1000)} },
 	"rpush":    func() Workload { return &lists{keys: newKeys("rpush", 8, 80), native: true} },
 }
 
 // OfCollections are the workloads that the release before cannot run.
-var OfCollections = map[string]bool{"queue": true, "sadd": true, "rpush": true}
+var OfCollections = map[string]bool{"queue": true, "sadd": true, "rpush": true, Large: true}
 
 // Names lists the workloads.
 func Names() []string {
