@@ -117,3 +117,26 @@ TEST(ahead, a_leader_that_is_ahead_hands_over_and_follows)
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "INCR n"), ":6\r\n");
     scenario_end(sim);
 }
+
+/* A chunk of a write set, and a value that is unpacked in slices, are both read in the background. */
+TEST(ahead, background_reads_do_not_need_the_leaders_disk)
+{
+    uint32_t leader = 0;
+    struct sim *sim = begin_paused(3, 69, &leader);
+    sim->nodes[leader].config.entry_effects_max = 1;
+    sim->nodes[leader].config.max_value_size = 4u * MIB;
+    const char *script = "EVAL \"for i = 1, 9 do redis.call('incr', 'n') end return 0\" 0";
+    EXPECT_TEXT(sim_ask(sim, leader, 50, script), ":0\r\n");
+    EXPECT_TEXT(sim_ask(sim, leader, 50, "GET n"), "$1\r\n9\r\n");
+
+    struct buf set = {0};
+    buf_text(&set, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n");
+    memset(buf_extend(&set, 2000000), 'x', 2000000);
+    buf_u8(&set, 0);
+    sim->net.window = 4u * MIB;
+    EXPECT_TEXT(sim_ask(sim, leader, 100, (const char *)set.data), "+OK\r\n");
+    EXPECT_TEXT(sim_ask(sim, leader, 100, "GETRANGE k 0 1"), "$2\r\nxx\r\n");
+    EXPECT_EQ(store_damage(store_of(sim, leader))->count, 0);
+    buf_close(&set);
+    scenario_end(sim);
+}

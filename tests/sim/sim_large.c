@@ -51,6 +51,7 @@ static void hang_up(struct sim *sim, struct sim_large_client *client)
     if (client->conn != NULL) sim_net_end(sim, client->conn, 0);
     client->conn = NULL;
     client->in.size = 0;
+    client->op = SIM_LARGE_OTHER;
     step_in(sim, client, 1 + below(sim, (client < sim->large.list + WRITERS ? 60 : 15) * SIM_MS));
 }
 
@@ -124,8 +125,8 @@ static void put_change(struct sim *sim, struct sim_large_client *client, struct 
 /* A follower answers KV.GET by itself. */
 static void put_read(struct sim *sim, struct sim_large_client *client, struct buf *out)
 {
-    const uint64_t way = below(sim, 8);
-    client->op = way < 3 ? SIM_LARGE_READ_EACH : way < 6 ? SIM_LARGE_READ_ALL : SIM_LARGE_LIST;
+    const uint64_t way = below(sim, 11);
+    client->op = way < 3 ? SIM_LARGE_READ_EACH : way < 6 ? SIM_LARGE_READ_ALL : SIM_LARGE_COUNT;
     if (way < 3) {
         client->reply_count = 2;
         buf_printf(out, "%s g0\r\nKV.GET g%" PRIu64, way == 0 ? "GET" : "KV.GET",
@@ -134,8 +135,17 @@ static void put_read(struct sim *sim, struct sim_large_client *client, struct bu
     if (way == 3) buf_text(out, "MGET " KEYS);
     if (way == 4 || way == 5)
         buf_printf(out, "EVAL_RO \"" READ_SCRIPT "\" 0 %u", way == 4 ? 0 : 20);
-    if (way == 6) buf_text(out, "KEYS *");
+    if (way == 6) {
+        client->op = SIM_LARGE_LIST;
+        buf_text(out, "KEYS *");
+    }
     if (way == 7) buf_text(out, "EXISTS " KEYS);
+    if (way == 8) buf_text(out, "DBSIZE");
+    if (way > 8) {
+        client->op = SIM_LARGE_WATCH;
+        client->reply_count = 2;
+        buf_text(out, "WATCH g5\r\nGET g5");
+    }
 }
 
 static void send_next(struct sim *sim, struct sim_large_client *client)
@@ -145,6 +155,10 @@ static void send_next(struct sim *sim, struct sim_large_client *client)
     client->floor = sim->large.floor;
     if (!client->is_selected) {
         buf_printf(&out, "SELECT %u", DATABASE);
+    } else if (client->op == SIM_LARGE_WATCHING) {
+        client->op = SIM_LARGE_EXEC;
+        client->reply_count = 3;
+        buf_text(&out, "MULTI\r\nGET other\r\nEXEC");
     } else if (client < sim->large.list + WRITERS) {
         put_change(sim, client, &out);
     } else {
@@ -161,21 +175,36 @@ static void send_next(struct sim *sim, struct sim_large_client *client)
 void sim_large_step(struct sim *sim, uint32_t number, uint64_t step)
 {
     struct sim_large_client *client = &sim->large.list[number - SIM_LARGE_FIRST];
-    if (step != client->step || sim->large.is_final) return;
-    if (client->conn == NULL) {
+    const bool is_new = client->conn == NULL;
+    if (step != client->step || (sim->large.is_final && client->op != SIM_LARGE_WATCHING)) return;
+    if (is_new) {
         client->conn = sim_net_dial_client(sim, number, (uint32_t)below(sim, sim->node_count));
         client->is_selected = false;
-        if (client->conn != NULL) {
-            send_next(sim, client);
-            return;
-        }
     }
-    hang_up(sim, client);
+    if (client->conn != NULL && (is_new || client->op == SIM_LARGE_WATCHING)) {
+        send_next(sim, client);
+    } else {
+        hang_up(sim, client);
+    }
 }
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
 #define ANY_WRITE UINT64_MAX
+#define PARTLY_EXPIRED (UINT64_MAX - 1)
+
+static bool explains(const struct sim_large_state *state, bool has_expired, uint64_t write)
+{
+    if (write == PARTLY_EXPIRED) return state->expires;
+    const uint64_t shown = has_expired && state->expires ? 0 : state->write;
+    return write == ANY_WRITE ? shown != 0 : shown == write;
+}
+
+/* While a job pauses expiry, a follower expires each key only when its deletion arrives. */
+static bool is_read_by_follower(const struct sim_large_client *client)
+{
+    return client->op == SIM_LARGE_READ_EACH || client->op == SIM_LARGE_LIST;
+}
 
 /* The client saw the keys of @write, or none if that is 0. The earliest position that explains it is assumed. */
 static void saw(struct sim *sim, struct sim_large_client *client, uint64_t write)
@@ -183,10 +212,9 @@ static void saw(struct sim *sim, struct sim_large_client *client, uint64_t write
     struct sim_large *large = &sim->large;
     const struct sim_large_state *states = (const struct sim_large_state *)large->states.data;
     if (sim->past.has_gap) return;
+    if (is_read_by_follower(client)) client->floor -= client->floor % 2;
     for (uint64_t at = client->floor; at < 2 * (large->states.size / sizeof *states); at++) {
-        const struct sim_large_state *state = &states[at / 2];
-        const uint64_t shown = at % 2 == 1 && state->expires ? 0 : state->write;
-        if (shown != write && (write != ANY_WRITE || shown == 0)) continue;
+        if (!explains(&states[at / 2], at % 2 == 1, write)) continue;
         client->floor = at;
         if (at > large->floor) large->floor = at;
         return;
@@ -219,10 +247,20 @@ static void judge(struct sim *sim, struct sim_large_client *client, const struct
         saw(sim, client, write_of(&reply[1]));
         break;
     case SIM_LARGE_LIST:
+        saw(sim, client, count == 0 ? 0 : count == SIM_LARGE_KEYS ? ANY_WRITE : PARTLY_EXPIRED);
+        break;
+    case SIM_LARGE_COUNT:
         if (count != 0 && count != SIM_LARGE_KEYS)
             sim_fail(sim, "large: only %" PRIu64 " keys of the group exist", count);
         saw(sim, client, count == 0 ? 0 : ANY_WRITE);
         break;
+    case SIM_LARGE_WATCH:
+        if (reply->kind != RESP_SIMPLE) client->write = write_of(reply);
+        break;
+    case SIM_LARGE_EXEC: /* Its success says that the watched key is unchanged. */
+        if (reply->kind == RESP_ARRAY) saw(sim, client, client->write);
+        break;
+    case SIM_LARGE_WATCHING:
     case SIM_LARGE_OTHER: break;
     }
 }
@@ -257,8 +295,11 @@ void sim_large_bytes(struct sim *sim, uint32_t number, struct slice bytes)
         if (!is_error && !client->is_selected) {
             client->is_selected = true;
             send_next(sim, client);
-        } else if (is_error || --client->reply_count == 0) {
+        } else if (is_error || (--client->reply_count == 0 && client->op != SIM_LARGE_WATCH)) {
             hang_up(sim, client);
+        } else if (client->reply_count == 0) {
+            client->op = SIM_LARGE_WATCHING;
+            step_in(sim, client, below(sim, 20 * SIM_MS));
         }
     }
     resp_reply_close(&reply);

@@ -20,6 +20,10 @@ enum sim_large_op {
     SIM_LARGE_READ_ALL,
     SIM_LARGE_READ_EACH,
     SIM_LARGE_LIST,
+    SIM_LARGE_COUNT,
+    SIM_LARGE_WATCH,
+    SIM_LARGE_WATCHING, /* A pause, in which others may change the key. */
+    SIM_LARGE_EXEC,
     SIM_LARGE_OTHER, /* The reply says nothing about the group. */
 };
 
@@ -30,7 +34,7 @@ struct sim_large_client {
     enum sim_large_op op;
     bool is_selected;
     uint32_t reply_count; /* Replies still expected. */
-    uint64_t write;       /* The number that it writes. */
+    uint64_t write;       /* The number that it writes or watches. */
     uint64_t floor;       /* The oldest position that its next reply may show. */
 };
 
