@@ -17,6 +17,7 @@ const (
 	faultSeconds      = 10 // at least one fault in so many seconds
 	leaderSeconds     = 30 // likewise changes of leader
 	kindOperationsMin = 20 // acknowledged ones of each kind
+	largeMin          = 3  // acknowledged large transactions, each of which takes a second on a busy machine
 )
 
 // movesLeaders are faults that take a leader its place sooner or later.
@@ -71,7 +72,9 @@ func (t *trial) tooLittle() []string {
 	seconds := int(t.length.Seconds())
 	want("acknowledged operations", f.ok, okSecondMin*seconds)
 	for kind, count := range f.kinds {
-		if !strings.HasSuffix(kind, " open") { // These only happen when something begins.
+		if kind == check.LargeAdd {
+			want("acknowledged large transactions", count, largeMin)
+		} else if !strings.HasSuffix(kind, " open") { // These only happen when something begins.
 			want("acknowledged operations of the kind "+kind, count, kindOperationsMin)
 		}
 	}
