@@ -164,8 +164,8 @@ MUTANTS = [
     (
         "jobs: two of them wait for each other",
         "node/shard/job_isolation.c",
-        "if (is_shared && is_other_waiting)",
-        "if (is_shared && is_other_waiting && false)",
+        "(is_shared && is_other_waiting)",
+        "(is_shared && is_other_waiting && false)",
         ["sim --jobs"],
     ),
     (
