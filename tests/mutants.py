@@ -269,15 +269,15 @@ MUTANTS = [
     (
         "feed: the change behind which it goes on is told again",
         "node/clients/feed_tell.c",
-        "if (revision <= feed->told)",
-        "if (revision < feed->told)",
+        "if (revision <= feed->told) continue;",
+        "if (revision < feed->told) continue;",
         ["sim", "test_feed"],
     ),
     (
         "feed: a mark of one that lags passes what was not told",
         "node/clients/feed.c",
-        "resp_put_int(out, (int64_t)feed_resume_revision(feed, revision));",
-        "resp_put_int(out, (int64_t)(revision * 0 + store_newest_revision(core->shard.store)));",
+        "revision = read_revision(&core->feeds, feed);",
+        "revision = store_newest_revision(core->shard.store);",
         ["sim"],
     ),
     (
@@ -366,14 +366,14 @@ MUTANTS = [
     ),
     (
         "EXEC takes the count of changes of another leader for its own",
-        "node/commands/cmd_watch.c",
+        "node/commands/cmd_txn.c",
         "    if (token->term == shard->term &&\n        !batches_touched",
         "    if (token->term <= shard->term &&\n        !batches_touched",
         ["sim", "test_txn"],
     ),
     (
         "a watched key that does not exist again counts as unchanged",
-        "node/commands/cmd_watch.c",
+        "node/commands/cmd_txn.c",
         "    if (token->revision <= REVISION_UNKNOWN) return false;\n",
         "    if (token->revision <= REVISION_UNKNOWN) return item.exists == existed;\n",
         ["sim", "test_txn"],
