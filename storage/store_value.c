@@ -128,6 +128,14 @@ void store_read_begin(struct store *store, const struct keydir_entry *entry,
                                 .size = size,
                                 .done = store_read_done,
                                 .owner = read};
+    /* A leader applies what its followers have committed, so its own file may not have the value yet. */
+    const struct slice memory = log_memory(&store->log, info.place, size);
+    if (memory.data != NULL && revision_index(info.revision) > store_persisted_index(store)) {
+        (void)buf_reserve_exact(&read->bytes, size + REPLY_END_SIZE);
+        buf_append(&read->bytes, memory.data, size);
+        read->is_done = read->is_verified = true;
+        return;
+    }
     store->tail_misses++;
     const enum err err = file_of(store, info.place, size, &read->op.file);
     if (err != OK) {

@@ -37,7 +37,7 @@ struct store_read {
     bool is_verified;
     struct buf bytes; /* The whole effect. */
 };
-/* Begins to read the value of @entry, for which store_value_now() said ERR_AGAIN. */
+/* Begins to read the value of @entry, which is not inline. The read may be done at once. */
 void store_read_begin(struct store *store, const struct keydir_entry *entry,
                       struct store_read *read);
 /* The stored bytes that were read and verified; borrowed from @read. It is done. ERR_CORRUPT, ERR_IO. */

@@ -204,6 +204,7 @@ static struct fetched *begin(struct fetch *fetch, struct store *store,
     fetches->count++;
     if (list_empty(&fetch->all)) list_append(&fetches->active, &fetch->all);
     store_read_begin(store, entry, &value->read);
+    fetches->more |= value->read.is_done;
     return value;
 }
 

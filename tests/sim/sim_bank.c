@@ -118,8 +118,7 @@ static void ask_transfer(struct sim *sim, struct sim_bank_client *client)
 {
     struct buf out = {0};
     struct sim_bank_op *op = &client->op;
-    /* MULTI and KV.TXN are limited to one entry. */
-    op->kind = below(sim, 2) == 0 && !sim->large.is_on ? SIM_BANK_WATCH : SIM_BANK_CONDITION;
+    op->kind = below(sim, 2) == 0 ? SIM_BANK_WATCH : SIM_BANK_CONDITION;
     op->accounts[0] = (uint32_t)below(sim, SIM_BANK_ACCOUNTS);
     op->accounts[1] = (op->accounts[0] + 1 + (uint32_t)below(sim, SIM_BANK_ACCOUNTS - 1)) %
                       SIM_BANK_ACCOUNTS;
@@ -203,7 +202,7 @@ static void ask_change(struct sim *sim, struct sim_bank_client *client)
     }
     put_condition(conditions[0], sizeof conditions[0], op->accounts[0], from);
     put_condition(conditions[1], sizeof conditions[1], op->accounts[1], to);
-    if (below(sim, 2) == 0 || sim->large.is_on) {
+    if (below(sim, 2) == 0) {
         put_script(sim, client, amount, &out);
     } else {
         put_format(&out, "KV.TXN IF 2 %s %s THEN 2 %u %s 3 %s", conditions[0], conditions[1],

@@ -97,6 +97,12 @@ static void put_write(struct sim *sim, struct sim_large_client *client, struct b
     buf_u8(&sim->large.writes, 0);
     client->op = SIM_LARGE_WRITE;
     client->write = sim->large.writes.size;
+    if (below(sim, 4) == 0) {
+        buf_text(out, "MSET");
+        for (uint32_t i = 0; i < SIM_LARGE_KEYS; i++)
+            buf_printf(out, " g%u %" PRIu64, i, client->write);
+        return;
+    }
     buf_printf(out, "EVAL \"" WRITE_SCRIPT "\" 0 %" PRIu64 " %" PRIu64 " ", client->write,
                below(sim, 2) == 0 ? 0 : 1 + below(sim, 40));
     if (!sim->large.has_padded && below(sim, 200) == 0) {

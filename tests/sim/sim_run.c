@@ -322,7 +322,7 @@ bool sim_run(struct sim *sim)
         sim_bank_start(sim);
     }
     sim_feed_start(sim);
-    if (!sim->large.is_on) sim_once_start(sim); /* KV.ONCE is limited to one entry. */
+    sim_once_start(sim);
     sim_users_start(sim);
     sim_lives_start(sim);
     sim_member_start(sim);

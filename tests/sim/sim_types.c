@@ -139,7 +139,7 @@ static void ask(struct sim *sim, struct sim_types_client *client, uint32_t numbe
     for (uint32_t i = 0; i < client->pending_end && number != SIM_TYPES_ALL; i++) {
         if (client->pending[i].family == number) op->check.before = client->pending[i].op;
     }
-    const bool is_script = count > 1 && sim->large.is_on;
+    const bool is_script = count > 1 && sim->large.is_on && below(sim, 2) == 0;
     const bool is_multi = count > 1 && !is_script;
     client->pending[client->pending_end++] = (struct sim_types_pending){
         .family = number,
