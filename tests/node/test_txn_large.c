@@ -306,7 +306,13 @@ TEST(txn_large, a_client_that_tracks_its_reads_is_notified)
 {
     begin();
     (void)raw("HELLO 3\r\nCLIENT TRACKING ON");
+    /* The commit of a large transaction invalidates everything, also what that transaction has read. */
     post_multi("GET seen\r\n", QUEUED, "");
+    expect_end(raw_answer(), "+OK\r\n>2\r\n$10\r\ninvalidate\r\n_\r\n");
+    buf_text(&text, "MULTI\r\nGET seen\r\n");
+    repeat("GET k", QUEUED, "\r\n");
+    buf_text(&text, "EXEC\r\n");
+    send_text(0);
     (void)raw_answer();
     post(1, "SET seen 1");
     (void)answer(1);
