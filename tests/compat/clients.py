@@ -7,10 +7,11 @@ that cannot be reached, skips its tests with the reason.
 
 With DRIVER_CA, DRIVER_USER and DRIVER_PASSWORD in its environment a program speaks TLS and logs in.
 
-    clients.py prepare    fetches and builds, side by side, all that is needed without --long
+    clients.py prepare    fetches and builds, side by side, all that the tests need
 """
 
 import fcntl
+import glob
 import hashlib
 import json
 import os
@@ -94,7 +95,7 @@ def prepare_java(name="java"):
     folder = fresh(name)
     run("mvn", "-q", "-B", f"-Dmaven.repo.local={BUILD}/maven", "dependency:copy-dependencies", "-DincludeScope=runtime",
         "-DoutputDirectory=jars", folder=folder)
-    run("javac", "-cp", "jars/*", "Driver.java", folder=folder)
+    run("javac", "-cp", "jars/*", *glob.glob("*.java", root_dir=folder), folder=folder)
 
 
 def prepare_c():
@@ -127,12 +128,11 @@ def prepare_laravel():
 
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
            **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web")},
-           **{name: partial(prepare_node, name) for name in ("locks-node", "bull")},
+           **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio")},
            **{name: partial(prepare_go_beside, name) for name in ("locks-go", "limits-go")},
            "spring": partial(prepare_java_beside, "spring", "java"),
            "redisson": partial(prepare_java_beside, "redisson", "spring"),
            "sidekiq": prepare_sidekiq, "laravel": prepare_laravel}
-ONLY_LONG = ("redisson", "laravel")  # Their tests prepare them.
 
 
 def wanted(name):
@@ -272,7 +272,7 @@ def main():
             print(f"{name}: ready after {time.monotonic() - begin:.0f} s", flush=True)
         except Missing as missing:
             print(f"{name}: {missing}", flush=True)
-    threads = [threading.Thread(target=one, args=(name,)) for name in PREPARE if name not in ONLY_LONG]
+    threads = [threading.Thread(target=one, args=(name,)) for name in PREPARE]
     for thread in threads:
         thread.start()
     for thread in threads:

@@ -40,13 +40,29 @@ def environment(node, other, number=0):
             "ROUND": str(number), "RQ_REDIS_URL": f"redis://127.0.0.1:{node.client_port}/3"}
 
 
+def cluster_mode(cluster):
+    """The variable that tells a program to use its library's Cluster client."""
+    return {"CLUSTER_PORTS": clients.Driver.ports("cluster", cluster.nodes)}
+
+
+def prepared(name):
+    """The folder that clients.py makes for that name. Skips the test if it cannot be made."""
+    try:
+        return clients.prepare(name)
+    except clients.Missing as missing:
+        raise unittest.SkipTest(f"{name}: {missing}") from None
+
+
 @contextlib.contextmanager
-def working(command, folder, variables, log):
-    """A process in the background, which ends with the processes that it has made."""
+def working(command, folder, variables, log, stop=None):
+    """A process in the background, which ends with the processes that it has made. If it has lived through the
+    block, stop(process, log) may end it gracefully."""
     process = harness.spawn(command, log, variables, cwd=folder, process_group=0)
     try:
-        yield
+        yield process
         assert process.poll() is None, f"{command[0]} has ended"
+        if stop:
+            stop(process, log)
     except BaseException:
         with open(log, encoding="utf-8", errors="replace") as file:
             print(f"--- {log}\n" + file.read()[-4000:])
@@ -113,10 +129,7 @@ class Application(unittest.TestCase):
 
     def check(self, name, databases, program, worker=None, timed_scripts=False):
         """Runs a program, and its worker, in the folder that clients.py makes for that name."""
-        try:
-            folder = clients.prepare(name)
-        except clients.Missing as missing:
-            raise unittest.SkipTest(f"{name}: {missing}") from None
+        folder = prepared(name)
         with Cluster() as cluster, contextlib.ExitStack() as stack:
             one, other = cluster.followers()
             if worker:

@@ -13,6 +13,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 
 import clients  # noqa: E402
 import harness  # noqa: E402
+import rounds  # noqa: E402
 from harness import Cluster  # noqa: E402
 
 LIBRARIES = {
@@ -47,6 +48,21 @@ class LockLibraries(unittest.TestCase):
 
     def test_go(self):
         self.run_all("locks-go")
+
+    def redisson(self, parts, is_cluster):
+        folder = rounds.prepared("redisson")
+        with Cluster() as cluster:
+            variables = {**rounds.environment(*cluster.followers(), 1), **(rounds.cluster_mode(cluster) if is_cluster else {})}
+            for part in parts:
+                done = subprocess.run([*clients.JAVA, part], cwd=folder, env=variables, stdin=subprocess.DEVNULL,
+                                      capture_output=True, text=True, timeout=80 * harness.SLOW, check=False)
+                self.assertEqual((0, ["ok"]), (done.returncode, done.stdout.split()[-1:]), done.stderr[:3000])
+
+    def test_redisson(self):
+        self.redisson(["notifications"], is_cluster=False)
+
+    def test_redisson_in_cluster_mode(self):
+        self.redisson(["objects", "notifications"], is_cluster=True)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
-// Redisson, in database 12, through two nodes. The argument says what is used: `objects`, or `limiters`, of which
-// test_rate_limiters.py says what is asked.
+// Redisson, in database 12, through two nodes, or in Cluster mode if $CLUSTER_PORTS is set. The argument says what is
+// used: `objects`, `notifications`, or `limiters`, of which test_rate_limiters.py says what is asked.
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
@@ -14,10 +14,12 @@ import org.redisson.Redisson;
 import org.redisson.api.RBlockingQueue;
 import org.redisson.api.RBucket;
 import org.redisson.api.RLock;
+import org.redisson.api.RMap;
 import org.redisson.api.RMapCache;
 import org.redisson.api.RateType;
 import org.redisson.api.RedissonClient;
 import org.redisson.api.map.event.EntryUpdatedListener;
+import org.redisson.api.options.LocalCachedMapOptions;
 import org.redisson.config.Config;
 
 public class Driver {
@@ -25,6 +27,7 @@ public class Driver {
     static final RedissonClient one = connect("PORT"), other = connect("OTHER_PORT");
 
     static RedissonClient connect(String port) {
+        if (System.getenv("CLUSTER_PORTS") != null) return Redisson.create(Defaults.config());
         Config config = new Config().setMinCleanUpDelay(1800); // No timer brings in a script after round 1.
         config.useSingleServer().setAddress("redis://127.0.0.1:" + System.getenv(port)).setDatabase(12)
             .setConnectionMinimumIdleSize(4).setTimeout(30_000);
@@ -109,6 +112,38 @@ public class Driver {
         queues();
     }
 
+    // Waiters and caches depend on messages. In Cluster mode, Redisson sends them over shard channels if it can.
+    static void notifications() throws Exception {
+        // The lease outlasts the test, so only the message of unlock() can wake the waiter.
+        RLock held = one.getLock("held");
+        held.lock(1, TimeUnit.HOURS);
+        var waiter = other.getLock("held").lockAsync(1, TimeUnit.HOURS, 1).toCompletableFuture();
+        Thread.sleep(300);
+        expect(false, waiter.isDone());
+        held.unlock();
+        waiter.get();
+
+        one.getLock("abandoned").lock(300, TimeUnit.MILLISECONDS);
+        expect(true, other.getLock("abandoned").tryLock(1, 1, TimeUnit.HOURS));
+
+        var permit = other.getSemaphore("semaphore").acquireAsync().toCompletableFuture();
+        one.getSemaphore("semaphore").release();
+        permit.get();
+
+        var options = LocalCachedMapOptions.<String, Integer>name("cached");
+        RMap<String, Integer> map = one.getLocalCachedMap(options), same = other.getLocalCachedMap(options);
+        for (int n = 0; n < 10; n++) {
+            map.put("key", n);
+            while (!Objects.equals(n, same.get("key"))) Thread.sleep(5);
+        }
+
+        CompletableFuture<String> heard = new CompletableFuture<>();
+        other.getTopic("topic").addListener(String.class, (channel, message) -> heard.complete(message));
+        long listeners = one.getTopic("topic").publish("news");
+        expect("news", heard.get());
+        if (System.getenv("CLUSTER_PORTS") == null) expect(1L, listeners); // Cluster mode counts one node.
+    }
+
     static void limiters() throws Exception {
         expect(ROUND == 1, one.getRateLimiter("visitor").trySetRate(RateType.OVERALL, 300, Duration.ofHours(1)));
         var answers = sideBySide(200, client -> client.getRateLimiter("visitor").tryAcquire() ? 1 : 0);
@@ -118,6 +153,7 @@ public class Driver {
     public static void main(String[] arguments) {
         try {
             if (arguments[0].equals("objects")) objects();
+            else if (arguments[0].equals("notifications")) notifications();
             else limiters();
         } catch (Throwable error) {
             error.printStackTrace();
