@@ -222,15 +222,17 @@ class Outage(unittest.TestCase):
     def available(self):
         libraries = []
         for library in (BULLMQ, BULLMQ_CLUSTER, CELERY, RQ, SIDEKIQ, LARAVEL, REDISSON, REDISSON_CLUSTER):
-            with self.subTest(library.name):
+            try:
                 rounds.prepared(library.folder)
                 libraries.append(library)
+            except unittest.SkipTest as reason:
+                print(f"SKIPPED {library.name} in the outage: {reason}", flush=True)
         return libraries
 
     def survive(self, is_leader_killed):
         libraries = self.available()
         if not libraries:
-            return
+            self.skipTest("no library is installed")
         with Cluster(busy_poll=0) as cluster, contextlib.ExitStack() as stack:
             leader, (survivor, other) = cluster.leader(), cluster.followers()
             killed, paused = (leader, other) if is_leader_killed else (other, leader)

@@ -10,6 +10,7 @@ from rq import Queue
 from rq.job import Job
 
 BATCH = 1000
+# Waiting for a result takes longer than the default timeout of redis-py allows.
 connection = Redis("127.0.0.1", int(os.environ["PORT"]), db=3, socket_timeout=None)
 queue = Queue(connection=connection)
 abandoned = Queue("abandoned", connection=connection)
