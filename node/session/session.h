@@ -28,11 +28,12 @@ struct session;
 
 /* A reply that may not leave yet. */
 struct session_wait {
-    uint64_t end;   /* Position in the output behind the reply's last byte. */
-    uint64_t batch; /* Batch that must be applied; 0: none. */
-    uint64_t read;  /* Read round that must be confirmed; 0: none. */
-    bool wrote;     /* It put something into that batch: lost leadership makes it UNCERTAIN. */
-    bool moved;     /* Proxy only: not executed here, the origin must take it elsewhere. */
+    uint64_t end;    /* Position in the output behind the reply's last byte. */
+    uint64_t batch;  /* Batch that must be applied; 0: none. */
+    uint64_t read;   /* Read round that must be confirmed; 0: none. */
+    bool wrote;      /* It put something into that batch: lost leadership makes it UNCERTAIN. */
+    bool moved;      /* Proxy only: not executed here, the origin must take it elsewhere. */
+    uint32_t change; /* Subscription change that the peers must acknowledge; 0: none. */
 };
 
 /* What came of the last EXEC: what it was to publish waits for that. */
@@ -87,8 +88,7 @@ struct session {
     uint64_t command_count;
     uint64_t commit_delay_mark; /* commit_delay.h */
     uint64_t returned_count;    /* Of those, forwarded ones that were put back into the input. */
-    uint64_t
-        work_ns; /* What the head command took in former turns (node/monitoring/metrics/commandstats.h); 0: none. */
+    uint64_t work_ns; /* What the head command took in former turns (commandstats.h); 0: none. */
     const char *last_command, *last_part; /* Its name, and its subcommand's; NULL: none. */
 
     struct push *push; /* What it is told unasked (node/clients/push.h); NULL: nothing */
@@ -116,6 +116,7 @@ struct session {
     uint64_t indexed; /* What was applied here when a read last waited for that: it will do for */
     uint64_t indexed_size; /* so many bytes of input, which had come before it began. */
     uint64_t parked_ms;    /* Since when its commands wait for a leader; 0: not. */
+    struct session_client client;
 
     /* Forwarding, the origin's side. */
     struct buf forwarded;             /* Bytes of the requests not answered yet, in order, */
@@ -183,9 +184,8 @@ static inline bool session_is_proxy(const struct session *session)
     return session->connection == NULL;
 }
 
-/* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They stay where
- * they are and become out, if what is there fits in front of them. False: it does not, nothing happened. Places in
- * out from before mean nothing afterwards. */
+/* Appends a bulk string to out: the @size bytes at @offset of @bytes (taken, empty afterwards). They become out, in
+ * place, if what is there fits in front of them; former pointers into out are invalid. False: nothing happened. */
 bool session_take_bulk(struct session *session, struct buf *bytes, uint64_t offset, uint64_t size);
 /* Forgets replies that did not leave: those behind position @end, with their waits, down to @wait_count. */
 void session_drop_replies(struct session *session, uint64_t end, uint32_t wait_count);
