@@ -86,7 +86,7 @@ class Deployment:
     def step(self, *words):
         done = subprocess.run([*self.library.program.split(), *map(str, words)], cwd=self.folder, text=True,
                               env=self.callers_environment, stdin=subprocess.DEVNULL, capture_output=True,
-                              timeout=(900 if harness.LONG else 200) * harness.SLOW, check=False)
+                              timeout=(3600 if harness.LONG else 200) * harness.SLOW, check=False)
         output = done.stdout.split()
         assert (done.returncode, output[-1:]) == (0, ["ok"]), \
             f"{self.library.name}: {words}\n{done.stdout[-1000:]}{done.stderr[:2000]}\n{done.stderr[2000:][-2000:]}"

@@ -35,7 +35,7 @@ def third_time_lucky(task):
 
 def main():
     assert add.delay(1, 2).get(SECONDS) == 3
-    assert add.apply_async(("x" * 100_000, "y"), priority=6).get(SECONDS) == "x" * 100_000 + "y"
+    assert add.apply_async(("x" * 300_000, "y"), priority=6).get(SECONDS) == "x" * 300_000 + "y"
     assert isinstance(add.delay(1, "a").get(SECONDS, propagate=False), TypeError)
     assert third_time_lucky.delay().get(SECONDS) == 2
     assert chain(add.s(1, 1), add.s(10), add.s(100))().get(SECONDS) == 112
