@@ -18,7 +18,7 @@
 #define INPUT_PAUSE_SIZE                                                                           \
     (256u * KIB) /* unread input at which reading stops while the session waits */
 #define UNAUTHENTICATED_SIZE                                                                       \
-    (16u * KIB) /* of an argument, of input that waits, and of unread replies */
+    (16u * KIB)                   /* of an argument, of input that waits, and of unread replies */
 #define BULKY_MS 2000u            /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u             /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u        /* as do at most so many in one tick */
@@ -349,11 +349,13 @@ static void count_requests(struct core *core, struct session *session)
 }
 
 /* All connections together hold more than they may: those that hold much stop reading. One of them goes on, the first,
- * or nobody could ever finish a command; so a single command may be larger than the bound. */
+ * or nobody could ever finish a command; so a single command may be larger than the bound. It does not count, or one
+ * slow sender would stop all others. */
 static bool is_over(const struct core *core, const struct session *session)
 {
-    return core->request_size > core->config->max_inflight_size && !list_empty(&session->hog) &&
-           core->hogs.next != &session->hog;
+    if (list_empty(&session->hog) || core->hogs.next == &session->hog) return false;
+    const struct session *first = LIST_ITEM(core->hogs.next, struct session, hog);
+    return core->request_size - first->request_counted > core->config->max_inflight_size;
 }
 
 static NOINLINE void apply_backpressure(struct core *core, struct session *session)

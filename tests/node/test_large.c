@@ -114,6 +114,28 @@ TEST(large, who_holds_a_lot_and_goes_away_makes_room)
     fixture_close(&f);
 }
 
+TEST(large, a_slow_sender_of_a_command_above_the_bound_holds_nobody_up)
+{
+    struct fixture f;
+    struct sender slow, other;
+    fixture_open(&f);
+    f.config.max_inflight_size = 4 * MIB;
+    sender_open(&slow, 1, 7 * MIB);
+    sender_open(&other, 2, 2 * MIB);
+    while (slow.sent < 5 * MIB && send_piece(&f, 1, &slow)) fixture_run(&f, 1);
+    EXPECT_TRUE(f.core->request_size > f.config.max_inflight_size);
+    while (send_piece(&f, 2, &other)) fixture_run(&f, 1);
+    fixture_run(&f, 200);
+    EXPECT_EQ(other.sent, other.command.size);
+    EXPECT_EQ(fixture_client(&f, 2)->out.size, 5);
+    while (send_piece(&f, 1, &slow)) fixture_run(&f, 1);
+    fixture_run(&f, 200);
+    EXPECT_EQ(fixture_client(&f, 1)->out.size, 5);
+    buf_close(&slow.command);
+    buf_close(&other.command);
+    fixture_close(&f);
+}
+
 TEST(large, a_command_that_waits_is_not_parsed_again)
 {
     struct fixture f;
