@@ -15,6 +15,7 @@
 #include "node/shard/uploads.h"
 #include "node/types/number.h"
 #include "storage/base/check.h"
+#include "storage/base/hash.h"
 #include "storage/base/limits.h"
 
 #define INLINE_PARTS_MAX 8192u /* Several milliseconds. */
@@ -119,10 +120,20 @@ static bool next_part(const struct eval *eval, const struct cmd_parts *parts, ui
     return ok;
 }
 
+static bool is_marker(struct slice arg, const char *marker)
+{
+    return arg.size > 0 && arg.data[0] == (uint8_t)marker[0];
+}
+
+static uint64_t id_of(struct slice marker)
+{
+    return hash64(marker.data + 1, marker.size - 1);
+}
+
 bool cmd_parts_are_staged(const struct slice *args, uint32_t count)
 {
     int64_t watches = 0;
-    return slice_equal(args[count - 1], slice_text(TXN_STAGED)) && count % 2 == 0 &&
+    return is_marker(args[count - 1], TXN_STAGED) && count % 2 == 0 &&
            slice_int64(args[2], &watches) && watches == (count - 4) / 2;
 }
 
@@ -131,6 +142,7 @@ static struct slice find_staged(struct eval *eval)
 {
     struct slice staged = txn_large_parts(eval->session);
     const struct upload *upload = uploads_find(&eval->shard->jobs, eval->session->id);
+    if (upload != NULL && upload->id != id_of(eval->args[eval->count - 1])) upload = NULL;
     if (upload != NULL && upload->bytes.size == upload->size) staged = buf_slice(&upload->bytes);
     if (staged.size > 0) return staged;
     eval_error(eval, upload != NULL && upload->is_refused ? TXN_OOM_TEXT : TXN_MISSING_TEXT);
@@ -149,8 +161,8 @@ static void receive_upload(struct eval *eval)
     }
     /* A node that has become the leader reads its own client's commands in place. */
     for (uint32_t at = 6; at < eval->count && session_is_proxy(eval->session); at++) {
-        uploads_add(eval->shard, eval->session->id, (uint64_t)offset, (uint64_t)size,
-                    eval->args[at]);
+        uploads_add(eval->shard, eval->session->id, id_of(eval->args[3]), (uint64_t)offset,
+                    (uint64_t)size, eval->args[at]);
         offset += offset < size - (int64_t)eval->args[at].size ? (int64_t)eval->args[at].size
                                                                : size - offset;
     }
@@ -419,7 +431,7 @@ static void run_exec(struct eval *eval)
 
 void cmd_exec_parts(struct eval *eval)
 {
-    if (eval->count > 6 && slice_equal(eval->args[3], slice_text(TXN_UPLOAD)) &&
+    if (eval->count > 6 && is_marker(eval->args[3], TXN_UPLOAD) &&
         slice_equal(eval->args[2], slice_text("0"))) {
         receive_upload(eval);
         return;

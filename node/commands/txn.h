@@ -14,6 +14,9 @@
  *
  *   exec  name   ""   0   TXN_UPLOAD   offset   total size   pieces...
  *
+ * TXN_STAGED and TXN_UPLOAD end with an id of the transaction, because the leader may still have the upload of an
+ * earlier one whose EXEC it refused.
+ *
  * A token (TXN_TOKEN_SIZE bytes) says what the key was when it was watched: its revision, and the term and count of
  * changes of the leader that answered. As long as that one leads its counting tells whether the key was touched since
  * (batch.h); otherwise the key is unchanged if it still has the same revision, or is still absent and was not deleted

@@ -62,6 +62,7 @@ struct txn {
 
     /* A large transaction, from its EXEC on. */
     enum txn_stage stage;
+    uint64_t id;      /* session.command_count at the EXEC. */
     uint32_t next;    /* The first command that is not checked or staged yet. */
     uint8_t database; /* The session's database at the EXEC. */
     struct buf request;

@@ -2,6 +2,7 @@
  *
  * The internal EXEC waits at the head of the session's input while its commands are staged and uploaded. Each piece of
  * the upload is put in front of it as a muted command, and only one is on its way at a time. */
+#include <inttypes.h>
 #include <stdio.h>
 
 #include "node/cluster/leader.h"
@@ -39,14 +40,22 @@ static void unread_request(struct session *session)
     session_unread(session, &request);
 }
 
+static void put_marker(const struct txn *txn, const char *marker, struct buf *out)
+{
+    char text[32];
+    (void)snprintf(text, sizeof text, "%s%" PRIu64, marker, txn->id);
+    resp_put_text(out, text);
+}
+
 void txn_large_begin(struct session *session)
 {
     struct txn *txn = session->txn;
     txn->stage = TXN_CHECKS;
+    txn->id = session->command_count;
     txn->database = session->database;
     txn->returned_count = session->returned_count;
     txn_put_head(txn, 1, &txn->request);
-    resp_put_text(&txn->request, TXN_STAGED);
+    put_marker(txn, TXN_STAGED, &txn->request);
     unread_request(session);
 }
 
@@ -161,7 +170,7 @@ static void unread_upload(struct session *session)
     resp_put_text(&request, txn_name(txn));
     resp_put_text(&request, "");
     resp_put_decimal(&request, 0);
-    resp_put_text(&request, TXN_UPLOAD);
+    put_marker(txn, TXN_UPLOAD, &request);
     resp_put_decimal(&request, txn->uploaded_size);
     resp_put_decimal(&request, txn->parts.size);
     for (uint64_t at = 0; at < size; at += TXN_PIECE_SIZE) {
@@ -265,6 +274,8 @@ void txn_large_ran(struct core *core, struct session *session)
     if (txn == NULL) return;
     if (txn->stage == TXN_SENDS_PIECE) {
         session->command_count--; /* Tracking has numbered the transaction's reads already. */
+        /* A lost piece has changed nothing, and is no reason to disconnect a worker. */
+        if (session->forward_count > 0) session_last_forward(session)->is_write = false;
         txn->stage = TXN_UPLOADS;
     } else if (txn->stage == TXN_EXECUTES) {
         if (session->forward_count > 0) session_last_forward(session)->take = take_reply;

@@ -51,6 +51,8 @@ struct head_task {
     uint16_t held_databases; /* Bit mask of the databases that the next job locks from the start. */
     uint8_t fetches, restarts;
     uint64_t kill_count; /* jobs.kill_count when the script was found to be long. */
+    /* Keys that earlier jobs found locked: u8 database, sized key. NULL: none. */
+    struct buf *contended;
 };
 
 /* All zero before the command is examined and after it completes. */

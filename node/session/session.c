@@ -40,6 +40,8 @@ struct session *session_create(uint64_t id, void *connection, uint64_t now_ms)
 static NOINLINE void release_head(struct head *head)
 {
     if (head->task.job != NULL) job_drop(head->task.job);
+    if (head->task.contended != NULL) buf_close(head->task.contended);
+    mem_free(head->task.contended);
     fetch_end(head->fetch);
     prepare_end(head->prepare);
     if (head->lock != NULL) locks_leave(head->lock);
@@ -52,7 +54,7 @@ static void end_head(struct session *session)
     struct head *head = &session->head;
     CHECK(head->query == NULL);
     if (head->task.job != NULL || head->fetch != NULL || head->prepare != NULL ||
-        head->lock != NULL || head->blocked != NULL)
+        head->lock != NULL || head->blocked != NULL || head->task.contended != NULL)
         release_head(head);
     *head = (struct head){0};
 }

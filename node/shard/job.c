@@ -59,6 +59,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
 static bool copy_arguments(struct job *job, const struct eval *eval)
 {
     uint64_t size = 0;
+    if (job_is_aborted(job)) return true; /* It will not run. */
     for (; job->copied_count < eval->count && size < COPY_SIZE; job->copied_count++) {
         const struct slice arg = eval->args[job->copied_count];
         job->args[job->copied_count] = task_copy(&job->eval, arg);

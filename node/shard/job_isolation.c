@@ -4,6 +4,9 @@
 #include "node/shard/recent_keys.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_task.contended. */
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -99,10 +102,22 @@ void jobs_abort_timed(struct jobs *jobs)
 
 /* ---- life cycle ------------------------------------------------------------------------------ */
 
+/* Otherwise a job that reaches a busy key late would lose its work each time. */
+static void declare_contended(struct job *job, const struct buf *keys)
+{
+    struct reader reader = reader_of(buf_slice(keys));
+    while (reader.at != reader.end && !job_is_aborted(job)) {
+        const uint32_t database = reader_u8(&reader);
+        job_declare(job, database, reader_sized(&reader));
+    }
+}
+
 void job_isolation_open(struct job *job)
 {
+    const struct buf *contended = job->eval.session->head.task.contended;
     job->change_count = job->eval.shard->batches.change_count;
     job->rules_hash = rules_hash_of(job->eval.session);
+    if (contended != NULL) declare_contended(job, contended);
 }
 
 void job_prepare(struct job *job)
@@ -191,11 +206,26 @@ static void check_unchanged(struct job *job, uint32_t database, struct slice key
     }
 }
 
+static COLD void lock_conflict(struct job *job, uint32_t database, struct slice key)
+{
+    struct head_task *head = &job->eval.session->head.task;
+    if (job_is_aborted(job)) return;
+    abort_as(job, TASK_LOCKED);
+    if (head->contended == NULL) head->contended = mem_zero(sizeof *head->contended);
+    if (head->contended->size > CONTENDED_SIZE_MAX) return;
+    for (struct reader reader = reader_of(buf_slice(head->contended)); reader.at != reader.end;) {
+        const uint32_t known = reader_u8(&reader);
+        if (slice_equal(reader_sized(&reader), key) && known == database) return;
+    }
+    buf_u8(head->contended, (uint8_t)database);
+    buf_sized(head->contended, key);
+}
+
 bool job_lock_key(struct job *job, uint32_t database, struct slice key)
 {
     const struct shard *shard = job->eval.shard;
     if (key.size == 0 || key.size > KEY_SIZE_MAX) return true;
-    if (jobs_is_locked(&shard->jobs, job, database, key)) abort_as(job, TASK_LOCKED);
+    if (jobs_is_locked(&shard->jobs, job, database, key)) lock_conflict(job, database, key);
     if (job_is_aborted(job)) return false;
     job->task.units -= 2;
     if (job->held[database] == NULL) job->held[database] = keydir_create(shard->storage_id);

@@ -28,19 +28,20 @@ void uploads_drop(struct jobs *jobs, uint64_t session_id)
     mem_free(upload);
 }
 
-void uploads_add(struct shard *shard, uint64_t session_id, uint64_t offset, uint64_t size,
-                 struct slice piece)
+void uploads_add(struct shard *shard, uint64_t session_id, uint64_t id, uint64_t offset,
+                 uint64_t size, struct slice piece)
 {
     struct jobs *jobs = &shard->jobs;
     struct upload *upload = NULL;
     if (offset == 0) {
         uploads_drop(jobs, session_id);
         upload = mem_alloc(sizeof *upload);
-        *upload = (struct upload){.next = jobs->uploads, .session_id = session_id, .size = size};
+        *upload = (struct upload){
+            .next = jobs->uploads, .session_id = session_id, .id = id, .size = size};
         jobs->uploads = upload;
     }
     upload = uploads_find(jobs, session_id);
-    if (upload == NULL || upload->is_refused || upload->size != size) return;
+    if (upload == NULL || upload->id != id || upload->is_refused || upload->size != size) return;
     if (upload->bytes.size != offset || piece.size > size - offset) return;
     upload->is_refused = !write_set_has_memory(shard, piece.size);
     if (upload->is_refused) {

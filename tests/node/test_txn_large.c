@@ -7,6 +7,7 @@
 
 #define ENTRY_MAX 64u /* config.entry_effects_max */
 #define MANY 3000u
+#define PAIRS 40000u /* A job needs several iterations to copy them. */
 
 static struct buf text;
 
@@ -105,6 +106,30 @@ TEST(txn_large, commands_with_many_keys_are_sliced)
     buf_text(&text, "\r\nDBSIZE\r\n");
     send_text(0);
     expect_end(raw_answer(), "*2\r\n+OK\r\n:1500\r\n:1500\r\n:0\r\n");
+    close_small();
+}
+
+TEST(txn_large, a_busy_key_that_it_reaches_last_does_not_starve_it)
+{
+    static const char busy[] = "redis.call('incr', 'busy') for _ = 1, 100 do" SPIN "end";
+    open_small();
+    begin_long(1, busy);
+    post_script(2, busy);
+    resp_put_array(&text, 1 + 2 * PAIRS);
+    resp_put_text(&text, "MSET");
+    for (uint32_t i = 1; i <= PAIRS; i++) {
+        resp_put_text(&text, i < PAIRS ? "k" : "busy");
+        resp_put_text(&text, "0");
+    }
+    send_text(0);
+    for (uint32_t i = 0; !is_answered(0); i++) {
+        const int at = 1 + (int)(i % 2);
+        assert_true(i < 10);
+        (void)answer(at);
+        post_script(at, busy);
+    }
+    EXPECT_TEXT(raw_answer(), "+OK\r\n");
+    UNTIL(is_answered(1) && is_answered(2))
     close_small();
 }
 
@@ -376,6 +401,57 @@ TEST(txn_large, an_upload_survives_a_leader_change)
         expect_executed_once(&trio, at);
         trio_close(&trio);
     }
+}
+
+TEST(txn_large, a_worker_keeps_its_connection_if_a_piece_is_lost)
+{
+    for (int at = 1; at <= 2; at++) {
+        struct trio trio;
+        trio_open(&trio);
+        trio.members[at].config.park_ms = 60000; /* longer than the election */
+        (void)trio_ask(&trio, at, "BLPOP none 0.01\r\n", 300);
+        queue_on(&trio, at);
+        const struct session *session = trio.members[at].client.session;
+        EXPECT_TRUE(session->client.is_worker);
+        say(&trio, at, "EXEC\r\nGET n\r\n");
+        for (int i = 0; i < 2000 && trio.members[0].core->shard.jobs.uploads == NULL; i++)
+            trio_run(&trio, 1);
+        trio_stop_first(&trio);
+        EXPECT_TRUE(trio_second_leads(&trio));
+        EXPECT_EQ(trio.members[at].core->stats.uncertain_total, 0);
+        expect_executed_once(&trio, at);
+        trio_close(&trio);
+    }
+}
+
+/* The follower knows no leader when its upload is due, so its EXEC arrives first. */
+TEST(txn_large, the_upload_of_an_earlier_transaction_is_not_executed)
+{
+    static const char parts[] = "*3\r\n$1\r\n2\r\n$4\r\nINCR\r\n$3\r\nold\r\n";
+    struct trio trio;
+    trio_open(&trio);
+    struct member *origin = &trio.members[1];
+    origin->config.park_ms = 60000;
+    const struct slice args[] = {slice_text(TXN_EXEC_WRITE), slice_text(""),  slice_text("0"),
+                                 slice_text(TXN_UPLOAD),     slice_text("0"), slice_text("30"),
+                                 slice_text(parts)};
+    resp_put_command(&text, args, 7);
+    say_bytes(&trio, 1, text.data, text.size);
+    buf_close(&text);
+    trio_run(&trio, 20);
+    queue_on(&trio, 1);
+    const struct upload *upload = trio.members[0].core->shard.jobs.uploads;
+    EXPECT_TRUE(upload != NULL && upload->bytes.size == upload->size);
+    struct peer *leader = peers_find(&origin->core->peers,
+                                     leader_peer(origin->core)->identity.node_id);
+    say(&trio, 1, "EXEC\r\nGET n\r\n");
+    leader->is_connected = false;
+    for (int i = 0; i < 200 && origin->client.session->parked_ms == 0; i++) trio_run(&trio, 1);
+    EXPECT_TRUE(origin->client.session->parked_ms != 0);
+    leader->is_connected = true;
+    expect_executed_once(&trio, 1);
+    EXPECT_TEXT(trio_ask(&trio, 1, "EXISTS old\r\n", 100), ":0\r\n");
+    trio_close(&trio);
 }
 
 TEST(txn_large, the_leader_bounds_and_drops_uploads)
