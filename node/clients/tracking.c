@@ -120,7 +120,9 @@ void tracking_executed(struct core *core, const struct session *session, uint64_
 {
     if (session_is_proxy(session) || session->wait_count == 0) return;
     const struct session_wait *wait = session_last_wait(session);
-    if (wait->wrote) reply_holds_add(&core->tracking.holds, session, begin, wait->batch, 0);
+    if (!wait->wrote) return;
+    reply_holds_add(&core->tracking.holds, session,
+                    (struct held_writes){.begin = begin, .batch = wait->batch});
 }
 
 bool tracking_has_key(struct core *core, struct slice key)

@@ -11,7 +11,7 @@
  *     it has seen everything the leader has committed.
  *   - A client never reads a cached value that it has overwritten through this node, on any connection. While the node
  *     has tracking clients, it holds the reply to a write until it has processed the write's entry (tracking_hold.c).
- *     A follower learns how far to go from a read index, and so needs nothing new from the leader. */
+ *     A follower learns how far to go from the leader's reply (node/cluster/forward.h), or else from a read index. */
 #ifndef KV_CLIENTS_TRACKING_H
 #define KV_CLIENTS_TRACKING_H
 

@@ -28,6 +28,7 @@ static bool is_processed(struct core *core, const struct tracking *tracking,
         uint64_t index = 0;
         if (writes->ticket != 0 && readindex_get(core, writes->ticket, &index) != READINDEX_OK)
             return false;
+        if (writes->reported > index) index = writes->reported;
         const uint64_t applied = store_applied_index(shard->store);
         writes->index = index > applied ? index : applied;
     }

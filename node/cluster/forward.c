@@ -143,13 +143,25 @@ static uint32_t sendable(struct session *session, uint64_t *offset, uint64_t *si
     return count;
 }
 
-static void write_forward(const struct session *session, uint32_t count, struct buf *out)
+static bool has_write(const struct session *session)
 {
+    for (uint32_t i = 0; i < session->forward_count; i++) {
+        if (session_forward_at(session, i)->is_write) return true;
+    }
+    return false;
+}
+
+static void write_forward(const struct core *core, const struct session *session,
+                          const struct peer *peer, uint32_t count, struct buf *out)
+{
+    const bool wants_index = core->tracking.client_count > 0 && peer->level >= WIRE_LEVEL_LARGE &&
+                             has_write(session);
     buf_u64(out, session->id);
     buf_u32(out, session->forward_epoch);
     buf_u64(out, session->forward_number);
     buf_u32(out, count);
-    buf_u8(out, (uint8_t)(session->protocol | session->database << FORWARD_DATABASE_SHIFT));
+    buf_u8(out, (uint8_t)(session->protocol | (wants_index ? FORWARD_WANTS_INDEX : 0) |
+                          (uint32_t)session->database << FORWARD_DATABASE_SHIFT));
 }
 
 /* A request that is too big for a whole frame. Its bytes are fetched when they leave; until it is answered they stay
@@ -158,7 +170,7 @@ static bool send_big(struct core *core, const struct session *session, struct pe
                      uint64_t size)
 {
     struct buf head = {0};
-    write_forward(session, 1, &head);
+    write_forward(core, session, peer, 1, &head);
     const bool is_sent = peer_send_asked(&core->peers, peer, WIRE_FORWARD, buf_slice(&head), size,
                                          session->id);
     buf_close(&head);
@@ -171,7 +183,7 @@ static bool send_small(struct core *core, const struct session *session, struct 
     uint64_t start = 0;
     struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD, &start);
     if (out == NULL) return false;
-    write_forward(session, count, out);
+    write_forward(core, session, peer, count, out);
     buf_append(out, requests.data, requests.size);
     CHECK(peer_frame_end(peer, start));
     return true;
@@ -359,9 +371,9 @@ static COLD bool disconnects(struct core *core, struct session *session, struct 
 }
 
 /* The reply to the first request of @session: the client's, unless it is for us. False: nonsense. @owner: a buffer that
- * holds @reply and may be taken, or NULL. */
+ * holds @reply and may be taken, or NULL. @index: see FORWARD_HAS_INDEX; 0: none. */
 static bool take_reply(struct core *core, struct session *session, struct slice reply,
-                       struct buf *owner)
+                       struct buf *owner, uint64_t index)
 {
     const struct session_forward *forward = session_first_forward(session);
     bool ok = true;
@@ -381,8 +393,11 @@ static bool take_reply(struct core *core, struct session *session, struct slice 
     } else {
         buf_append(&session->out, reply.data, reply.size);
     }
-    if (forward->is_write && core->tracking.client_count > 0)
-        reply_holds_add(&core->tracking.holds, session, end, 0, readindex_want(core));
+    if (forward->is_write && core->tracking.client_count > 0) {
+        const uint64_t ticket = index == 0 ? readindex_want(core) : 0;
+        reply_holds_add(&core->tracking.holds, session,
+                        (struct held_writes){.begin = end, .ticket = ticket, .reported = index});
+    }
     if (forward->is_exec) session_note_exec(session, reply, NULL);
     if (forward->is_mute) session_drop_replies(session, end, 0);
     return ok;
@@ -394,7 +409,9 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
     struct session *session = sessions_find(core, reader_u64(&reader));
     const uint32_t epoch = reader_u32(&reader);
     const uint64_t number = reader_u64(&reader);
-    const uint32_t count = reader_u32(&reader);
+    const uint32_t flagged_count = reader_u32(&reader);
+    const uint32_t count = flagged_count & ~FORWARD_HAS_INDEX;
+    const uint64_t index = count != flagged_count ? reader_u64(&reader) : 0;
     if (reader.bad) return ERR_CORRUPT;
     if (session == NULL || epoch != session->forward_epoch) return OK;
     if (frame->from != session->forward_node || session->retry_ms != 0) return OK;
@@ -424,7 +441,8 @@ enum err forward_receive(struct core *core, const struct wire_frame *frame)
             disconnect_worker(core, session);
             return OK;
         }
-        if (!take_reply(core, session, reply, count == 1 ? frame->owner : NULL)) return ERR_CORRUPT;
+        if (!take_reply(core, session, reply, count == 1 ? frame->owner : NULL, index))
+            return ERR_CORRUPT;
         session_add_wait(session, (struct session_wait){0});
         session_drop_forward(session);
         session->forward_answered++;

@@ -31,6 +31,12 @@ static inline bool forward_knows_database(const struct peer *leader, const struc
     return session->database == 0 || leader->level >= WIRE_LEVEL_TYPES;
 }
 
+/* From WIRE_LEVEL_LARGE on, an origin with tracking clients sets FORWARD_WANTS_INDEX in the byte of the protocol. The
+ * leader may then set FORWARD_HAS_INDEX in the count of a FORWARD_REPLY, and put a u64 after the count: a committed
+ * log index that covers the writes of those replies. */
+#define FORWARD_WANTS_INDEX 8u
+#define FORWARD_HAS_INDEX 0x80000000u
+
 enum forward_status { FORWARD_DONE = 0, FORWARD_MOVED = 1 };
 
 /* What a client hears when there was nobody to send its command to for as long as `park`. */

@@ -116,7 +116,7 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     const uint64_t number = reader_u64(&reader);
     const uint32_t count = reader_u32(&reader);
     const uint8_t mode = reader_u8(&reader);
-    const uint8_t protocol = mode % (1u << FORWARD_DATABASE_SHIFT);
+    const uint8_t protocol = mode % FORWARD_WANTS_INDEX;
     if (reader.bad || (protocol != 2 && protocol != 3) || count == 0) return ERR_CORRUPT;
     /* A connection may break between a login and its requests. Those requests must not run as the user default. */
     const bool sends_logins = frame->flags >> WIRE_LEVEL_SHIFT >= WIRE_LEVEL_USERS &&
@@ -127,6 +127,7 @@ static enum err receive_requests(struct core *core, const struct wire_frame *fra
     if (number != proxy->forward_number) return ERR_CORRUPT;
     proxy->forward_number += count;
     proxy->protocol = protocol;
+    proxy->client.wants_index = (mode & FORWARD_WANTS_INDEX) != 0;
     proxy->database = mode >> FORWARD_DATABASE_SHIFT;
     proxy->active_ms = core->now_ms;
     core->stats.forwarded_in_total += count;
@@ -181,12 +182,22 @@ static uint32_t releasable(const struct session *proxy, uint64_t retired, uint64
     return count;
 }
 
-static void put_replies_header(const struct session *proxy, uint32_t count, struct buf *out)
+/* Returns an index for FORWARD_HAS_INDEX if the first @count replies need one, and otherwise 0. A deposed leader has
+ * none, because its uncertain writes may still be committed. */
+static uint64_t index_for(const struct core *core, const struct session *proxy, uint32_t count)
+{
+    if (!proxy->client.wants_index || count == 0 || !shard_ready(&core->shard)) return 0;
+    return store_applied_index(core->shard.store);
+}
+
+static void put_replies_header(const struct session *proxy, uint32_t count, uint64_t index,
+                               struct buf *out)
 {
     buf_u64(out, proxy->origin_session);
     buf_u32(out, proxy->origin_epoch);
     buf_u64(out, proxy->answered);
-    buf_u32(out, count);
+    buf_u32(out, index != 0 ? count | FORWARD_HAS_INDEX : count);
+    if (index != 0) buf_u64(out, index);
 }
 
 /* Drops the first reply of @proxy once it is sent or no longer awaited. */
@@ -211,7 +222,7 @@ static bool send_big_reply(struct core *core, const struct session *proxy, struc
     struct buf head = {0};
     const struct session_wait *wait = session_wait_at(proxy, 0);
     const uint64_t size = wait->end - proxy->released;
-    put_replies_header(proxy, 1, &head);
+    put_replies_header(proxy, 1, 0, &head);
     buf_u8(&head, wait->moved ? FORWARD_MOVED : FORWARD_DONE);
     buf_u32(&head, (uint32_t)size);
     const bool is_sent = peer_send_asked(&core->peers, peer, WIRE_FORWARD_REPLY, buf_slice(&head),
@@ -226,7 +237,8 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
     uint64_t start = 0;
     struct buf *out = peer_frame_begin(&core->peers, peer, WIRE_FORWARD_REPLY, &start);
     if (out == NULL) return false;
-    put_replies_header(proxy, count, out);
+    const uint64_t index = index_for(core, proxy, count);
+    put_replies_header(proxy, count, index, out);
     for (uint32_t i = 0; i < count; i++) {
         const struct session_wait *wait = session_wait_at(proxy, 0);
         const uint64_t size = wait->end - proxy->released;
@@ -240,6 +252,8 @@ static bool send_small_replies(struct core *core, struct session *proxy, struct 
         drop_reply(core, proxy);
     }
     CHECK(peer_frame_end(peer, start));
+    /* The origin holds the replies until it has applied that index. */
+    if (index != 0) replica_tell_committed(core->shard.replica, proxy->origin_node);
     return true;
 }
 

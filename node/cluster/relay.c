@@ -219,6 +219,14 @@ static enum blocking_step reply_from_receipt(struct blocked *blocked)
     struct session *session = blocked->session;
     if (returns_element(blocked)) return BLOCKING_DONE;
     if (blocked->reply.size > 0) {
+        struct core *core = blocked->core;
+        /* The entry is applied, but its invalidations may not be queued yet. */
+        if (core->tracking.client_count > 0) {
+            reply_holds_add(
+                &core->tracking.holds, session,
+                (struct held_writes){.begin = session_end(session),
+                                     .reported = store_applied_index(core->shard.store)});
+        }
         buf_append(&session->out, blocked->reply.data, blocked->reply.size);
         if (blocked->is_exec) session_note_exec(session, buf_slice(&blocked->reply), NULL);
     } else {

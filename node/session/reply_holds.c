@@ -22,21 +22,23 @@ void reply_holds_drop(struct reply_holds *holds, struct reply_hold *hold)
     mem_free(hold);
 }
 
-void reply_holds_add(struct reply_holds *holds, const struct session *session, uint64_t begin,
-                     uint64_t batch, uint64_t ticket)
+void reply_holds_add(struct reply_holds *holds, const struct session *session,
+                     struct held_writes write)
 {
     struct reply_hold *hold = reply_holds_find(holds, session);
     if (hold == NULL) {
         hold = mem_alloc(sizeof *hold);
-        *hold = (struct reply_hold){.limit = begin,
-                                    .first = {.begin = begin, .batch = batch, .ticket = ticket}};
+        *hold = (struct reply_hold){.limit = write.begin, .first = write};
         hashtable_insert(&holds->table, &hold->link, session->id);
         list_append(&holds->list, &hold->all);
     }
-    if (hold->first.batch == batch && hold->first.ticket == ticket) return;
-    if (hold->next.begin == 0) hold->next.begin = begin;
-    if (batch != 0) hold->next.batch = batch;
-    if (ticket != 0) hold->next.ticket = ticket;
+    if (hold->first.batch == write.batch && hold->first.ticket == write.ticket &&
+        hold->first.reported == write.reported)
+        return;
+    if (hold->next.begin == 0) hold->next.begin = write.begin;
+    if (write.batch != 0) hold->next.batch = write.batch;
+    if (write.ticket != 0) hold->next.ticket = write.ticket;
+    if (write.reported > hold->next.reported) hold->next.reported = write.reported;
 }
 
 uint64_t reply_holds_sendable(const struct reply_holds *holds, const struct session *session)

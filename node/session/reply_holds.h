@@ -12,6 +12,7 @@ struct held_writes {
     uint64_t begin;    /* Output position of the first reply; 0: there are no writes. */
     uint64_t batch;    /* The newest batch of the writes that this node executed; 0: none. */
     uint64_t ticket;   /* A read index that covers the forwarded writes; 0: none. */
+    uint64_t reported; /* A log index that covers the writes without a batch or ticket; 0: none. */
     uint64_t index;    /* No write has a later log index; 0: not known yet. */
     uint64_t since_ms; /* When the wait for invalidations began; 0: not yet. */
 };
@@ -31,9 +32,9 @@ struct reply_holds {
 };
 
 void reply_holds_init(struct reply_holds *holds);
-/* Holds the output of @session from position @begin on, for a write in @batch or covered by the read index @ticket. */
-void reply_holds_add(struct reply_holds *holds, const struct session *session, uint64_t begin,
-                     uint64_t batch, uint64_t ticket);
+/* Holds the output of @session for @write, which has its begin and one of batch, ticket and reported. */
+void reply_holds_add(struct reply_holds *holds, const struct session *session,
+                     struct held_writes write);
 /* Returns NULL if nothing is held. */
 struct reply_hold *reply_holds_find(const struct reply_holds *holds, const struct session *session);
 /* Returns how many of the released bytes of @session may be sent. */

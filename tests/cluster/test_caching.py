@@ -23,6 +23,7 @@ class Caching(unittest.TestCase):
         with Cluster(3) as cluster:
             for node in cluster.leader(), cluster.followers()[0]:
                 node.wait_serving()
+                cluster.wait_converged()  # An earlier write that is applied late would invalidate k too early.
                 with node.client() as cache, node.client() as writer:
                     exchange(cache, b"HELLO 3\r\nCLIENT TRACKING ON\r\nPING\r\n", b"+PONG\r\n")
                     for value in range(10):

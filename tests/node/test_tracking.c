@@ -336,6 +336,8 @@ TEST(tracking, a_held_reply_is_sent_with_a_full_invalidation_when_the_leader_is_
 {
     struct trio trio;
     open_follower(&trio, "CLIENT TRACKING ON\r\n");
+    /* Such a leader sends no index with its replies, so the follower needs a read index. */
+    core_at(&trio, 0)->peers.self_level = WIRE_LEVEL_TYPES;
     (void)trio_ask(&trio, 1, "GET a\r\n", 50);
     say(&trio, 1, "SET a 1\r\n");
     for (int i = 0; i < 100 && core_at(&trio, 1)->tracking.holds.table.count == 0; i++)

@@ -126,6 +126,77 @@ TEST(workers, a_write_through_a_follower_happens_exactly_once)
     }
 }
 
+TEST(workers, a_reply_from_a_receipt_comes_with_its_invalidation)
+{
+    for (uint32_t i = 0; i < 3; i++) {
+        for (uint64_t ms = 0; ms < 8; ms++) {
+            struct stage stage;
+            open_with_worker(&stage, failures[i].node);
+            (void)ask(&stage, 0, "HELLO 3\nCLIENT TRACKING ON\nGET n");
+            put(&stage, 0, "INCR n\n");
+            trio_run(&stage.trio, 1);
+            put(&stage, 0, "PING\n");
+            trio_run(&stage.trio, ms);
+            failures[i].happen(&stage.trio);
+            trio_run(&stage.trio, 4000);
+            const char *output = got(&stage, 0);
+            const char *invalidation = strstr(output, "invalidate");
+            EXPECT_TRUE(strstr(output, ":1") != NULL);
+            EXPECT_TRUE(invalidation != NULL && strstr(invalidation, "+PONG") != NULL);
+            stage_close(&stage);
+        }
+    }
+}
+
+TEST(workers, a_write_beside_a_tracking_client_needs_no_read_index)
+{
+    struct stage stage;
+    open_with_worker(&stage, 1);
+    const struct core *core = core_of(&stage, 1);
+    (void)ask(&stage, 2, "HELLO 3\nCLIENT TRACKING ON BCAST");
+    const uint64_t rounds = core->readindex.round_count;
+    const uint64_t begun_ms = stage.trio.now_ms;
+    for (int i = 0; i < 20; i++) {
+        put(&stage, i % 2, "SET n 1\n");
+        EXPECT_TEXT(await(&stage, i % 2), "+OK");
+        EXPECT_TEXT(got(&stage, 2), ">2 invalidate *1 n");
+    }
+    EXPECT_TRUE(stage.trio.now_ms - begun_ms < TRACKING_PROBE_MS);
+    EXPECT_TRUE(core->readindex.round_count <= rounds + 1); /* One probe may be due. */
+    stage_close(&stage);
+}
+
+TEST(workers, a_large_transaction_through_a_follower_happens_exactly_once)
+{
+    for (uint64_t ms = 0; ms < 32; ms++) {
+        struct stage stage;
+        open_with_worker(&stage, 1);
+        for (int node = 0; node < NODES; node++)
+            core_of(&stage, node)->config->entry_effects_max = 16;
+        put(&stage, 0, "EVAL \"for i=1,99 do redis.call('INCR',i) end return 7\" 0\n");
+        trio_run(&stage.trio, ms / 2);
+        failures[ms % 2 * 2].happen(&stage.trio);
+        trio_run(&stage.trio, 4000);
+        EXPECT_TEXT(got(&stage, 0), ":7");
+        EXPECT_TEXT(ask(&stage, 1, "MGET 1 99"), "*2 1 1");
+        stage_close(&stage);
+    }
+}
+
+TEST(workers, a_lost_reply_that_exceeds_a_receipt_closes_the_connection)
+{
+    struct stage stage;
+    open_with_worker(&stage, 1);
+    const uint64_t forwarded = core_of(&stage, 0)->stats.forwarded_in_total;
+    put(&stage, 0, "EVAL \"redis.call('INCR','n') return string.rep('x',20000)\" 0\n");
+    trio_lose_answers(&stage.trio, forwarded + 1);
+    trio_run(&stage.trio, 4000);
+    EXPECT_TEXT(got(&stage, 0), "");
+    EXPECT_TRUE(stage.clients[0].is_closed);
+    EXPECT_TEXT(ask(&stage, 1, "GET n"), "1");
+    stage_close(&stage);
+}
+
 TEST(workers, a_deposed_leader_executes_a_command_exactly_once)
 {
     static const char *const commands[][3] = {{"BLPOP q 0\n", "*2 q a", "*1 b"},
