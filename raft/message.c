@@ -24,7 +24,7 @@ struct field {
 /* The fixed part of each body, as message.h lists it: the fields in order, then zeros up to @size. */
 static const struct layout {
     uint8_t size;
-    struct field fields[FIELDS_MAX + 1]; /* ends with a size of 0 */
+    struct field fields[FIELDS_MAX]; /* Unused ones have a size of 0. */
 } layouts[] = {
     [WIRE_APPEND] = {MESSAGE_APPEND_SIZE,
                      {FIELD(term), FIELD(prev_index), FIELD(prev_term), FIELD(commit), FIELD(count),
@@ -44,32 +44,30 @@ static const struct layout {
     [WIRE_TIMEOUT_NOW] = {32, {FIELD(term), FIELD(last_index), FIELD(last_term), FIELD(version)}},
 };
 
-/* A call of memcpy() for each field would add 2 % to the instructions of a write. */
-static void copy_field(uint8_t *to, const uint8_t *from, uint8_t size)
-{
-    if (size == 8) {
-        put_u64(to, get_u64(from));
-    } else if (size == 4) {
-        put_u32(to, get_u32(from));
-    } else {
-        to[0] = from[0];
-        to[size - 1] = from[size - 1];
-    }
-}
-
 static bool has_layout(uint8_t type)
 {
     return type < sizeof layouts / sizeof layouts[0] && layouts[type].size > 0;
 }
 
-void message_encode(const struct message *message, struct buf *out)
+static inline void encode_fields(const struct layout *layout, const struct message *message,
+                                 struct buf *out)
+{
+    uint8_t *at = memset(buf_extend(out, layout->size), 0, layout->size);
+#pragma GCC unroll 8
+    for (uint32_t i = 0; i < FIELDS_MAX; i++) {
+        at = mempcpy(at, (const uint8_t *)message + layout->fields[i].offset,
+                     layout->fields[i].size);
+    }
+}
+
+/* The two frequent types are named, so that the compiler resolves their layouts. The same holds for decoding. */
+FLATTEN void message_encode(const struct message *message, struct buf *out)
 {
     CHECK(has_layout(message->type));
-    const struct layout *layout = &layouts[message->type];
-    uint8_t *at = memset(buf_extend(out, layout->size), 0, layout->size);
-    for (const struct field *field = layout->fields; field->size > 0; field++) {
-        copy_field(at, (const uint8_t *)message + field->offset, field->size);
-        at += field->size;
+    switch (message->type) {
+    case WIRE_APPEND: encode_fields(&layouts[WIRE_APPEND], message, out); break;
+    case WIRE_APPEND_RESULT: encode_fields(&layouts[WIRE_APPEND_RESULT], message, out); break;
+    default: encode_fields(&layouts[message->type], message, out);
     }
     if (message->type == WIRE_APPEND) {
         buf_append(out, message->records.data, message->records.size);
@@ -85,26 +83,38 @@ void message_set_count(struct buf *out, uint64_t start, uint32_t count)
     put_u32(out->data + start + AT_COUNT, count);
 }
 
-enum err message_decode(uint8_t type, struct slice body, struct message *message)
+static inline bool decode_fields(const struct layout *layout, const uint8_t *body,
+                                 struct message *message)
+{
+    uint32_t at = 0;
+#pragma GCC unroll 8
+    for (uint32_t i = 0; i < FIELDS_MAX; i++) {
+        const struct field *field = &layout->fields[i];
+        if (field->is_bool && body[at] > 1) return false;
+        memcpy((uint8_t *)message + field->offset, body + at, field->size);
+        at += field->size;
+    }
+    /* Bytes that are zero in this version: whoever sets them means something we do not know. */
+    while (at < layout->size && body[at] == 0) at++;
+    return at == layout->size;
+}
+
+FLATTEN enum err message_decode(uint8_t type, struct slice body, struct message *message)
 {
     memset(message, 0, sizeof *message);
     message->type = type;
     if (!has_layout(type)) return ERR_NEWER;
-    const struct layout *layout = &layouts[type];
-    if (body.size < layout->size) return ERR_CORRUPT;
-    const uint8_t *at = body.data;
-    for (const struct field *field = layout->fields; field->size > 0; field++) {
-        if (field->is_bool && *at > 1) return ERR_CORRUPT;
-        copy_field((uint8_t *)message + field->offset, at, field->size);
-        at += field->size;
-    }
-    /* Bytes that are zero in this version: whoever sets them means something we do not know. */
-    for (; at < body.data + layout->size; at++) {
-        if (*at != 0) return ERR_CORRUPT;
-    }
-    struct reader rest = reader_of(slice_of(at, body.size - layout->size));
+    const uint8_t size = layouts[type].size;
+    if (body.size < size) return ERR_CORRUPT;
+    const bool is_valid = type == WIRE_APPEND
+                              ? decode_fields(&layouts[WIRE_APPEND], body.data, message)
+                          : type == WIRE_APPEND_RESULT
+                              ? decode_fields(&layouts[WIRE_APPEND_RESULT], body.data, message)
+                              : decode_fields(&layouts[type], body.data, message);
+    if (!is_valid) return ERR_CORRUPT;
+    struct reader rest = reader_of(slice_of(body.data + size, body.size - size));
     if (type == WIRE_APPEND) {
-        message->records = reader_bytes(&rest, body.size - layout->size);
+        message->records = reader_bytes(&rest, body.size - size);
     } else if (type == WIRE_INSTALL) {
         message->change = reader_sized(&rest);
         message->manifest = reader_sized(&rest);
