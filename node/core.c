@@ -301,6 +301,12 @@ static NOINLINE void release_waiting(struct core *core)
     }
 }
 
+static COLD void release_held_reply(struct core *core)
+{
+    if (roll_forward_release_reply(&core->shard, &core->waiting, core->stage != CORE_RUNNING))
+        release_waiting(core);
+}
+
 static void release_replies(struct core *core)
 {
     if (shard_release(&core->shard) && !list_empty(&core->waiting)) release_waiting(core);
@@ -589,6 +595,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     }
     shard_begin(shard, now_ms, wall_ms);
     latency_monitor_turn(core);
+    if (shard->roll_forward.holds_reply) release_held_reply(core);
     if (shard->lost) lose_leadership(core);
     core_access_turn(core);
     release_replies(core);

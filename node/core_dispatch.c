@@ -331,6 +331,7 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
         session_note_exec(session, slice_of(out->data + begin, out->size - begin),
                           session_last_wait(session));
     }
+    if (session->head.task.is_long) roll_forward_hold_reply(shard, session);
     session->parked_ms = 0;
     session->indexed_size = 0;
     return CORE_DONE;

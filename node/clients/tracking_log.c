@@ -101,7 +101,7 @@ static void process_effect(struct core *core, const struct effect *effect, uint6
         const bool has_expired = (effect->flags & EFFECT_FLAG_EXPIRED) != 0;
         tracking_changed(core, effect->key, has_expired ? 0 : writer);
     } else if (slice_equal(effect->key, reserved_databases()) || prewrite_is_commit(effect)) {
-        /* A large transaction is acknowledged before its effects appear in the log. */
+        /* A large transaction may be acknowledged before its effects appear in the log. */
         tracking_changed_all(core);
     }
 }

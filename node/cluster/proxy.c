@@ -306,19 +306,23 @@ void proxy_flush(struct core *core)
     }
 }
 
-/* Sends each node one frame without replies. */
+/* Sends a frame without replies to the origin of @session, unless that node has got one. */
+static void send_keepalive(struct core *core, struct session *session, bool *is_sent)
+{
+    struct peer *peer = session_is_proxy(session) ? peers_find(&core->peers, session->origin_node)
+                                                  : NULL;
+    if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers.list]) return;
+    is_sent[peer - core->peers.list] = send_small_replies(core, session, peer, 0);
+}
+
 void proxy_tick(struct core *core)
 {
     bool is_sent[PEERS_MAX] = {false};
     if (!shard_works_long(&core->shard)) return;
-    LIST_EACH(struct session, session, &core->ready, ready) {
-        struct peer *peer = session_is_proxy(session)
-                                ? peers_find(&core->peers, session->origin_node)
-                                : NULL;
-        if (peer == NULL || peer->level < WIRE_LEVEL_TYPES || is_sent[peer - core->peers.list])
-            continue;
-        is_sent[peer - core->peers.list] = send_small_replies(core, session, peer, 0);
-    }
+    LIST_EACH(struct session, session, &core->ready, ready) send_keepalive(core, session, is_sent);
+    if (!core->shard.roll_forward.holds_reply) return;
+    LIST_EACH(struct session, session, &core->waiting, waiting)
+        send_keepalive(core, session, is_sent);
 }
 
 static struct session *proxy_of(struct core *core, uint64_t id)

@@ -117,10 +117,11 @@ static void run_unsliceable(struct eval *part)
         write_set_run(part, run_flush);
         return;
     }
-    eval_errorf(job,
-                "TOOBIG a transaction or script with '%s' may make at most %u changes of %u bytes, "
-                "and run for about 100 ms: nothing was changed",
-                part->command->name, COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
+    eval_errorf(
+        job,
+        "TOOBIG a transaction or script with '%s' may make at most %u changes totalling %u bytes, "
+        "and run for about 100 ms: nothing was changed",
+        part->command->name, COMMAND_EFFECTS_MAX, COMMAND_SIZE_MAX);
     task_abort(job);
 }
 

@@ -123,7 +123,7 @@ static void put_guarantees(struct buf *out)
         "Each command is marked Write, Read or Local, or states its own guarantee.\n"
         "See [Guarantees](../using/guarantees.md) for details.\n"
         "\n"
-        "- A **write** is linearizable and atomic: all changes of one command form one log entry. "
+        "- A **write** is linearizable and atomic: all changes of a command take effect at once. "
         "It is\n"
         "  acknowledged once a quorum has it on disk.\n"
         "- A **read** is linearizable: it sees every write that was acknowledged before it began, "

@@ -172,7 +172,8 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
     const bool writes = cmd_kv_txn_may_write(command, args, count);
     const bool walks = (command->flags & CMD_SCANS) != 0;
     if ((walks && txn->writes) || (writes && txn->walks)) {
-        return "ERR a transaction that scans all keys cannot write";
+        return "ERR a transaction that scans all keys cannot write: send DBSIZE, KEYS or SCAN "
+               "outside MULTI, or use a script";
     }
     const uint64_t size = size_of_args(args, count);
     if (!txn->is_large && (txn->count >= TXN_COMMANDS_MAX || size_of(txn) + size > TXN_SIZE_MAX ||

@@ -56,11 +56,12 @@ static void log_warning(const struct eval *eval, const char *what)
 {
     const struct session *session = eval->session;
     const bool is_proxy = session_is_proxy(session);
-    logger_write(
-        eval->core, CONFIG_WARN, "script_limit", "a script %s: %s %.*s, from a client %s %s", what,
-        eval->command->name, eval->args[1].size < 64 ? (int)eval->args[1].size : 64,
-        (const char *)eval->args[1].data, is_proxy ? "of" : "at",
-        is_proxy ? peers_name(&eval->core->peers, session->origin_node) : session->address);
+    logger_write(eval->core, CONFIG_WARN, "script_limit",
+                 "a script %s: %s %.*s, from a client%s%s at %s", what, eval->command->name,
+                 eval->args[1].size < 64 ? (int)eval->args[1].size : 64,
+                 (const char *)eval->args[1].data, is_proxy ? " of " : "",
+                 is_proxy ? peers_name(&eval->core->peers, session->origin_node) : "",
+                 slowlog_address(eval->core, session));
 }
 
 static void report_limit(const struct eval *eval, const char *what)

@@ -16,6 +16,7 @@
 #define IN_FLIGHT_SIZE_MAX (4u * MIB)
 #define FETCH_CHUNKS 8u
 #define RETRY_MS 200u
+#define HELD_ROUND (UINT64_MAX - 1) /* A held reply waits for this read round, which never comes. */
 
 STATIC_CHECK(BATCH_SIZE_SOFT + SLICE_BUDGETS_MAX * SLICE_SIZE + VALUE_SIZE_MAX + 2 * KEY_SIZE_MAX <=
                  BATCH_SIZE_MAX,
@@ -57,6 +58,36 @@ void roll_forward_close(struct roll_forward *roll_forward)
     buf_close(&roll_forward->bytes);
     roll_forward->fetch = NULL;
     roll_forward->retry_ms = 0;
+}
+
+/* ---- the transaction's reply ------------------------------------------------------------------ */
+
+void roll_forward_hold_reply(struct shard *shard, struct session *session)
+{
+    const struct batches *batches = &shard->batches;
+    if (shard->jobs.roll_forward == NULL || shard->roll_forward.holds_reply ||
+        store_has_commit_record(shard->store) ||
+        batches_find(batches, RESERVED_SPACE, prewrite_key()).number != batches->open->number)
+        return;
+    struct session_wait *wait = session_wait_at(session, session->wait_count - 1);
+    CHECK(wait->read == 0);
+    wait->read = HELD_ROUND;
+    shard->roll_forward.holds_reply = true;
+}
+
+bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool is_stopping)
+{
+    if (shard->jobs.roll_forward != NULL && shard->roll_forward.retry_ms == 0 && !shard->lost &&
+        !is_stopping)
+        return false;
+    LIST_EACH(struct session, session, waiting, waiting) {
+        for (uint32_t i = 0; i < session->wait_count; i++) {
+            struct session_wait *wait = session_wait_at(session, i);
+            if (wait->read == HELD_ROUND) wait->read = 0;
+        }
+    }
+    shard->roll_forward.holds_reply = false;
+    return true;
 }
 
 /* ---- waiting commands ------------------------------------------------------------------------ */

@@ -6,9 +6,11 @@
 #ifndef KV_SHARD_ROLL_FORWARD_H
 #define KV_SHARD_ROLL_FORWARD_H
 
+#include "storage/base/list.h"
 #include "storage/prewrite.h"
 
 struct eval;
+struct session;
 struct shard;
 
 /* Zero-initialized. jobs.roll_forward points to this while a commit record is applied or in flight. */
@@ -21,6 +23,7 @@ struct roll_forward {
     struct fetch *fetch; /* The next chunks. */
     uint64_t batch;      /* The batch of the last slice. */
     uint64_t retry_ms;   /* After a failure, the time of the next attempt; 0: none failed. */
+    bool holds_reply;    /* See roll_forward_hold_reply(). */
     uint64_t count;      /* Transactions that this node has completed as leader. */
 };
 
@@ -28,6 +31,12 @@ struct roll_forward {
 void roll_forward_refresh(struct shard *shard);
 /* Leader: call after commands have run, if jobs.roll_forward is set. */
 void roll_forward_turn(struct shard *shard, uint64_t now_ms);
+/* Call after a job's command. If that has committed a large transaction, its reply waits for the roll forward, so that
+ * whatever the client writes next has a higher revision than the transaction's keys. */
+void roll_forward_hold_reply(struct shard *shard, struct session *session);
+/* Ends that wait once the roll forward is complete, stalled or left to another leader: the transaction is committed in
+ * each case. @waiting lists the sessions with unreleased replies. True if the reply may now be released. */
+bool roll_forward_release_reply(struct shard *shard, struct list *waiting, bool is_stopping);
 /* Drops the leader's state. */
 void roll_forward_close(struct roll_forward *roll_forward);
 

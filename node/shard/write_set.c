@@ -1,8 +1,11 @@
 #include "node/shard/write_set.h"
 
+#include <inttypes.h>
+
 #include "node/shard/cluster_version.h"
 #include "node/shard/task_run.h"
 #include "node/shard/view.h"
+#include "node/util/logger.h"
 
 /* Memory per effect beyond its bytes: its node in the view, its rank (order.h) and the lock of its key. */
 #define EFFECT_OVERHEAD_SIZE 256u
@@ -298,12 +301,27 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
     if (look.batch > write_set->job->batch) write_set->job->batch = look.batch;
 }
 
+static uint64_t memory_limit(const struct config *config)
+{
+    return config->transaction_memory_size != 0 ? config->transaction_memory_size
+                                                : config->machine_memory_size / 2;
+}
+
 bool write_set_has_memory(const struct shard *shard, uint64_t size)
 {
-    const struct config *config = shard->config;
-    const uint64_t limit = config->transaction_memory_size != 0 ? config->transaction_memory_size
-                                                                : config->machine_memory_size / 2;
-    return shard->jobs.write_set_size + shard->jobs.queued_size + size <= limit;
+    return shard->jobs.write_set_size + shard->jobs.queued_size + size <=
+           memory_limit(shard->config);
+}
+
+static COLD void log_out_of_memory(const struct write_set *write_set, uint64_t effect_count)
+{
+    const struct eval *job = write_set->job;
+    logger_write(job->core, CONFIG_WARN, "transaction_memory",
+                 "%s was aborted after %" PRIu64 " changes: they take %" PRIu64
+                 " MiB, and transaction-memory-limit allows %" PRIu64 " MiB for all transactions",
+                 job->command->kind == COMMAND_TRANSACTION ? "exec" : job->command->name,
+                 effect_count, write_set->memory_size / MIB,
+                 memory_limit(job->shard->config) / MIB);
 }
 
 bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t size)
@@ -316,6 +334,7 @@ bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t
     shard->jobs.write_set_size += memory_size - write_set->memory_size;
     write_set->memory_size = memory_size;
     if (!write_set_has_memory(shard, 0) || effect_count >= INT32_MAX) {
+        if (write_set->error == NULL) log_out_of_memory(write_set, effect_count);
         write_set->error = "OOM the changes need more memory than transaction-memory-limit allows: "
                            "nothing was changed";
     } else if ((effect_count > config->entry_effects_max || size > COMMAND_SIZE_MAX) &&

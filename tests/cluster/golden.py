@@ -121,9 +121,12 @@ def main():
             client.call("SET", "last", "not marked")
             if has_transaction(sys.argv[2]):
                 client.call("SELECT", 3)
-                client.call("EVAL", TRANSACTION, 0)
+                before = node.status()["keys"]
+                client.send("EVAL", TRANSACTION, 0)
+                harness.wait_until("it is committed", lambda: node.status()["keys"] > before, 30, 0)
                 # Check with kvctl dump that the commit record is advanced but not deleted.
-                client.call("SET", "interleaved", 1)
+                with node.client() as other:
+                    other.pipeline([("SELECT", 3), ("SET", "interleaved", 1)])
             node.kill()
         pack(node.data, sys.argv[2])
 

@@ -11,6 +11,7 @@ import harness
 from harness import Cluster, wait_until
 from test_backup import WORDS, NewCluster, kvctl, recover
 from test_golden import FOLDER, unpack
+from test_large_transactions import commit
 
 KEYS = 40_000
 SCRIPT = f"for i = 1, {KEYS} do redis.call('SET', 't:' .. i, ARGV[1]) end"
@@ -34,7 +35,7 @@ class LargeHistory(unittest.TestCase):
             cluster.wait_converged()
             feed = self.enterContext(follower.client(60))
             _, start = feed.call("KV.WATCH", "PREFIX", "t:")
-            leader.call("EVAL", SCRIPT, 0, "new", timeout=60)
+            commit(self, leader, "EVAL", SCRIPT, 0, "new")
             leader.kill()
             wait_until("a write succeeds", lambda: other.call("SET", "t:last", 1) == "OK", 30)
             _, _, revision, rows = feed.read()
@@ -77,7 +78,7 @@ class LargeHistory(unittest.TestCase):
         with Cluster(election_timeout=1000) as cluster:
             leader, (last, other) = cluster.leader(), cluster.followers()
             cluster.wait_converged()
-            leader.call("EVAL", SCRIPT, 0, "new", timeout=60)
+            commit(self, leader, "EVAL", SCRIPT, 0, "new")
             self.assertEqual([], last.call("KV.RANGE", "u", "v"))  # The node has applied the commit record.
             for node in (leader, last, other):
                 node.kill()

@@ -26,6 +26,12 @@ def wait_clean(cluster):
     assert done.returncode == 0, done
 
 
+def commit(test, node, *command):
+    """Sends a large transaction to a cluster without keys. Returns once the node has begun to roll it forward."""
+    test.enterContext(node.client(PATIENCE)).send(*command)
+    wait_until("the first keys are applied", lambda: node.status()["keys"] > 0, PATIENCE, 0.001)
+
+
 class Backlog(unittest.TestCase):
     def test_a_script_moves_a_backlog_of_due_jobs_through_a_follower(self):
         move = """local jobs = redis.call('zrangebyscore', KEYS[1], '-inf', ARGV[1])
@@ -51,8 +57,7 @@ class Backlog(unittest.TestCase):
 
 class Faults(unittest.TestCase):
     def commit(self, node, value="v", count=COUNT):
-        """Returns with the transaction acknowledged and its roll forward just begun."""
-        self.assertEqual(count, node.call("EVAL", FILL, 0, count, value, timeout=PATIENCE))
+        commit(self, node, "EVAL", FILL, 0, count, value)
 
     def expect_whole(self, node, count=COUNT):
         self.assertEqual(count, node.call("DBSIZE", timeout=PATIENCE))
@@ -67,7 +72,7 @@ class Faults(unittest.TestCase):
             leader.start().wait_serving()
             wait_clean(cluster)
 
-    def test_the_next_leader_completes_an_acknowledged_transaction(self):
+    def test_the_next_leader_completes_a_committed_transaction(self):
         with Cluster(**OPTIONS) as cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
             self.commit(leader)
@@ -102,7 +107,7 @@ class Faults(unittest.TestCase):
         script = "for i = 1, 400 do redis.call('set', 'k' .. i, ARGV[1] .. i .. ' is here') end return 400"
         with Cluster(**OPTIONS, **SMALL, scrub_rate=0, compress_above=0) as cluster:
             leader = cluster.leader()
-            self.assertEqual(400, leader.call("EVAL", script, 0, "x" * 50000, timeout=PATIENCE))
+            commit(self, leader, "EVAL", script, 0, "x" * 50000)
             leader.pause()
             self.assertGreater(test_isolation.Corruption.corrupt(leader, b"x300 is here"), 0)
             leader.resume()

@@ -7,7 +7,7 @@
 #include "tests/node/trio.h"
 #include "tests/test.h"
 
-enum { WRITER, OTHER, READER, FEED, SECOND_FEED, THIRD_FEED };
+enum { WRITER, OTHER, READER, FEED, SECOND_FEED, THIRD_FEED, SCRIPTER };
 
 #define KEYS 300
 #define TURNS_MAX 20000
@@ -74,14 +74,12 @@ static void open_node(uint64_t segment_size)
 /* Runs the script up to its commit point. Returns the revision of the commit record. */
 static uint64_t commit(const char *value, int repeats)
 {
-    send_line(WRITER, SCRIPT " %s %d", value, repeats);
+    send_line(SCRIPTER, SCRIPT " %s %d", value, repeats);
     for (int i = 0; i < TURNS_MAX && !store_has_commit_record(store()); i++)
         fixture_run(&fixture, 1);
     const struct keydir_entry *record = keydir_find(store_keys(store()), prewrite_key());
     CHECK(record != NULL);
     const uint64_t revision = keydir_info(record).revision;
-    EXPECT_TEXT(await(WRITER), "$-1 ");
-    EXPECT_TRUE(store_has_commit_record(store()));
     return revision;
 }
 

@@ -4,6 +4,7 @@
 #include "tests/node/turn_fixture.h"
 
 #define ENTRY_EFFECTS 64u /* The roll forward then adds three commands per iteration. */
+#define WRITER 2
 #define FILL "for i = 1, 300 do redis.call('set', 'k' .. i, 'new') end "
 
 static void begin_small(void)
@@ -25,7 +26,7 @@ static bool is_applied(struct core *core, const char *key)
 /* Runs @script, which writes k1 first and k300 last, until only the former is applied. */
 static void commit(const char *script)
 {
-    assert_string_equal(run(script), "$-1 ");
+    post_script(WRITER, script);
     UNTIL(is_applied(fixture.core, "k1"))
     assert_non_null(shard()->jobs.roll_forward);
     assert_false(is_applied(fixture.core, "k300"));
@@ -85,6 +86,18 @@ TEST(roll_forward, other_keys_and_keys_that_were_only_read_do_not_wait)
     assert_string_equal(ask("incr setting"), ":2 ");
     assert_string_equal(ask("select 1\r\nset k300 x\r\ndbsize\r\nflushdb"), "+OK +OK :1 +OK ");
     assert_non_null(shard()->jobs.roll_forward);
+    end();
+}
+
+TEST(roll_forward, a_write_after_the_reply_has_a_higher_revision_than_all_its_keys)
+{
+    begin_small();
+    commit(FILL);
+    assert_string_equal(answer(WRITER), "$-1 ");
+    assert_string_equal(ask("set later 1"), "+OK ");
+    assert_true(view_find(shard(), 0, slice_text("later"), true).revision >
+                view_find(shard(), 0, slice_text("k300"), true).revision);
+    assert_true(is_applied(fixture.core, "k300"));
     end();
 }
 
@@ -229,6 +242,7 @@ TEST(roll_forward, f11_a_full_disk_stalls_it_and_waiting_commands_get_the_reason
     fixture.disk.capacity = 0;
     EXPECT_BEGINS(ask("strlen k300"), "-NOSPACE the disk is full, and a large transaction");
     assert_string_equal(ask("get free"), "$-1 ");
+    assert_string_equal(answer(WRITER), "$-1 ");
     fixture.disk.capacity = UINT64_MAX;
     UNTIL(shard()->jobs.roll_forward == NULL)
     assert_string_equal(ask("strlen k300"), ":30000 ");
@@ -289,6 +303,31 @@ TEST(roll_forward, the_next_leader_completes_or_discards_it_wherever_the_old_one
         trio_close(&trio);
     }
     assert_true(outcomes[0] > 0 && outcomes[1] > 0);
+}
+
+TEST(roll_forward, a_leader_that_steps_down_acknowledges_what_it_has_committed)
+{
+    open_trio();
+    run_until_partly_applied(0);
+    shard_want_transfer(&trio.members[0].core->shard, 0, trio.now_ms);
+    trio_run(&trio, 30);
+    assert_false(shard_ready(&trio.members[0].core->shard));
+    assert_string_equal(heard(&trio, 0), "$-1\r\n");
+    assert_string_equal(trio_ask(&trio, 0, "dbsize\r\n", 600), ":300\r\n");
+    trio_close(&trio);
+}
+
+TEST(roll_forward, a_follower_waits_for_the_reply_however_long_it_takes)
+{
+    trio_open(&trio);
+    trio.members[0].config.entry_effects_max = 8;
+    trio.members[1].config.election_timeout_ms = 100; /* Its patience is five times that. */
+    say(&trio, 1, "eval \"for i = 1, 1500 do redis.call('set', 'k' .. i, i) end\" 0\r\n");
+    trio_run(&trio, 700);
+    assert_true(trio.members[0].core->shard.roll_forward.holds_reply);
+    trio_run(&trio, 3000);
+    assert_string_equal(heard(&trio, 1), "$-1\r\n");
+    trio_close(&trio);
 }
 
 TEST(roll_forward, a_local_read_on_a_follower_waits_for_a_locked_key)

@@ -402,10 +402,12 @@ TEST(txn, walks_show_the_same_moment_as_everything_else)
         "+OK\r\n+OK\r\n+QUEUED\r\n+QUEUED\r\n+QUEUED\r\n*3\r\n:2\r\n$1\r\n2\r\n"
         "*2\r\n$1\r\na\r\n$1\r\nb\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nDBSIZE\r\nSET c 3\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write\r\n"
+                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write: send "
+                "DBSIZE, KEYS or SCAN outside MULTI, or use a script\r\n"
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     EXPECT_TEXT(fixture_ask_lines(&f, "MULTI\r\nSET c 3\r\nSCAN 0\r\nEXEC\r\n"),
-                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write\r\n"
+                "+OK\r\n+QUEUED\r\n-ERR a transaction that scans all keys cannot write: send "
+                "DBSIZE, KEYS or SCAN outside MULTI, or use a script\r\n"
                 "-EXECABORT Transaction discarded because of previous errors.\r\n");
     fixture_close(&f);
 }
