@@ -183,7 +183,7 @@ class Commands(unittest.TestCase):
             "WATCH": ([("WATCH", *range(50_000))], False),
             "WATCH of one more": ([("WATCH", *range(50_000)), ("WATCH", "more")], True),
             "WATCH of a million": ([("WATCH", *range(1_000_000))], True),
-            "SUBSCRIBE": ([("SUBSCRIBE", number) for number in range(10_001)], True),
+            "SUBSCRIBE": ([("SUBSCRIBE", number) for number in range(50_000)], False),
         }
         with Cluster(1) as cluster:
             node = cluster.nodes[0]
