@@ -434,5 +434,5 @@ groups:
           summary: Prometheus has no FlashKV targets.
           description: No target has the flashkv_cluster label, so an outage would go unnoticed.
           action: >-
-            Add the label to the targets of each cluster, as shown in docs/operating/monitoring.md. If you no longer
-            run a cluster, remove these rules.
+            Add the flashkv_cluster label to the targets of each cluster, as shown in docs/operating/monitoring.md.
+            If you no longer run a cluster, remove these rules.

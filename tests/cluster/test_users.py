@@ -74,6 +74,7 @@ class Users(unittest.TestCase):
 
     def test_the_matrix_has_every_command_with_keys(self):
         known = {call[0].lower() for call in permissions.CALLS}
+        known |= {"spublish", "ssubscribe", "sunsubscribe"}  # Their key specs name channels: see test_shard_channels.
         rows = self.admin.call("COMMAND")
         self.assertEqual(set(), {row[0].decode() for row in rows if any(one[8] for one in [row, *row[9]])} - known)
 
@@ -130,6 +131,17 @@ class Users(unittest.TestCase):
         self.assertEqual([b"mine.1", b"first"], listener.read()[1:])
         self.assertEqual(1, client.call("PSUBSCRIBE", "mine.*")[2])
         self.assertEqual(2, client.call("SUBSCRIBE", "+switch-master")[2])
+
+    def test_shard_channels(self):
+        self.allow("~theirs", "&mine.*", "+@all")
+        for node in (self.leader, self.follower):
+            with self.connect(node, "default") as listener, self.connect(node) as client:
+                listener.pipeline([("SSUBSCRIBE", "theirs"), ("SSUBSCRIBE", "mine.1")])
+                for command in (("SPUBLISH", "theirs", "x"), ("SSUBSCRIBE", "mine.1", "theirs")):
+                    self.assertEqual("NOPERM", code(ask(client, *command)))
+                client.call("SPUBLISH", "mine.1", "first")
+                self.assertEqual([b"smessage", b"mine.1", b"first"], listener.read())
+                self.assertEqual([b"ssubscribe", b"mine.1", 1], client.call("SSUBSCRIBE", "mine.1"))
 
     def test_script_needs_the_commands_that_it_calls(self):
         self.allow("allkeys", "+@read", "+@scripting")
