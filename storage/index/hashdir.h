@@ -13,8 +13,8 @@
  * moving a bucket reads no entry. What does not fit into a bucket is in further buckets of half a
  * line, of which each is linked to the next. Slots in use come first, then zeros.
  *
- * The table grows by a third whenever a bucket has 8 entries on average. So it takes 8.7 to 10.9 bytes
- * an entry. */
+ * An incremental rehash grows the table by a third whenever a bucket has 8 entries on average, so it takes 8.7 to
+ * 10.9 bytes per entry. */
 #ifndef KV_INDEX_HASHDIR_H
 #define KV_INDEX_HASHDIR_H
 
