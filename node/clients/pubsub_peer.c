@@ -60,7 +60,7 @@ static void pop(struct pubsub *pubsub, struct pubsub_sender *sender)
 static void close_sender(struct pubsub *pubsub, struct pubsub_sender *sender)
 {
     pubsub->dropped += sender->count;
-    while (sender->count > 0) pop(pubsub, sender);
+    while (sender->backlog != NULL) pop(pubsub, sender);
     *sender = (struct pubsub_sender){0};
     pubsub->is_due = true;
 }

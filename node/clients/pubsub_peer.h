@@ -35,7 +35,7 @@ struct pubsub_sender {
     uint64_t node_id;
     uint32_t link_count; /* peer.link_count of the connection */
     /* Messages. */
-    struct outgoing **backlog; /* A ring. */
+    struct outgoing **backlog; /* A ring; NULL while it is empty. */
     uint32_t capacity, first, count;
     uint64_t backlog_size;
     bool is_fragmenting; /* The first message is in the peer's lane. */
