@@ -126,7 +126,7 @@ TEST(ahead, background_reads_do_not_need_the_leaders_disk)
     sim->nodes[leader].config.entry_effects_max = 1;
     sim->nodes[leader].config.max_value_size = 4u * MIB;
     const char *script = "EVAL \"for i = 1, 9 do redis.call('incr', 'n') end return 0\" 0";
-    EXPECT_TEXT(sim_ask(sim, leader, 50, script), ":0\r\n");
+    EXPECT_TEXT(sim_ask(sim, leader, 100, script), ":0\r\n"); /* Commit, then roll forward. */
     EXPECT_TEXT(sim_ask(sim, leader, 50, "GET n"), "$1\r\n9\r\n");
 
     struct buf set = {0};
