@@ -86,6 +86,19 @@ func (q *queue) goneBy(older *job) int {
 	return proof
 }
 
+// claimPushBack looks for a BLPOP that explains why a job was gone and then reappeared: it began before the job was
+// shown to be gone, and its client gave up before the job was taken. That BLPOP then explains no other job.
+func (q *queue) claimPushBack(late *job, proof int) bool {
+	for i := len(q.unknown) - 1; i >= 0; i-- {
+		pop := &q.ops[q.unknown[i]]
+		if pop.Kind == QueuePop && pop.Begin <= q.ops[proof].End && pop.End <= q.ops[late.take].End {
+			q.unknown = append(q.unknown[:i], q.unknown[i+1:]...)
+			return true
+		}
+	}
+	return false
+}
+
 // checkOrder: somebody has begun to take a job before it is shown to be gone. Each take of unknown outcome may have got one.
 func (q *queue) checkOrder() {
 	type absence struct {
@@ -98,7 +111,7 @@ func (q *queue) checkOrder() {
 		case proof < 0 || q.ops[pushed.push].Outcome != history.OK:
 		case pushed.take < 0:
 			missing = append(missing, absence{pushed, proof})
-		case q.ops[pushed.take].Begin > q.ops[proof].End:
+		case q.ops[pushed.take].Begin > q.ops[proof].End && !q.claimPushBack(pushed, proof):
 			q.accuse("passed over", []int{pushed.push, proof, pushed.take}, "queue %s: %q was the next, and came later", q.key, pushed.value)
 		}
 	}

@@ -37,6 +37,18 @@ func TestQueues(t *testing.T) {
 		{"the younger job comes first", "passed over", []int{0, 2, 3},
 			[]history.Op{a, b, takeJob(4, 5, "b"), takeJob(6, 7, "a")},
 			[]history.Op{pushJob(0, 2, "a"), b, takeJob(4, 5, "b"), takeJob(6, 7, "a")}},
+		{"only BLPOP pushes a job back", "passed over", []int{0, 3, 4},
+			[]history.Op{a, b, unknown(takeJob(4, 5, "")), takeJob(6, 7, "b"), takeJob(8, 9, "a")},
+			[]history.Op{a, b, abandonedPop(4, 5), takeJob(6, 7, "b"), takeJob(8, 9, "a")}},
+		{"a job is pushed back while its client waits", "passed over", []int{0, 3, 4},
+			[]history.Op{a, b, abandonedPop(4, 10), takeJob(6, 7, "b"), takeJob(8, 9, "a")},
+			[]history.Op{a, b, abandonedPop(4, 8), takeJob(6, 7, "b"), takeJob(8, 9, "a")}},
+		{"a job is gone before the BLPOP that pushes it back", "passed over", []int{0, 2, 4},
+			[]history.Op{a, b, takeJob(4, 5, "b"), abandonedPop(6, 7), takeJob(8, 9, "a")},
+			[]history.Op{a, b, takeJob(4, 6, "b"), abandonedPop(6, 7), takeJob(8, 9, "a")}},
+		{"one BLPOP pushes a job back and loses another", "lost", []int{1, 4},
+			[]history.Op{a, b, abandonedPop(4, 5), refused(takeJob(4, 5, "")), takeJob(6, 7, ""), takeJob(8, 9, "a")},
+			[]history.Op{a, b, abandonedPop(4, 5), abandonedPop(4, 5), takeJob(6, 7, ""), takeJob(8, 9, "a")}},
 		{"a queue with a job seems empty", "passed over", []int{0, 1, 2},
 			[]history.Op{a, takeJob(2, 3, ""), takeJob(4, 5, "a")},
 			[]history.Op{a, takeJob(1, 3, ""), takeJob(4, 5, "a")}},
@@ -47,6 +59,12 @@ func TestQueues(t *testing.T) {
 			[]history.Op{refused(a), takeJob(2, 3, "a")},
 			[]history.Op{unknown(a), takeJob(2, 3, "a")}},
 	})
+}
+
+func abandonedPop(begin, end int64) history.Op {
+	op := unknown(takeJob(begin, end, ""))
+	op.Kind = QueuePop
+	return op
 }
 
 func TestACorrectQueueIsNotAccused(t *testing.T) {

@@ -29,6 +29,7 @@ var records = map[string]record{
 	SetRead:       {"sets", nil, Members{}},
 	QueuePush:     {"queues", Job{}, nil},
 	QueueTake:     {"queues", nil, Job{}},
+	QueuePop:      {"queues", nil, Job{}},
 	TxnAppend:     {"transactions", Txn{}, Txn{}},
 	BankOpen:      {"bank", Balances{}, nil},
 	BankTransfer:  {"bank", Transfer{}, Swapped{}},

@@ -102,6 +102,8 @@ type Members struct {
 const (
 	QueuePush = "queue push" // Input Job, Result nil
 	QueueTake = "queue take" // Input nil, Result Job
+	// QueuePop is a take by BLPOP. If its client disconnects before the reply, the node pushes the job back.
+	QueuePop = "queue blocking pop" // Input nil, Result Job
 )
 
 // Job is pushed once in a run. No value: the queue was empty.

@@ -44,7 +44,11 @@ func (w *queues) Finish(c *Client) error {
 
 // takeJob returns whether the queue was empty.
 func takeJob(c *Client, queue string, command ...any) bool {
-	job, known := c.call(history.Op{Kind: check.QueueTake, Key: queue}, func(reply any) any {
+	kind := check.QueueTake
+	if command[0] == "BLPOP" {
+		kind = check.QueuePop
+	}
+	job, known := c.call(history.Op{Kind: kind, Key: queue}, func(reply any) any {
 		if pair, _ := reply.([]any); len(pair) == 2 {
 			reply = pair[1]
 		}
