@@ -60,7 +60,7 @@ func traceOf(op *history.Op) (left trace, writes bool) {
 		return left, writes
 	case Take, Once, Balances:
 	default:
-		return trace{}, op.Kind == QueueTake || op.Kind == LargeAdd
+		return trace{}, op.Kind == QueueTake || op.Kind == QueuePop || op.Kind == LargeAdd
 	}
 	if value == "" {
 		return trace{}, true
@@ -132,13 +132,42 @@ func (j *judge) writersByTrace() []*writers {
 // logged is an operation with its place in the log.
 type logged struct{ op, commit int }
 
+// abandonedPops holds, by queue, the start times of the BLPOPs whose outcome is unknown, in ascending order.
+type abandonedPops map[string][]int64
+
+func (j *judge) abandonedPops() abandonedPops {
+	pops := abandonedPops{}
+	for _, op := range j.ops {
+		if op.Kind == QueuePop && op.Outcome == history.Unknown {
+			pops[op.Key] = append(pops[op.Key], op.Begin)
+		}
+	}
+	for _, begins := range pops {
+		sort.Slice(begins, func(a, b int) bool { return begins[a] < begins[b] })
+	}
+	return pops
+}
+
+// withoutPushBacks drops each repeated commit of a job that an earlier abandoned BLPOP explains, and uses up that BLPOP.
+func (pops abandonedPops) withoutPushBacks(key string, commits []int, log []history.Commit) []int {
+	for len(commits) > 1 {
+		begins, told := pops[key], log[commits[len(commits)-1]].Told
+		earlier := sort.Search(len(begins), func(i int) bool { return begins[i] > told })
+		if earlier == 0 {
+			break
+		}
+		pops[key], commits = append(begins[:earlier-1], begins[earlier:]...), commits[:len(commits)-1]
+	}
+	return commits
+}
+
 // checkLog: the log holds each acknowledged write once and no refused one, in the order of real time. Writes of unknown
 // outcome get the one that the log says, so that they excuse nothing before the other checkers.
 func (j *judge) checkLog(log []history.Commit) {
-	found := tracesIn(log)
+	found, pops := tracesIn(log), j.abandonedPops()
 	var order []logged
 	for _, group := range j.writersByTrace() {
-		commits := found[group.trace]
+		commits := pops.withoutPushBacks(group.trace.key, found[group.trace], log)
 		possible := append(group.done[:len(group.done):len(group.done)], group.unknown...)
 		switch {
 		case len(commits) < len(group.done):

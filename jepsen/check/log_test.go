@@ -67,3 +67,22 @@ func TestWritesThatAreAlikeStayOpenWhenSomeOfThemHappened(t *testing.T) {
 		t.Errorf("%+v instead of %+v", verdict, want)
 	}
 }
+
+func TestEachAbandonedPopExplainsOnePushBack(t *testing.T) {
+	a, b := pushJob(0, 1, "a"), pushJob(2, 3, "b")
+	for name, test := range map[string]struct {
+		take    history.Op
+		commits []string
+		good    bool
+	}{
+		"once":           {abandonedPop(4, 5), []string{"q=,a", "q=,b", "q=,a"}, true},
+		"twice":          {abandonedPop(4, 5), []string{"q=,a", "q=,b", "q=,a", "q=,a"}, false},
+		"two jobs":       {abandonedPop(4, 5), []string{"q=,a", "q=,b", "q=,a", "q=,b"}, false},
+		"before the pop": {abandonedPop(60, 61), []string{"q=,a", "q=,b", "q=,a"}, false},
+		"not by BLPOP":   {unknown(takeJob(4, 5, "")), []string{"q=,a", "q=,b", "q=,a"}, false},
+	} {
+		if verdict := judgeWithLog(test.commits, a, b, test.take); verdict.Good() != test.good {
+			t.Errorf("%s: %+v", name, verdict)
+		}
+	}
+}
