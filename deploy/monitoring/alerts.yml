@@ -71,8 +71,8 @@ groups:
           action: >-
             Check the Rejections panel of the dashboard for each node. If only one node rejects commands, it is
             partitioned or repairing its data: remove it from the load balancer, which should probe `/readyz`. If all
-            nodes do, the cluster keeps losing its leader or a script is running too long. Use `kvctl doctor` and
-            `SLOWLOG GET` to find out which.
+            nodes reject commands, the cluster keeps losing its leader (see `kvctl doctor`) or a script is running too
+            long (see `SLOWLOG GET`).
 
       - alert: FlashKVCommandsSlow
         # Below one request per second, a single slow one would be the 99th percentile.
@@ -156,9 +156,9 @@ groups:
             {{ $labels.instance }} of {{ $labels.flashkv_cluster }} is not ready. The cluster is still available.
           action: >-
             Check the node's `/readyz` for the reason. If it cannot reach a leader, check the network between the
-            `peer` ports. If it is repairing its log or is quarantined, keep all other members running and wait. If
-            the other members reject its data directory, restore the directory that it last used, or run
-            `kvctl member replace NAME`.
+            `peer` ports. If it is repairing its log or is quarantined (resyncing after data loss), keep all other
+            members running and wait. If the other members reject its data directory, restore the directory that it
+            last used, or run `kvctl member replace NAME`.
 
       - alert: FlashKVMemberMissing
         # Member names may differ from instance labels, so the two alerts above are matched by count.
@@ -178,8 +178,8 @@ groups:
           description: The leader of {{ $labels.flashkv_cluster }} is not connected to {{ $labels.member }}.
           action: >-
             Run `kvctl doctor` to see why the leader cannot connect. In Kubernetes, look for a pending pod. If the
-            member is permanently lost, run `kvctl member replace NAME` or `kvctl member remove NAME`. Until then it
-            still counts toward the quorum size.
+            member is permanently lost, run `kvctl member replace NAME` or `kvctl member remove NAME`. Until then the
+            member still counts toward the quorum size.
 
       - alert: FlashKVMemberLags
         expr: |
@@ -268,7 +268,7 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: The p99 latency of log writes is above 0.1 seconds.
+          summary: The p99 latency of Raft log writes is above 0.1 seconds.
           description: >-
             Slow log writes take {{ $value | humanizeDuration }} on {{ $labels.instance }} of
             {{ $labels.flashkv_cluster }}.
@@ -294,8 +294,8 @@ groups:
             hour.
           action: >-
             The node repairs itself from the other members, so keep them all running. `kvctl status` shows the
-            remaining corruption, and the log names the files. Check `dmesg` and plan to replace the disk, because
-            corruption is likely to recur.
+            remaining corruption, and the node's log names the files. Check `dmesg` and plan to replace the disk,
+            because corruption is likely to recur.
 
       - alert: FlashKVCompactionBehind
         expr: |
@@ -304,13 +304,13 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: Garbage exceeds both the live data size and 1 GiB.
+          summary: Obsolete data on disk exceeds both the live data size and 1 GiB.
           description: >-
             {{ $labels.instance }} of {{ $labels.flashkv_cluster }} holds {{ $value | humanize1024 }}B of garbage.
           action: >-
             Values are overwritten faster than compaction reclaims their space. If the disk has spare bandwidth, raise
             `compaction-rate`. If `flashkv_compaction_given_up_total` is increasing, compaction is failing because of
-            a full disk or corruption. The log shows which.
+            a full disk or corruption. The node's log shows which.
 
       - alert: FlashKVIndexFillsUp
         expr: |
@@ -354,8 +354,8 @@ groups:
           description: A change feed consumer of {{ $labels.flashkv_cluster }} fell behind the retained log.
           action: >-
             The consumer has missed changes and must read its keys again. If it was disconnected for a long time,
-            raise `retention`. If the Change feed lag panel of the dashboard rises while the consumer is connected, it
-            is slower than the writers: have it watch fewer keys.
+            raise `retention`. If the Change feed lag panel of the dashboard rises while the consumer is connected,
+            the consumer is slower than the writers: have it watch fewer keys.
 
       - alert: FlashKVClocksApart
         # One alert for the cluster: if the leader's clock is wrong, every other node reports skew.
@@ -419,7 +419,7 @@ groups:
         for: 20m
         labels: { severity: warning }
         annotations:
-          summary: There is a critical finding that no other alert covers.
+          summary: A node reports a critical problem that no other alert covers.
           description: A node of {{ $labels.flashkv_cluster }} reports a critical finding.
           action: >-
             Run `kvctl doctor`, or open the web UI on the HTTP port of any node. Both show the problem, when it
@@ -434,5 +434,5 @@ groups:
           summary: Prometheus has no FlashKV targets.
           description: No target has the flashkv_cluster label, so an outage would go unnoticed.
           action: >-
-            Add the flashkv_cluster label to the targets of each cluster, as shown in docs/operating/monitoring.md.
+            Add the `flashkv_cluster` label to the targets of each cluster, as shown in docs/operating/monitoring.md.
             If you no longer run a cluster, remove these rules.

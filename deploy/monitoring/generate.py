@@ -341,9 +341,9 @@ def dashboard() -> Json:
 HEAD = """# Alerts
 
 This page lists the Prometheus alerts in [`alerts.yml`](../../deploy/monitoring/alerts.yml) and how
-to respond to each. Every alert carries the same instructions in its `action` annotation. See
-[Monitoring](../operating/monitoring.md) for how to load the rules. `deploy/monitoring/generate.py`
-generates this page.
+to respond to each. Each alert's `action` annotation repeats its instructions.
+[Monitoring](../operating/monitoring.md) shows how to load the rules and the Grafana dashboard.
+`deploy/monitoring/generate.py` generates this page.
 
 | Alert | Severity | Fires after | Meaning |
 | --- | --- | --- | --- |
