@@ -85,8 +85,8 @@ static const struct metric server[] = {
     {TEXT(.info = "redis_mode", NODE(mode),
           .help = "`cluster` on the `cluster-client` listener, otherwise `standalone`.")},
     {TEXT(.info = "os", .text = "Linux",
-          .help = "Always `Linux`. Redisson uses it to determine how `struct.pack` encodes numbers "
-                  "in scripts.")},
+          .help = "Always `Linux`. The Redisson client needs it to encode numbers for its "
+                  "scripts.")},
     {GAUGE(.info = "process_id", PROCESS(id), .help = "Process ID.")},
     {GAUGE(.info = "arch_bits", .text = sizeof(void *) == 8 ? "64" : "32",
            .help = "Pointer size in bits.")},
@@ -104,8 +104,8 @@ static const struct metric server[] = {
     {GAUGE(.info = "io_threads_active", NODE(has_io_threads),
            .help = "1 if `io_threads` is greater than 1.")},
     {TEXT(.info = "socket_io", NODE(socket_io),
-          .help = "How the main thread performs socket I/O for many clients: `uring` (io_uring) or "
-                  "`calls` (individual system calls).")},
+          .help = "How the main thread performs socket I/O: `uring` (io_uring) or `calls` "
+                  "(individual system calls).")},
     {GAUGE(.metric = "ready", .needs_no_store = true, NODE(is_serving),
            .help = "1 while this node serves commands.",
            .act = "If 0 for more than 10 seconds, check `/readyz` for the reason")},
@@ -127,8 +127,7 @@ static const struct metric clients[] = {
     {GAUGE(.info = "cluster_connections", CORE(link_count),
            .help = "Incoming connections from other nodes.")},
     {GAUGE(.info = "maxclients", NODE(clients_max),
-           .help =
-               "Effective client limit, given `max-connections` and the file descriptor limit.")},
+           .help = "Client limit: `max-connections`, or less if file descriptors are short.")},
     {GAUGE(.info = "blocked_clients", CLIENTS(blocked),
            .help = "Clients blocked in a pop or read, `WAIT`, `WAITAOF` or `KV.LOCK`, or by "
                    "`CLIENT PAUSE`.")},
@@ -144,7 +143,7 @@ static const struct metric clients[] = {
            .help = "Clients that watch keys with `WATCH`.")},
     {GAUGE(.info = "total_watched_keys", CLIENTS(watched), .help = "Keys watched with `WATCH`.")},
     {GAUGE(.info = "proxied_clients", CORE(proxy_count),
-           .help = "Clients of other nodes whose commands this leader executes.")},
+           .help = "On the leader: clients whose commands other nodes forward to it.")},
     {GAUGE(.metric = "request_bytes", BYTES, CORE(request_size),
            .help = "Size of the client commands that await a reply.")},
 };
@@ -153,13 +152,13 @@ static const struct metric memory[] = {
     {GAUGE(.info = "used_memory", .metric = "memory_bytes", BYTES, MEMORY(used),
            .help = "Memory allocated by the node.")},
     {GAUGE(.info = "number_of_cached_scripts", .metric = "scripts", NODE(scripts),
-           .help = "Scripts cached for `EVALSHA`. A script that ran with `EVAL` before it was "
-                   "loaded counts twice.",
+           .help = "Scripts cached for `EVALSHA`. A script sent with `EVAL` and then with "
+                   "`SCRIPT LOAD` counts twice.",
            .act = "If it stays at 1,000 or more, look for an application that embeds data in "
                   "script text")},
     {GAUGE(.info = "lazyfree_pending_objects", NODE(garbage),
-           .help = "Large collections not attached to a key, because they are being deleted or a "
-                   "time-sliced command is still building them.")},
+           .help = "Large collections without a key: being deleted, or still being built by a "
+                   "command.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
            .help = "Resident memory of the process, excluding cached file pages.",
            .act = "If it approaches the host's memory, lower `max-index-memory`")},
@@ -180,9 +179,9 @@ static const struct metric memory[] = {
     {GAUGE(.metric = "process_resident_memory_bytes", .is_standard = true, BYTES,
            PROCESS(resident_size), .needs_no_store = true, .help = "Same as `used_memory_rss`.")},
     {GAUGE(.metric = "owner_memory_bytes", BYTES, BY("owner", metrics_of_memory),
-           .help = "Allocated memory by purpose: `index`, `log_tail` (the most recent part of the "
-                   "log), `clients`, `peers`, `scripts`, `in_flight` (entries and values in "
-                   "flight), `other`.")},
+           .help = "Allocated memory by purpose: `index`, `log_tail` (the most recent part of "
+                   "the log), `clients`, `peers`, `scripts`, `in_flight` (log entries and "
+                   "values being processed), `other`.")},
 #include "node/monitoring/metrics/metrics_memory.def"
 };
 
@@ -201,7 +200,7 @@ static const struct metric persistence[] = {
            .help = "Always 0. Acknowledged writes are on disk.")},
     {GAUGE(.info = "rdb_bgsave_in_progress", .text = "0", .help = "Always 0.")},
     {GAUGE(.info = "rdb_last_save_time", NODE(time_s),
-           .help = "Current Unix time, as `LASTSAVE`.")},
+           .help = "Current Unix time, like `LASTSAVE`.")},
     {TEXT(.info = "rdb_last_bgsave_status", NODE(disk_status),
           .help = "Same as `aof_last_write_status`.")},
     {GAUGE(.info = "log_first_index", NODE(first), .help = "Lowest retained log index.")},
@@ -212,17 +211,17 @@ static const struct metric persistence[] = {
            .help = "Highest log index that this node has applied.",
            .act = "If it trails the leader's for minutes, check this node's disk and network")},
     {GAUGE(.info = "base_index", NODE(base),
-           .help = "Log index up to which all data is in sealed files.")},
+           .help = "Last log index included in this node's Raft snapshot.")},
     {GAUGE(.info = "segments", FILES(segments), .help = "Open data files.")},
     {GAUGE(.info = "disk_bytes", .metric = "disk_bytes", BYTES, FILES(disk_size),
-           .help = "Size of the data files, excluding reserved space.")},
+           .help = "Size of the data files, excluding preallocated space.")},
     {COUNTER(.info = "bytes_written", .metric = "log_bytes_written_total", BYTES,
              FILES(bytes_written), .help = "Bytes written to the log.")},
     {COUNTER(.info = "groups_written", FILES(groups_written),
-             .help = "Log writes. Concurrent entries share one write (group commit).")},
+             .help = "Disk writes to the log. Concurrent entries share one (group commit).")},
     {COUNTER(.info = "syncs", .metric = "log_syncs_total", FILES(syncs),
              .help = "Completed fsyncs of the log.")},
-    {COUNTER(.info = "seals", FILES(seals), .help = "Log files sealed.")},
+    {COUNTER(.info = "seals", FILES(seals), .help = "Log files sealed (closed to writes).")},
     {COUNTER(.info = "value_reads_memory", FILES(tail_hits),
              .help = "Values read from the in-memory tail of the log.")},
     {COUNTER(.info = "value_reads_disk", FILES(tail_misses),
@@ -261,8 +260,7 @@ static const struct metric persistence[] = {
              .help = "Uncompressed size of the values written while this node was the leader.")},
     {COUNTER(.info = "values_bytes_stored", .metric = "value_bytes_stored_total", BYTES,
              CORE(shard.value_stored_size),
-             .help =
-                 "Size after compression of the values written while this node was the leader.")},
+             .help = "Size of the values in `values_bytes_raw` after compression.")},
     {COUNTER(.info = "values_compressed", .metric = "values_compressed_total",
              CORE(shard.packed_count),
              .help = "Values compressed while this node was the leader.")},
@@ -272,13 +270,14 @@ static const struct metric persistence[] = {
              CORE(shard.fetches.count),
              .help = "Values read from disk in the background while the client waited.")},
     {GAUGE(.info = "disk_room_bytes", .metric = "disk_room_bytes", BYTES, NODE(room),
-           .help = "Bytes that can be written to the log without allocating more disk space.",
+           .help = "Preallocated disk space that remains for the log.",
            .act = "Below 1.25 times `segment-size`, even deletes are rejected. Add disk space")},
     {TEXT(.info = "disk_io", NODE(disk_io),
-          .help = "How small log writes are submitted to the kernel: `uring` or `thread`.")},
+          .help = "How small log writes reach the kernel: `uring` (io_uring) or `thread` (a "
+                  "background thread).")},
     {GAUGE(.info = "disk_hangs", .metric = "disk_hangs", NODE(is_disk_hung),
            .help = "1 while a log write has been pending for more than a second.",
-           .act = "If 1, check the disk and other processes that use it")},
+           .act = "If 1, check the disk and competing I/O")},
     {GAUGE(.info = "log_write_max_us", .metric = "log_write_max_seconds",
            .old_metric = "log_write_max_us", US, NODE(log_writes.max_us),
            .help = "Duration of the slowest log write, including fsync.")},
@@ -288,43 +287,43 @@ static const struct metric persistence[] = {
     {GAUGE(.metric = "log_write_pending_seconds", .old_metric = "log_write_pending_ms", MS,
            NODE(write_pending_ms), .help = "Age of the log write in progress.")},
     {GAUGE(.metric = "disk_free_bytes", BYTES, DISK(free_size), .help = "Free disk space.",
-           .act = "Keep it above half of `flashkv_live_bytes`, because overwritten values also "
-                  "take space")},
+           .act = "Keep it above half of `flashkv_live_bytes`, because overwritten values "
+                  "occupy space until compaction")},
     {GAUGE(.metric = "disk_full", NODE(is_full),
            .help = "1 while writes are rejected because disks are full.",
            .act = "If 1, use `flashkv_disk_full_here` to find the full disks")},
     {COUNTER(.metric = "disk_hangs_total", CORE(shard.stall_count),
-             .help = "Times the disk started to hang.",
-             .act = "If it increases, check the disk and other processes that use it")},
+             .help = "Times `disk_hangs` changed to 1.",
+             .act = "If it increases, check the disk and competing I/O")},
     {GAUGE(.metric = "value_fetch_bytes", BYTES, CORE(shard.fetches.size),
            .help = "Size of the values being read from disk for clients.")},
     {GAUGE(.metric = "inflight_bytes", BYTES, CORE(shard.batches.flying_size),
            .help = "Size of the writes that are in the log but not yet applied.")},
     {GAUGE(.metric = "repairing", .needs_no_store = true, NODE(is_repairing),
-           .help = "1 while the node is repairing its log from other members and does not serve "
-                   "clients.",
+           .help = "1 while the node repairs its log from other members. It serves no clients "
+                   "meanwhile.",
            .act = "If 1 for more than a minute, start the members that are down")},
     {COUNTER(.metric = "log_groups_repaired_total", .needs_no_store = true,
              CORE(integrity.records.repaired_total),
              .help = "Corrupt parts of the log that were repaired.",
-             .act = "If it increases, replace the disk: it is corrupting data")},
+             .act = "If it increases, replace the disk")},
     {GAUGE(.metric = "quarantined", NODE(is_quarantined),
            .help = "1 while the node is resyncing data that it had acknowledged and then lost.",
            .act = "If 1 on half of the nodes or more, the cluster is unavailable")},
     {GAUGE(.metric = "damaged_ranges", STORE(damage.count),
            .help = "Corrupt or unreadable ranges in data files that are not yet repaired.",
-           .act = "If above 0 for an hour, start all members: one of them may have the values")},
+           .act = "If above 0 for an hour, start all members: one may have an intact copy")},
     {COUNTER(.metric = "damage_found_total", STORE(damage.found_count),
              .help = "Corrupt ranges found in data files.",
-             .act = "If it increases, replace the disk: it is corrupting data")},
+             .act = "If it increases, replace the disk")},
     {COUNTER(.metric = "damage_repaired_total", STORE(damage.repaired_count),
              .help = "Corrupt ranges repaired in data files.")},
     {COUNTER(.metric = "scrub_bytes_total", BYTES, FILES(scrub_bytes),
-             .help = "Bytes read by the scrubber to verify data files.")},
+             .help = "Bytes read by scrubs (background checksum verification of data files).")},
     {COUNTER(.metric = "scrub_passes_total", FILES(scrub_passes),
              .help = "Completed scrubs of all data files.")},
     {COUNTER(.metric = "scrub_hints_total", FILES(scrub_hints),
-             .help = "Corrupt hint files that were rebuilt.")},
+             .help = "Corrupt hint files (saved parts of the key index) that were rebuilt.")},
     {GAUGE(.metric = "disk_total_bytes", BYTES, DISK(total_size),
            .help = "Size of the file system that holds the data directory.")},
     {HISTOGRAM(.metric = "compaction_seconds", SPACE(durations),
@@ -354,18 +353,21 @@ static const struct metric stats[] = {
     {COUNTER(.info = "expired_keys", .metric = "expired_total", CORE(shard.expired_count),
              .help = "Expired keys that this node deleted as leader.")},
     {GAUGE(.info = "elements", .metric = "elements", NODE(elements),
-           .help = "Index entries of large collections, including deleted collections.")},
+           .help = "Elements of large collections in the key index, including those awaiting "
+                   "garbage collection.")},
     {COUNTER(
             .info = "lazyfreed_objects", CORE(stats.reclaimed_total),
             .help =
                 "Deleted large collections whose elements this node garbage-collected as leader.")},
     {GAUGE(.info = "long_commands", .metric = "long_commands", NODE(jobs),
-           .help = "Time-sliced commands running on this leader.")},
+           .help = "On the leader: long commands that are running in steps between other "
+                   "commands.")},
     {GAUGE(.info = "transaction_memory", .metric = "transaction_memory_bytes", BYTES,
            CORE(shard.jobs.write_set_size),
-           .help = "Memory of uncommitted changes, which transaction-memory-limit bounds.")},
+           .help = "Memory of uncommitted changes, limited by `transaction-memory-limit`.")},
     {COUNTER(.info = "large_transactions", CORE(shard.roll_forward.count),
-             .help = "Transactions of many log entries that this node completed as leader.")},
+             .help = "Transactions spanning several log entries that this node completed as "
+                     "leader.")},
     {GAUGE(.info = "expired_lag_ms", .metric = "expired_lag_seconds",
            .old_metric = "expired_lag_ms", MS, NODE(expiry_lag_ms),
            .help = "How long the oldest expired key has been waiting for deletion.",
@@ -382,7 +384,7 @@ static const struct metric stats[] = {
     {GAUGE(.info = "pubsubshard_channels", CORE(pubsub.counts[PUBSUB_SHARD]),
            .help = "Shard channels that have subscribers.")},
     {GAUGE(.info = "pubsub_subscription_bytes", BYTES, CORE(pubsub.size),
-           .help = "Memory for subscriptions, including the counts of other nodes.")},
+           .help = "Memory for subscriptions, including other nodes' subscriber counts.")},
     {GAUGE(.info = "pubsub_backlog_bytes", BYTES, CORE(pubsub.backlog_size),
            .help = "Messages waiting to be sent to other nodes.")},
     {GAUGE(.metric = "pubsub_subscriptions", CORE(pubsub.subscription_count),
@@ -395,8 +397,8 @@ static const struct metric stats[] = {
              .help = "Messages dropped between two nodes because one was down or stalled.",
              .act = "If it increases, publish less or use `KV.WATCH`, which does not drop events")},
     {COUNTER(.info = "notifications_missed", CORE(pubsub.missed),
-             .help = "Log entries that produced no keyspace notifications because they were no "
-                     "longer in memory.")},
+             .help = "Log entries that produced no keyspace notifications because the entries "
+                     "had left memory.")},
     {GAUGE(.info = "tracking_total_keys", .metric = "tracking_keys", CORE(tracking.keys.count),
            .help = "Keys tracked for client-side caching.")},
     {GAUGE(.info = "tracking_total_items", CORE(tracking.reads.count),
@@ -466,11 +468,11 @@ static const struct metric stats[] = {
     {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
            .help = "1 if, in the last minute, the node waited 20 ms for a CPU within one second.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
-             .help = "Log entries delayed by a millisecond to batch more writes, because the node "
-                     "was short of CPU.")},
+             .help = "Log entries delayed by 1 ms to batch more writes while the node was short "
+                     "of CPU.")},
     {COUNTER(.info = "entries_held", CORE(shard.lazy_replicate.held_count),
-             .help = "Times replication to a follower outside the commit quorum was delayed to "
-                     "batch entries, because the node was short of CPU.")},
+             .help = "Times a leader short of CPU delayed entries, to batch them, for a "
+                     "follower not needed for the quorum.")},
     {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
              .help = "Log entries proposed by this leader. Concurrent writes share one entry.")},
     {COUNTER(.info = "effects_proposed", CORE(shard.effect_count),
@@ -481,7 +483,7 @@ static const struct metric stats[] = {
              .help = "Event loop iterations that used more than 5 ms of CPU time.")},
     {COUNTER(.info = "turns_over_10ms", NODE(turns_over_10ms),
              .help = "Event loop iterations that used more than 10 ms of CPU time.",
-             .act = "If it increases every minute, find the commands with `SLOWLOG GET`")},
+             .act = "If it increases every minute, find the slow commands with `SLOWLOG GET`")},
     {GAUGE(.info = "turn_longest_us", .metric = "turn_max_seconds", .old_metric = "turn_max_us", US,
            CORE(rounds.max_us), .help = "CPU time of the longest event loop iteration.")},
     {HISTOGRAM(
@@ -490,24 +492,23 @@ static const struct metric stats[] = {
                 "CPU time of event loop iterations. Consecutive short iterations count as one.")},
     {GAUGE(.metric = "watch_lag_entries", NODE(watch_lag),
            .help = "Applied log entries that the slowest change feed has not yet reached.",
-           .act = "If it increases for minutes, the consumer is too slow, and its feed closes once "
-                  "it falls behind `retention`")},
+           .act = "If it increases for minutes, the consumer is too slow. Its feed closes when "
+                  "the lag exceeds `retention`")},
     {GAUGE(.metric = "findings", BY("severity", metrics_of_findings),
-           .help = "Cluster-wide doctor findings known to this node, by severity: `warning`, "
-                   "`critical`.",
+           .help = "Cluster problems known to this node, by severity: `warning`, `critical`.",
            .act = "If above 0, run `kvctl doctor` for details and advice")},
     {COUNTER(.metric = "stalls_total", BY("cause", metrics_of_stalls),
-             .help = "Stalls of this node that lasted `stall-threshold` or longer.",
+             .help = "Delays on this node that lasted `stall-threshold` or longer.",
              .act = "If it increases, check the log, which records each stall and its cause")},
     {COUNTER(.metric = "refusals_total", BY("reason", metrics_of_refusals),
              .help = "Rejected commands and connections, by reason: `no_leader` (`CLUSTERDOWN`), "
                      "`disk_full` (`NOSPACE`), `index_full` (`OOM`), `too_big`, `busy` "
                      "(`TRYAGAIN`, `BUSY`, `LOADING`), `auth`, `permission`, `connections`.",
-             .act = "If one of the first three increases, run `kvctl doctor`")},
+             .act = "If `no_leader`, `disk_full` or `index_full` increases, run `kvctl doctor`")},
     {HISTOGRAM(.metric = "request_seconds", BY("kind", metrics_of_requests),
                .help = "Latency of `read` and `write` requests from this node's clients, from "
-                       "arrival until the reply is sent. Excludes blocking commands. Counts are "
-                       "estimates, and a pipeline counts once.",
+                       "arrival until the reply is sent. Excludes blocking commands. The "
+                       "request counts are estimates, and a pipeline counts as one request.",
                .act =
                    "If p99 exceeds 0.1 seconds, find the slow stage with `flashkv_stage_seconds`")},
     {HISTOGRAM(.metric = "stage_seconds", BY("stage", metrics_of_stages),
@@ -518,8 +519,8 @@ static const struct metric stats[] = {
 
 static const struct metric replication[] = {
     {TEXT(.info = "role", NODE(redis_role),
-          .help = "`slave` on a follower, for Cluster clients and for Valkey GLIDE clients that "
-                  "also use the leader; otherwise `master`.")},
+          .help = "`master`, except that a follower reports `slave` to Redis Cluster clients "
+                  "and to Valkey GLIDE clients that also connect to the leader.")},
     {GAUGE(.info = "connected_slaves", NODE(followers), .help = "Members connected to this leader.",
            .act = "If below the number of other members, find the unreachable member")},
     {LIST(.info = "slave*", .list = put_followers,
@@ -540,10 +541,10 @@ static const struct metric replication[] = {
            .help = "1 while this node is connected to the member.",
            .act = "If 0 for a minute, run `kvctl doctor`")},
     {GAUGE(.metric = "member_lag_entries", MEMBER(PEER_METRIC_LAG_ENTRIES),
-           .help = "On the leader: lower bound of the log entries that the member is missing.")},
+           .help = "On the leader: the member is missing at least this many log entries.")},
     {GAUGE(.metric = "member_lag_seconds", MS, MEMBER(PEER_METRIC_LAG_MS),
-           .help = "On the leader: lower bound of the age of the oldest entry that the member is "
-                   "missing. Lag below one second is reported as 0.",
+           .help = "On the leader: the oldest entry that the member is missing is at least this "
+                   "old. Lag below one second is reported as 0.",
            .act = "Above 10 seconds, check the member's disk and network")},
     {GAUGE(.metric = "member_round_trip_seconds", US, MEMBER(PEER_METRIC_ROUND_TRIP),
            .help = "Latest round-trip time to the member, measured once per second.",
@@ -576,14 +577,14 @@ static const struct metric raft[] = {
            .act =
                "If below `flashkv_members` for a minute, check `/status` for the missing member")},
     {GAUGE(.info = "raft_level", .metric = "level", NODE(level),
-           .help =
-               "Cluster version. It rises when a newer feature is first used and all members "
-               "support it. From level 2 on, nodes that support only a lower level are rejected.")},
+           .help = "Cluster version. It rises when a newer feature that all members support is "
+                   "first used. From version 2 on, nodes that support only a lower version are "
+                   "rejected.")},
     {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, CORE(skew.apart_ms),
            .help = "Clock skew between this host and the leader's.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},
     {GAUGE(.info = "raft_refused_by", .metric = "refused_by", NODE(refused_by),
-           .help = "Nodes that reject this node.",
+           .help = "Nodes that reject this node's connections.",
            .act = "If above 0, check `raft_refusal` or `/status` for the reason")},
     {TEXT(.info = "raft_refusal", NODE(refusal), .help = "Which nodes reject this node, and why.")},
     {COUNTER(.info = "raft_elections_won", .metric = "elections_won_total", RAFT(elections_won),
@@ -598,14 +599,14 @@ static const struct metric raft[] = {
              RAFT(rejected_frames), .help = "Invalid messages received from other nodes.",
              .act = "If it increases, check for network corruption or a faulty node")},
     {COUNTER(.info = "raft_read_rounds", RAFT(read_rounds),
-             .help = "Quorum rounds in which this node confirmed its leadership for reads "
+             .help = "Times this node confirmed its leadership with a quorum to serve reads "
                      "(ReadIndex).")},
     {COUNTER(.info = "raft_snapshots_sent", .metric = "snapshots_sent_total", RAFT(snapshots_sent),
              .help = "Snapshots that this leader offered to lagging nodes.")},
     {COUNTER(.info = "raft_snapshots_installed", .metric = "snapshots_installed_total",
              RAFT(snapshots_installed), .help = "Snapshots that this node installed.",
-             .act = "If it increases, this node is too slow or was offline for longer than "
-                    "`retention` covers")},
+             .act = "If it increases, this node is too slow or missed more than `retention` "
+                    "bytes of log while offline")},
     {COUNTER(.info = "raft_snapshots_abandoned", .metric = "snapshots_abandoned_total",
              RAFT(snapshots_abandoned), .help = "Outgoing snapshot transfers that were aborted.")},
     {COUNTER(.metric = "snapshots_refused_total", RAFT(snapshots_refused),
@@ -614,7 +615,7 @@ static const struct metric raft[] = {
     {COUNTER(.metric = "snapshot_sent_bytes_total", BYTES, RAFT(shipped_size),
              .help = "Snapshot bytes sent to other nodes.")},
     {GAUGE(.metric = "snapshot_receiving_bytes", BYTES, NODE(install_size),
-           .help = "Bytes received so far of the incoming snapshot.")},
+           .help = "Bytes of the incoming snapshot received so far.")},
     {GAUGE(.metric = "snapshot_receiving_total_bytes", BYTES, NODE(install_total),
            .help = "Total size of the incoming snapshot.")},
     {GAUGE(.metric = "voters", NODE(voters),
@@ -637,7 +638,8 @@ static const struct metric cpu[] = {
 
 static const struct metric commandstats[] = {
     {LIST(.info = "cmdstat_*", .list = cmd_latency_commands,
-          .help = "One line per command: calls, microseconds, rejected calls and failed calls.")},
+          .help = "One line per command: calls, time in microseconds, rejected calls and failed "
+                  "calls.")},
     {COUNTER(.metric = "family_commands_total", FAMILY(FAMILY_CALLS),
              .help = "Commands by their `COMMAND DOCS` group. A forwarded command counts on the "
                      "leader.")},
@@ -686,7 +688,8 @@ static const struct metric security[] = {
     {COUNTER(.info = "unauthenticated_closed", .metric = "unauthenticated_closed_total",
              CORE(logins.closed_count),
              .help =
-                 "Unauthenticated connections closed because they timed out or were too many.")},
+                 "Unauthenticated connections closed because of a timeout or the limit on their "
+                 "number.")},
 };
 
 static const struct metric tls[] = {
@@ -723,7 +726,8 @@ static const struct metric cluster[] = {
 
 static const struct metric keyspace[] = {
     {LIST(.info = "db0", .list = put_databases,
-          .help = "One line per non-empty database: number of keys, and of keys with an expiry.")},
+          .help = "One line per non-empty database: the number of keys and how many have an "
+                  "expiry.")},
     {GAUGE(.metric = "keys", NODE(keys), .help = "Keys in all databases, excluding expired keys.")},
     {GAUGE(.metric = "index_entries", NODE(index_entries),
            .help = "Entries in the key index: keys, and elements of large collections.")},
