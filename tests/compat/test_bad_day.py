@@ -6,6 +6,7 @@ Each library has a program, bad_day.*, whose first argument is a step:
     work                       be the worker, unless the library has a command for that
     submit FIRST COUNT DELAY   submit jobs with these numbers, due in DELAY seconds; with 0, they bypass the scheduler
     queued                     print the number of each job that has not succeeded: waiting, delayed, active or failed
+    suspend                    have the workers finish their jobs and fetch no more, if SIGTERM alone does not
     retire COUNT               with no worker running, leave no job queued, and COUNT finished ones if the library keeps any
     trim COUNT                 have the library trim the finished jobs, and submit job COUNT
     large SIZE                 submit job 0 with an argument of SIZE bytes, and check its result of the same size
@@ -53,6 +54,7 @@ class Library:
     finished: int = 0  # 0: the library has nothing to trim.
     large_size: int = LARGE_SIZE
     last_words: bytes = b""  # What a worker logs once it has stopped, if its process can linger after that.
+    needs_suspend: bool = False  # A busy worker must be suspended before it is stopped.
     is_serial: bool = False  # A worker process runs one job at a time.
     is_cluster: bool = False
 
@@ -62,7 +64,8 @@ BULLMQ_CLUSTER = dataclasses.replace(BULLMQ, name="BullMQ-Cluster", database=0, 
 CELERY = Library("Celery", "queues", 1, f"{PYTHON} bad_day_celery.py",
                  f"{PYTHON} -m celery --app bad_day_celery worker --concurrency 2", due=500, executed=500)
 RQ = Library("RQ", "queues", 3, f"{PYTHON} bad_day_rq.py", "environment/bin/rq worker --with-scheduler",
-             due=2000, executed=50, finished=BACKLOG, last_words=b"unsubscribing from channel", is_serial=True)
+             due=2000, executed=50, finished=BACKLOG, last_words=b"unsubscribing from channel", needs_suspend=True,
+             is_serial=True)
 SIDEKIQ = Library("Sidekiq", "sidekiq", 5, "ruby bad_day.rb", "sidekiq --require ./bad_day.rb", executed=500,
                   finished=BACKLOG)
 # Laravel keeps a running job as a member of a sorted set, and members are limited to 65,500 bytes.
@@ -161,6 +164,8 @@ class Scenarios:
             time.sleep(1)
             with deployment.workers(4 if harness.LONG else 1, graceful=True):
                 deployment.wait_runs(executed)
+                if library.needs_suspend and executed < due:
+                    deployment.step("suspend")
             deployment.expect_once(range(due), deployment.queued())
             if executed < due or finished:
                 deployment.step("retire", finished)

@@ -6,7 +6,7 @@ from datetime import datetime, timedelta, timezone
 
 import bad_day
 from redis import Redis
-from rq import Queue
+from rq import Queue, Worker, suspension
 from rq.job import Job
 
 BATCH = 1000
@@ -34,9 +34,17 @@ def queued():
     print(*queue.job_ids, *(name for registry in registries for name in registry.get_job_ids(cleanup=False)))
 
 
+def suspend():
+    """An RQ worker that gets SIGTERM between its BLMOVE and the start of the job drops that job, on Redis as well."""
+    suspension.suspend(connection)
+    while {worker.get_state() for worker in Worker.all(connection)} != {"suspended"}:
+        time.sleep(0.05)
+
+
 def retire(count):
     """Finished jobs expire by themselves and leave only their IDs in a registry. A queue that nobody serves keeps whole
     jobs. Both are written directly here, because RQ needs minutes to create as many."""
+    suspension.resume(connection)
     queue.empty()
     connection.delete(queue.scheduled_job_registry.key)
     for start in range(0, count, BATCH):
@@ -65,4 +73,4 @@ def large(size):
 
 
 if __name__ == "__main__":
-    bad_day.main(submit, queued, retire, trim, large)
+    bad_day.main(submit, queued, suspend, retire, trim, large)
