@@ -45,7 +45,7 @@ CONTRAST = """(() => {
     }).sort((a, b) => a[0] - b[0])[0];
 })()"""
 # From now on `said` has all that the live region says.
-LISTEN = "said = []; new MutationObserver(() => said.push(spoken.textContent)).observe(spoken, { childList: true })"
+LISTEN = "said = []; new MutationObserver(() => said.push(announced.textContent)).observe(announced, { childList: true })"
 FOCUS = "(({ ariaLabel, type, innerText }) => ariaLabel ?? (type === 'radio' ? type : innerText))(document.activeElement)"
 
 
@@ -219,9 +219,9 @@ class Live(Checks):
                 stop()
                 tab.wait("it says that its node is gone, and leads to the others", lambda: (
                     tab.text("#headline") == f"{own.name} is not responding" and links(tab) == others and
-                    "Stale data" in tab.text("#roster .age")))
+                    "Stale data" in tab.text("#membership .age")))
                 go_on()
-                tab.wait("it is live again", lambda: tab.text("#source").startswith("Live") and not tab.text("#roster .age"))
+                tab.wait("it is live again", lambda: tab.text("#source").startswith("Live") and not tab.text("#membership .age"))
             self.assertTrue(tab.run("'said' in window"), "the page was loaded again")
             self.expect_clean(tab, address(own))
 
@@ -307,7 +307,7 @@ class Shown(Checks):
 
         # New figures leave the focus and a selection alone, and only what has changed is spoken.
         self.find(("warning", "the disk is 91 % full"))
-        tab.wait_text("#spoken", "Serving, with 1 warning. node1 leads. Warning, node2: the disk is 91 % full")
+        tab.wait_text("#announced", "Serving, with 1 warning. node1 leads. Warning, node2: the disk is 91 % full")
         tab.run("getSelection().selectAllChildren(document.querySelector('#findings .what'))")
         tab.run(LISTEN)
         self.find(("warning", "the disk is 92 % full"))
@@ -357,7 +357,7 @@ class Shown(Checks):
         self.find(("critical", MARKUP), ("warning", "x" * 300), ("note", "a note"))
         self.overview.update(cluster=MARKUP, events=[{"time_ms": 1, "member": MARKUP, "kind": MARKUP, "text": MARKUP}])
         self.overview["members"][1].update(name=MARKUP, health=MARKUP, version=MARKUP, http="javascript:alert(1)//:1")
-        for selector in ("#cluster", "#findings", "#members", "#events", "#spoken"):
+        for selector in ("#cluster", "#findings", "#members", "#events", "#announced"):
             tab.wait_text(selector, MARKUP)
         self.assertEqual("1 critical problem", tab.text("#headline"))
         self.assertEqual(0, tab.run("document.querySelectorAll('#planted, main img, #members a[href]').length"))

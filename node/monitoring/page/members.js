@@ -2,13 +2,13 @@
 
 import { byId, html, setAttribute, setLevel, setList, setText, svg } from "./dom.js";
 import { brief, bytes, count, duration, isKnown, micros, percent, plural, UNKNOWN } from "./units.js";
-import { isIll } from "./verdict.js";
+import { isUnhealthy } from "./verdict.js";
 
 const isLoopback = (host) => /^(localhost|127\.[\d.]+|\[::1\])$/.test(host);
 const hostOf = (address) => /^([\w.-]+|\[[\da-f:.]+\]):\d+$/i.exec(address ?? "")?.[1];
 
 // Returns the URL of a member's web UI, or null if it is this page or the browser cannot reach the address.
-export function pageOf(member, overview) {
+export function webUiUrl(member, overview) {
   const host = hostOf(member.http);
   const own = overview.members.find((other) => other.name === overview.node);
   if (!host || host === "0.0.0.0" || host === "[::]" || member.http === own?.http) return null;
@@ -17,15 +17,15 @@ export function pageOf(member, overview) {
 }
 
 const capital = (word) => word.charAt(0).toUpperCase() + word.slice(1);
-const having = (value, text) => (isKnown(value) ? text : "");
+const ifKnown = (value, text) => (isKnown(value) ? text : "");
 
 function stateOf(member) {
   if (member.state === "unreachable") {
-    return { level: "critical", main: "Unreachable", sub: having(member.heard_ms, `data ${duration(member.heard_ms)} old`) };
+    return { level: "critical", main: "Unreachable", sub: ifKnown(member.heard_ms, `data ${duration(member.heard_ms)} old`) };
   }
   if (member.state === "old") return { level: "note", main: "Connected", sub: "older release, no metrics" };
-  if (isIll(member)) return { level: "warning", main: "Unhealthy", sub: member.health };
-  return { level: "ok", main: "Up", sub: having(member.uptime_s, `for ${duration(member.uptime_s * 1000)}`) };
+  if (isUnhealthy(member)) return { level: "warning", main: "Unhealthy", sub: member.health };
+  return { level: "ok", main: "Up", sub: ifKnown(member.uptime_s, `for ${duration(member.uptime_s * 1000)}`) };
 }
 
 function roleOf(member) {
@@ -40,13 +40,13 @@ function lagOf({ lag_entries: entries, lag_ms: ms }) {
 }
 
 function memoryOf({ memory_bytes: size, index_bytes: index, index_max_bytes: limit }) {
-  if (!(limit > 0) || !isKnown(index)) return { main: bytes(size), sub: having(index, `index ${bytes(index)}`) };
+  if (!(limit > 0) || !isKnown(index)) return { main: bytes(size), sub: ifKnown(index, `index ${bytes(index)}`) };
   return { main: bytes(size), sub: `index ${percent((100 * index) / limit)}`, share: index / limit };
 }
 
 function diskOf({ disk_bytes: size, disk_free_bytes: free, disk_total_bytes: total }) {
   const share = total > 0 && isKnown(free) ? 1 - free / total : null;
-  return { main: bytes(size), sub: having(free, `${bytes(free)} free`), share };
+  return { main: bytes(size), sub: ifKnown(free, `${bytes(free)} free`), share };
 }
 
 // A cell has a main line, a small one below it, and perhaps an icon (level) or a bar (share).
@@ -54,15 +54,15 @@ const COLUMNS = [
   ["Member", "name", (m, overview) => ({
     main: m.name,
     sub: [m.version, m.name === overview.node && "this node"].filter(Boolean).join(" · "),
-    link: pageOf(m, overview),
+    link: webUiUrl(m, overview),
   })],
   ["Role", "role", roleOf],
   ["State", "state", stateOf],
   ["Lag", "number lag", lagOf],
   ["Round trip", "number", (m) => ({ main: micros(m.round_trip_us || null) })],
   ["Sync p99", "number", (m) => ({ main: micros(m.sync_p99_us) })],
-  ["Commands/s", "number", (m) => ({ main: count(m.commands_s), sub: having(m.clients, plural(m.clients, "client")) })],
-  ["Latency p99", "number", (m) => ({ main: micros(m.p99_us), sub: having(m.p50_us, `p50 ${micros(m.p50_us)}`) })],
+  ["Commands/s", "number", (m) => ({ main: count(m.commands_s), sub: ifKnown(m.clients, plural(m.clients, "client")) })],
+  ["Latency p99", "number", (m) => ({ main: micros(m.p99_us), sub: ifKnown(m.p50_us, `p50 ${micros(m.p50_us)}`) })],
   ["CPU", "number slim", (m) => ({ main: percent(m.cpu_percent) })],
   ["Memory", "number wide", memoryOf],
   ["Disk", "number wide", diskOf],

@@ -2,13 +2,13 @@
 
 import { showCharts } from "./charts.js";
 import { byId, copyOf, html, isSelected, setAttribute, setLevel, setList, setProse, setText } from "./dom.js";
-import { pageOf, showMembers, sorted } from "./members.js";
+import { webUiUrl, showMembers, sorted } from "./members.js";
 import { clock, count, duration, isKnown, micros, moment, zone } from "./units.js";
 import { verdictOf, verdictOfFailure } from "./verdict.js";
 
-const EVERY_MS = 1000;
+const POLL_INTERVAL_MS = 1000;
 const TIMEOUT_MS = 4000; // a hung node keeps its connections open
-const NONSENSE = { status: 200, text: "not a valid overview" };
+const INVALID_RESPONSE = { status: 200, text: "not a valid overview" };
 const SEVERITIES = { note: "Note", warning: "Warning", critical: "Critical" };
 
 let overview = null; // the latest overview received
@@ -18,9 +18,9 @@ let historyAt = 0;
 let isHistoryLate = false; // the latest history request failed
 let failure = null; // failure of the latest overview request
 let isPaused = false;
-let round = null; // the AbortController of the requests in flight
+let inFlight = null; // the AbortController of the requests in flight
 let timer = 0;
-let spoken = { verdict: "", findings: new Set() };
+let announced = { verdict: "", findings: new Set() };
 
 // ---- rendering -----------------------------------------------------------------------------------------------------
 
@@ -47,7 +47,7 @@ function showEvent(item, event) {
 
 function showOverview() {
   const { cluster, total, findings, events } = overview;
-  for (const id of ["totals", "roster", "past", "hint"]) byId(id).hidden = false;
+  for (const id of ["totals", "membership", "past", "hint"]) byId(id).hidden = false;
   setText(byId("cluster"), cluster);
   for (const cell of document.querySelectorAll("[data-total]")) {
     setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
@@ -60,23 +60,23 @@ function showOverview() {
 }
 
 function showOthers(isWanted) {
-  const others = isWanted && overview ? sorted(overview.members).filter((member) => pageOf(member, overview)) : [];
+  const others = isWanted && overview ? sorted(overview.members).filter((member) => webUiUrl(member, overview)) : [];
   byId("elsewhere").hidden = others.length === 0;
   setList(byId("elsewhere").lastElementChild, others, (member) => member.name, () => html("a"), (link, member) => {
     setText(link, member.name);
-    setAttribute(link, "href", pageOf(member, overview));
+    setAttribute(link, "href", webUiUrl(member, overview));
   });
 }
 
 // Announces only changes to screen readers: a new verdict, leader or finding.
-function speak(headline, isLive) {
+function announce(headline, isLive) {
   const verdict = isLive && overview.leader ? `${headline}. ${overview.leader} leads.` : `${headline}.`;
   const findings = overview?.findings.filter((finding) => finding.severity !== "note") ?? [];
-  const news = findings.filter((finding) => !spoken.findings.has(keyOfFinding(finding)))
+  const news = findings.filter((finding) => !announced.findings.has(keyOfFinding(finding)))
     .map((finding) => `${SEVERITIES[finding.severity]}, ${finding.member || "cluster"}: ${finding.what}`);
-  if (verdict !== spoken.verdict) news.unshift(verdict);
-  if (news.length > 0) setText(byId("spoken"), news.slice(0, 4).join(" "));
-  spoken = { verdict, findings: new Set(findings.map(keyOfFinding)) };
+  if (verdict !== announced.verdict) news.unshift(verdict);
+  if (news.length > 0) setText(byId("announced"), news.slice(0, 4).join(" "));
+  announced = { verdict, findings: new Set(findings.map(keyOfFinding)) };
 }
 
 function currentVerdict(isLive) {
@@ -84,7 +84,7 @@ function currentVerdict(isLive) {
   if (failure && (!isPaused || failure.status === 401)) return verdictOfFailure(failure, overview?.node);
   if (isPaused) return { level: "unknown", headline: "Paused", detail: "Nothing on this page changes until you resume." };
   // This applies on first load, and after the tab was hidden or the machine slept.
-  return { level: "unknown", headline: "Loading", detail: "Waiting for the node to respond.", isPassing: true };
+  return { level: "unknown", headline: "Loading", detail: "Waiting for the node to respond.", isTransient: true };
 }
 
 function showAges(isLive) {
@@ -99,12 +99,12 @@ function showAges(isLive) {
 }
 
 function showState() {
-  const isLive = overview !== null && !failure && !isPaused && Date.now() - overviewAt < EVERY_MS + 2 * TIMEOUT_MS;
+  const isLive = overview !== null && !failure && !isPaused && Date.now() - overviewAt < POLL_INTERVAL_MS + 2 * TIMEOUT_MS;
   const verdict = currentVerdict(isLive);
   setLevel(byId("verdict"), verdict.level);
   setText(byId("headline"), verdict.headline);
   setText(byId("detail"), verdict.detail);
-  showOthers(verdict.isDoubtful);
+  showOthers(verdict.suggestOthers);
   document.body.classList.toggle("old", !isLive && !isPaused);
   document.body.classList.toggle("live", isLive);
   if (overview) showAges(isLive);
@@ -112,7 +112,7 @@ function showState() {
   // A hidden tab does not poll, so its title must not show a status.
   const title = [!document.hidden && verdict.headline, overview?.cluster, "FlashKV"].filter(Boolean).join(" · ");
   if (document.title !== title) document.title = title;
-  if (!verdict.isPassing) speak(verdict.headline, isLive);
+  if (!verdict.isTransient) announce(verdict.headline, isLive);
 }
 
 // ---- polling -------------------------------------------------------------------------------------------------------
@@ -129,16 +129,16 @@ async function get(path, controller) {
     if (response.ok && type.startsWith("application/json")) return { value: JSON.parse(text) };
     return { status: response.status, text: type.startsWith("text/plain") ? text.trim().slice(0, 500) : "" };
   } catch (error) {
-    return error instanceof SyntaxError ? NONSENSE : { status: 0, text: "" };
+    return error instanceof SyntaxError ? INVALID_RESPONSE : { status: 0, text: "" };
   } finally {
     clearTimeout(limit);
   }
 }
 
-function takeOverview(answer) {
-  const { value } = answer;
+function acceptOverview(result) {
+  const { value } = result;
   const isGood = value?.total && [value.members, value.findings, value.events].every(Array.isArray);
-  failure = isGood ? null : "status" in answer ? answer : NONSENSE;
+  failure = isGood ? null : "status" in result ? result : INVALID_RESPONSE;
   // Each further request would reopen the browser's password dialog.
   if (failure?.status === 401) isPaused = true;
   if (failure) return;
@@ -146,7 +146,7 @@ function takeOverview(answer) {
   showOverview();
 }
 
-function takeHistory({ value }) {
+function acceptHistory({ value }) {
   isHistoryLate = !(value?.step_ms > 0 && Array.isArray(value.memory_bytes));
   if (isHistoryLate) return;
   // Start with the short range if there is no older data.
@@ -158,27 +158,27 @@ function takeHistory({ value }) {
 
 const isHistoryDue = () => !failure && (!history || Math.abs(Date.now() - historyAt) >= history.step_ms);
 
-async function ask() {
-  const own = (round = new AbortController());
+async function poll() {
+  const own = (inFlight = new AbortController());
   try {
-    const answer = await get("overview", own);
-    if (round !== own) return;
-    takeOverview(answer);
+    const result = await get("overview", own);
+    if (inFlight !== own) return;
+    acceptOverview(result);
     showState();
     if (!isHistoryDue()) return;
     const past = await get("overview/history", own);
-    if (round === own) takeHistory(past);
+    if (inFlight === own) acceptHistory(past);
   } finally {
-    if (round === own && !isPaused) timer = setTimeout(ask, EVERY_MS);
+    if (inFlight === own && !isPaused) timer = setTimeout(poll, POLL_INTERVAL_MS);
   }
 }
 
 function restart() {
   clearTimeout(timer);
-  round?.abort();
-  round = null;
+  inFlight?.abort();
+  inFlight = null;
   showState();
-  if (!isPaused && !document.hidden) ask();
+  if (!isPaused && !document.hidden) poll();
 }
 
 byId("pause").hidden = false;
