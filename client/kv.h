@@ -141,12 +141,12 @@ struct kv_options {
     size_t reply_size_max;         /* bytes of all replies of one call; default 512 MiB */
     struct kv_allocator allocator; /* resize NULL: that of the C library */
     int once; /* not 0: every write happens exactly once, see above; default 0 */
-    /* Not NULL: is told in one line what calls get over: nodes that cannot be reached, repetitions. */
+    /* If not NULL, receives one line for each problem that a call recovers from: unreachable nodes, retries. */
     void (*log)(void *context, const char *line);
     void *log_context;
     /* TLS and users: kv_secure.h. Files are in PEM form. */
     int tls;                     /* not 0: TLS; each of the next four says so, too */
-    const char *tls_ca_file;     /* the authorities to trust; NULL: those of the system */
+    const char *tls_ca_file;     /* the CAs to trust; NULL: the system's CAs */
     const char *tls_cert_file;   /* our certificate, for nodes that want one */
     const char *tls_key_file;    /* its key; NULL: it is in tls_cert_file */
     const char *tls_server_name; /* sent as SNI, and expected in place of each node's host */

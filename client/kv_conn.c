@@ -210,7 +210,7 @@ bool kv_conn_put(struct kv_conn *conn, struct kv_op *op, size_t end)
 
 /* What was answered so far goes to the operation. Much of it changes hands; the rest is copied, into room that was made
  * before it was sent. */
-static void hand_over(struct kv_conn *conn, struct kv_op *op)
+static void deliver_replies(struct kv_conn *conn, struct kv_op *op)
 {
     struct kv_buffer *in = &op->batch.in;
     const size_t size = conn->parsed - conn->begin;
@@ -236,7 +236,7 @@ void kv_conn_forget(struct kv_op *op)
 {
     struct kv_conn *conn = op->conn;
     struct kv_asked *asked = place(conn, op->entry);
-    if (op->awaited > op->first) hand_over(conn, op);
+    if (op->awaited > op->first) deliver_replies(conn, op);
     op->conn = NULL;
     asked->op = NULL;
     conn->live_count--;
@@ -264,7 +264,7 @@ void kv_conn_forget(struct kv_op *op)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-/* Where the bytes lie that were not sent yet. What the system did not take can still be cancelled without a trace. */
+/* Where the bytes lie that were not sent yet. What the kernel did not accept can still be cancelled without a trace. */
 static size_t gather(struct kv_conn *conn, struct iovec *parts)
 {
     size_t count = 0;
@@ -313,7 +313,7 @@ static void note_sent(struct kv_conn *conn, size_t size)
     }
 }
 
-/* One part alone costs the system less without a list. */
+/* One part alone costs the kernel less without a list. */
 static ssize_t send_parts(struct kv_conn *conn)
 {
     struct iovec parts[PARTS_MAX];
@@ -368,7 +368,7 @@ static void end_try(struct kv_conn *conn, struct kv_op *op)
     struct kv_async *async = conn->async;
     conn->taken_count++;
     conn->live_count--;
-    hand_over(conn, op);
+    deliver_replies(conn, op);
     kv_op_settle(op, KV_SOCKET_OK);
     if (op == &conn->greeting) {
         kv_batch_wipe(&conn->greeting.batch);
@@ -470,7 +470,7 @@ static void take_replies(struct kv_conn *conn)
             if (conn->feed != NULL) {
                 kv_feed_message(conn->feed, slice_of(left.data, size));
             } else {
-                kv_route_told(conn, slice_of(left.data, size));
+                kv_route_on_push(conn, slice_of(left.data, size));
             }
         } else if (!take(conn, begin)) {
             reject(conn);
@@ -594,7 +594,7 @@ void kv_conn_close(struct kv_conn *conn, enum kv_socket_status status)
     if (conn->state == KV_CONN_CLOSED) return;
     const struct kv_asked *asked = next_asked(conn); /* Only the first one can have some answers. */
     if (asked != NULL && asked->op != NULL && asked->op->awaited > asked->op->first) {
-        hand_over(conn, asked->op);
+        deliver_replies(conn, asked->op);
     }
     note_refusal(conn);
     kv_batch_wipe(&conn->greeting.batch);

@@ -538,7 +538,7 @@ void kv_engine_abandon_all(struct kv_async *async)
     kv_loop_wake(async);
 }
 
-void kv_engine_begin_anew(struct kv_async *async)
+void kv_engine_reset_after_fork(struct kv_async *async)
 {
     async->process = kv_process();
     async->random = kv_random_seed(async);

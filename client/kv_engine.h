@@ -9,7 +9,7 @@
  * kv_loop_run(), while a call waits. Then there is one operation at a time, and what is to be done for the next one,
  * such as going to the leader, is done before this one is sent: it waits for that a quarter of its time at most.
  *
- * Commands are sent from the memory of their operation. What the system did not take yet can be cancelled without a
+ * Commands are sent from the memory of their operation. What the kernel has not accepted can be cancelled without a
  * trace; a command that was begun is sent to its end, from a copy of the rest. A node that says nothing while a read
  * waits for half its time is left; writes that it was given stay with it until their deadline. */
 #ifndef KV_CLIENT_KV_ENGINE_H
@@ -101,7 +101,7 @@ enum kv_conn_state {
 /* One operation in the queue of a connection. */
 struct kv_asked {
     struct kv_op *op; /* NULL: nobody waits for its answers any more */
-    size_t owed;      /* so many of them come all the same */
+    size_t owed;      /* this many of them come all the same */
 };
 
 struct kv_conn {
@@ -118,12 +118,12 @@ struct kv_conn {
     struct addrinfo *found; /* the addresses of its name */
     bool found_is_loops;    /* the loop's resolver made it */
     uint32_t target_next;   /* for kv_socket_target() */
-    uint32_t target_left;   /* so many were not tried yet */
+    uint32_t target_left;   /* targets not tried yet */
     int64_t until_ms;       /* for connecting and greeting; KV_NEVER: it may take its time */
     int64_t heard_ms;       /* when something came last */
     struct kv_buffer rest;  /* of a command that was begun and is not waited for any more */
     size_t rest_sent;
-    bool is_full; /* the system takes nothing more at the moment */
+    bool is_full; /* the socket's send buffer is full */
     struct kv_buffer in;
     size_t parsed; /* bytes of in that belong to whole replies */
     size_t begin;  /* where those to the first operation begin, once there is one */

@@ -17,11 +17,11 @@ void kv_op_settle(struct kv_op *op, enum kv_socket_status status);
 /* Ends it now with @err, as far as it is not known better. */
 void kv_op_abandon(struct kv_op *op, enum kv_err err, const char *message);
 void kv_engine_abandon_all(struct kv_async *async);
-void kv_engine_begin_anew(struct kv_async *async);
+void kv_engine_reset_after_fork(struct kv_async *async);
 /* In a child process: operations under way and connections are the parent's. Comes before everything else. */
 static inline void kv_engine_check_fork(struct kv_async *async)
 {
-    if (async->process != kv_process()) kv_engine_begin_anew(async);
+    if (async->process != kv_process()) kv_engine_reset_after_fork(async);
 }
 void kv_engine_free(struct kv_async *async);
 void kv_engine_end(struct kv_async *async); /* closes and frees one without a loop */
@@ -55,12 +55,12 @@ void kv_conn_go_on(struct kv_conn *conn); /* reads on what lies there since a fe
 void kv_conn_free(struct kv_conn *conn);
 
 /* kv_route.c: which node */
-int64_t kv_route_connect_ms(const struct kv_async *async);   /* how long one try may take */
-void kv_route_ensure(struct kv_async *async);                /* a connection, or one under way */
-void kv_route_greeted(struct kv_conn *conn);                 /* its greeting is answered */
-void kv_route_answered(struct kv_async *async);              /* the question about the leader is */
-void kv_route_told(struct kv_conn *conn, struct slice push); /* unasked: that the node leaves */
-void kv_route_ask(struct kv_async *async, int64_t now);      /* whether the leader moved */
+int64_t kv_route_connect_ms(const struct kv_async *async); /* how long one try may take */
+void kv_route_ensure(struct kv_async *async);              /* a connection, or one under way */
+void kv_route_greeted(struct kv_conn *conn);               /* its greeting is answered */
+void kv_route_answered(struct kv_async *async);            /* the question about the leader is */
+void kv_route_on_push(struct kv_conn *conn, struct slice push); /* unasked: that the node leaves */
+void kv_route_ask(struct kv_async *async, int64_t now);         /* whether the leader moved */
 /* While no operation waits: who are the members? They may all be others when the next one comes. */
 void kv_route_rest(struct kv_async *async, int64_t now);
 int64_t kv_route_wake_ms(const struct kv_async *async);                 /* when that is due */

@@ -85,7 +85,7 @@ struct kv_attempt {
     char *message;          /* KV_MESSAGE_SIZE: about the first item that failed */
     const struct kv_log *log;
     uint64_t sequence; /* not 0: the cluster takes times from this one on, see kv_once.c */
-    bool names_user;   /* a new connection would log in */
+    bool names_user;   /* a new connection would authenticate */
     bool moved;        /* it named another node */
     bool leave;        /* another node may know better */
 };

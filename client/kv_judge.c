@@ -124,7 +124,7 @@ static enum kv_err judge_error(struct kv_attempt *attempt, struct kv_item *item,
         attempt->leave = true;
         return KV_ERR_REFUSED;
     }
-    if (kv_begins(text, "NOAUTH") && attempt->names_user) { /* A new connection logs in anew. */
+    if (kv_begins(text, "NOAUTH") && attempt->names_user) { /* A new connection authenticates. */
         attempt->leave = true;
         return KV_ERR_REFUSED;
     }

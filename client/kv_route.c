@@ -221,7 +221,7 @@ void kv_route_answered(struct kv_async *async)
     }
 }
 
-void kv_route_told(struct kv_conn *conn, struct slice push)
+void kv_route_on_push(struct kv_conn *conn, struct slice push)
 {
     static const char leaving[] = "kv.leaving";
     struct kv_async *async = conn->async;

@@ -25,7 +25,7 @@ static bool is_blocked(const struct core *core, const struct session *session, u
     return first->is_patient && first->is_write; /* KV.LOCK with WAIT */
 }
 
-static uint64_t room_below(const struct core *core, uint64_t limit)
+static uint64_t headroom_below(const struct core *core, uint64_t limit)
 {
     return core->backlog_size < limit ? limit - core->backlog_size : 0;
 }
@@ -36,10 +36,10 @@ static uint64_t growth_allowed(const struct core *core, const struct session *se
     uint64_t waited_ms = 0;
     if (!is_blocked(core, session, &waited_ms)) {
         if (!output_stall_is_full(core, session)) return 0;
-        return room_below(core, core->config->max_inflight_size / 2);
+        return headroom_below(core, core->config->max_inflight_size / 2);
     }
     if (waited_ms >= BACKLOG_SHORT_WAIT_MS) return UINT64_MAX;
-    return room_below(core, core->config->max_inflight_size / 4);
+    return headroom_below(core, core->config->max_inflight_size / 4);
 }
 
 bool backlog_update(struct core *core, struct session *session)

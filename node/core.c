@@ -552,7 +552,7 @@ static void pass_on(struct core *core)
 }
 
 /* What clients are told unasked. */
-static void tell_clients(struct core *core)
+static void notify_clients(struct core *core)
 {
     if (!list_empty(&core->holding)) {
         output_stall_close_over(core);
@@ -611,7 +611,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_access_turn(core);
     integrity_turn(shard, now_ms);
     release_replies(core);
-    tell_clients(core);
+    notify_clients(core);
     shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
     flush_peers(core);              /* They work on it while hundreds of clients are written to. */
     if (core->stages.sampled_request_count > 0) stages_update(core);

@@ -63,7 +63,7 @@ void core_peer_distrusted(struct core *core, uint64_t node_id, const char *why);
 /* An attempt to dial it failed: @why in a few words, for the log and /status. */
 void core_peer_missed(struct core *core, uint64_t node_id, const char *why);
 /* Where the node itself says that it is; NULL: it has not said so since our start. */
-const char *core_peer_told(struct core *core, uint64_t node_id);
+const char *core_peer_announced(struct core *core, uint64_t node_id);
 void core_peer_down(struct core *core, uint64_t node_id);
 void core_peer_bytes(struct core *core, uint64_t node_id, const uint8_t *data, uint64_t size);
 void core_peer_writable(struct core *core, uint64_t node_id);
@@ -97,11 +97,11 @@ void core_client_closed(struct core *core, struct session *session);
 
 enum core_side { CORE_SIDE_CLIENTS, CORE_SIDE_PEERS, CORE_SIDE_COUNT };
 
-/* The host writes it; status and metrics tell it. */
+/* Written by the host, reported by status and metrics. */
 struct core_tls {
     struct {
         uint64_t
-            end_s; /* of the certificate or authority that ends first, since the epoch; 0: no TLS */
+            end_s; /* of the certificate or CA that expires first, since the epoch; 0: no TLS */
         char ending[ERR_MESSAGE_SIZE]; /* a warning that this is soon; empty: it is not */
         char stale[ERR_MESSAGE_SIZE];  /* why the files are not in force; empty: they are */
     } sides[CORE_SIDE_COUNT];
@@ -145,7 +145,7 @@ void core_reload(struct core *core, const struct config *fresh);
 int core_http(struct core *core, const char *path, struct buf *body, const char **type);
 /* The host's processor was busy for @us with a round of its loop: input, turn and output. */
 void core_note_busy(struct core *core, uint64_t us);
-/* It stood still for @ms while it had work: it waited for the disk or the system, or got no processor. */
+/* The main thread stalled for @ms while it had work: it waited for the disk or the kernel, or got no CPU time. */
 void core_note_blocked(struct core *core, uint64_t ms, bool is_by_disk);
 void core_check(const struct core *core);
 

@@ -109,7 +109,7 @@ static void disconnect(struct core *core, struct login *login)
     cmd_client_close(core, login->session);
 }
 
-void core_access_make_room(struct core *core)
+void core_access_evict(struct core *core)
 {
     const struct logins *logins = &core->logins;
     if (logins->unauthenticated_count <= sessions_max(core) / UNAUTHENTICATED_SHARE) return;

@@ -21,10 +21,10 @@
     (16u * KIB)                   /* of an argument, of input that waits, and of unread replies */
 #define BULKY_MS 2000u            /* for which a proxy gives way to others after a large reply */
 #define IDLE_MS 1000u             /* after which a session gives its buffers back, */
-#define IDLE_TICK_MAX 512u        /* as do at most so many in one tick */
+#define IDLE_TICK_MAX 512u        /* as do at most this many in one tick */
 #define UNSLICED_ARGS_MAX 131072u /* of a command that does not work on keys in slices */
 #define PARSE_SIZE (1u * MIB)     /* of one request that are parsed at a time, */
-#define PARSE_ARGS 65536u         /* until a turn has parsed so many arguments */
+#define PARSE_ARGS 65536u         /* until a turn has parsed this many arguments */
 #define UPLOAD_IDLE_MS 30000u     /* after which an upload without its EXEC is dropped */
 
 /* ---- input -------------------------------------------------------------------------------------------- */
@@ -38,7 +38,7 @@ static struct resp_limits limits_of(void)
                                 .inline_max = COMMAND_INLINE_SIZE_MAX};
 }
 
-/* What is enough to log in. */
+/* Enough to authenticate. */
 static const struct resp_limits unauthenticated_limits = {.args_max = 10,
                                                           .bulk_max = UNAUTHENTICATED_SIZE,
                                                           .request_max = 2 * UNAUTHENTICATED_SIZE,

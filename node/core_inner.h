@@ -187,7 +187,7 @@ void core_access_open(struct core *core);
 void core_access_close(struct core *core);
 void core_access_turn(struct core *core); /* after entries were applied */
 void core_access_tick(struct core *core);
-void core_access_make_room(struct core *core); /* evicts an unauthenticated connection */
+void core_access_evict(struct core *core); /* evicts an unauthenticated connection */
 /* core_dispatch.c */
 enum core_result {
     CORE_DONE,  /* Answered or in flight: consume it. */

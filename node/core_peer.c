@@ -74,7 +74,7 @@ void core_peer_missed(struct core *core, uint64_t node_id, const char *why)
     outage_note(core, node_id, why);
 }
 
-const char *core_peer_told(struct core *core, uint64_t node_id)
+const char *core_peer_announced(struct core *core, uint64_t node_id)
 {
     const struct peer *peer = peers_find(&core->peers, node_id);
     return peer != NULL && peer->is_known ? peer->identity.peer_address : NULL;

@@ -33,7 +33,7 @@ struct session *core_client_open(struct core *core, void *connection, enum core_
         return refuse(core, connection, line);
     }
     if (core_closing(core)) return refuse(core, connection, "");
-    if (core->session_count >= sessions_max(core)) core_access_make_room(core);
+    if (core->session_count >= sessions_max(core)) core_access_evict(core);
     if (core->session_count >= sessions_max(core)) {
         return refuse(core, connection, "-ERR max number of clients reached\r\n");
     }

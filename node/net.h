@@ -18,7 +18,7 @@ struct net_process {
     uint64_t user_us, system_us; /* of processor time */
 };
 
-/* A figure of a line, for programs. */
+/* A machine-readable field of a log line. */
 struct net_field {
     const char *name;
     const char *text; /* NULL: it is */
@@ -38,8 +38,8 @@ struct password_work; /* node/users/password.h */
 struct net {
     void *context;
     bool is_batching;   /* The sockets of several clients share a system call. */
-    bool may_poll;      /* It has a processor to spare for `busy-poll`. */
-    uint64_t polled_us; /* Processor time of looking for events in place of sleeping. */
+    bool may_poll;      /* The host has a CPU to spare for `busy-poll`. */
+    uint64_t polled_us; /* CPU time spent polling for events instead of sleeping. */
     /* Clients. */
     uint64_t (*client_send)(void *context, void *connection, const uint8_t *data, uint64_t size);
     void (*client_pause)(void *context, void *connection, bool paused); /* stop or go on reading */
@@ -69,7 +69,7 @@ struct net {
     void (*process)(void *context, struct net_process *process);
     /* Handles that the process has, and may have. It may take a microsecond for each. NULL: nobody knows. */
     bool (*files)(void *context, uint64_t *open_count, uint64_t *open_max);
-    /* For measuring only: a clock that never goes back, and processor time of this thread. NULL: not timed. */
+    /* For measuring only: a monotonic clock, and the CPU time of this thread. NULL: not timed. */
     uint64_t (*clock_ns)(void *context);
     uint64_t (*busy_ns)(void *context);
 };

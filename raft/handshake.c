@@ -306,7 +306,7 @@ void handshake_refuse(const struct peers *peers, uint64_t to, const char *text,
     wire_end(out, start);
 }
 
-void handshake_refuse_stranger(const char *text, struct buf *out)
+void handshake_refuse_unknown(const char *text, struct buf *out)
 {
     const uint64_t start = wire_begin(out, &(struct wire_frame){.type = WIRE_REFUSE});
     buf_sized(out, slice_text(text));

@@ -57,7 +57,7 @@ enum err handshake_read(struct peers *peers, const struct wire_frame *frame, con
 void handshake_refuse(const struct peers *peers, uint64_t to, const char *text,
                       enum handshake_refusal kind, struct buf *out);
 /* The same for who must learn nothing of us: all ids are 0. */
-void handshake_refuse_stranger(const char *text, struct buf *out);
+void handshake_refuse_unknown(const char *text, struct buf *out);
 /* The text of a received REFUSE, printable, as @message (256 bytes), and its kind. */
 enum handshake_refusal handshake_refusal(const struct wire_frame *frame, char *message);
 

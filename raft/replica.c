@@ -586,7 +586,7 @@ void replica_forget(struct replica *replica, const struct peer *peer)
     ship_forget(&replica->ship_out, replica->store, place);
     replica->sent[place] = (struct replica_sent){0};
     replica->bigs[place] = (struct replica_big){0};
-    replica->told[place] = (struct replica_told){0};
+    replica->told[place] = (struct replica_clock_sent){0};
 }
 
 bool replica_is_changing(const struct replica *replica)

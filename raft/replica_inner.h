@@ -70,7 +70,7 @@ struct replica_big {
 };
 
 /* What a peer was told of the log's time last. */
-struct replica_told {
+struct replica_clock_sent {
     uint32_t link;       /* over this connection, */
     uint64_t term;       /* in this term, */
     uint64_t clock_term; /* by this leader's clock */
@@ -136,7 +136,7 @@ struct replica {
     struct replica_sent sent[PEERS_MAX];         /* as in struct peers */
     struct replica_retained retained[PEERS_MAX]; /* likewise */
     struct replica_big bigs[PEERS_MAX];          /* likewise */
-    struct replica_told told[PEERS_MAX];         /* likewise */
+    struct replica_clock_sent told[PEERS_MAX];   /* likewise */
     uint64_t
         part_ms; /* last time that a piece of a leader's message was taken for a sign of life */
     uint64_t transfer_to; /* 0: none */

@@ -14,12 +14,12 @@ static uint64_t place_of(const struct replica *replica, const struct peer *peer)
 /* Ahead of what is said to a peer over a connection or in a term for the first time, and with a leader's heartbeats. So
  * a leader of whose term a majority has acknowledged an entry has heard what they know, and nobody has an entry that
  * was made by a clock that he was not told. */
-static void tell_clock(struct replica *replica, struct peer *peer)
+static void send_clock(struct replica *replica, struct peer *peer)
 {
     uint8_t body[CLOCK_SIZE];
     const struct clock *clock = &replica->config.clock;
     const uint64_t term = replica->raft.current_term;
-    struct replica_told *told = &replica->told[place_of(replica, peer)];
+    struct replica_clock_sent *told = &replica->told[place_of(replica, peer)];
     const uint64_t log_ms = clock_estimate(clock, replica->now_ms);
     const bool is_known = told->link == peer->link_count && told->term == term &&
                           told->clock_term == clock->term;
@@ -32,7 +32,7 @@ static void tell_clock(struct replica *replica, struct peer *peer)
     /* Who hears it may be at the end of the millisecond that its clock shows. */
     put_u64(body + 8, log_ms - 1);
     if (!peer_send(replica->peers, peer, WIRE_CLOCK, slice_of(body, sizeof body))) return;
-    *told = (struct replica_told){
+    *told = (struct replica_clock_sent){
         .link = peer->link_count, .term = term, .clock_term = clock->term, .ms = replica->now_ms};
 }
 
@@ -51,7 +51,7 @@ enum err replica_receive_clock(struct replica *replica, const struct wire_frame 
 
 static void send_message(struct replica *replica, struct peer *peer, const struct message *message)
 {
-    if (message->type == WIRE_APPEND_RESULT) tell_clock(replica, peer);
+    if (message->type == WIRE_APPEND_RESULT) send_clock(replica, peer);
     uint64_t start = 0;
     struct buf *out = peer_frame_begin(replica->peers, peer, message->type, &start);
     if (out == NULL) return;
@@ -243,7 +243,7 @@ static void send_append(struct replica *replica, struct peer *peer,
         .commit = append->leader_commit,
     };
     const uint64_t last = append->prev_log_index + append->n_entries;
-    tell_clock(replica, peer);
+    send_clock(replica, peer);
     if (append->n_entries == 0) {
         send_empty(replica, peer, &message);
         return;

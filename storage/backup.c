@@ -311,7 +311,7 @@ enum err backup_load(struct backup *backup, uint64_t size, const char **wrong, u
     *wrong = "the trailer cannot be read";
     err = backup->disk->read(backup->disk->context, backup->file, end, trailer, sizeof trailer);
     if (err != OK) return err;
-    *wrong = "it was cut off, or never finished: there is no trailer";
+    *wrong = "it is truncated, or was never finished: there is no trailer";
     if (get_u64(trailer) != TRAILER_MAGIC) return ERR_CORRUPT;
     *wrong = "the trailer is damaged";
     if (get_u64(trailer + 56) != hash64(trailer, CHECKED_SIZE)) return ERR_CORRUPT;

@@ -76,8 +76,7 @@ struct disk_op {
 
 struct disk {
     void *context;
-    const char *
-        io; /* How small writes of the log reach the system, for people; NULL: there is no system. */
+    const char *io; /* Display name of the method for small log writes; NULL: there is no kernel. */
 
     /* @writable: also for write. The file must exist: ERR_NOT_FOUND otherwise. */
     enum err (*open)(void *context, const char *name, bool writable, disk_file *file);
@@ -110,10 +109,10 @@ struct disk {
     /* The size of the whole file system. NULL: not known. */
     enum err (*capacity)(void *context, uint64_t *size);
 
-    /* The one thing here that is no file: what a start has to compute is shared by @processors (0 is 1). Calls @work
+    /* Not a file operation: spreads the computation at startup over @cpu_count CPUs (0 means 1). Calls @work
      * for each of @parts, which have nothing in common, on as many threads; returns when all are done. NULL: one after
      * the other. See disk_share(). */
-    uint32_t processors;
+    uint32_t cpu_count;
     void (*share)(void *context, void (*work)(void *part), void *const *parts, uint32_t count);
 
     void (*submit)(void *context, struct disk_op *op);
@@ -121,7 +120,7 @@ struct disk {
     void (*wait)(void *context, struct disk_op *op);
 };
 
-/* Begins to load the first lines of @bytes. The processor goes on by itself with what follows in a longer value. */
+/* Prefetches the first cache lines of @bytes. The CPU prefetches the rest of a longer value by itself. */
 static inline void disk_warm_memory(struct slice bytes)
 {
     const uintptr_t end = (uintptr_t)bytes.data + (bytes.size < 512 ? bytes.size : 512);

@@ -3,7 +3,7 @@
  * A past is the present keys, corrected by an undo map: for each key that was touched after the revision, what it was
  * before that. Whoever changes a key tells the past before (past_note). So a past costs memory only for keys that
  * change while it is looked at; and that has a bound: when the map grows beyond it, the past gives up what lies
- * farthest ahead. It is then complete only in a window of keys, and who walks out of it has to make the past anew from
+ * farthest ahead. It is then complete only in a window of keys, and who walks out of it has to rebuild the past from
  * there (past_restart), from the log.
  *
  * The map is a keydir of its own: an entry is what the key was. Revision 0: it was not there. Place 0: it was there,

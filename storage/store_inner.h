@@ -121,7 +121,7 @@ struct store {
     struct install install;
     uint64_t retained_index; /* See store_retain(). */
     uint64_t
-        padding_room; /* What the window may take beyond the retention: what was free on the disk. */
+        padding_allowance; /* What the window may take beyond the retention: what was free on the disk. */
     bool is_released;       /* Nothing is held any more, and files that were kept are to go. */
     bool is_replaced;       /* A received base is the state on disk: only closing makes sense. */
     struct buf scratch;     /* The put that was read last, for a value. */
@@ -213,7 +213,7 @@ void store_seal_settle(struct store *store);
 /* Number of the oldest of the sealed segments that are kept readable entry by entry: the newest ones that have
  * `retention` bytes of records together, or as many as there is room for with their padding. UINT32_MAX: none is. */
 uint32_t store_seal_window(struct store *store);
-/* Asks the disk how much room there is for that. */
+/* Queries the free disk space that is available for padding. */
 void store_seal_measure(struct store *store);
 
 #endif

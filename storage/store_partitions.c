@@ -7,7 +7,7 @@
 
 void store_partitions_begin(struct store_partitions *partitions, struct store *store)
 {
-    const uint32_t cpu_count = store->config.disk->processors;
+    const uint32_t cpu_count = store->config.disk->cpu_count;
     uint64_t expected = 0;
     *partitions = (struct store_partitions){.store = store, .count = cpu_count > 0 ? cpu_count : 1};
     if (partitions->count > STORE_PARTITIONS_MAX) partitions->count = STORE_PARTITIONS_MAX;

@@ -94,7 +94,7 @@ struct store_past {
 struct store_past *store_past_open(struct store *store, uint16_t space, uint64_t revision,
                                    struct slice from, struct slice to, bool is_reverse,
                                    bool wants_values);
-/* Goes on until the past is complete where its walk is: OK. Call it again after past_pass_window() and past_rewind().
+/* Continues until the past is complete where its walk is: OK. Call it again after past_pass_window() and past_rewind().
  *   ERR_AGAIN      the budget is used up, or something is being read (store_past_waits)
  *   ERR_LOCKED     the range is incomplete at this revision: open a new past once store_range_is_locked() is false
  *   ERR_NOT_FOUND  what it needs is not kept any more, or the store was closed

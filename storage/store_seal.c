@@ -198,7 +198,8 @@ void store_seal_measure(struct store *store)
     struct disk *disk = store->config.disk;
     const bool may_pad = store->config.segment_size > padded_size(store) &&
                          !log_nospace(&store->log);
-    if (!may_pad || disk->space(disk->context, &store->padding_room) != OK) store->padding_room = 0;
+    if (!may_pad || disk->space(disk->context, &store->padding_allowance) != OK)
+        store->padding_allowance = 0;
 }
 
 uint32_t store_seal_window(struct store *store)
@@ -216,7 +217,7 @@ uint32_t store_seal_window(struct store *store)
         if (!is_newest && file->last_index + 1 != file[1].first_index) break;
         /* The newest sealed file stays in any case: its last entry's term is what a peer at the base is asked for. */
         if (counted >= retention && !is_newest) break;
-        if (size >= retention && size - retention >= store->padding_room && !is_newest) break;
+        if (size >= retention && size - retention >= store->padding_allowance && !is_newest) break;
         number = file->number;
         /* Very small ones, as crashes may leave them, would be very many. */
         counted += larger(counted_size(store, file), size_min);
@@ -338,8 +339,8 @@ void store_seal_settle(struct store *store)
 void store_seal_turn(struct store *store, uint64_t now_ms)
 {
     struct store_seal *seal = &store->seal;
-    if (store->padding_room > 0 && log_nospace(&store->log)) {
-        store->padding_room = 0;
+    if (store->padding_allowance > 0 && log_nospace(&store->log)) {
+        store->padding_allowance = 0;
         store->is_released = true;
     }
     if (store->is_released) roll_when_released(store);

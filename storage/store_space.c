@@ -8,7 +8,7 @@
 struct store_compaction store_compaction(struct store *store)
 {
     const struct store_compact *job = &store->compact;
-    const struct store_compaction figures = {
+    const struct store_compaction stats = {
         .is_running = job->state != COMPACT_IDLE,
         .is_forced = job->is_forced,
         .jobs = job->jobs,
@@ -22,12 +22,12 @@ struct store_compaction store_compaction(struct store *store)
         .live = shelf_live(&store->shelf),
         .garbage = store_compact_garbage(store),
     };
-    return figures;
+    return stats;
 }
 
-uint64_t store_amplification(const struct store_compaction *figures)
+uint64_t store_amplification(const struct store_compaction *stats)
 {
-    return figures->user_written > 0 ? figures->total_written * 100 / figures->user_written : 0;
+    return stats->user_written > 0 ? stats->total_written * 100 / stats->user_written : 0;
 }
 
 /* ---- files ---------------------------------------------------------------------------------------- */

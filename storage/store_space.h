@@ -28,7 +28,7 @@ struct store_compaction {
 };
 struct store_compaction store_compaction(struct store *store);
 /* Bytes written for each byte of the user's, in hundredths. */
-uint64_t store_amplification(const struct store_compaction *figures);
+uint64_t store_amplification(const struct store_compaction *stats);
 /* Compacts all that has garbage and may be compacted, whatever the rules say; goes on in the background. */
 void store_compact(struct store *store);
 

@@ -179,7 +179,7 @@ static NOINLINE struct shelf_file *next_file(struct store *store)
     return NULL;
 }
 
-static bool has_chores(const struct store_tidy *tidy)
+static bool has_cleanup_work(const struct store_tidy *tidy)
 {
     return tidy->is_hint_gone || tidy->chores > 0;
 }
@@ -190,7 +190,7 @@ void store_tidy_turn(struct store *store)
     if (tidy->held > 0) release_held(store);
     if (tidy->is_busy && !tidy->is_done) return;
     if (tidy->is_busy) result(store);
-    struct shelf_file *file = has_chores(tidy) ? next_file(store) : NULL;
+    struct shelf_file *file = has_cleanup_work(tidy) ? next_file(store) : NULL;
     if (file == NULL) return;
     if (file->wants_trim) {
         trim_next(store, file);
@@ -204,7 +204,7 @@ uint64_t store_tidy_deadline(struct store *store)
     const struct store_tidy *tidy = &store->tidy;
     if (tidy->is_busy) return tidy->is_done ? 0 : UINT64_MAX;
     /* A file that is being read waits for the read, whose completion makes a turn. */
-    return has_chores(tidy) && next_file(store) != NULL ? 0 : UINT64_MAX;
+    return has_cleanup_work(tidy) && next_file(store) != NULL ? 0 : UINT64_MAX;
 }
 
 void store_tidy_settle(struct store *store)

@@ -123,7 +123,7 @@ check_format() {
 
 # Pages that are made of tables in the sources: nobody writes them by hand.
 check_commands_page() { check_page docs/reference/commands.md --commands; }
-check_figures_page() { check_page docs/reference/metrics.md --figures; }
+check_metrics_page() { check_page docs/reference/metrics.md --figures; }
 
 check_page() {
     build/release/bin/kvnode "$2" | diff -u "$1" - && return 0

@@ -245,7 +245,7 @@ enum ctl_exit ctl_leader(struct ctl *ctl, const struct ctl_args *args)
     return CTL_DONE;
 }
 
-/* The leader answers before it hands over, and may give up. Who is about to stop it has to know. */
+/* The leader replies before the transfer, which may fail. An operator about to stop it needs the outcome. */
 static enum ctl_exit await_leader(struct ctl *ctl, const char *name)
 {
     const char *leader = "";

@@ -469,7 +469,7 @@ static void pause_feed(struct core *core, struct feed *feed)
 }
 
 /* Continues in the next entry. OK or ERR_MORE: call again. ERR_AGAIN: the feed must wait. */
-static enum err tell_next(struct core *core, struct feed *feed, int64_t *budget)
+static enum err send_next(struct core *core, struct feed *feed, int64_t *budget)
 {
     struct record record;
     enum err err = read_next(core, feed, &record);
@@ -495,7 +495,7 @@ enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget
 {
     const uint64_t applied = store_applied_index(core->shard.store);
     while (feed->told < feed->until || feed->gather.is_complete) {
-        if (feed->next > applied) return OUTCOME_WAITS; /* This node began anew, from less. */
+        if (feed->next > applied) return OUTCOME_WAITS; /* This node reopened an older state. */
         if (must_pause(core, feed)) {
             pause_feed(core, feed);
             return OUTCOME_WAITS;
@@ -508,7 +508,7 @@ enum feed_outcome feed_run(struct core *core, struct feed *feed, int64_t *budget
             feed_gather_send(core, feed, budget);
             continue;
         }
-        const enum err err = tell_next(core, feed, budget);
+        const enum err err = send_next(core, feed, budget);
         if (err == ERR_AGAIN) return OUTCOME_WAITS;
         if (err != OK && err != ERR_MORE) return fail(core, feed, err);
     }

@@ -104,8 +104,8 @@ enum pubsub_audience {
     PUBSUB_EXTERNAL_TLS
 };
 enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls);
-void pubsub_tell_some(struct core *core, struct slice channel, struct slice text,
-                      enum pubsub_audience audience);
+void pubsub_deliver_to(struct core *core, struct slice channel, struct slice text,
+                       enum pubsub_audience audience);
 /* To those of all nodes. True: it was told here, and has @count receivers. False: that is going on; head.publish of
  * @session will have the count (NULL: nobody wants to know). */
 bool pubsub_publish(struct core *core, struct session *session,

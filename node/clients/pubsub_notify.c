@@ -14,7 +14,7 @@ static void publish(struct core *core, enum pubsub_audience way, uint32_t databa
     struct buf channel = {0};
     buf_printf(&channel, "__key%s@%u__:", way == PUBSUB_KEYSPACE ? "space" : "event", database);
     buf_append(&channel, name.data, name.size);
-    pubsub_tell_some(core, buf_slice(&channel), message, way);
+    pubsub_deliver_to(core, buf_slice(&channel), message, way);
     buf_close(&channel);
 }
 
@@ -44,7 +44,7 @@ static bool is_of_key(uint8_t event)
     return event >= EVENT_RENAME_FROM && event <= EVENT_RESTORE;
 }
 
-static void tell_event(struct core *core, uint8_t event, const struct effect *effect)
+static void notify_event(struct core *core, uint8_t event, const struct effect *effect)
 {
     const char *name = metadata_event_name(event);
     if (name == NULL) return;
@@ -53,7 +53,7 @@ static void tell_event(struct core *core, uint8_t event, const struct effect *ef
          name, effect);
 }
 
-static void tell_put(struct core *core, const struct effect *effect)
+static void notify_put(struct core *core, const struct effect *effect)
 {
     struct metadata metadata = {0};
     const bool is_string = effect_type(effect) == KEY_STRING;
@@ -61,19 +61,19 @@ static void tell_put(struct core *core, const struct effect *effect)
     if (effect->previous_revision == 0 || is_of_key(metadata.events[0]))
         tell(core, CONFIG_EVENT_NEW, "new", effect);
     if (is_string) tell(core, CONFIG_EVENT_STRING, "set", effect);
-    tell_event(core, metadata.events[0], effect);
-    tell_event(core, metadata.events[1], effect);
+    notify_event(core, metadata.events[0], effect);
+    notify_event(core, metadata.events[1], effect);
 }
 
-static void tell_delete(struct core *core, const struct effect *effect)
+static void notify_delete(struct core *core, const struct effect *effect)
 {
     const uint64_t events = effect_type(effect) == KEY_STRING ? 0 : effect->expiry_ms;
     if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
         tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
         return;
     }
-    tell_event(core, (uint8_t)events, effect);
-    tell_event(core, (uint8_t)(events >> 8), effect);
+    notify_event(core, (uint8_t)events, effect);
+    notify_event(core, (uint8_t)(events >> 8), effect);
     if (!is_of_key((uint8_t)events)) tell(core, CONFIG_EVENT_GENERIC, "del", effect);
 }
 
@@ -92,8 +92,8 @@ static void tell_effect(struct core *core, const struct effect *effect)
         return;
     }
     switch (effect->kind) {
-    case EFFECT_PUT: tell_put(core, effect); break;
-    case EFFECT_DELETE: tell_delete(core, effect); break;
+    case EFFECT_PUT: notify_put(core, effect); break;
+    case EFFECT_DELETE: notify_delete(core, effect); break;
     case EFFECT_EXPIRE_AT:
         tell(core, CONFIG_EVENT_GENERIC, effect->expiry_ms == 0 ? "persist" : "expire", effect);
         break;

@@ -248,8 +248,8 @@ static bool tell(struct core *core, struct message *message, struct buf *owner)
     return false;
 }
 
-void pubsub_tell_some(struct core *core, struct slice channel, struct slice text,
-                      enum pubsub_audience audience)
+void pubsub_deliver_to(struct core *core, struct slice channel, struct slice text,
+                       enum pubsub_audience audience)
 {
     struct message message = {.channel = channel, .text = text, .audience = audience};
     (void)tell(core, &message, NULL); /* Nobody waits for it. */
@@ -257,7 +257,7 @@ void pubsub_tell_some(struct core *core, struct slice channel, struct slice text
 
 void pubsub_tell(struct core *core, struct slice channel, struct slice text)
 {
-    pubsub_tell_some(core, channel, text, PUBSUB_ALL);
+    pubsub_deliver_to(core, channel, text, PUBSUB_ALL);
 }
 
 static void answer(struct core *core, const struct message *message)

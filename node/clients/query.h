@@ -49,7 +49,7 @@ struct query_options {
 /* Reads them. Those that a transaction cannot serve are refused if @is_part of one. False: an error was replied. */
 bool query_read_options(struct eval *eval, bool is_part, struct query_options *options);
 
-/* The command is carried out in slices, as it is called. */
+/* The command is executed in slices, as it is called. */
 bool query_takes(const struct session *session, const struct command *command,
                  const struct slice *args, uint32_t count);
 /* KV.GET found a collection stored as subkeys: the command waits, and runs in slices from now on. */

@@ -384,7 +384,7 @@ static enum err receive_ask(struct shard *shard, const struct peer *peer, struct
     const uint64_t round = get_u64(body.data);
     const uint64_t index = get_u64(body.data + 8);
     const bool is_full = body.data[16] == 1;
-    /* It is being answered: what is counted for it is not begun anew. */
+    /* It is being answered: what is counted for it is not restarted. */
     if (asked->is_open && asked->round == round && asked->index == index &&
         asked->is_full == is_full) {
         return OK;

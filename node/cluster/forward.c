@@ -215,7 +215,7 @@ static bool send_some(struct core *core, struct session *session, struct peer *p
 }
 
 /* Whose requests follow. False: that cannot leave now. */
-static bool tell_login(struct core *core, struct session *session, struct peer *peer)
+static bool send_login(struct core *core, struct session *session, struct peer *peer)
 {
     uint64_t start = 0;
     if (session->login->is_told || peer->level < WIRE_LEVEL_USERS) return true;
@@ -240,7 +240,7 @@ void forward_update_login(struct core *core, struct session *session)
 {
     struct peer *peer = peers_find(&core->peers, session->forward_node);
     if (peer == NULL || session->retry_ms != 0) return; /* A new epoch begins with the login. */
-    (void)tell_login(core, session, peer);              /* forward_tick() retries. */
+    (void)send_login(core, session, peer);              /* forward_tick() retries. */
 }
 
 /* The requests of @session that are not sent yet, as far as there is room. */
@@ -249,7 +249,7 @@ static void send_unsent(struct core *core, struct session *session)
     struct peer *peer = peers_find(&core->peers, session->forward_node);
     if (peer == NULL) return;
     while (session->forward_unsent > 0 && peer_queued(peer) < CORE_FORWARD_SHARE_SIZE) {
-        if (!tell_login(core, session, peer) || !send_some(core, session, peer)) return;
+        if (!send_login(core, session, peer) || !send_some(core, session, peer)) return;
     }
 }
 
@@ -336,7 +336,7 @@ void forward_flush(struct core *core)
 /* ---- origin: answers and losses ---------------------------------------------------------------------------- */
 
 /* A relayed command (relay.h) is still in the input, and finds its own way. @is_undone: the first request that is not
- * answered was not carried out. */
+ * answered was not executed. */
 static void abandon(struct core *core, struct session *session, bool is_undone)
 {
     if (is_undone && session_first_forward(session)->is_write) {

@@ -5,7 +5,7 @@
  * What the command answered is remembered under the client's id in a key of the server's own, in the same entry as what
  * it changed, hence on every node and through every change of leader. The same sequence again gets the same answer.
  * The newest ONCE_WINDOW answers of a client are kept, until nothing was heard of it for `once-retention`. A command
- * that comes again after that is carried out again, unless the client's sequences are times (node/shard/once_timed.h).
+ * that comes again after that is executed again, unless the client's sequences are times (node/shard/once_timed.h).
  *
  *   value   u8 form (1)   u64 highest sequence that is forgotten, 0: none   entries, the lowest sequence first
  *   entry   u64 sequence   u32 hash of database and command   u32 size, the reply as RESP2 */

@@ -323,7 +323,7 @@ static bool read_outline(struct eval *eval, uint32_t *watches, struct unpacked *
     return true;
 }
 
-/* The rules may have changed since its commands were queued. Then nothing of it is carried out. */
+/* The rules may have changed since its commands were queued. Then none of them is executed. */
 static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t watches,
                        const struct cmd_parts *parts)
 {

@@ -1,7 +1,7 @@
 /* txn.h - transactions of a connection: what MULTI queued and WATCH noted, on the node that the client talks to.
  *
  * Nothing here depends on the cluster: commands are queued where the client is, and EXEC sends all of them, with the
- * watched keys, as one internal command to the leader (cmd_txn.c), which carries out all of it atomically.
+ * watched keys, as one internal command to the leader (cmd_txn.c), which executes all of it atomically.
  *
  *   exec  name (one of TXN_EXEC_*)   a key, for MOVED   count of watched keys   {key  token}...   commands
  *         command: count of its arguments, the arguments;  or 0 and a reply, for what was answered where it was queued;

@@ -196,7 +196,7 @@ static void reject_plaintext(struct host_connection *connection, struct slice ev
     } else if (event.data[0] == '*') {
         buf_text(&text, "-DENIED this port is for the other nodes\r\n");
     } else {
-        handshake_refuse_stranger(PLAIN_PEER, &text);
+        handshake_refuse_unknown(PLAIN_PEER, &text);
     }
     (void)host_socket_send(&connection->socket, text.data, text.size, text.size);
     buf_close(&text);

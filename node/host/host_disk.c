@@ -607,7 +607,7 @@ enum err host_disk_open(struct host_disk *disk, const char *path, char *message)
                 .list = disk_list,
                 .space = disk_space,
                 .capacity = disk_capacity,
-                .processors = host_parallel_usable_cpus(),
+                .cpu_count = host_parallel_usable_cpus(),
                 .share = host_parallel,
                 .submit = disk_submit,
                 .wait = disk_wait,

@@ -43,7 +43,7 @@ struct host_disk {
 /* Opens the data directory @path as host_folder_open() does, with its errors and its @message (512 bytes). */
 enum err host_disk_open(struct host_disk *disk, const char *path, char *message);
 /* Starts the lanes; completions are reported by @loop. @io and @prewrite are the options of these names. See errno for
- *   ERR_NOT_FOUND  io_uring was asked for, and the system has none for us    ERR_IO  no threads */
+ *   ERR_NOT_FOUND  io_uring was asked for, and the kernel does not allow it    ERR_IO  no threads */
 enum err host_disk_start(struct host_disk *disk, uv_loop_t *loop, enum config_disk_io io,
                          bool prewrite);
 /* Finishes what was submitted (reporting it), ends the threads, gives up the lock. If started the loop has to run once

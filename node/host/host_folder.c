@@ -137,10 +137,11 @@ void host_folder_warn(int folder, const char *path)
                         path);
     } else if (status.f_type == NFS_MAGIC || status.f_type == SMB_MAGIC ||
                (uint32_t)status.f_type == CIFS_MAGIC || (uint32_t)status.f_type == SMB2_MAGIC) {
-        host_log_printf(2, "data_unsafe",
-                        "data: %s is on a network file system, whose locks and syncs may not hold: "
-                        "use a local disk",
-                        path);
+        host_log_printf(
+            2, "data_unsafe",
+            "data: %s is on a network file system, whose locks and fsync may be unreliable: "
+            "use a local disk",
+            path);
     } else if (status.f_type == OVERLAYFS_SUPER_MAGIC) {
         host_log_printf(2, "data_unsafe",
                         "data: %s is in a container's writable layer and is deleted with the "

@@ -382,7 +382,7 @@ static uint32_t count_from(const struct host_http *http, uint64_t origin)
     return count;
 }
 
-/* There is one too many: @newest, unless another address has more. No stranger may keep the probes of health out. */
+/* There is one too many: @newest, unless another address has more. No client may lock out health probes. */
 static struct http_connection *surplus(struct http_connection *newest)
 {
     const struct host_http *http = newest->http;

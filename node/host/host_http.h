@@ -19,7 +19,7 @@
 #define HOST_HTTP_CONNECTIONS_MAX 64u
 #define HOST_HTTP_TIMEOUT_MS 5000u
 #define HOST_HTTP_THROTTLES 4096u /* shared by all addresses, */
-#define HOST_HTTP_KNOWN_MAX 64u   /* except the last so many that have sent the right password */
+#define HOST_HTTP_KNOWN_MAX 64u /* except this many recent ones that have sent the right password */
 
 /* ---- requests: no input or output ----------------------------------------------------------------------- */
 

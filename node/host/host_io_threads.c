@@ -237,11 +237,9 @@ void host_io_threads_post(struct host_io_threads *io_threads)
 /* ---- lifecycle ------------------------------------------------------------------------------------------ */
 
 /* Half of the CPUs are left for the disk threads and the kernel. */
-uint32_t host_io_threads_auto(uint32_t processor_count)
+uint32_t host_io_threads_auto(uint32_t cpu_count)
 {
-    return processor_count <= 3
-               ? 1
-               : (uint32_t)min_u64(processor_count / 2 + 1, HOST_IO_THREADS_AUTO_MAX);
+    return cpu_count <= 3 ? 1 : (uint32_t)min_u64(cpu_count / 2 + 1, HOST_IO_THREADS_AUTO_MAX);
 }
 
 static void start_threads(struct host_io_threads *io_threads, uint32_t wanted, uint64_t count_max)

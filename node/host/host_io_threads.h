@@ -66,7 +66,7 @@ struct host_io_threads {
 };
 
 /* Returns the thread count for `auto`, including the main thread, given the number of usable CPUs. */
-uint32_t host_io_threads_auto(uint32_t processor_count);
+uint32_t host_io_threads_auto(uint32_t cpu_count);
 /* Starts the configured I/O threads, or as many as the system allows, and writes the actual thread count to the
  * options. If any thread starts, registers @io_threads in @net and replaces its client_send callback. Keeps @net and
  * @busy. */

@@ -140,7 +140,7 @@ static void name_stack(void *const *stack, int depth, char *names, size_t size)
     names[got > 0 ? got : 0] = 0;
 }
 
-static void tell_last_words(const char *event, const char *text, void *const *stack, int depth)
+static void log_fatal(const char *event, const char *text, void *const *stack, int depth)
 {
     char names[HOST_LOG_LINE_MAX] = "";
     const struct net_field fields[] = {{.name = depth > 0 ? "stack" : NULL, .text = names}, {0}};
@@ -153,7 +153,7 @@ void host_log_setup(int level, bool json, const char *node)
     (void)snprintf(node_name, sizeof node_name, "%s", node);
     is_json = json;
     host_stderr_open();
-    check_tell_by(json ? tell_last_words : NULL);
+    check_set_reporter(json ? log_fatal : NULL);
     host_log_level(level);
 }
 
@@ -195,7 +195,7 @@ static bool is_allowed(const struct net_line *line)
     return has_room;
 }
 
-static void tell_unread(void)
+static void report_lost_lines(void)
 {
     char text[128];
     const uint64_t count = output_limit_count;
@@ -209,9 +209,9 @@ static void tell_unread(void)
         output_limit_count -= count;
 }
 
-void host_log_tell_left_out(void)
+void host_log_report_suppressed(void)
 {
-    tell_unread();
+    report_lost_lines();
     for (uint32_t i = 0; i < EVENTS_MAX; i++) {
         char text[128];
         (void)pthread_mutex_lock(&allowances_lock);

@@ -10,7 +10,7 @@
 
 #define HOST_LOG_LINE_MAX 2048u /* a longer message is cut */
 #define HOST_LOG_BURST 1000u
-#define HOST_LOG_TELL_MS 10000u
+#define HOST_LOG_REPORT_MS 10000u
 
 struct net_line;
 
@@ -28,7 +28,7 @@ void host_log_always(const char *event, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Why the node does not start. */
 void host_log_refusal(const char *text);
-/* Every HOST_LOG_TELL_MS and at the end: a line for each event of which some were left out since. */
-void host_log_tell_left_out(void);
+/* Every HOST_LOG_REPORT_MS and at the end: a line for each event of which some were left out since. */
+void host_log_report_suppressed(void);
 
 #endif

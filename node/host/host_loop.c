@@ -355,7 +355,7 @@ static void start_signals(struct host *host)
 
 /* ---- start ---------------------------------------------------------------------------------------------- */
 
-/* Raises the limit of open files as far as the system lets us: a file of the data is quicker when it stays open, and
+/* Raises the limit of open files to the hard limit: a file of the data is quicker when it stays open, and
  * there may be tens of thousands. Returns the limit. */
 static uint64_t raise_file_limit(void)
 {
@@ -549,14 +549,14 @@ static void log_listeners(const struct config *config)
 static void on_log_timer(uv_timer_t *timer)
 {
     (void)timer;
-    host_log_tell_left_out();
+    host_log_report_suppressed();
 }
 
-/* Polling needs a processor that the disk's threads do not miss. And a quota that can be used up may be shared. */
-static bool has_spare_processor(void)
+/* Polling needs a CPU that the disk threads can spare, and no CPU quota that it could exhaust. */
+static bool has_spare_cpu(void)
 {
-    const uint32_t processors = host_parallel_cpu_count();
-    return processors >= 2 && host_process_quota("") >= processors;
+    const uint32_t cpu_count = host_parallel_cpu_count();
+    return cpu_count >= 2 && host_process_quota("") >= cpu_count;
 }
 
 static void serve(struct host *host)
@@ -580,11 +580,12 @@ static void serve(struct host *host)
     log_listeners(host->config);
     CHECK(uv_timer_init(&host->loop, &host->timer) == 0);
     CHECK(uv_timer_init(&host->loop, &host->log_timer) == 0);
-    CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_TELL_MS, HOST_LOG_TELL_MS) == 0);
+    CHECK(uv_timer_start(&host->log_timer, on_log_timer, HOST_LOG_REPORT_MS, HOST_LOG_REPORT_MS) ==
+          0);
     CHECK(uv_check_init(&host->loop, &host->check) == 0);
     CHECK(uv_idle_init(&host->loop, &host->idle) == 0);
     CHECK(uv_prepare_init(&host->loop, &host->prepare) == 0);
-    host->net.net.may_poll = has_spare_processor();
+    host->net.net.may_poll = has_spare_cpu();
     host->prepare.data = host;
     host->timer.data = host;
     host->check.data = host;
@@ -594,7 +595,7 @@ static void serve(struct host *host)
     CHECK(uv_prepare_start(&host->prepare, on_prepare) == 0);
     arm(host, uv_now(&host->loop));
     (void)uv_run(&host->loop, UV_RUN_DEFAULT);
-    host_log_tell_left_out();
+    host_log_report_suppressed();
 }
 
 /* ---- end ------------------------------------------------------------------------------------------------ */

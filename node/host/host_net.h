@@ -82,7 +82,7 @@ void host_net_read(struct host_net *net);
 void host_net_begin_turn(struct host_net *net);
 /* After each core_turn(). True: something was reported to the core, which wants another turn. */
 bool host_net_turn(struct host_net *net);
-/* No clients are taken any more: who comes is refused by the system. */
+/* Stops accepting clients: the kernel refuses new connections. */
 void host_net_refuse(struct host_net *net);
 /* Whether everything accepted from the core was handed to the sockets. */
 bool host_net_flushed(const struct host_net *net);

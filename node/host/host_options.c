@@ -275,7 +275,7 @@ static void put_wrapped(const char *text)
     printf("\n");
 }
 
-static void tell_help(void)
+static void print_usage(void)
 {
     printf("kvnode %s - a node of a replicated key-value cluster\n\n"
            "usage: kvnode [--config FILE] [--OPTION VALUE ...]\n"
@@ -306,10 +306,10 @@ static void tell_help(void)
            "3 disk failure while running, 70 bug.\n");
 }
 
-void host_options_tell(enum host_action wish)
+void host_options_print(enum host_action wish)
 {
     struct buf page = {0};
-    if (wish == HOST_ACTION_HELP) tell_help();
+    if (wish == HOST_ACTION_HELP) print_usage();
     if (wish == HOST_ACTION_VERSION) {
         printf("kvnode %s (answers as Redis %s)\n", KV_VERSION, KV_REDIS_VERSION);
     }

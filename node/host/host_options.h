@@ -33,6 +33,6 @@ bool host_options_want_json(const struct host_options *options);
 enum err host_options_read(const char *option, const char *path, struct buf *text, char *message);
 
 /* What is wished for instead of a node, to standard output. */
-void host_options_tell(enum host_action wish);
+void host_options_print(enum host_action wish);
 
 #endif

@@ -351,7 +351,7 @@ static void look_up(struct host_peer *peer, const struct config_address *address
 static void dial(struct host_peer *peer)
 {
     struct config_address address;
-    const char *told = core_peer_told(peer->net->core, peer->id);
+    const char *told = core_peer_announced(peer->net->core, peer->id);
     const bool is_told = told != NULL && peer->attempts % 2 == 1;
     CHECK(peer->dial == NULL);
     CHECK(peer->resolve == NULL);

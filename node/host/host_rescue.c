@@ -124,7 +124,7 @@ static int complain(enum err err, const char *message)
     return err == ERR_IO ? EXIT_DISK : EXIT_BAD_DATA;
 }
 
-static int go_on_alone(struct host_disk *disk, const char *data)
+static int continue_alone(struct host_disk *disk, const char *data)
 {
     static struct rescue rescue; /* too big for the stack */
     char message[ERR_MESSAGE_SIZE] = "";
@@ -179,7 +179,7 @@ int host_rescue_run(int argc, char **argv)
     CHECK(uv_loop_init(&loop) == 0);
     int code = EXIT_BAD_CONFIG;
     if (host_disk_start(&disk, &loop, CONFIG_DISK_THREAD, false) == OK) {
-        code = go_on_alone(&disk, wish.data);
+        code = continue_alone(&disk, wish.data);
     } else {
         fprintf(stderr, "kvnode: cannot start the disk's threads: %s\n", strerror(errno));
     }

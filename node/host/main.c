@@ -24,7 +24,7 @@ int main(int argc, char **argv)
         return EXIT_BAD_CONFIG;
     }
     if (options.wish != HOST_ACTION_RUN) {
-        host_options_tell(options.wish);
+        host_options_print(options.wish);
         return 0;
     }
     host_log_setup((int)config.log_level, config.log_format == CONFIG_JSON, config.name);

@@ -8,7 +8,7 @@
 
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */
 #define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
-#define NO_ROOM_MS 120000u
+#define NO_SPACE_MS 120000u
 #define SLOW_US 100000u
 #define SLOW_CHECKS 5 /* slow checks needed among the last eight that saw a write */
 #define SLOW_KEPT_MS 60000u
@@ -36,7 +36,7 @@ static void check_disk_space(struct core *core)
             "The disk is full; the data takes %s. %s", data_text,
             shard_ready(&core->shard) && replica_nospace(core->shard.replica)
                 ? "This member is the leader and rejects writes other than deletes with NOSPACE."
-                : "This member is falling behind. If the disks of a majority are full, writes are "
+                : "This member is falling behind. If the disks of a quorum are full, writes are "
                   "rejected.");
         return;
     }
@@ -47,7 +47,7 @@ static void check_disk_space(struct core *core)
     if (data_size / FREE_SHARE > low_size) low_size = data_size / FREE_SHARE;
     if (doctor_open_ms(core, DOCTOR_DISK_NEARLY_FULL, NULL) > 0) low_size += low_size / 4;
     const bool has_refused = core->shard.no_room_ms != 0 &&
-                             core->now_ms < core->shard.no_room_ms + NO_ROOM_MS &&
+                             core->now_ms < core->shard.no_room_ms + NO_SPACE_MS &&
                              replica_stats(core->shard.replica).install_refusal == ERR_NOSPACE;
     if (free_size >= low_size && !has_refused) return;
     doctor_observe(

@@ -67,7 +67,7 @@ struct session {
     bool is_trace_for_exec, no_evict, no_touch; /* That ends with a transaction; CLIENT NO-*. */
     char *certified;         /* The name in its verified certificate (owned); NULL: none. */
     struct login *login;     /* node/users/login.h */
-    const struct user *user; /* NULL: a stranger */
+    const struct user *user; /* NULL: not authenticated */
     bool is_unrestricted;    /* as its user is */
     bool is_tls;
     bool is_followed; /* One of its requests is timed (node/monitoring/stages.h). */

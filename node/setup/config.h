@@ -17,7 +17,7 @@
 #define CONFIG_SECRET_MAX 512u
 #define CONFIG_HIDDEN "(hidden)"             /* what is shown of a secret */
 #define CONFIG_OPTIONS_MAX 96u               /* in the table, at the most */
-#define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* room that every @message below has */
+#define CONFIG_MESSAGE_SIZE ERR_MESSAGE_SIZE /* size of every @message below */
 
 struct config_address {
     char host[ADDRESS_SIZE_MAX + 1]; /* empty: the listener is off */
@@ -132,7 +132,7 @@ struct config {
     bool batch_sockets;
     uint64_t busy_poll_us;
     uint64_t map_size;   /* of data files that are read through memory; 0: none */
-    uint64_t io_threads; /* 0: as the processors suggest; 1: the loop does it all, as in Redis */
+    uint64_t io_threads; /* 0: derived from the CPU count; 1: main thread only, as in Redis */
     enum config_log_format log_format;
 };
 
@@ -212,7 +212,7 @@ const char *config_foreign(struct slice name, bool by_beginning);
 /* notify-keyspace-events: false for a letter that is none; as Redis would write it. */
 bool config_events(struct slice text, uint32_t *events);
 void config_events_put(uint32_t events, struct buf *out);
-/* "name=host:port" as an item of the option cluster. Gives why it is none, or NULL. */
+/* "name=host:port" as an item of the option cluster. Returns why it is invalid, or NULL. */
 const char *config_parse_member(struct slice text, struct config_member *member);
 /* "host:port", "[v6]:port", ":port" (all addresses: host becomes "::"); the port may be 0 to 65535. */
 bool config_parse_address(const char *text, struct config_address *address);

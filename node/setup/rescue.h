@@ -27,7 +27,7 @@ struct rescue {
     uint32_t voters;
     bool is_learner;               /* this node does not vote: every voter may have more */
     bool is_changing;              /* the newest configuration may not be committed, */
-    uint32_t voters_before;        /* and by the one before it there were so many voters */
+    uint32_t voters_before;        /* number of voters in the previous configuration */
     bool is_repeated;              /* an earlier run was interrupted */
     char notice[ERR_MESSAGE_SIZE]; /* what the start cut off; empty: nothing */
 };

@@ -66,7 +66,7 @@ static uint8_t joined(const struct eval *eval)
     return 0;
 }
 
-static bool has_room_to_expire(const struct batches *batches)
+static bool has_capacity_to_expire(const struct batches *batches)
 {
     return batches->open->effect_count < EXPIRED_EFFECTS_MAX &&
            batches_open_size(batches) < BATCH_SIZE_SOFT + MIB;
@@ -80,7 +80,7 @@ static COLD bool waits_to_expire(struct eval *eval, struct slice key, uint64_t e
     const bool is_stamped = moment_passed(moment_of(jobs->paused_ms, shard->expiry.offset_ms),
                                           expiry_ms);
     if (!jobs_pause_expiry(jobs, space_database(eval_space(eval, key)), key, expiry_ms) &&
-        (is_stamped || has_room_to_expire(&shard->batches)))
+        (is_stamped || has_capacity_to_expire(&shard->batches)))
         return false;
     jobs_make_wait(jobs);
     return true;
@@ -93,7 +93,7 @@ static void expire_now(struct eval *eval, struct slice key, uint64_t revision, u
     struct batches *batches = &eval->shard->batches;
     if (eval->is_local) return;
     if (eval->shard->jobs.paused_ms != 0 && waits_to_expire(eval, key, expiry_ms)) return;
-    if (has_room_to_expire(batches)) {
+    if (has_capacity_to_expire(batches)) {
         gc_replace(eval->shard,
                    &(struct effect){.kind = EFFECT_DELETE,
                                     .flags = (uint8_t)(EFFECT_FLAG_EXPIRED | joined(eval)),
@@ -200,7 +200,8 @@ FLATTEN struct item eval_find(struct eval *eval, struct slice key)
 bool eval_expire_fields(struct eval *eval, struct slice key)
 {
     struct shard *shard = eval->shard;
-    if (eval->is_local || eval->is_applied || !has_room_to_expire(&shard->batches)) return false;
+    if (eval->is_local || eval->is_applied || !has_capacity_to_expire(&shard->batches))
+        return false;
     if (jobs_is_locked(&shard->jobs, shard->jobs.running, eval->database, key)) return false;
     gc_fields(shard, eval->database, key, eval->gone, joined(eval));
     return true;
@@ -449,7 +450,7 @@ bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes)
     return (effects <= max && bytes <= COMMAND_SIZE_MAX) || write_set_slice_keys(eval);
 }
 
-bool eval_room_to_read(struct eval *eval)
+bool eval_can_read(struct eval *eval)
 {
     const uint32_t max = eval->write_set != NULL ? SLICED_KEYS_MIN : INLINE_READ_KEYS_MAX;
     return eval->count <= max || write_set_slice_keys(eval);
@@ -461,7 +462,7 @@ static bool may_have_elements(const struct item *item)
 }
 
 /* False if a command that has parts has changed too much. */
-static bool has_room_for(const struct eval *eval, const struct effect *effect)
+static bool has_capacity_for(const struct eval *eval, const struct effect *effect)
 {
     const struct batches *batches = &eval->shard->batches;
     const struct batches_mark *root = &eval->root->batches;
@@ -480,7 +481,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     CHECK(!eval->is_local);
     CHECK((eval->command->flags & CMD_WRITE) != 0);
     CHECK(!eval->waits);
-    if (eval->root != NULL && !eval->overflows) eval->overflows = !has_room_for(eval, &effect);
+    if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
         jobs->is_hit |= jobs_is_locked(jobs, eval->job, space_database(effect.space), effect.key);

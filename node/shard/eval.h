@@ -25,7 +25,7 @@ enum eval_failure {
 };
 
 struct eval {
-    struct core *core; /* NULL: nothing is carried out, the arguments are only read. */
+    struct core *core; /* NULL: nothing is executed, the arguments are only read. */
     struct shard *shard;
     struct session *session;
     const struct command *command;
@@ -47,7 +47,7 @@ struct eval {
     /* It comes back in a later turn, and nothing was written or replied: */
     bool is_later;                /* a local command that has no answer yet, */
     bool waits;                   /* any other whose value is not here yet. */
-    struct task *task;            /* task.h; NULL: it is none, */
+    struct task *task;            /* task.h; NULL: not a task, */
     struct job *job;              /* job.h */
                                   /* Commands within commands (node/commands/eval_nested.h). */
     const struct eval *whole;     /* The command of which this one is a part; NULL: none. */
@@ -144,7 +144,7 @@ bool eval_revision(struct eval *eval, const struct item *item, uint64_t *revisio
 
 /* Call before the first of many keys is looked up. False: return at once; a job calls the function again. */
 bool eval_room(struct eval *eval, uint64_t effects, uint64_t bytes);
-bool eval_room_to_read(struct eval *eval); /* The same for one that only reads its keys. */
+bool eval_can_read(struct eval *eval); /* The same for one that only reads its keys. */
 void eval_put(struct eval *eval, struct slice key, struct slice value, uint64_t expiry_ms,
               const struct item *before);
 /* The value is made of @pieces, one behind the other; one without data is so many zeros. They may borrow from what

@@ -417,7 +417,7 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     eval->waits = true;
 }
 
-/* Carries it out if it @is_admitted; else an error was replied. False: not now, and the output ends at @begin again. */
+/* Executes the command if @is_admitted; else an error was replied. False: deferred, output is reset to @begin. */
 static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 {
     struct commandstats *commandstats = &eval->core->commandstats;

@@ -137,9 +137,9 @@ static inline bool shard_works_long(const struct shard *shard)
     return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
            shard->jobs.roll_forward != NULL;
 }
-/* There is room for deletes, also on a full disk. */
+/* There is space for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);
-/* And for those of single elements, which may be millions: they leave room for DEL and FLUSHDB. */
+/* And for those of single elements, which may be millions: they leave space for DEL and FLUSHDB. */
 bool shard_may_delete_elements(const struct shard *shard);
 /* Leader: a change of a key of the server's own (storage/reserved.h) that no command asked for. */
 void shard_put_own(struct shard *shard, struct slice key, struct slice value);
@@ -171,7 +171,7 @@ void shard_check(const struct shard *shard);
  * is over. */
 void shard_log_leader(struct shard *shard);
 void shard_log(struct shard *shard, uint64_t now_ms);
-/* Why the replica cannot go on; @message has 512 bytes. */
+/* Why the replica cannot continue; @message has 512 bytes. */
 void shard_explain(const struct shard *shard, enum err err, char *message);
 
 #endif

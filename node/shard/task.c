@@ -48,7 +48,7 @@ static void check_reply(struct eval *eval)
     if (size > config->output_limit_size && size > config->max_value_size + 2 * KEY_SIZE_MAX) {
         if (eval->is_scripted)
             task_fail(eval, "TOOBIG the reply would exceed script-memory-limit: request a range");
-        task_fail(eval, "TOOBIG the reply would be longer than output-limit: ask for a range, or "
+        task_fail(eval, "TOOBIG the reply would be longer than output-limit: request a range, or "
                         "use HSCAN, SSCAN or ZSCAN");
     }
     if (size > shard_forward_reply_size_max(eval->shard, eval->session)) {
@@ -148,7 +148,9 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
 static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
 {
     if (more <= MEMORY_MAX && used + more <= MEMORY_MAX) return;
-    task_fail(eval, "TOOBIG the command would need more than 1 GiB of memory: do less at once");
+    task_fail(
+        eval,
+        "TOOBIG the command would need more than 1 GiB of memory: split it into smaller commands");
 }
 
 void task_work(struct eval *eval, uint64_t units)

@@ -300,7 +300,7 @@ static const char *apply_password(struct user *user, struct slice rule)
         user->passwords[at] = user->passwords[--user->password_count];
         return NULL;
     }
-    if (at == USER_PASSWORDS_MAX) return "A user has at most 8 passwords";
+    if (at == USER_PASSWORDS_MAX) return "A user must not exceed 8 passwords";
     if (at == user->password_count) user->passwords[user->password_count++] = password;
     user->is_nopass = false;
     return NULL;

@@ -14,10 +14,10 @@
 
 static void (*last_words)(const char *event, const char *text, void *const *stack, int depth);
 
-void check_tell_by(void (*teller)(const char *event, const char *text, void *const *stack,
-                                  int depth))
+void check_set_reporter(void (*reporter)(const char *event, const char *text, void *const *stack,
+                                         int depth))
 {
-    last_words = teller;
+    last_words = reporter;
 }
 
 static void write_line(const char *text, size_t size)

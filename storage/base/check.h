@@ -16,10 +16,10 @@ enum {
 _Noreturn void check_failed(const char *file, int line, const char *function, const char *condition)
     __attribute__((cold));
 
-/* From now on @teller has the last words, in place of standard error: @event is "fatal" or "bug", @stack has @depth
+/* From now on @reporter has the last words, in place of standard error: @event is "fatal" or "bug", @stack has @depth
  * addresses. Call it before the first thread starts. */
-void check_tell_by(void (*teller)(const char *event, const char *text, void *const *stack,
-                                  int depth));
+void check_set_reporter(void (*reporter)(const char *event, const char *text, void *const *stack,
+                                         int depth));
 
 #define CHECK(condition)                                                                           \
     ((condition) ? (void)0 : check_failed(__FILE__, __LINE__, __func__, #condition))

@@ -21,7 +21,7 @@ def polled_s(node):
     return seconds_of(node, "busy_poll_seconds")
 
 
-def has_spare_processor():
+def has_spare_cpu():
     """This process may use two at least, and no control group gives it less than those."""
     count = len(os.sched_getaffinity(0))
     for line in pathlib.Path("/proc/self/cgroup").read_text().splitlines():
@@ -46,7 +46,7 @@ class BusyPoll(unittest.TestCase):
     def test_busy_node_polls_and_stops_when_its_client_does(self):
         with Cluster(3, busy_poll=WINDOW_US) as cluster:
             node = cluster.leader()
-            if has_spare_processor():
+            if has_spare_cpu():
                 wait_until("the leader polls", lambda: chat(node) and polled_s(node) > 0, seconds=60)
             else:
                 chat(node)
@@ -63,8 +63,8 @@ class BusyPoll(unittest.TestCase):
             chat(node)
             self.assertEqual((0, 0), (polled_s(node), figure(node, "busy_poll_enabled")))
             node.call("CONFIG", "SET", "busy-poll", "1ms")
-            self.assertEqual(has_spare_processor(), figure(node, "busy_poll_enabled"))
-            if has_spare_processor():
+            self.assertEqual(has_spare_cpu(), figure(node, "busy_poll_enabled"))
+            if has_spare_cpu():
                 wait_until("it polls", lambda: chat(node) and polled_s(node) > 0, seconds=60)
             node.call("CONFIG", "SET", "busy-poll", "0")
             chat(node, 100)

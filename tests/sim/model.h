@@ -44,7 +44,7 @@ struct model_command {
     const struct model_verb *verb;
     uint32_t key;
     int32_t name, value, count;
-    int32_t name_count; /* Names begin anew here. */
+    int32_t name_count; /* Names wrap around here. */
     int32_t from, to;
     int32_t timer;
 };

@@ -114,7 +114,7 @@ struct sim_options {
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
-    bool is_crowded;   /* All nodes are short of processors. */
+    bool is_crowded;   /* All nodes are short of CPU time. */
     uint32_t clients;  /* 0: by seed */
     uint32_t verbose;
 };

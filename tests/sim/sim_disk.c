@@ -613,7 +613,7 @@ void sim_disk_init(struct sim_disk *disk, uint64_t seed)
                                .make_folder = do_make_folder,
                                .list = do_list,
                                .space = do_space,
-                               .processors = 1 + (uint32_t)(seed % 4),
+                               .cpu_count = 1 + (uint32_t)(seed % 4),
                                .submit = do_submit,
                                .wait = do_wait};
 }

@@ -245,7 +245,7 @@ static uint64_t peer_at(const struct sim_node *node, uint32_t number, const char
         uint64_t id = 0;
         core_peer_get(node->core, i, &id, address);
         if (sim_machine_at(node->sim, *address) == number) return id;
-        const char *told = core_peer_told(node->core, id);
+        const char *told = core_peer_announced(node->core, id);
         if (told != NULL && sim_machine_at(node->sim, told) == number) return id;
     }
     return 0;

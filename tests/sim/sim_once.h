@@ -2,7 +2,7 @@
  *
  * The first count together: each of their sequences adds one to a counter, is sent again after every error, lost
  * connection and impatience, to any node, and sometimes twice at once. In the end as many were counted as there were
- * sequences, and every answer was another number, unless a flush let the counter begin anew. In every other run their
+ * sequences, and every answer was another number, unless a flush let the counter restart. In every other run their
  * sequences are times and the servers forget soon: what may be forgotten is given up, and counts once or not at all.
  * The others take one lock,
  * keep it, renew it, give it back or let it run out. The committed log must show one owner at a time, and tokens that

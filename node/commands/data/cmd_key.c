@@ -61,7 +61,7 @@ void cmd_delifeq(struct eval *eval)
 void cmd_exists(struct eval *eval)
 {
     int64_t count = 0;
-    if (!eval_room_to_read(eval)) return;
+    if (!eval_can_read(eval)) return;
     for (uint32_t i = 1; i < eval->count; i++) count += eval_find(eval, eval->args[i]).exists;
     resp_put_int(eval->out, count);
 }

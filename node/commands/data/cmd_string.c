@@ -51,7 +51,7 @@ void cmd_getdel(struct eval *eval)
 void cmd_mget(struct eval *eval)
 {
     const uint64_t begin = eval->out->size;
-    if (!eval_room_to_read(eval)) return;
+    if (!eval_can_read(eval)) return;
     resp_put_array(eval->out, eval->count - 1);
     for (uint32_t i = 1; i < eval->count; i++) {
         const uint64_t before = eval->out->size;

@@ -97,7 +97,7 @@ static bool hash_rules(struct change *change, const struct slice *rules, uint32_
             buf_sized(&change->rules, rules[i]);
             change->count++;
         } else if (++plain_count > PLAIN_MAX) {
-            return eval_error(change->eval, "ERR A user has at most 8 passwords");
+            return eval_error(change->eval, "ERR A user must not exceed 8 passwords");
         } else if (!hash_rule(change, rules[i])) {
             return false;
         }

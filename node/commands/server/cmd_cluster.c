@@ -202,7 +202,7 @@ void cmd_cluster_no_failures(struct eval *eval)
     resp_put_int(eval->out, 0);
 }
 
-/* Carried out by query.c, but for who cannot wait: a transaction. */
+/* query.c executes this command, except in a transaction, which cannot wait. */
 void cmd_cluster_walk(struct eval *eval)
 {
     eval_error(eval, "ERR commands that scan all keys of a slot are not allowed in a transaction");

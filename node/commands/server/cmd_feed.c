@@ -36,7 +36,7 @@ static bool parse_range(struct eval *eval, struct feed_want *want, uint32_t *at)
     if (is_range) want->to = eval->args[3];
     if (want->is_key) return eval_key_fits(eval, want->from);
     if (want->from.size <= KEY_SIZE_MAX && want->to.size <= KEY_SIZE_MAX) return true;
-    return eval_error(eval, "TOOBIG a key has at most 65536 bytes");
+    return eval_error(eval, "TOOBIG a key must not exceed 65536 bytes");
 }
 
 static bool parse(struct eval *eval, struct request *request)

@@ -132,7 +132,7 @@ void cmd_latency_histogram(struct eval *eval)
 
 /* ---- events ------------------------------------------------------------------------------------------------- */
 
-static const struct spike_series *series_of(const struct eval *eval, struct slice name)
+static const struct latency_series *series_of(const struct eval *eval, struct slice name)
 {
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
         if (slice_equal_fold(name, latency_monitor_name(i)))
@@ -148,7 +148,7 @@ void cmd_latency_latest(struct eval *eval)
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) count += latency_monitor->series[i].count > 0;
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        const struct spike_series *series = &latency_monitor->series[i];
+        const struct latency_series *series = &latency_monitor->series[i];
         if (series->count == 0) continue;
         const struct spike *last = latency_monitor_at(series, series->count - 1);
         resp_put_array(eval->out, 4);
@@ -161,7 +161,7 @@ void cmd_latency_latest(struct eval *eval)
 
 void cmd_latency_history(struct eval *eval)
 {
-    const struct spike_series *series = series_of(eval, eval->args[2]);
+    const struct latency_series *series = series_of(eval, eval->args[2]);
     const uint32_t count = series == NULL ? 0 : series->count;
     resp_put_array(eval->out, count);
     for (uint32_t i = 0; i < count; i++) {
@@ -176,13 +176,13 @@ void cmd_latency_reset(struct eval *eval)
 {
     int64_t count = 0;
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        struct spike_series *series = &eval->core->latency_monitor.series[i];
+        struct latency_series *series = &eval->core->latency_monitor.series[i];
         bool is_selected = eval->count == 2;
         for (uint32_t at = 2; at < eval->count; at++) {
             is_selected = is_selected || series_of(eval, eval->args[at]) == series;
         }
         if (!is_selected || series->count == 0) continue;
-        *series = (struct spike_series){.count = 0};
+        *series = (struct latency_series){.count = 0};
         count++;
     }
     resp_put_int(eval->out, count);
@@ -200,7 +200,7 @@ static void put_ago(struct buf *text, uint64_t s)
 }
 
 /* Draws one column per sample, scaled to its latency, with the sample's age written vertically below. */
-static void put_columns(struct buf *text, const struct spike_series *series, uint64_t now_s)
+static void put_columns(struct buf *text, const struct latency_series *series, uint64_t now_s)
 {
     const uint32_t shown = series->count < GRAPH_COLUMNS ? series->count : GRAPH_COLUMNS;
     const uint32_t first = series->count - shown;
@@ -236,7 +236,7 @@ static void put_columns(struct buf *text, const struct spike_series *series, uin
 void cmd_latency_graph(struct eval *eval)
 {
     const struct slice name = eval->args[2];
-    const struct spike_series *series = series_of(eval, name);
+    const struct latency_series *series = series_of(eval, name);
     struct buf text = {0};
     if (series == NULL || series->count == 0) {
         eval_errorf(eval, "ERR No samples available for event '%.*s'",
@@ -250,10 +250,10 @@ void cmd_latency_graph(struct eval *eval)
         if (ms < low) low = ms;
         if (ms > high) high = ms;
     }
-    buf_printf(&text,
-               "%s - high %" PRIu64 " ms, low %" PRIu64 " ms (all time high %" PRIu64 " ms)\n",
-               latency_monitor_name((enum spike_kind)(series - eval->core->latency_monitor.series)),
-               high, low, series->max_ms);
+    buf_printf(
+        &text, "%s - high %" PRIu64 " ms, low %" PRIu64 " ms (all time high %" PRIu64 " ms)\n",
+        latency_monitor_name((enum latency_event)(series - eval->core->latency_monitor.series)),
+        high, low, series->max_ms);
     for (uint32_t i = 0; i < GRAPH_COLUMNS; i++) buf_u8(&text, '-');
     buf_text(&text, "\n");
     put_columns(&text, series, eval->core->wall_ms / 1000);
@@ -271,7 +271,7 @@ void cmd_latency_doctor(struct eval *eval)
                  "latency-monitor-threshold 100 to record events of 100 milliseconds or longer.\n");
     }
     for (uint32_t i = 0; i < SPIKE_KINDS; i++) {
-        const struct spike_series *series = &core->latency_monitor.series[i];
+        const struct latency_series *series = &core->latency_monitor.series[i];
         uint64_t sum_ms = 0;
         for (uint32_t at = 0; at < series->count; at++)
             sum_ms += latency_monitor_at(series, at)->ms;

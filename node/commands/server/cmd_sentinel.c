@@ -192,7 +192,7 @@ void cmd_sentinel(struct eval *eval)
 /* ---- +switch-master -------------------------------------------------------------------------------------- */
 
 /* To those who stand there. False: it cannot be told yet. */
-static bool tell_switch(struct core *core, struct advertise advertise)
+static bool publish_switch(struct core *core, struct advertise advertise)
 {
     struct cmd_node old = {.identity = NULL};
     struct cmd_node new;
@@ -206,8 +206,8 @@ static bool tell_switch(struct core *core, struct advertise advertise)
     if (old.identity == NULL) return true;
     (void)snprintf(text, sizeof text, "%s %s %u %s %u", core->config->sentinel_master, old.host,
                    old.port, new.host, new.port);
-    pubsub_tell_some(core, slice_text("+switch-master"), slice_text(text),
-                     pubsub_audience_of(advertise.is_internal, advertise.is_tls));
+    pubsub_deliver_to(core, slice_text("+switch-master"), slice_text(text),
+                      pubsub_audience_of(advertise.is_internal, advertise.is_tls));
     return true;
 }
 
@@ -215,9 +215,9 @@ void cmd_sentinel_turn(struct core *core)
 {
     const uint64_t leader = replica_leader(core->shard.replica);
     if (leader == 0 || leader == core->leader_told || !leader_in_reach(core)) return;
-    bool is_told = tell_switch(core, (struct advertise){.is_internal = false});
-    is_told |= tell_switch(core, (struct advertise){.is_internal = true});
-    is_told |= tell_switch(core, (struct advertise){.is_internal = false, .is_tls = true});
-    is_told |= tell_switch(core, (struct advertise){.is_internal = true, .is_tls = true});
+    bool is_told = publish_switch(core, (struct advertise){.is_internal = false});
+    is_told |= publish_switch(core, (struct advertise){.is_internal = true});
+    is_told |= publish_switch(core, (struct advertise){.is_internal = false, .is_tls = true});
+    is_told |= publish_switch(core, (struct advertise){.is_internal = true, .is_tls = true});
     if (is_told) core->leader_told = leader;
 }

@@ -27,26 +27,26 @@ static const struct {
          "All clients of this node were delayed: check for slow commands and large values."},
 };
 
-const char *latency_monitor_name(enum spike_kind kind)
+const char *latency_monitor_name(enum latency_event kind)
 {
     return kinds[kind].name;
 }
 
-const char *latency_monitor_advice(enum spike_kind kind)
+const char *latency_monitor_advice(enum latency_event kind)
 {
     return kinds[kind].advice;
 }
 
-const struct spike *latency_monitor_at(const struct spike_series *series, uint32_t at)
+const struct spike *latency_monitor_at(const struct latency_series *series, uint32_t at)
 {
     CHECK(at < series->count);
     return &series->samples[(series->next + LATENCY_MONITOR_SAMPLES - series->count + at) %
                             LATENCY_MONITOR_SAMPLES];
 }
 
-NOINLINE void latency_monitor_add(struct core *core, enum spike_kind kind, uint64_t ms)
+NOINLINE void latency_monitor_add(struct core *core, enum latency_event kind, uint64_t ms)
 {
-    struct spike_series *series = &core->latency_monitor.series[kind];
+    struct latency_series *series = &core->latency_monitor.series[kind];
     const uint64_t threshold_ms = core->config->latency_threshold_ms;
     const uint64_t wall_s = core->wall_ms / 1000;
     if (threshold_ms == 0 || ms < threshold_ms) return;

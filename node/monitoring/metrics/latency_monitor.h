@@ -10,7 +10,7 @@
 
 struct core;
 
-enum spike_kind {
+enum latency_event {
     SPIKE_BLOCKED,      /* the event loop was blocked in a system call or got no CPU time */
     SPIKE_COMMAND,      /* execution time of a command */
     SPIKE_DISK_SYNC,    /* a log write, including fsync */
@@ -25,7 +25,7 @@ struct spike {
     uint64_t ms;
 };
 
-struct spike_series {
+struct latency_series {
     struct spike samples[LATENCY_MONITOR_SAMPLES]; /* a ring */
     uint32_t count;                                /* samples in use */
     uint32_t next;
@@ -33,19 +33,19 @@ struct spike_series {
 };
 
 struct latency_monitor {
-    struct spike_series series[SPIKE_KINDS];
+    struct latency_series series[SPIKE_KINDS];
     uint64_t write_count;   /* log writes when last checked */
     uint64_t leaderless_ms; /* when the leader became unreachable; 0: it is reachable */
     bool had_leader;        /* A leader has been reachable since startup. */
 };
 
-const char *latency_monitor_name(enum spike_kind kind);
+const char *latency_monitor_name(enum latency_event kind);
 /* Returns advice for operators about spikes of @kind. */
-const char *latency_monitor_advice(enum spike_kind kind);
-void latency_monitor_add(struct core *core, enum spike_kind kind, uint64_t ms);
+const char *latency_monitor_advice(enum latency_event kind);
+void latency_monitor_add(struct core *core, enum latency_event kind, uint64_t ms);
 /* Records disk and leader spikes. Call once per event loop iteration. */
 void latency_monitor_turn(struct core *core);
 /* Returns sample @at of @series, where 0 is the oldest. */
-const struct spike *latency_monitor_at(const struct spike_series *series, uint32_t at);
+const struct spike *latency_monitor_at(const struct latency_series *series, uint32_t at);
 
 #endif
