@@ -127,7 +127,7 @@ def prepare_laravel():
 
 
 PREPARE = {"python": prepare_python, "node": prepare_node, "go": prepare_go, "java": prepare_java, "c": prepare_c,
-           **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web")},
+           **{name: partial(prepare_python_beside, name) for name in ("locks-python", "queues", "arq", "web", "glide")},
            **{name: partial(prepare_node, name) for name in ("locks-node", "bull", "socketio")},
            **{name: partial(prepare_go_beside, name) for name in ("locks-go", "limits-go")},
            "spring": partial(prepare_java_beside, "spring", "java"),
