@@ -37,7 +37,7 @@ static void check_committed(const struct replica *replica, uint64_t index, uint6
     if (local == 0 || local == term) return;
     fatal(EXIT_BAD_DATA,
           "the leader contradicts what is committed here: entry %llu has term %llu, not %llu; this "
-          "node's disk or another one's is damaged and it must not serve",
+          "node's disk or another one's is corrupt and it must not serve",
           (unsigned long long)index, (unsigned long long)local, (unsigned long long)term);
 }
 

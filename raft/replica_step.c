@@ -207,7 +207,7 @@ static COLD void fail(struct replica *replica, const struct raft_event *event, i
     if (rv == RAFT_SHUTDOWN && !replica->is_installing) {
         fatal(EXIT_BAD_DATA,
               "a peer contradicts what is committed here: this node's disk or another one's is "
-              "damaged; it must not serve (term %llu, committed %llu)",
+              "corrupt; it must not serve (term %llu, committed %llu)",
               replica->raft.current_term, (unsigned long long)replica->committed);
     }
     if (rv == RAFT_NOMEM) fatal(EXIT_BUG, "out of memory in the consensus library");

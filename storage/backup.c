@@ -253,7 +253,7 @@ static enum err header_load(struct backup *backup, const char **wrong)
     if (err != OK) return err;
     *wrong = "this is not a backup";
     if (get_u64(bytes) != HEADER_MAGIC) return ERR_CORRUPT;
-    *wrong = "the header is damaged";
+    *wrong = "the header is corrupt";
     backup->chain = hash64(bytes, CHECKED_SIZE);
     if (get_u64(bytes + 56) != backup->chain) return ERR_CORRUPT;
     *wrong = "its format is newer than this program";
@@ -286,7 +286,7 @@ static enum err pieces_load(struct backup *backup, uint64_t end, const char **wr
                                            .offset = get_u64(header + 16),
                                            .checksum = get_u64(header + 24),
                                            .size = get_u32(header + 4)};
-        *wrong = "the header of a piece is damaged";
+        *wrong = "the header of a piece is corrupt";
         if (get_u32(header) != PIECE_MAGIC) return ERR_CORRUPT;
         if (piece.size == 0 || piece.size > BACKUP_PIECE_SIZE_MAX) return ERR_CORRUPT;
         if (align_up(piece.size, 8) > end - piece.place) return ERR_CORRUPT;
@@ -313,7 +313,7 @@ enum err backup_load(struct backup *backup, uint64_t size, const char **wrong, u
     if (err != OK) return err;
     *wrong = "it is truncated, or was never finished: there is no trailer";
     if (get_u64(trailer) != TRAILER_MAGIC) return ERR_CORRUPT;
-    *wrong = "the trailer is damaged";
+    *wrong = "the trailer is corrupt";
     if (get_u64(trailer + 56) != hash64(trailer, CHECKED_SIZE)) return ERR_CORRUPT;
     *wrong = "its size does not match its trailer";
     if (get_u64(trailer + 40) != size) return ERR_CORRUPT;
@@ -323,7 +323,7 @@ enum err backup_load(struct backup *backup, uint64_t size, const char **wrong, u
     *wrong = "its pieces do not match the counts in its trailer";
     if (get_u64(trailer + 8) != backup->piece_count) return ERR_CORRUPT;
     if (get_u64(trailer + 16) != backup->data_size) return ERR_CORRUPT;
-    *wrong = "the header of a piece is damaged";
+    *wrong = "the header of a piece is corrupt";
     if (get_u64(trailer + 48) != backup->chain) return ERR_CORRUPT;
     backup->base_index = get_u64(trailer + 24);
     backup->stamp_ms = get_u64(trailer + 32);
@@ -342,7 +342,7 @@ enum err backup_manifest(struct backup *backup, struct manifest *manifest, const
     const uint64_t size = backup->files[handle].size;
     *wrong = "its manifest is too large";
     if (size > MANIFEST_SIZE_MAX) return ERR_CORRUPT;
-    *wrong = "its manifest is damaged";
+    *wrong = "its manifest is corrupt";
     enum err err = backup_read(backup, handle, 0, buf_extend(&bytes, size), size, at);
     if (err == OK) err = manifest_decode(buf_slice(&bytes), manifest, wrong);
     buf_close(&bytes);
@@ -469,7 +469,7 @@ enum err backup_verify(struct backup *backup, struct backup_facts *facts, const 
     err = keys_verify(backup, &manifest, &spaces, wrong, file, offset);
     if (err == OK) {
         *file = 0;
-        *wrong = "a piece is damaged";
+        *wrong = "a piece is corrupt";
         err = rest_verify(backup, &manifest, offset);
     }
     *facts = (struct backup_facts){

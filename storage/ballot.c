@@ -91,7 +91,7 @@ static enum err refuse(const struct ballot_file *file, enum err err, struct buf 
     case ERR_CORRUPT:
         buf_printf(
             message,
-            "%s: offset 0: both copies of term and vote are damaged, so this node could vote "
+            "%s: offset 0: both copies of term and vote are corrupt, so this node could vote "
             "twice: " ADVICE,
             file->name);
         break;

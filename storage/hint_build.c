@@ -148,12 +148,12 @@ static enum err group_add(struct hint_build *build, struct slice bytes,
         const struct slice rest = slice_of(bytes.data + position, end - position);
         enum err err = record_decode(rest, &record, &size);
         if (err == ERR_MORE) err = ERR_CORRUPT;
-        if (err != OK) return wrong(build, err, "a group of records is damaged");
+        if (err != OK) return wrong(build, err, "a group of records is corrupt");
         err = record_add(build, &record, (uint32_t)(build->offset + position));
         if (err != OK) return err;
         position += size;
     }
-    if (position != end) return wrong(build, ERR_CORRUPT, "a group of records is damaged");
+    if (position != end) return wrong(build, ERR_CORRUPT, "a group of records is corrupt");
     return OK;
 }
 
@@ -171,12 +171,12 @@ static enum err part_add(struct hint_build *build, struct slice bytes, uint64_t 
     struct segment_group group;
     enum err err = segment_group_decode(bytes, build->file.file_id, build->file.used, build->offset,
                                         &group);
-    if (err != OK) return wrong(build, err, "a group of records is damaged");
+    if (err != OK) return wrong(build, err, "a group of records is corrupt");
     *taken = align_up(group.used, SEGMENT_BLOCK_SIZE);
     if (bytes.size < *taken) return ERR_MORE;
     err = group.link == build->chain.low ? OK : ERR_CORRUPT;
     if (err == OK) err = segment_group_verify(bytes, &group, &build->chain);
-    if (err != OK) return wrong(build, err, "a group of records is damaged");
+    if (err != OK) return wrong(build, err, "a group of records is corrupt");
     return group_add(build, bytes, &group);
 }
 
@@ -203,7 +203,7 @@ enum err hint_build_finish(struct hint_build *build)
 {
     const struct log_file *file = &build->file;
     if (build->bytes.size > 0 || build->offset != file->used) {
-        return wrong(build, ERR_CORRUPT, "a group of records is damaged");
+        return wrong(build, ERR_CORRUPT, "a group of records is corrupt");
     }
     if (!hash128_equal(build->chain, file->chain)) {
         return wrong(build, ERR_CORRUPT, "its last group is not the one that the manifest names");

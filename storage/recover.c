@@ -52,7 +52,7 @@ static enum err check_header(struct recover *recover, uint32_t number, struct sl
 {
     const enum err err = segment_header_decode(block, header);
     if (err == ERR_NEWER) return refuse(recover, err, number, 0, "the format is newer");
-    if (err != OK) return refuse(recover, err, number, 0, "the header of the file is damaged");
+    if (err != OK) return refuse(recover, err, number, 0, "the header of the file is corrupt");
     if (header->cluster_id != recover->config->cluster_id) {
         return refuse(recover, ERR_FOREIGN, number, 0, "belongs to another cluster");
     }
@@ -79,7 +79,7 @@ static enum err read_file(struct recover *recover, struct recover_file *file)
     err = disk->size(disk->context, file->handle, &size);
     if (err != OK) return refuse(recover, err, number, 0, "cannot be read");
     if (size < SEGMENT_BLOCK_SIZE) {
-        return refuse(recover, ERR_CORRUPT, number, size, "the file was cut off");
+        return refuse(recover, ERR_CORRUPT, number, size, "the file was truncated");
     }
     struct buf *bytes = &recover->bytes;
     bytes->size = 0;
@@ -102,7 +102,7 @@ static enum err read_file(struct recover *recover, struct recover_file *file)
     }
     /* Files get their full size when they are made, so a crash never leaves a shorter one. */
     if (size < file->header.size) {
-        return refuse(recover, ERR_CORRUPT, number, size, "the file was cut off");
+        return refuse(recover, ERR_CORRUPT, number, size, "the file was truncated");
     }
     const uint64_t more = file->header.size - SEGMENT_BLOCK_SIZE;
     err = disk->read_medium(disk->context, file->handle, SEGMENT_BLOCK_SIZE,
@@ -193,7 +193,7 @@ static enum err look_at_sealed(struct recover *recover, const struct log_file *s
                            LOG_SEGMENT_SEALED);
     if (err != OK) return refuse(recover, err, number, 0, "cannot be read");
     if (size < sealed->used || sealed->used < SEGMENT_BLOCK_SIZE) {
-        return refuse(recover, ERR_CORRUPT, number, size, "a sealed file was cut off");
+        return refuse(recover, ERR_CORRUPT, number, size, "a sealed file was truncated");
     }
     uint8_t block[SEGMENT_BLOCK_SIZE];
     err = disk->read(disk->context, handle, 0, block, sizeof block);
@@ -225,18 +225,18 @@ static enum err refuse_rest(struct recover *recover, const struct recover_file *
     if (file->rest == REST_SUSPECT) {
         return refuse(recover, ERR_CORRUPT, file->number, file->end,
                       "the last group is complete but invalid, so it may have been acknowledged "
-                      "and damaged later");
+                      "and corrupted later");
     }
     struct buf what = {0};
     if (file->rest == REST_FOLLOWED) {
         buf_printf(
             &what,
-            "damaged, although the log continues after it, at %llu, where it is damaged as well",
+            "corrupt, although the log continues after it, at %llu, where it is corrupt as well",
             (unsigned long long)file->proof_offset);
     } else {
         buf_printf(
             &what,
-            "damaged, although the group at %llu proves that it was durable up to index %llu",
+            "corrupt, although the group at %llu proves that it was durable up to index %llu",
             (unsigned long long)file->proof_offset, (unsigned long long)file->proof_index);
     }
     buf_u8(&what, 0);
@@ -266,7 +266,7 @@ static enum err link_files(struct recover *recover)
             if (before != NULL && before->rest != REST_CLEAN) broken = before;
             if (!replaces && broken != NULL) {
                 return refuse(recover, ERR_CORRUPT, broken->number, broken->end,
-                              "damaged, although a later file continues after it");
+                              "corrupt, although a later file continues after it");
             }
             if (!replaces) {
                 return refuse(recover, ERR_CORRUPT, file->number, SEGMENT_BLOCK_SIZE,
@@ -381,7 +381,7 @@ static enum err replay_file(struct recover *recover, struct log_segment *segment
             break;
         }
         if (err != OK) {
-            (void)refuse(recover, err, number, scan.offset, "a group is damaged");
+            (void)refuse(recover, err, number, scan.offset, "a group is corrupt");
             break;
         }
         const char *wrong = replay(recover, segment, &record, bytes, offset);

@@ -124,7 +124,7 @@ bool store_lost(struct store *store, struct damage_fault *fault)
         if (file->hint_size > 0 && file->hint_failures < HINT_FAILURES) continue;
         table_file_name(name, store->config.folder, &file->file);
         damage_fault_set(fault, DAMAGE_STATE, name, spot->offset,
-                         "damaged, and so is the hint file that lists its contents");
+                         "corrupt, and so is the hint file that lists its contents");
         return true;
     }
     return false;

@@ -231,7 +231,7 @@ static NOINLINE bool no_value(struct eval *eval, enum err err)
     if (err != ERR_TOO_BIG) {
         return eval_error_broken(
             eval, "ERR the value could not be read from the disk of this node: it is "
-                  "damaged; see the node's log");
+                  "corrupt; see the node's log");
     }
     if (eval->shard->budget.value_left == 0 && eval->whole != NULL && write_set_may_promote(eval))
         eval->overflows = true;

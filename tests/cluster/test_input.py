@@ -353,7 +353,7 @@ class Refused(unittest.TestCase):
         errors = 0
         for number, reply in enumerate(replies):
             if isinstance(reply, harness.ReplyError):
-                self.assertIn("damaged", str(reply))
+                self.assertIn("corrupt", str(reply))
                 errors += 1
             else:
                 self.assertEqual(data.value("fill", number, 4000), reply)

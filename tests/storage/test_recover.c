@@ -549,7 +549,7 @@ TEST(recover, sound_group_in_the_wrong_chain_is_refused)
     buf_append(&bytes, sim_disk_file(&f.disk, name).data, sim_disk_file(&f.disk, name).size);
     memcpy(bytes.data + SEGMENT_BLOCK_SIZE, image.data, image.size);
     sim_disk_put(&f.disk, name, buf_slice(&bytes));
-    fixture_refused(&f, ERR_CORRUPT, "damaged");
+    fixture_refused(&f, ERR_CORRUPT, "corrupt");
     buf_close(&image);
     buf_close(&bytes);
     fixture_end(&f);

@@ -55,7 +55,7 @@ TEST(recover_sealed, sealed_files_are_loaded_from_the_given_number_on)
     name_of(name, sealed[1].number);
     sim_disk_flip(&f.disk, name, UINT64_C(8) * 9000);
     f.start.load_number = sealed[1].number;
-    fixture_refused(&f, ERR_CORRUPT, "damaged");
+    fixture_refused(&f, ERR_CORRUPT, "corrupt");
     f.start.load_number = sealed[2].number;
     fixture_open(&f);
     fixture_verify(&f);
