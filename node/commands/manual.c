@@ -5,7 +5,7 @@
 #define LOCAL "Local: served by the receiving node, about itself or this connection."
 #define MAP "Local: served by the receiving node, once it knows a leader."
 #define READ "Linearizable read: sees every write that was acknowledged before it began."
-#define READ_ALL "Linearizable read of all keys at a single point in time."
+#define READ_ALL "Linearizable read: each call sees the whole database at one point in time."
 #define WRITE "Linearizable, atomic write: acknowledged once a quorum has it on disk."
 
 const char *manual_guarantee(const struct command *command)
@@ -49,7 +49,7 @@ const char *manual_origin(const struct command *command)
 /* ---- unsupported commands -------------------------------------------------------------------------------- */
 
 static const struct manual_family families[] = {
-    {"HyperLogLog internals", "these commands only serve Redis' own tests, use PFCOUNT or GET",
+    {"HyperLogLog internals", "use PFCOUNT or GET instead of these test commands of Redis",
      "pfdebug pfselftest"},
     {"Key migration", "a node does not send keys to other servers, use DUMP and RESTORE",
      "migrate restore-asking"},
