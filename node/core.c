@@ -551,7 +551,7 @@ static void pass_on(struct core *core)
     flush_peers(core); /* Their disks are further away than ours. */
 }
 
-/* What clients are told unasked. */
+/* Sends push messages to clients. */
 static void notify_clients(struct core *core)
 {
     if (!list_empty(&core->holding)) {

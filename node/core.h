@@ -38,8 +38,8 @@ void core_destroy(struct core *core);
 /* Begins the graceful stop: hand leadership over, go on forwarding and sending away for `drain`, finish
  * what was accepted. Clients that connect meanwhile are served too: one that was refused might not look elsewhere. */
 void core_stop(struct core *core, uint64_t now_ms);
-/* That time is over, and no new client is served: the host closes the listeners of clients, so that who comes now is
- * refused by the system, which every client library takes for a node that is away. */
+/* Returns true once the drain period is over and the core serves no new clients. The host then closes the client
+ * listeners, so the kernel refuses new connections, which client libraries treat as a node that is down. */
 bool core_closing(const struct core *core);
 bool core_stopped(
     const struct core *core); /* all done (or `drain` is over): destroy it and exit 0 */
@@ -55,8 +55,9 @@ uint32_t core_peer_count(const struct core *core);
 void core_peer_get(const struct core *core, uint32_t at, uint64_t *node_id, const char **address);
 
 void core_peer_up(struct core *core, uint64_t node_id);
-/* The same over TLS. @certified: the members that its certificate names, with commas between them (keeps until
- * core_peer_down). When it is none of them it is sent nothing, and the connection is closed. */
+/* Like core_peer_up(), for TLS. @certified lists the members that the peer's certificate names, separated by commas,
+ * and must stay valid until core_peer_down(). If the peer is not listed, the core closes the connection without
+ * sending anything. */
 void core_peer_up_certified(struct core *core, uint64_t node_id, const char *certified);
 /* TLS with it failed, which an operator has to put right. */
 void core_peer_distrusted(struct core *core, uint64_t node_id, const char *why);

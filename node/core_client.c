@@ -181,7 +181,7 @@ static bool is_loaded(struct core *core, const struct session *session)
     if (!session_is_proxy(session)) return false;
     const struct peer *peer = peers_find(&core->peers, session->origin_node);
     if (peer == NULL) return false;
-    /* Those with large replies leave room, or a small request would wait for a reply to each of them. */
+    /* Sessions with large replies get half the limit; otherwise a small request would wait behind all their replies. */
     const bool is_bulky = core->now_ms < session->unread.bulky_ms;
     const uint64_t load_max = CORE_FORWARD_SHARE_SIZE / (is_bulky ? 2 : 1);
     return core->proxy_load[peer - core->peers.list] >= load_max ||

@@ -355,8 +355,8 @@ static COLD void say_closed(struct core *core, uint64_t from, uint64_t claimed, 
     logger_write(core, CONFIG_WARN, "peer_closed", "peer connection from %s closed: %s", name, why);
 }
 
-/* A client of the Redis protocol is told at once, and in its own words, that it is at the wrong port. No frame begins
- * as its commands do. */
+/* Immediately sends a RESP error to a Redis client that has connected to the peer port. No peer frame starts with the
+ * same bytes as a Redis command. */
 static COLD void turn_away_client(struct core *core, struct core_link *link)
 {
     status_deny_client(core, "the other nodes", &link->link.out);
@@ -366,7 +366,7 @@ static COLD void turn_away_client(struct core *core, struct core_link *link)
     close_link(core, link);
 }
 
-/* Who was a member is told that it is none any more. */
+/* Notifies a former member that it was removed from the cluster. */
 static COLD void refuse_removed(struct core *core, struct link *link,
                                 const struct wire_frame *frame)
 {
@@ -423,7 +423,7 @@ void core_link_bytes(struct core *core, struct link *inner, const uint8_t *data,
     close_link(core, link);
 }
 
-/* It may have nothing to say any more. But when it dials again it is told that it was removed. */
+/* Closes the link of a removed member, which may be idle. On reconnect, that node is notified of its removal. */
 static void part_with(struct core *core, struct core_link *link)
 {
     handshake_refuse(&core->peers, link->link.from, "it is no longer a member", HANDSHAKE_OTHER,

@@ -124,7 +124,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         if (session->forward_bytes > 0) forward_credit(core, session);
         buffers_after_replies(session, core->session_count);
     } else if (session->clogged) {
-        output_limit_count(core, session, 0); /* Replies go on gathering behind a full socket. */
+        output_limit_count(core, session, 0); /* Replies accumulate while the socket is full. */
     }
     const bool is_done = session->closing || (session->is_eof && list_empty(&session->ready));
     if (is_done && session->sent == session_end(session) && session->forward_count == 0) {

@@ -1,22 +1,22 @@
-/* feed.h - change feeds (KV.WATCH): what was applied, told to a client in order, complete, none of it twice.
+/* feed.h - change feeds (KV.WATCH): delivers applied changes to a client in order, without gaps or duplicates.
  *
- * A feed is a place in this node's own log. Every applied entry is looked at once for all feeds that have seen those
- * before, and only those whose keys it changes (span.h) are told: the others cost nothing. A feed whose client reads
- * slowly, or that begins far back, goes through the log by itself, in the background. So it costs the disk some reads
- * and no memory: nothing is prepared while FEED_PAUSE_SIZE bytes wait for it. What one command or transaction did
- * leaves as one message. Nothing keeps files for a feed: when retention overtakes it, it ends with COMPACTED.
+ * A feed is a position in this node's log. The node scans each applied entry once for all feeds that are caught up,
+ * and notifies only the feeds whose keys the entry changes (span.h), so the other feeds cost nothing. A feed that has
+ * a slow client, or that starts far back, reads the log separately in the background. Such a feed costs disk reads but
+ * no memory, because it pauses while FEED_PAUSE_SIZE bytes of output are pending. The changes of one command or
+ * transaction form one message. Feeds do not pin files: a feed that falls behind retention ends with COMPACTED.
  *
  *   ["kv.watch", id, revision, [[kind, key, value, revision, previous, expiry] ...]]
- *   ["kv.progress", id, revision]     everything up to there was told
- *   ["kv.closed", id, code, text, oldest revision to begin from]     the last one of this feed
+ *   ["kv.progress", id, revision]     all events up to this revision have been sent
+ *   ["kv.closed", id, code, text, oldest revision to start from]     the feed's last message
  *
- * kind: put, delete, expired, expire-change or flush (without a key). A feed that begins FROM the revision of any
- * message, on any node, goes on behind it. The put of a collection has more items (change.h).
+ * The kind is put, delete, expired, expire-change or flush (which has no key). A feed that starts FROM the revision of
+ * any message, on any node, resumes after that message. The put of a collection has additional items (change.h).
  *
  * The message of a large transaction (storage/prewrite.h) has the revision of its commit record. Its rows have the
  * greater revisions of the rolled effects (feed_gather.c).
  *
- * A feed is of one database. SWAPDB of that ends it with COMPACTED. */
+ * A feed watches one database. A SWAPDB of that database ends the feed with COMPACTED. */
 #ifndef KV_CLIENTS_FEED_H
 #define KV_CLIENTS_FEED_H
 
@@ -47,8 +47,8 @@ struct feeds {
     struct list all;                     /* every feed, by all, */
     struct spans spans[SPACE_DATABASES]; /* and by its database and keys */
     uint32_t count;
-    struct list marks
-        [FEED_MARKS]; /* those who want marks every 2^n to 2^(n+1) ms, who was told something last at the end */
+    /* List n holds the feeds with a progress interval of 2^n to 2^(n+1) ms, ordered by time of last message. */
+    struct list marks[FEED_MARKS];
     struct list busy; /* those that are behind, by busy: whose turn is next comes first */
     /* Where the others are, who are looked after together. */
     uint64_t next;     /* entry to look at next, */
@@ -56,8 +56,8 @@ struct feeds {
     uint32_t ordinal;  /* of the next effect; 0: the entry was not begun */
     uint64_t seen;     /* revision of what was looked at last */
     struct store_records records;
-    struct list concerned;  /* those to be told of the command that is looked at, by busy, */
-    bool is_whole;          /* once all of it was */
+    struct list concerned;  /* Feeds that match the current command, linked by `busy`. */
+    bool is_whole;          /* The scan has reached the end of the current command. */
     uint32_t readers;       /* of them have bytes from the disk */
     uint32_t makers;        /* of them hold a long message that is not whole yet */
     uint64_t gathered_size; /* Bytes that all feeds hold for large transactions. */

@@ -1,4 +1,4 @@
-/* feed_tell.c - one feed on its way through the log: what is for it, as messages. */
+/* feed_tell.c - reads the log for one feed and encodes the matching events as messages. */
 #include "node/clients/feed_inner.h"
 #include "node/core_inner.h"
 
@@ -80,7 +80,8 @@ void feed_stop(struct core *core, struct feed *feed)
     set_reader(core, feed, false);
 }
 
-/* It was told something. Who waits for marks is sorted by how often it wants them, roughly, and then by that time. */
+/* Records that @feed has sent a message. Feeds that request progress messages are bucketed by interval, and each
+ * bucket is ordered by the time of the last message. */
 void feed_note_message(struct core *core, struct feed *feed)
 {
     feed->last_message_ms = core->now_ms;

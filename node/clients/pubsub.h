@@ -106,16 +106,17 @@ enum pubsub_audience {
 enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls);
 void pubsub_deliver_to(struct core *core, struct slice channel, struct slice text,
                        enum pubsub_audience audience);
-/* To those of all nodes. True: it was told here, and has @count receivers. False: that is going on; head.publish of
- * @session will have the count (NULL: nobody wants to know). */
+/* Publishes to the subscribers of all nodes. Returns true if local delivery is complete, and sets @count to the number
+ * of receivers. Returns false if delivery is pending; head.publish of @session then receives the count later. @session
+ * is NULL if the caller does not need that count. */
 bool pubsub_publish(struct core *core, struct session *session,
                     const struct pubsub_message *published, uint64_t *count);
 /* True if @session must wait before it publishes: a queue is full, or its message would overtake those of a script. */
 bool pubsub_must_wait(struct core *core, const struct session *session);
 
-/* Once a turn: tells what waits, then makes notifications of what was applied. */
+/* Delivers queued messages, then creates notifications for applied entries. Call once per event loop iteration. */
 void pubsub_turn(struct core *core);
-/* Tells what waits and serves the peers, as far as the turn allows. */
+/* Delivers queued messages and serves the peers, within the budget of this event loop iteration. */
 void pubsub_work(struct core *core);
 
 /* The following count the subscribers of all nodes, or only local ones if @session is on the Cluster port. */

@@ -126,7 +126,7 @@ static bool tell_entry(struct core *core, const struct record *record, int64_t *
     return true;
 }
 
-/* Tells of the entries up to @applied. */
+/* Publishes keyspace notifications for the entries up to @applied. */
 static NOINLINE void notify(struct core *core, uint64_t applied)
 {
     struct pubsub *pubsub = &core->pubsub;

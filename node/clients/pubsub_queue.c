@@ -27,7 +27,7 @@ struct message {
     struct slice channel;
     struct slice text;
     struct buf bytes; /* Both, when it had to wait. */
-    /* As the channel or pattern that is being told gets it, in RESP2 and RESP3; NULL: nobody needed that yet. */
+    /* The message as encoded for the current channel or pattern, in RESP2 and RESP3. Each is NULL until first used. */
     struct push_text *texts[2];
 };
 

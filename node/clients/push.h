@@ -48,8 +48,9 @@ struct push {
     uint32_t held_count;
     uint64_t held_size;  /* and its bytes. */
     struct list monitor; /* In monitors.clients after MONITOR. */
-    struct list holding; /* In core.holding when they may go on. */
-    bool is_over;        /* They are too many: the connection is closed. */
+    struct list
+        holding;  /* In core.holding when the held messages are ready to send, or is_over is set. */
+    bool is_over; /* They are too many: the connection is closed. */
 };
 
 /* Makes it when the session has none. */
@@ -65,7 +66,7 @@ static inline bool push_is_monitor(const struct push *push)
 uint32_t push_subscriptions(const struct session *session);
 /* The error that @command is refused with on this connection now; NULL: none. @text has 192 bytes. */
 const char *push_refusal(const struct session *session, const struct command *command, char *text);
-/* A message for many: make it, tell each, let go of it. */
+/* To send one message to many clients, create it, send it to each client, and then release it. */
 struct push_text *push_make(struct core *core, struct slice bytes);
 struct push_text *push_join(struct core *core, const struct slice *parts, uint32_t count);
 void push_send(struct core *core, struct push *push, struct push_text *text);

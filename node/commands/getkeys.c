@@ -83,8 +83,8 @@ struct getkeys_run getkeys_fixed(const struct command *command, uint32_t count)
                                 .step = (uint8_t)command->key_step};
 }
 
-/* Options are read as the command reads them, or a user could write to a key that was not checked: the last STORE
- * counts, and a pattern or a key that is called so is none. */
+/* Parses the options exactly as the command does; otherwise a user could write to an unchecked key. The last STORE
+ * takes effect, and a pattern or key named "store" is not an option. */
 static struct getkeys_run stored(const struct command *command, const struct slice *args,
                                  uint32_t count)
 {

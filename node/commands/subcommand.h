@@ -13,7 +13,7 @@ enum subcommand_flag {
     SUBCOMMAND_ADMIN = 1,   /* For COMMAND INFO: of those who look after a server. */
     SUBCOMMAND_KEY = 2,     /* The argument behind its name is a key. */
     SUBCOMMAND_REFUSED = 4, /* Only known to be refused in words that help; listed nowhere. */
-    SUBCOMMAND_MAP = 8,     /* Tells where the leader is: waits until one is known. */
+    SUBCOMMAND_MAP = 8,     /* It reports the leader, so it waits until one is known. */
     SUBCOMMAND_READS = 16,  /* It changes nothing, though others of its command do. */
     SUBCOMMAND_LOCAL =
         32, /* It is about the connection or node, though its command is for the leader. */

@@ -1,12 +1,11 @@
 /* host_disk.h - struct disk over the files of one data directory.
  *
- * Submitted operations run on the threads of host_lanes.h, those of the log by way of host_append.h; all other calls
- * run on the thread that makes them.
+ * Submitted operations run on the threads of host_lanes.h, and log operations reach them through host_append.h. All
+ * other calls run on the calling thread.
  *
- * Every file is opened relative to the directory, never through a symbolic link, with mode 0600. A file is made or
- * replaced under the temporary name NAME.tmp, which list() hides. A temporary file left by a crash is
- * replaced by the next attempt at the same name. Of the files that are open only some are so for the system, see
- * host_files.h. */
+ * Every file is opened relative to the directory, never through a symbolic link, with mode 0600. A file is created or
+ * replaced under the temporary name NAME.tmp, which list() hides. A temporary file left by a crash is replaced by the
+ * next attempt at the same name. Only some of the open files hold a file descriptor at any time (host_files.h). */
 #ifndef KV_HOST_HOST_DISK_H
 #define KV_HOST_HOST_DISK_H
 

@@ -291,7 +291,7 @@ static void refuse(struct http_connection *connection, int status)
     buf_close(&body);
 }
 
-/* A client of the Redis protocol is told in its own words that it is at the wrong port. */
+/* Sends a RESP error to a Redis client that has connected to the HTTP port. */
 static void turn_away_client(struct http_connection *connection)
 {
     const char *type = "";

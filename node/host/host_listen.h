@@ -1,12 +1,13 @@
-/* host_listen.h - listening on every address of a name, and accepting a bounded number of connections in each turn.
+/* host_listen.h - listens on every address of a name, and accepts a bounded number of connections per event loop
+ * iteration.
  *
- * What is not accepted in this turn stays with the kernel, and the loop does not look at the socket until
- * host_listener_turn() goes on. When the process has no file handle left, whoever waits is accepted with a spare one
- * and dropped; existing connections do not notice. Another thread can take that handle in the moment in which it is
- * free: then one connection has to go, or the loop would be told of those who wait for ever.
+ * Further connections stay in the kernel's backlog, and the loop does not poll the socket until host_listener_turn()
+ * resumes polling. When the process runs out of file descriptors, the listener uses a spare descriptor to accept and
+ * close pending connections; established connections are unaffected. Another thread can take the spare descriptor
+ * while it is free. One established connection must then be closed, or the socket would stay readable forever.
  *
- * libuv's own uv_listen() is not used: it listens on one address, and from version 1.45 on it says nothing when no
- * handle is left, so that nothing could be done about it. */
+ * The listener does not use libuv's uv_listen(), which listens on only one address and, since version 1.45, does not
+ * report descriptor exhaustion. */
 #ifndef KV_HOST_HOST_LISTEN_H
 #define KV_HOST_HOST_LISTEN_H
 

@@ -87,7 +87,8 @@ static uint64_t wall_ms(void)
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
 }
 
-/* Both clocks at one moment. Who was held up between them reads them again: it would look as if one had jumped. */
+/* Reads the monotonic clock and the wall clock together. The function retries if the thread was delayed between the
+ * two reads, because the delay would look like a clock jump. */
 static uint64_t read_clocks(uv_loop_t *loop, uint64_t *wall)
 {
     uint64_t now = 0;

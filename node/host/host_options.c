@@ -235,7 +235,7 @@ static void load_lines(struct config *config, const char *path, char *message)
 bool host_options_want_json(const struct host_options *options)
 {
     static struct config config;
-    char message[HOST_OPTIONS_MESSAGE_SIZE]; /* Errors were told by host_options_load(). */
+    char message[HOST_OPTIONS_MESSAGE_SIZE]; /* host_options_load() reports errors. */
     const char *file = getenv("KVNODE_CONFIG");
     const char *format = from_environment("log-format");
     for (int at = 1; at < options->argc;) {

@@ -320,7 +320,7 @@ static void on_resolved(uv_getaddrinfo_t *request, int status, struct addrinfo *
     mem_free(resolve);
 }
 
-/* The look-up goes on: the resolver gives up by itself, and asks its second server after the first one. */
+/* The lookup is not cancelled: the resolver has its own timeout, and tries its second name server after the first. */
 static void on_slow_look_up(uv_timer_t *timer)
 {
     note_missed(timer->data, "no name server has answered yet");

@@ -1,12 +1,12 @@
-/* host_peer.h - our outgoing connections: one to every other member, dialled again for as long as it is one.
+/* host_peer.h - outgoing peer connections: one to every other member, redialled for as long as it remains a member.
  *
- * An attempt gets HOST_DIAL_MS, of which each address of a name has its share, one after the other. A node that moved
- * and told us where it is now is tried there in every other attempt. Between attempts there is a pause that doubles
- * from HOST_PAUSE_MIN_MS to HOST_PAUSE_MAX_MS, give or take a random part, and begins anew once a connection lasted
- * HOST_GOOD_MS. Names are looked up on libuv's threads for as long as the resolver takes.
+ * An attempt may last HOST_DIAL_MS, divided among the addresses of the name, which are tried in order. If a peer has
+ * announced a new address, every second attempt uses that address. The backoff between attempts doubles from
+ * HOST_PAUSE_MIN_MS to HOST_PAUSE_MAX_MS, with jitter, and resets once a connection has lasted HOST_GOOD_MS. Name
+ * lookups run on libuv's threads, limited only by the resolver's timeout.
  *
- * With peer-cert-file each attempt begins with TLS. A node that answers with a plain frame is dialled again at once
- * without TLS, if allow-plain-peers is on. */
+ * With peer-cert-file, each attempt starts with a TLS handshake. If the peer responds with a plaintext frame and
+ * allow-plain-peers is on, this node redials immediately without TLS. */
 #ifndef KV_HOST_HOST_PEER_H
 #define KV_HOST_HOST_PEER_H
 

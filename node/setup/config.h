@@ -205,11 +205,11 @@ void config_waiting(const struct config *config, const struct config *fresh, str
 bool config_networks_valid(struct slice text);
 bool config_networks_have(const char *networks, const char *address);
 
-/* What stands here in place of an option of Redis or etcd, for people who know those; NULL: it is none. With
- * @by_beginning only groups of names are looked at, else only whole names. */
+/* Returns advice on the equivalent of the Redis or etcd option @name, or NULL if the name is unknown. If @by_beginning
+ * is set, only known prefixes match; otherwise only whole names match. */
 const char *config_foreign(struct slice name, bool by_beginning);
 
-/* notify-keyspace-events: false for a letter that is none; as Redis would write it. */
+/* These parse and format notify-keyspace-events as Redis does. Parsing returns false for an unknown letter. */
 bool config_events(struct slice text, uint32_t *events);
 void config_events_put(uint32_t events, struct buf *out);
 /* "name=host:port" as an item of the option cluster. Returns why it is invalid, or NULL. */

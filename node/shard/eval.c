@@ -301,7 +301,7 @@ static bool is_far(const struct item *item)
     return item->is_packed && compress_raw_size(item->value) > FETCH_UNPACK_NOW_MAX;
 }
 
-/* What clients have not taken leaves room for it, or it is not to be replied. */
+/* Returns whether the output buffer limits admit the value of @item. Only large values of read commands are checked. */
 static bool has_room(struct eval *eval, const struct item *item)
 {
     const uint64_t size = item->has_value ? item->value.size : keydir_info(item->entry).value_size;

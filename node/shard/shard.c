@@ -139,7 +139,7 @@ COLD void shard_stop(struct shard *shard)
     fetches_void(&shard->fetches);
 }
 
-/* What time it is. Before a leader's clock was told there is only our own. */
+/* Updates shard.now. Until a leader's clock has been received, the shard uses the local wall clock. */
 static void tell_time(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     struct clock *clock = replica_clock(shard->replica);
@@ -280,7 +280,7 @@ static COLD const char *space_refusal(const struct shard *shard, uint32_t flags)
            "flush a database";
 }
 
-/* The revision of a key that is there, also on its way; 0: there is none. */
+/* Returns the latest revision of @key, including uncommitted batches, or 0 if the key does not exist. */
 static uint64_t newest_revision(struct shard *shard, struct slice key)
 {
     const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE, key);

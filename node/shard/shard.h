@@ -167,8 +167,8 @@ bool shard_release(struct shard *shard);
 uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms);
 void shard_check(const struct shard *shard);
 
-/* To the log of the host: who leads, when that has changed; when disk, room or a limit gets in the way, and when that
- * is over. */
+/* These functions log leader changes, and the start and end of a disk stall, a full disk or a full index. shard_log()
+ * also logs snapshots that cannot be stored. */
 void shard_log_leader(struct shard *shard);
 void shard_log(struct shard *shard, uint64_t now_ms);
 /* Why the replica cannot continue; @message has 512 bytes. */

@@ -270,8 +270,8 @@ void cmd_kv_members(struct eval *eval)
     }
 }
 
-/* The member of this name, ourselves included; 0: there is none. Capitals make no difference, unless they are all that
- * tells two members apart. */
+/* Returns the ID of the member named @name, which may be this node, or 0 if there is none. An exact match takes
+ * precedence. Otherwise the name must match exactly one member when case is ignored. */
 static uint64_t find_member(const struct core *core, struct slice name)
 {
     uint64_t found = 0;

@@ -9,8 +9,8 @@
 #define RUN_COUNT 32u
 #define RUN_LENGTH_MIN 4u
 #define RUN_LENGTH_MAX 32u
-/* Only the value itself holds its uncompressed size. At most so many values are read for that, and none once so many
- * bytes have been read. The other compressed values are assumed to have the same ratio. */
+/* Only the value itself holds its uncompressed size. The estimate reads at most READ_COUNT_MAX values, and stops after
+ * READ_SIZE_MAX bytes. The other compressed values are assumed to have the same compression ratio. */
 #define READ_COUNT_MAX 8u
 #define READ_SIZE_MAX MIB
 

@@ -394,7 +394,7 @@ void cmd_client_reply(struct eval *eval)
     }
 }
 
-/* Nothing is ever evicted here, and reads leave no trace: only CLIENT LIST tells of it. */
+/* The node never evicts and does not record key accesses, so these flags only appear in CLIENT LIST. */
 void cmd_client_switch(struct eval *eval)
 {
     struct session *session = eval->session;

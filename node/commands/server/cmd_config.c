@@ -207,7 +207,7 @@ static bool is_constant(struct eval *eval, struct slice name, struct slice value
     return false;
 }
 
-/* As CONFIG GET tells it. What stands for a secret is not its value. */
+/* Returns whether @value equals what CONFIG GET reports. The placeholder for a secret never matches. */
 static bool is_as_it_is(const struct eval *eval, uint32_t at, struct slice value)
 {
     struct buf now = {0};
@@ -333,7 +333,7 @@ static void log_names(const struct eval *eval)
 /* False: an option is named twice (an error was replied). */
 static bool are_different(struct eval *eval)
 {
-    /* Beyond so many one is unknown, or there twice: set_one() says so. */
+    /* The loop is bounded: a longer list must contain an unknown or duplicate option, which set_one() rejects. */
     for (uint32_t i = 4; i < eval->count && i < 4 * CONFIG_OPTIONS_MAX; i += 2) {
         const struct slice name = eval->args[i];
         for (uint32_t j = 2; j < i && name.size < 64; j += 2) {

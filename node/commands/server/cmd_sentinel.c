@@ -191,7 +191,8 @@ void cmd_sentinel(struct eval *eval)
 
 /* ---- +switch-master -------------------------------------------------------------------------------------- */
 
-/* To those who stand there. False: it cannot be told yet. */
+/* Publishes +switch-master to the clients that @advertise selects. Returns false if the leader's address is not yet
+ * known. */
 static bool publish_switch(struct core *core, struct advertise advertise)
 {
     struct cmd_node old = {.identity = NULL};
