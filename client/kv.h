@@ -16,9 +16,9 @@
  *
  * Nodes. Any one reachable node is enough: it names the others, and the library talks to the leader and follows it
  * when it moves. Losing a node costs a pause, not an error, as long as the deadline leaves time.
- * Members may come and go: the library asks who they are every few seconds, keeps options.nodes and forgets the others
- * that are members no more. A handle asks while its calls run. If all members are replaced while nobody uses it, it
- * finds the cluster by options.nodes alone: name hosts there that lead to members for good.
+ * Membership may change: every few seconds, during calls only, a handle refreshes the member list and drops former
+ * members that are not in options.nodes. If all members are replaced while a handle is idle, it finds the cluster only
+ * through options.nodes, so use host names there that always resolve to current members.
  *
  * Deadline. Every call ends after options.timeout_ms at the latest, by the monotonic clock; INT64_MAX is no deadline.
  * Only looking up a host name can take longer: the system's resolver knows no deadline; numeric addresses need none.
@@ -43,10 +43,10 @@
  * kv_watch_wake(), and what takes no handle, such as kv_err_name(). An allocator and a log hook are called by the
  * thread that made the call.
  *
- * fork(). Handles, their scans and pipelines, pools and feeds may cross a fork: parent and child go on with connections
- * and ids of their own. What another thread was using at that moment must be neither used nor closed in the child. An
- * asynchronous client crosses together with its loop: call uv_loop_fork() first. Operations that were under way are the
- * parent's: in the child their callbacks come with KV_ERR_CANCELLED, writes with KV_ERR_UNKNOWN. Locks do not cross.
+ * fork(). Handles, their scans and pipelines, pools and feeds survive a fork: parent and child use separate connections
+ * and ids. The child must not use or close an object that another thread was using during the fork. An asynchronous
+ * client is inherited with its loop: call uv_loop_fork() first. Operations in flight belong to the parent: in the child
+ * their callbacks get KV_ERR_CANCELLED, or KV_ERR_UNKNOWN for writes. Locks are not inherited.
  *
  * Limits. Beyond them a call fails at once, and nothing happens:
  *   KV_ERR_INVALID  131072 words of a command, 512 MiB of one; 256 writes with ids in an asynchronous batch.

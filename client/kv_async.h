@@ -221,8 +221,8 @@ KV_API enum kv_err kv_watch_open(struct kv *kv, const struct kv_feed_options *op
  * there was none. When the feed has ended: its error, and *@news with state KV_FEED_ENDED, again and again. */
 KV_API enum kv_err kv_watch_next(struct kv_watch *watch, int64_t timeout_ms,
                                  const struct kv_feed_news **news);
-/* From any thread, also in a signal handler: the kv_watch_next() under way, or else the next one, returns at once with
- * KV_ERR_CANCELLED and *@news NULL. Nothing is lost, the feed goes on. */
+/* Makes the kv_watch_next() in progress, or else the next one, return immediately with KV_ERR_CANCELLED and *@news
+ * NULL. The feed continues and loses no events. Any thread or signal handler may call this function. */
 KV_API void kv_watch_wake(struct kv_watch *watch);
 KV_API void kv_watch_close(struct kv_watch *watch); /* NULL is allowed */
 

@@ -16,7 +16,7 @@
 
 int64_t kv_now_ms(void); /* monotonic */
 #define KV_NEVER INT64_MAX
-/* The moment @wait_ms after @at_ms; KV_NEVER: there is none. */
+/* Returns the time @wait_ms after @at_ms, or KV_NEVER if the sum would overflow. */
 static inline int64_t kv_after(int64_t at_ms, int64_t wait_ms)
 {
     return wait_ms < KV_NEVER - at_ms ? at_ms + wait_ms : KV_NEVER;
@@ -116,7 +116,7 @@ void kv_batch_close(struct kv_batch *batch);
 /* Begins a new list. What the last one was answered is there until this one is prepared: it may be an argument. */
 void kv_batch_clear(struct kv_batch *batch);
 void kv_batch_wipe(struct kv_batch *batch); /* its commands, if one may hold a password */
-void kv_batch_trim(struct kv_batch *batch); /* gives back the memory of a large reply */
+void kv_batch_trim(struct kv_batch *batch); /* Frees the memory of a large reply. */
 /* KV_ERR_INVALID: no argument, too many, or too long. */
 enum kv_err kv_batch_add(struct kv_batch *batch, bool read, const struct kv_bytes *args,
                          size_t count);

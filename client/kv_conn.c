@@ -185,7 +185,7 @@ static bool queue_reserve(struct kv_conn *conn)
 bool kv_conn_put(struct kv_conn *conn, struct kv_op *op, size_t end)
 {
     struct kv_item *items = op->batch.items;
-    /* Room for the first answers is made before anything is sent. */
+    /* Buffer space for the first replies is reserved before anything is sent. */
     if (conn->in.capacity < READ_SIZE &&
         !kv_buffer_reserve(&conn->async->allocator, &conn->in, READ_SIZE - conn->in.size)) {
         return false;
@@ -208,8 +208,8 @@ bool kv_conn_put(struct kv_conn *conn, struct kv_op *op, size_t end)
     return true;
 }
 
-/* What was answered so far goes to the operation. Much of it changes hands; the rest is copied, into room that was made
- * before it was sent. */
+/* Moves the replies received so far to the operation. Large replies are passed by swapping buffers where possible;
+ * other replies are copied into space that was reserved before the request was sent. */
 static void deliver_replies(struct kv_conn *conn, struct kv_op *op)
 {
     struct kv_buffer *in = &op->batch.in;

@@ -456,7 +456,7 @@ static void let_time_pass(struct kv_async *async, int64_t now)
         }
         kv_conn_close(conn, KV_SOCKET_TIMEOUT);
     }
-    /* Behind that, since what ends here tells why no node could be reached. */
+    /* Operations time out after connections, so that their errors can report why no node was reachable. */
     while (async->heap_count > 0 && async->heap[0]->wake_ms <= now) wake(async->heap[0], now);
     for (struct kv_feed *feed = async->feeds; feed != NULL; feed = kv_feed_next(feed)) {
         kv_feed_time(feed, now);
@@ -546,7 +546,8 @@ void kv_engine_reset_after_fork(struct kv_async *async)
     while (async->heap_count > 0) {
         struct kv_op *op = async->heap[0];
         for (size_t i = op->first; i < op->batch.count; i++) {
-            if (!op->batch.items[i].read) op->batch.items[i].doubt = true; /* The parent goes on. */
+            /* The parent process may still complete the write. */
+            if (!op->batch.items[i].read) op->batch.items[i].doubt = true;
         }
         kv_op_abandon(op, KV_ERR_CANCELLED,
                       "the parent process started this operation before a fork");

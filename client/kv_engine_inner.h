@@ -9,7 +9,7 @@ void kv_turn(struct kv_async *async);
 struct kv_op *kv_op_create(struct kv_async *async, enum kv_op_kind kind); /* NULL: no memory */
 void kv_op_discard(struct kv_op *op);                                     /* was never started */
 enum kv_err kv_op_start(struct kv_op *op, const struct kv_callback *then);
-/* Begins the first try. Cannot fail: its batch is prepared, and the heap has room. */
+/* Starts the first attempt. The call cannot fail: the batch is prepared and a heap slot is reserved. */
 void kv_op_begin(struct kv_op *op, int64_t timeout_ms);
 void kv_op_init_ours(struct kv_op *op, struct kv_async *async, enum kv_op_kind kind);
 /* The queue of its connection was answered, or lost: judges, then ends or repeats it. */
@@ -66,7 +66,8 @@ void kv_route_rest(struct kv_async *async, int64_t now);
 int64_t kv_route_wake_ms(const struct kv_async *async);                 /* when that is due */
 void kv_route_lost(struct kv_conn *conn, enum kv_socket_status status); /* it is closed */
 void kv_route_stay(struct kv_async *async, const char *address);        /* kv_stay() */
-/* A connection to the node of the main one on which nothing will follow. It may be the main one, which is none then. */
+/* Returns a dedicated connection to the node of the main connection. If no idle one exists, the main connection becomes
+ * the dedicated one, and the client looks for a new main connection. */
 struct kv_conn *kv_route_aside(struct kv_async *async);
 
 /* kv_feed.c */

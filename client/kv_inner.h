@@ -115,9 +115,10 @@ void kv_greeting_failed(char *why, const char *address, enum kv_socket_status st
 #define KV_ONCE_SEQUENCE_SIZE 16u
 struct kv_once {
     bool on;
-    char id[KV_ONCE_ID_SIZE + 1]; /* the last three are the slot; empty: there is none */
-    uint64_t sequence;            /* the last one, microseconds of Unix time */
-    uint64_t offset_us;           /* from the monotonic clock to that */
+    /* The last three characters are the slot. The string is empty if no id exists. */
+    char id[KV_ONCE_ID_SIZE + 1];
+    uint64_t sequence;  /* the last one, microseconds of Unix time */
+    uint64_t offset_us; /* from the monotonic clock to that */
 };
 bool kv_once_init(struct kv_once *once, bool on); /* false: the system gives no random numbers */
 uint32_t kv_once_slot(const struct kv_batch *batch, size_t at); /* as it was stamped */

@@ -29,7 +29,7 @@ void kv_nodes_add(struct kv_nodes *nodes, const char *address, size_t size)
     for (uint32_t i = 0; i < nodes->count; i++) {
         if (is_at(nodes, i, address, size)) return;
     }
-    /* The one that was named first makes room. */
+    /* A full list evicts the oldest discovered address; configured addresses stay. */
     if (nodes->count == KV_NODES_MAX) forget(nodes, nodes->given_count);
     const uint32_t at = nodes->count++;
     memcpy(nodes->list[at], address, size);

@@ -1,8 +1,8 @@
 /* Exactly once: a write that carries an id may be sent again, since the cluster remembers what it answered.
  *
- * The id begins with "timed:", so its sequences are times: microseconds of Unix time, about when the write was sent
- * first. By that the cluster knows a repetition that comes when the answer may be forgotten, and refuses it. It also
- * says what it takes instead: a client whose clock is wrong goes on with that, under another id. */
+ * The id begins with "timed:", so its sequence numbers are timestamps: the approximate Unix time of the first attempt,
+ * in microseconds. The cluster uses the timestamp to reject a retry whose stored reply may have expired. The rejection
+ * includes an acceptable sequence number, from which a client with a wrong clock continues under a new id. */
 #include "client/kv_inner.h"
 
 #include <sys/random.h>

@@ -201,7 +201,7 @@ void kv_route_rest(struct kv_async *async, int64_t now)
 {
     if (now < kv_route_wake_ms(async)) return;
     struct kv_conn *conn = resting(async);
-    /* A feed has its own way to tell that its node is gone. */
+    /* Only the main connection gets a timeout here, because a feed detects a failed node by itself. */
     if (ask(conn, now) && conn == async->main) conn->until_ms = now + REST_PATIENCE_MS;
 }
 

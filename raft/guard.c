@@ -437,8 +437,8 @@ bool guard_w12_new_term(const struct guard_view *view, bool is_due, uint64_t las
     return view->is_sole_voter && is_due && !view->is_installing && last_stored == view->last;
 }
 
-/* W21: a candidate whose pre-vote succeeded once, or that was asked to take over, goes on with real votes and enters a
- * new term with each timeout, for as long as nobody answers. When it is back it deposes whoever leads. */
+/* W21: after one successful pre-vote or a leadership transfer request, a candidate keeps requesting real votes and
+ * increments its term at each timeout while no peer responds. When it reconnects, it deposes the current leader. */
 bool guard_w21_asks_first(const struct guard_view *view, bool is_due)
 {
     return guard_on(view, 21) && view->is_candidate && is_due && !view->is_sole_voter;

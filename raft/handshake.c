@@ -102,7 +102,7 @@ struct introduction {
     struct peer_promise promise;
     uint64_t past[PEER_STARTS_MAX];
     uint32_t past_count;
-    uint64_t change_index; /* 0: it tells of no change; */
+    uint64_t change_index; /* The index is 0 if the message has no membership change. */
     struct slice change;
 };
 

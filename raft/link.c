@@ -119,7 +119,7 @@ enum err link_next(struct peers *peers, struct link *link, uint64_t now_ms,
                      why);
             return refuse(peers, link, link->from, ERR_FOREIGN, message);
         }
-        /* A node whose disk hangs still measures and tells of itself: that is not taking part. */
+        /* A node with a hung disk still sends pings and status reports, so those frames do not count as activity. */
         if (frame->type < WIRE_PING) peer->heard_ms = now_ms;
         handshake_flags(peer, frame->flags);
         peer->received_count++;

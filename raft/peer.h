@@ -119,9 +119,9 @@ struct peers {
     uint8_t level_needed; /* who understands less cannot work with what the log holds */
     /* Goes into HELLO and WELCOME: who slept while others were replaced learns whom to talk to. */
     struct peer_change self_change;
-    struct peer_change
-        heard;         /* A newer one that another node told of, until follow_turn() takes it. */
-    bool self_removed; /* A member says that we are none any more. */
+    /* A newer membership change that another node reported. It stays here until follow_turn() consumes it. */
+    struct peer_change heard;
+    bool self_removed; /* A member reported that this node was removed. */
     /* Much else is kept by place, so a node never changes its own; the place of one that went is empty, and then that
      * of another one. */
     struct peer list[PEERS_MAX];

@@ -104,8 +104,8 @@ replica_deadline(const struct replica *replica); /* when replica_turn wants to r
 /* Gives the piece of an entry that peer_pump() asks for, of type WIRE_APPEND. */
 void replica_give(struct replica *replica, struct peer *peer, const struct fragment_piece *piece);
 
-/* The log's time. Who becomes ready calls clock_lead() before it evaluates anything. It is told to the others ahead of
- * what rests on it. */
+/* Returns the log clock. A leader that becomes ready calls clock_lead() before it evaluates any command. The replica
+ * sends the clock to its peers before any message that depends on it. */
 struct clock *replica_clock(struct replica *replica);
 enum replica_role replica_role(const struct replica *replica);
 uint64_t replica_term(const struct replica *replica);

@@ -69,11 +69,11 @@ struct replica_big {
     uint64_t checksum; /* as the record's header says */
 };
 
-/* What a peer was told of the log's time last. */
+/* The last log clock message that was sent to a peer. */
 struct replica_clock_sent {
-    uint32_t link;       /* over this connection, */
-    uint64_t term;       /* in this term, */
-    uint64_t clock_term; /* by this leader's clock */
+    uint32_t link;       /* The connection that carried the message. */
+    uint64_t term;       /* The sender's term at that time. */
+    uint64_t clock_term; /* The term of the leader whose clock was sent. */
     uint64_t ms;
 };
 

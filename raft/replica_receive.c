@@ -118,7 +118,7 @@ static bool is_taken(const struct replica *replica, const struct message *messag
            store_term_at(replica->store, end) == parts[message->count - 1].term;
 }
 
-/* A leader that does not know CLOCK tells the log's time by the entries that it makes, as late as they are. */
+/* A leader without CLOCK support conveys the log time only through the timestamps of its entries, which may lag. */
 static void hear_stamp(struct replica *replica, uint64_t from, const struct message *message)
 {
     struct record record;
@@ -185,9 +185,9 @@ static void forget_big(struct replica *replica, uint64_t from)
     if (peer != NULL) replica->bigs[peer - replica->peers->list].term = 0;
 }
 
-/* The library believes that a base is on its way to this peer, which is idle, or has an older one and can go on from
- * there. It listens only to a refusal of just that base, but its heartbeats ask for the newest one: under load nothing
- * would be sent until the install times out. */
+/* libraft assumes that a snapshot is in transit to this peer, but the peer is idle, or has an older snapshot and can
+ * resume from there. libraft accepts only a rejection of that exact snapshot, while its heartbeats refer to the newest
+ * one. Under load the leader would therefore send nothing until the install times out. */
 static COLD enum err refuse_awaited(struct replica *replica, const struct peer *peer,
                                     const char *address, const struct message *message)
 {
@@ -457,7 +457,7 @@ static NOINLINE enum err receive_part(struct replica *replica, const struct wire
     if (replica->is_installing) return OK; /* The log that it would speak of is not here. */
     replica->part_ms = replica->now_ms;
     const uint64_t term = get_u64(frame->body.data);
-    /* A leader that was deposed meanwhile may know less. It is only told of our term. */
+    /* A leader that was deposed meanwhile may have a shorter log, so it receives only this node's term. */
     const bool is_deposed = term < replica->raft.current_term;
     const uint64_t committed = is_deposed ? 0 : replica->committed;
     struct message message = {

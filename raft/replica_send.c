@@ -11,9 +11,9 @@ static uint64_t place_of(const struct replica *replica, const struct peer *peer)
 
 /* ---- the log's time ------------------------------------------------------------------------------- */
 
-/* Ahead of what is said to a peer over a connection or in a term for the first time, and with a leader's heartbeats. So
- * a leader of whose term a majority has acknowledged an entry has heard what they know, and nobody has an entry that
- * was made by a clock that he was not told. */
+/* Sends the log clock before the first message to a peer on a connection or in a term, and with a leader's heartbeats.
+ * Once a quorum has acknowledged an entry of a leader's term, the leader has therefore received the clocks of that
+ * quorum. No node holds an entry stamped by a clock that the node has not received. */
 static void send_clock(struct replica *replica, struct peer *peer)
 {
     uint8_t body[CLOCK_SIZE];

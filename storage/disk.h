@@ -20,8 +20,8 @@
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 
-/* Whoever writes much syncs whenever so many bytes were written since the last time: all that gathers until the end is
- * what everybody else on this disk, the log above all, then waits for. */
+/* A bulk writer calls fsync each time it has written this many bytes. One large fsync at the end would stall all other
+ * users of the disk, especially the log. */
 #define DISK_UNSYNCED_MAX (1024u * 1024u)
 
 /* A file handle, from 0; -1 is none. */
@@ -60,8 +60,8 @@ struct disk_op {
     uint64_t offset;
     uint64_t size;
     struct slice data;
-    /* Of a synced write in the log's lane; 0 says nothing. All before @data is synced, and so many bytes behind it are
-     * zeros, which the next writes will fill. The disk may write them now, as the zeros that they are. */
+    /* An optional hint for a synced write in the log's lane; 0 means no hint. All bytes before @data are durable, and
+     * this many bytes after @data are zeros that later writes will overwrite. The disk may write those zeros now. */
     uint64_t unused;
     void *into;
     enum err result;     /* Valid when done is called; NOSPACE: try later. And so is: */

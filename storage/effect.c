@@ -165,7 +165,7 @@ enum err effect_decode_trusted(struct slice bytes, struct effect *effect, uint64
     return decode(bytes, false, effect, size);
 }
 
-/* Apart, so that the frequent case needs no room for an effect. */
+/* This function is not inlined, so that the common path needs no stack space for an effect. */
 static NOINLINE bool is_any_put(struct slice bytes, bool is_packed)
 {
     struct effect effect;

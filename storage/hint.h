@@ -15,8 +15,8 @@
  *           12  u32 offset of the effect in the segment   16  u64 revision   24  u64 expiry
  *           32  key, then the value of a put if it is inline
  *
- * The version is 2 when an entry has a type or needs spaces, else 1. A program that knows neither goes back to the
- * segment then, whose effects tell it that they are newer.
+ * The version is 2 when an entry has a type or needs spaces, else 1. A program that supports neither falls back to the
+ * segment, where it detects the newer format from the effects.
  *
  * A chunk holds whole entries and is verified before any of them is used, so a reader needs the memory
  * of one chunk. Going back to the segment after some chunks were used is harmless: the effects

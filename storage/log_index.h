@@ -48,8 +48,8 @@ static inline bool log_is_placed(const struct log *log)
  * first pending image if that is within LOG_PLACED_SIZE_MAX and fits into the active segment, which is not about to be
  * closed. All of them that are not durable are in memory. */
 uint64_t log_placeable_index(const struct log *log);
-/* Entries up to @index, which is not above that, keep the places that log_entry() tells from now on. They must never be
- * cut. */
+/* Fixes the file positions that log_entry() returns for the entries up to @index, which must not exceed
+ * log_placeable_index(). Those entries must never be truncated. */
 void log_place(struct log *log, uint64_t index);
 /* As log_memory(), of the image that is placed. Until the next append or flush. */
 static inline struct slice log_gathered(const struct log *log, struct place place, uint64_t size)

@@ -1,10 +1,10 @@
 /* past.h - the keys from @from to @to as they were at one revision, while the present goes on.
  *
- * A past is the present keys, corrected by an undo map: for each key that was touched after the revision, what it was
- * before that. Whoever changes a key tells the past before (past_note). So a past costs memory only for keys that
- * change while it is looked at; and that has a bound: when the map grows beyond it, the past gives up what lies
- * farthest ahead. It is then complete only in a window of keys, and who walks out of it has to rebuild the past from
- * there (past_restart), from the log.
+ * A past is a historical view: the current keys plus an undo map, which holds the previous state of each key that
+ * changed after the revision. A writer calls past_note() before it changes a key. A past therefore uses memory only for
+ * keys that change while it is open. When the map exceeds its limit, the past drops the keys farthest ahead and is then
+ * complete only within a window of keys. A reader that leaves the window must rebuild the past from the log, starting
+ * at that key (past_restart).
  *
  * The map is a keydir of its own: an entry is what the key was. Revision 0: it was not there. Place 0: it was there,
  * but where its value lies is yet to be found out (past_wants, past_offer).

@@ -18,7 +18,7 @@ struct recover {
     struct recover_file *last; /* the newest with a group that counts; NULL: none */
     struct buf bytes;          /* one file */
     uint32_t load_number;      /* as in start, or higher */
-    bool is_full;              /* There is no room for another copy of the newest file. */
+    bool is_full;              /* The disk has no space for another copy of the newest file. */
     struct damage_fault fault; /* of the newest refusal */
     struct buf notes;          /* what was forgiven, for the message */
 
@@ -160,7 +160,7 @@ static bool forgive(struct recover *recover, enum err err, uint32_t number)
 {
     if (recover->start->damage == NULL || (err != ERR_CORRUPT && err != ERR_IO)) return false;
     const struct damage_fault *fault = &recover->fault;
-    /* Another attempt finds it again: it is told once. */
+    /* A later attempt finds the same corruption again, but it is reported only once. */
     if (damage_note(recover->start->damage, number, fault->offset, SEGMENT_BLOCK_SIZE)) {
         if (recover->notes.size > 0) buf_text(&recover->notes, "; ");
         buf_printf(&recover->notes,

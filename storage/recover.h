@@ -6,7 +6,7 @@
  *   nothing but zeros behind the last group    clean end; the segment goes on if the last group is
  *                                              a mark
  *   a group that misses its header or whole    torn, never acknowledged: the file ends before it,
- *   sectors (they are zero), and behind it     the log goes on in fresh blocks; reported
+ *   sectors (they are zero), and behind it     the log continues in fresh blocks; reported
  *   no group header, valid or rotten, nor
  *   anything else where its end is known
  *   anything else                              refused: damage, or a loss of synced data

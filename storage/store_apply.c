@@ -61,7 +61,7 @@ void store_apply_entry(struct store *store, struct shelf_file *file, const struc
     store->is_burying = spaces_bury(&store->spaces, 0);
 }
 
-/* A table that does not name each database once is none. */
+/* Ignores a table that does not list each database exactly once. */
 static void note_databases(struct store *store, struct slice table, uint64_t revision)
 {
     uint32_t named = 0;

@@ -210,8 +210,8 @@ void store_seal_turn(struct store *store, uint64_t now_ms);
 uint64_t store_seal_deadline(const struct store *store);
 /* Waits for the operation under way; its result is taken into account. */
 void store_seal_settle(struct store *store);
-/* Number of the oldest of the sealed segments that are kept readable entry by entry: the newest ones that have
- * `retention` bytes of records together, or as many as there is room for with their padding. UINT32_MAX: none is. */
+/* Returns the number of the oldest sealed segment whose entries stay readable, or UINT32_MAX. The window covers the
+ * newest segments with `retention` bytes of records in total, or as many as fit on the disk with their padding. */
 uint32_t store_seal_window(struct store *store);
 /* Queries the free disk space that is available for padding. */
 void store_seal_measure(struct store *store);

@@ -25,8 +25,8 @@
 /* Revisions of @database from this one on can be asked for. It only grows: with what retention drops, with what
  * compaction removed, with a flush or swap, and with a start or an installed base that has tables. */
 uint64_t store_oldest_revision(const struct store *store, uint32_t database);
-/* When the stored @database got its name by SWAPDB; 0: never, or before what the files tell. After a start it may be
- * that of a later flush, which put the table again. */
+/* Returns the revision of the last SWAPDB that renamed the stored @database, or 0 if the files record none. After a
+ * restart the result may be the revision of a later flush, which rewrote the table. */
 uint64_t store_swap_revision(const struct store *store, uint32_t database);
 /* False: @key was certainly neither deleted nor flushed after @revision (recent_deletes.h). */
 bool store_may_have_deleted(const struct store *store, uint16_t space, struct slice key,

@@ -4,11 +4,12 @@
 #include "storage/hint_build.h"
 #include "storage/store_inner.h"
 
-#define WINDOW_FILES                                                                               \
-    64u /* Each file of the window counts as one part in so many of a segment, at least. */
-#define WINDOW_PADDED_SHARE 8u /* and as one part in so many of its own size, */
-#define WINDOW_PADDED_SIZE                                                                         \
-    (4u * MIB) /* and with all of its size up to this: open files stay few. */
+/* Each file in the window counts as at least the segment size divided by this number. */
+#define WINDOW_FILES 64u
+/* Each file counts as at least its own size divided by this number. */
+#define WINDOW_PADDED_SHARE 8u
+/* Each file counts with its full size up to this limit, which keeps the number of open files low. */
+#define WINDOW_PADDED_SIZE (4u * MIB)
 
 static void store_seal_done(struct disk_op *op)
 {

@@ -4,7 +4,8 @@
 #include "storage/store_inner.h"
 #include "storage/table.h"
 
-#define HELD_SHARE 4u /* as large as one part in so many of the retention */
+/* Files held for old values may use the retention size divided by this number. */
+#define HELD_SHARE 4u
 
 static void store_tidy_done(struct disk_op *op)
 {

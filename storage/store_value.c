@@ -190,7 +190,7 @@ bool store_is_read(const struct store *store, uint32_t number)
 
 /* ---- looking ahead ---------------------------------------------------------------------------------- */
 
-/* The put of @info if it is in memory; else nothing, and the disk is told. */
+/* Returns the put of @info if it is in memory. Otherwise the result is empty, and the disk may prefetch the put. */
 static struct slice warm_value(struct store *store, const struct keydir_info *info)
 {
     const struct disk *disk = store->config.disk;

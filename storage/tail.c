@@ -104,7 +104,8 @@ struct slice tail_add(struct tail *tail, uint32_t file, uint32_t offset, struct 
     return buf_slice(&image->bytes);
 }
 
-/* The last image that does not begin behind @place, which is not before the oldest one. NULL: its file is none here. */
+/* Returns the last image that begins at or before @place, or NULL if the file of @place is not in the tail. @place must
+ * not precede the oldest image. */
 static NOINLINE const struct tail_image *search(const struct tail *tail, uint64_t place)
 {
     uint32_t at = 0;

@@ -16,7 +16,7 @@
 #include "storage/base/limits.h"
 
 #define TAIL_LARGE_SIZE (9u * MIB)
-#define TAIL_FILES 16u /* Guides lead into so many of the newest files. */
+#define TAIL_FILES 16u /* The guides index this many of the newest files. */
 
 struct tail_image {
     uint64_t place;   /* Number of the segment in the upper half, offset in the lower one. */

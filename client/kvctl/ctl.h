@@ -125,7 +125,7 @@ enum ctl_exit ctl_member_address(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_top(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_shell(struct ctl *ctl, const struct ctl_args *args);
 
-/* Does @wanted mean the member at @at? Capitals make no difference, unless they are all that tells two apart. */
+/* Returns whether @wanted names the member at @at. Case is ignored unless two names differ only in case. */
 bool ctl_is_member(const struct kv_cluster *cluster, size_t at, const char *wanted);
 
 enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args);
@@ -137,8 +137,8 @@ enum ctl_exit ctl_compact(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_check(struct ctl *ctl, const struct ctl_args *args);
 
 /* ctl_input.c */
-/* The next line of the standard input, without its end, until the next call; NULL: there is none. *@wrong: why it makes
- * no sense, or NULL. */
+/* Returns the next line of standard input without its terminator, or NULL at the end of input. The line is valid until
+ * the next call. *@wrong is the reason why the line is invalid, or NULL. */
 const char *ctl_read_line(const char **wrong);
 unsigned long ctl_line_number(void); /* of that line, from 1; 0: none was read yet */
 

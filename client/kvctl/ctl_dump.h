@@ -24,7 +24,7 @@ struct ctl_dump {
     bool json;
     bool values;            /* with the beginning of each value */
     uint64_t bad_count;     /* damages found */
-    struct offsets offsets; /* of the wall clock, as far as the file has told them */
+    struct offsets offsets; /* The wall clock offsets read from the file so far. */
 };
 
 /* Dumps the file that @dump speaks of; @name, without folders, helps where the bytes do not say what it is. */

@@ -161,7 +161,7 @@ struct resp_reply {
 /* Reads one whole reply from the start of @data. RESP2 nulls ($-1, *-1) become RESP_NULL. Bounds: depth, nodes. */
 enum resp_status resp_read(struct resp_reply *reply, struct slice data);
 void resp_reply_close(struct resp_reply *reply); /* keeps resize */
-/* The text of a double, whatever the locale. False: it is none. */
+/* Parses @text as a double, independently of the locale. Returns false if @text is not a valid double. */
 bool resp_double(struct slice text, double *number);
 /* Bytes of the whole reply at the start of @data without building it; RESP_MORE, RESP_BAD as above. */
 enum resp_status resp_skip(struct slice data, uint64_t *size);

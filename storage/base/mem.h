@@ -13,8 +13,8 @@ void *mem_zero(size_t size);                   /* gives; zeroed */
 void *mem_resize(void *pointer, size_t size);  /* takes @pointer (may be NULL), gives */
 void *mem_copy(const void *data, size_t size); /* gives */
 void mem_free(void *pointer);                  /* takes; NULL is allowed */
-/* Takes a full ring whose items have @size bytes, and gives one with twice the room that begins with its first. The
- * capacity is a power of two, or 0 before there is a ring. */
+/* Frees a full ring of @size-byte items and returns a copy with twice the capacity, whose first item is at index 0. The
+ * capacity is a power of two, or 0 before the first allocation. */
 void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size);
 uint64_t mem_used(void); /* bytes now allocated through this module */
 uint64_t mem_peak(void); /* the highest value of mem_used() since the process started */

@@ -85,7 +85,7 @@ struct keydir_entry *btree_previous(struct keydir_cursor *cursor);
 uint64_t btree_rank(const struct btree *tree, struct slice key);
 /* In the order of expiries: how many entries expire later than @after_ms and not later than @until_ms. */
 uint64_t btree_expiring(const struct btree *tree, uint64_t after_ms, uint64_t until_ms);
-/* The entry that has @rank others before it; NULL: there are not so many. */
+/* Returns the entry at the zero-based @rank, or NULL if @rank is out of range. */
 struct keydir_entry *btree_at(const struct btree *tree, uint64_t rank,
                               struct keydir_cursor *cursor);
 

@@ -266,7 +266,8 @@ static void grow(struct hashdir *dir)
         dir->insertions = 0;
         dir->table = table_open(dir, dir->old.bucket_count + dir->old.bucket_count / 3);
     }
-    /* As slowly as there is room for, so that a turn with thousands of insertions stays short. */
+    /* Rehashing runs at the slowest rate that finishes before the next growth, so that an event loop iteration with
+     * thousands of insertions stays short. */
     STATIC_CHECK(HASHDIR_MOVE_EVERY <= HASHDIR_LOAD_MAX / 3, "moving ends before the next growth");
     if (++dir->insertions % HASHDIR_MOVE_EVERY != 0) {
         warm_next_bucket(dir);

@@ -138,10 +138,9 @@ uint64_t keydir_size_on_disk(const struct keydir_info *info);
  * keys there will be at least. */
 void keydir_bulk_begin(struct keydir *keydir, uint64_t expected);
 void keydir_bulk_end(struct keydir *keydir);
-/* Some can share the work, on threads of their own where it says "together": each loads (together) the keys of one
- * partition of @count, which keydir_partition() tells, into a keydir of its own with the same seed, and sorts them
- * (together). Then one takes the others, which are destroyed, builds leaves in shares (together), and comes to its
- * end. */
+/* Several threads can share a bulk load. keydir_partition() assigns a key to one of @count partitions. In parallel,
+ * each thread loads one partition into its own keydir, all with the same seed, and sorts it. One keydir then joins the
+ * others, which destroys them. The threads build its leaves in parallel shares, and keydir_bulk_end() finishes. */
 uint32_t keydir_partition(const struct keydir *keydir, struct slice key, uint32_t count);
 void keydir_bulk_sort(struct keydir *keydir);
 void keydir_bulk_join(struct keydir *keydir, struct keydir *const *parts, uint32_t count);

@@ -227,8 +227,8 @@ static void join_regions(struct slab *to, struct slab *from)
     }
 }
 
-/* Free numbers are linked, and the last link is the number behind the last one. So the links of @to go on in those of
- * @from, which are moved as far as its numbers. */
+/* Free numbers form a linked list whose last link is the first number past the end. The list of @to therefore continues
+ * into the list of @from, whose links are shifted by the same amount as its numbers. */
 static void join_larges(struct slab *to, struct slab *from)
 {
     const uint32_t shift = to->large_count;

@@ -65,8 +65,8 @@ void check_past_entry(struct sim *sim, const struct record *record);
 /* The change at @offset of check_past.changes. False: nothing more is known to be committed. */
 bool check_past_change_at(const struct check_past *past, uint64_t offset,
                           struct check_past_change *change);
-/* @told is when what was changed at @revision expires, as feeds and histories tell it: by the wall clock; -1: never. A
- * node that was started since may know only a later offset of that clock (storage/offsets.h). */
+/* @told is the wall clock expiry that feeds and histories report for the change at @revision, or -1 for no expiry. A
+ * node that has restarted since then may know only a later offset of that clock (storage/offsets.h). */
 bool check_past_expires(const struct check_past *past, const struct effect *effect,
                         uint64_t revision, int64_t told);
 /* As KV.WATCH and KV.HISTORY call it. */

@@ -15,7 +15,7 @@
 #define MODEL_KEYS 4u
 
 enum model_reply { MODEL_OK = -1000000, MODEL_NIL, MODEL_ERROR };
-#define MODEL_TIMER_NEVER (-1) /* Fires in no run. 0 is none. */
+#define MODEL_TIMER_NEVER (-1) /* This timer never fires during a run. 0 means no timer. */
 
 struct model {
     struct model_key {
@@ -37,7 +37,8 @@ struct model_verb {
     void (*run)(const struct model_call *call);
     uint32_t weight;
     bool is_read;
-    uint32_t row_size; /* Not 0: the reply is rows of so many numbers, in any order. */
+    /* If nonzero, the reply consists of rows of this many numbers, in any order. */
+    uint32_t row_size;
 };
 
 struct model_command {

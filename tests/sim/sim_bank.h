@@ -1,9 +1,9 @@
 /* sim_bank.h - clients that move money between accounts in transactions, and what must hold of that.
  *
- * An account's value is "m<number of the transaction>:<balance>"; one that does not exist has nothing. Transfers are
- * WATCH, read, MULTI .. EXEC, or a KV.TXN or a script whose conditions are the values that were read; some leave the
- * first account empty and delete it. Others read all accounts at one moment: MGET, or GETs in MULTI, KV.TXN or
- * a script.
+ * An account's value is "m<number of the transaction>:<balance>"; a missing account has a zero balance. A transfer uses
+ * WATCH, a read and MULTI .. EXEC, or a KV.TXN or script that is conditional on the values read. Some transfers empty
+ * the first account and delete it. Other operations read all accounts atomically, with MGET or with GETs in MULTI,
+ * KV.TXN or a script.
  *
  * In the end the committed log is held against all that:
  *   - the two changes of a transfer are one behind the other in one entry, once;

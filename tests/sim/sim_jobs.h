@@ -51,7 +51,7 @@ void sim_jobs_start(struct sim *sim);
 void sim_jobs_step(struct sim *sim, uint32_t client, uint64_t step);
 void sim_jobs_bytes(struct sim *sim, uint32_t client, struct slice bytes);
 void sim_jobs_lost(struct sim *sim, uint32_t client);
-/* In a healthy cluster: the clients go on for a while, and none of them may starve or deadlock. */
+/* Runs the clients for a while in a healthy cluster. No client may starve or deadlock. */
 void sim_jobs_finish(struct sim *sim);
 void sim_jobs_close(struct sim *sim);
 

@@ -1,14 +1,15 @@
-/* sim_lives.h - clients that know how long each key may live.
+/* sim_lives.h - clients that check when keys expire.
  *
- * The even ones set a key with a time to live, the odd ones with a time of day, and read it through any node until it
- * is gone. What is told of a key that lives by
+ * Even-numbered clients set a key with a TTL, and odd-numbered clients with an absolute expiry time. Each client reads
+ * its key through any node until the key expires. The replies must satisfy these rules:
  *
- *   - a time to live: not gone before that has passed since it was asked for, and not there SIM_LIVES_LATE_MS after it
- *     has passed since the answer, whatever wall clocks said meanwhile. Late by more only when so many nodes were
- *     started meanwhile that none may be left that knew the time;
- *   - a time of day: gone when some wall clock may have shown it, and not there when all have for so long.
+ *   - A key with a TTL exists until the TTL has elapsed since the request, and is gone SIM_LIVES_LATE_MS after the TTL
+ *     has elapsed since the reply, regardless of wall clocks. The key may expire later only if enough nodes restarted
+ *     meanwhile that no remaining node may know the time.
+ *   - A key with an absolute expiry may be gone once any wall clock may have reached that time, and must be gone
+ *     SIM_LIVES_LATE_MS after all wall clocks have reached it.
  *
- * Monotonic clocks run alike in these runs. */
+ * All monotonic clocks advance at the same rate in these runs. */
 #ifndef KV_TESTS_SIM_SIM_LIVES_H
 #define KV_TESTS_SIM_SIM_LIVES_H
 

@@ -32,7 +32,8 @@ void sim_machine_address(const struct sim_node *node, char *address, uint64_t si
 /* The one that listens for peers at @address; UINT32_MAX: none. */
 uint32_t sim_machine_at(const struct sim *sim, const char *address);
 
-/* Before the start of a core. False: there is none to start, or it begins by itself once it is let in. */
+/* Prepares the machine before its core starts. Returns false if the machine has no core to start, or if the core will
+ * start automatically after the cluster admits the node. */
 bool sim_machine_boot(struct sim *sim, struct sim_node *node);
 /* Its node was removed while it ran; the process has ended. */
 void sim_machine_leave(struct sim *sim, struct sim_node *node);

@@ -36,7 +36,7 @@ struct sim_types_op {
 struct sim_family {
     enum key_type type;
     uint32_t width;                   /* Bytes that fill each word. */
-    int32_t size;                     /* About so many elements a collection has. */
+    int32_t size;                     /* A collection has about this many elements. */
     uint32_t ops_left;                /* Until it retires. */
     uint32_t open_count, doubt_count; /* Writes without an answer yet; for ever. */
     int32_t timer_count;
@@ -51,8 +51,8 @@ struct sim_types_client {
     uint32_t database;
     struct sim_types_pending {
         uint32_t family, op;
-        bool selects;         /* The reply to SELECT is still to come, */
-        uint32_t queue_count; /* and so many before that to EXEC. */
+        bool selects;         /* The reply to SELECT is outstanding. */
+        uint32_t queue_count; /* This many replies precede the reply to EXEC. */
     } pending[SIM_TYPES_PIPELINE_MAX];
     uint32_t pending_first, pending_end;
     struct buf in, out;
@@ -61,8 +61,8 @@ struct sim_types_client {
 
 struct sim_types {
     bool is_on;
-    bool is_final;               /* Nothing more is begun, */
-    uint32_t output_limit_count; /* but so many families are still to be read. */
+    bool is_final;               /* The clients start only the final reads. */
+    uint32_t output_limit_count; /* This many families still need their final read. */
     uint32_t large_left;         /* Families with thousands of elements that are still to come. */
     struct prng prng;            /* its own */
     uint32_t databases[2];

@@ -1,7 +1,7 @@
-/* sim_users.h - an administrator makes one user after the other, and takes its rights away again. In every third run.
+/* sim_users.h - in every third run, an administrator creates users one at a time and then revokes their permissions.
  *
- * The user keeps a connection to some node meanwhile. It never gets a key of others. Once the administrator was told
- * that its rights are gone it gets no key at all, however far its node lags. */
+ * Each user stays connected to some node meanwhile and must never read a key outside its permissions. Once the
+ * administrator has received the reply to the revocation, the user must not read any key, however far its node lags. */
 #ifndef KV_TESTS_SIM_SIM_USERS_H
 #define KV_TESTS_SIM_SIM_USERS_H
 
