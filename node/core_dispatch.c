@@ -503,10 +503,8 @@ static COLD enum core_result reject_unknown(struct core *core, struct session *s
     if (barrier_is_next(session, call->args[0])) return done_if(barrier_run(core, session));
     if (relay_is_recall(session, call->args[0]))
         return result_of(session, relay_answer_recall(core, session));
-    if (role_is_probe(session, call->args, call->count)) {
-        role_answer_probe(core, &core->sessions, session, call->args[1]);
-        return CORE_DONE;
-    }
+    if (role_is_probe(session, call->args, call->count))
+        return done_if(role_answer_probe(core, &core->sessions, session, call->args[1]));
     if (session->forward_count > 0) return CORE_LATER;
     if (is_http(call->args[0])) {
         core->stats.protocol_errors_total++;

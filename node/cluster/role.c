@@ -8,7 +8,8 @@
 #include "node/util/context.h"
 
 #define PROBE_NAME "\r\nPROBE"
-#define PROBE_DELAY_MS 50u    /* Time for the client's connection to the leader to catch up. */
+#define PROBE_DELAY_MS 50u    /* Time for the client's connection to the leader to arrive. */
+#define PROBE_WAIT_MS 200u    /* Time for a connection that has arrived to name its library. */
 #define PROBE_WINDOW_MS 1000u /* An older connection belongs to another client. */
 #define PROBE_SCAN_MAX 4096u  /* Connections that one probe examines. */
 
@@ -45,9 +46,6 @@ static bool take_answer(struct core *core, struct session *session, struct slice
 void role_probe(struct core *core, struct session *session)
 {
     if (session->forward_count > 0 || session->wait_count > 0) return;
-    if (context_now_ms(core) < session->active_ms + PROBE_DELAY_MS &&
-        context_now_ms(core) < session->opened_ms + PROBE_WINDOW_MS)
-        return;
     struct buf request = {0};
     const struct slice args[] = {slice_text(PROBE_NAME), workers_host(session)};
     resp_put_command(&request, args, 2);
@@ -71,16 +69,30 @@ static bool is_connecting(const struct session *session)
            strcmp(session->last_command, "client") == 0;
 }
 
-void role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
+static bool is_unidentified(const struct session *session)
+{
+    if (session->library != NULL || session->is_eof) return false;
+    return session->last_command == NULL || strcmp(session->last_command, "hello") == 0 ||
+           strcmp(session->last_command, "auth") == 0;
+}
+
+bool role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
                        struct slice host)
 {
     bool is_found = false;
+    uint64_t wait_ms = PROBE_DELAY_MS;
     const struct list *at = sessions->prev;
     for (uint32_t i = 0; i < PROBE_SCAN_MAX && at != sessions && !is_found; i++, at = at->prev) {
         const struct session *session = LIST_ITEM(at, struct session, all);
         if (context_now_ms(core) > session->opened_ms + PROBE_WINDOW_MS) break;
-        is_found = is_connecting(session) && slice_equal(workers_host(session), host);
+        if (!slice_equal(workers_host(session), host)) continue;
+        is_found = is_connecting(session);
+        if (is_unidentified(session)) wait_ms = PROBE_WAIT_MS;
     }
+    /* The leader measures the wait: after a stall, it receives the probe and the client's connection together. */
+    if (proxy->client.probe_ms == 0) proxy->client.probe_ms = context_now_ms(core);
+    if (!is_found && context_now_ms(core) < proxy->client.probe_ms + wait_ms) return false;
     resp_put_int(&proxy->out, is_found);
     session_add_wait(proxy, (struct session_wait){0});
+    return true;
 }

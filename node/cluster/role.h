@@ -18,11 +18,12 @@ bool role_is_replica(const struct core *core, const struct session *session);
 
 /* True if the INFO at the head of @session must wait for role_probe(). */
 bool role_needs_probe(struct core *core, const struct session *session);
-/* Sends the probe when it is due. */
+/* Sends the probe once the earlier commands of @session are answered. */
 void role_probe(struct core *core, struct session *session);
 bool role_is_probe(const struct session *session, const struct slice *args, uint32_t count);
-/* Replies to a probe about @host. @sessions are the clients of this node, oldest first. */
-void role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
+/* Replies to a probe about @host. @sessions are the clients of this node, oldest first. False: the client may
+ * still connect; call again later. */
+bool role_answer_probe(struct core *core, const struct list *sessions, struct session *proxy,
                        struct slice host);
 
 #endif

@@ -259,6 +259,21 @@ TEST(workers, local_commands_do_not_drain_a_forwarded_pipeline)
     stage_close(&stage);
 }
 
+TEST(workers, a_glide_client_finds_one_master_although_the_leader_stalls)
+{
+    struct stage stage;
+    const char *greeting = "CLIENT SETINFO LIB-NAME GlidePy\nINFO replication\n";
+    stage_open(&stage, 1);
+    stage.trio.members[0].is_frozen = true;
+    put(&stage, 0, greeting);
+    trio_run(&stage.trio, 300);
+    stage.trio.members[0].is_frozen = false;
+    trio_run(&stage.trio, 20); /* The leader receives the probe before the client's handshake. */
+    EXPECT_TRUE(strstr(trio_ask(&stage.trio, 0, greeting, 200), "role:master") != NULL);
+    EXPECT_TRUE(strstr(got(&stage, 0), "role:slave") != NULL);
+    stage_close(&stage);
+}
+
 TEST(workers, a_follower_is_a_replica_only_for_a_glide_client_that_also_has_the_leader)
 {
     struct stage stage;
