@@ -7,6 +7,7 @@
 #include "storage/base/check.h"
 
 #define RETRY_MS 10u
+#define IN_PLACE_SIZE_MIN MIB         /* A smaller request is copied into the queue. */
 #define PATIENCE_ELECTIONS 5u         /* election timeouts that the leader may take for an answer */
 #define CREDIT_STEP_SIZE (256u * KIB) /* what makes a credit worth a frame */
 #define PATIENCE_MS_PER_MIB                                                                        \
@@ -106,6 +107,25 @@ struct session_forward *forward_add(struct core *core, struct session *session, 
     return session_add_forward(session, request, false, SESSION_ASK);
 }
 
+/* Queues the large @request at the head of the input without copying it, which would stall the event loop. The input
+ * buffer becomes the queue, so the command's arguments stay valid. The new input buffer has the same layout, but only
+ * the bytes after the request: the caller consumes the rest unread. */
+static NOINLINE struct session_forward *add_in_place(struct core *core, struct session *session,
+                                                     uint64_t node, struct slice request)
+{
+    struct session_forward *forward = forward_add(core, session, node, slice_text(""));
+    const struct buf in = session->in;
+    const uint64_t end = session->in_start + request.size;
+    forward->size = request.size;
+    session->in = (struct buf){0};
+    memcpy(buf_extend(&session->in, in.size) + end, in.data + end, in.size - end);
+    buf_close(&session->forwarded);
+    session->forwarded = in;
+    session->forwarded.size = end;
+    session->forwarded_start = session->in_start;
+    return forward;
+}
+
 bool forward_send(struct core *core, struct session *session, uint64_t node, struct slice request,
                   const struct command *command, bool is_write)
 {
@@ -117,7 +137,12 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
         session->forwarded.size - session->forwarded_start >= SESSIONS_CROWDED_SIZE) {
         return false;
     }
-    struct session_forward *forward = forward_add(core, session, node, request);
+    /* The passwords of an audited command are wiped from its arguments, so the queue needs a copy. */
+    const bool is_in_place = request.size >= IN_PLACE_SIZE_MIN && session->forward_count == 0 &&
+                             (command->flags & CMD_AUDITED) == 0 &&
+                             request.data == session->in.data + session->in_start;
+    struct session_forward *forward = is_in_place ? add_in_place(core, session, node, request)
+                                                  : forward_add(core, session, node, request);
     forward->is_write = is_write;
     forward->is_exec = command->kind == COMMAND_TRANSACTION;
     forward->is_patient = (command->flags & CMD_BLOCKS) != 0 && !blocking_is_pop(command);

@@ -409,6 +409,26 @@ TEST(forward, a_connection_keeps_its_order_around_a_big_command)
     trio_close(&trio);
 }
 
+TEST(forward, a_large_request_is_queued_without_a_copy_and_the_pipeline_after_it_survives)
+{
+    struct trio trio;
+    open_slow(&trio);
+    const struct session *session = trio.members[1].client.session;
+    say_big(&trio, 1);
+    say(&trio, 1, "STRLEN big\r\nINC");
+    const uint8_t *input = session->in.data;
+    trio_run(&trio, 1);
+    EXPECT_TRUE(session->forward_count > 0);
+    EXPECT_TRUE(session->forwarded.data == input);
+    say(&trio, 1, "R n\r\n");
+    trio_run(&trio, 3000);
+    EXPECT_TEXT(heard(&trio, 1), "+OK\r\n:2097152\r\n:1\r\n");
+    say(&trio, 1, "GET big\r\n");
+    trio_run(&trio, 3000);
+    EXPECT_TRUE(is_big_value(&trio.members[1].client.out));
+    trio_close(&trio);
+}
+
 TEST(forward, who_goes_away_takes_its_big_request_and_its_big_reply_along)
 {
     for (int is_reply = 0; is_reply < 2; is_reply++) {
