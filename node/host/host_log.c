@@ -41,7 +41,7 @@ struct allowance {
 
 static _Atomic int level_now = 1;
 static _Atomic bool is_json;
-static _Atomic uint64_t output_limit_count; /* lines that standard error did not take */
+static _Atomic uint64_t dropped_count; /* lines that standard error did not take */
 static char node_name[NAME_SIZE_MAX + 1];
 static struct allowance allowances[EVENTS_MAX];
 static pthread_mutex_t allowances_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -125,7 +125,7 @@ static bool try_output(const struct net_line *line)
 
 static void output(const struct net_line *line)
 {
-    if (!try_output(line)) output_limit_count++;
+    if (!try_output(line)) dropped_count++;
 }
 
 /* ---- the end of the process ------------------------------------------------------------------------------------- */
@@ -198,7 +198,7 @@ static bool is_allowed(const struct net_line *line)
 static void report_lost_lines(void)
 {
     char text[128];
-    const uint64_t count = output_limit_count;
+    const uint64_t count = dropped_count;
     if (count == 0) return;
     const struct net_field fields[] = {{.name = "count", .number = count}, {0}};
     (void)snprintf(text, sizeof text,
@@ -206,7 +206,7 @@ static void report_lost_lines(void)
                    count);
     if (try_output(
             &(struct net_line){.level = 2, .event = "lines_lost", .text = text, .fields = fields}))
-        output_limit_count -= count;
+        dropped_count -= count;
 }
 
 void host_log_report_suppressed(void)

@@ -205,7 +205,7 @@ static void ask_pipeline(struct sim *sim, struct sim_types_client *client)
         types->is_final = types->family_count + SIM_TYPES_PIPELINE_MAX > SIM_TYPES_FAMILIES_MAX;
         return;
     }
-    const uint32_t number = types->output_limit_count--;
+    const uint32_t number = types->final_read_count--;
     struct model_command read = {.verb = model_verb_read_all(types->families[number].type)};
     for (; read.key < MODEL_KEYS; read.key++) ask(sim, client, number, &read, 1);
 }
@@ -340,7 +340,7 @@ void sim_types_step(struct sim *sim, uint32_t number, uint64_t step)
     struct sim_types_client *client = &sim->types.clients[number - SIM_TYPES_FIRST];
     const bool is_idle = client->pending_first == client->pending_end;
     if (step != client->step) return;
-    if (is_idle && sim->types.is_final && sim->types.output_limit_count == 0) return;
+    if (is_idle && sim->types.is_final && sim->types.final_read_count == 0) return;
     if (client->conn == NULL) {
         client->conn = sim_net_dial_client(sim, number, below(sim, sim->node_count));
     }
@@ -375,7 +375,7 @@ bool sim_types_finished(struct sim *sim)
         const struct sim_types_client *client = &sim->types.clients[i];
         if (client->pending_first < client->pending_end) return false;
     }
-    return sim->types.output_limit_count == 0;
+    return sim->types.final_read_count == 0;
 }
 
 void sim_types_read_all(struct sim *sim)
@@ -384,8 +384,8 @@ void sim_types_read_all(struct sim *sim)
     const struct model_command fire = {.verb = &model_fire_all};
     sim_run_for(sim, 2 * SIM_TYPES_TTL_MAX_MS);
     record_answer(sim, record(sim, &types->families[SIM_TYPES_ALL], &fire, 1));
-    types->output_limit_count = types->family_count - 1;
-    const uint64_t expected = sim->counts.types_ok + types->output_limit_count * MODEL_KEYS;
+    types->final_read_count = types->family_count - 1;
+    const uint64_t expected = sim->counts.types_ok + types->final_read_count * MODEL_KEYS;
     for (uint32_t i = 0; i < SIM_TYPES_CLIENTS; i++) {
         /* It may be one to a node that has gone. */
         if (types->clients[i].conn != NULL) sim_net_end(sim, types->clients[i].conn, 0);

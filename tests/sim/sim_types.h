@@ -61,10 +61,10 @@ struct sim_types_client {
 
 struct sim_types {
     bool is_on;
-    bool is_final;               /* The clients start only the final reads. */
-    uint32_t output_limit_count; /* This many families still need their final read. */
-    uint32_t large_left;         /* Families with thousands of elements that are still to come. */
-    struct prng prng;            /* its own */
+    bool is_final;             /* The clients start only the final reads. */
+    uint32_t final_read_count; /* This many families still need their final read. */
+    uint32_t large_left;       /* Families with thousands of elements that are still to come. */
+    struct prng prng;          /* its own */
     uint32_t databases[2];
     struct sim_types_client clients[SIM_TYPES_CLIENTS];
     struct sim_family families[SIM_TYPES_FAMILIES_MAX];
