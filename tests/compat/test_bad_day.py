@@ -164,7 +164,10 @@ class Scenarios:
             time.sleep(1)
             with deployment.workers(4 if harness.LONG else 1, graceful=True):
                 deployment.wait_runs(executed)
-                if library.needs_suspend and executed < due:
+                if executed == due:
+                    # A job records its run before it is acknowledged, and a stopping Celery requeues what is not.
+                    deployment.expect_finished(range(due))
+                elif library.needs_suspend:
                     deployment.step("suspend")
             deployment.expect_once(range(due), deployment.queued())
             if executed < due or finished:
