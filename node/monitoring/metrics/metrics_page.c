@@ -1,6 +1,8 @@
 /* metrics_page.c - generates docs/reference/metrics.md from the metrics table. */
 #include "node/monitoring/metrics/metrics.h"
 
+#include <string.h>
+
 static const char introduction[] =
     "# Metrics\n\n"
     "A node reports its metrics through the `INFO` command and, in Prometheus format, at "
@@ -53,7 +55,11 @@ static void put_row(struct buf *out, const struct metric *row)
     }
     if (row->old_metric != NULL) buf_text(out, ", ");
     put_name(out, "flashkv_", row->old_metric);
-    buf_printf(out, " | %s%s | %s", types[row->type], units[row->unit], row->help);
+    /* The unit describes the INFO field and the old name; /metrics converts times to seconds. */
+    const bool is_seconds_only = row->info == NULL && row->old_metric == NULL &&
+                                 row->metric != NULL && strstr(row->metric, "_seconds") != NULL;
+    buf_printf(out, " | %s%s | %s", types[row->type],
+               is_seconds_only ? ", seconds" : units[row->unit], row->help);
     if (row->act != NULL) buf_printf(out, " *Action:* %s.", row->act);
     buf_text(out, " |\n");
 }

@@ -466,12 +466,13 @@ static const struct metric stats[] = {
     {COUNTER(.info = "reads", CORE(shard.read_count),
              .help = "Commands executed on this node that modified no keys.")},
     {GAUGE(.info = "short_of_processors", NODE(is_cpu_starved),
-           .help = "1 if, in the last minute, the node waited 20 ms for a CPU within one second.")},
+           .help = "1 if the node is short of CPU: during some second of the last minute, it "
+                   "waited for a CPU for 20 ms in total.")},
     {COUNTER(.info = "entries_gathered", CORE(shard.commit_delay.held_count),
              .help = "Log entries delayed by 1 ms to batch more writes while the node was short "
                      "of CPU.")},
     {COUNTER(.info = "entries_held", CORE(shard.lazy_replicate.held_count),
-             .help = "Times a leader short of CPU delayed entries, to batch them, for a "
+             .help = "Times that the leader, to save CPU, batched the entries that it sends to a "
                      "follower not needed for the quorum.")},
     {COUNTER(.info = "entries_proposed", CORE(shard.batch_count),
              .help = "Log entries proposed by this leader. Concurrent writes share one entry.")},
@@ -578,8 +579,8 @@ static const struct metric raft[] = {
                "If below `flashkv_members` for a minute, check `/status` for the missing member")},
     {GAUGE(.info = "raft_level", .metric = "level", NODE(level),
            .help = "Cluster version. It rises when a newer feature that all members support is "
-                   "first used. From version 2 on, nodes that support only a lower version are "
-                   "rejected.")},
+                   "first used. Once it is 2 or higher, a node that does not support the current "
+                   "version is rejected.")},
     {GAUGE(.info = "clock_apart_ms", .metric = "clock_apart_seconds", MS, CORE(skew.apart_ms),
            .help = "Clock skew between this host and the leader's.",
            .act = "Above 2 seconds, synchronize the clocks with NTP")},
