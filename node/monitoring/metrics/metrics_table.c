@@ -397,8 +397,9 @@ static const struct metric stats[] = {
              .help = "Messages dropped between two nodes because one was down or stalled.",
              .act = "If it increases, publish less or use `KV.WATCH`, which does not drop events")},
     {COUNTER(.info = "notifications_missed", CORE(pubsub.missed),
-             .help = "Log entries that produced no keyspace notifications because the entries "
-                     "had left memory.")},
+             .help = "Log entries whose keyspace notifications were lost. A node creates "
+                     "notifications from its cache of recent entries, and skips entries that "
+                     "were evicted before it got to them.")},
     {GAUGE(.info = "tracking_total_keys", .metric = "tracking_keys", CORE(tracking.keys.count),
            .help = "Keys tracked for client-side caching.")},
     {GAUGE(.info = "tracking_total_items", CORE(tracking.reads.count),
