@@ -446,7 +446,8 @@ static const struct metric stats[] = {
              .help =
                  "Times the node paused reading from a client that sent too fast (backpressure).")},
     {COUNTER(.info = "output_limit_closed", CORE(stats.output_limit_closed),
-             .help = "Clients disconnected because their output buffer exceeded `output-limit`.",
+             .help = "Clients disconnected at `output-limit`: because of too many unread "
+                     "messages, or because they read none of their replies for 10 seconds.",
              .act = "If it increases, look for clients that read too slowly")},
     {COUNTER(.info = "max_output_closed", CORE(stats.max_output_closed),
              .help =
@@ -488,10 +489,10 @@ static const struct metric stats[] = {
              .act = "If it increases every minute, find the slow commands with `SLOWLOG GET`")},
     {GAUGE(.info = "turn_longest_us", .metric = "turn_max_seconds", .old_metric = "turn_max_us", US,
            CORE(rounds.max_us), .help = "CPU time of the longest event loop iteration.")},
-    {HISTOGRAM(
-            .metric = "turn_seconds", CORE(rounds),
-            .help =
-                "CPU time of event loop iterations. Consecutive short iterations count as one.")},
+    {HISTOGRAM(.metric = "turn_seconds", CORE(rounds),
+               .help =
+                   "CPU time of event loop iterations. At most one sample is taken every 0.5 ms; "
+                   "it is the sum of the iterations since the previous sample.")},
     {GAUGE(.metric = "watch_lag_entries", NODE(watch_lag),
            .help = "Applied log entries that the slowest change feed has not yet reached.",
            .act = "If it increases for minutes, the consumer is too slow. Its feed closes when "
