@@ -7,6 +7,7 @@
 #include "storage/base/mem.h"
 
 #define CONTENDED_SIZE_MAX (4u * KIB) /* No key is added to a longer head_task.contended. */
+#define EARLY_RESTART_MS 1000u        /* See restart_before_expiry(). */
 
 static bool has_bit(uint32_t databases, uint32_t database)
 {
@@ -67,6 +68,18 @@ static void check_expiries(struct job *job)
         expiry_conflict(job);
 }
 
+/* A script that outlives a lease which it has checked must not find the lease gone when it restarts: in Redis, it
+ * would have succeeded. A job that has run for a while therefore restarts shortly before the expiry. */
+static void restart_before_expiry(struct job *job)
+{
+    struct moment soon = job->eval.shard->now;
+    if (job->pauses_expiry || job_age_ms(job) < EARLY_RESTART_MS) return;
+    soon.log_ms += EARLY_RESTART_MS;
+    soon.wall_ms += EARLY_RESTART_MS;
+    if (moment_passed(soon, job->expiries[0]) || moment_passed(soon, job->expiries[1]))
+        expiry_conflict(job);
+}
+
 static void depend_on(struct job *job, uint64_t expiry_ms)
 {
     uint64_t *first = &job->expiries[(expiry_ms & EXPIRY_WALL) != 0];
@@ -80,6 +93,7 @@ void job_validate(struct job *job)
     const struct shard *shard = job->eval.shard;
     const struct batches *batches = &shard->batches;
     check_expiries(job);
+    restart_before_expiry(job);
     if (job->rules_hash != rules_hash_of(job->eval.session)) abort_as(job, TASK_CONFLICT);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         if (batches->swap_changes[i] > job->change_count) abort_as(job, TASK_CONFLICT);

@@ -104,6 +104,18 @@ TEST(isolation, hashes_that_a_script_has_listed_do_not_lose_their_last_field_und
     end();
 }
 
+TEST(isolation, a_script_that_outlives_the_lease_that_it_checked_still_finds_it)
+{
+    begin();
+    EXPECT_TEXT(ask("set lease 1 px 2500"), "+OK ");
+    begin_long(1,
+               "local held = redis.call('del', 'lease') for _ = 1, 12 do" LONG "end return held");
+    pass(2600);
+    EXPECT_FALSE(is_answered(1));
+    EXPECT_TEXT(answer(1), ":1 ");
+    end();
+}
+
 TEST(isolation, a_declared_key_does_not_expire_before_the_time_of_its_script)
 {
     begin();
