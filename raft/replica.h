@@ -158,7 +158,7 @@ bool replica_has_regressed(const struct replica *replica);
 /* replica_turn() will ask for a new start from the disk. */
 void replica_restart(struct replica *replica);
 
-/* Hands leadership to @id (0: the voter that is furthest). Proposals are refused with ERR_NOT_LEADER while
+/* Starts to transfer leadership to @id (0: the most up-to-date voter). Proposals are refused with ERR_NOT_LEADER while
  * replica_transferring(). The caller watches role and gives up by itself after an election timeout.
  * ERR_NOT_LEADER, ERR_NOT_FOUND (no other voter), ERR_AGAIN (no entry of this term committed yet). */
 enum err replica_transfer(struct replica *replica, uint64_t id, uint64_t now_ms);
