@@ -68,12 +68,15 @@ static NOINLINE enum resp_status parse_some(struct core *core, struct session *s
 {
     struct resp_parser *parser = &session->parser;
     const uint32_t count = parser->arg_count;
+    const bool was_complete = count == parser->args_expected;
     while (parser->arg_count - count < PARSE_ARGS) {
         const uint64_t bulk_size = parser->bulk_expected > 0 ? (uint64_t)parser->bulk_expected : 0;
         const uint64_t size = parser->position + bulk_size + PARSE_SIZE;
-        if (size >= input.size) return resp_parse(parser, limits, input);
-        const enum resp_status status = resp_parse(parser, limits, slice_of(input.data, size));
-        if (status != RESP_MORE) return status;
+        const enum resp_status status = resp_parse(
+            parser, limits, slice_of(input.data, size < input.size ? size : input.size));
+        /* Completing the request and checking its keys both take time for each argument. */
+        if (status == RESP_OK && !was_complete && parser->arg_count > UNSLICED_ARGS_MAX) break;
+        if (status != RESP_MORE || size >= input.size) return status;
     }
     sessions_mark_ready(core, session);
     core->more = true;

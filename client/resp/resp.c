@@ -68,6 +68,8 @@ static void args_grow(struct resp_parser *parser)
 static inline void args_add(struct resp_parser *parser, uint64_t offset, uint64_t size)
 {
     if (parser->arg_count >= parser->arg_capacity) args_grow(parser);
+    /* Takes the page faults of a large array piece by piece. Otherwise finish() would take them all at once. */
+    parser->args[parser->arg_count].size = size;
     parser->arg_list[parser->arg_count++] = (struct resp_arg){.offset = offset, .size = size};
     parser->bulk_total += size;
 }

@@ -270,6 +270,11 @@ struct sandbox *sandbox_create(void)
     return sandbox;
 }
 
+void *sandbox_detach(struct sandbox *sandbox)
+{
+    return sandbox_heap_detach(&sandbox->heap);
+}
+
 void sandbox_destroy(struct sandbox *sandbox)
 {
     if (sandbox == NULL) return;

@@ -46,7 +46,8 @@ enum sandbox_end {
 struct sandbox *sandbox_create(void);
 /* May be called at any time, even during a run. Visits no object smaller than 2 KiB. NULL is allowed. */
 void sandbox_destroy(struct sandbox *sandbox);
-struct sandbox *sandbox_of(lua_State *lua); /* Works for any coroutine, in constant time. */
+void *sandbox_detach(struct sandbox *sandbox); /* See sandbox_heap_detach(). */
+struct sandbox *sandbox_of(lua_State *lua);    /* Works for any coroutine, in constant time. */
 uint64_t sandbox_size(const struct sandbox *sandbox);
 
 /* Calls @function in protected mode, with @argument as a light userdata. All use of the state must happen within

@@ -152,18 +152,18 @@ void sandbox_heap_init(struct sandbox_heap *heap)
     list_init(&heap->large);
 }
 
-static void free_all(struct list *list)
+void *sandbox_heap_detach(struct sandbox_heap *heap)
 {
-    for (struct list *link = list->next, *next; link != list; link = next) {
-        next = link->next;
-        mem_free(link);
-    }
+    struct list *list = list_empty(&heap->chunks) ? &heap->large : &heap->chunks;
+    if (list_empty(list)) return NULL;
+    struct list *link = list->next;
+    list_remove(link);
+    return link;
 }
 
 void sandbox_heap_close(struct sandbox_heap *heap)
 {
-    free_all(&heap->chunks);
-    free_all(&heap->large);
+    for (void *memory; (memory = sandbox_heap_detach(heap)) != NULL;) mem_free(memory);
 }
 
 void *sandbox_heap_resize(struct sandbox_heap *heap, void *block, size_t old_size, size_t size)

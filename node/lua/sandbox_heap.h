@@ -26,6 +26,8 @@ struct sandbox_heap {
 
 void sandbox_heap_init(struct sandbox_heap *heap);
 void sandbox_heap_close(struct sandbox_heap *heap); /* Frees all blocks. */
+/* Gives one of the heap's allocations, or NULL if none is left. The heap can only be closed afterwards. */
+void *sandbox_heap_detach(struct sandbox_heap *heap);
 /* Like lua_Alloc, but never fails. Sizes are below 2^32. */
 void *sandbox_heap_resize(struct sandbox_heap *heap, void *block, size_t old_size, size_t size);
 

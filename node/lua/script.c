@@ -120,6 +120,11 @@ void script_destroy(struct script_machine *machine)
     mem_free(machine);
 }
 
+void *script_detach(struct script_machine *machine)
+{
+    return machine->sandbox != NULL ? sandbox_detach(machine->sandbox) : NULL;
+}
+
 uint64_t script_size(const struct script_machine *machine)
 {
     return sizeof *machine + (machine->sandbox != NULL ? sandbox_size(machine->sandbox) : 0) +
@@ -327,6 +332,6 @@ enum script_end script_run(struct script_machine *machine, const struct script_h
     begin_run(machine, host, call->sha);
     machine->client_protocol = call->protocol;
     run_in_sandbox(&request, is_function ? run_function : run_script);
-    drop_sandbox_if_large(machine);
+    if (!host->keeps_heap) drop_sandbox_if_large(machine);
     return finish_run(machine, out, out);
 }

@@ -41,6 +41,7 @@ const char *script_flag_name(enum script_flag flag); /* NULL if the flag has no 
  * only script_destroy() uses the machine meanwhile. It then frees everything that the run held. */
 struct script_host {
     void *context;
+    bool keeps_heap; /* A large heap is not freed after the run: the caller uses script_detach(). */
     bool (*work)(void *context, uint64_t units); /* as in sandbox.h */
     /* redis.call(). @reply is encoded in @protocol and borrowed until the next call. False stops the script. */
     bool (*call)(void *context, const struct slice *args, uint32_t count, int protocol,
@@ -73,6 +74,9 @@ struct script_call {
 
 struct script_machine *script_create(void);
 void script_destroy(struct script_machine *machine); /* NULL is allowed */
+/* Gives one allocation of the Lua heap, or NULL if none is left, so that the caller can free a large heap
+ * incrementally. The machine can only be destroyed afterwards. */
+void *script_detach(struct script_machine *machine);
 uint64_t script_size(const struct script_machine *machine);
 
 /* True if the script or library is compiled. It then stays compiled until script_compile() or script_load_library()

@@ -18,6 +18,7 @@
 #include "node/shard/write_set.h"
 
 #define INLINE_UNITS (2 * BUDGET_SLICE_UNITS)
+#define INLINE_ARGS_MAX 131072u /* With more, creating KEYS and ARGV alone exceeds that budget. */
 #define WARN_AFTER_MS 1000u
 #define PENDING_COUNT_MAX 256u /* Scripts that one job stores. */
 #define PENDING_SIZE_MAX (4u * MIB)
@@ -202,7 +203,8 @@ static enum script_end execute(struct script_machine *machine, struct eval *eval
     const uint64_t begin = eval->out->size;
     CHECK(script_is_compiled(machine, script->call.sha, is_library(script), &flags));
     if (!admit(eval, run, script, is_library(script) ? script->flags : flags)) return SCRIPT_DONE;
-    const struct script_host host = eval_script_host(run);
+    struct script_host host = eval_script_host(run);
+    host.keeps_heap = run->write_set != NULL;
     const enum script_end end = script_run(machine, &host, &script->call, eval->out);
     if (eval->out->size - begin > host.reply_size_max) {
         eval->out->size = begin;
@@ -317,9 +319,12 @@ void eval_script_close_job(struct eval_job *state, bool is_final)
 {
     struct eval_script_job *scripts = state->scripts;
     if (scripts == NULL) return;
+    struct jobs *jobs = &state->write_set.job->shard->jobs;
+    for (void *memory; (memory = script_detach(scripts->machine)) != NULL;)
+        arena_free_later(memory, &jobs->to_free);
     script_destroy(scripts->machine);
     if (scripts->run.whole != NULL) eval_script_close(&scripts->run, is_final);
-    state->write_set.job->shard->jobs.script_count--;
+    jobs->script_count--;
 }
 
 void eval_script_open_job(struct eval_job *state)
@@ -477,6 +482,9 @@ void eval_script_run(struct eval *eval, const struct eval_script *script)
 {
     if (eval->write_set != NULL) {
         (void)run_in_job(eval, script, SCRIPTS_SEEN); /* Any error is in the reply. */
+    } else if (eval->count > INLINE_ARGS_MAX && eval->whole == NULL &&
+               write_set_may_promote(eval)) {
+        write_set_promote(eval);
     } else {
         run_inline(eval, script);
     }

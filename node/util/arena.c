@@ -76,6 +76,13 @@ void arena_close(struct arena *arena, struct arena_block **free_list)
     arena_free_some(free_list);
 }
 
+void arena_free_later(void *memory, struct arena_block **free_list)
+{
+    struct arena_block *block = memory;
+    *block = (struct arena_block){.next = *free_list, .size = mem_size(memory)};
+    *free_list = block;
+}
+
 void arena_free_some(struct arena_block **free_list)
 {
     for (uint64_t freed = 0; *free_list != NULL && freed < FREE_SIZE;) {

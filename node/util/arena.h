@@ -20,6 +20,8 @@ struct buf *arena_buf(struct arena *arena);
 uint64_t arena_size(const struct arena *arena);
 /* Freeing a gigabyte takes a tenth of a second, so a large arena is moved to the list @free_list instead. */
 void arena_close(struct arena *arena, struct arena_block **free_list);
+/* Takes @memory, an allocation of at least 16 bytes, and adds it to @free_list. */
+void arena_free_later(void *memory, struct arena_block **free_list);
 /* Frees about a millisecond's worth of blocks from @free_list. */
 void arena_free_some(struct arena_block **free_list);
 

@@ -53,6 +53,11 @@ void mem_free(void *pointer)
     free(pointer);
 }
 
+uint64_t mem_size(void *pointer)
+{
+    return malloc_usable_size(pointer);
+}
+
 void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size)
 {
     const size_t count = *capacity;

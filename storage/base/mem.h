@@ -13,6 +13,7 @@ void *mem_zero(size_t size);                   /* gives; zeroed */
 void *mem_resize(void *pointer, size_t size);  /* takes @pointer (may be NULL), gives */
 void *mem_copy(const void *data, size_t size); /* gives */
 void mem_free(void *pointer);                  /* takes; NULL is allowed */
+uint64_t mem_size(void *pointer);              /* what an allocation adds to mem_used() */
 /* Frees a full ring of @size-byte items and returns a copy with twice the capacity, whose first item is at index 0. The
  * capacity is a power of two, or 0 before the first allocation. */
 void *mem_ring_grow(void *ring, uint32_t *capacity, uint32_t *first, size_t size);

@@ -4,6 +4,7 @@
 
 #include "node/commands/txn.h"
 #include "node/shard/uploads.h"
+#include "storage/base/mem.h"
 
 #define ENTRY_MAX 64u /* config.entry_effects_max */
 #define MANY 3000u
@@ -519,4 +520,20 @@ TEST(txn_large, a_malformed_upload_is_refused)
                     "+OK\r\n-ERR malformed transaction\r\n-" TXN_MISSING_TEXT "\r\n");
     }
     trio_close(&trio);
+}
+
+TEST(txn_large, heap_of_a_long_script_is_freed_over_several_iterations)
+{
+    open_small();
+    const uint64_t before = mem_used();
+    buf_text(&text, "EVAL \"local t, s = {}, string.rep('x', 500000) "
+                    "for i = 1, 160 do t[i] = s .. i end return #t\" 0\r\n");
+    send_text(0);
+    UNTIL(shard()->jobs.script_count == 1)
+    UNTIL(shard()->jobs.script_count == 0)
+    assert_true(mem_used() > before + 32 * MIB);
+    UNTIL(!jobs_have_memory_to_free(&shard()->jobs))
+    assert_true(mem_used() < before + 8 * MIB);
+    expect_end(raw_answer(), ":160\r\n");
+    close_small();
 }
