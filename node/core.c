@@ -25,6 +25,7 @@
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_ship.h"
+#include "node/client_eviction.h"
 
 #define TICK_MS 50u
 #define CLOSING_MS 2000u
@@ -71,6 +72,7 @@ static int exit_code_of(enum err err)
 {
     switch (err) {
     case ERR_INVALID:
+    case ERR_TOO_BIG:
     case ERR_HANDLES: return EXIT_BAD_CONFIG;
     case ERR_IO: return EXIT_DISK;
     default: return EXIT_BAD_DATA;
@@ -456,6 +458,7 @@ static COLD void fail(struct core *core, enum err err, const char *message)
     /* What a running node lacked space or handles for is done by a start that finds some: it may be tried again. */
     core->failed = err == ERR_IO || err == ERR_NOSPACE || err == ERR_HANDLES ? EXIT_DISK
                                                                              : EXIT_BAD_DATA;
+    if (err == ERR_TOO_BIG) core->failed = EXIT_BAD_CONFIG;
 }
 
 /* A turn while the log is being repaired: there are only the other nodes. */
@@ -485,6 +488,7 @@ static COLD void turn_repairing(struct core *core, char *message)
 /* Looks at timeouts. */
 static NOINLINE void tick(struct core *core, uint64_t now_ms)
 {
+    char message[ERR_MESSAGE_SIZE];
     core->tick_ms = now_ms + TICK_MS;
     core_tick_clients(core);
     blocking_tick(core);
@@ -504,6 +508,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     stalls_tick(core);
     vitals_tick(core);
     flush_peers(core); /* A round trip is not to include the wait for the next turn. */
+    if (memory_tick(&core->shard, now_ms, message) != OK) fail(core, ERR_TOO_BIG, message);
 }
 
 static NOINLINE enum err advance_timed(struct core *core, char *message)
@@ -618,6 +623,8 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     core_flush_clients(core);
     if (core->stages.sampled_request_count > 0) stages_update(core);
     if (core->output_limits.count > 0) output_stall_turn(core);
+    if (mem_used() > core->config->heap_size_max)
+        client_eviction_run(core, &core->sessions, &core->proxies);
     flush_peers(core);
     if (now_ms >= core->tick_ms) tick(core, now_ms);
     watch_cluster(core);

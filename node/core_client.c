@@ -23,6 +23,7 @@
 #define IDLE_MS 1000u             /* after which a session gives its buffers back, */
 #define IDLE_TICK_MAX 512u        /* as do at most this many in one tick */
 #define UNSLICED_ARGS_MAX 131072u /* of a command that does not work on keys in slices */
+#define ARGUMENT_COST 32u         /* bytes that the parser takes for each argument */
 #define PARSE_SIZE (1u * MIB)     /* of one request that are parsed at a time, */
 #define PARSE_ARGS 65536u         /* until a turn has parsed this many arguments */
 #define UPLOAD_IDLE_MS 30000u     /* after which an upload without its EXEC is dropped */
@@ -30,11 +31,14 @@
 /* ---- input -------------------------------------------------------------------------------------------- */
 
 /* The commands enforce max-value, because not every argument is a value: RESTORE gets a whole collection as one. */
-static struct resp_limits limits_of(void)
+static struct resp_limits limits_of(const struct core *core)
 {
-    return (struct resp_limits){.args_max = COMMAND_ARGS_MAX,
+    const uint64_t size = config_request_limit(core->config);
+    return (struct resp_limits){.args_max = size / ARGUMENT_COST < COMMAND_ARGS_MAX
+                                                ? size / ARGUMENT_COST
+                                                : COMMAND_ARGS_MAX,
                                 .bulk_max = ARGUMENT_SIZE_MAX,
-                                .request_max = REQUEST_SIZE_MAX,
+                                .request_max = size,
                                 .inline_max = COMMAND_INLINE_SIZE_MAX};
 }
 
@@ -186,9 +190,11 @@ static bool is_loaded(struct core *core, const struct session *session)
     if (peer == NULL) return false;
     /* Sessions with large replies get half the limit; otherwise a small request would wait behind all their replies. */
     const bool is_bulky = core->now_ms < session->unread.bulky_ms;
-    const uint64_t load_max = CORE_FORWARD_SHARE_SIZE / (is_bulky ? 2 : 1);
+    const uint64_t load_max = config_buffer_limit(core->config, CORE_FORWARD_SHARE_SIZE) /
+                              (is_bulky ? 2 : 1);
     return core->proxy_load[peer - core->peers.list] >= load_max ||
-           core->proxy_size[peer - core->peers.list] >= CORE_REPLIES_SIZE_MAX;
+           core->proxy_size[peer - core->peers.list] >=
+               config_buffer_limit(core->config, CORE_REPLIES_SIZE_MAX);
 }
 
 /* A command has become another one. A transaction ends with EXEC: what it was is a command like any other. False: it
@@ -251,7 +257,7 @@ static bool gives_way(const struct core *core)
 static bool run_session(struct core *core, struct session *session, const struct list *work,
                         uint32_t commands_max)
 {
-    const struct resp_limits limits = limits_of();
+    const struct resp_limits limits = limits_of(core);
     struct resp_parser *parser = &session->parser;
     if (session->head.is_paused || (session->head.lock != NULL && locks_sleeps(session)))
         return false;
@@ -336,6 +342,12 @@ static NOINLINE bool run_large(struct core *core, struct session *session, const
 
 /* ---- what all connections ask -------------------------------------------------------------------------------- */
 
+/* Thousands of connections cannot each have INPUT_PAUSE_SIZE. */
+static bool is_short_of_memory(const struct core *core)
+{
+    return core->request_size > config_buffer_limit(core->config, UINT64_MAX);
+}
+
 static void count_requests(struct core *core, struct session *session)
 {
     /* Bytes of commands that were taken from the socket and are not answered, or not even whole. */
@@ -344,7 +356,8 @@ static void count_requests(struct core *core, struct session *session)
     core->request_size += size - session->request_counted;
     session->request_counted = size;
     /* Nobody waits for one that waits until its client reads. */
-    if (size <= INPUT_PAUSE_SIZE || !may_run(session)) {
+    if (size <= SESSIONS_CROWDED_SIZE || (size <= INPUT_PAUSE_SIZE && !is_short_of_memory(core)) ||
+        !may_run(session)) {
         list_remove(&session->hog);
     } else if (list_empty(&session->hog)) {
         list_append(&core->hogs, &session->hog);

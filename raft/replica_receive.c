@@ -1,6 +1,7 @@
 /* Messages of peers: decoded, checked by the guard, and only then handed to the library. */
 #include "raft/replica_inner.h"
 #include "storage/manifest.h"
+#include "storage/store_memory.h"
 
 static int step_received(struct replica *replica, uint64_t from, const char *address,
                          struct raft_message *received, const struct replica_source *source)
@@ -519,6 +520,14 @@ static NOINLINE enum err receive_ship(struct replica *replica, const struct wire
     return err == ERR_AGAIN ? OK : err;
 }
 
+/* A quorum does not wait for this node's disk, and libraft bounds the entries in flight only by their count. An append
+ * that would pile up in memory therefore counts as a heartbeat, and the leader resends its entries. */
+static bool is_backlogged(const struct replica *replica)
+{
+    return replica->config.buffer_size != NULL && replica->raft.state == RAFT_FOLLOWER &&
+           store_pending_size(replica->store) > *replica->config.buffer_size;
+}
+
 enum err replica_receive(struct replica *replica, const struct wire_frame *frame, uint64_t now_ms)
 {
     struct peer *peer = peers_find(replica->peers, frame->from);
@@ -538,6 +547,10 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
         err = replica_receive_clock(replica, frame);
     } else if (frame->type >= WIRE_SHIP_WANT) {
         err = receive_ship(replica, frame);
+    } else if (frame->type == WIRE_APPEND && is_backlogged(replica)) {
+        struct wire_frame heartbeat = *frame;
+        heartbeat.part = WIRE_APPEND;
+        err = receive_part(replica, &heartbeat, peer->identity.peer_address);
     } else {
         replica->owner = frame->owner;
         err = receive_raft(replica, frame, peer);

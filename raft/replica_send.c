@@ -258,6 +258,9 @@ static void send_append(struct replica *replica, struct peer *peer,
         }
         const uint64_t waiting = peer_lane(peer, WIRE_APPEND)->waiting;
         if (peer_queued(peer) + waiting > REPLICA_APPEND_QUEUE_SIZE_MAX) return;
+        if (replica->config.buffer_size != NULL &&
+            peer_queued(peer) > *replica->config.buffer_size / 2)
+            return;
         if (is_big) {
             if (!send_big(replica, peer, &message, size)) return;
         } else {

@@ -56,7 +56,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
         destroy(store);
         return err;
     }
-    store->load = spaces_load(&store->spaces);
+    spaces_measure(&store->spaces, &store->memory);
     recent_deletes_start(&store->recent_deletes, store_newest_revision(store));
     *out = store;
     return OK;
@@ -266,7 +266,7 @@ struct keydir *store_keys(struct store *store)
 
 bool store_keys_full(const struct store *store, uint64_t max)
 {
-    return store->load >= (max > 0 ? max : UINT64_MAX);
+    return store->memory.load >= (max > 0 ? max : UINT64_MAX);
 }
 
 const uint8_t *store_databases(const struct store *store)
@@ -298,7 +298,7 @@ void store_turn(struct store *store, uint64_t now_ms)
     if (!list_empty(&store->chunks)) store_pasts_turn(store);
     if (!store->is_burying) return;
     store->is_burying = spaces_bury(&store->spaces, BURY_STEPS);
-    store->load = spaces_load(&store->spaces);
+    spaces_measure(&store->spaces, &store->memory);
 }
 
 uint64_t store_deadline(struct store *store)

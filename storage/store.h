@@ -33,17 +33,17 @@ struct store_config {
     uint16_t shard;
     uint64_t cluster_id; /* in all files: the storage id of node/setup/identity.h */
     uint64_t node_id;
-    uint64_t hash_seed;      /* of the keydir; the same on all nodes of a cluster */
-    uint64_t random_seed;    /* for the ids of new files */
-    uint64_t segment_size;   /* bytes, multiple of 4096 */
-    uint64_t retention_size; /* bytes of sealed records kept readable: store_seal_window() */
-    uint64_t padded_size;    /* up to which a file counts there with its padding; 0: 4 MiB */
-    uint64_t
-        compaction_rate; /* bytes a second that compaction reads and writes at least; 0: it does not run */
-    uint64_t tail_size;         /* bytes of newest groups kept in memory */
-    uint64_t scrub_rate;        /* bytes of sealed files verified each second; 0: none */
-    struct damage_fault *fault; /* what a refusal because of damage is about; may be NULL */
-    uint64_t reserve_size;      /* bytes kept for a full disk (reserve.h); 0: none */
+    uint64_t hash_seed;       /* of the keydir; the same on all nodes of a cluster */
+    uint64_t random_seed;     /* for the ids of new files */
+    uint64_t segment_size;    /* bytes, multiple of 4096 */
+    uint64_t retention_size;  /* bytes of sealed records kept readable: store_seal_window() */
+    uint64_t padded_size;     /* up to which a file counts there with its padding; 0: 4 MiB */
+    uint64_t compaction_rate; /* least bytes a second that compaction reads and writes; 0: off */
+    struct store_startup *startup; /* store_memory.h; NULL: no memory limit */
+    uint64_t tail_size;            /* bytes of newest groups kept in memory */
+    uint64_t scrub_rate;           /* bytes of sealed files verified each second; 0: none */
+    struct damage_fault *fault;    /* what a refusal because of damage is about; may be NULL */
+    uint64_t reserve_size;         /* bytes kept for a full disk (reserve.h); 0: none */
 };
 
 /* ---- life ---------------------------------------------------------------------------------------- */
@@ -136,7 +136,7 @@ enum err store_apply_some(struct store *store, uint64_t index, bool at_least_one
 struct spaces *store_spaces(struct store *store);
 struct keydir *store_keydir(struct store *store, uint16_t space);
 struct keydir *store_keys(struct store *store); /* of space 0, which has the server's own */
-/* No key should be added when all keydirs may take @max bytes (0: any number): spaces_load(). */
+/* No key should be added when all keydirs may take @max bytes (0: any number): spaces_memory.load. */
 bool store_keys_full(const struct store *store, uint64_t max);
 /* The stored number of each database, by the name that clients give it (RESERVED_DATABASES). */
 const uint8_t *store_databases(const struct store *store);

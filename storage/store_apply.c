@@ -203,7 +203,7 @@ static enum err apply_entry(struct store *store, const struct record *record, st
         if (err != OK) return err;
     }
     const uint64_t hash = spaces_hash(&store->spaces);
-    store->load = spaces_load(&store->spaces);
+    spaces_measure(&store->spaces, &store->memory);
     store->applied_index = record->index;
     witness_applied(&store->witness, record->index, hash);
     if (record->stamp_ms > store->stamp_ms) store->stamp_ms = record->stamp_ms;

@@ -7,6 +7,9 @@
 #include "storage/store_inner.h"
 #include "storage/store_partitions.h"
 #include "storage/table.h"
+#include "storage/store_memory.h"
+
+#define TREES_SIZE 20u /* Bytes per key in the B+ trees, if it has an expiry. */
 
 /* What a start collects. */
 struct load {
@@ -146,13 +149,40 @@ static enum err load_keys_of(struct load *load, struct store_partitions *parts, 
     return OK;
 }
 
+/* The index does not fit. A sample of its keys does, and tells how much memory all of them need. */
+static COLD void estimate_index(struct load *load)
+{
+    struct store *store = load->store;
+    struct store_startup *startup = store->config.startup;
+    struct store_partitions parts;
+    const uint64_t files_size = manifest_files_size(&store->manifest);
+    const uint32_t sample = (uint32_t)(2 + 4 * files_size / startup->size_max);
+    spaces_close(&store->spaces);
+    spaces_init(&store->spaces, store->config.hash_seed);
+    store_partitions_begin(&parts, store, sample);
+    for (uint32_t i = 0; i < store->manifest.file_count && load_keys_of(load, &parts, i) == OK;
+         i++) {
+        const uint64_t size = sample * (spaces_sum(&store->spaces, keydir_used) +
+                                        TREES_SIZE * spaces_sum(&store->spaces, keydir_count));
+        if (size > startup->index_size) startup->index_size = size;
+    }
+    store_partitions_end(&parts, false);
+}
+
 static enum err load_keys(struct load *load)
 {
+    const struct store_startup *startup = load->store->config.startup;
     struct store_partitions parts;
     enum err err = OK;
-    store_partitions_begin(&parts, load->store);
+    store_partitions_begin(&parts, load->store, 1);
     for (uint32_t i = 0; err == OK && i < load->store->manifest.file_count; i++) {
         err = load_keys_of(load, &parts, i);
+        if (err != OK || startup == NULL) continue;
+        if (store_partitions_memory(&parts, startup->size_max) > startup->size_max) {
+            store_partitions_end(&parts, false);
+            estimate_index(load);
+            return ERR_TOO_BIG;
+        }
     }
     store_partitions_end(&parts, err == OK);
     return err;

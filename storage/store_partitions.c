@@ -2,22 +2,30 @@
 
 #include "storage/base/check.h"
 #include "storage/hint_build.h"
+#include "storage/store_memory.h"
 
+#define SORT_SIZE 20u /* Bytes per key for sorting (keysort.h), which later hold the trees. */
 #define EFFECT_SIZE_TYPICAL 256u /* Used to estimate the number of effects. */
 
-void store_partitions_begin(struct store_partitions *partitions, struct store *store)
+void store_partitions_begin(struct store_partitions *partitions, struct store *store,
+                            uint32_t sample)
 {
-    const uint32_t cpu_count = store->config.disk->cpu_count;
+    const uint32_t cpu_count = sample > 1 ? 1 : store->config.disk->cpu_count;
     uint64_t expected = 0;
     *partitions = (struct store_partitions){.store = store, .count = cpu_count > 0 ? cpu_count : 1};
     if (partitions->count > STORE_PARTITIONS_MAX) partitions->count = STORE_PARTITIONS_MAX;
-    for (uint32_t i = 0; i < store->manifest.file_count; i++) {
+    for (uint32_t i = 0; i < store->manifest.file_count && sample == 1; i++) {
         expected += store->manifest.files[i].used / EFFECT_SIZE_TYPICAL / partitions->count;
     }
+    /* A table never shrinks, and few keys with large values must not leave one that fills a small node. */
+    const struct store_startup *startup = store->config.startup;
+    if (startup != NULL && expected > startup->size_max / KIB) expected = startup->size_max / KIB;
     for (uint32_t i = 0; i < partitions->count; i++) {
         struct store_partition *partition = &partitions->list[i];
-        *partition = (struct store_partition){
-            .store = store, .number = i, .count = partitions->count};
+        *partition = (struct store_partition){.store = store,
+                                              .number = i,
+                                              .count = partitions->count,
+                                              .modulus = partitions->count * sample};
         if (i > 0) spaces_init(&partition->own_spaces, store->config.hash_seed);
         partition->spaces = i == 0 ? &store->spaces : &partition->own_spaces;
         partition->shelf = i == 0 ? &store->shelf : &partition->own;
@@ -58,8 +66,8 @@ static void apply_partition(void *context)
         uint32_t own = 0;
         for (uint32_t i = 0; i < count; i++) {
             const struct hint_entry *entry = &entries[i];
-            const bool is_own = partition->count == 1 || entry->kind == EFFECT_FLUSH ||
-                                keydir_partition(any, entry->key, partition->count) ==
+            const bool is_own = partition->modulus == 1 || entry->kind == EFFECT_FLUSH ||
+                                keydir_partition(any, entry->key, partition->modulus) ==
                                     partition->number;
             if (is_own) entries[own++] = *entry;
         }
@@ -191,6 +199,27 @@ void store_partitions_hint(struct store_partitions *partitions, const struct log
     }
     const enum err err = apply(partitions, file);
     CHECK(err == OK); /* The hint was just built. */
+}
+
+static uint64_t merge_size(const struct spaces *spaces)
+{
+    return spaces_sum(spaces, keydir_memory) + SORT_SIZE * spaces_sum(spaces, keydir_count);
+}
+
+uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t size_max)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < partitions->count; i++) {
+        struct spaces *spaces = partitions->list[i].spaces;
+        while (spaces_bury(spaces, UINT16_MAX)) {}
+        /* Replaying deletes fragments the memory as they did the first time. */
+        SPACES_EACH(space, spaces->made) {
+            if (merge_size(spaces) <= size_max / partitions->count) break;
+            for (uint32_t cursor = 0; keydir_defrag(spaces->keydirs[space], &cursor);) {}
+        }
+        size += merge_size(spaces);
+    }
+    return size;
 }
 
 static void add_counts(struct shelf *shelf, const struct shelf *partition)

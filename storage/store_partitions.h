@@ -15,6 +15,7 @@ struct store_partition {
     struct store *store;
     uint32_t number;
     uint32_t count;        /* Number of partitions. */
+    uint32_t modulus;      /* The partition owns one key in so many. */
     struct spaces *spaces; /* The first partition uses the store's spaces. */
     struct shelf *shelf;   /* The first partition uses the store's shelf. */
     struct spaces own_spaces;
@@ -40,8 +41,12 @@ struct store_partitions {
     struct store_readahead ahead;
 };
 
-/* All files must be on the shelf. */
-void store_partitions_begin(struct store_partitions *partitions, struct store *store);
+/* All files must be on the shelf. With a @sample above 1, only one key in so many is loaded, for an estimate. */
+void store_partitions_begin(struct store_partitions *partitions, struct store *store,
+                            uint32_t sample);
+/* Frees flushed keys, defragments if the rest takes more than @size_max bytes, and returns the memory that merging
+ * the partitions would take now. */
+uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t size_max);
 /* Applies the hint of @file, and reads ahead the hint of @next (NULL: none). ERR_NOT_FOUND, ERR_CORRUPT,
  * ERR_FOREIGN, ERR_NEWER and ERR_IO mean that there is no usable hint. Part of it may have been applied; applying
  * that part again is safe. */

@@ -32,6 +32,12 @@ static uint64_t current_size_max(const struct tail *tail)
     return tail->raised_size_max > tail->size_max ? tail->raised_size_max : tail->size_max;
 }
 
+void tail_resize(struct tail *tail, uint64_t size_max)
+{
+    tail->size_max = size_max;
+    while (tail->count > 1 && tail->size > current_size_max(tail)) evict_oldest(tail);
+}
+
 void tail_close(struct tail *tail)
 {
     while (tail->count > 0) evict_oldest(tail);

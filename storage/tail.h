@@ -41,6 +41,7 @@ struct tail {
 };
 
 void tail_init(struct tail *tail, uint64_t size_max);
+void tail_resize(struct tail *tail, uint64_t size_max); /* The newest image stays. */
 void tail_close(struct tail *tail);
 /* Takes the contents of @bytes (which is empty afterwards); behind everything that is there
  * already. Returns the bytes at their final address: valid until evicted, not before the

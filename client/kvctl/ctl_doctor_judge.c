@@ -120,6 +120,8 @@ static void diagnose_health(struct ctl_doctor *doctor, const struct ctl_doctor_p
         {"the disk hangs", "disk_hangs", FINDING_CRITICAL, "Check the disk (`dmesg`)."},
         {"max-index-memory", "index_full", FINDING_CRITICAL,
          "Delete keys, or raise max-index-memory on each member."},
+        {"memory-limit", "index_full", FINDING_CRITICAL,
+         "Delete keys, or give the members more memory."},
         {"quarantined", "quarantined", FINDING_WARNING,
          "Keep the other members running: quarantine ends automatically. Then check its disk."},
         {"damaged", "damaged", FINDING_WARNING, "The node repairs itself. Check its disk."},

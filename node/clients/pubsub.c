@@ -154,8 +154,9 @@ const char *pubsub_add(struct core *core, struct push *push, struct slice name,
         return "TOOBIG a channel name must not exceed 4096 bytes, or a pattern 1024";
     struct channel *channel = pubsub_find(pubsub, name, kind);
     if (find_own(push, channel) != NULL) return NULL;
-    if (pubsub->local_size >= PUBSUB_SIZE_MAX) {
-        return "TRYAGAIN the subscriptions on this node use 1 GiB of memory: unsubscribe, or "
+    if (pubsub->local_size >= config_buffer_limit(core->config, PUBSUB_SIZE_MAX)) {
+        return "TRYAGAIN the subscriptions on this node use 1 GiB, or their share of memory-limit: "
+               "unsubscribe, or "
                "connect to another node";
     }
     if (channel == NULL) channel = pubsub_make(pubsub, name, kind);

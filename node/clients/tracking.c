@@ -348,7 +348,8 @@ static void evict(struct core *core)
 {
     struct tracking *tracking = &core->tracking;
     const uint64_t max = core->config->tracking_keys_max;
-    while ((max != 0 && tracking->keys.count > max) || tracking->size > TRACKING_SIZE_MAX) {
+    while ((max != 0 && tracking->keys.count > max) ||
+           tracking->size > config_buffer_limit(core->config, TRACKING_SIZE_MAX)) {
         if (tracking->left <= 0) {
             core->more = true;
             return;

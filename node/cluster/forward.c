@@ -31,10 +31,13 @@ static const struct known {
     [SESSION_TRY_AGAIN] = {"\r\nTRYAGAIN", TRY_AGAIN_TEXT},
     [SESSION_LONG_ARG] = {"\r\nTOOBIG",
                           "TOOBIG an argument exceeds 65 MiB: the command was not executed"},
-    [SESSION_MANY_ARGS] = {"\r\nTOOMANY", "TOOBIG the command exceeds 2097152 arguments, or 131072 "
-                                          "if it is not a data command: it was not executed"},
-    [SESSION_LONG_REQUEST] = {"\r\nTOOLONG",
-                              "TOOBIG the command exceeds 80 MiB: it was not executed"},
+    [SESSION_MANY_ARGS] =
+        {"\r\nTOOMANY",
+         "TOOBIG the command exceeds 2097152 arguments, or 131072 "
+         "if it is not a data command, or one per 512 bytes of memory-limit: it was not executed"},
+    [SESSION_LONG_REQUEST] =
+        {"\r\nTOOLONG",
+         "TOOBIG the command exceeds 80 MiB or a sixteenth of memory-limit: it was not executed"},
 };
 #define KNOWN_COUNT ((uint32_t)(sizeof known_answers / sizeof known_answers[0]))
 
@@ -273,7 +276,8 @@ static void send_unsent(struct core *core, struct session *session)
 {
     struct peer *peer = peers_find(&core->peers, session->forward_node);
     if (peer == NULL) return;
-    while (session->forward_unsent > 0 && peer_queued(peer) < CORE_FORWARD_SHARE_SIZE) {
+    while (session->forward_unsent > 0 &&
+           peer_queued(peer) < config_buffer_limit(core->config, CORE_FORWARD_SHARE_SIZE)) {
         if (!send_login(core, session, peer) || !send_some(core, session, peer)) return;
     }
 }

@@ -53,7 +53,8 @@ struct shard;
 #define TXN_MISSING_TEXT                                                                           \
     "TRYAGAIN the leader changed while the transaction was sent to it: nothing was executed"
 #define TXN_OOM_TEXT                                                                               \
-    "OOM the queued commands need more memory than transaction-memory-limit allows: nothing was "  \
+    "OOM the queued commands need more memory than transaction-memory-limit or memory-limit "      \
+    "allows: nothing was "                                                                         \
     "executed"
 
 /* A transaction that exceeds one of these is large. */

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #ifdef __GLIBC__
-#include <malloc.h>
 #endif
 #include <signal.h>
 #include <stdio.h>
@@ -29,11 +28,9 @@
 #include "node/host/host_signal.h"
 #include "storage/base/check.h"
 #include "storage/base/mem.h"
+#include "node/host/host_memory.h"
 
-#define FLUSH_MS 1000u /* for the last replies, after the core has ended */
-#define TRIM_MS 10000u
-#define TRIM_SIZE                                                                                  \
-    (64u * MIB) /* what a burst left behind, from which giving it back is worth the while */
+#define FLUSH_MS 1000u         /* for the last replies, after the core has ended */
 #define FILES_RESERVED_MIN 64u /* handles for files, peers and listeners, beside those of clients */
 #define FILES_RESERVED_MAX (256u * 1024u) /* each data file has one, and there may be 233,000 */
 #define FILES_MAX (4u * MIB)
@@ -72,9 +69,7 @@ struct host {
     uint32_t reserved;    /* of them not for clients, at least */
     uint32_t beside_data; /* of those not for files of the data */
     int exit_code;
-    uint64_t trim_ms;     /* next look at the memory */
-    uint64_t used_peak;   /* most bytes in use since the last look, */
-    uint64_t used_before; /* and before it */
+    struct host_memory memory;
     uint64_t measured_ns; /* When was looked at how busy the loop had been, */
     uint64_t due_ms;      /* When the next turn is wanted at the latest. */
     uint64_t busy_us;     /* and what it was since the start. */
@@ -175,22 +170,6 @@ static void finish(struct host *host)
     arm(host, host->finish_ms);
 }
 
-/* The C library keeps what was freed, since buffers of a megabyte come and go. When a burst of clients has been gone
- * for a while the system gets it back: that takes 65 us for each MiB, so never in the middle of the burst. */
-static void give_back(struct host *host, uint64_t now)
-{
-    const uint64_t used = mem_used();
-    if (used > host->used_peak) host->used_peak = used;
-    if (now < host->trim_ms) return;
-    const bool is_over = host->used_peak + TRIM_SIZE < host->used_before;
-#ifdef __GLIBC__
-    if (is_over) (void)malloc_trim(TRIM_SIZE / 4);
-#endif
-    if (is_over || host->used_peak > host->used_before) host->used_before = host->used_peak;
-    host->used_peak = used;
-    host->trim_ms = now + TRIM_MS;
-}
-
 /* When the files of the data have used up what was kept for them, clients make way for them. */
 static void share_files(struct host *host)
 {
@@ -242,7 +221,7 @@ static void turn_once(struct host *host)
     host_net_begin_turn(&host->net);
     core_turn(host->core, now, wall);
     if (core_closing(host->core)) host_net_refuse(&host->net);
-    give_back(host, now);
+    if (now >= host->memory.check_ms) host_memory_check(&host->memory, host->config, now);
     const bool reported = host_net_turn(&host->net);
     host_http_turn(&host->http);
     host->exit_code = core_failed(host->core);
@@ -525,9 +504,7 @@ static int start(struct host *host, uint64_t seed, char *message)
         return EXIT_BAD_CONFIG;
     }
     err = start_core(host, seed, message, &code);
-#ifdef __GLIBC__
-    (void)malloc_trim(TRIM_SIZE / 4); /* What it took to make the keydir. */
-#endif
+    host_memory_trim(); /* What it took to make the keydir. */
     if (err != OK) return code;
     err = host_auth_start(host->core, &host->disk.disk, message);
     return err == OK ? 0 : err == ERR_IO ? EXIT_DISK : EXIT_BAD_CONFIG;
@@ -637,6 +614,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     const uint64_t seed = host_process_random();
     bool is_over = false;
     (void)umask(077);
+    host_memory_start(config);
     if (host_auth_check(config, message) != OK) return fail_start(EXIT_BAD_CONFIG, message);
     const int code = host_join_run(config, seed ^ 2, &is_over, message);
     if (is_over) return 0;
@@ -655,6 +633,7 @@ int host_loop_run(struct host_options *options, struct config *config)
     host->exit_code = start(host, seed, message);
     /* The process ends here: what is open goes with it, without a chance to touch anything. */
     if (host->exit_code != 0) return fail_start(host->exit_code, message);
+    host_memory_log(config);
     serve(host);
     if (host->exit_code != 0) {
         host_io_threads_stop(

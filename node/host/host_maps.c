@@ -17,6 +17,7 @@
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
+#include "node/host/host_memory.h"
 
 #define SPAN_PAGES 64u
 #define RETRY_MS 1000u /* between two attempts to map one file */
@@ -471,16 +472,9 @@ static void probe_mincore(void)
     (void)mincore(NULL, 0, &none);
 }
 
-uint64_t host_maps_memory_size(void)
-{
-    const uint64_t allowed = uv_get_constrained_memory(); /* 0: no limit is known */
-    const uint64_t memory = uv_get_total_memory();
-    return allowed > 0 && (allowed < memory || memory == 0) ? allowed : memory;
-}
-
 void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t size_max)
 {
-    const uint64_t memory = host_maps_memory_size();
+    const uint64_t memory = host_memory_allowed();
     maps->loop = loop;
     maps->size_max = memory > 0 && memory < size_max / MEMORY_FACTOR ? memory * MEMORY_FACTOR
                                                                      : size_max;

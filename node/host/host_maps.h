@@ -75,8 +75,6 @@ void host_maps_init(struct host_maps *maps, struct host_files *files);
 /* Allows mapping up to @size_max bytes, capped at four times the memory to bound the page tables. Maps nothing where
  * address space is scarce: on 32-bit systems or under RLIMIT_AS. */
 void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t size_max);
-/* The machine's RAM, or the cgroup's memory limit if that is lower; 0: unknown. */
-uint64_t host_maps_memory_size(void);
 void host_maps_close(struct host_maps *maps);
 
 /* Implement read_now and warm of struct disk. */

@@ -8,10 +8,11 @@
 
 #include "node/commands/manual.h"
 #include "node/host/host_files.h"
-#include "node/host/host_maps.h"
+#include "node/host/host_memory.h"
 #include "node/monitoring/metrics/metrics.h"
 #include "node/setup/identity.h"
 #include "node/version.h"
+#include "node/setup/config_memory.h"
 
 #define FILE_SIZE_MAX (256u * KIB)
 #define NAME_ROOM 64u
@@ -45,16 +46,11 @@ enum err host_options_read(const char *option, const char *path, struct buf *tex
     return err;
 }
 
-static enum err load_file(struct config *config, const char *path, char *message)
+static enum err load_file(struct config *config, const char *path, struct slice text, char *message)
 {
-    struct buf text = {0};
     char reason[CONFIG_MESSAGE_SIZE];
-    enum err err = host_options_read("config", path, &text, message);
-    if (err == OK) {
-        err = config_set_file(config, buf_slice(&text), reason);
-        if (err != OK) SAY("%s: %s", path, reason);
-    }
-    buf_close(&text);
+    const enum err err = config_set_file(config, text, reason);
+    if (err != OK) SAY("%s: %s", path, reason);
     return err;
 }
 
@@ -206,14 +202,21 @@ enum err host_options_load(struct host_options *options, struct config *config, 
 {
     char host[256] = "";
     const char *file;
+    struct buf text = {0};
     if (gethostname(host, sizeof host - 1) != 0) host[0] = 0;
-    config_defaults(config, host);
-    config_fit_memory(config, host_maps_memory_size());
     enum err err = find_special(options, &file, message);
     if (err != OK || options->wish != HOST_ACTION_RUN) return err;
-    if (file != NULL) err = load_file(config, file, message);
-    if (err == OK) err = load_environment(config, message);
-    if (err == OK) err = load_arguments(options, config, message);
+    if (file != NULL) err = host_options_read("config", file, &text, message);
+    /* Defaults depend on memory-limit, so that option causes a second pass. */
+    for (uint64_t limit = host_memory_allowed(); err == OK; limit = config->memory_limit) {
+        config_defaults(config, host);
+        config_fit_memory(config, limit);
+        if (file != NULL) err = load_file(config, file, buf_slice(&text), message);
+        if (err == OK) err = load_environment(config, message);
+        if (err == OK) err = load_arguments(options, config, message);
+        if (config->memory_limit == 0 || config->memory_limit == limit) break;
+    }
+    buf_close(&text);
     if (err == OK) err = config_finish(config, message);
     if (err == OK) err = find_quoted_folder(config, message);
     return err;

@@ -103,50 +103,72 @@ static void read_numbers(const char *folder, const char *name, long long *first,
     if (second != NULL) *second = strtoll(rest, NULL, 10);
 }
 
-/* Returns the minimum of @cpus_max and the quotas of the cgroup in @folder and its ancestors, up to the first @top_size
- * bytes of the path. A container may see only its own cgroup, at the top. */
-static uint32_t min_ancestor_quota(char *folder, size_t top_size, uint32_t cpus_max)
+static uint64_t read_quota(const char *folder)
 {
-    for (;;) {
-        long long quota_us = 0;
-        long long period_us = 0;
-        read_numbers(folder, "cpu.max", &quota_us, &period_us);
-        if (quota_us <= 0) {
-            read_numbers(folder, "cpu.cfs_quota_us", &quota_us, NULL);
-            read_numbers(folder, "cpu.cfs_period_us", &period_us, NULL);
-        }
-        if (quota_us > 0 && period_us > 0 && quota_us / period_us < cpus_max) {
-            cpus_max = quota_us < period_us ? 1 : (uint32_t)(quota_us / period_us);
-        }
-        char *last = strrchr(folder + top_size, '/');
-        if (last == NULL) return cpus_max;
-        *last = 0;
+    long long quota_us = 0;
+    long long period_us = 0;
+    read_numbers(folder, "cpu.max", &quota_us, &period_us);
+    if (quota_us <= 0) {
+        read_numbers(folder, "cpu.cfs_quota_us", &quota_us, NULL);
+        read_numbers(folder, "cpu.cfs_period_us", &period_us, NULL);
     }
+    if (quota_us <= 0 || period_us <= 0) return UINT64_MAX;
+    return quota_us < period_us ? 1 : (uint64_t)(quota_us / period_us);
 }
 
-uint32_t host_process_quota(const char *root)
+/* Above memory.high the kernel throttles the process, which stalls the node. */
+static uint64_t read_memory_limit(const char *folder)
 {
-    char line[PATH_MAX / 2];
+    static const char *const names[] = {"memory.max", "memory.high", "memory.limit_in_bytes"};
+    uint64_t least = UINT64_MAX;
+    for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        long long size = 0;
+        read_numbers(folder, names[i], &size, NULL);
+        if (size > 0 && (uint64_t)size < least) least = (uint64_t)size;
+    }
+    return least;
+}
+
+/* Returns the minimum of @least and the limits of the process's cgroup for @controller and of its ancestors. A
+ * container may see only its own cgroup, at the top. */
+static uint64_t cgroup_limit(const char *root, const char *controller,
+                             uint64_t (*read_limit)(const char *folder), uint64_t least)
+{
+    char text[4 * PATH_MAX];
     char folder[PATH_MAX];
-    uint32_t cpus_max = UINT32_MAX;
     (void)snprintf(folder, sizeof folder, "%s/proc/self/cgroup", root);
     FILE *file = fopen(folder, "re");
-    if (file == NULL) return cpus_max;
+    if (file == NULL) return least;
+    text[fread(text, 1, sizeof text - 1, file)] = 0;
+    (void)fclose(file);
     /* "0::/path" of version 2, "4:cpu,cpuacct:/path" of version 1. */
-    while (fgets(line, sizeof line, file) != NULL) {
-        line[strcspn(line, "\n")] = 0;
-        char *rest = line;
+    for (char *lines = text; lines != NULL;) {
+        char *rest = strsep(&lines, "\n");
         (void)strsep(&rest, ":");
         char *controllers = strsep(&rest, ":");
         if (rest == NULL) continue;
         const bool is_unified = controllers[0] == 0;
-        bool has_cpu = is_unified;
-        while (controllers != NULL) has_cpu |= strcmp(strsep(&controllers, ","), "cpu") == 0;
-        const int size = snprintf(folder, sizeof folder, "%s/sys/fs/cgroup%s%s", root,
-                                  is_unified ? "" : "/cpu", rest);
-        if (!has_cpu || size < 0 || (size_t)size >= sizeof folder) continue;
-        cpus_max = min_ancestor_quota(folder, (size_t)size - strlen(rest), cpus_max);
+        bool is_wanted = is_unified;
+        while (controllers != NULL) is_wanted |= strcmp(strsep(&controllers, ","), controller) == 0;
+        const int size = snprintf(folder, sizeof folder, "%s/sys/fs/cgroup/%s%s", root,
+                                  is_unified ? "" : controller, rest);
+        if (!is_wanted || size < 0 || (size_t)size >= sizeof folder) continue;
+        for (char *end = folder + size; end != NULL;
+             end = strrchr(folder + size - strlen(rest), '/')) {
+            *end = 0;
+            const uint64_t limit = read_limit(folder);
+            if (limit < least) least = limit;
+        }
     }
-    (void)fclose(file);
-    return cpus_max;
+    return least;
+}
+
+uint32_t host_process_quota(const char *root)
+{
+    return (uint32_t)cgroup_limit(root, "cpu", read_quota, UINT32_MAX);
+}
+
+uint64_t host_process_memory_limit(const char *root)
+{
+    return cgroup_limit(root, "memory", read_memory_limit, UINT64_MAX);
 }

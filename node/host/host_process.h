@@ -12,5 +12,7 @@ uint64_t host_process_random(void); /* from the kernel */
 /* Returns the whole CPUs that the cgroup quota allows, at least 1, or UINT32_MAX without a quota. Reads /proc and
  * /sys under the directory @root. */
 uint32_t host_process_quota(const char *root);
+/* Likewise the bytes of memory that the cgroup allows, or UINT64_MAX. */
+uint64_t host_process_memory_limit(const char *root);
 
 #endif

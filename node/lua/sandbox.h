@@ -29,6 +29,8 @@ struct sandbox;
  * interrupted. */
 struct sandbox_run {
     bool (*work)(void *context, uint64_t units);
+    /* Asked before a large heap grows by @size bytes; false ends the run. NULL: always true. */
+    bool (*has_memory)(void *context, uint64_t size);
     void *context;
     /* Bytes by which the heap may grow: twice that including garbage, three times in sandbox_size(). */
     uint64_t memory_max;

@@ -31,12 +31,20 @@ static void charge_allocation(struct sandbox *sandbox, size_t size)
     if (sandbox->ticks >= 64 * SANDBOX_UNIT_TICKS) sandbox_report_work(sandbox);
 }
 
+/* A run may always grow the heap by SLACK_SIZE, so that short scripts work on a full node. */
+static bool node_has_memory(const struct sandbox *sandbox, uint64_t more)
+{
+    const struct sandbox_run *run = &sandbox->run;
+    return sandbox->heap.used_size + more + run->memory_max <= sandbox->live_max + SLACK_SIZE ||
+           run->has_memory == NULL || run->has_memory(run->context, more);
+}
+
 static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
 {
     const uint64_t more = size - old_size;
     const bool was_resizing = sandbox->may_be_resizing;
     if (size > BLOCK_SIZE_MAX || sandbox->heap.used_size + more > sandbox->used_max ||
-        sandbox->heap.held_size + more > sandbox->held_max) {
+        sandbox->heap.held_size + more > sandbox->held_max || !node_has_memory(sandbox, more)) {
         sandbox_abort(sandbox, SANDBOX_NO_MEMORY);
     } else if (sandbox->heap.used_size + more > sandbox->collect_size &&
                !sandbox->is_collection_due) {

@@ -149,6 +149,7 @@ static void run_in_sandbox(struct request *request, lua_CFunction function)
     struct script_machine *machine = request->machine;
     const struct script_host *host = machine->host;
     const struct sandbox_run run = {.work = host->work,
+                                    .has_memory = host->has_memory,
                                     .context = host->context,
                                     .memory_max = host->memory_max,
                                     .seed = host->seed};

@@ -42,7 +42,8 @@ const char *script_flag_name(enum script_flag flag); /* NULL if the flag has no 
 struct script_host {
     void *context;
     bool keeps_heap; /* A large heap is not freed after the run: the caller uses script_detach(). */
-    bool (*work)(void *context, uint64_t units); /* as in sandbox.h */
+    bool (*work)(void *context, uint64_t units);      /* as in sandbox.h */
+    bool (*has_memory)(void *context, uint64_t size); /* as in sandbox.h */
     /* redis.call(). @reply is encoded in @protocol and borrowed until the next call. False stops the script. */
     bool (*call)(void *context, const struct slice *args, uint32_t count, int protocol,
                  struct slice *reply);

@@ -14,8 +14,8 @@
 #define SLOW_KEPT_MS 60000u
 #define STALLS 3u
 #define DAMAGE_KEPT_MS 86400000u
-#define INDEX_PERCENT 90u
-#define INDEX_OPEN_PERCENT 85u
+#define INDEX_PERCENT 80u
+#define INDEX_OPEN_PERCENT 75u
 #define CERTIFICATE_CRITICAL_S 86400u
 
 static void check_disk_space(struct core *core)
@@ -170,6 +170,27 @@ static void report_repair(struct core *core)
         repair->fault.file, repair->fault.what);
 }
 
+static void check_memory_limit(struct core *core, uint64_t percent)
+{
+    const struct memory *memory = &core->shard.memory;
+    const uint64_t size = memory_index_size(&core->shard);
+    const bool is_full = memory_is_full(&core->shard);
+    char index[FINDING_SIZE_TEXT];
+    if (size < memory->index_size_max / 100 * percent) return;
+    doctor_observe(
+        core, is_full ? DOCTOR_INDEX_FULL : DOCTOR_INDEX_NEARLY_FULL,
+        is_full ? FINDING_CRITICAL : FINDING_WARNING, "", 0,
+        "Delete keys, or give every member more memory: raise the limit of its container, and the "
+        "option memory-limit if it is set.",
+        "The key index uses %" PRIu64
+        " %% of the %s that the memory limit of %s allows. %s that add data are rejected with OOM.",
+        is_full ? 100 : size * 100 / memory->index_size_max,
+        finding_size_text(memory->index_size_max, index),
+        memory->least_id == core->identity.node_id ? core->identity.name
+                                                   : peers_name(&core->peers, memory->least_id),
+        is_full ? "Writes" : "At 100 %, writes");
+}
+
 /* Reported for the cluster: only the leader's limit rejects writes, and all members hold the same keys. */
 static void check_index(struct core *core)
 {
@@ -178,7 +199,14 @@ static void check_index(struct core *core)
         "Delete keys, or raise the limit on each member if its host has enough memory: "
         "run `CONFIG SET max-index-memory SIZE` and update its configuration.";
     char text[FINDING_SIZE_TEXT];
-    if (max == 0 || replica_role(core->shard.replica) != REPLICA_LEADER) return;
+    if (replica_role(core->shard.replica) != REPLICA_LEADER) return;
+    const uint64_t percent = doctor_open_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
+                                 ? INDEX_OPEN_PERCENT
+                                 : INDEX_PERCENT;
+    if (memory_index_limit(&core->shard) != max || memory_is_full(&core->shard)) {
+        check_memory_limit(core, percent);
+        return;
+    }
     (void)finding_size_text(max, text);
     if (shard_keys_full(&core->shard)) {
         doctor_observe(
@@ -188,9 +216,6 @@ static void check_index(struct core *core)
             text);
         return;
     }
-    const uint64_t percent = doctor_open_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
-                                 ? INDEX_OPEN_PERCENT
-                                 : INDEX_PERCENT;
     if (!store_keys_full(core->shard.store, max - max / 100 * (100 - percent))) return;
     doctor_observe(
         core, DOCTOR_INDEX_NEARLY_FULL, FINDING_WARNING, "", 0, advice,

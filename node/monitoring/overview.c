@@ -77,6 +77,7 @@ static void put_member(const struct core *core, const struct session *session, s
     json_number(json, "disk_free_bytes", numbers->disk_free_size);
     json_number(json, "disk_total_bytes", numbers->disk_total_size);
     json_number(json, "memory_bytes", numbers->memory_size);
+    json_number(json, "memory_limit_bytes", numbers->memory_size_max);
     json_number(json, "index_bytes", numbers->index_size);
     json_number(json, "index_max_bytes", numbers->index_size_max);
     json_end(json);

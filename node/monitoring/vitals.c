@@ -169,12 +169,28 @@ static void update_history(struct core *core)
     history_add_requests(core->history, &core->vitals->second);
 }
 
+/* A voter that is down keeps its last report, so the data still fits when it returns. */
+static void find_least_memory(struct core *core)
+{
+    uint64_t id = core->identity.node_id;
+    uint64_t size = config_usable_memory(core->config);
+    for (uint32_t i = 0; i < core->peers.count; i++) {
+        const struct vitals_member *member = &core->vitals->members[i];
+        const uint64_t limit = member->report.numbers.usable_size;
+        if (member->id == 0 || !member->is_voter || limit == 0 || limit >= size) continue;
+        id = member->id;
+        size = limit;
+    }
+    memory_set_least(&core->shard, id, size);
+}
+
 void vitals_tick(struct core *core)
 {
     struct vitals *vitals = core->vitals;
     const bool is_due = core->now_ms >= vitals->sample_ms;
     history_advance(core->history, core->now_ms);
     vitals_watch(core);
+    find_least_memory(core);
     if (is_due) {
         vitals->sample_ms = core->now_ms + VITALS_EVERY_MS;
         vitals_sample(core);

@@ -1,5 +1,5 @@
 /* vitals.h - the status that each member broadcasts once per second, so that every node has a view of the whole
- * cluster even without a leader. Vitals are used only for monitoring.
+ * cluster even without a leader. Apart from the memory limit (node/shard/memory.h), vitals only serve monitoring.
  *
  *   VITALS   a sequence of fields, each: u16 tag, u32 size, bytes. A receiver skips unknown tags and unknown trailing
  *            bytes of a field. docs/internals/peer-protocol.md lists the fields. */
@@ -40,8 +40,10 @@ struct vitals_numbers {
     uint64_t cpu_percent; /* 100 is one CPU core */
     uint64_t disk_size, disk_free_size, disk_total_size;
     uint64_t memory_size, index_size, index_size_max;
-    uint64_t is_https;      /* the HTTP listener uses TLS */
-    uint64_t history_steps; /* length of the member's history */
+    uint64_t is_https;        /* the HTTP listener uses TLS */
+    uint64_t history_steps;   /* length of the member's history */
+    uint64_t memory_size_max; /* memory-limit */
+    uint64_t usable_size;     /* config_usable_memory() */
 };
 
 /* A member's latest report. Texts are not sanitized and may contain any byte except zero. */

@@ -42,6 +42,7 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
         const char *text = skew[0] != 0 ? skew : "ok";
         if (core->shard.stalled_ms > 0) text = "the disk hangs";
         if (shard_keys_full(&core->shard)) text = "max-index-memory reached";
+        if (memory_is_full(&core->shard)) text = "memory-limit reached";
         if (store_nospace(core->shard.store)) text = "nospace";
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
     }
@@ -202,8 +203,9 @@ void vitals_sample(struct core *core)
     numbers->uptime_s = (core->now_ms - core->started_ms) / 1000;
     numbers->clients = core->session_count;
     numbers->memory_size = process.resident_size != 0 ? process.resident_size : VITALS_UNKNOWN;
-    numbers->index_size_max = core->config->max_index_memory != 0 ? core->config->max_index_memory
-                                                                  : VITALS_UNKNOWN;
+    numbers->index_size_max = memory_index_limit(&core->shard);
+    numbers->memory_size_max = core->config->memory_size;
+    numbers->usable_size = config_usable_memory(core->config);
     numbers->history_steps = core->history->count;
     vitals_disk_space(core->disk, &numbers->disk_free_size, &numbers->disk_total_size);
     (void)snprintf(self->report.version, sizeof self->report.version, "%s", KV_VERSION);

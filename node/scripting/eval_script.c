@@ -453,7 +453,9 @@ static bool run_in_job(struct eval *eval, const struct eval_script *script,
         buf_append(&state->messages, run->messages.data, run->messages.size);
         if (is_compiled) note_used(scripts, script, which);
     } else {
-        if (end == SCRIPT_NO_MEMORY) report_limit(eval, "was ended by script-memory-limit");
+        if (end == SCRIPT_NO_MEMORY)
+            report_limit(eval, run->refusal != NULL ? "was ended by memory-limit"
+                                                    : "was ended by script-memory-limit");
         eval_rollback(eval, &mark);
         if (eval->whole == NULL || !eval->overflows) reply_aborted(eval, run, end);
         /* Any reason to stop a script also fails a transaction that writes. */

@@ -89,6 +89,14 @@ static bool charge_lua(void *context, uint64_t units)
     return work(context, units + uncounted_units(context));
 }
 
+static bool has_memory(void *context, uint64_t size)
+{
+    struct eval_script_run *run = context;
+    if (memory_is_available(run->whole->shard, size)) return true;
+    run->refusal = MEMORY_OOM_TEXT;
+    return false;
+}
+
 /* ---- call checks ----------------------------------------------------------------------------- */
 
 static bool is_any(const struct command *command, const char *names)
@@ -297,6 +305,7 @@ struct script_host eval_script_host(struct eval_script_run *run)
     const uint64_t forward_max = shard_forward_reply_size_max(shard, run->whole->session);
     return (struct script_host){.context = run,
                                 .work = charge_lua,
+                                .has_memory = has_memory,
                                 .call = call,
                                 .check = check,
                                 .log = buffer_log_line,

@@ -2,7 +2,7 @@
 
 #include "storage/base/mem.h"
 
-static uint64_t size_of(const struct session *session)
+uint64_t buffers_size(const struct session *session)
 {
     const struct resp_parser *parser = &session->parser;
     return session->in.capacity + session->out.capacity + session->forwarded.capacity +
@@ -14,7 +14,7 @@ static uint64_t size_of(const struct session *session)
 
 bool buffers_reclaim(struct session *session, uint64_t kept_size)
 {
-    if (size_of(session) <= kept_size) return false;
+    if (buffers_size(session) <= kept_size) return false;
     if (session->in.size + session->out.size + session->wait_count + session->forward_count > 0)
         return false;
     if (session->parser.too_big) return false; /* The parser is discarding an oversized request. */

@@ -18,5 +18,7 @@ static inline void buffers_after_replies(struct session *session, uint64_t sessi
 {
     if (session_count > BUFFERS_SESSIONS_MANY) (void)buffers_reclaim(session, BUFFERS_KEPT_SIZE);
 }
+/* The memory of those buffers. */
+uint64_t buffers_size(const struct session *session);
 
 #endif

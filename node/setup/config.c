@@ -6,10 +6,10 @@
 #include "node/setup/config_inner.h"
 #include "storage/base/check.h"
 #include "storage/base/input.h"
+#include "node/setup/config_memory.h"
 
 /* Both travel in one text of a node's greeting (raft/handshake.h). */
 #define ADVERTISE_TLS_SIZE_MAX (ADDRESS_SIZE_MAX - 15u)
-#define SCRIPT_MEMORY_DEFAULT_MIN (128u * MIB)
 
 /* ---- values --------------------------------------------------------------------------------------------- */
 
@@ -371,7 +371,8 @@ enum err config_set(struct config *config, const char *option, const char *value
 void config_defaults(struct config *config, const char *host_name)
 {
     char message[CONFIG_MESSAGE_SIZE];
-    *config = (struct config){.machine_memory_size = 4096ull * MIB,
+    *config = (struct config){.memory_size = CONFIG_MEMORY_UNKNOWN,
+                              .heap_size_max = UINT64_MAX,
                               .entry_effects_max = COMMAND_EFFECTS_MAX};
     for (uint32_t i = 0; i < config_row_count; i++) {
         const struct row *row = &config_rows[i];
@@ -390,16 +391,6 @@ void config_defaults(struct config *config, const char *host_name)
         config->name[size] = valid ? host_name[size] : '-';
     }
     if (size == 0) (void)copy_text(config->name, sizeof config->name, slice_text("node"));
-}
-
-void config_fit_memory(struct config *config, uint64_t memory_size)
-{
-    if (memory_size > 0) config->machine_memory_size = memory_size;
-    /* Four long scripts may run at once. Together they get half of the memory. */
-    const uint64_t share = memory_size / 8 / MIB * MIB;
-    if (share >= config->script_memory_size) return;
-    config->script_memory_size = share > SCRIPT_MEMORY_DEFAULT_MIN ? share
-                                                                   : SCRIPT_MEMORY_DEFAULT_MIN;
 }
 
 /* ---- relations ------------------------------------------------------------------------------------------ */

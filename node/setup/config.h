@@ -105,9 +105,11 @@ struct config {
     uint64_t once_retention_ms;
     uint64_t script_time_ms;
     uint64_t script_memory_size;
-    uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of machine_memory_size */
-    uint64_t machine_memory_size;     /* Not an option: see config_fit_memory(). */
-    uint32_t entry_effects_max;       /* Not an option: more effects make a large transaction. */
+    uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of memory_size */
+    uint64_t memory_limit;            /* The option; 0: auto. */
+    uint64_t memory_size;             /* The limit in force: see config_memory.h. */
+    uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
+    uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
     uint64_t retention_size;
     uint64_t ship_rate;
     uint64_t compaction_rate;
@@ -137,8 +139,6 @@ struct config {
 };
 
 void config_defaults(struct config *config, const char *host_name);
-/* Lowers defaults to suit a process that may use @memory_size bytes (0: unknown). Call before setting options. */
-void config_fit_memory(struct config *config, uint64_t memory_size);
 
 /* Sets one option. Names and values take the forms of storage/base/input.h: '_' and a blank are as good as '-' in a
  * name, words are taken in any case, values may be in quotes. ERR_INVALID: @message says what is wrong and what is

@@ -127,9 +127,15 @@ const struct row config_rows[] = {
     LIVE(compress_above_size, KIND_SIZE, "compress-above", "1kb",
          "compress larger values when that saves at least 12 %; 0: off", "0 to 64mb",
          .max = VALUE_SIZE_MAX),
+    ROW(memory_limit, KIND_SIZE, "memory-limit", "auto",
+        "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
+        "allow. Below 8 GiB, the defaults of buffers and sizes are lower",
+        "auto, or 128mb to 16384gb", .min = 128ull * MIB, .max = 16384ull * 1024 * MIB,
+        .words = {"auto"}),
     LIVE(max_index_memory, KIND_SIZE, "max-index-memory", "0",
-         "memory limit of the key index, above which writes are rejected; 0: no limit", "0 to 24gb",
-         .max = 24ull * 1024 * MIB),
+         "memory limit of the key index, above which writes are rejected; 0: only memory-limit "
+         "applies",
+         "0 to 24gb", .max = 24ull * 1024 * MIB),
     LIVE(max_inflight_size, KIND_SIZE, "max-inflight", "64mb",
          "total bytes of commands that are accepted and not yet answered", "1mb to 64gb",
          .min = MIB, .max = 64ull * 1024 * MIB),
@@ -153,7 +159,7 @@ const struct row config_rows[] = {
          "1mb to 2gb", .min = MIB, .max = 2048ull * MIB),
     LIVE(transaction_memory_size, KIND_SIZE, "transaction-memory-limit", "0",
          "memory for the uncommitted changes of all long scripts and transactions together; 0: "
-         "half of the machine's or container's memory",
+         "half of memory-limit",
          "0 to 1024gb", .max = 1024ull * 1024 * MIB),
     LIVE(retention_size, KIND_SIZE, "retention", "256mb",
          "amount of sealed log that is retained for lagging nodes", "0 to 1024gb",

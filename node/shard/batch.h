@@ -121,7 +121,7 @@ void batches_add(struct batches *batches, const struct effect *effect);
  * key and value as in @effect. Nothing else is in the open batch. */
 #define BATCH_BUILT_SIZE (RECORD_HEADER_SIZE + EFFECT_BODY_HEADER_SIZE + EFFECT_HEADER_SIZE)
 void batches_add_built(struct batches *batches, const struct effect *effect, struct buf *built);
-/* What was added to the open batch since the mark, in the same turn and copied, not built, is undone. */
+/* What was added to the open batch since the mark, in the same turn, is undone. A built value is lost. */
 struct batches_mark batches_mark(const struct batches *batches);
 void batches_rollback(struct batches *batches, const struct batches_mark *mark);
 /* Write sets only: removes effects from the view that those since @mark have superseded, so that a million changes of

@@ -359,7 +359,8 @@ static NOINLINE void reply_fetched(struct eval *eval, struct slice value)
     const bool is_final = eval->whole == NULL && eval->task == NULL && eval->write_set == NULL &&
                           eval->shard->jobs.paused_ms == 0 &&
                           eval->shard->jobs.roll_forward == NULL &&
-                          (eval->shard->jobs.count == 0 || (eval->command->flags & CMD_WRITE) == 0);
+                          ((eval->shard->jobs.count == 0 && !eval->shard->measures_growth) ||
+                           (eval->command->flags & CMD_WRITE) == 0);
     if (!is_final || !fetch_take(eval->session->head.fetch, value, &bytes, &offset)) {
         resp_put_bulk(eval->out, value);
         return;
@@ -483,6 +484,7 @@ static void add(struct eval *eval, struct effect effect, bool replaces, struct b
     CHECK(!eval->waits);
     if (eval->root != NULL && !eval->overflows) eval->overflows = !has_capacity_for(eval, &effect);
     if (eval->overflows) return; /* It will be undone. */
+    if (eval->shard->measures_growth || eval->write_set != NULL) growth_add(eval, &effect);
     if (jobs->count > 0 && !space_has_elements(effect.space) && eval->write_set == NULL) {
         jobs->is_hit |= jobs_is_locked(jobs, eval->job, space_database(effect.space), effect.key);
     }
@@ -683,7 +685,9 @@ bool eval_key_fits(struct eval *eval, struct slice key)
 
 bool eval_value_fits(struct eval *eval, uint64_t size)
 {
-    const uint64_t max = eval->shard->config->max_value_size;
+    uint64_t max = eval->shard->config->max_value_size;
+    if (size > MIB && eval->shard->memory.value_size_max < max)
+        max = eval->shard->memory.value_size_max;
     if (size <= max) return true;
     const uint8_t failure = eval->failure;
     eval_errorf(eval,

@@ -29,9 +29,9 @@ struct fetch {
     uint64_t kept_size;
 };
 
-void fetches_init(struct fetches *fetches)
+void fetches_init(struct fetches *fetches, uint64_t size_max)
 {
-    *fetches = (struct fetches){.epoch = 1};
+    *fetches = (struct fetches){.epoch = 1, .size_max = size_max};
     list_init(&fetches->active);
     list_init(&fetches->orphans);
 }
@@ -250,7 +250,8 @@ enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *s
         *of = NULL;
     }
     const bool is_begun = *of != NULL && (*of)->count > 0;
-    if (!is_begun && fetches->size > 0 && fetches->size + size > FETCH_TOTAL_SIZE) return ERR_AGAIN;
+    if (!is_begun && fetches->size > 0 && fetches->size + size > fetches->size_max)
+        return ERR_AGAIN;
     if (*of == NULL) *of = fetch_create(fetches);
     struct fetch *fetch = *of;
     struct fetched *found = find(fetch, info.place);

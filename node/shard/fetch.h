@@ -35,11 +35,12 @@ struct fetches {
     struct list orphans; /* Nobody wants them any more, but a read is still under way. */
     uint64_t epoch; /* Grows when the store is opened again: places of an older one mean nothing. */
     uint64_t size;  /* Bytes of all values asked for and kept. */
-    uint64_t count; /* Values read in the background so far. */
-    bool more;      /* The last turn left something to unpack. */
+    uint64_t size_max; /* FETCH_TOTAL_SIZE, or less on a small node. */
+    uint64_t count;    /* Values read in the background so far. */
+    bool more;         /* The last turn left something to unpack. */
 };
 
-void fetches_init(struct fetches *fetches);
+void fetches_init(struct fetches *fetches, uint64_t size_max);
 /* Every session is gone and the store is closed. */
 void fetches_close(struct fetches *fetches);
 /* The store was closed: nothing that was read counts any more. */

@@ -49,7 +49,7 @@ static struct job *job_create(const struct eval *eval, void (*function)(struct e
     job->eval.job = job;
     job->eval.out = arena_buf(&job->task.arena);
     job->shadows = arena_buf(&job->task.arena);
-    job->args = task_alloc(&job->eval, eval->count * sizeof *job->args);
+    job->args = arena_alloc(&job->task.arena, eval->count * sizeof *job->args);
     job->eval.args = job->args;
     shard->jobs.list[shard->jobs.count++] = job;
     return job;
@@ -62,7 +62,10 @@ static bool copy_arguments(struct job *job, const struct eval *eval)
     if (job_is_aborted(job)) return true; /* It will not run. */
     for (; job->copied_count < eval->count && size < COPY_SIZE; job->copied_count++) {
         const struct slice arg = eval->args[job->copied_count];
-        job->args[job->copied_count] = task_copy(&job->eval, arg);
+        /* task_copy() could end the task, which is not running yet. */
+        uint8_t *copy = arena_alloc(&job->task.arena, arg.size);
+        if (arg.size > 0) memcpy(copy, arg.data, arg.size);
+        job->args[job->copied_count] = slice_of(copy, arg.size);
         size += arg.size + COPY_OVERHEAD_SIZE;
     }
     if (job->copied_count == eval->count) return true;

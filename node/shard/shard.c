@@ -12,7 +12,6 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"
-#include "storage/tail.h"
 
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
@@ -34,6 +33,7 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
         .election_timeout_ms = config->election_timeout_ms,
         .heartbeat_ms = config->heartbeat_ms,
         .ship_rate = config->ship_rate,
+        .buffer_size = &shard->memory.log_buffer_size,
         .random_seed = (uint32_t)shard_random(shard),
         .guards = GUARD_ALL,
         .has_lost = has_lost,
@@ -45,19 +45,10 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
                           message);
 }
 
-/* Two files, or two of the largest values: what was just written is not read back to be applied. The tail
- * grows by itself for values above TAIL_LARGE_SIZE. */
-static uint64_t tail_size(const struct config *config)
-{
-    const uint64_t files = 2 * config->segment_size;
-    const uint64_t value = config->max_value_size + MIB;
-    const uint64_t values = 2 * (value < TAIL_LARGE_SIZE ? value : TAIL_LARGE_SIZE);
-    return files > values ? files : values;
-}
-
 enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char *message)
 {
     const struct config *config = shard->config;
+    struct store_startup startup = {.size_max = memory_index_ceiling(config)};
     const struct store_config store_config = {
         .disk = shard->disk,
         .folder = "shard-0000",
@@ -69,12 +60,16 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
         .segment_size = config->segment_size,
         .retention_size = config->retention_size,
         .compaction_rate = config->compaction_rate,
-        .tail_size = tail_size(config),
+        .tail_size = memory_tail_size(config),
         .reserve_size = config->segment_size * 2 + RESERVE_REST,
         .scrub_rate = config->scrub_rate,
         .fault = fault,
+        .startup = &startup,
     };
-    return store_open(&store_config, &shard->store, message, 512);
+    const enum err err = store_open(&store_config, &shard->store, message, 512);
+    if (shard->memory.least_size == 0)
+        memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
+    return startup.index_size > 0 ? memory_explain(config, startup.index_size, message) : err;
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
@@ -206,6 +201,8 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     shard->retired_effects = 0;
     follow_role(shard, now_ms, wall_ms);
     budget_begin_iteration(&shard->budget);
+    if (shard->memory.is_defragmenting) memory_defrag(shard, now_ms);
+    shard->measures_growth = store_memory(shard->store)->allocated_size >= shard->memory.watch_size;
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
@@ -225,6 +222,7 @@ bool shard_is_full(const struct shard *shard)
     const struct batches *batches = &shard->batches;
     if (batches_open_size(batches) >= BATCH_SIZE_SOFT || shard->budget.pack_left == 0) return true;
     if (batches->open->effect_count >= SHARD_BATCH_EFFECTS_SOFT) return true;
+    if (shard->measures_growth && memory_throttles_writes(shard)) return true;
     return batches->flying_size + batches_open_size(batches) >= shard->config->max_inflight_size;
 }
 
@@ -308,7 +306,7 @@ void shard_drop_own(struct shard *shard, struct slice key)
 
 bool shard_keys_full(const struct shard *shard)
 {
-    return store_keys_full(shard->store, shard->config->max_index_memory);
+    return store_keys_full(shard->store, shard->config->max_index_memory) || memory_is_full(shard);
 }
 
 static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_nospace)
@@ -316,7 +314,8 @@ static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_no
     const char *refusal = is_nospace ? space_refusal(shard, flags) : NULL;
     if (refusal != NULL) return refusal;
     /* Before the log: what is in it must be applied by every node. */
-    if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 && shard_keys_full(shard)) {
+    if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 &&
+        store_keys_full(shard->store, shard->config->max_index_memory)) {
         shard->oom_count++;
         return "OOM command not allowed when used memory > 'max-index-memory'.";
     }
@@ -417,14 +416,36 @@ static NOINLINE void run_beside_jobs(struct eval *eval)
     eval->waits = true;
 }
 
+static void call(struct eval *eval)
+{
+    if (eval->shard->jobs.count > 0 || eval->shard->jobs.roll_forward != NULL) {
+        run_beside_jobs(eval);
+    } else {
+        task_call(eval);
+    }
+}
+
+/* Rolls the command back if it grows the data too much. Tasks and write sets have checked that themselves. */
+static NOINLINE void call_measured(struct eval *eval, uint64_t begin)
+{
+    const struct eval_mark mark = eval_here(eval);
+    eval->shard->growth = (struct growth){0};
+    call(eval);
+    const char *rejection = eval->wrote ? growth_settle(eval->shard) : NULL;
+    if (rejection == NULL) return;
+    eval_rollback(eval, &mark);
+    eval->out->size = begin;
+    growth_reject(eval, rejection);
+}
+
 /* Executes the command if @is_admitted; else an error was replied. False: deferred, output is reset to @begin. */
 static bool run(struct eval *eval, bool is_admitted, uint64_t begin)
 {
     struct commandstats *commandstats = &eval->core->commandstats;
-    if (is_admitted && (eval->shard->jobs.count > 0 || eval->shard->jobs.roll_forward != NULL)) {
-        run_beside_jobs(eval);
+    if (is_admitted && eval->shard->measures_growth) {
+        call_measured(eval, begin);
     } else if (is_admitted) {
-        task_call(eval);
+        call(eval);
     }
     if (eval->waits) {
         CHECK(!eval->wrote);

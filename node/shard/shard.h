@@ -26,6 +26,8 @@
 #include "raft/replica.h"
 #include "storage/disk.h"
 #include "storage/store.h"
+#include "node/shard/growth.h"
+#include "node/shard/memory.h"
 
 #define SHARD_MANY_ARGS 1024u /* More arguments are checked only before their job starts. */
 #define SHARD_BATCH_EFFECTS_SOFT 2048u /* an entry is applied as a whole, on every node */
@@ -66,6 +68,9 @@ struct shard {
     struct buf packed;   /* The value that was packed last, */
     struct buf unpacked; /* and the one that was unpacked last. */
     struct budget budget;
+    bool measures_growth; /* A limit is near in this iteration. */
+    struct growth growth; /* Of the current command, unless it has a write set. */
+    struct memory memory;
 
     bool was_ready; /* Evaluated commands in term. */
     uint64_t term;
@@ -102,7 +107,7 @@ struct shard {
 
     uint64_t value_raw_size, value_stored_size,
         packed_count;   /* Of values put by this node as leader. */
-    uint64_t oom_count; /* commands refused because of max-index-memory */
+    uint64_t oom_count; /* commands refused because the index is full */
     uint64_t expired_count, write_count, read_count, uncertain_count, batch_count, effect_count;
 };
 
@@ -144,7 +149,7 @@ bool shard_may_delete_elements(const struct shard *shard);
 /* Leader: a change of a key of the server's own (storage/reserved.h) that no command asked for. */
 void shard_put_own(struct shard *shard, struct slice key, struct slice value);
 void shard_drop_own(struct shard *shard, struct slice key); /* which is there */
-/* The keydir takes what max-index-memory allows: commands that may add keys are refused. */
+/* The keydir takes what max-index-memory or memory-limit allows. */
 bool shard_keys_full(const struct shard *shard);
 /* False: the command is refused now, for a key that is too long, a full disk or a full index (an error was replied). */
 bool shard_admits(struct eval *eval);

@@ -80,12 +80,17 @@ static void watch_limits(struct shard *shard)
                   "with NOSPACE"
                 : "the disk has space again");
     }
-    if (is_index_full != shard->said_keydir) {
-        logger_write(shard->core, is_index_full ? CONFIG_WARN : CONFIG_INFO, "index_memory", "%s",
-                     is_index_full
-                         ? "the index has reached max-index-memory: writes that may add keys are "
-                           "refused with OOM until keys are deleted or the option is raised"
-                         : "the index is below max-index-memory again: writes are accepted");
+    if (is_index_full && !shard->said_keydir) {
+        logger_write(
+            shard->core, CONFIG_WARN, "index_memory", "%s",
+            memory_is_full(shard)
+                ? "the index has reached its share of memory-limit: writes that add data are "
+                  "rejected with OOM until keys are deleted or every voter has more memory"
+                : "the index has reached max-index-memory: writes that may add keys are refused "
+                  "with OOM until keys are deleted or the option is raised");
+    } else if (!is_index_full && shard->said_keydir) {
+        logger_write(shard->core, CONFIG_INFO, "index_memory",
+                     "the index is below its memory limit again: writes are accepted");
     }
     shard->said_full = is_full;
     shard->said_keydir = is_index_full;

@@ -73,6 +73,12 @@ static void roll_back(struct eval *eval)
     out->size = task->reply_begin + error_size;
 }
 
+static NOINLINE void check_growth(struct eval *eval)
+{
+    const char *rejection = growth_settle(eval->shard);
+    if (rejection != NULL) task_fail(eval, rejection);
+}
+
 static void execute(struct eval *eval)
 {
     struct task *task = eval->task;
@@ -85,6 +91,7 @@ static void execute(struct eval *eval)
     }
     check_reply(eval);
     if (task->finish != NULL) task->finish(eval);
+    if (eval->shard->measures_growth && eval->whole == NULL) check_growth(eval);
 }
 
 enum task_end task_attempt(struct eval *eval)
@@ -147,10 +154,11 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
 
 static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
 {
-    if (more <= MEMORY_MAX && used + more <= MEMORY_MAX) return;
-    task_fail(
-        eval,
-        "TOOBIG the command would need more than 1 GiB of memory: split it into smaller commands");
+    if (more <= MEMORY_SMALL_SIZE && used + more <= MEMORY_SMALL_SIZE) return;
+    if (more > MEMORY_MAX || used + more > MEMORY_MAX)
+        task_fail(eval, "TOOBIG the command would need more than 1 GiB of memory: split it into "
+                        "smaller commands");
+    if (!memory_is_available(eval->shard, more)) task_fail(eval, MEMORY_OOM_TEXT);
 }
 
 void task_work(struct eval *eval, uint64_t units)
@@ -160,6 +168,9 @@ void task_work(struct eval *eval, uint64_t units)
     if (task->units >= 0) return;
     check_reply(eval);
     check_memory(eval, arena_size(&task->arena), 0);
+    if (eval->out->size - task->reply_begin > MEMORY_SMALL_SIZE &&
+        !memory_is_available(eval->shard, 0))
+        task_fail(eval, MEMORY_OOM_TEXT);
     if (eval->write_set != NULL) {
         write_set_pause(eval);
         return;
@@ -213,6 +224,10 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
     eval->shard->gc.made_count += effect.previous_revision == 0;
     if (size > KEY_SIZE_MAX && !eval_fits_disk(eval, size)) task_abort(eval);
     if (is_shadow && !eval->wrote) {
+        if (eval->shard->measures_growth) {
+            growth_add(eval, &effect);
+            check_growth(eval);
+        }
         view_add(eval->shard, &effect);
         eval->batch = open->number;
         return;

@@ -95,9 +95,11 @@ static bool attempt(struct eval *part, void (*function)(struct eval *part))
     write_set_set_time(write_set, part);
     write_set_enter(write_set);
     const struct eval_mark mark = eval_here(part);
+    const struct growth growth = write_set->growth;
     function(part);
     const bool is_done = part->overflows || (is_valid(write_set) && !part->waits);
     if (!is_done) eval_rollback(part, &mark);
+    if (!part->wrote) write_set->growth = growth;
     if (is_done) batches_prune(&shard->batches, &mark.batches);
     write_set_leave(write_set);
     part->session->head.applied_batch = 0; /* That number referred to the write set's batches. */
@@ -304,13 +306,18 @@ void write_set_note_expired(const struct eval *part, const struct keydir_info *i
 static uint64_t memory_limit(const struct config *config)
 {
     return config->transaction_memory_size != 0 ? config->transaction_memory_size
-                                                : config->machine_memory_size / 2;
+                                                : config->memory_size / 2;
+}
+
+static bool is_within_limit(const struct shard *shard, uint64_t size)
+{
+    return shard->jobs.write_set_size + shard->jobs.queued_size + size <=
+           memory_limit(shard->config);
 }
 
 bool write_set_has_memory(const struct shard *shard, uint64_t size)
 {
-    return shard->jobs.write_set_size + shard->jobs.queued_size + size <=
-           memory_limit(shard->config);
+    return is_within_limit(shard, size) && memory_is_available(shard, size);
 }
 
 static COLD void log_out_of_memory(const struct write_set *write_set, uint64_t effect_count)
@@ -333,10 +340,12 @@ bool write_set_grow(struct write_set *write_set, uint64_t effect_count, uint64_t
         budget_charge_work(&shard->budget, (memory_size - write_set->memory_size) / KIB);
     shard->jobs.write_set_size += memory_size - write_set->memory_size;
     write_set->memory_size = memory_size;
-    if (!write_set_has_memory(shard, 0) || effect_count >= INT32_MAX) {
+    if (!is_within_limit(shard, 0) || effect_count >= INT32_MAX) {
         if (write_set->error == NULL) log_out_of_memory(write_set, effect_count);
         write_set->error = "OOM the changes need more memory than transaction-memory-limit allows: "
                            "nothing was changed";
+    } else if (memory_size > MEMORY_SMALL_SIZE && !memory_is_available(shard, size)) {
+        write_set->error = MEMORY_OOM_TEXT; /* The buffer of the effects could not double. */
     } else if ((effect_count > config->entry_effects_max || size > COMMAND_SIZE_MAX) &&
                !write_set->may_be_large) {
         write_set->may_be_large = cluster_version_has(shard, WIRE_LEVEL_LARGE);

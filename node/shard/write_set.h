@@ -23,6 +23,7 @@
 #include "node/util/arena.h"
 #include "storage/index/keydir.h"
 #include "storage/prewrite.h"
+#include "node/shard/growth.h"
 
 struct shard;
 struct task;
@@ -52,6 +53,7 @@ struct write_set {
     bool is_discarded;                 /* An outer command has failed and rolled back. */
     char failure[CONFIG_MESSAGE_SIZE]; /* Replaces shard.failure, which others overwrite. */
     struct prewrite prewrite;
+    struct growth growth;
 };
 
 void write_set_open(struct write_set *write_set, struct eval *job);
@@ -68,7 +70,7 @@ void write_set_leave(struct write_set *write_set);
 void write_set_call(struct eval *eval, void (*function)(struct eval *eval));
 /* Charges @units to the outer or sliced command @eval, and may pause. The write set is entered. */
 void write_set_work(struct eval *eval, uint64_t units);
-/* True if write sets and queued commands stay within transaction-memory-limit with @size more bytes. */
+/* True if write sets and queued commands fit in transaction-memory-limit and memory-limit with @size more bytes. */
 bool write_set_has_memory(const struct shard *shard, uint64_t size);
 
 /* ---- write_set_command.c --------------------------------------------------------------------- */

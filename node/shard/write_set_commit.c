@@ -24,6 +24,14 @@ static bool is_large(const struct write_set *write_set)
            effects_of(write_set).size > COMMAND_SIZE_MAX;
 }
 
+static void check_growth(struct eval *job, const struct growth *growth)
+{
+    const char *rejection = growth_rejection(job->shard, growth);
+    if (rejection == NULL) return;
+    growth_reject(job, rejection);
+    task_abort(job);
+}
+
 /* ---- prewrite -------------------------------------------------------------------------------- */
 
 /* Charges @units, and pauses until the open batch accepts effects. */
@@ -37,6 +45,8 @@ static void await_batch(struct eval *job, uint64_t units)
 static void put_subkey(struct write_set *write_set, struct effect effect)
 {
     struct eval *job = write_set->job;
+    const int64_t size = (int64_t)(GROWTH_KEY_SIZE + effect.key.size);
+    check_growth(job, &(struct growth){.index_size = size, .removes = write_set->growth.removes});
     effect.kind = EFFECT_PUT;
     effect.space = space_of_elements(write_set->prewrite.database);
     batches_add(&job->shard->batches, &effect);
@@ -97,6 +107,7 @@ void write_set_prepare(struct write_set *write_set)
     struct prewrite *prewrite = &write_set->prewrite;
     uint64_t key_count = 0;
     if (!is_large(write_set)) return;
+    check_growth(job, &write_set->growth);
     job_stop_timer(job->job);
     /* The subkeys go to a database in which the job has locked keys, because a flush of it then aborts the job. */
     for (uint8_t database = 0; database < SPACE_DATABASES; database++) {
@@ -170,6 +181,7 @@ void write_set_commit(struct write_set *write_set)
     write_set->job->task->is_committed = true;
     if (write_set->batches.open->effect_count == 0) return;
     CHECK(write_set_may_commit(write_set));
+    check_growth(write_set->job, &write_set->growth);
     if (is_large(write_set)) {
         put_commit_record(write_set);
     } else {

@@ -357,6 +357,15 @@ uint32_t *hashdir_find(const struct hashdir *dir, uint64_t hash, struct slice ke
     return bucket->further != 0 ? find_further(dir, bucket, tag, key) : NULL;
 }
 
+void hashdir_replace_further(struct hashdir *dir, uint32_t from, uint32_t to)
+{
+    const struct hashdir_further *further = slab_at(dir->slab, from);
+    const struct slice key = keydir_entry_key(slab_at(dir->slab, further->ref[0]));
+    struct node node = node_of(locate(dir, hashdir_hash(dir, key) >> 32));
+    while (*node.further != from) CHECK(node_next(dir, &node));
+    *node.further = to;
+}
+
 /* The first reference with @tag, or 0. Two keys with one tag in a bucket are rare. */
 static inline uint32_t guess(const struct hashdir *dir, struct hashdir_bucket *bucket, uint16_t tag)
 {

@@ -93,6 +93,9 @@ void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_s
 /* @slot comes from hashdir_find with the same @hash. */
 void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot);
 
+/* Links the further bucket @to, a copy of @from, in its place. */
+void hashdir_replace_further(struct hashdir *dir, uint32_t from, uint32_t to);
+
 /* As keydir_scan; ends early when it has passed so many buckets, most of which must be empty then. */
 #define HASHDIR_SCAN_BUCKETS 2048u
 uint64_t hashdir_scan(const struct hashdir *dir, uint64_t cursor, uint64_t count,

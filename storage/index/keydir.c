@@ -15,6 +15,7 @@
 #include "storage/index/keysort.h"
 #include "storage/index/slab.h"
 #include "storage/reserved.h"
+#include "storage/index/keydir_inner.h"
 
 /* An update leaves at most this much of an allocation unused before it makes a smaller one. */
 #define SLACK_MAX 4u
@@ -42,21 +43,6 @@ struct bulk {
     struct keysort_list lists[ORDERS][KEYSORT_LISTS_MAX];
     uint32_t list_count;
     struct btree leaves[ORDERS][KEYSORT_LISTS_MAX];
-};
-
-struct keydir {
-    struct grave *graves;
-    struct hashdir dir;
-    struct btree by_key;
-    struct btree by_expiry; /* Only the entries that have an expiry. */
-    struct slab slab;       /* Holds the entries. */
-    struct bulk *bulk;      /* Between the begin and the end of a bulk load; else NULL. */
-    uint64_t hash;          /* keydir_hash. */
-    struct keydir_reserved reserved;
-    struct due due;
-    bool is_rehashing;
-    uint64_t rehash_cursor; /* As of keydir_scan: entries before it are in the sum. */
-    uint64_t rehash_sum;
 };
 
 struct keydir *keydir_create(uint64_t hash_seed)

@@ -9,6 +9,8 @@
 #define CHUNK_UNITS (SLAB_CHUNK_SIZE / SLAB_UNIT)
 #define NUMBERS_MIN 16u
 #define LARGES_MAX (UINT32_MAX - SLAB_LARGE_FIRST)
+#define DRAIN_FREE_SHARE                                                                           \
+    32u /* A region is worth draining if more than one part in so many is free. */
 #define FULL_REGIONS (SLAB_REGIONS_MAX / 8 * 7)
 
 /* The free chunks of a region are linked through themselves. */
@@ -164,7 +166,8 @@ static struct chunk *chunk_take(struct slab *slab, uint16_t size)
 {
     struct slab_region *region = LIST_ITEM(slab->regions.next, struct slab_region, list);
     struct chunk *chunk = NULL;
-    if (list_empty(&slab->regions) || region->used == region->count) region = region_create(slab);
+    if (list_empty(&slab->regions) || region->used == region->count || region == slab->draining)
+        region = region_create(slab);
     if (region == slab->spare) slab->spare = NULL;
     if (region->free != NULL) {
         chunk = (void *)region->free;
@@ -193,6 +196,12 @@ static void chunk_give(struct slab *slab, struct chunk *chunk)
     list_remove(&chunk->list);
     link->next = region->free;
     region->free = link;
+    if (region == slab->draining) {
+        if (--region->used > 0) return;
+        slab->draining = NULL;
+        region_free(slab, region);
+        return;
+    }
     if (region->used == region->count) {
         list_remove(&region->list);
         list_append(slab->regions.next, &region->list);
@@ -352,11 +361,59 @@ void slab_free(struct slab *slab, uint32_t ref, uint64_t size)
     struct chunk *chunk = slab_at(slab, ref - unit);
     CHECK(chunk->size == size);
     CHECK(chunk->used > 0);
-    if (chunk_full(chunk)) list_append(&slab->partial[size / SLAB_UNIT - 1], &chunk->list);
+    if (chunk_full(chunk) && chunk->region != slab->draining)
+        list_append(&slab->partial[size / SLAB_UNIT - 1], &chunk->list);
     *slot_next(chunk, unit) = chunk->free;
     chunk->free = (uint16_t)unit;
     chunk->used--;
     if (chunk->used == 0) chunk_give(slab, chunk);
+}
+
+/* ---- defragmentation ------------------------------------------------------------------------- */
+
+/* A chunk that was given back keeps its count of 0 slots in use. */
+static struct chunk *chunk_at(const struct slab_region *region, uint32_t at)
+{
+    return (void *)(region->chunks + (uint64_t)at * SLAB_CHUNK_SIZE);
+}
+
+void slab_drain(struct slab *slab, uint32_t number)
+{
+    CHECK(slab->draining == NULL);
+    if (slab->bases[number] == NULL) return;
+    struct slab_region *region = ((struct chunk *)(void *)slab->bases[number])->region;
+    if (region->fresh > 0 || region == slab->spare) return;
+    uint64_t free_size = 0;
+    for (uint32_t i = 0; i < region->count; i++) {
+        const struct chunk *chunk = chunk_at(region, i);
+        free_size += ((SLAB_CHUNK_SIZE - sizeof *chunk) / chunk->size - chunk->used) * chunk->size;
+    }
+    if (free_size <= region_size(region->count) / DRAIN_FREE_SHARE) return;
+    for (uint32_t i = 0; i < region->count; i++) {
+        if (chunk_at(region, i)->used > 0) list_remove(&chunk_at(region, i)->list);
+    }
+    list_remove(&region->list);
+    list_append(&slab->regions, &region->list);
+    slab->draining = region;
+}
+
+uint32_t slab_drain_next(const struct slab *slab, uint32_t *refs, uint32_t *size)
+{
+    const struct slab_region *region = slab->draining;
+    bool is_free[CHUNK_UNITS] = {false};
+    uint32_t at = 0;
+    uint32_t count = 0;
+    while (chunk_at(region, at)->used == 0) at++;
+    const struct chunk *chunk = chunk_at(region, at);
+    for (uint32_t unit = chunk->free; unit != 0; unit = *slot_next(chunk, unit))
+        is_free[unit] = true;
+    for (uint32_t offset = sizeof *chunk; offset < chunk->end; offset += chunk->size) {
+        const uint32_t unit = offset / SLAB_UNIT;
+        if (!is_free[unit])
+            refs[count++] = region->number * SLAB_REGION_UNITS + at * CHUNK_UNITS + unit;
+    }
+    *size = chunk->size;
+    return count;
 }
 
 /* ---- check ----------------------------------------------------------------------------------- */
@@ -369,8 +426,9 @@ static uint64_t check_regions(const struct slab *slab)
     for (const struct list *at = slab->regions.next; at != &slab->regions; at = at->next) {
         const struct slab_region *region = LIST_ITEM(at, struct slab_region, list);
         CHECK(region->used <= region->count);
-        if (full) CHECK(region->used == region->count);
-        full = region->used == region->count;
+        const bool is_closed = region->used == region->count || region == slab->draining;
+        if (full) CHECK(is_closed);
+        full = is_closed;
         CHECK((region->used == 0) == (region == slab->spare));
         CHECK(region->number < slab->base_count);
         CHECK(slab->bases[region->number] == region->chunks);

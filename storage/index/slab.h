@@ -44,6 +44,7 @@ struct slab {
     uint32_t large_capacity;
     uint32_t large_free;                             /* The first free number, or large_count. */
     struct slab_region *spare;                       /* The empty region that is kept, or NULL. */
+    struct slab_region *draining;                    /* See slab_drain(); NULL: none. */
     struct list partial[SLAB_SMALL_MAX / SLAB_UNIT]; /* Chunks with room, by size. */
     struct list regions; /* All of them; those with a free chunk first. */
     uint64_t used;       /* Bytes handed out. */
@@ -96,6 +97,13 @@ static inline uint32_t slab_ref(const struct slab *slab, uint32_t rank)
     const uint32_t small = slab->base_count * SLAB_REGION_UNITS;
     return rank < small ? rank : rank - small + SLAB_LARGE_FIRST;
 }
+
+/* Makes region @number, which is below base_count, the draining one if it is fragmented. It serves no more
+ * allocations, and is freed once the caller has moved or freed all that it holds. */
+void slab_drain(struct slab *slab, uint32_t number);
+/* Lists some allocations of the draining region, all of @size bytes, and returns their count. */
+#define SLAB_DRAIN_REFS_MAX (SLAB_CHUNK_SIZE / SLAB_UNIT)
+uint32_t slab_drain_next(const struct slab *slab, uint32_t *refs, uint32_t *size);
 
 /* Nearly all references are taken: nothing more should be let in. */
 bool slab_full(const struct slab *slab);

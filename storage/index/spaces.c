@@ -122,18 +122,21 @@ uint64_t spaces_key_count(struct spaces *spaces, struct moment now)
     return count;
 }
 
-NOINLINE uint64_t spaces_load(const struct spaces *spaces)
+NOINLINE void spaces_measure(const struct spaces *spaces, struct spaces_memory *memory)
 {
-    uint64_t used = 0;
-    uint64_t allocated = 0;
+    struct spaces_memory sum = {0};
+    uint64_t beyond_step = 0;
     SPACES_EACH(space, spaces->made) {
         const struct keydir *keydir = spaces->keydirs[space];
-        const uint64_t memory = keydir_memory(keydir);
-        if (keydir_full(keydir)) return UINT64_MAX;
-        used += keydir_used(keydir);
-        if (memory > MEMORY_STEP) allocated += memory - MEMORY_STEP;
+        const uint64_t size = keydir_memory(keydir);
+        if (keydir_full(keydir)) sum.load = UINT64_MAX;
+        sum.used_size += keydir_used(keydir);
+        sum.allocated_size += size;
+        if (size > MEMORY_STEP) beyond_step += size - MEMORY_STEP;
     }
-    return used > allocated / 3 * 2 ? used : allocated / 3 * 2;
+    if (sum.load == 0)
+        sum.load = sum.used_size > beyond_step / 3 * 2 ? sum.used_size : beyond_step / 3 * 2;
+    *memory = sum;
 }
 
 /* ---- state hash ------------------------------------------------------------------------------ */

@@ -57,9 +57,14 @@ uint64_t spaces_sum_keys(const struct spaces *spaces, uint64_t (*metric)(const s
 bool spaces_have_expiry(const struct spaces *spaces);
 /* Returns the number of client-visible keys at @now, in all databases. */
 uint64_t spaces_key_count(struct spaces *spaces, struct moment now);
-/* Returns the largest memory limit at which no key should be added: the memory in use, or two thirds of that plus
- * the space left by removed entries. UINT64_MAX if a keydir is full regardless of the limit. */
-uint64_t spaces_load(const struct spaces *spaces);
+struct spaces_memory {
+    uint64_t used_size;      /* Sum of keydir_used(). */
+    uint64_t allocated_size; /* Sum of keydir_memory(). */
+    /* The largest max-index-memory at which no key should be added: the memory in use, or two thirds of that plus
+     * the space left by removed entries. UINT64_MAX if a keydir is full regardless of the limit. */
+    uint64_t load;
+};
+void spaces_measure(const struct spaces *spaces, struct spaces_memory *memory);
 
 /* The state hash: the sum of keydir_hash() times an odd number for each space, which is 1 for space 0. */
 uint64_t spaces_hash(const struct spaces *spaces);

@@ -2,6 +2,7 @@
 
 #include "node/setup/config.h"
 #include "storage/base/bytes.h"
+#include "node/setup/config_memory.h"
 
 static char message[CONFIG_MESSAGE_SIZE];
 

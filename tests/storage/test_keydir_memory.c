@@ -5,6 +5,13 @@
 #include "storage/base/prng.h"
 #include "storage/index/spaces.h"
 
+static uint64_t load_of(const struct spaces *spaces)
+{
+    struct spaces_memory memory;
+    spaces_measure(spaces, &memory);
+    return memory.load;
+}
+
 enum {
     KEY_SIZE = 32,
     BESIDE_MAX = 48,
@@ -72,19 +79,19 @@ TEST(keydir_memory, what_removed_keys_leave_behind_counts_as_room)
     struct keydir *keydir = spaces_keydir(&spaces, 3);
     uint8_t bytes[KEY_SIZE];
     for (uint64_t i = 0; i < COUNT_MIN; i++) put(keydir, i, 0);
-    const uint64_t max = spaces_load(&spaces);
+    const uint64_t max = load_of(&spaces);
     EXPECT_EQ(max, keydir_used(keydir) + keydir_used(spaces_keydir(&spaces, 0)));
     for (uint64_t i = 0; i < COUNT_MIN / 2; i++) {
         EXPECT_TRUE(keydir_remove(keydir, key_of(bytes, i, 0), NULL));
     }
-    EXPECT_LT(spaces_load(&spaces), max);
+    EXPECT_LT(load_of(&spaces), max);
     EXPECT_LT(keydir_used(keydir), max * 3 / 4);
     for (uint64_t i = 0; i < COUNT_MIN / 4; i++) put(keydir, i, 0);
-    EXPECT_LT(spaces_load(&spaces), max);
+    EXPECT_LT(load_of(&spaces), max);
     /* Gaps of one size are no room for others for ever: the limit holds for what they take together, too. */
     for (uint64_t i = 0; i < COUNT_MIN; i++) {
         if (i % 100 != 0) (void)keydir_remove(keydir, key_of(bytes, i, 0), NULL);
     }
-    EXPECT_LT(spaces_sum(&spaces, keydir_used), spaces_load(&spaces));
+    EXPECT_LT(spaces_sum(&spaces, keydir_used), load_of(&spaces));
     spaces_close(&spaces);
 }

@@ -75,7 +75,10 @@ static void diagnose(const struct eval *eval, const struct metrics *metrics, str
     const struct metrics_memory *memory = &metrics->memory;
     const uint64_t index_max = eval->shard->config->max_index_memory;
     const uint64_t resident = metrics->process.resident_size;
-    if (shard_keys_full(eval->shard)) {
+    if (memory_index_size(eval->shard) > eval->shard->memory.index_size_max / 10 * 8) {
+        buf_text(text, "The key index uses over 80% of what memory-limit allows. At 100%, writes "
+                       "that add data are rejected. Delete keys or add memory.\n");
+    } else if (shard_keys_full(eval->shard)) {
         buf_text(text, "The key index is full, so writes that may add keys are rejected. Delete "
                        "keys or raise max-index-memory.\n");
     } else if (index_max != 0 && memory->owners[OWNER_INDEX] > index_max / 10 * 9) {

@@ -70,7 +70,8 @@ static void collect_keys(const struct shard *shard, struct metrics_node *node)
     struct spaces *spaces = store_spaces(shard->store);
     node->keys = spaces_key_count(spaces, shard->now);
     node->index_entries = spaces_sum(spaces, keydir_count);
-    node->index_memory_max = shard->config->max_index_memory;
+    node->index_memory_max = memory_index_limit(shard);
+    node->memory_limit = shard->config->memory_size;
     node->index_memory = spaces_sum(spaces, keydir_memory);
     node->is_index_full = shard_keys_full(shard);
     node->jobs = shard->jobs.count;

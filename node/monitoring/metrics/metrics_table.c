@@ -161,15 +161,17 @@ static const struct metric memory[] = {
                    "command.")},
     {GAUGE(.info = "used_memory_rss", BYTES, PROCESS(resident_size),
            .help = "Resident memory of the process, excluding cached file pages.",
-           .act = "If it approaches the host's memory, lower `max-index-memory`")},
+           .act = "If it approaches `memory_limit`, see which `flashkv_owner_memory_bytes` has "
+                  "grown")},
     {GAUGE(.info = "used_memory_index", .metric = "index_memory_bytes", BYTES, NODE(index_memory),
            .help = "Memory used by the key index.")},
     {GAUGE(.info = "max_memory_index", .metric = "index_memory_max_bytes", BYTES,
            NODE(index_memory_max),
-           .help = "Memory limit of the key index (`max-index-memory`). 0 means unlimited.")},
+           .help = "Memory limit of the key index: its share of the lowest `memory-limit` among "
+                   "the voters, or `max-index-memory` if that is lower.")},
     {GAUGE(.info = "index_full", .metric = "index_full", NODE(is_index_full),
            .help = "1 while the key index is full and commands that may add keys are rejected.",
-           .act = "If 1, delete keys or raise `max-index-memory`")},
+           .act = "If 1, delete keys, add memory, or raise `max-index-memory` if it is set")},
     {COUNTER(.info = "index_refusals", .metric = "index_refusals_total", CORE(shard.oom_count),
              .help = "Commands rejected because the key index was full.")},
     {GAUGE(.info = "maxmemory", .text = "0",
@@ -449,6 +451,9 @@ static const struct metric stats[] = {
              .help = "Clients disconnected at `output-limit`: because of too many unread "
                      "messages, or because they read none of their replies for 10 seconds.",
              .act = "If it increases, look for clients that read too slowly")},
+    {COUNTER(.info = "evicted_clients", .metric = "evicted_clients_total",
+             CORE(stats.evicted_clients),
+             .help = "Clients with large buffers that were disconnected at `memory-limit`.")},
     {COUNTER(.info = "max_output_closed", CORE(stats.max_output_closed),
              .help =
                  "Clients disconnected because all output buffers together exceeded `max-output`.",

@@ -39,9 +39,10 @@ function lagOf({ lag_entries: entries, lag_ms: ms }) {
   return { main: entries === 1 ? "1 entry" : `${brief(entries)} entries`, sub: ms > 0 ? micros(ms * 1000) : "" };
 }
 
-function memoryOf({ memory_bytes: size, index_bytes: index, index_max_bytes: limit }) {
+function memoryOf({ memory_bytes: size, memory_limit_bytes: total, index_bytes: index, index_max_bytes: limit }) {
   if (!(limit > 0) || !isKnown(index)) return { main: bytes(size), sub: ifKnown(index, `index ${bytes(index)}`) };
-  return { main: bytes(size), sub: `index ${percent((100 * index) / limit)}`, share: index / limit };
+  const share = Math.max(index / limit, total > 0 && isKnown(size) ? size / total : 0);
+  return { main: bytes(size), sub: `index ${percent((100 * index) / limit)}`, share };
 }
 
 function diskOf({ disk_bytes: size, disk_free_bytes: free, disk_total_bytes: total }) {

@@ -1,0 +1,71 @@
+#include "node/setup/config_memory.h"
+
+#include <stddef.h>
+
+#include "storage/base/mem.h"
+
+#define BUFFERS_SIZE (56ull * MIB) /* Kept from the index, in addition to a quarter of the limit. */
+#define SCRIPT_SIZE_MIN (128ull * MIB)
+#define VALUE_SIZE_USUAL (8ull * MIB) /* The default max-value of release 0.2. */
+#define CONNECTION_SIZE (48ull * KIB) /* Of the limit, for each connection. */
+
+/* Lowers @size to @share, in whole MiB. */
+static void lower(uint64_t *size, uint64_t share)
+{
+    if (share < *size) *size = share > MIB ? share / MIB * MIB : MIB;
+}
+
+void config_fit_memory(struct config *config, uint64_t limit)
+{
+    config->memory_size = limit;
+    const uint64_t value_size = config_buffer_limit(config, VALUE_SIZE_USUAL);
+    lower(&config->max_value_size, limit / 64 > value_size ? limit / 64 : value_size);
+    lower(&config->max_inflight_size, limit / 64);
+    lower(&config->output_limit_size, limit / 32);
+    lower(&config->max_output_size, limit / 16);
+    lower(&config->segment_size, limit / 32);
+    lower(&config->script_memory_size, limit / 8 > SCRIPT_SIZE_MIN ? limit / 8 : SCRIPT_SIZE_MIN);
+    if (limit / CONNECTION_SIZE < config->max_connections)
+        config->max_connections = limit / CONNECTION_SIZE;
+}
+
+static uint64_t *field_at(struct config *config, size_t offset)
+{
+    return (void *)((uint8_t *)config + offset);
+}
+
+void config_refit_memory(struct config *config, uint64_t limit)
+{
+    static const size_t offsets[] = {
+        offsetof(struct config, max_value_size),     offsetof(struct config, max_inflight_size),
+        offsetof(struct config, output_limit_size),  offsetof(struct config, max_output_size),
+        offsetof(struct config, script_memory_size), offsetof(struct config, max_connections)};
+    struct config *before = mem_alloc(2 * sizeof *before), *after = before + 1;
+    config_defaults(before, "");
+    config_defaults(after, "");
+    config_fit_memory(before, config->memory_size);
+    config_fit_memory(after, limit);
+    for (uint32_t i = 0; i < sizeof offsets / sizeof offsets[0]; i++) {
+        uint64_t *field = field_at(config, offsets[i]);
+        if (*field == *field_at(before, offsets[i])) *field = *field_at(after, offsets[i]);
+    }
+    config->memory_size = limit;
+    mem_free(before);
+}
+
+uint64_t config_usable_memory(const struct config *config)
+{
+    const uint64_t extra = 4 * (config->segment_size -
+                                config_buffer_limit(config, config->segment_size));
+    return extra < config->memory_size / 2 ? config->memory_size - extra : config->memory_size / 2;
+}
+
+uint64_t config_index_limit(uint64_t limit)
+{
+    return limit / 4 * 3 > BUFFERS_SIZE + limit / 8 ? limit / 4 * 3 - BUFFERS_SIZE : limit / 8;
+}
+
+uint64_t config_memory_needed(uint64_t index_size)
+{
+    return align_up((index_size + index_size / 16 + BUFFERS_SIZE) / 3 * 4, 16 * MIB);
+}

@@ -1,0 +1,99 @@
+#include "node/shard/growth.h"
+
+#include "node/shard/view.h"
+#include "node/shard/write_set.h"
+
+#define EXPIRY_SIZE 18
+
+/* A key's state before or after an effect. */
+struct footprint {
+    bool exists, is_packed, has_expiry;
+    uint64_t value_size;
+};
+
+static int64_t size_of(struct slice key, const struct footprint *state, bool counts_value)
+{
+    if (!state->exists) return 0;
+    /* Rounding lets a counter gain a digit. */
+    return (int64_t)(GROWTH_KEY_SIZE + key.size +
+                     (counts_value ? align_up(state->value_size, 8) : 0));
+}
+
+static int64_t index_size_of(struct slice key, const struct footprint *state)
+{
+    return size_of(key, state, !state->is_packed && state->value_size <= VALUE_INLINE_MAX) +
+           (state->exists && state->has_expiry ? EXPIRY_SIZE : 0);
+}
+
+static struct footprint footprint_before(const struct shard *shard, const struct effect *effect)
+{
+    if (effect->previous_revision == 0) return (struct footprint){0};
+    const struct item item = view_find(shard, effect->space, effect->key, false);
+    return (struct footprint){.exists = item.exists,
+                              .is_packed = item.is_packed,
+                              .has_expiry = item.expiry_ms != 0,
+                              .value_size = item.entry != NULL ? keydir_info(item.entry).value_size
+                                                               : item.value.size};
+}
+
+static bool is_removal(const struct command *command)
+{
+    return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 && command->kind == COMMAND_ORDINARY;
+}
+
+NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
+{
+    struct shard *shard = eval->shard;
+    struct growth *growth = eval->write_set != NULL ? &eval->write_set->growth : &shard->growth;
+    if (effect_is_internal(effect)) return; /* Those keys have limits of their own. */
+    growth->removes |= is_removal(eval->command);
+    if (effect->kind == EFFECT_FLUSH) return;
+    const struct footprint before = footprint_before(shard, effect);
+    struct footprint after = before;
+    after.exists = effect->kind != EFFECT_DELETE;
+    after.has_expiry = effect->expiry_ms != 0;
+    if (effect->kind == EFFECT_PUT) {
+        after.is_packed = (effect->flags & EFFECT_FLAG_LZ4) != 0;
+        after.value_size = effect->value.size;
+    }
+    /* Values of one size compress to different sizes, and only the stored size of the old value is known. */
+    if (before.is_packed && after.value_size < before.value_size + before.value_size / 8 &&
+        after.value_size > before.value_size)
+        after.value_size = before.value_size;
+    growth->data_size += size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
+    growth->index_size += index_size_of(effect->key, &after) - index_size_of(effect->key, &before);
+}
+
+static bool fits_memory(const struct shard *shard, const struct growth *growth)
+{
+    const struct memory *memory = &shard->memory;
+    const uint64_t size = memory_index_size(shard);
+    const uint64_t more = growth->index_size > 0 ? (uint64_t)growth->index_size : 0;
+    if (growth->removes || growth->data_size <= 0)
+        return more == 0 || size + more <= memory->index_size_max + memory->reserve_size;
+    return size < memory->index_size_max &&
+           size + more <= memory->index_size_max + memory->reserve_size / 8;
+}
+
+const char *growth_rejection(struct shard *shard, const struct growth *growth)
+{
+    if (fits_memory(shard, growth)) return NULL;
+    shard->oom_count++;
+    return growth->removes ? GROWTH_OOM_TEXT " The reserve for removals is too small for this "
+                                             "command: remove less at once, or delete whole keys."
+                           : GROWTH_OOM_TEXT;
+}
+
+const char *growth_settle(struct shard *shard)
+{
+    const char *rejection = growth_rejection(shard, &shard->growth);
+    shard->growth = (struct growth){0};
+    return rejection;
+}
+
+void growth_reject(struct eval *eval, const char *rejection)
+{
+    const bool is_exec = eval->command->kind == COMMAND_TRANSACTION;
+    eval_errorf(eval, "%s%s", is_exec ? "EXECABORT Transaction discarded because of: " : "",
+                rejection);
+}

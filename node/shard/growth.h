@@ -1,0 +1,41 @@
+/* growth.h - decides which writes are accepted near the memory limit (memory.h).
+ *
+ * A command's name does not tell whether it grows the data: SET may overwrite, and a script may do anything. So the
+ * command runs, its effects are measured, and it is rolled back with OOM if they do not fit:
+ *
+ *   no growth                          always accepted
+ *   growth along with a pop or delete  accepted until the reserve is used up, since taking a job also writes a lock
+ *   any other growth                   accepted until the index is full
+ *
+ * A transaction or script is measured as a whole. */
+#ifndef KV_SHARD_GROWTH_H
+#define KV_SHARD_GROWTH_H
+
+#include <stdbool.h>
+#include <stdint.h>
+
+#include "storage/effect.h"
+
+#define GROWTH_OOM_TEXT "OOM command not allowed when used memory > 'memory-limit'."
+#define GROWTH_KEY_SIZE 48u /* What a key takes in the index besides its bytes. */
+
+struct eval;
+struct shard;
+
+/* The net growth of one command. Zero-initialized. */
+struct growth {
+    int64_t data_size;  /* Bytes of keys and values. */
+    int64_t index_size; /* Bytes of index. */
+    bool removes;       /* It has popped, moved, acknowledged or deleted something. */
+};
+
+/* Call before @effect of @eval is added: always in a write set, and otherwise if shard.measures_growth. */
+void growth_add(struct eval *eval, const struct effect *effect);
+/* Returns the error for a command with @growth, or NULL if it is accepted. */
+const char *growth_rejection(struct shard *shard, const struct growth *growth);
+/* The same for shard.growth, which is then reset. */
+const char *growth_settle(struct shard *shard);
+/* Replies to the outermost command @eval with such an error. */
+void growth_reject(struct eval *eval, const char *rejection);
+
+#endif

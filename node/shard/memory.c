@@ -1,0 +1,122 @@
+#include "node/shard/memory.h"
+
+#include <inttypes.h>
+
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+#include "storage/base/mem.h"
+#include "storage/tail.h"
+
+#define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
+#define LOG_BUFFER_SIZE (256u * MIB)
+#define DEFRAG_STEPS 10u
+#define DEFRAG_PAUSE_MS 1000u
+
+/* Two files, or two of the largest values: what was just written is not read back to be applied. The tail
+ * grows by itself for values above TAIL_LARGE_SIZE. */
+uint64_t memory_tail_size(const struct config *config)
+{
+    const uint64_t files = 2 * config->segment_size;
+    const uint64_t value = config->max_value_size + MIB;
+    const uint64_t values = 2 * (value < TAIL_LARGE_SIZE ? value : TAIL_LARGE_SIZE);
+    return config_buffer_limit(config, files > values ? files : values);
+}
+
+void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
+{
+    struct memory *memory = &shard->memory;
+    const uint64_t margin = WATCH_SIZE + 2 * shard->config->max_inflight_size;
+    memory->log_buffer_size = config_buffer_limit(shard->config, LOG_BUFFER_SIZE);
+    memory->least_id = node_id;
+    memory->least_size = size;
+    memory->index_size_max = config_index_limit(size);
+    memory->reserve_size = size / 64;
+    memory->value_size_max = size <= config_usable_memory(shard->config) / 2 ? size / 32
+                                                                             : UINT64_MAX;
+    memory->slack_size = size / 64 + 4 * MIB;
+    memory->watch_size = memory->index_size_max > margin ? memory->index_size_max - margin : 0;
+}
+
+uint64_t memory_index_size(const struct shard *shard)
+{
+    const struct spaces_memory *index = store_memory(shard->store);
+    const uint64_t slack = shard->memory.slack_size;
+    return index->allocated_size > index->used_size + slack ? index->allocated_size - slack
+                                                            : index->used_size;
+}
+
+uint64_t memory_index_limit(const struct shard *shard)
+{
+    const uint64_t option = shard->config->max_index_memory;
+    return option != 0 && option < shard->memory.index_size_max ? option
+                                                                : shard->memory.index_size_max;
+}
+
+bool memory_is_full(const struct shard *shard)
+{
+    return memory_index_size(shard) >= shard->memory.index_size_max;
+}
+
+bool memory_throttles_writes(const struct shard *shard)
+{
+    const struct batches *batches = &shard->batches;
+    /* A key takes at most twice as much in the index as in the log. */
+    const uint64_t size = 2 * (batches->flying_size + batches_open_size(batches));
+    return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&
+           memory_index_size(shard) + size > shard->memory.index_size_max;
+}
+
+bool memory_is_available(const struct shard *shard, uint64_t size)
+{
+    /* Commands fail some way before clients are evicted (node/client_eviction.h). */
+    return mem_used() + size + shard->config->memory_size / 16 <= shard->config->heap_size_max;
+}
+
+uint64_t memory_index_ceiling(const struct config *config)
+{
+    if (config->heap_size_max == UINT64_MAX) return UINT64_MAX;
+    /* Startup reads two hint files at a time, and applies one between checks. */
+    const uint64_t limit = config_heap_limit(config->memory_size);
+    const uint64_t buffers = 3 * config_buffer_limit(config, SEGMENT_SIZE_DEFAULT) + 16 * MIB;
+    return limit > 2 * buffers ? limit - buffers : limit / 2;
+}
+
+enum err memory_explain(const struct config *config, uint64_t index_size, char *message)
+{
+    return err_say(
+        ERR_TOO_BIG, message,
+        "the data does not fit in memory: its index takes about %" PRIu64
+        " MiB, so this node needs at least %" PRIu64 " MiB, but has %" PRIu64
+        " MiB; %s and restart the node. No data was lost",
+        index_size / MIB, config_memory_needed(index_size) / MIB, config->memory_size / MIB,
+        config->memory_limit != 0 ? "raise memory-limit"
+                                  : "raise the memory limit of its container or machine,");
+}
+
+enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
+{
+    struct memory *memory = &shard->memory;
+    const struct spaces_memory *index = store_memory(shard->store);
+    const uint64_t applied = store_applied_index(shard->store);
+    if (index->used_size > memory_index_ceiling(shard->config))
+        return memory_explain(shard->config, index->used_size, message);
+    shard->fetches.size_max = config_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
+    store_set_tail_size(shard->store, memory_tail_size(shard->config));
+    if (!memory->is_defragmenting && now_ms >= memory->defrag_ms &&
+        index->allocated_size > memory->index_size_max / 2 &&
+        index->allocated_size > index->used_size + memory->slack_size &&
+        applied != memory->defrag_index) {
+        memory->defrag_index = applied;
+        memory->is_defragmenting = true;
+        memory->defrag = (struct store_defrag){0};
+    }
+    return OK;
+}
+
+void memory_defrag(struct shard *shard, uint64_t now_ms)
+{
+    struct memory *memory = &shard->memory;
+    memory->is_defragmenting = store_defrag(shard->store, &memory->defrag, DEFRAG_STEPS);
+    memory->defrag_ms = now_ms + DEFRAG_PAUSE_MS;
+    context_wake(shard->core);
+}

@@ -1,0 +1,30 @@
+/* store_memory.h - a store's memory: its index, the log entries that wait for the disk, and the peak at startup. */
+#ifndef KV_STORAGE_STORE_MEMORY_H
+#define KV_STORAGE_STORE_MEMORY_H
+
+#include "storage/index/spaces.h"
+#include "storage/store.h"
+
+/* store_open() returns ERR_TOO_BIG, and changes nothing, if loading the index would take more than size_max bytes. */
+struct store_startup {
+    uint64_t size_max;
+    uint64_t
+        index_size; /* Set with that error: the index at its largest, estimated from a sample of the keys. */
+};
+
+/* A position in a defragmentation pass; all zero at the start. */
+struct store_defrag {
+    uint16_t space;
+    uint32_t cursor;
+};
+
+/* As of the last change. */
+const struct spaces_memory *store_memory(const struct store *store);
+/* Bytes of log entries that are not yet submitted to the disk. */
+uint64_t store_pending_size(const struct store *store);
+/* Changes store_config.tail_size. Call between event loop iterations. */
+void store_set_tail_size(struct store *store, uint64_t size);
+/* Runs @steps of keydir_defrag(). False: the pass is complete. */
+bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps);
+
+#endif

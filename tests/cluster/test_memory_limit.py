@@ -1,0 +1,275 @@
+#!/usr/bin/env python3
+"""Nodes with default options in memory cgroups: no way to grow kills one, and each recovers after deletes.
+
+The nodes have 128 MiB. With --long, the same tests also run with 256 MiB and 2 GiB.
+"""
+
+import contextlib
+import itertools
+import os
+import re
+import resource
+import selectors
+import signal
+import threading
+import time
+import unittest
+
+import harness
+from cgroup import MemoryGroup, limited_cluster
+from harness import Client, Cluster, Lost, ReplyError, Unsent, wait_until
+
+MIB = 1 << 20
+ELECTION = ("CLUSTERDOWN", "UNCERTAIN", "TRYAGAIN")
+TAKE_JOB = ("local job = redis.call('rpoplpush', 'wait', 'active') "
+            "redis.call('set', 'lock:' .. job, 'owner', 'px', 600000) return job")
+
+
+def attempt(node, *command):
+    """The reply or the error of a command, retried after a leader change."""
+    def once():
+        with node.client(120) as client:
+            reply = client.pipeline([command])[0]
+        return None if isinstance(reply, ReplyError) and reply.code in ELECTION else [reply]
+    assert node.alive(), f"{node.name} exited with {node.process.returncode}"
+    return wait_until(f"a reply to {command[0]}", once, 60)[0]
+
+
+def is_oom(reply):
+    return isinstance(reply, ReplyError) and reply.code == "OOM"
+
+
+def info(node, field):
+    return int(re.search(rf"\n{field}:(\d+)", node.call("INFO", "everything", timeout=60).decode())[1])
+
+
+def option(node, name):
+    return int(node.call("CONFIG", "GET", name, timeout=60)[1])
+
+
+def keys(batch, width=8):
+    return [b"%0*x" % (width, number) for number in range(batch * 500, batch * 500 + 500)]
+
+
+def mset(batch, width=8):
+    return ["MSET", *(word for key in keys(batch, width) for word in (key, b"v"))]
+
+
+def fill(node, command_of):
+    """Sends command_of(0), command_of(1), ... until one gets OOM, and returns how many were sent before."""
+    with node.client(120) as client:
+        for first in range(0, 200_000, 8):
+            for at, reply in enumerate(client.pipeline([command_of(first + i) for i in range(8)])):
+                if is_oom(reply):
+                    return first + at
+                assert not isinstance(reply, ReplyError) or reply.code in ELECTION, reply
+    raise AssertionError("no write got OOM")
+
+
+def in_parallel(work, count):
+    """The results of work(0) to work(count - 1); an exception for a client that was disconnected."""
+    results = [None] * count
+
+    def run(number):
+        try:
+            results[number] = work(number)
+        except (Lost, Unsent, ReplyError) as error:
+            results[number] = error
+    threads = [threading.Thread(target=run, args=(number,)) for number in range(count)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    return results
+
+
+def flood(node, count, data, seconds=3):
+    """Each of `count` connections sends as much of `data` as the node accepts, and reads nothing."""
+    with contextlib.ExitStack() as stack, selectors.DefaultSelector() as selector:
+        for _ in range(count):
+            connection = stack.enter_context(node.client(60)).socket
+            connection.setblocking(False)
+            selector.register(connection, selectors.EVENT_WRITE, [memoryview(data)])
+        deadline = time.monotonic() + seconds
+        while time.monotonic() < deadline:
+            for key, _ in selector.select(0.1):
+                try:
+                    key.data[0] = key.data[0][key.fileobj.send(key.data[0][:65536]):]
+                except BlockingIOError:
+                    continue
+                except OSError:
+                    key.data[0] = b""
+                if not key.data[0]:
+                    selector.unregister(key.fileobj)
+        assert attempt(node, "EXISTS", "absent") == 0
+
+
+class With128MiB(unittest.TestCase):
+    LIMIT = 128 * MIB
+
+    def cluster(self, count=3):
+        if self.LIMIT > 128 * MIB and not harness.LONG:
+            self.skipTest("needs --long")
+        return limited_cluster(*[self.LIMIT] * count)
+
+    def wait_writable(self, cluster):
+        wait_until("writes are accepted", lambda: attempt(cluster.nodes[0], "SET", os.urandom(8), "v") == "OK", 120)
+
+    def test_keys_restart_and_join(self):
+        with self.cluster() as cluster:
+            node = cluster.followers()[0]
+            attempt(node, "RPUSH", "wait", *keys(0))
+            attempt(node, "SET", "counter", "10")
+            count = fill(node, mset)
+            size = info(cluster.leader(), "used_memory_index")
+            print(f"    {count * 500} keys; the index has {size / self.LIMIT:.1%} of the limit")
+            self.assertGreater(size, self.LIMIT * (0.7 if self.LIMIT >= 2048 * MIB else 0.3))
+            self.assertIsInstance(attempt(node, "INCR", "counter"), int)
+            self.assertIn(attempt(node, "EVAL", TAKE_JOB, 0), keys(0))
+            wait_until("doctor reports it", lambda: "index_full" in cluster.kvctl("-o", "json", "doctor").stdout, 60)
+            key_count = attempt(node, "DBSIZE")
+            for each in cluster.nodes:
+                self.assertTrue(each.alive())
+                each.kill()
+            for each in cluster.nodes:
+                each.start({"retention": "1mb"})
+            for each in cluster.nodes:
+                each.wait_serving(300)
+            self.assertEqual(attempt(node, "DBSIZE"), key_count)
+            joiner = cluster.joiner("node4")
+            with MemoryGroup(joiner, self.LIMIT):
+                cluster.member("ADD", joiner.name, f"{joiner.host}:{joiner.peer_port}", seconds=60)
+                joiner.start().wait_serving(300)
+                wait_until("the new node has all keys", lambda: int(joiner.status(60)["keys"]) == key_count, 600)
+                fill(node, lambda batch: mset(count + 8 + batch))
+                self.assertEqual(attempt(node, "FLUSHALL"), "OK")
+                self.wait_writable(cluster)
+                self.assertTrue(joiner.alive())
+            cluster.nodes.remove(joiner)
+
+    def test_elements_reuse_the_memory_of_scattered_keys(self):
+        with self.cluster() as cluster:
+            node = cluster.followers()[0]
+            count = fill(node, lambda batch: mset(batch, 200))
+            for batch in range(0, count, 8):
+                attempt(node, "DEL", *(key for i in range(8) for key in keys(batch + i, 200)[::2]))
+            limit = info(node, "max_memory_index")
+            wait_until("the index is defragmented",
+                       lambda: all(info(each, "used_memory_index") < limit * 0.75 for each in cluster.nodes), 120)
+            added = fill(node, lambda batch: ["SADD", "set", *keys(batch, 100)])
+            self.assertGreater(added, count / 2)
+            self.assertTrue(is_oom(attempt(node, "COPY", "set", "copy")))
+            self.assertEqual(len(attempt(node, "SPOP", "set", 100)), 100)
+            attempt(node, "DEL", "set")
+            self.wait_writable(cluster)
+
+    def test_clients_of_a_full_cluster(self):
+        with self.cluster() as cluster:
+            leader, follower = cluster.leader(), cluster.followers()[0]
+            large = os.urandom(option(leader, "max-value"))
+            for key, value in (("large", large), ("zeros", bytes(len(large))), ("medium", large[:100_000])):
+                self.assertEqual(attempt(leader, "SET", key, value), "OK")
+            attempt(leader, "RPUSH", "list", *keys(0, 2000))
+            fill(leader, lambda batch: mset(batch, 200))
+            scale = self.LIMIT // (128 * MIB)
+            floods = {
+                "incomplete requests": (min(1000 * scale, 4000), Client.encode(["SET", "k", large[:250_000]])[:-10]),
+                "slow readers": (200 * scale, b"GET medium\r\n" * 100),
+                "slow readers of large values": (60, b"GET large\r\nGET zeros\r\n" * 5),
+                "slow readers of collections": (100 * scale, b"LRANGE list 0 -1\r\n" * 10),
+                "open transactions": (20, b"MULTI\r\n" + Client.encode(["SET", "k", large[:100_000]]) * 100 * scale),
+            }
+            for (name, (count, data)), node in itertools.product(floods.items(), (leader, follower)):
+                print(f"    {name} at {node.name}")
+                flood(node, count, data)
+
+            def overwrite(number):
+                with cluster.nodes[number % 3].client(120) as client:
+                    return client.call("SET", "large", large) == "OK" and client.call("GET", "large") == large
+            self.assertNotIn(False, in_parallel(overwrite, 24))
+            self.assertEqual(attempt(follower, "SET", "large", large), "OK")
+            self.assertEqual(attempt(follower, "GET", "large"), large)
+            attempt(follower, "FLUSHALL")
+            self.wait_writable(cluster)
+
+    def test_scripts_and_long_commands_share_the_free_memory(self):
+        with self.cluster(1) as cluster:
+            node = cluster.nodes[0]
+            attempt(node, "SET", "bits", bytes(min(option(node, "max-value"), 8 * MIB)))
+            greedy = [("EVAL", "local t, s = {}, string.rep('x', 1000) for i = 1, 1e9 do t[i] = s .. i end", 0),
+                      ("EVAL", "local s = 'x' while true do s = s .. s end", 0),
+                      ("EVAL", "local s = string.rep('x', 900) for i = 1, 1e9 do redis.call('set', s .. i, s) end", 0),
+                      ("BITOP", "OR", "result", *["bits"] * 300)]
+            for is_full in (False, True):
+                if is_full:
+                    fill(node, lambda batch: mset(batch, 200))
+                count = attempt(node, "DBSIZE")
+                for reply in in_parallel(lambda number: attempt(node, *greedy[number % 4]), 8):
+                    self.assertRegex(str(reply), "^(OOM|TOOBIG) ")
+                self.assertEqual(attempt(node, "EVAL", "return redis.call('dbsize')", 0), count)
+
+
+class With256MiB(With128MiB):
+    LIMIT = 256 * MIB
+
+
+class With2GiB(With128MiB):
+    LIMIT = 2048 * MIB
+
+
+class Limits(unittest.TestCase):
+    def test_the_smallest_voter_decides_even_while_it_is_paused(self):
+        with limited_cluster(2048 * MIB, 2048 * MIB, 128 * MIB) as cluster:
+            node, small = cluster.nodes[0], cluster.nodes[2]
+            limit = info(small, "max_memory_index")
+            wait_until("all know the limit", lambda: all(info(each, "max_memory_index") == limit for each in cluster.nodes))
+            small.pause()
+            cluster.leader(60, among=cluster.nodes[:2])
+            self.assertRegex(str(attempt(node, "SET", "large", bytes(20 * MIB))), "^TOOBIG")
+            for _ in range(60):  # More than the small node could buffer while it catches up.
+                attempt(node, "SET", "large", os.urandom(3 * MIB))
+            fill(node, lambda batch: mset(batch, 200))
+            small.resume()
+            cluster.wait_converged(120)
+
+    def test_a_node_follows_its_cgroup_and_says_what_it_needs(self):
+        with limited_cluster(2048 * MIB) as cluster:
+            node = cluster.nodes[0]
+            node.group.resize(320 * MIB)
+            wait_until("the node notices", lambda: info(node, "memory_limit") == 320 * MIB)
+            count = fill(node, lambda batch: mset(batch, 400))
+            node.group.resize(400 * MIB)
+            wait_until("the node accepts more", lambda: info(node, "index_full") == 0)
+            fill(node, lambda batch: mset(count + batch, 400))
+            key_count = attempt(node, "DBSIZE")
+            node.kill()
+            node.group.resize(128 * MIB)
+            self.assertEqual(node.start().wait_exit(120), harness.EXIT_CONFIG)
+            needed = int(re.search(r"needs at least (\d+) MiB, but has 128 MiB", node.log())[1])
+            self.assertLess(needed, 500)
+            node.group.resize(needed * MIB)
+            node.start().wait_serving(120)
+            self.assertEqual(attempt(node, "DBSIZE"), key_count)
+
+    def test_rlimits_count(self):
+        if harness.SLOW > 1:
+            self.skipTest("a sanitizer reserves terabytes of address space")
+        for flag in ("-d", "-v"):
+            with self.subTest(flag), Cluster(1, start=False) as cluster:
+                node = cluster.nodes[0]
+                node.prefix = ["sh", "-c", f'ulimit {flag} {400 * 1024} && exec "$@"', "sh"]
+                cluster.start()
+                fill(node, lambda batch: mset(batch, 1000))
+                self.assertEqual(attempt(node, "DEL", *keys(0, 1000)), 500)
+
+    def test_the_option_scales_only_the_defaults(self):
+        with Cluster(1, memory_limit="0.5 GiB", output_limit="20mb") as cluster:
+            node = cluster.nodes[0]
+            node.process.send_signal(signal.SIGHUP)
+            self.assertEqual(info(node, "memory_limit"), 512 * MIB)
+            self.assertEqual([option(node, name) for name in ("max-inflight", "output-limit")], [8 * MIB, 20 * MIB])
+
+
+if __name__ == "__main__":
+    resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
+    harness.main()
