@@ -3,6 +3,7 @@
 #include "storage/base/mem.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
+#include "storage/store_past.h"
 
 #define BURY_STEPS 3u /* of keydir_bury() in one turn */
 
@@ -43,6 +44,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
     store->retained_index = UINT64_MAX;
     list_init(&store->reads);
     list_init(&store->pasts);
+    store->pasts_size = STORE_PASTS_SIZE;
     list_init(&store->chunks);
     store->config = *config;
     spaces_init(&store->spaces, config->hash_seed);

@@ -135,18 +135,22 @@ static enum err load_keys_of(struct load *load, struct store_partitions *parts, 
 {
     const struct manifest *manifest = &load->store->manifest;
     const struct log_file *file = &manifest->files[position];
-    const bool has_next = position + 1 < manifest->file_count;
-    if (store_partitions_file(parts, file, has_next ? file + 1 : NULL) == OK) return OK;
+    const struct store_startup *startup = load->store->config.startup;
+    const bool reads_ahead = position + 1 < manifest->file_count &&
+                             (startup == NULL ||
+                              file->used + file[1].used <= startup->size_max / 8);
+    enum err err = store_partitions_file(parts, file, reads_ahead ? file + 1 : NULL);
+    if (err == OK || err == ERR_TOO_BIG) return err;
 
     /* Whatever is wrong with the hint, the segment knows better. Effects that were applied already are
      * applied once more, which ends in the same keys (hint.h). */
     struct hint hint;
-    const enum err err = build_hint(load, file, &hint);
+    err = build_hint(load, file, &hint);
     if (err != OK) return err;
-    store_partitions_hint(parts, file, &hint);
+    err = store_partitions_hint(parts, file, &hint);
     hint_close(&hint);
     buf_u32(&load->rebuilt, position);
-    return OK;
+    return err;
 }
 
 /* The index does not fit. A sample of its keys does, and tells how much memory all of them need. */
@@ -177,14 +181,12 @@ static enum err load_keys(struct load *load)
     store_partitions_begin(&parts, load->store, 1);
     for (uint32_t i = 0; err == OK && i < load->store->manifest.file_count; i++) {
         err = load_keys_of(load, &parts, i);
-        if (err != OK || startup == NULL) continue;
-        if (store_partitions_memory(&parts, startup->size_max) > startup->size_max) {
-            store_partitions_end(&parts, false);
-            estimate_index(load);
-            return ERR_TOO_BIG;
-        }
+        if (err == OK && startup != NULL &&
+            store_partitions_memory(&parts, startup->size_max) > startup->size_max)
+            err = ERR_TOO_BIG;
     }
     store_partitions_end(&parts, err == OK);
+    if (err == ERR_TOO_BIG && startup != NULL) estimate_index(load);
     return err;
 }
 

@@ -12,9 +12,10 @@ uint64_t store_pending_size(const struct store *store)
     return log_pending_size(&store->log);
 }
 
-void store_set_tail_size(struct store *store, uint64_t size)
+void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t pasts_size)
 {
-    tail_resize(&store->log.tail, size);
+    tail_resize(&store->log.tail, tail_size);
+    store->pasts_size = pasts_size;
 }
 
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps)

@@ -22,8 +22,8 @@ struct store_defrag {
 const struct spaces_memory *store_memory(const struct store *store);
 /* Bytes of log entries that are not yet submitted to the disk. */
 uint64_t store_pending_size(const struct store *store);
-/* Changes store_config.tail_size. Call between event loop iterations. */
-void store_set_tail_size(struct store *store, uint64_t size);
+/* Replaces store_config.tail_size and STORE_PASTS_SIZE. Call between event loop iterations. */
+void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t pasts_size);
 /* Runs @steps of keydir_defrag(). False: the pass is complete. */
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps);
 

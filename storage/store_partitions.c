@@ -54,6 +54,14 @@ static void apply_one(struct store_partition *partition, struct shelf_file *file
     }
 }
 
+/* A node with more memory may have written a file that alone is too much for this one. */
+static bool is_too_big(const struct store_partition *partition)
+{
+    const struct store_startup *startup = partition->store->config.startup;
+    return startup != NULL &&
+           spaces_sum(partition->spaces, keydir_used) > startup->size_max / partition->count;
+}
+
 static void apply_partition(void *context)
 {
     struct store_partition *partition = context;
@@ -78,6 +86,10 @@ static void apply_partition(void *context)
                             left < KEYDIR_WARM_MAX ? left : KEYDIR_WARM_MAX);
             }
             apply_one(partition, file, &entries[i]);
+        }
+        if (is_too_big(partition)) {
+            partition->err = ERR_TOO_BIG;
+            return;
         }
     }
     if (partition->err == ERR_NOT_FOUND) partition->err = OK;
@@ -190,15 +202,16 @@ enum err store_partitions_file(struct store_partitions *partitions, const struct
     return err;
 }
 
-void store_partitions_hint(struct store_partitions *partitions, const struct log_file *file,
-                           const struct hint *hint)
+enum err store_partitions_hint(struct store_partitions *partitions, const struct log_file *file,
+                               const struct hint *hint)
 {
     for (uint32_t i = 0; i < partitions->count; i++) {
         partitions->list[i].file = file->number;
         hint_reader_memory(&partitions->list[i].reader, hint);
     }
     const enum err err = apply(partitions, file);
-    CHECK(err == OK); /* The hint was just built. */
+    if (err != OK) CHECK(err == ERR_TOO_BIG); /* The hint was just built. */
+    return err;
 }
 
 static uint64_t merge_size(const struct spaces *spaces)

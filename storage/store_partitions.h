@@ -49,12 +49,12 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
 uint64_t store_partitions_memory(struct store_partitions *partitions, uint64_t size_max);
 /* Applies the hint of @file, and reads ahead the hint of @next (NULL: none). ERR_NOT_FOUND, ERR_CORRUPT,
  * ERR_FOREIGN, ERR_NEWER and ERR_IO mean that there is no usable hint. Part of it may have been applied; applying
- * that part again is safe. */
+ * that part again is safe. ERR_TOO_BIG: see struct store_startup. */
 enum err store_partitions_file(struct store_partitions *partitions, const struct log_file *file,
                                const struct log_file *next);
 /* Like store_partitions_file(), for a newly built hint, which is known to be intact. */
-void store_partitions_hint(struct store_partitions *partitions, const struct log_file *file,
-                           const struct hint *hint);
+enum err store_partitions_hint(struct store_partitions *partitions, const struct log_file *file,
+                               const struct hint *hint);
 /* Merges the partitions into one keydir per space if @is_good; otherwise drops them. */
 void store_partitions_end(struct store_partitions *partitions, bool is_good);
 

@@ -194,7 +194,7 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
         return err;
     }
     const enum err err = fetch_value(&shard->fetches, &feed->fetch, shard->store, entry,
-                                     VALUE_SIZE_MAX + KIB, value);
+                                     VALUE_SIZE_MAX + KIB, memory_fetch_limit(shard), value);
     return err == ERR_CORRUPT && !store_past_keeps(feed->past, entry) ? ERR_NOT_FOUND : err;
 }
 

@@ -37,7 +37,7 @@ enum err integrity_open(struct shard *shard, const struct replica_member *member
         if (err != OK) return err;
     }
     batches_init(&shard->batches);
-    fetches_init(&shard->fetches, config_buffer_limit(shard->config, FETCH_TOTAL_SIZE));
+    fetches_init(&shard->fetches);
     repair_records_clean(shard);
     shard->leaderless_ms = now_ms;
     integrity->audit.counted_ms = now_ms;

@@ -16,6 +16,8 @@
 #include "storage/base/bytes.h"
 
 #define SANDBOX_STACK_SIZE (2u * 1024u * 1024u) /* Most C stack that a script can use. */
+/* A larger sandbox may lose keys of a table when has_memory ends a run, and must not be used again. */
+#define SANDBOX_INTACT_SIZE (2u * 1024u * 1024u)
 
 struct sandbox;
 

@@ -60,7 +60,9 @@ static bool may_grow(struct sandbox *sandbox, size_t old_size, size_t size)
      * the keys that were moving into the array are lost, and the table may outlive the run. */
     sandbox->may_be_resizing = false;
     return size <= BLOCK_SIZE_MAX &&
-           (sandbox->is_unprotected || (was_resizing && size <= sandbox->live_max));
+           (sandbox->is_unprotected ||
+            (was_resizing && size <= sandbox->live_max &&
+             (size <= 2 * SANDBOX_INTACT_SIZE || node_has_memory(sandbox, more))));
 }
 
 /* Lua fills a new block in one uninterruptible step, which would be dominated by page faults. Prefault the pages here,

@@ -83,7 +83,9 @@ static int install_libraries(lua_State *lua)
 
 static void drop_sandbox_if_large(struct script_machine *machine)
 {
-    if (machine->sandbox == NULL || sandbox_size(machine->sandbox) <= SCRIPT_IDLE_SIZE_MAX) return;
+    const uint64_t size_max = machine->end == SCRIPT_NO_MEMORY ? SANDBOX_INTACT_SIZE
+                                                               : SCRIPT_IDLE_SIZE_MAX;
+    if (machine->sandbox == NULL || sandbox_size(machine->sandbox) <= size_max) return;
     sandbox_destroy(machine->sandbox);
     machine->sandbox = NULL;
     script_cache_clear(&machine->cache);
@@ -333,6 +335,6 @@ enum script_end script_run(struct script_machine *machine, const struct script_h
     begin_run(machine, host, call->sha);
     machine->client_protocol = call->protocol;
     run_in_sandbox(&request, is_function ? run_function : run_script);
-    if (!host->keeps_heap) drop_sandbox_if_large(machine);
+    if (!host->keeps_heap || machine->end == SCRIPT_NO_MEMORY) drop_sandbox_if_large(machine);
     return finish_run(machine, out, out);
 }

@@ -247,7 +247,7 @@ static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *ent
 {
     struct shard *shard = eval->shard;
     return fetch_value(&shard->fetches, &eval->session->head.fetch, shard->store, entry,
-                       shard->config->output_limit_size, value);
+                       shard->config->output_limit_size, memory_fetch_limit(shard), value);
 }
 
 /* Replaces the packed @value of @entry. */

@@ -29,9 +29,9 @@ struct fetch {
     uint64_t kept_size;
 };
 
-void fetches_init(struct fetches *fetches, uint64_t size_max)
+void fetches_init(struct fetches *fetches)
 {
-    *fetches = (struct fetches){.epoch = 1, .size_max = size_max};
+    *fetches = (struct fetches){.epoch = 1};
     list_init(&fetches->active);
     list_init(&fetches->orphans);
 }
@@ -241,7 +241,8 @@ bool fetch_is_full(const struct fetch *fetch)
 }
 
 enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *store,
-                     const struct keydir_entry *entry, uint64_t kept_max, struct slice *value)
+                     const struct keydir_entry *entry, uint64_t kept_max, uint64_t total_max,
+                     struct slice *value)
 {
     const struct keydir_info info = keydir_info(entry);
     const uint64_t size = keydir_size_on_disk(&info);
@@ -250,8 +251,7 @@ enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *s
         *of = NULL;
     }
     const bool is_begun = *of != NULL && (*of)->count > 0;
-    if (!is_begun && fetches->size > 0 && fetches->size + size > fetches->size_max)
-        return ERR_AGAIN;
+    if (!is_begun && fetches->size > 0 && fetches->size + size > total_max) return ERR_AGAIN;
     if (*of == NULL) *of = fetch_create(fetches);
     struct fetch *fetch = *of;
     struct fetched *found = find(fetch, info.place);

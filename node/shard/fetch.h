@@ -35,12 +35,11 @@ struct fetches {
     struct list orphans; /* Nobody wants them any more, but a read is still under way. */
     uint64_t epoch; /* Grows when the store is opened again: places of an older one mean nothing. */
     uint64_t size;  /* Bytes of all values asked for and kept. */
-    uint64_t size_max; /* FETCH_TOTAL_SIZE, or less on a small node. */
-    uint64_t count;    /* Values read in the background so far. */
-    bool more;         /* The last turn left something to unpack. */
+    uint64_t count; /* Values read in the background so far. */
+    bool more;      /* The last turn left something to unpack. */
 };
 
-void fetches_init(struct fetches *fetches, uint64_t size_max);
+void fetches_init(struct fetches *fetches);
 /* Every session is gone and the store is closed. */
 void fetches_close(struct fetches *fetches);
 /* The store was closed: nothing that was read counts any more. */
@@ -52,9 +51,11 @@ void fetches_turn(struct fetches *fetches);
  * command may gather. Borrowed until fetch_end.
  *   ERR_AGAIN    it is on its way, or will be: evaluate again when fetch_waits() says no
  *   ERR_TOO_BIG  the command asks for more than @kept_max bytes
- *   ERR_CORRUPT ERR_IO  the disk does not give it */
+ *   ERR_CORRUPT ERR_IO  the disk does not give it
+ * A fetch begins only if all fetches together stay within @total_max, or there is no other. */
 enum err fetch_value(struct fetches *fetches, struct fetch **fetch, struct store *store,
-                     const struct keydir_entry *entry, uint64_t kept_max, struct slice *value);
+                     const struct keydir_entry *entry, uint64_t kept_max, uint64_t total_max,
+                     struct slice *value);
 /* The value of @entry if it was fetched before and is here, as fetch_value gives it. */
 bool fetch_has(const struct fetches *fetches, const struct fetch *fetch,
                const struct keydir_entry *entry, struct slice *value);

@@ -6,6 +6,8 @@
 #include "node/util/context.h"
 #include "storage/base/mem.h"
 #include "storage/tail.h"
+#include "node/lua/script.h"
+#include "storage/store_past.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
@@ -72,6 +74,14 @@ bool memory_is_available(const struct shard *shard, uint64_t size)
     return mem_used() + size + shard->config->memory_size / 16 <= shard->config->heap_size_max;
 }
 
+uint64_t memory_fetch_limit(const struct shard *shard)
+{
+    /* A command that waits for a job's lock keeps its values, so the job must not wait for that command. */
+    if (shard->jobs.running != NULL) return UINT64_MAX;
+    const uint64_t share = config_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
+    return memory_is_available(shard, 4 * share) ? FETCH_TOTAL_SIZE : share;
+}
+
 uint64_t memory_index_ceiling(const struct config *config)
 {
     if (config->heap_size_max == UINT64_MAX) return UINT64_MAX;
@@ -100,8 +110,14 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     const uint64_t applied = store_applied_index(shard->store);
     if (index->used_size > memory_index_ceiling(shard->config))
         return memory_explain(shard->config, index->used_size, message);
-    shard->fetches.size_max = config_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
-    store_set_tail_size(shard->store, memory_tail_size(shard->config));
+    store_limit_buffers(shard->store, memory_tail_size(shard->config),
+                        config_buffer_limit(shard->config, STORE_PASTS_SIZE));
+    if (shard->machine != NULL &&
+        script_size(shard->machine) >
+            2 * config_buffer_limit(shard->config, SCRIPT_IDLE_SIZE_MAX)) {
+        script_destroy(shard->machine); /* Scripts are compiled again on demand. */
+        shard->machine = NULL;
+    }
     if (!memory->is_defragmenting && now_ms >= memory->defrag_ms &&
         index->allocated_size > memory->index_size_max / 2 &&
         index->allocated_size > index->used_size + memory->slack_size &&

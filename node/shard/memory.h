@@ -45,6 +45,8 @@ bool memory_is_full(const struct shard *shard);
 bool memory_throttles_writes(const struct shard *shard);
 /* True if a command, script or transaction may allocate @size more bytes. All of them share this budget. */
 bool memory_is_available(const struct shard *shard, uint64_t size);
+/* The total_max of fetch_value() for the current command. */
+uint64_t memory_fetch_limit(const struct shard *shard);
 
 /* Call every 50 ms. ERR_TOO_BIG: the index no longer fits in this node; see memory_explain(). */
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message);

@@ -28,10 +28,10 @@ TAKE_JOB = ("local job = redis.call('rpoplpush', 'wait', 'active') "
 def attempt(node, *command):
     """The reply or the error of a command, retried after a leader change."""
     def once():
+        assert node.alive(), f"{node.name} exited with {node.process.returncode}"
         with node.client(120) as client:
             reply = client.pipeline([command])[0]
         return None if isinstance(reply, ReplyError) and reply.code in ELECTION else [reply]
-    assert node.alive(), f"{node.name} exited with {node.process.returncode}"
     return wait_until(f"a reply to {command[0]}", once, 60)[0]
 
 
@@ -44,7 +44,7 @@ def info(node, field):
 
 
 def option(node, name):
-    return int(node.call("CONFIG", "GET", name, timeout=60)[1])
+    return int(node.call("CONFIG", "GET", name, timeout=60)[1].removesuffix(b"mb")) * MIB
 
 
 def keys(batch, width=8):

@@ -83,7 +83,7 @@ static inline int boxed_script(lua_State *lua)
 
 static inline const char *boxed_call(struct boxed *boxed, lua_CFunction function, void *argument)
 {
-    const struct sandbox_run run = {boxed_work, boxed, boxed->memory_max, boxed->seed};
+    const struct sandbox_run run = {boxed_work, NULL, boxed, boxed->memory_max, boxed->seed};
     boxed->units = boxed->calls = boxed->size_peak = 0;
     show_values(sandbox_state(boxed->sandbox), INT32_MAX, &boxed->text);
     const enum sandbox_end end = sandbox_call(boxed->sandbox, &run, function, argument);

@@ -358,7 +358,7 @@ static void put_file(const char *name, const char *content)
     EXPECT_EQ(fclose(file), 0);
 }
 
-TEST(host_process, the_quota_is_the_least_of_a_control_group_and_those_above)
+TEST(host_process, a_limit_is_the_least_of_a_control_group_and_those_above)
 {
     EXPECT_TRUE(mkdtemp(root) != NULL);
     EXPECT_EQ(host_process_quota(root), UINT32_MAX);
@@ -375,6 +375,16 @@ TEST(host_process, the_quota_is_the_least_of_a_control_group_and_those_above)
     EXPECT_EQ(host_process_quota(root), UINT32_MAX);
     put_file("sys/fs/cgroup/cpu/cpu.cfs_quota_us", "200000\n");
     EXPECT_EQ(host_process_quota(root), 4);
+    EXPECT_EQ(host_process_memory_limit(root), UINT64_MAX);
+    put_file("proc/self/cgroup", "0::/a/b\n");
+    put_file("sys/fs/cgroup/a/b/memory.max", "max\n");
+    put_file("sys/fs/cgroup/a/memory.max", "268435456\n");
+    EXPECT_EQ(host_process_memory_limit(root), 256 * MIB);
+    put_file("sys/fs/cgroup/a/b/memory.high", "209715200\n");
+    EXPECT_EQ(host_process_memory_limit(root), 200 * MIB);
+    put_file("proc/self/cgroup", "4:memory:/docker/c\n0::/\n");
+    put_file("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
+    EXPECT_EQ(host_process_memory_limit(root), 128 * MIB);
     while (made_count > 0) EXPECT_EQ(remove(made[--made_count]), 0);
     EXPECT_EQ(remove(root), 0);
 }

@@ -274,12 +274,12 @@ TEST(vitals, the_command_speaks_both_protocols)
     EXPECT_EQ(size, strlen(reply));
     EXPECT_HAS(reply, "*18\r\n$4\r\nnode\r\n$1\r\nb\r\n");
     EXPECT_HAS(reply, "voter\r\n:1\r\n");
-    EXPECT_HAS(reply, "index_max_bytes\r\n$-1\r\n");
+    EXPECT_HAS(reply, "memory_bytes\r\n$-1\r\n");
     EXPECT_TEXT(trio_ask(&trio, 1, "KV.OVERVIEW HISTORY 1\r\n", 5), "-ERR syntax error\r\n");
     (void)trio_ask(&trio, 1, "HELLO 3\r\n", 5);
     reply = trio_ask(&trio, 1, "KV.OVERVIEW\r\nkv.overview history\r\n", 5);
     EXPECT_HAS(reply, "voter\r\n#t\r\n");
-    EXPECT_HAS(reply, "index_max_bytes\r\n_\r\n");
+    EXPECT_HAS(reply, "memory_bytes\r\n_\r\n");
     EXPECT_HAS(reply, "%8\r\n$7\r\nstep_ms\r\n:5000\r\n");
     trio_close(&trio);
 }

@@ -95,3 +95,36 @@ TEST(keydir_memory, what_removed_keys_leave_behind_counts_as_room)
     EXPECT_LT(spaces_sum(&spaces, keydir_used), load_of(&spaces));
     spaces_close(&spaces);
 }
+
+/* Entries with keys of 4 bytes have the size of the hash table's further buckets. */
+static void change_sized(struct keydir *keydir, uint32_t number, bool is_put)
+{
+    uint8_t bytes[160] = {0};
+    const struct slice key = slice_of(bytes, 4 + number % 4 * 50);
+    put_u32(bytes, number);
+    if (is_put) {
+        keydir_put(keydir, key, slice_text("v"), 0, 1, number % 5 == 0 ? number : 0,
+                   (struct place){.file = 1}, NULL);
+    } else {
+        EXPECT_TRUE(keydir_remove(keydir, key, NULL));
+    }
+}
+
+TEST(keydir_memory, defragmentation_frees_what_scattered_deletes_left)
+{
+    struct keydir *keydir = keydir_create(1);
+    uint32_t steps = 0;
+    for (uint32_t i = 0; i < 150000; i++) change_sized(keydir, i, true);
+    for (uint32_t i = 0; i < 150000; i += 3) change_sized(keydir, i, false);
+    EXPECT_LT(keydir_used(keydir) + 5 * MIB, keydir_memory(keydir));
+    const uint64_t hash = keydir_hash(keydir);
+    for (uint32_t cursor = 0; keydir_defrag(keydir, &cursor); steps++) {
+        change_sized(keydir, 1 + 3 * steps, false);
+        change_sized(keydir, 1 + 3 * steps, true);
+        if (steps % 1000 == 500) keydir_check(keydir);
+    }
+    keydir_check(keydir);
+    EXPECT_EQ(keydir_hash(keydir), hash);
+    EXPECT_LT(keydir_memory(keydir), keydir_used(keydir) + 2 * MIB);
+    keydir_destroy(keydir);
+}

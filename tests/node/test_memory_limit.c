@@ -1,0 +1,158 @@
+/* memory-limit: which writes a full node accepts, and how commands and clients share the free heap. */
+#include "tests/node/turn_fixture.h"
+
+#include "storage/base/mem.h"
+
+#define OOM "-OOM command not allowed when used memory > 'memory-limit'."
+#define TAKE_JOB                                                                                   \
+    "redis.call('set', 'lock:' .. redis.call('rpoplpush', 'queue', 'active'), string.rep('x', "    \
+    "60))"
+
+static void begin_limited(void)
+{
+    begin();
+    fixture.config.memory_size = 8 * MIB; /* 1 MiB of index, and a reserve of 128 KiB. */
+    (void)run("for i = 1, 3000 do redis.call('lpush', 'queue', i) end");
+    pass(60);
+}
+
+static void fill(void)
+{
+    static uint32_t number;
+    while (ask("set %0500u v", number++)[0] == '+') {}
+    EXPECT_TRUE(memory_is_full(shard()));
+}
+
+/* Commands may allocate @size more bytes. */
+static void limit_heap(uint64_t size)
+{
+    fixture.config.memory_size = 128 * MIB;
+    fixture.config.heap_size_max = mem_used() + fixture.config.memory_size / 16 + size;
+}
+
+TEST(memory_limit, a_full_node_rejects_growth_and_changes_nothing)
+{
+    static const char *const commands[] = {"set new v",
+                                           "mset old w new v",
+                                           "append old 123456789",
+                                           "lpush queue x",
+                                           "hset h f v",
+                                           "xadd s * f v",
+                                           "copy queue new",
+                                           "kv.lock new owner 1000",
+                                           "kv.once me 1 set new v",
+                                           "setrange old 5000000 x"};
+    begin_limited();
+    (void)ask("set old v");
+    fill();
+    const uint64_t hash = spaces_hash(store_spaces(shard()->store));
+    for (uint32_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
+        EXPECT_BEGINS(ask("%s", commands[i]), OOM);
+    EXPECT_BEGINS(run("redis.call('set', 'old', 'w') redis.pcall('set', 'new', 'v')"), OOM);
+    EXPECT_BEGINS(run("redis.call('set', 'new', 'v')" SPIN), OOM);
+    EXPECT_BEGINS(ask("multi\r\nset old w\r\nset new v\r\nexec"),
+                  "+OK +QUEUED +QUEUED -EXECABORT Transaction discarded because of: OOM");
+    pass(20);
+    EXPECT_EQ(spaces_hash(store_spaces(shard()->store)), hash);
+    EXPECT_TEXT(ask("flushall"), "+OK ");
+    EXPECT_TEXT(ask("kv.once me 1 set new v"), "+OK ");
+    end();
+}
+
+TEST(memory_limit, a_full_node_accepts_what_does_not_grow)
+{
+    static const char *const commands[] = {"set old w",
+                                           "incr n",
+                                           "hset h f w",
+                                           "set old w px 100000",
+                                           "pexpire n 100000",
+                                           "kv.renew lock owner 100000",
+                                           "xreadgroup group g c streams s >",
+                                           "xack s g 1-1",
+                                           "rpop queue",
+                                           "blmove queue active right left 0",
+                                           "rename old a-longer-name",
+                                           "kv.once me 1 incr n",
+                                           "del h"};
+    begin_limited();
+    (void)ask("mset old v n 9\r\nhset h f v\r\nkv.lock lock owner 100000\r\nxadd s 1-1 f "
+              "v\r\nxgroup create s g 0");
+    for (uint32_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        fill();
+        const char *reply = ask("%s", commands[i]);
+        if (reply[0] == '-') fail_msg("%s: %s", commands[i], reply);
+    }
+    fill();
+    EXPECT_TEXT(run("#!lua\nreturn redis.call('incr', 'n')"), ":12 ");
+    EXPECT_TEXT(run(TAKE_JOB SPIN), "$-1 ");
+    end();
+}
+
+TEST(memory_limit, consumers_grow_only_within_the_reserve)
+{
+    uint32_t taken = 0;
+    begin_limited();
+    fill();
+    while (run(TAKE_JOB)[0] != '-') taken++;
+    EXPECT_LT(500, taken);
+    EXPECT_BEGINS(run(TAKE_JOB), OOM);
+    EXPECT_LT(memory_index_size(shard()), MIB + 160 * KIB);
+    EXPECT_TEXT(ask("rpop active"), "$1 1 ");
+    EXPECT_TEXT(ask("del active"), ":1 ");
+    end();
+}
+
+TEST(memory_limit, one_long_command_cannot_overshoot)
+{
+    begin_limited();
+    EXPECT_BEGINS(run("for i = 1, 40000 do redis.call('set', i, i) end"), OOM);
+    (void)run("for i = 1, 6000 do redis.call('lpush', 'queue', i) end");
+    EXPECT_BEGINS(ask("copy queue second"), OOM);
+    EXPECT_LT(memory_index_size(shard()), MIB + 256 * KIB);
+    UNTIL(!memory_is_full(shard()))
+    EXPECT_TEXT(ask("dbsize"), ":1 ");
+    end();
+}
+
+TEST(memory_limit, long_commands_fail_without_free_heap_and_short_ones_run)
+{
+    begin();
+    (void)ask("setrange bits 900000 x");
+    limit_heap(4 * MIB);
+    EXPECT_BEGINS(ask("bitop or new bits bits bits bits bits bits bits"), "-" MEMORY_OOM_TEXT);
+    EXPECT_BEGINS(run("local s = 'x' while true do s = s .. s end"), "-" MEMORY_OOM_TEXT);
+    EXPECT_BEGINS(run("for i = 1, 1e6 do redis.call('set', i, i) end"), "-" MEMORY_OOM_TEXT);
+    fixture.config.heap_size_max = 0;
+    EXPECT_TEXT(run("redis.call('hset', 'h', 'f', 'v') return redis.call('dbsize')"), ":2 ");
+    end();
+}
+
+TEST(memory_limit, the_client_with_the_largest_buffers_is_evicted)
+{
+    static uint8_t bytes[3 * MIB];
+    begin();
+    for (int at = 1; at <= 2; at++) {
+        post(at, "*2\r\n$4\r\nECHO\r\n$4000000");
+        core_client_bytes(fixture.core, fixture_client(&fixture, at)->session, bytes,
+                          at == 1 ? 100 * KIB : sizeof bytes);
+    }
+    limit_heap(0);
+    pass(3);
+    EXPECT_EQ(fixture.core->stats.evicted_clients, 0);
+    fixture.config.heap_size_max = mem_used() - MIB;
+    pass(3);
+    EXPECT_EQ(fixture.core->stats.evicted_clients, 1);
+    EXPECT_LT(100 * KIB, session_input(fixture.clients[1].session));
+    end();
+}
+
+TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
+{
+    begin_limited();
+    fill();
+    fixture.config.memory_size = 2 * MIB;
+    fixture.config.heap_size_max = mem_used();
+    pass(60);
+    EXPECT_EQ(core_failed(fixture.core), EXIT_BAD_CONFIG);
+    fixture_close(&fixture);
+}
