@@ -50,8 +50,8 @@ groups:
           description: >-
             {{ $labels.flashkv_cluster }} rejects commands that may add keys with OOM.
           action: >-
-            If the hosts have spare memory, raise `max-index-memory` on every node. Otherwise delete keys; FlashKV
-            never evicts them. If the key count has jumped, look for a client that does not set a TTL.
+            Delete keys, or give every node more memory; raise `max-index-memory` if it is set. If the key count has
+            jumped, look for a client that does not set a TTL.
 
       - alert: FlashKVCommandsFail
         # Client errors such as WRONGTYPE are excluded. A forwarded command counts on two nodes.
@@ -232,7 +232,7 @@ groups:
           action: >-
             Check the log lines before each restart. Exit code 3 means a disk failure. Exit code 70 means a bug:
             report it and attach the log. If the log ends abruptly, the process was killed, usually for exceeding its
-            memory limit. Raise that limit or lower `max-index-memory`.
+            memory limit. If it shares that memory with other programs, set `memory-limit`.
 
       # ---- disks and memory -----------------------------------------------------------------------------------------
 
@@ -314,17 +314,17 @@ groups:
 
       - alert: FlashKVIndexFillsUp
         expr: |
-          max by (flashkv_cluster) (flashkv_index_memory_bytes / (flashkv_index_memory_max_bytes > 0)) > 0.9
+          max by (flashkv_cluster) (flashkv_index_memory_bytes / (flashkv_index_memory_max_bytes > 0)) > 0.8
           unless on (flashkv_cluster) ALERTS{alertname="FlashKVIndexFull", alertstate="firing"}
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: The key index uses more than 90% of its memory limit.
+          summary: The key index uses more than 80% of its memory limit.
           description: >-
-            The key index of {{ $labels.flashkv_cluster }} uses {{ $value | humanizePercentage }} of max-index-memory.
+            The key index of {{ $labels.flashkv_cluster }} uses {{ $value | humanizePercentage }} of its limit.
           action: >-
-            At 100%, new keys are rejected. Raise `max-index-memory` on every node, or delete keys. For the memory
-            needed per key, see docs/operating/tuning.md.
+            At 100%, new keys are rejected. Give every node more memory, or delete keys. For the memory
+            needed per key, see docs/operating/memory.md.
 
       - alert: FlashKVFileHandlesLow
         expr: |

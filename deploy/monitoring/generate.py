@@ -272,7 +272,7 @@ ROWS["Memory"] = [
               {"{{owner}}": "sum by (owner) (flashkv_owner_memory_bytes{N})"}, stacked=True),
         graph("Process memory", "Resident memory.", "bytes", {NODE: "process_resident_memory_bytes{N}"}),
         graph("Key index",
-              "Index memory as a fraction of `max-index-memory`. At 100%, new keys are rejected.", "percentunit",
+              "Index memory as a fraction of its limit. At 100%, new keys are rejected.", "percentunit",
               {NODE: "flashkv_index_memory_bytes{N} / (flashkv_index_memory_max_bytes{N} > 0)"}, empty="no limit"),
         graph("Keys",
               "Keys in all databases. Every up-to-date node stores all keys.", "short", {NODE: "flashkv_keys{N}"}),

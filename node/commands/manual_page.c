@@ -171,7 +171,7 @@ static void put_guarantees(struct buf *out)
         "| `TOOBIG` | A key, value, command or transaction exceeds the limit named in the error. "
         "| no |\n"
         "| `NOSPACE` | The disk is full. Deletes, expiry and reads still work. | no |\n"
-        "| `OOM` | The in-memory key index has reached `max-index-memory`. Deletes and reads "
+        "| `OOM` | A memory limit or a budget is reached. Deletes and reads "
         "still work. | no |\n"
         "| `EXECABORT` | A command could not be queued, so `EXEC` did nothing. | no |\n"
         "| `COMPACTED` | The requested revision is no longer retained. The error names the "

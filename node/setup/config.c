@@ -613,15 +613,17 @@ void config_get(const struct config *config, const char *option, struct buf *out
         }
         return;
     case KIND_MS:
+    case KIND_SIZE:
     case KIND_COUNT:
         if (row->words[0] != NULL && *(const uint64_t *)field == 0) {
             buf_text(out, row->words[0]);
+        } else if (row->kind == KIND_SIZE) {
+            get_size(out, *(const uint64_t *)field);
         } else {
             buf_printf(out, "%llu", (unsigned long long)*(const uint64_t *)field);
         }
         return;
     case KIND_US: buf_printf(out, "%lld", (long long)*(const uint64_t *)field); return;
-    case KIND_SIZE: get_size(out, *(const uint64_t *)field); return;
     case KIND_FLAG: buf_text(out, *(const bool *)field ? "yes" : "no"); return;
     case KIND_WORD: buf_text(out, row->words[*(const uint32_t *)field]); return;
     case KIND_EVENTS: config_events_put(config->notify_events, out); return;

@@ -129,7 +129,7 @@ const struct row config_rows[] = {
          .max = VALUE_SIZE_MAX),
     ROW(memory_limit, KIND_SIZE, "memory-limit", "auto",
         "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
-        "allow. Below 8 GiB, the defaults of buffers and sizes are lower",
+        "allow. Below 4 GiB, the defaults of buffers and sizes are lower",
         "auto, or 128mb to 16384gb", .min = 128ull * MIB, .max = 16384ull * 1024 * MIB,
         .words = {"auto"}),
     LIVE(max_index_memory, KIND_SIZE, "max-index-memory", "0",

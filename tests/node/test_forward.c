@@ -581,7 +581,8 @@ TEST(forward, commands_with_too_many_arguments_are_refused_in_their_turn)
         say_bytes(&trio, at, text.data, text.size);
         trio_run(&trio, 100);
         EXPECT_TEXT(heard(&trio, at), "+OK\r\n$1\r\nv\r\n-TOOBIG the command exceeds 2097152 "
-                                      "arguments, or 131072 if it is not a data command: "
+                                      "arguments, or 131072 if it is not a data command, or one "
+                                      "per 512 bytes of memory-limit: "
                                       "it was not executed\r\n$1\r\nv\r\n");
         say(&trio, at, "MULTI\r\n");
         say_bytes(&trio, at, text.data, text.size);

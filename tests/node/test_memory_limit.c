@@ -39,7 +39,7 @@ TEST(memory_limit, a_full_node_rejects_growth_and_changes_nothing)
                                            "hset h f v",
                                            "xadd s * f v",
                                            "copy queue new",
-                                           "kv.lock new owner 1000",
+                                           "kv.lock new 1000 owner",
                                            "kv.once me 1 set new v",
                                            "setrange old 5000000 x"};
     begin_limited();
@@ -66,7 +66,7 @@ TEST(memory_limit, a_full_node_accepts_what_does_not_grow)
                                            "hset h f w",
                                            "set old w px 100000",
                                            "pexpire n 100000",
-                                           "kv.renew lock owner 100000",
+                                           "kv.renew lock 100000 owner",
                                            "xreadgroup group g c streams s >",
                                            "xack s g 1-1",
                                            "rpop queue",
@@ -75,7 +75,7 @@ TEST(memory_limit, a_full_node_accepts_what_does_not_grow)
                                            "kv.once me 1 incr n",
                                            "del h"};
     begin_limited();
-    (void)ask("mset old v n 9\r\nhset h f v\r\nkv.lock lock owner 100000\r\nxadd s 1-1 f "
+    (void)ask("mset old v n 9\r\nhset h f v\r\nkv.lock lock 100000 owner\r\nxadd s 1-1 f "
               "v\r\nxgroup create s g 0");
     for (uint32_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         fill();
@@ -105,6 +105,7 @@ TEST(memory_limit, consumers_grow_only_within_the_reserve)
 TEST(memory_limit, one_long_command_cannot_overshoot)
 {
     begin_limited();
+    fixture.config.transaction_memory_size = 64 * MIB;
     EXPECT_BEGINS(run("for i = 1, 40000 do redis.call('set', i, i) end"), OOM);
     (void)run("for i = 1, 6000 do redis.call('lpush', 'queue', i) end");
     EXPECT_BEGINS(ask("copy queue second"), OOM);

@@ -75,8 +75,8 @@ TEST(pubsub, what_is_too_much_is_refused)
     EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a"), "*3 $9 subscribe $1 a :1 ");
     pubsub->local_size += PUBSUB_SIZE_MAX;
     EXPECT_TEXT(ask(&fixture, 1, "SUBSCRIBE a b"),
-                "*3 $9 subscribe $1 a :1 -TRYAGAIN the subscriptions on this node use 1 GiB of "
-                "memory: unsubscribe, or connect to another node ");
+                "*3 $9 subscribe $1 a :1 -TRYAGAIN the subscriptions on this node use 1 GiB, or "
+                "their share of memory-limit: unsubscribe, or connect to another node ");
     pubsub->local_size -= PUBSUB_SIZE_MAX;
     (void)ask(&fixture, 1, "RESET");
     EXPECT_EQ(pubsub->local_size, 0);
