@@ -509,6 +509,8 @@ static void take_ready(struct core *core, struct list *work)
 static NOINLINE void serve_ready(struct core *core, bool is_signalled)
 {
     struct list work;
+    struct list served; /* Proxies that have filled the link to their node. They go behind those that found it full. */
+    list_init(&served);
     take_ready(core, &work);
     core->guessed_count = WARM_MAX;
     budget_begin_commands(&core->shard.budget, core->shard.retired_effects);
@@ -516,7 +518,16 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
     if (is_signalled) serve_blocked(core, &work);
     const uint32_t share = share_of_each(&work);
     while (!list_empty(&work) && !budget_is_spent(&core->shard.budget)) {
-        serve_share(core, LIST_ITEM(work.next, struct session, ready), &work, share);
+        struct session *session = LIST_ITEM(work.next, struct session, ready);
+        const uint64_t count = session->command_count;
+        serve_share(core, session, &work, share);
+        if (list_empty(&session->ready) || session->command_count == count || !is_loaded(core, session)) continue;
+        list_remove(&session->ready);
+        list_append(&served, &session->ready);
+    }
+    LIST_EACH(struct session, proxy, &served, ready) {
+        list_remove(&proxy->ready);
+        list_append(&core->ready, &proxy->ready);
     }
     put_off(core, &work);
     regulate_hogs(core);
