@@ -489,6 +489,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     core_tick_clients(core);
     blocking_tick(core);
     scripts_tick(core);
+    eviction_tick(&core->shard);
     core_access_tick(core);
     core_tick_links(core);
     commandstats_tick(core);

@@ -312,7 +312,12 @@ static enum core_result run_on_leader(struct shard *shard, struct session *sessi
 {
     const struct command *command = call->command;
     if (call->request.size > PREPARE_ABOVE && !is_prepared(shard, session, call)) return CORE_LATER;
-    if ((command->flags & CMD_WRITE) != 0 && shard_is_full(shard)) return CORE_LATER;
+    if ((command->flags & CMD_WRITE) != 0) {
+        if (shard_is_full(shard)) return CORE_LATER;
+        if (shard->eviction.is_enabled &&
+            eviction_delays(shard, session, command, call->count, call->request.size))
+            return CORE_LATER;
+    }
     const uint64_t end = session_end(session);
     const uint64_t batch = shard->batches.open->number;
     const uint32_t effect_count = shard->batches.open->effect_count;
@@ -554,6 +559,12 @@ static COLD enum core_result deny(struct core *core, struct session *session,
                                          txn_is_open(session) ? "multi" : "toplevel", text));
 }
 
+/* A queued command may follow a queued SELECT, so EXEC checks its database. */
+static uint32_t checked_database(const struct session *session)
+{
+    return session->txn != NULL && txn_is_open(session) ? USER_ANY_DATABASE : session->database;
+}
+
 static enum core_result dispatch(struct core *core, struct session *session,
                                  const struct call *call)
 {
@@ -585,8 +596,8 @@ static enum core_result dispatch(struct core *core, struct session *session,
         struct access_verdict verdict = {.reason = DENIAL_NONE};
         /* A job is restarted if the rules change. */
         if (session->head.task.job == NULL || call->count <= SHARD_MANY_ARGS)
-            verdict = access_check(&core->catalog, session->user, command, call->args, call->count,
-                                   &steps);
+            verdict = access_check(&core->catalog, session->user, checked_database(session),
+                                   command, call->args, call->count, &steps);
         budget_charge(&core->shard.budget, steps / BUDGET_STEPS_PER_COMMAND);
         if (verdict.reason != DENIAL_NONE) return deny(core, session, call, verdict);
     }

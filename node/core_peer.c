@@ -320,6 +320,7 @@ static enum err take_frame(struct core *core, const struct wire_frame *frame)
     if (frame->type == WIRE_REACH) return reach_receive(core, frame);
     if (frame->type == WIRE_MONITOR_WANT || frame->type == WIRE_MONITOR_LINES)
         return monitors_receive(core, frame);
+    if (frame->type == WIRE_TOUCHES) return touches_receive(&core->shard, frame->body);
     if (frame->type == WIRE_SLOW) return slowlog_receive(core, frame);
     if (frame->type == WIRE_PUBLISH) return pubsub_receive(core, frame);
     if (frame->type == WIRE_FORWARD_REPLY) return forward_receive(core, frame);

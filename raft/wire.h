@@ -29,7 +29,8 @@ enum wire_level {
     WIRE_LEVEL_MEMBERS = 2, /* REACH, and members that come and go (node/cluster/member_check.h) */
     WIRE_LEVEL_USERS = 3,   /* FORWARD_LOGIN, and users in the log (node/users/users.h) */
     WIRE_LEVEL_TYPES = 4,   /* collections and databases (storage/space.h); frames from 91 on */
-    WIRE_LEVEL_LARGE = 5,   /* large transactions (storage/prewrite.h); frames from 100 on */
+    WIRE_LEVEL_LARGE =
+        5, /* large transactions (storage/prewrite.h), eviction; frames from 100 on */
 };
 #define WIRE_LEVEL WIRE_LEVEL_LARGE /* our own */
 #define WIRE_LEVEL_SHIFT 3
@@ -90,6 +91,8 @@ enum wire_type {
     WIRE_MESSAGE = 100,
     WIRE_SUBSCRIPTIONS = 101,
     WIRE_PUBSUB_ACK = 102,
+    /* Key accesses, for eviction, see node/shard/touches.h. */
+    WIRE_TOUCHES = 104,
     /* A piece of a frame that is too big to travel whole, see fragment.h. */
     WIRE_FRAGMENT = 76,
 };

@@ -164,6 +164,7 @@ const char *metadata_event_name(uint8_t event)
         [EVENT_XGROUP_DESTROY] = "xgroup-destroy",
         [EVENT_XGROUP_CREATECONSUMER] = "xgroup-createconsumer",
         [EVENT_XGROUP_DELCONSUMER] = "xgroup-delconsumer",
+        [EVENT_EVICTED] = "evicted",
     };
     return event < sizeof names / sizeof names[0] ? names[event] : NULL;
 }

@@ -90,6 +90,7 @@ enum metadata_event {
     EVENT_XGROUP_DESTROY,
     EVENT_XGROUP_CREATECONSUMER,
     EVENT_XGROUP_DELCONSUMER,
+    EVENT_EVICTED, /* Only in a delete effect, which then has the type of a string. */
 };
 
 struct metadata {

@@ -72,6 +72,8 @@ enum ctl_option {
     CTL_SOURCE_KEY,
     CTL_ONCE,
     CTL_INTERVAL,
+    CTL_MAX_BYTES,
+    CTL_POLICY,
     CTL_OPTION_COUNT,
 };
 

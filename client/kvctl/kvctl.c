@@ -10,7 +10,9 @@
 
 #include "client/kvctl/ctl_access.h"
 #include "client/kvctl/ctl_data.h"
+#include "client/kvctl/ctl_database.h"
 #include "client/kvctl/ctl_doctor.h"
+#include "client/kvctl/ctl_foreign.h"
 #include "storage/base/input.h"
 #include "storage/space.h"
 
@@ -113,6 +115,13 @@ static const struct ctl_command commands[] = {
      "set a new password, given as for user add; --keep: the old ones stay valid", 1, 1,
      BIT(CTL_GENERATE) | BIT(CTL_KEEP), ctl_user_password, false},
     {"user", "remove", "NAME", "delete a user", 1, 1, 0, ctl_user_remove, false},
+    {"database", "list", "",
+     "show the keys, bytes, budget and eviction policy of each database in use", 0, 0, 0,
+     ctl_database_list, false},
+    {"database", "set", "DB [--max-bytes SIZE] [--policy POLICY]",
+     "set the budget (0: none) or the eviction policy of a database: a Redis policy such as "
+     "allkeys-lru, or default to follow maxmemory-policy",
+     1, 1, BIT(CTL_MAX_BYTES) | BIT(CTL_POLICY), ctl_database_set, false},
     {"check", NULL, "", "recount all keys and compare the replicas; exit code 1 if they differ", 0,
      0, 0, ctl_check, false},
     {"disk", NULL, "[NAME]", "show live and reclaimable bytes per file on each node", 0, 1, 0,
@@ -197,6 +206,8 @@ static const struct {
     [CTL_SOURCE_KEY] = {"--source-key", true, NULL},
     [CTL_ONCE] = {"--once", false, NULL},
     [CTL_INTERVAL] = {"--interval", true, NULL},
+    [CTL_MAX_BYTES] = {"--max-bytes", true, NULL},
+    [CTL_POLICY] = {"--policy", true, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -292,54 +303,6 @@ void ctl_help(const char *name)
                "answer, 4 outcome unknown: a write that may have happened.");
 }
 
-/* What etcdctl, redis-cli and shells call it, and what it is here: docs/using/migrating.md has more. */
-static const char *const foreign[][2] = {
-    {"put", "set"},
-    {"delete", "del"},
-    {"remove", "del"},
-    {"rm", "del"},
-    {"keys", "scan"},
-    {"list", "scan"},
-    {"ls", "scan"},
-    {"range", "scan"},
-    {"subscribe", "watch"},
-    {"endpoint", "status"},
-    {"health", "status"},
-    {"info", "status"},
-    {"ping", "status"},
-    {"move-leader", "leader transfer"},
-    {"snapshot", "backup"},
-    {"compaction", "compact"},
-    {"defrag", "compact"},
-    {"hgetall", "get"},
-    {"lrange", "get"},
-    {"smembers", "get"},
-    {"zrange", "get"},
-    {"migrate", "import"},
-    {"select", "--db"},
-    {"--database", "--db"},
-    {"--endpoints", "--nodes"},
-    {"--host", "--nodes"},
-    {"--port", "--nodes"},
-    {"-p", "--nodes"},
-    {"--write-out", "-o"},
-    {"-w", "-o"},
-    {"--lease", "--ttl"},
-    {"acl", "user"},
-    {"role", "user rules"},
-    {"auth", "--user"},
-    {"-a", "--pass"},
-    {"--password", "--pass"},
-    {"--askpass", "--user"},
-};
-
-static void guess_foreign(struct input_guess *guess, const char *name)
-{
-    for (size_t i = 0; i < sizeof foreign / sizeof foreign[0]; i++) {
-        if (strcasecmp(foreign[i][0], name) == 0) guess->word = foreign[i][1];
-    }
-}
-
 static enum ctl_exit complain_of_command(const struct ctl *ctl, const char *name,
                                          const char *second)
 {
@@ -347,7 +310,7 @@ static enum ctl_exit complain_of_command(const struct ctl *ctl, const char *name
     for (size_t i = 0; i < sizeof commands / sizeof commands[0]; i++) {
         input_guess(&guess, slice_text(name), commands[i].name);
     }
-    guess_foreign(&guess, name);
+    ctl_foreign_guess(&guess, name);
     return ctl_complain(ctl, CTL_USAGE, "usage", "there is no command '%s%s%s'; %s%s%s", name,
                         second[0] != 0 ? " " : "", second,
                         guess.word != NULL ? "did you mean '" : "try ",
@@ -425,7 +388,7 @@ static enum ctl_exit complain_of_option(const struct ctl *ctl, const char *name)
     }
     input_guess(&guess, slice_text(name), "--nodes");
     input_guess(&guess, slice_text(name), "--timeout");
-    guess_foreign(&guess, name);
+    ctl_foreign_guess(&guess, name);
     return ctl_complain(ctl, CTL_USAGE, "usage",
                         "there is no option %s; %s%s%sput -- before words that begin with -", name,
                         guess.word != NULL ? "did you mean " : "",
@@ -662,6 +625,7 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
                                                                          ctl_user_password,
                                                                          ctl_user_remove,
                                                                          ctl_compact,
+                                                                         ctl_database_set,
                                                                          ctl_backup_save,
                                                                          ctl_backup_restore,
                                                                          ctl_import};

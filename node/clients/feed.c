@@ -66,6 +66,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
     feed->push = push;
     feed->id = ++push->last_watch;
     feed->database = want->database;
+    feed->selected = push->session->database;
     struct spans *spans = &feeds->spans[want->database];
     if (want->is_key) {
         spans_add_key(spans, &feed->span, want->from);
@@ -116,11 +117,12 @@ bool feed_close(struct core *core, struct push *push, uint64_t id)
     return false;
 }
 
-bool feed_all_pass(const struct push *push,
-                   bool (*may)(const struct user *user, struct slice from, struct slice to))
+bool feed_all_pass(const struct push *push, bool (*may)(const struct user *user, uint32_t database,
+                                                        struct slice from, struct slice to))
 {
     LIST_EACH(const struct feed, feed, &push->watches, own) {
-        if (!may(push->session->user, buf_slice(&feed->span.from), buf_slice(&feed->span.to)))
+        if (!may(push->session->user, feed->selected, buf_slice(&feed->span.from),
+                 buf_slice(&feed->span.to)))
             return false;
     }
     return true;

@@ -87,8 +87,8 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
 bool feed_close(struct core *core, struct push *push, uint64_t id);
 void feed_drop_all(struct core *core, struct push *push);
 /* Whether its user @may have the range of each of its feeds. */
-bool feed_all_pass(const struct push *push,
-                   bool (*may)(const struct user *user, struct slice from, struct slice to));
+bool feed_all_pass(const struct push *push, bool (*may)(const struct user *user, uint32_t database,
+                                                        struct slice from, struct slice to));
 /* The smallest revision that a feed can begin from: all behind it is kept. */
 uint64_t feed_oldest(const struct core *core, uint32_t database);
 /* Once a turn. */

@@ -39,6 +39,7 @@ struct feed {
     struct push *push;
     uint64_t id;
     uint8_t database; /* The stored database number. */
+    uint8_t selected; /* The same database as the client names it. */
     bool has_previous;
     uint64_t progress_ms;
     uint64_t last_message_ms; /* Time of the last message. */

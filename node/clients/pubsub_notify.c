@@ -72,6 +72,10 @@ static void notify_delete(struct core *core, const struct effect *effect)
         tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
         return;
     }
+    if (effect->expiry_ms == EVENT_EVICTED) {
+        tell(core, CONFIG_EVENT_EVICTED, "evicted", effect);
+        return;
+    }
     notify_event(core, (uint8_t)events, effect);
     notify_event(core, (uint8_t)(events >> 8), effect);
     if (!is_of_key((uint8_t)events)) tell(core, CONFIG_EVENT_GENERIC, "del", effect);

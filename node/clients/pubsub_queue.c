@@ -101,16 +101,25 @@ enum pubsub_audience pubsub_audience_of(bool is_internal, bool is_tls)
     return is_internal ? PUBSUB_INTERNAL : PUBSUB_EXTERNAL;
 }
 
+/* Returns the database in the channel of a keyspace notification. */
+static uint32_t database_of(const struct message *message)
+{
+    const uint8_t *at = message->channel.data + sizeof "__keyspace@" - 1;
+    uint32_t database = 0;
+    for (; *at != '_'; at++) database = database * 10 + (uint32_t)(*at - '0');
+    return database;
+}
+
 static bool is_for(const struct message *message, const struct session *session, uint64_t *steps)
 {
     if (message->audience == PUBSUB_KEYEVENT)
-        return user_sees_key(session->user, message->text, steps);
+        return user_sees_key(session->user, database_of(message), message->text, steps);
     if (message->audience == PUBSUB_KEYSPACE) {
         const uint8_t *colon = memchr(message->channel.data, ':', message->channel.size);
         const uint64_t before = (uint64_t)(colon - message->channel.data) + 1;
         return user_sees_key(
-            session->user, slice_of(message->channel.data + before, message->channel.size - before),
-            steps);
+            session->user, database_of(message),
+            slice_of(message->channel.data + before, message->channel.size - before), steps);
     }
     return message->audience == PUBSUB_ALL ||
            message->audience == pubsub_audience_of(session->is_internal, session->is_tls);

@@ -455,7 +455,7 @@ static enum err put_element(struct query *query, struct eval *eval,
         const struct slice pattern = buf_slice(&query->pattern);
         uint64_t steps = 0;
         const bool fits = (query->is_every || glob_match_counting(pattern, info.key, &steps)) &&
-                          user_sees_key(eval->session->user, info.key, &steps);
+                          user_sees_key(eval->session->user, eval->selected, info.key, &steps);
         *budget -= (int64_t)(steps / BUDGET_STEPS_PER_QUERY_UNIT);
         if (!fits) return OK;
         if (query->has_slot && slot_of_key(info.key) != query->slot) return OK;

@@ -268,7 +268,8 @@ static void add_to_broadcast(struct tracking *tracking, struct tracking_prefix *
                              struct slice key)
 {
     uint64_t steps = 0;
-    const bool is_seen = user_sees_key(prefix->tracker->session->user, key, &steps);
+    const bool is_seen = user_sees_key(prefix->tracker->session->user, USER_ANY_DATABASE, key,
+                                       &steps);
     tracking->left -= 1 + (int64_t)(steps / BUDGET_STEPS_PER_TRACKING_UNIT +
                                     key.size / BUDGET_BYTES_PER_TRACKING_UNIT);
     if (!is_seen) return;

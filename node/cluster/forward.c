@@ -256,6 +256,7 @@ static bool send_login(struct core *core, struct session *session, struct peer *
         buf_sized(out, slice_text(session->trace != NULL ? session->trace : ""));
         buf_u8(out, session->is_trace_for_exec);
     }
+    if (peer->level >= WIRE_LEVEL_LARGE && session->no_touch) buf_u8(out, 1);
     CHECK(peer_frame_end(peer, start));
     session->login->is_told = true;
     return true;

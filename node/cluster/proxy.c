@@ -81,6 +81,7 @@ static bool read_client(struct session *proxy, struct reader *reader)
     const struct slice name = reader_sized(reader);
     const struct slice trace = reader_sized(reader);
     const bool is_for_exec = reader_u8(reader) != 0;
+    proxy->no_touch = reader->at != reader->end && reader_u8(reader) != 0;
     if (reader->bad || name.size > CLIENT_TEXT_SIZE_MAX) return false;
     traceparent_drop(proxy);
     if (!traceparent_set(proxy, trace, is_for_exec)) return false;

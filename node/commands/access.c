@@ -9,6 +9,7 @@
 #include "node/commands/server/cmd_face.h"
 #include "node/commands/subcommand.h"
 #include "node/core_inner.h"
+#include "node/shard/databases.h"
 #include "node/shard/eval.h"
 #include "storage/space.h"
 
@@ -124,6 +125,44 @@ static struct access_verdict check_scope(const struct user_selector *selector,
     return check_keys(selector, call);
 }
 
+/* An invalid number needs no permission, because the command fails. */
+static uint32_t database_bit(struct slice text)
+{
+    int64_t database = 0;
+    return slice_int64(text, &database) && database >= 0 && database < SPACE_DATABASES
+               ? 1u << database
+               : 0;
+}
+
+/* Returns a bit mask of the databases that @call accesses when it runs in @database. */
+static uint32_t databases_of(const struct call *call, enum catalog_databases kind,
+                             uint32_t database)
+{
+    uint32_t mask = 1u << database;
+    switch (kind) {
+    case CATALOG_DB_NONE: return 0;
+    case CATALOG_DB_CURRENT: return mask;
+    case CATALOG_DB_FIRST: return database_bit(call->args[1]);
+    case CATALOG_DB_SWAP: return database_bit(call->args[1]) | database_bit(call->args[2]);
+    case CATALOG_DB_MOVE: return mask | database_bit(call->args[2]);
+    case CATALOG_DB_ALL: return USER_ALL_DATABASES;
+    case CATALOG_DB_COPY: break;
+    }
+    for (uint32_t at = 3; at + 1 < call->count; at++) {
+        if (slice_equal_fold(call->args[at], "db")) mask |= database_bit(call->args[at + 1]);
+    }
+    return mask;
+}
+
+static struct access_verdict check_selector(const struct user_selector *selector,
+                                            const struct call *call, uint32_t databases)
+{
+    const uint32_t denied = selector->denied_databases & databases;
+    if (denied == 0) return check_scope(selector, call);
+    return denied_unless(false, DENIAL_DATABASE,
+                         slice_text(databases_text((uint32_t)__builtin_ctz(denied))));
+}
+
 /* ---- a user ----------------------------------------------------------------------------------------------- */
 
 /* Returns the catalog index whose rule applies to @call. @place is the index of its command. */
@@ -137,12 +176,13 @@ static uint32_t rule_index(const struct catalog *catalog, const struct call *cal
 }
 
 static struct access_verdict check_one(const struct catalog *catalog, const struct user *user,
-                                       const struct command *command, const struct slice *args,
-                                       uint32_t count, uint64_t *steps)
+                                       uint32_t database, const struct command *command,
+                                       const struct slice *args, uint32_t count, uint64_t *steps)
 {
     /* An internal command needs the permissions of the command that it replaces. */
     if (command->kind == COMMAND_TRANSACTION) command = command_find(slice_text("exec"));
-    if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
+    if (command->kind == COMMAND_ACL_CHANGE)
+        command = command_find(slice_text(traits_public_name(command)));
     const uint32_t place = catalog_index(command,
                                          count > 1 ? subcommand_find(command, args[1]) : NULL);
     const struct call call = {.command = command,
@@ -156,19 +196,22 @@ static struct access_verdict check_one(const struct catalog *catalog, const stru
     if (user == NULL) return verdict;
     if (call.row.open == CATALOG_TO_USERS) return ALLOWED;
     verdict.reason = DENIAL_COMMAND;
+    const uint32_t databases = databases_of(&call, catalog->databases[place], database);
     for (uint32_t i = 0; i < user->selector_count && verdict.reason != DENIAL_NONE; i++) {
         if (user_has_command(&user->selectors[i], rule_index(catalog, &call, place)))
-            verdict = check_scope(&user->selectors[i], &call);
+            verdict = check_selector(&user->selectors[i], &call, databases);
     }
     return verdict;
 }
 
 /* A condition needs read permission on its key, from a selector that allows KV.TXN. */
-static bool may_compare(const struct user *user, struct slice key, uint64_t *steps)
+static bool may_compare(const struct user *user, uint32_t database, struct slice key,
+                        uint64_t *steps)
 {
     for (uint32_t i = 0; i < user->selector_count && *steps <= ACCESS_STEPS_MAX; i++) {
         const struct user_selector *selector = &user->selectors[i];
-        if (has_command(selector, "kv.txn") && user_has_key(selector, key, USER_READ, steps))
+        if (has_command(selector, "kv.txn") && user_has_database(selector, database) &&
+            user_has_key(selector, key, USER_READ, steps))
             return true;
     }
     return false;
@@ -176,7 +219,8 @@ static bool may_compare(const struct user *user, struct slice key, uint64_t *ste
 
 /* Checks both branches of KV.TXN, so a denial reveals nothing about the conditions and changes nothing. */
 static struct access_verdict check_nested(const struct catalog *catalog, const struct user *user,
-                                          const struct slice *args, uint32_t count, uint64_t *steps)
+                                          uint32_t database, const struct slice *args,
+                                          uint32_t count, uint64_t *steps)
 {
     struct buf conditions = {0};
     struct buf parts = {0};
@@ -188,13 +232,13 @@ static struct access_verdict check_nested(const struct catalog *catalog, const s
         const struct command *command = command_find(part.args[0]);
         if (command == NULL || !command_arity_fits(command, part.count))
             continue; /* The command never runs. */
-        verdict = check_one(catalog, user, command, part.args, part.count, steps);
+        verdict = check_one(catalog, user, database, command, part.args, part.count, steps);
         getkeys_within(&part, command, &conditions, &parts);
     }
     struct getkeys_key key;
     for (uint64_t at = 0; at < conditions.size && verdict.reason == DENIAL_NONE; at += sizeof key) {
         memcpy(&key, conditions.data + at, sizeof key);
-        verdict = denied_unless(may_compare(user, key.key, steps), DENIAL_KEY, key.key);
+        verdict = denied_unless(may_compare(user, database, key.key, steps), DENIAL_KEY, key.key);
     }
     buf_close(&conditions);
     buf_close(&parts);
@@ -202,8 +246,8 @@ static struct access_verdict check_nested(const struct catalog *catalog, const s
 }
 
 struct access_verdict access_check(const struct catalog *catalog, const struct user *user,
-                                   const struct command *command, const struct slice *args,
-                                   uint32_t count, uint64_t *steps)
+                                   uint32_t database, const struct command *command,
+                                   const struct slice *args, uint32_t count, uint64_t *steps)
 {
     const uint32_t place = (uint32_t)(command - catalog->first);
     const struct catalog_row row = catalog->rows[place];
@@ -211,12 +255,14 @@ struct access_verdict access_check(const struct catalog *catalog, const struct u
     const bool is_plain = command->key_last == 1 &&
                           (row.reach == CATALOG_KEYS || (row.reach == CATALOG_SET && count == 3));
     if (is_plain && user != NULL && user_has_command(user->selectors, place) &&
-        *steps <= ACCESS_STEPS_MAX && user_has_key(user->selectors, args[1], row.need, steps)) {
+        user->selectors[0].denied_databases == 0 && *steps <= ACCESS_STEPS_MAX &&
+        user_has_key(user->selectors, args[1], row.need, steps)) {
         return ALLOWED;
     }
     struct access_verdict verdict = row.reach == CATALOG_NESTED && user != NULL
-                                        ? check_nested(catalog, user, args, count, steps)
-                                        : check_one(catalog, user, command, args, count, steps);
+                                        ? check_nested(catalog, user, database, args, count, steps)
+                                        : check_one(catalog, user, database, command, args, count,
+                                                    steps);
     verdict.is_costly = *steps > ACCESS_STEPS_MAX;
     return verdict;
 }
@@ -233,7 +279,7 @@ bool access_reads_all(const struct eval *eval)
     if (eval->session->is_unrestricted) return true;
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         const struct user_selector *selector = &user->selectors[i];
-        if (user_has_command(selector, place) &&
+        if (user_has_command(selector, place) && user_has_database(selector, eval->selected) &&
             user_has_prefix(selector, slice_text(""), USER_READ) &&
             check_keys(selector, &call).reason == DENIAL_NONE)
             return true;
@@ -263,21 +309,22 @@ const char *access_deny(struct core *core, const struct session *session,
     access_log_denial(core, session, verdict, context, slice_text(login_name(session)));
     if (verdict.reason == DENIAL_KEY) return "NOPERM No permissions to access a key";
     if (verdict.reason == DENIAL_CHANNEL) return "NOPERM No permissions to access a channel";
+    if (verdict.reason == DENIAL_DATABASE) return "NOPERM No permissions to access database";
     (void)snprintf(
         text, ACCESS_TEXT_SIZE, "NOPERM User %.64s has no permissions to run the '%.*s' command",
         login_name(session), (int)verdict.object.size, (const char *)verdict.object.data);
     return text;
 }
 
-const char *access_check_part(struct core *core, const struct session *session,
+const char *access_check_part(struct core *core, const struct session *session, uint32_t database,
                               const struct slice *args, uint32_t count, const char *context,
                               uint64_t *steps, char *text)
 {
     if (session->is_unrestricted) return NULL;
     const struct command *command = command_find(args[0]);
     if (command == NULL || !command_arity_fits(command, count)) return NULL;
-    const struct access_verdict verdict = access_check(&core->catalog, session->user, command, args,
-                                                       count,
+    const struct access_verdict verdict = access_check(&core->catalog, session->user, database,
+                                                       command, args, count,
                                                        steps != NULL ? steps : &(uint64_t){0});
     return verdict.reason == DENIAL_NONE ? NULL
                                          : access_deny(core, session, verdict, context, text);
@@ -303,11 +350,14 @@ bool access_catch_up(struct core *core, struct session *session)
 
 /* ---- push messages --------------------------------------------------------------------------- */
 
-static bool may_watch(const struct user *user, struct slice from, struct slice to)
+static bool may_watch(const struct user *user, uint32_t database, struct slice from,
+                      struct slice to)
 {
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
         const struct user_selector *selector = &user->selectors[i];
-        if (has_command(selector, "kv.watch") && user_has_range(selector, from, to)) return true;
+        if (has_command(selector, "kv.watch") && user_has_database(selector, database) &&
+            user_has_range(selector, from, to))
+            return true;
     }
     return false;
 }
@@ -328,14 +378,17 @@ static bool may_subscribe(const struct user *user, struct slice name, enum pubsu
     return false;
 }
 
-/* @name is a command without keys, and @part its subcommand or NULL. */
-static bool may_call(const struct user *user, const char *name, const char *part)
+/* @name is a command without keys, and @part its subcommand or NULL. It needs the mask of @databases. */
+static bool may_call(const struct user *user, const char *name, const char *part,
+                     uint32_t databases)
 {
     const struct command *command = command_find(slice_text(name));
     const uint32_t place = catalog_index(
         command, part != NULL ? subcommand_find(command, slice_text(part)) : NULL);
     for (uint32_t i = 0; user != NULL && i < user->selector_count; i++) {
-        if (user_has_command(&user->selectors[i], place)) return true;
+        if (user_has_command(&user->selectors[i], place) &&
+            (user->selectors[i].denied_databases & databases) == 0)
+            return true;
     }
     return false;
 }
@@ -343,8 +396,10 @@ static bool may_call(const struct user *user, const char *name, const char *part
 bool access_may_listen(const struct session *session)
 {
     if (session->push == NULL || session->is_unrestricted) return true;
-    if (push_is_monitor(session->push) && !may_call(session->user, "monitor", NULL)) return false;
-    if (tracking_of(session) != NULL && !may_call(session->user, "client", "tracking"))
+    if (push_is_monitor(session->push) &&
+        !may_call(session->user, "monitor", NULL, USER_ALL_DATABASES))
+        return false;
+    if (tracking_of(session) != NULL && !may_call(session->user, "client", "tracking", 0))
         return false;
     return feed_all_pass(session->push, may_watch) && pubsub_all_pass(session->push, may_subscribe);
 }

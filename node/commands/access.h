@@ -1,4 +1,4 @@
-/* access.h - the ACL check for commands, keys and channels.
+/* access.h - the ACL check for commands, keys, channels and databases.
  *
  * The check runs on the client's node (node/core_access.c), again on the leader for forwarded commands, and for every
  * nested command (eval_nested.h). Key listings and notifications omit keys that the user may not read
@@ -26,10 +26,10 @@ struct access_verdict {
 };
 
 /* @user is NULL for an unauthenticated client. The arity of @command must be valid. @steps accumulates the pattern
- * matching work, up to a limit. */
+ * matching work, up to a limit. @database is the one that the command runs in, or USER_ANY_DATABASE. */
 struct access_verdict access_check(const struct catalog *catalog, const struct user *user,
-                                   const struct command *command, const struct slice *args,
-                                   uint32_t count, uint64_t *steps);
+                                   uint32_t database, const struct command *command,
+                                   const struct slice *args, uint32_t count, uint64_t *steps);
 /* Returns whether a selector that allows this command can read every key. The command may then derive key names from
  * data, as SORT does. */
 bool access_reads_all(const struct eval *eval);
@@ -38,7 +38,7 @@ const char *access_deny(struct core *core, const struct session *session,
                         struct access_verdict verdict, const char *context, char *text);
 /* Combines access_check() and access_deny() for a command in a transaction or script. Returns NULL if the command is
  * allowed, or is invalid and will fail anyway. @steps may be NULL. */
-const char *access_check_part(struct core *core, const struct session *session,
+const char *access_check_part(struct core *core, const struct session *session, uint32_t database,
                               const struct slice *args, uint32_t count, const char *context,
                               uint64_t *steps, char *text);
 void access_log_denial(struct core *core, const struct session *session,

@@ -3,6 +3,7 @@
 #include "node/commands/command.h"
 #include "node/commands/manual.h"
 #include "node/commands/server/cmd_acl.h"
+#include "node/commands/server/cmd_quota.h"
 #include "node/net.h"
 #include "node/session/session.h"
 #include "node/users/audit_log.h"
@@ -96,7 +97,8 @@ static const char *event_of(const struct slice *args, uint32_t count)
         const char *commands, *parts, *event;
     } events[] = {
         {"acl " ACL_CHANGE, "setuser deluser load", "users"},
-        {"config", "set resetstat", "config"},
+        {"config " CONFIG_CHANGE, "set resetstat", "config"},
+        {"kv.budget", NULL, "config"},
         {"kv.member", "add address promote remove replace", "members"},
         {"failover kv.join kv.transfer", NULL, "members"},
         {"kv.backup", "begin end", "backup"},
@@ -128,6 +130,7 @@ void audited_note(struct core *core, const struct session *session, const struct
         if (audited_is_secret(args, at)) shown[at] = slice_text(AUDIT_LOG_HIDDEN);
     }
     if (slice_equal_fold(args[0], ACL_CHANGE)) shown[0] = slice_text("ACL");
+    if (slice_equal_fold(args[0], CONFIG_CHANGE)) shown[0] = slice_text("CONFIG");
     audit_log_command(core, session, event, shown, count, outcome);
     mem_free(shown);
 }

@@ -10,7 +10,7 @@
 #include "node/util/context.h"
 
 #define NOT_APPLIED_TEXT                                                                           \
-    "UNCERTAIN the change of users is committed, but may not be in force on this node yet: check " \
+    "UNCERTAIN the change is committed, but may not be in force on this node yet: check "          \
     "kvctl status, then send the command again"
 
 bool barrier_login(struct core *core, struct session *session)

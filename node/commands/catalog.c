@@ -13,7 +13,7 @@
 /* Operator commands are in no category that an application is granted, whatever they read or write. */
 #define OPERATOR_COMMANDS                                                                          \
     "bgrewriteaof bgsave failover kv.backup kv.check kv.compact kv.disk kv.doctor kv.join "        \
-    "kv.member kv.transfer lastsave save"
+    "kv.budget kv.databases kv.member kv.transfer lastsave save"
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */
 #define FOREIGN_NAMES                                                                              \
@@ -197,6 +197,26 @@ static uint8_t scope_of(const struct command *command)
     return getkeys_moves(command) ? CATALOG_MOVABLE : CATALOG_KEYS;
 }
 
+static uint8_t databases_of(const struct command *command, const struct subcommand *part)
+{
+    static const char *const names[] = {
+        [CATALOG_DB_NONE] = "spublish ssubscribe sunsubscribe",
+        [CATALOG_DB_CURRENT] = "dbsize flushdb keys kv.range kv.txn kv.watch randomkey scan",
+        [CATALOG_DB_FIRST] = "kv.budget select",
+        [CATALOG_DB_SWAP] = "swapdb",
+        [CATALOG_DB_MOVE] = "move",
+        [CATALOG_DB_COPY] = "copy",
+        [CATALOG_DB_ALL] = "flushall kv.backup monitor"};
+    for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (is_any(command, names[i])) return (uint8_t)i;
+    }
+    const bool has_keys = part != NULL ? (part->flags & SUBCOMMAND_KEY) != 0 ||
+                                             manual_lists("countkeysinslot getkeysinslot",
+                                                          slice_text(part->name))
+                                       : command->key_first != 0 || getkeys_moves(command);
+    return has_keys ? CATALOG_DB_CURRENT : CATALOG_DB_NONE;
+}
+
 static uint8_t open_of(const struct command *command, const char *name)
 {
     /* A PUBLISH in a transaction has no reply to carry a denial: each message is checked when it is sent. */
@@ -223,6 +243,7 @@ static void add(struct catalog *catalog, const struct command *command,
                               part != NULL ? "|" : "", part != NULL ? part->name : "");
     CHECK(size < (int)sizeof word->name);
     word->categories = is_hidden ? 0 : categories_of(command, part);
+    catalog->databases[place] = databases_of(command, part);
     catalog->rows[place] = (struct catalog_row){.reach = scope_of(command),
                                                 .open = open_of(command, word->name),
                                                 .need = need_of(command, false),

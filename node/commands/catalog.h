@@ -33,6 +33,17 @@ enum catalog_open {
     CATALOG_TO_ALL, /* Unauthenticated clients too. */
 };
 
+/* The databases that a command accesses. */
+enum catalog_databases {
+    CATALOG_DB_NONE,
+    CATALOG_DB_CURRENT,
+    CATALOG_DB_FIRST, /* The database in the first argument. */
+    CATALOG_DB_SWAP,  /* The databases in both arguments. */
+    CATALOG_DB_MOVE,  /* The current database, and the one in the second argument. */
+    CATALOG_DB_COPY,  /* The current database, and the one in the option DB. */
+    CATALOG_DB_ALL,
+};
+
 struct catalog_row {
     uint8_t reach;       /* enum catalog_scope */
     uint8_t open;        /* enum catalog_open */
@@ -44,6 +55,7 @@ struct catalog {
     /* Place of select|0. The other databases follow it and end the table. */
     uint32_t database_place;
     struct rules_commands words;
+    uint8_t databases[USER_COMMANDS_MAX]; /* enum catalog_databases */
     struct catalog_row rows[USER_COMMANDS_MAX];
 };
 

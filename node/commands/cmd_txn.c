@@ -330,10 +330,14 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
     char text[ACCESS_TEXT_SIZE];
     const char *refusal = NULL;
     uint64_t steps = 0;
+    uint32_t database = eval->selected;
     if (eval->session->is_unrestricted) return true;
     for (uint32_t i = 0; i < watches && refusal == NULL; i++) {
         const struct slice watch[] = {slice_text("watch"), watched[2 * i]};
-        refusal = access_check_part(eval->core, eval->session, watch, 2, "multi", &steps, text);
+        struct txn_token token;
+        if (!txn_token_get(watched[2 * i + 1], &token)) token.database = eval->selected;
+        refusal = access_check_part(eval->core, eval->session, token.database, watch, 2, "multi",
+                                    &steps, text);
     }
     for (uint64_t at = begin_of(parts); at < end_of(parts) && refusal == NULL;) {
         struct cmd_part part;
@@ -344,12 +348,13 @@ static bool is_allowed(struct eval *eval, const struct slice *watched, uint32_t 
             char number[NUMBER_INT_SIZE];
             const struct slice select[] = {slice_text("select"),
                                            number_int_text(part.database, number)};
-            refusal = access_check_part(eval->core, eval->session, select, 2, "multi", &steps,
-                                        text);
+            database = part.database;
+            refusal = access_check_part(eval->core, eval->session, database, select, 2, "multi",
+                                        &steps, text);
         }
         if (part.count == 0) continue;
-        refusal = access_check_part(eval->core, eval->session, part.args, part.count, "multi",
-                                    &steps, text);
+        refusal = access_check_part(eval->core, eval->session, database, part.args, part.count,
+                                    "multi", &steps, text);
     }
     return refusal == NULL ||
            eval_errorf(eval, "EXECABORT Transaction discarded because of: %s", refusal);

@@ -6,6 +6,7 @@
 
 #include "node/commands/manual.h"
 #include "node/commands/server/cmd_acl.h"
+#include "node/commands/server/cmd_quota.h"
 #include "node/commands/txn.h"
 
 #define COMMAND(name, function, ...) void function(struct eval *eval);

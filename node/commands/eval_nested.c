@@ -134,7 +134,8 @@ bool eval_nested(struct eval *eval, const struct slice *args, uint32_t count, st
         unfit = "ERR transactions within transactions are not allowed";
     }
     if (unfit == NULL)
-        unfit = access_check_part(eval->core, eval->session, args, count, "multi", NULL, text);
+        unfit = access_check_part(eval->core, eval->session, eval->selected, args, count, "multi",
+                                  NULL, text);
     if (unfit != NULL) {
         eval_error(&part, unfit);
         return true;

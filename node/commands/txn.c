@@ -315,8 +315,8 @@ const char *txn_denial_of(struct core *core, const struct session *session,
     struct resp_parser parser;
     struct buf request = {0};
     txn_read_queued(session->txn, queued, &request, &parser);
-    const char *refusal = access_check_part(core, session, parser.args, parser.arg_count, "multi",
-                                            steps, text);
+    const char *refusal = access_check_part(core, session, USER_ANY_DATABASE, parser.args,
+                                            parser.arg_count, "multi", steps, text);
     resp_parser_close(&parser);
     buf_close(&request);
     return refusal;

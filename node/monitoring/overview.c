@@ -129,6 +129,24 @@ static void put_events(const struct events *events, struct json *json)
     json_end(json);
 }
 
+void overview_put_databases(const struct shard *shard, struct json *json)
+{
+    json_list(json, "databases");
+    for (uint32_t name = 0; shard->store != NULL && name < SPACE_DATABASES; name++) {
+        const struct quota_usage usage = quota_usage(shard, name);
+        if (!usage.is_used) continue;
+        json_map(json, NULL);
+        json_number(json, "db", name);
+        json_number(json, "keys", usage.key_count);
+        json_number(json, "bytes", usage.size);
+        json_number(json, "max_bytes", usage.size_max);
+        json_text(json, "policy", quota_policy_name(usage.policy));
+        json_end(json);
+    }
+    json_end(json);
+    json_number(json, "maxmemory", quota_reported(shard, QUOTA_CLUSTER).size_max);
+}
+
 void overview_put(struct core *core, const struct session *session, enum json_form form,
                   struct buf *out)
 {
@@ -148,6 +166,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     for (uint32_t i = 0; i < count; i++) put_member(core, session, &json, members[i], leader);
     json_end(&json);
     put_total(core, &json);
+    overview_put_databases(&core->shard, &json);
     put_findings(core, &json);
     put_events(core->events, &json);
     json_end(&json);

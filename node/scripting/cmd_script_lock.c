@@ -451,10 +451,11 @@ static bool is_allowed(struct eval *eval, const struct run *run)
     for (uint32_t i = 0; i < run->key_count && refusal == NULL; i++) {
         const struct slice get[] = {slice_text("get"), run->keys[i]};
         const struct slice change[] = {slice_text(name), run->keys[i], slice_text("0")};
-        refusal = access_check_part(eval->core, eval->session, get, 2, "lua", NULL, text);
-        if (refusal != NULL || ops[run->op].is_read) continue;
-        refusal = access_check_part(eval->core, eval->session, change, deletes ? 2 : 3, "lua", NULL,
+        refusal = access_check_part(eval->core, eval->session, eval->selected, get, 2, "lua", NULL,
                                     text);
+        if (refusal != NULL || ops[run->op].is_read) continue;
+        refusal = access_check_part(eval->core, eval->session, eval->selected, change,
+                                    deletes ? 2 : 3, "lua", NULL, text);
     }
     return refusal == NULL || eval_error(eval, refusal);
 }

@@ -145,8 +145,8 @@ static bool may_call(struct eval_script_run *run, struct eval *part, uint64_t *s
     if (error != NULL) return eval_error(part, error);
     if (!is_scriptable(part))
         return eval_error(part, "ERR This Redis command is not allowed from script");
-    error = access_check_part(part->core, part->session, part->args, part->count, "lua", steps,
-                              text);
+    error = access_check_part(part->core, part->session, part->selected, part->args, part->count,
+                              "lua", steps, text);
     if (error != NULL)
         return eval_errorf(part, "ERR ACL failure in script: %s", strchr(error, ' ') + 1);
     if (run->is_read_only &&
@@ -254,8 +254,8 @@ static const char *check(void *context, const struct slice *args, uint32_t count
                                    "Wrong number of args for redis.acl_check_cmd()");
     if (error != NULL) return error;
     *is_allowed = eval->session->is_unrestricted ||
-                  access_check(&eval->core->catalog, eval->session->user, command, args, count,
-                               &steps)
+                  access_check(&eval->core->catalog, eval->session->user, eval->selected, command,
+                               args, count, &steps)
                           .reason == DENIAL_NONE;
     /* The next charge detects an exceeded budget. */
     (void)work(context, steps / BUDGET_STEPS_PER_UNIT);

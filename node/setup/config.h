@@ -46,6 +46,7 @@ enum config_event {
     CONFIG_EVENT_HASH = 64,     /* h */
     CONFIG_EVENT_ZSET = 128,    /* z */
     CONFIG_EVENT_EXPIRED = 256, /* x */
+    CONFIG_EVENT_EVICTED = 512, /* e */
     CONFIG_EVENT_STREAM = 1024, /* t */
     CONFIG_EVENT_NEW = 16384,   /* n */
     CONFIG_EVENT_MISS = 2048,   /* m: never happens here, as those of e d */

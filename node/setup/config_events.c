@@ -8,7 +8,7 @@ static const struct {
 } event_letters[] = {{'g', CONFIG_EVENT_GENERIC},  {'$', CONFIG_EVENT_STRING},
                      {'l', CONFIG_EVENT_LIST},     {'s', CONFIG_EVENT_SET},
                      {'h', CONFIG_EVENT_HASH},     {'z', CONFIG_EVENT_ZSET},
-                     {'x', CONFIG_EVENT_EXPIRED},  {'e', 512},
+                     {'x', CONFIG_EVENT_EXPIRED},  {'e', CONFIG_EVENT_EVICTED},
                      {'t', CONFIG_EVENT_STREAM},   {'d', 8192},
                      {'n', CONFIG_EVENT_NEW},      {'K', CONFIG_EVENT_KEYSPACE},
                      {'E', CONFIG_EVENT_KEYEVENT}, {'m', CONFIG_EVENT_MISS}};

@@ -4,6 +4,14 @@
 #include "node/shard/cluster_version.h"
 #include "node/shard/shard.h"
 
+const char *databases_text(uint32_t name)
+{
+    static const char *const texts[SPACE_DATABASES] = {
+        "0", "1", "2", "3", "4", "5", "6", "7", "8", "9", "10", "11", "12", "13", "14", "15"};
+    CHECK(name < SPACE_DATABASES);
+    return texts[name];
+}
+
 uint8_t databases_stored(const struct shard *shard, uint32_t name)
 {
     return store_databases(shard->store)[name];

@@ -12,6 +12,8 @@
     "ERR collections and databases other than 0 require that all members run a version that "      \
     "supports them and have connected since upgrading: see kvctl status"
 
+/* Returns @name in decimal. */
+const char *databases_text(uint32_t name);
 /* Uses the applied mapping. */
 uint8_t databases_stored(const struct shard *shard, uint32_t name);
 /* Returns the stored number as @eval sees it. The reply waits for any SWAPDB in flight. */

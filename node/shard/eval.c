@@ -183,6 +183,7 @@ static struct item find(struct eval *eval, struct slice key, bool is_counted)
         expire_found(eval, key, item.entry, item.previous, item.expiry_ms))
         item = (struct item){.is_left_over = item.type != KEY_STRING};
     if (eval->job != NULL) job_observe(eval->job, &item);
+    if (item.exists && touches_is_sampled(&eval->shard->touches)) touches_record(eval, key);
     if (is_counted) eval_note_read(eval, item.exists);
     return item;
 }

@@ -97,6 +97,7 @@ static COLD void forget_leading(struct shard *shard)
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
+    shard->eviction.has_waiters = false;
     order_close(&shard->order);
     buf_close(&shard->element_key);
 }
@@ -110,6 +111,7 @@ void shard_close(struct shard *shard)
         batches_close(&shard->batches);
         fetches_close(&shard->fetches);
     }
+    touches_close(&shard->touches);
     script_destroy(shard->machine);
     shard->machine = NULL;
     buf_close(&shard->packed);
@@ -170,6 +172,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
         expiry_become_leader(shard, now_ms);
+        eviction_refresh(shard);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
                    shard->expiry.is_logged ? 0 : wall_ms);
         tell_time(shard, now_ms, wall_ms);
@@ -573,6 +576,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (!shard->was_ready || shard->lost) return;
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
     if (shard->jobs.roll_forward != NULL && shard_ready(shard)) roll_forward_turn(shard, now_ms);
+    if (shard->eviction.is_enabled) eviction_turn(shard);
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
     if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
@@ -586,6 +590,7 @@ static NOINLINE void retire(struct shard *shard)
     const uint32_t flying_count = shard->batches.node_count;
     if (batches_retire(&shard->batches, store_applied_index(shard->store))) {
         order_retire(shard);
+        if (shard->eviction.is_enabled) eviction_refresh(shard);
         if (shard->jobs.roll_forward != NULL) shard->core->more = true;
     }
     shard->retired_effects += flying_count - shard->batches.node_count;
@@ -613,6 +618,7 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     if (expiry < deadline) deadline = expiry;
     const uint64_t gc = shard_ready(shard) ? gc_deadline(shard) : UINT64_MAX;
     if (gc < deadline) deadline = gc > now_ms ? gc : now_ms;
+    if (shard->eviction.is_enabled && eviction_is_due(shard)) return now_ms;
     const uint64_t commit_delay = commit_delay_deadline(&shard->commit_delay, now_ms);
     if (commit_delay < deadline) deadline = commit_delay;
     const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);

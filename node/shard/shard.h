@@ -13,6 +13,7 @@
 #include "node/shard/batch.h"
 #include "node/shard/budget.h"
 #include "node/shard/commit_delay.h"
+#include "node/shard/eviction.h"
 #include "node/shard/expiry.h"
 #include "node/shard/fetch.h"
 #include "node/shard/gc.h"
@@ -22,6 +23,7 @@
 #include "node/shard/outbox.h"
 #include "node/shard/prepare.h"
 #include "node/shard/roll_forward.h"
+#include "node/shard/touches.h"
 #include "raft/peer.h"
 #include "raft/replica.h"
 #include "storage/disk.h"
@@ -73,6 +75,8 @@ struct shard {
     struct moment now;      /* What time it is in this turn. */
     struct clock clock;     /* As the replica had it when it was closed. */
     struct expiry expiry;
+    struct touches touches;
+    struct eviction eviction;
     uint8_t level;             /* All members had it, as the log says; may be too low. */
     uint8_t level_wanted;      /* To be logged; 0: nothing. */
     struct replica_stats past; /* Of replicas before this one. */
@@ -135,7 +139,7 @@ uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct se
 static inline bool shard_works_long(const struct shard *shard)
 {
     return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
-           shard->jobs.roll_forward != NULL;
+           shard->jobs.roll_forward != NULL || shard->eviction.has_waiters;
 }
 /* There is space for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);

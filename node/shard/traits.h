@@ -44,7 +44,8 @@ enum command_flag {
     /* May be written to the audit log, or contain a password (node/commands/audited.h). */
     CMD_AUDITED = 1 << 19,
     /* How the command's function runs. */
-    CMD_TASK = 1 << 20, /* As a task (task.h). */
+    CMD_TASK = 1 << 20,     /* As a task (task.h). */
+    CMD_NO_TOUCH = 1 << 26, /* Its lookups do not count as accesses for eviction (touches.h). */
 };
 
 /* What a command reads when it executes in slices (node/clients/query.h). Callers that cannot wait use the command's
@@ -68,7 +69,9 @@ enum command_kind {
     COMMAND_SCRIPT, /* The third argument is the number of keys, which follow it. */
     COMMAND_KV_TXN,
     COMMAND_KV_ONCE,
-    COMMAND_ACL_CHANGE, /* What ACL SETUSER and DELUSER become (node/commands/server/cmd_acl.h). */
+    /* The replicated part of the command whose name follows "\r\n": ACL SETUSER and DELUSER
+     * (node/commands/server/cmd_acl.h), or CONFIG SET (node/commands/server/cmd_quota.h). */
+    COMMAND_ACL_CHANGE,
 };
 
 struct command {
@@ -94,5 +97,11 @@ struct command {
     const char *differs;   /* Differences from Redis; NULL: none. */
     const char *errors;    /* Possible errors; NULL: derived from the flags. */
 };
+
+/* Returns the name of the command that a COMMAND_ACL_CHANGE continues. */
+static inline const char *traits_public_name(const struct command *command)
+{
+    return command->name + 2;
+}
 
 #endif

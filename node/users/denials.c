@@ -18,7 +18,8 @@ void denials_clear(struct denials *denials)
 
 const char *denials_reason_name(enum denial_reason reason)
 {
-    static const char *const words[DENIAL_COUNT] = {"", "command", "key", "channel", "auth"};
+    static const char *const words[DENIAL_COUNT] = {"",        "command", "key",
+                                                    "channel", "auth",    "database"};
     return words[reason];
 }
 

@@ -12,6 +12,7 @@ enum denial_reason {
     DENIAL_KEY,
     DENIAL_CHANNEL,
     DENIAL_AUTH,
+    DENIAL_DATABASE,
     DENIAL_COUNT
 };
 

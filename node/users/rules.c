@@ -5,6 +5,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
+#include "storage/space.h"
 
 #define SYNTAX "Syntax error"
 #define SHOWN_MAX 64u /* Bytes of a rule quoted in an error message. */
@@ -213,11 +214,34 @@ static const char *add_command(struct builder *builder, struct user_selector *se
 
 /* ---- selectors -------------------------------------------------------------------------------------------- */
 
-/* Valkey's per-database rules. Ignoring them would grant more permissions than intended. */
-static bool limits_databases(struct slice rule)
+/* Parses the list of Valkey's rule db=0,1, which replaces the earlier database rules. */
+static const char *set_databases(struct user_selector *selector, struct slice list)
 {
-    return slice_equal_fold(rule, "resetdbs") ||
-           (rule.size >= 3 && slice_equal_fold(slice_of(rule.data, 3), "db="));
+    selector->denied_databases = USER_ALL_DATABASES;
+    for (uint64_t begin = 0, end = 0; end <= list.size; end++) {
+        int64_t database = 0;
+        if (end < list.size && list.data[end] != ',') continue;
+        if (!slice_int64(slice_of(list.data + begin, end - begin), &database)) return SYNTAX;
+        if (database < 0 || database >= SPACE_DATABASES)
+            return "The provided database ID is out of range";
+        selector->denied_databases &= ~(1u << database);
+        begin = end + 1;
+    }
+    return NULL;
+}
+
+void rules_describe_databases(const struct user_selector *selector, struct buf *out)
+{
+    const char *separator = "db=";
+    if (selector->denied_databases == 0 || selector->denied_databases == USER_ALL_DATABASES) {
+        buf_text(out, selector->denied_databases == 0 ? "alldbs" : "resetdbs");
+        return;
+    }
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        if (!user_has_database(selector, database)) continue;
+        buf_printf(out, "%s%u", separator, database);
+        separator = ",";
+    }
 }
 
 static const char *apply_to_selector(struct builder *builder, struct user_selector *selector,
@@ -239,10 +263,13 @@ static const char *apply_to_selector(struct builder *builder, struct user_select
         selector->key_rules.size = 0;
     } else if (slice_equal_fold(rule, "resetchannels")) {
         selector->channel_rules.size = 0;
-    } else if (limits_databases(rule)) {
-        return "Users cannot be limited to some databases here: remove db= and resetdbs, and "
-               "limit the user by key patterns";
-    } else if (!slice_equal_fold(rule, "alldbs")) { /* A no-op that Valkey writes. */
+    } else if (slice_equal_fold(rule, "resetdbs")) {
+        selector->denied_databases = USER_ALL_DATABASES;
+    } else if (slice_equal_fold(rule, "alldbs")) {
+        selector->denied_databases = 0;
+    } else if (rule.size >= 3 && slice_equal_fold(slice_of(rule.data, 3), "db=")) {
+        return set_databases(selector, skip_bytes(rule, 3));
+    } else {
         return SYNTAX;
     }
     return NULL;
@@ -357,7 +384,8 @@ static bool finish(struct user *user)
         selector->channels = compile_patterns(&selector->channel_rules, &selector->channel_count);
         count += selector->key_count + selector->channel_count;
     }
-    user->is_unrestricted = allows_all(&root->key_rules) && allows_all(&root->channel_rules) &&
+    user->is_unrestricted = root->denied_databases == 0 && allows_all(&root->key_rules) &&
+                            allows_all(&root->channel_rules) &&
                             slice_equal(buf_slice(&root->command_rules), slice_text("+@all "));
     rules_describe(user, true, &user->rules);
     user->rules_hash = hash64(user->rules.data, user->rules.size);
@@ -422,6 +450,10 @@ void rules_describe(const struct user *user, bool with_passwords, struct buf *ou
         buf_append(out, selector->key_rules.data, selector->key_rules.size);
         if (!allows_all(&selector->channel_rules)) buf_text(out, "resetchannels ");
         buf_append(out, selector->channel_rules.data, selector->channel_rules.size);
+        if (selector->denied_databases != 0) {
+            rules_describe_databases(selector, out);
+            buf_u8(out, ' ');
+        }
         buf_append(out, selector->command_rules.data, selector->command_rules.size - 1);
         if (i > 0) buf_u8(out, ')');
     }

@@ -44,5 +44,7 @@ struct user *rules_apply(const struct rules_commands *words, struct slice name,
 /* Parses the output of rules_describe(). Skips commands from newer versions. Returns NULL if @text is malformed. */
 struct user *rules_read(const struct rules_commands *words, struct slice name, struct slice text);
 void rules_describe(const struct user *user, bool with_passwords, struct buf *out);
+/* Appends alldbs, resetdbs or a db= rule. */
+void rules_describe_databases(const struct user_selector *selector, struct buf *out);
 
 #endif

@@ -23,6 +23,14 @@ void user_destroy(struct user *user)
     mem_free(user);
 }
 
+bool user_is_confined(const struct user *user)
+{
+    for (uint32_t i = 0; i < user->selector_count; i++) {
+        if (user->selectors[i].denied_databases != 0) return true;
+    }
+    return false;
+}
+
 static bool matches_prefix(const struct user_pattern *pattern, struct slice text)
 {
     const uint64_t size = pattern->text.size - 1;
@@ -95,12 +103,13 @@ bool user_has_channel(const struct user_selector *selector, struct slice name, b
     return false;
 }
 
-bool user_sees_key(const struct user *user, struct slice key, uint64_t *steps)
+bool user_sees_key(const struct user *user, uint32_t database, struct slice key, uint64_t *steps)
 {
     if (user == NULL) return false;
     bool sees = user->is_unrestricted;
     for (uint32_t i = 0; i < user->selector_count && !sees; i++) {
-        sees = user_has_key(&user->selectors[i], key, USER_READ, steps);
+        sees = user_has_database(&user->selectors[i], database) &&
+               user_has_key(&user->selectors[i], key, USER_READ, steps);
     }
     return sees;
 }

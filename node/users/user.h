@@ -16,6 +16,8 @@
 #define USER_PASSWORDS_MAX 8u
 #define USER_SELECTORS_MAX 8u
 #define USER_COMMANDS_MAX 768u /* Upper bound on commands plus subcommands. */
+#define USER_ALL_DATABASES 0xFFFFu
+#define USER_ANY_DATABASE 16u /* In place of a database number: the database is not checked. */
 
 /* The access that a command needs to a key. An existence check needs either read or write access. */
 enum user_need { USER_EITHER = 0, USER_READ = 1, USER_WRITE = 2, USER_BOTH = 3 };
@@ -32,6 +34,7 @@ struct user_selector {
     /* The compiled rules. Patterns borrow from the rule buffers. */
     struct user_pattern *keys, *channels;
     uint32_t key_count, channel_count;
+    uint32_t denied_databases; /* One bit per database number, as clients name it. */
     uint64_t commands[USER_COMMANDS_MAX / 64]; /* One bit per entry of struct rules_commands. */
 };
 
@@ -42,7 +45,7 @@ struct user {
     bool is_configured; /* The user is defined in this node's options. */
     bool is_on;
     bool is_nopass;
-    bool is_unrestricted; /* Every command, key and channel is allowed. */
+    bool is_unrestricted; /* Every command, key, channel and database is allowed. */
     uint32_t password_count, selector_count;
     struct password passwords[USER_PASSWORDS_MAX];
     struct user_selector selectors[USER_SELECTORS_MAX];
@@ -57,6 +60,12 @@ static inline bool user_has_command(const struct user_selector *selector, uint32
 {
     return (selector->commands[place / 64] >> (place % 64) & 1) != 0;
 }
+static inline bool user_has_database(const struct user_selector *selector, uint32_t database)
+{
+    return (selector->denied_databases >> database & 1) == 0;
+}
+/* Returns whether any selector of @user has a database rule. */
+bool user_is_confined(const struct user *user);
 /* Adds the pattern matching work to @steps (node/util/glob.h). */
 bool user_has_key(const struct user_selector *selector, struct slice key, uint8_t need,
                   uint64_t *steps);
@@ -69,7 +78,7 @@ bool user_has_channel(const struct user_selector *selector, struct slice name, b
                       uint64_t *steps);
 
 /* Returns whether a listing or notification may name @key: some selector can read it. A NULL @user sees nothing. */
-bool user_sees_key(const struct user *user, struct slice key, uint64_t *steps);
+bool user_sees_key(const struct user *user, uint32_t database, struct slice key, uint64_t *steps);
 bool user_sees_channel(const struct user *user, struct slice name, bool is_pattern);
 
 #endif

@@ -6,12 +6,12 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/base/mem.h"
-#include "storage/base/prng.h"
 #include "storage/effect.h"
 #include "storage/index/btree.h"
 #include "storage/index/due.h"
 #include "storage/index/hashdir.h"
 #include "storage/index/keydir_entry.h"
+#include "storage/index/keydir_inner.h"
 #include "storage/index/keysort.h"
 #include "storage/index/slab.h"
 #include "storage/reserved.h"
@@ -42,21 +42,6 @@ struct bulk {
     struct keysort_list lists[ORDERS][KEYSORT_LISTS_MAX];
     uint32_t list_count;
     struct btree leaves[ORDERS][KEYSORT_LISTS_MAX];
-};
-
-struct keydir {
-    struct grave *graves;
-    struct hashdir dir;
-    struct btree by_key;
-    struct btree by_expiry; /* Only the entries that have an expiry. */
-    struct slab slab;       /* Holds the entries. */
-    struct bulk *bulk;      /* Between the begin and the end of a bulk load; else NULL. */
-    uint64_t hash;          /* keydir_hash. */
-    struct keydir_reserved reserved;
-    struct due due;
-    bool is_rehashing;
-    uint64_t rehash_cursor; /* As of keydir_scan: entries before it are in the sum. */
-    uint64_t rehash_sum;
 };
 
 struct keydir *keydir_create(uint64_t hash_seed)
@@ -132,6 +117,7 @@ void keydir_destroy(struct keydir *keydir)
 NOINLINE void keydir_clear(struct keydir *keydir)
 {
     keydir->hash = 0;
+    keydir->data_size = 0;
     keydir->rehash_sum = 0; /* Wherever its cursor stands, nothing is before it. */
     keydir->reserved = (struct keydir_reserved){0};
     keydir->due = (struct due){0};
@@ -177,6 +163,11 @@ uint64_t keydir_visible(const struct keydir *keydir)
 struct keydir_reserved keydir_reserved(const struct keydir *keydir)
 {
     return keydir->reserved;
+}
+
+uint64_t keydir_data_size(const struct keydir *keydir)
+{
+    return keydir->data_size;
 }
 
 uint64_t keydir_memory(const struct keydir *keydir)
@@ -462,7 +453,11 @@ static NOINLINE void insert(struct keydir *keydir, uint64_t hash, const struct c
     const uint32_t ref = entry_create(keydir, content);
     hashdir_insert(&keydir->dir, hash, ref);
     digest_changed(keydir, hash, digest(slab_at(&keydir->slab, ref), digest_key(key)));
-    if (reserved_key(key)) count_reserved(keydir, slab_at(&keydir->slab, ref), 1);
+    if (reserved_key(key)) {
+        count_reserved(keydir, slab_at(&keydir->slab, ref), 1);
+    } else {
+        keydir->data_size += key.size + content->value.size;
+    }
     due_changed(&keydir->due, key, content->expiry_ms, 1);
     if (keydir->bulk != NULL) return;
     btree_insert(&keydir->by_key, ref);
@@ -497,6 +492,7 @@ void keydir_put_hashed(struct keydir *keydir, uint64_t hash, struct slice key, s
     tell_dead(dead, entry);
     const bool is_reserved = reserved_key(key); /* It may borrow from the entry. */
     if (is_reserved) count_reserved(keydir, entry, -1);
+    if (!is_reserved) keydir->data_size += value.size - entry->value_size;
     entry = update(keydir, hash, slot, entry, &content);
     if (is_reserved) count_reserved(keydir, entry, 1);
 }
@@ -536,7 +532,11 @@ NOINLINE bool keydir_remove(struct keydir *keydir, struct slice key, struct keyd
     const struct keydir_entry *entry = slab_at(&keydir->slab, ref);
     tell_dead(dead, entry);
     digest_changed(keydir, hash, 0 - digest(entry, digest_key(key)));
-    if (reserved_key(key)) count_reserved(keydir, entry, -1);
+    if (reserved_key(key)) {
+        count_reserved(keydir, entry, -1);
+    } else {
+        keydir->data_size -= key.size + entry->value_size;
+    }
     due_changed(&keydir->due, key, keydir_entry_expiry(entry), -1);
     hashdir_remove(&keydir->dir, hash, slot);
     if (keydir->bulk == NULL) btree_remove(&keydir->by_key, ref);
@@ -614,6 +614,7 @@ static void take_part(struct keydir *keydir, struct keydir *part)
     }
     bulk->list_count++;
     keydir->hash += part->hash;
+    keydir->data_size += part->data_size;
     keydir->reserved.count += part->reserved.count;
     keydir->reserved.size += part->reserved.size;
     keydir_destroy(part);
@@ -661,106 +662,6 @@ void keydir_bulk_end(struct keydir *keydir)
     bulk_free(keydir);
 }
 
-/* ---- order ----------------------------------------------------------------------------------- */
-
-const struct keydir_entry *keydir_seek(const struct keydir *keydir, struct slice from,
-                                       struct keydir_cursor *cursor)
-{
-    CHECK(keydir->bulk == NULL);
-    if (from.size == 0) return btree_first(&keydir->by_key, cursor);
-    return btree_seek(&keydir->by_key, from, cursor);
-}
-
-const struct keydir_entry *keydir_next(struct keydir_cursor *cursor)
-{
-    return btree_next(cursor);
-}
-
-const struct keydir_entry *keydir_seek_last(const struct keydir *keydir, struct slice before,
-                                            struct keydir_cursor *cursor)
-{
-    CHECK(keydir->bulk == NULL);
-    if (before.size == 0) return btree_last(&keydir->by_key, cursor);
-    return btree_seek_before(&keydir->by_key, before, cursor);
-}
-
-const struct keydir_entry *keydir_previous(struct keydir_cursor *cursor)
-{
-    return btree_previous(cursor);
-}
-
-uint64_t keydir_rank(const struct keydir *keydir, struct slice key)
-{
-    return key.size > 0 ? btree_rank(&keydir->by_key, key) : 0;
-}
-
-const struct keydir_entry *keydir_at(const struct keydir *keydir, uint64_t rank,
-                                     struct keydir_cursor *cursor)
-{
-    return btree_at(&keydir->by_key, rank, cursor);
-}
-
-uint64_t keydir_scan(const struct keydir *keydir, uint64_t cursor, uint64_t count,
-                     void (*visit)(void *context, const struct keydir_entry *entry), void *context)
-{
-    return hashdir_scan(&keydir->dir, cursor, count, visit, context);
-}
-
-/* @entry if it is gone, else the first one behind it that is. */
-static const struct keydir_entry *expired_from(const struct keydir *keydir,
-                                               const struct keydir_entry *entry, struct moment now,
-                                               struct keydir_cursor *cursor)
-{
-    if (entry == NULL || moment_passed(now, keydir_entry_expiry(entry))) return entry;
-    if ((keydir_entry_expiry(entry) & EXPIRY_WALL) != 0) return NULL;
-    entry = btree_seek_expiry(&keydir->by_expiry, EXPIRY_WALL, cursor);
-    return entry != NULL && moment_passed(now, keydir_entry_expiry(entry)) ? entry : NULL;
-}
-
-const struct keydir_entry *keydir_expired(const struct keydir *keydir, struct moment now,
-                                          struct keydir_cursor *cursor)
-{
-    return expired_from(keydir, btree_first(&keydir->by_expiry, cursor), now, cursor);
-}
-
-const struct keydir_entry *keydir_expired_next(const struct keydir *keydir, struct moment now,
-                                               struct keydir_cursor *cursor)
-{
-    return expired_from(keydir, btree_next(cursor), now, cursor);
-}
-
-uint64_t keydir_expiry_first(const struct keydir *keydir, bool by_wall)
-{
-    struct keydir_cursor cursor;
-    const struct btree *tree = &keydir->by_expiry;
-    const struct keydir_entry *entry = by_wall ? btree_seek_expiry(tree, EXPIRY_WALL, &cursor)
-                                               : btree_first(tree, &cursor);
-    const uint64_t expiry = entry != NULL ? keydir_entry_expiry(entry) : 0;
-    return by_wall || (expiry & EXPIRY_WALL) == 0 ? expiry : 0;
-}
-
-uint64_t keydir_expiry_after(const struct keydir *keydir, uint64_t expiry)
-{
-    struct keydir_cursor cursor;
-    const struct keydir_entry *entry = btree_seek_expiry(&keydir->by_expiry, expiry + 1, &cursor);
-    const uint64_t next = entry != NULL ? keydir_entry_expiry(entry) : 0;
-    return ((next ^ expiry) & EXPIRY_WALL) == 0 ? next : 0;
-}
-
-uint64_t keydir_due(struct keydir *keydir, struct moment now)
-{
-    return due_count(&keydir->due, &keydir->by_expiry, &keydir->by_key, keydir->reserved.count,
-                     now);
-}
-
-const struct keydir_entry *keydir_random(const struct keydir *keydir, uint64_t random)
-{
-    struct keydir_cursor cursor;
-    struct prng prng = prng_seed(random);
-    if (keydir_count(keydir) == 0) return NULL;
-    return keydir_at(keydir, prng_below(&prng, keydir_count(keydir)), &cursor);
-}
-
 /* ---- check ----------------------------------------------------------------------------------- */
 
 void keydir_check(const struct keydir *keydir)
@@ -769,6 +670,7 @@ void keydir_check(const struct keydir *keydir)
     uint64_t expiring = 0;
     uint64_t size = 0;
     uint64_t hash = 0;
+    uint64_t data_size = 0;
     struct keydir_reserved reserved = {0};
     hashdir_check(&keydir->dir);
     btree_check(&keydir->by_key);
@@ -783,11 +685,14 @@ void keydir_check(const struct keydir *keydir)
         expiring += entry->has_expiry;
         size += keydir_entry_capacity(entry);
         hash += digest(entry, digest_key(keydir_entry_key(entry)));
+        if (!reserved_key(keydir_entry_key(entry)))
+            data_size += keydir_entry_key(entry).size + entry->value_size;
         reserved.count += reserved_key(keydir_entry_key(entry));
         reserved.size += reserved_key(keydir_entry_key(entry)) ? entry->value_size : 0;
     }
     CHECK(reserved.count == keydir->reserved.count);
     CHECK(reserved.size == keydir->reserved.size);
+    CHECK(data_size == keydir->data_size);
     CHECK(hash == keydir->hash);
     CHECK(expiring == keydir->by_expiry.count);
     size += keydir->dir.further_count * sizeof(struct hashdir_further);

@@ -71,6 +71,8 @@ struct keydir_reserved {
     uint64_t size;
 };
 struct keydir_reserved keydir_reserved(const struct keydir *keydir);
+/* Bytes of the visible keys and of their values as stored. Equal on all nodes. */
+uint64_t keydir_data_size(const struct keydir *keydir);
 /* Of the visible ones: those that are gone at @now. */
 uint64_t keydir_due(struct keydir *keydir, struct moment now);
 uint64_t keydir_memory(const struct keydir *keydir); /* bytes of all entries and structures */
@@ -176,6 +178,8 @@ const struct keydir_entry *keydir_previous(struct keydir_cursor *cursor);
 uint64_t keydir_rank(const struct keydir *keydir, struct slice key);
 const struct keydir_entry *keydir_at(const struct keydir *keydir, uint64_t rank,
                                      struct keydir_cursor *cursor);
+/* Like keydir_at(), among the entries that have an expiry. */
+const struct keydir_entry *keydir_expiring_at(const struct keydir *keydir, uint64_t rank);
 
 /* In hash order, for SCAN: calls @visit for every entry whose hash position is at or above @cursor until
  * at least @count were visited, a long empty part was passed, or the end is reached. Returns the cursor to go on

@@ -163,7 +163,29 @@ static void measure(const struct load *load, const char *role, uint32_t nodes)
     CALLGRIND_DUMP_STATS_AT(name);
 }
 
-int main(void)
+/* The counts cover two ticks, which send the hints and age the sketch (node/shard/touches.h). */
+static void measure_policy(const char *command, const char *role)
+{
+    static const struct load gets[] = {{"GET", 1, 1, 1000, 100, false},
+                                       {"GET", 50, 1, 250, 400, false},
+                                       {"GET", 50, 16, 100, 1000, false}};
+    const struct slice request = slice_text(command);
+    watched = 0;
+    core_client_bytes(enter(0), sessions[0], request.data, request.size);
+    turn(0, true);
+    for (uint32_t steps = 0; step(); steps++) CHECK(steps < STEPS_MAX);
+    for (size_t i = 0; i < sizeof gets / sizeof gets[0]; i++) {
+        watched = 0;
+        /* The sampling rate adapts to the load. */
+        for (uint32_t round = 0; round < 4 * gets[i].rounds; round++) run_round(&gets[i], NULL);
+        CALLGRIND_START_INSTRUMENTATION;
+        measure(&gets[i], role, 1);
+        CALLGRIND_STOP_INSTRUMENTATION;
+    }
+}
+
+/* With the argument --eviction, measures only what an eviction policy adds to a GET. */
+int main(int argc, char **argv)
 {
     static struct fixture_client connection;
     const struct load fill = {"SET", 10, 1, KEYS / 10, 1000, false};
@@ -183,6 +205,12 @@ int main(void)
                                        "127.0.0.1:1");
     }
     while (next < KEYS) run_round(&fill, &next);
+    if (argc == 2 && strcmp(argv[1], "--eviction") == 0) {
+        measure_policy("KV.BUDGET 0 POLICY default\r\n", "noeviction");
+        measure_policy("KV.BUDGET 0 POLICY allkeys-lru\r\n", "allkeys-lru");
+        trio_close(&trio);
+        return 0;
+    }
     CALLGRIND_START_INSTRUMENTATION;
     for (size_t i = 0; i < sizeof loads / sizeof loads[0]; i++) {
         measure(&loads[i], loads[i].has_io_threads ? "leader-with-workers" : "leader", 1);

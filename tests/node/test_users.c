@@ -361,7 +361,7 @@ TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
                                         "+@search",
                                         "+cluster|slot-stats",
                                         "\"(alldbs +xcfgset)\""};
-    static const char *const refused[] = {"db=0",     "resetdbs",   "\"(db=1,2 +get)\"",
+    static const char *const refused[] = {"db=",      "db=16",      "\"(db=1, +get)\"",
                                           "-flushal", "-@dangerus", "-config|sett",
                                           "-kv.lok",  "-.get"};
     char line[96];

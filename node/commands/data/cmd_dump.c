@@ -101,7 +101,7 @@ static int64_t number_at(struct eval *eval, uint32_t at, int64_t max, const char
     return number;
 }
 
-/* FlashKV does not evict keys, so IDLETIME and FREQ are only validated. */
+/* IDLETIME and FREQ are only validated: a restored key counts as newly written. */
 static struct options options_of(struct eval *eval)
 {
     struct options options = {0};

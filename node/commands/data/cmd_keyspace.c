@@ -83,7 +83,7 @@ void cmd_randomkey(struct eval *eval)
         }
         if (entry == NULL) break;
         const struct keydir_info info = keydir_info(entry);
-        if (!user_sees_key(eval->session->user, info.key, &steps)) {
+        if (!user_sees_key(eval->session->user, eval->selected, info.key, &steps)) {
             entry = NULL;
             continue;
         }
@@ -172,7 +172,8 @@ static void take(void *context, struct slice key, enum key_type type)
     if (found->no_pattern) return;
     if (found->type != NULL && !slice_equal_fold(*found->type, type_table[type].name)) return;
     if (found->steps > found->steps_max) return; /* Whoever walks ends or refuses it. */
-    if (!user_sees_key(found->eval->session->user, key, &found->steps)) return;
+    if (!user_sees_key(found->eval->session->user, found->eval->selected, key, &found->steps))
+        return;
     if (found->pattern.size > 0 && !glob_match_counting(found->pattern, key, &found->steps)) return;
     resp_put_bulk(found->keys, key);
     found->count++;

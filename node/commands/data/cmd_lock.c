@@ -9,6 +9,7 @@
 
 #include "node/shard/eval_reserved.h"
 #include "node/shard/locks.h"
+#include "node/shard/pins.h"
 #include "node/util/context.h"
 
 #define OWNER_SIZE_MAX 1024u
@@ -123,8 +124,9 @@ void cmd_kv_lock(struct eval *eval)
         wait_or_give_up(eval, wait_ms);
         return;
     }
-    if (!take_token(eval, &token)) return;
+    if (!pins_admit(eval, eval->args[1]) || !take_token(eval, &token)) return;
     eval_put(eval, eval->args[1], owner, expiry_ms, &item);
+    pins_put(eval, eval->args[1], expiry_ms);
     resp_put_int(eval->out, token);
 }
 
@@ -136,6 +138,7 @@ void cmd_kv_renew(struct eval *eval)
     if (!read_ttl(eval, 2, &expiry_ms) || !owner_fits(eval, 3)) return;
     if (!find_owner(eval, eval->args[3], &item, &is_own)) return;
     if (is_own) eval_expire(eval, eval->args[1], expiry_ms, &item);
+    if (is_own) pins_put(eval, eval->args[1], expiry_ms);
     resp_put_int(eval->out, is_own ? 1 : 0);
 }
 
@@ -146,5 +149,6 @@ void cmd_kv_unlock(struct eval *eval)
     if (!owner_fits(eval, 2)) return;
     if (!find_owner(eval, eval->args[2], &item, &is_own)) return;
     if (is_own) eval_delete(eval, eval->args[1], &item);
+    if (is_own) pins_remove(eval, eval->args[1]);
     resp_put_int(eval->out, is_own ? 1 : 0);
 }

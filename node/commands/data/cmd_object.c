@@ -49,6 +49,24 @@ static void encoding_of_collection(struct eval *eval)
     }
 }
 
+static void put_usage(struct eval *eval, const struct item *item, bool wants_counter)
+{
+    const enum quota_policy policy = quota_reported(eval->shard, eval->selected).policy;
+    if (wants_counter != quota_is_lfu(policy)) {
+        eval_errorf(
+            eval,
+            "ERR An LFU maxmemory policy is %s not tracked. Please note that when switching "
+            "between policies at runtime LRU and LFU data will take some time to adjust.",
+            wants_counter ? "not selected, access frequency" : "selected, idle time");
+    } else if (policy == QUOTA_NOEVICTION) {
+        eval_error(eval, "ERR idle times of keys are not tracked without an eviction policy");
+    } else {
+        const struct touches_key use = touches_find(eval->shard, eval->database, eval->args[2],
+                                                    item->revision);
+        resp_put_int(eval->out, (int64_t)(wants_counter ? use.counter : use.idle_ms / 1000));
+    }
+}
+
 void cmd_object(struct eval *eval)
 {
     const struct slice sub = eval->args[1];
@@ -60,11 +78,7 @@ void cmd_object(struct eval *eval)
         if (item.type != KEY_STRING) task_run(eval, encoding_of_collection);
     } else if (slice_equal_fold(sub, "refcount")) {
         resp_put_int(eval->out, 1);
-    } else if (slice_equal_fold(sub, "freq")) {
-        eval_error(eval, "ERR An LFU maxmemory policy is not selected, access frequency not "
-                         "tracked. Please note that when switching between policies at runtime LRU "
-                         "and LFU data will take some time to adjust.");
     } else {
-        eval_error(eval, "ERR idle times of keys are not tracked: reads change nothing here");
+        put_usage(eval, &item, slice_equal_fold(sub, "freq"));
     }
 }

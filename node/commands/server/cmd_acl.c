@@ -66,7 +66,9 @@ void cmd_acl_list(struct eval *eval)
     put_items(eval, count, &items);
 }
 
-static void put_selector(struct eval *eval, const struct user_selector *selector)
+/* Redis has no field "databases", so only a user with a database rule gets it. */
+static void put_selector(struct eval *eval, const struct user_selector *selector,
+                         bool with_databases)
 {
     static const char *const names[] = {"commands", "keys", "channels"};
     const struct buf *rules[] = {&selector->command_rules, &selector->key_rules,
@@ -75,6 +77,11 @@ static void put_selector(struct eval *eval, const struct user_selector *selector
         resp_put_text(eval->out, names[i]);
         resp_put_bulk(eval->out, slice_of(rules[i]->data, rules[i]->size - (rules[i]->size > 0)));
     }
+    if (!with_databases) return;
+    struct buf text = {0};
+    rules_describe_databases(selector, &text);
+    resp_put_text(eval->out, "databases");
+    put_and_free(eval->out, &text);
 }
 
 void cmd_acl_getuser(struct eval *eval)
@@ -85,7 +92,8 @@ void cmd_acl_getuser(struct eval *eval)
         resp_put_null(eval->out, eval->protocol);
         return;
     }
-    resp_put_map(eval->out, 6, eval->protocol);
+    const bool is_confined = user_is_confined(user);
+    resp_put_map(eval->out, is_confined ? 7 : 6, eval->protocol);
     resp_put_text(eval->out, "flags");
     resp_put_set(eval->out, user->is_nopass ? 2 : 1, eval->protocol);
     resp_put_text(eval->out, user->is_on ? "on" : "off");
@@ -97,12 +105,12 @@ void cmd_acl_getuser(struct eval *eval)
         password_print(&user->passwords[i], &text);
         put_and_free(eval->out, &text);
     }
-    put_selector(eval, &user->selectors[0]);
+    put_selector(eval, &user->selectors[0], is_confined);
     resp_put_text(eval->out, "selectors");
     resp_put_array(eval->out, user->selector_count - 1);
     for (uint32_t i = 1; i < user->selector_count; i++) {
-        resp_put_map(eval->out, 3, eval->protocol);
-        put_selector(eval, &user->selectors[i]);
+        resp_put_map(eval->out, is_confined ? 4 : 3, eval->protocol);
+        put_selector(eval, &user->selectors[i], is_confined);
     }
 }
 
@@ -175,7 +183,8 @@ void cmd_acl_dryrun(struct eval *eval)
         eval_error(eval, text);
     } else {
         put_verdict(eval, user,
-                    access_check(&eval->core->catalog, user, command, args, count, &(uint64_t){0}));
+                    access_check(&eval->core->catalog, user, eval->selected, command, args, count,
+                                 &(uint64_t){0}));
     }
 }
 

@@ -235,6 +235,9 @@ static void leader_setuser(struct eval *eval)
         eval_ok(eval);
     } else if (!users_have_capacity(users, before, after)) {
         eval_error(eval, "TOOBIG a cluster must not exceed 4096 users or 3 MiB of rules in total");
+    } else if (user_is_confined(after) && !cluster_version_has(eval->shard, WIRE_LEVEL_LARGE)) {
+        eval_error(eval, "ERR database rules require that all members run a version that supports "
+                         "them: see kvctl status");
     } else if (cluster_supports_users(eval)) {
         users_propose(users, eval->shard, before, after);
         count_change(eval);

@@ -394,7 +394,7 @@ void cmd_client_reply(struct eval *eval)
     }
 }
 
-/* The node never evicts and does not record key accesses, so these flags only appear in CLIENT LIST. */
+/* The node never evicts clients, so NO-EVICT only appears in CLIENT LIST. */
 void cmd_client_switch(struct eval *eval)
 {
     struct session *session = eval->session;
@@ -402,6 +402,7 @@ void cmd_client_switch(struct eval *eval)
     if (is_on || slice_equal_fold(eval->args[2], "off")) {
         *(slice_equal_fold(eval->args[1], "no-evict") ? &session->no_evict
                                                       : &session->no_touch) = is_on;
+        session->login->is_told = false; /* The leader gets NO-TOUCH with the login. */
         eval_ok(eval);
     } else {
         eval_syntax_error(eval);

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <strings.h>
 
-#include "node/commands/manual.h"
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_config.h"
+#include "node/commands/server/cmd_quota.h"
 #include "node/commands/txn.h"
 #include "node/core_inner.h"
 #include "node/monitoring/stalls.h"
@@ -30,8 +30,6 @@ static const struct {
                      {"daemonize", "no"},
                      {"latency-tracking", "yes"},
                      {"latency-tracking-info-percentiles", "50 99 99.9"},
-                     {"maxmemory", "0"},
-                     {"maxmemory-policy", "noeviction"},
                      {"replica-read-only", "yes"},
                      {"save", ""},
                      {"slave-read-only", "yes"}};
@@ -108,6 +106,10 @@ void cmd_config_get(struct eval *eval)
     for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
         count += get_text(eval, &pairs, redis_options[i].name, slice_text(redis_options[i].value));
     }
+    const struct quota quota = quota_reported(eval->shard, eval->selected);
+    count += get_number(eval, &pairs, "maxmemory", quota.size_max);
+    count += get_text(eval, &pairs, "maxmemory-policy",
+                      slice_text(quota_policy_name(quota.policy)));
     count += get_number(eval, &pairs, "maxclients", sessions_max(core));
     count += get_number(eval, &pairs, "timeout", core->config->idle_timeout_ms / 1000);
     for (uint32_t i = 0; i < LIMITS; i++) {
@@ -178,23 +180,13 @@ static void refuse_fixed(struct eval *eval, struct slice name, bool is_limit)
                       "read when it starts");
 }
 
-/* One of redis_options. For those of memory the error names the option to use instead. */
-static void refuse_redis_option(struct eval *eval, struct slice name)
-{
-    refuse(eval, name,
-           manual_lists("maxmemory maxmemory-policy", name)
-               ? "can't set immutable config: values are on disk and nothing is evicted; to limit "
-                 "the memory of keys, set max-index-memory"
-               : "can't set immutable config: only this value is supported");
-}
-
 /* True: it is one of Redis' names, or a limit, and was dealt with; an error sets *@ok to false. */
 static bool is_constant(struct eval *eval, struct slice name, struct slice value, bool *ok)
 {
     for (uint32_t i = 0; i < REDIS_OPTIONS; i++) {
         if (!slice_equal_fold(name, redis_options[i].name)) continue;
         *ok = slice_equal_fold(value, redis_options[i].value);
-        if (!*ok) refuse_redis_option(eval, name);
+        if (!*ok) refuse(eval, name, "can't set immutable config: only this value is supported");
         return true;
     }
     for (uint32_t i = 0; i < LIMITS; i++) {
@@ -249,6 +241,11 @@ static bool set_one(struct eval *eval, struct slice name, struct slice value,
 {
     char room[VALUE_SIZE];
     bool ok = true;
+    if (cmd_quota_is_option(name)) {
+        const char *error = cmd_quota_check_option(eval, name, value);
+        if (error != NULL) refuse(eval, name, error);
+        return error == NULL;
+    }
     if (is_constant(eval, name, value, &ok)) return ok;
     if (!translate(eval, &name, &value, room)) return false;
     if (config_option(config_find(name)) != NULL) return set_option(eval, name, value, settings);
@@ -309,7 +306,7 @@ void cmd_config_resetstat(struct eval *eval)
     core->rates = (struct core_rates){.at_ms = 0};
     core->tls.handshakes_total = core->tls.refused_total = core->tls.reloads_total = 0;
     core->rounds = (struct latency){.count = 0};
-    core->shard.expired_count = 0;
+    core->shard.expired_count = core->shard.eviction.evicted_count = 0;
     core->tracking.evicted_total = core->tracking.doubts_total = 0;
     errors_reset(&core->errors);
     stages_reset(&core->stages);
@@ -348,7 +345,7 @@ static bool are_different(struct eval *eval)
     return true;
 }
 
-/* All of the pairs or none. The change is this node's own and ends with it. */
+/* All of the pairs or none. The change is this node's own and ends with it, except as in cmd_quota.h. */
 void cmd_config_set(struct eval *eval)
 {
     struct core *core = eval->core;
@@ -375,7 +372,7 @@ void cmd_config_set(struct eval *eval)
     if (ok) {
         cmd_config_apply(core, &settings->config);
         log_names(eval);
-        eval_ok(eval);
+        if (!cmd_quota_forward(eval, &core->successor)) eval_ok(eval);
     }
     mem_free(settings);
 }

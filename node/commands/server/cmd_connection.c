@@ -126,6 +126,7 @@ void cmd_reset(struct eval *eval)
     cmd_client_set_text(&eval->session->name, slice_of("", 0));
     traceparent_drop(eval->session);
     eval->session->no_evict = eval->session->no_touch = false;
+    eval->session->login->is_told = false;
     eval->session->is_readonly = false;
     eval->session->redirects = false;
     eval->session->debugs = false;

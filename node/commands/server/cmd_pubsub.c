@@ -180,7 +180,8 @@ static bool may_publish(struct eval *eval, const struct pubsub_message *message)
     const struct slice args[] = {slice_text(message->kind == PUBSUB_SHARD ? "spublish" : "publish"),
                                  message->channel, message->text};
     return size_refusal(eval->core, message) == NULL &&
-           access_check_part(eval->core, eval->session, args, 3, "multi", NULL, text) == NULL;
+           access_check_part(eval->core, eval->session, eval->selected, args, 3, "multi", NULL,
+                             text) == NULL;
 }
 
 void cmd_publish_all(struct eval *eval)

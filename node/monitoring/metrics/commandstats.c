@@ -68,7 +68,8 @@ void commandstats_close(struct commandstats *commandstats)
 static uint32_t row_index(const struct commandstats *commandstats, const struct command *command,
                           const struct slice *args, uint32_t count)
 {
-    if (command->kind == COMMAND_ACL_CHANGE) command = command_find(slice_text("acl"));
+    if (command->kind == COMMAND_ACL_CHANGE)
+        command = command_find(slice_text(traits_public_name(command)));
     if (command->name[0] == '\r') {
         const bool is_publish = slice_equal(slice_text(command->name), slice_text(TXN_PUBLISH));
         command = command_find(slice_text(is_publish ? "publish" : "exec"));

@@ -107,6 +107,8 @@ struct metrics_node {
     uint64_t index_memory, index_memory_max, keys, expiry_lag_ms, output_limit_size, value_ratio;
     uint64_t elements, garbage, jobs, scripts, watch_lag;
     uint64_t turns_over_5ms, turns_over_10ms;
+    uint64_t maxmemory, eviction_memory;
+    const char *maxmemory_policy;
     uint64_t first, last, persisted, applied, base, committed, term;
     uint64_t room, write_pending_ms, install_size, install_total;
     bool is_cluster, is_leader, is_ready, is_serving, is_installing, is_repairing, is_quarantined;

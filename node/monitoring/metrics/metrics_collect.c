@@ -65,6 +65,16 @@ static void collect_replica(const struct shard *shard, struct metrics_node *node
     store_install_progress(store, &node->install_size, &node->install_total);
 }
 
+static void collect_eviction(const struct shard *shard, const struct session *session,
+                             struct metrics_node *node)
+{
+    const struct quota quota = quota_reported(shard,
+                                              session != NULL ? session->database : QUOTA_CLUSTER);
+    node->maxmemory = quota.size_max;
+    node->maxmemory_policy = quota_policy_name(quota.policy);
+    node->eviction_memory = touches_memory(&shard->touches);
+}
+
 static void collect_keys(const struct shard *shard, struct metrics_node *node)
 {
     struct spaces *spaces = store_spaces(shard->store);
@@ -146,6 +156,7 @@ static void collect_node(struct metrics *metrics)
     node->leader = peers_name(&core->peers, replica_leader(core->shard.replica));
     collect_replica(shard, node);
     collect_keys(shard, node);
+    collect_eviction(shard, metrics->session, node);
     collect_roles(core, metrics->session, is_tls, node);
     collect_tls(&core->tls, node);
     char warning[ERR_MESSAGE_SIZE];

@@ -6,6 +6,7 @@
 #include "node/lua/script.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/stalls.h"
+#include "node/shard/databases.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 
@@ -221,4 +222,16 @@ bool metrics_of_build(struct core *core, uint32_t at, struct metric_series *seri
     series->name = KV_VERSION;
     series->value = 1;
     return at == 0;
+}
+
+bool metrics_databases(struct core *core, uint32_t at, struct metric_series *series)
+{
+    if (at >= SPACE_DATABASES) return false;
+    const struct quota_usage usage = quota_usage(&core->shard, at);
+    const uint64_t values[] = {[DATABASE_KEYS] = usage.key_count,
+                               [DATABASE_SIZE] = usage.size,
+                               [DATABASE_SIZE_MAX] = usage.size_max};
+    series->name = usage.is_used ? databases_text(at) : NULL;
+    series->value = values[series->column];
+    return true;
 }

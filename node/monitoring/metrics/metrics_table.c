@@ -8,6 +8,7 @@
 #include "node/monitoring/metrics/metrics_series.h"
 #include "node/monitoring/metrics/status.h"
 #include "node/shard/databases.h"
+#include "node/shard/pins.h"
 #include "node/version.h"
 
 /* Rows are macro calls so that clang-format packs their fields into few lines. */
@@ -71,8 +72,9 @@ static void put_databases(struct core *core, struct buf *out)
         if (keys == NULL) continue;
         const uint64_t due = keydir_due(keys, core->shard.now);
         if (keydir_visible(keys) == due) continue;
+        const uint64_t pins = keys == store_keys(core->shard.store) ? pins_count(&core->shard) : 0;
         buf_printf(out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=0\r\n", name,
-                   keydir_visible(keys) - due, keydir_expiring(keys) - due);
+                   keydir_visible(keys) - due, keydir_expiring(keys) - due - pins);
     }
 }
 
@@ -172,10 +174,13 @@ static const struct metric memory[] = {
            .act = "If 1, delete keys or raise `max-index-memory`")},
     {COUNTER(.info = "index_refusals", .metric = "index_refusals_total", CORE(shard.oom_count),
              .help = "Commands rejected because the key index was full.")},
-    {GAUGE(.info = "maxmemory", .text = "0",
-           .help = "Always 0. FlashKV uses `max-index-memory` instead.")},
-    {TEXT(.info = "maxmemory_policy", .text = "noeviction",
-          .help = "Always `noeviction`. Keys are never evicted.")},
+    {GAUGE(.info = "maxmemory", .metric = "maxmemory_bytes", BYTES, NODE(maxmemory),
+           .help = "The limit on keys and values in all databases; 0 means none. `INFO` reports "
+                   "the budget of the connection's database instead, if it has one.")},
+    {TEXT(.info = "maxmemory_policy", NODE(maxmemory_policy),
+          .help = "The eviction policy of the connection's database.")},
+    {GAUGE(.info = "eviction_memory", .metric = "eviction_memory_bytes", BYTES,
+           NODE(eviction_memory), .help = "Memory that tracks key accesses for eviction.")},
     {GAUGE(.metric = "process_resident_memory_bytes", .is_standard = true, BYTES,
            PROCESS(resident_size), .needs_no_store = true, .help = "Same as `used_memory_rss`.")},
     {GAUGE(.metric = "owner_memory_bytes", BYTES, BY("owner", metrics_of_memory),
@@ -372,7 +377,8 @@ static const struct metric stats[] = {
            .old_metric = "expired_lag_ms", MS, NODE(expiry_lag_ms),
            .help = "How long the oldest expired key has been waiting for deletion.",
            .act = "Above a minute, keys are expiring faster than they can be deleted")},
-    {COUNTER(.info = "evicted_keys", .text = "0", .help = "Always 0. Keys are never evicted.")},
+    {COUNTER(.info = "evicted_keys", .metric = "evicted_total", CORE(shard.eviction.evicted_count),
+             .help = "Keys that this node evicted as leader.")},
     {COUNTER(.info = "keyspace_hits", CORE(commandstats.hits), .help = "Successful key lookups.")},
     {COUNTER(.info = "keyspace_misses", CORE(commandstats.misses), .help = "Failed key lookups.")},
     {COUNTER(.info = "total_error_replies", .metric = "errors_total", CORE(stats.errors_total),
@@ -683,6 +689,9 @@ static const struct metric security[] = {
     {COUNTER(.info = "acl_access_denied_channel", .metric = "acl_denied_channel_total",
              CORE(denials.totals[DENIAL_CHANNEL]),
              .help = "Commands denied because the user lacks permission for a channel.")},
+    {COUNTER(.info = "acl_access_denied_db", .metric = "acl_denied_database_total",
+             CORE(denials.totals[DENIAL_DATABASE]),
+             .help = "Commands denied because the user lacks permission for a database.")},
     {COUNTER(.info = "password_hashes", .metric = "password_hashes_total",
              CORE(passwords.hash_count), .help = "Passwords hashed with Argon2id.")},
     {GAUGE(.info = "unauthenticated_clients", .metric = "unauthenticated_clients",
@@ -734,6 +743,7 @@ static const struct metric keyspace[] = {
     {GAUGE(.metric = "keys", NODE(keys), .help = "Keys in all databases, excluding expired keys.")},
     {GAUGE(.metric = "index_entries", NODE(index_entries),
            .help = "Entries in the key index: keys, and elements of large collections.")},
+#include "node/monitoring/metrics/metrics_databases.def"
 };
 
 #define ROWS(array) .rows = (array), .count = sizeof(array) / sizeof((array)[0])

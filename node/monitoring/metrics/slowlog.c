@@ -88,7 +88,8 @@ static void put_call(struct core *core, struct buf *body, const struct session *
     const char *trace = traceparent_of(session, call->command);
     buf_u64(body, us);
     if (call->command->kind == COMMAND_ACL_CHANGE) {
-        names[0] = slice_text("ACL");
+        names[0] = slice_text(strcmp(traits_public_name(call->command), "acl") == 0 ? "ACL"
+                                                                                    : "CONFIG");
         memcpy(names + 1, call->args + 1, 2 * sizeof *names);
         put_client_and_args(core, body, session, trace, names, 3);
     } else if (call->command->name[0] == '\r') {
@@ -122,7 +123,7 @@ static void add(struct core *core, struct slice body, uint64_t node)
 void slowlog_record_stall(struct core *core, const struct session *session,
                           const struct command *command, uint64_t ms)
 {
-    const char *inner = command->kind == COMMAND_ACL_CHANGE ? "acl" : "exec";
+    const char *inner = command->kind == COMMAND_ACL_CHANGE ? traits_public_name(command) : "exec";
     const struct stalls_command slow = {.name = command->name[0] == '\r' ? inner : command->name,
                                         .client = slowlog_address(core, session),
                                         .client_name = session->name != NULL ? session->name : "",

@@ -1,6 +1,7 @@
 // Polls /overview on the node that served the web UI, and renders the result.
 
 import { showCharts } from "./charts.js";
+import { showDatabases } from "./databases.js";
 import { byId, copyOf, html, isSelected, setAttribute, setLevel, setList, setProse, setText } from "./dom.js";
 import { webUiUrl, showMembers, sorted } from "./members.js";
 import { clock, count, duration, isKnown, micros, moment, zone } from "./units.js";
@@ -55,6 +56,7 @@ function showOverview() {
   byId("doctor").hidden = findings.length === 0;
   setList(byId("findings"), findings, keyOfFinding, () => copyOf("finding"), showFinding);
   showMembers(overview);
+  showDatabases(overview);
   byId("no-events").hidden = events.length > 0;
   setList(byId("events"), events, (event) => `${event.time_ms} ${event.member} ${event.text}`, () => copyOf("event"), showEvent);
 }

@@ -1,0 +1,118 @@
+#include "client/kvctl/ctl_database.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#include "client/kvctl/ctl_sync.h"
+#include "client/kvctl/ctl_util.h"
+#include "node/shard/quota.h"
+
+static void put_list_json(const struct kv_reply *reply)
+{
+    static const char *const numbers[] = {"db", "keys", "bytes", "max_bytes"};
+    const struct kv_reply *databases = ctl_field(reply, "databases");
+    ctl_json_begin();
+    ctl_json_list_begin("databases");
+    for (size_t i = 0; i < databases->count; i++) {
+        ctl_json_begin();
+        for (size_t at = 0; at < sizeof numbers / sizeof numbers[0]; at++)
+            ctl_json_uint(numbers[at], ctl_field_number(&databases->items[i], numbers[at]));
+        ctl_json_text("policy", ctl_field_text(&databases->items[i], "policy"));
+        ctl_json_end();
+    }
+    ctl_json_end();
+    ctl_json_uint("maxmemory", ctl_field_number(reply, "maxmemory"));
+    ctl_json_end_line();
+}
+
+static void put_list_text(const struct kv_reply *reply, bool colour)
+{
+    static const char *const names[] = {"DB", "KEYS", "SIZE", "BUDGET", "POLICY"};
+    static struct ctl_table table = {.right = 0xF};
+    char text[CTL_SIZE_TEXT];
+    const struct kv_reply *databases = ctl_field(reply, "databases");
+    const uint64_t maxmemory = ctl_field_number(reply, "maxmemory");
+    ctl_table_head(&table, names, sizeof names / sizeof names[0]);
+    for (size_t i = 0; i < databases->count; i++) {
+        const struct kv_reply *database = &databases->items[i];
+        const uint64_t budget = ctl_field_number(database, "max_bytes");
+        ctl_table_row(&table);
+        ctl_table_cell(&table, 0, CTL_PLAIN, "%" PRIu64, ctl_field_number(database, "db"));
+        ctl_table_cell(&table, 1, CTL_PLAIN, "%" PRIu64, ctl_field_number(database, "keys"));
+        ctl_table_cell(&table, 2, CTL_PLAIN, "%s",
+                       ctl_size_text(ctl_field_number(database, "bytes"), text));
+        ctl_table_cell(&table, 3, CTL_PLAIN, "%s",
+                       budget != 0 ? ctl_size_text(budget, text) : "none");
+        ctl_table_cell(&table, 4, CTL_PLAIN, "%s", ctl_field_text(database, "policy"));
+    }
+    ctl_table_print(&table, colour);
+    if (maxmemory != 0)
+        (void)printf("maxmemory: %s for all databases\n", ctl_size_text(maxmemory, text));
+}
+
+enum ctl_exit ctl_database_list(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct kv_reply *reply = NULL;
+    (void)args;
+    const enum kv_err err = ctl_query(ctl->kv, "KV.DATABASES", NULL, &reply);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if (ctl->json) {
+        put_list_json(reply);
+    } else {
+        put_list_text(reply, ctl->colour);
+    }
+    return CTL_DONE;
+}
+
+/* Returns why the arguments of "database set" are invalid, or NULL. */
+static const char *usage_error(struct kv_bytes database, struct kv_bytes size,
+                               struct kv_bytes policy)
+{
+    struct quota quota;
+    int64_t number = 0;
+    if (!ctl_number(database, 0, SPACE_DATABASES - 1, &number))
+        return "DB must be a number from 0 to 15";
+    if (size.data == NULL && policy.data == NULL)
+        return "database set needs --max-bytes, --policy or both";
+    if (size.data != NULL && !quota_parse_size(slice_of(size.data, size.size), &quota.size_max))
+        return "--max-bytes takes a size such as 512mb, or 0 for no budget";
+    if (policy.data != NULL &&
+        !quota_parse_policy(slice_of(policy.data, policy.size), &quota.policy))
+        return "--policy takes noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, "
+               "volatile-lfu, volatile-random, volatile-ttl or default";
+    return NULL;
+}
+
+enum ctl_exit ctl_database_set(struct ctl *ctl, const struct ctl_args *args)
+{
+    const struct kv_bytes size = args->options[CTL_MAX_BYTES];
+    const struct kv_bytes policy = args->options[CTL_POLICY];
+    const char *error = usage_error(args->words[0], size, policy);
+    if (error != NULL) return ctl_complain(ctl, CTL_USAGE, "usage", "%s", error);
+    struct kv_bytes words[6] = {kv_text("KV.BUDGET"), args->words[0]};
+    size_t count = 2;
+    if (size.data != NULL) {
+        words[count++] = kv_text("MAXBYTES");
+        words[count++] = size;
+    }
+    if (policy.data != NULL) {
+        words[count++] = kv_text("POLICY");
+        words[count++] = policy;
+    }
+    /* Each node answers INFO and CONFIG GET from its own copy of the settings. */
+    struct ctl_sync sync;
+    const struct kv_reply *reply = NULL;
+    ctl_sync_open(ctl, &sync);
+    const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, &reply);
+    if (err == KV_OK) ctl_sync_wait(ctl, &sync);
+    ctl_sync_close(&sync);
+    if (err != KV_OK) return ctl_failed(ctl, err);
+    if (ctl->json) {
+        ctl_json_begin();
+        ctl_json_bool("ok", true);
+        ctl_json_end_line();
+    } else {
+        (void)puts("OK");
+    }
+    return CTL_DONE;
+}
