@@ -2,6 +2,7 @@
 #include "node/clients/pubsub.h"
 #include "node/core_inner.h"
 #include "node/setup/config.h"
+#include "node/setup/config_events.h"
 #include "node/types/type.h"
 #include "storage/effect.h"
 #include "storage/metadata.h"

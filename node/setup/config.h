@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/setup/config_events.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
@@ -34,23 +35,6 @@ enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY
 enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };
 enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
-
-/* Classes of notify-keyspace-events, with Redis' letters. */
-enum config_event {
-    CONFIG_EVENT_KEYSPACE = 1,  /* K */
-    CONFIG_EVENT_KEYEVENT = 2,  /* E */
-    CONFIG_EVENT_GENERIC = 4,   /* g */
-    CONFIG_EVENT_STRING = 8,    /* $ */
-    CONFIG_EVENT_LIST = 16,     /* l */
-    CONFIG_EVENT_SET = 32,      /* s */
-    CONFIG_EVENT_HASH = 64,     /* h */
-    CONFIG_EVENT_ZSET = 128,    /* z */
-    CONFIG_EVENT_EXPIRED = 256, /* x */
-    CONFIG_EVENT_EVICTED = 512, /* e */
-    CONFIG_EVENT_STREAM = 1024, /* t */
-    CONFIG_EVENT_NEW = 16384,   /* n */
-    CONFIG_EVENT_MISS = 2048,   /* m: never happens here, as those of e d */
-};
 
 struct config {
     char name[NAME_SIZE_MAX + 1];
@@ -106,9 +90,11 @@ struct config {
     uint64_t once_retention_ms;
     uint64_t script_time_ms;
     uint64_t script_memory_size;
-    uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of machine_memory_size */
-    uint64_t machine_memory_size;     /* Not an option: see config_fit_memory(). */
-    uint32_t entry_effects_max;       /* Not an option: more effects make a large transaction. */
+    uint64_t transaction_memory_size; /* transaction-memory-limit; 0: half of memory_size */
+    uint64_t memory_limit;            /* The option; 0: auto. */
+    uint64_t memory_size;             /* The limit in force: see config_memory.h. */
+    uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
+    uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
     uint64_t retention_size;
     uint64_t ship_rate;
     uint64_t compaction_rate;
@@ -138,8 +124,6 @@ struct config {
 };
 
 void config_defaults(struct config *config, const char *host_name);
-/* Lowers defaults to suit a process that may use @memory_size bytes (0: unknown). Call before setting options. */
-void config_fit_memory(struct config *config, uint64_t memory_size);
 
 /* Sets one option. Names and values take the forms of storage/base/input.h: '_' and a blank are as good as '-' in a
  * name, words are taken in any case, values may be in quotes. ERR_INVALID: @message says what is wrong and what is

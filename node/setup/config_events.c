@@ -1,4 +1,6 @@
 /* config_events.c - the letters of notify-keyspace-events. */
+#include "node/setup/config_events.h"
+
 #include "node/setup/config.h"
 
 /* In the order in which Redis writes them; the first eleven are what A stands for, but for n. */

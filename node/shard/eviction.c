@@ -35,6 +35,17 @@ static bool can_evict(const struct shard *shard, uint32_t limit)
     return (shard->eviction.evictable & databases_of(limit)) != 0;
 }
 
+static bool is_stuck(const struct shard *shard, uint32_t limit)
+{
+    return is_exceeded(&shard->eviction.limits[limit]) && !can_evict(shard, limit);
+}
+
+/* Credit rests on estimates, so it must not take the index further beyond memory-limit than this. */
+static bool is_index_critical(const struct shard *shard)
+{
+    return memory_index_size(shard) > shard->memory.index_size_max + shard->memory.reserve_size / 2;
+}
+
 /* ---- usage ----------------------------------------------------------------------------------- */
 
 static void deduct(struct eviction *eviction, uint32_t database, struct eviction_cost cost)
@@ -46,24 +57,28 @@ static void deduct(struct eviction *eviction, uint32_t database, struct eviction
     limits[EVICTION_INDEX].used = minus(limits[EVICTION_INDEX].used, cost.memory);
 }
 
-static void find_evictable(struct shard *shard)
+static void classify_databases(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
     eviction->evictable = 0;
-    if (!shard_may_delete(shard)) return;
+    eviction->full = 0;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
-        if (eviction->cursors[i].miss_count < victims_population(shard, i))
+        if (eviction->cursors[i].miss_count < victims_population(shard, i) &&
+            shard_may_delete(shard))
             eviction->evictable |= 1u << i;
+        if (is_stuck(shard, i)) eviction->full |= 1u << i;
     }
+    if (is_stuck(shard, EVICTION_CLUSTER)) eviction->full = ALL_DATABASES;
+    shard->measures_growth |= eviction->full != 0;
 }
 
 static void measure(struct shard *shard)
 {
     struct eviction *eviction = &shard->eviction;
     struct eviction_limit *limits = eviction->limits;
-    const uint64_t index_max = shard->config->max_index_memory;
+    const uint64_t index_max = memory_index_limit(shard);
     limits[EVICTION_INDEX].max = index_max - index_max / SLACK_DIVISOR;
-    limits[EVICTION_INDEX].used = spaces_sum(store_spaces(shard->store), keydir_used);
+    limits[EVICTION_INDEX].used = store_memory(shard->store)->used_size;
     limits[EVICTION_CLUSTER].used = 0;
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         limits[i].used = quota_size(shard, i);
@@ -78,7 +93,7 @@ static void measure(struct shard *shard)
             eviction->cursors[i].miss_count = 0;
         }
     }
-    find_evictable(shard);
+    classify_databases(shard);
 }
 
 /* Forgets the writes that have been applied. */
@@ -124,6 +139,8 @@ NOINLINE void eviction_refresh(struct shard *shard)
 void eviction_tick(struct shard *shard)
 {
     eviction_refresh(shard);
+    /* Writes cannot use up the credit then, which would stop eviction too. */
+    if (is_index_critical(shard)) shard->eviction.limits[EVICTION_INDEX].credit = 0;
     touches_tick(shard);
 }
 
@@ -135,15 +152,9 @@ void eviction_note_change(struct shard *shard)
 
 /* ---- admission ------------------------------------------------------------------------------- */
 
-static bool is_stuck(const struct shard *shard, uint32_t limit)
-{
-    return is_exceeded(&shard->eviction.limits[limit]) && !can_evict(shard, limit);
-}
-
 bool eviction_is_full(const struct shard *shard, uint8_t stored_database)
 {
-    return shard->eviction.is_enabled &&
-           (is_stuck(shard, stored_database) || is_stuck(shard, EVICTION_CLUSTER));
+    return (shard->eviction.full >> stored_database & 1) != 0;
 }
 
 /* Returns whether writes are too far ahead of eviction, or of the measurement that may reject them. */
@@ -174,7 +185,8 @@ NOINLINE bool eviction_delays(struct shard *shard, const struct session *session
     const uint32_t limits[] = {databases_stored(shard, session->database), EVICTION_CLUSTER,
                                EVICTION_INDEX};
     for (uint32_t i = 0; i < sizeof limits / sizeof limits[0]; i++) {
-        if (eviction->limits[limits[i]].credit > 0 || !is_overrun(shard, limits[i])) continue;
+        if (!is_overrun(shard, limits[i])) continue;
+        if (eviction->limits[limits[i]].credit > 0 && !is_index_critical(shard)) continue;
         eviction->is_due |= !eviction->has_waiters;
         eviction->has_waiters = true;
         return true;
@@ -226,7 +238,7 @@ static uint32_t evict_for(struct shard *shard, uint32_t at, uint32_t rounds_max)
             freed += at == EVICTION_INDEX ? cost.memory : cost.size;
             eviction->batch = shard->batches.open->number;
         }
-        if (count == 0) find_evictable(shard);
+        if (count == 0) classify_databases(shard);
         databases = databases_of(at) & eviction->evictable;
     }
     /* A large excess, as after a budget was lowered, slows writes down but does not stop them. */
@@ -257,7 +269,7 @@ NOINLINE void eviction_turn(struct shard *shard)
     const uint32_t evictable = eviction->evictable;
     const uint32_t first = eviction->next_database++;
     uint32_t rounds = 0;
-    /* Budgets come first, because what they free also counts for the shared limits. They leave some rounds for those. */
+    /* Budgets come first, because what they free also counts for the shared limits. They leave rounds for those. */
     for (uint32_t i = 0; i < SPACE_DATABASES; i++)
         rounds += evict_for(shard, (first + i) % SPACE_DATABASES, SLICE_ROUNDS * 3 / 4 - rounds);
     rounds += evict_for(shard, EVICTION_CLUSTER, SLICE_ROUNDS * 7 / 8 - rounds);

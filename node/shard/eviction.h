@@ -44,6 +44,7 @@ struct eviction {
     bool is_due;            /* Usage was measured after the last slice. */
     bool has_waiters;       /* A write has been delayed since the last slice. */
     uint32_t evictable;     /* Databases that have an eviction policy and may have a candidate. */
+    uint32_t full;          /* Databases for which eviction_is_full() holds. */
     uint32_t next_database; /* The budget that the next slice serves first. */
     uint64_t batch;         /* The next slice waits until this batch is applied. */
     uint64_t pending_batch; /* See eviction_limit.pending. */

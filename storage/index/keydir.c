@@ -15,6 +15,7 @@
 #include "storage/index/keysort.h"
 #include "storage/index/slab.h"
 #include "storage/reserved.h"
+#include "storage/index/keydir_inner.h"
 
 /* An update leaves at most this much of an allocation unused before it makes a smaller one. */
 #define SLACK_MAX 4u

@@ -1,4 +1,4 @@
-/* keydir_inner.h - the structure that keydir.c and keydir_order.c share. */
+/* keydir_inner.h - the state of a keydir, shared by keydir*.c. */
 #ifndef KV_INDEX_KEYDIR_INNER_H
 #define KV_INDEX_KEYDIR_INNER_H
 
