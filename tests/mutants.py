@@ -22,6 +22,34 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "eviction: a read does not wait for the delete to commit",
+        "node/shard/eval.c",
+        "    saw(eval, item.flight);\n    if (!item.exists)",
+        "    if (item.exists) saw(eval, item.flight);\n    eval->promises_nothing = !item.exists && item.flight != 0;\n    if (!item.exists)",
+        ["scenarios"],
+    ),
+    (
+        "eviction: locks are evicted",
+        "node/shard/victims.c",
+        "&& pins_has(",
+        "&& false && pins_has(",
+        ["scenarios"],
+    ),
+    (
+        "eviction: garbage counts as live data",
+        "node/shard/victims.c",
+        "if (subkeys == NULL) return cost;",
+        "if (subkeys == NULL || database == 0) return cost;",
+        ["test_eviction"],
+    ),
+    (
+        "eviction: peers get no hints",
+        "node/shard/touches.c",
+        "    send_hints(shard);",
+        "    if (false) send_hints(shard);",
+        ["test_touches"],
+    ),
+    (
         "large: a follower ignores locks",
         "node/shard/roll_forward.c",
         "    if (prewrite_applied(shard->store, &roll_forward->record) ||",

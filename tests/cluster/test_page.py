@@ -287,6 +287,14 @@ class Shown(Checks):
         self.overview["findings"] = [{"code": f"code{at}", "severity": severity, "member": "node2", "since_ms": NOW_MS,
                                       "what": what, "advice": what} for at, (severity, what) in enumerate(findings)]
 
+    def test_databases(self):
+        self.overview["databases"] = [{"db": 1, "keys": 1500, "bytes": 1 << 29, "max_bytes": 1 << 30, "policy": "allkeys-lru"}]
+        self.overview["maxmemory"] = 1 << 31
+        self.tab.wait_text("#maxmemory", "25 % of maxmemory")
+        self.assertRegex(self.tab.run("databases.innerText"), r"db1\s+1,500\s+512 MiB\s+50 % of 1\S* GiB\s+allkeys-lru")
+        self.tab.resize(320, 600, 1)
+        self.assertLessEqual(self.tab.run("document.documentElement.scrollWidth"), 320)
+
     def test_keyboard_pointer_and_screen_reader(self):
         tab = self.tab
         tree = tab.accessible()

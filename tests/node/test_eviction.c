@@ -331,7 +331,7 @@ TEST(eviction, golden_settings)
         EXPECT_TEXT(quota_policy_name(quota.policy), policies[i]);
         EXPECT_EQ(quota.size_max, UINT64_C(5) << 30);
     }
-    EXPECT_EQ(EVENT_EVICTED, 53);
+    EXPECT_EQ(EVENT_EVICTED, 52);
     end();
 }
 

@@ -1,4 +1,4 @@
-// The steps of test_bad_day.py for BullMQ, in database 7 or in Cluster mode.
+// The steps of test_bad_day.py for BullMQ, in $DATABASE (default 7) or in Cluster mode.
 'use strict';
 const assert = require('node:assert/strict');
 const { randomBytes } = require('node:crypto');
@@ -7,10 +7,10 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, QueueEvents, Worker } = require('bullmq');
 const Redis = require('ioredis');
 
-const { CLUSTER_PORTS, PORT, RUNS } = process.env;
+const { CLUSTER_PORTS, DATABASE = 7, PORT, RUNS } = process.env;
 const address = (port) => ({ host: '127.0.0.1', port: Number(port) });
 const connect = () => new Redis.Cluster(CLUSTER_PORTS.split(',').map(address));
-const options = CLUSTER_PORTS ? { connection: connect(), prefix: '{bull}' } : { connection: { ...address(PORT), db: 7 } };
+const options = CLUSTER_PORTS ? { connection: connect(), prefix: '{bull}' } : { connection: { ...address(PORT), db: Number(DATABASE) } };
 const BATCH = 1000;
 const KEPT = 100;
 

@@ -1,9 +1,9 @@
-# The steps of test_bad_day.py for Sidekiq, in database 5.
+# The steps of test_bad_day.py for Sidekiq, in $DATABASE (default 5).
 require 'securerandom'
 require 'sidekiq'
 require 'sidekiq/api'
 
-SERVER = { url: "redis://127.0.0.1:#{ENV.fetch('PORT')}/5" }.freeze
+SERVER = { url: "redis://127.0.0.1:#{ENV.fetch('PORT')}/#{ENV.fetch('DATABASE', 5)}" }.freeze
 Sidekiq.configure_server do |config|
   config.redis = SERVER.dup
   config.options[:poll_interval_average] = 1 # By default, the scheduler first sleeps for 10 to 15 s.

@@ -1,0 +1,86 @@
+#!/usr/bin/env python3
+"""Django's cache writes ten times its budget into database 1, while BullMQ and Sidekiq work in database 0 and leaders
+are killed. No job is lost, no cache write is rejected, and neither library warns about the eviction policy."""
+
+import contextlib
+import json
+import os
+import pathlib
+import sys
+import unittest
+
+sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster"))
+
+import harness  # noqa: E402
+import rounds  # noqa: E402
+from harness import Cluster, wait_until  # noqa: E402
+from test_bad_day import BULLMQ, SIDEKIQ, Deployment, for_each  # noqa: E402
+
+BUDGET = 512 * 1024
+KILLS = 2
+PAGES = 10 * BUDGET // 4096 // KILLS  # per kill
+JOBS = 200  # per kill and library
+THREADS = 10  # at least the concurrency of either worker
+
+
+def usage(node):
+    return json.loads(node.http("/overview")[1])["databases"]
+
+
+def other_leader(cluster, node):
+    """Returns the leader, after moving the leadership away from the node."""
+    def find():
+        if (leader := cluster.leader(60)) is not node:
+            return leader
+        cluster.kvctl("leader", "transfer", cluster.nodes[1].name)
+        return None
+    return wait_until("another node leads", find, 90)
+
+
+class CacheBesideQueues(unittest.TestCase):
+    def test_leaders_are_killed(self):
+        web, *_ = [rounds.prepared(name) for name in ("web", BULLMQ.folder, SIDEKIQ.folder)]
+        with Cluster(busy_poll=0, park="60s") as cluster, contextlib.ExitStack() as stack:
+            node = cluster.nodes[0]  # All clients use this node, which is never killed.
+            wait_until("the budget is set", lambda: node.call("KV.BUDGET", 1, "MAXBYTES", BUDGET, "POLICY", "allkeys-lru"), 60)
+            queues = [Deployment(library, cluster, node, node) for library in (BULLMQ, SIDEKIQ)]
+            for queue in queues:
+                queue.workers_environment["DATABASE"] = queue.callers_environment["DATABASE"] = "0"
+            for_each(queues, lambda queue: queue.step("submit", 0, KILLS * JOBS, 0))
+            # Held jobs occupy all threads, so that a backlog waits in database 0 while the cache evicts.
+            holds = [[queue.hold(kill * JOBS + n) for queue in queues for n in range(THREADS)] for kill in range(KILLS)]
+            for queue in queues:
+                stack.enter_context(queue.workers())
+            log = pathlib.Path(cluster.directory, "django.log")
+            django = stack.enter_context(rounds.working([rounds.PYTHON, "fill_cache.py"], web, rounds.environment(node, node), log))
+
+            def pages():
+                self.assertIsNone(django.poll(), "a cache write has failed")
+                return log.read_bytes().count(b"\n")
+
+            def wait_pages(count):
+                target = pages() + count
+                wait_until(f"Django writes {count} more pages", lambda: pages() >= target, 180)
+
+            for kill in range(KILLS):
+                wait_pages(PAGES)
+                for queue in queues:
+                    queue.wait_runs(kill * JOBS + 1)
+                leader = other_leader(cluster, node)
+                for hold in holds[kill]:
+                    hold.unlink()
+                queues[0].wait_runs(kill * JOBS + 2 * THREADS)
+                leader.kill()
+                wait_pages(50)
+                leader.start().wait_serving(60)
+
+            for queue in queues:
+                wait_until(f"{queue.library.name} has run every job",
+                           lambda queue=queue: set(queue.runs()) == set(range(KILLS * JOBS)), 180)
+                self.assertNotRegex(pathlib.Path(f"{queue.record}-0.log").read_text(), "(?i)evict|maxmemory|OOM ")
+            wait_until("the cache is full but within its budget", lambda: BUDGET / 2 < usage(node)[1]["bytes"] <= BUDGET, 60)
+            self.assertEqual([(0, "noeviction"), (1, "allkeys-lru")], [(row["db"], row["policy"]) for row in usage(node)])
+
+
+if __name__ == "__main__":
+    harness.main()
