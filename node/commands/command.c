@@ -17,7 +17,7 @@ static struct command table[] = {
 #define COMMAND(name_, function_, ...) {.name = (name_), .function = (function_), __VA_ARGS__},
 #include "node/commands/commands.def"
 };
-#define HIDDEN_COUNT 5u /* Internal commands, at the end of the table. */
+#define HIDDEN_COUNT 6u /* Internal commands, at the end of the table. */
 
 uint32_t command_count_all(void)
 {

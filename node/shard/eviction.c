@@ -1,5 +1,6 @@
 #include "node/shard/eviction.h"
 
+#include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/shard/victims.h"
 #include "node/shard/view.h"
@@ -180,6 +181,8 @@ NOINLINE bool eviction_delays(struct shard *shard, const struct session *session
     struct eviction *eviction = &shard->eviction;
     /* A running job may have locked the only candidates. */
     if (!may_grow(command) || session->head.task.job != NULL) return false;
+    /* Blocked pops are served in order, as soon as their element arrives. */
+    if (session->head.blocked != NULL && session->head.blocked->has_waited) return false;
     /* Writes that changed nothing have no batch that would retire them. */
     if (view_newest_batch(shard) <= shard->batches.retired_number) retire_pending(shard);
     const uint32_t limits[] = {databases_stored(shard, session->database), EVICTION_CLUSTER,

@@ -33,10 +33,10 @@ struct sketch {
     struct segment segments[SEGMENTS];
 };
 
-/* Translates ranks that refer to from_ms into ranks that refer to the present. */
+/* Caches the translation of LRU ranks that refer to from_ms into ranks that refer to the present. */
 struct aging {
     uint64_t from_ms;
-    uint8_t ranks[RANK_MAX + 1];
+    uint8_t ranks[RANK_MAX + 1]; /* 0: not computed yet. */
 };
 
 struct sketch *sketch_create(bool is_lfu, uint64_t seed, uint64_t now_ms)
@@ -172,28 +172,28 @@ static uint64_t decay_between(uint64_t from_ms, uint64_t now_ms)
     return now_ms / SKETCH_DECAY_MS - from_ms / SKETCH_DECAY_MS;
 }
 
-static void prepare_aging(struct aging *aging, bool is_lfu, uint64_t from_ms, uint64_t now_ms)
-{
-    const uint64_t decay = decay_between(from_ms, now_ms);
-    aging->from_ms = from_ms;
-    for (uint32_t rank = 1; rank <= RANK_MAX; rank++) {
-        if (is_lfu) {
-            aging->ranks[rank] = rank > decay ? (uint8_t)(rank - decay) : 0;
-        } else {
-            aging->ranks[rank] = rank_of_time(
-                rank < RANK_MAX ? time_of_rank(rank, from_ms) : now_ms, now_ms);
-        }
-    }
-}
-
-static void age_segment(struct segment *segment, const struct aging *aging, uint64_t now_ms)
+static void decay_segment(struct segment *segment, uint64_t decay)
 {
     for (uint32_t i = 0; i < segment->bucket_count; i++) {
         uint8_t *ranks = segment->buckets[i].ranks;
-        for (uint32_t way = 0; way < WAYS; way++) ranks[way] = aging->ranks[ranks[way]];
+        for (uint32_t way = 0; way < WAYS; way++)
+            ranks[way] = ranks[way] > decay ? (uint8_t)(ranks[way] - decay) : 0;
     }
-    segment->aged_ms = now_ms;
-    segment->is_touched = false;
+}
+
+static void age_segment(struct segment *segment, struct aging *aging, uint64_t now_ms)
+{
+    if (aging->from_ms != segment->aged_ms)
+        *aging = (struct aging){.from_ms = segment->aged_ms, .ranks[RANK_MAX] = RANK_MAX - 1};
+    for (uint32_t i = 0; i < segment->bucket_count; i++) {
+        uint8_t *ranks = segment->buckets[i].ranks;
+        /* LRU cells fill from the first way on, and never become empty again. */
+        for (uint32_t way = 0; way < WAYS && ranks[way] != 0; way++) {
+            uint8_t *aged = &aging->ranks[ranks[way]];
+            if (*aged == 0) *aged = rank_of_time(time_of_rank(ranks[way], aging->from_ms), now_ms);
+            ranks[way] = *aged;
+        }
+    }
 }
 
 /* ---- size ------------------------------------------------------------------------------------ */
@@ -244,13 +244,15 @@ void sketch_maintain(struct sketch *sketch, uint64_t key_count, uint64_t now_ms)
             work += segment->bucket_count + count / WAYS;
             resize_segment(segment, count);
         }
-        if (sketch->is_lfu ? decay_between(segment->aged_ms, now_ms) == 0 : !segment->is_touched)
-            continue;
-        if (aging.from_ms != segment->aged_ms) {
-            prepare_aging(&aging, sketch->is_lfu, segment->aged_ms, now_ms);
-            work += RANK_MAX;
+        if (sketch->is_lfu) {
+            if (decay_between(segment->aged_ms, now_ms) == 0) continue;
+            decay_segment(segment, decay_between(segment->aged_ms, now_ms));
+        } else {
+            if (!segment->is_touched) continue;
+            age_segment(segment, &aging, now_ms);
         }
-        age_segment(segment, &aging, now_ms);
+        segment->aged_ms = now_ms;
+        segment->is_touched = false;
         work += count;
     }
 }

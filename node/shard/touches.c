@@ -92,7 +92,8 @@ void touches_configure(struct shard *shard, const enum quota_policy *policies)
     }
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
         struct sketch **sketch = &touches->state->sketches[i];
-        const bool is_tracked = policies[i] != QUOTA_NOEVICTION;
+        const bool is_tracked = policies[i] != QUOTA_NOEVICTION &&
+                                store_spaces(shard->store)->keydirs[space_of_keys(i)] != NULL;
         const bool is_lfu = quota_is_lfu(policies[i]);
         if (*sketch != NULL && is_tracked && sketch_is_lfu(*sketch) == is_lfu) continue;
         sketch_destroy(*sketch);

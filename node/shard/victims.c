@@ -74,7 +74,7 @@ uint64_t victims_population(const struct shard *shard, uint32_t database)
     if (keys == NULL || shard->eviction.policies[database] == QUOTA_NOEVICTION ||
         keydir_visible(keys) == 0)
         return 0;
-    return is_volatile(shard, database) ? keydir_expiring(keys) : keydir_count(keys);
+    return is_volatile(shard, database) ? keydir_expiring(keys) : keydir_visible(keys);
 }
 
 static uint64_t gcd(uint64_t a, uint64_t b)
@@ -120,16 +120,27 @@ static bool is_protected(const struct shard *shard, uint32_t database, struct sl
     return item->type == KEY_STRING && pins_has(shard, database, key);
 }
 
+/* Like keydir_at(), but skips the range of reserved keys. */
+static const struct keydir_entry *visible_at(const struct keydir *keys, uint64_t rank)
+{
+    struct keydir_cursor cursor;
+    const uint64_t reserved_count = keydir_reserved(keys).count;
+    const struct keydir_entry *entry = keydir_at(keys, rank + reserved_count, &cursor);
+    const struct slice key = keydir_entry_key(entry);
+    const bool is_after = !reserved_key(key) &&
+                          slice_compare(key, slice_of(RESERVED_PREFIX, RESERVED_PREFIX_SIZE)) > 0;
+    return is_after ? entry : keydir_at(keys, rank, &cursor);
+}
+
 /* Examines the key at the cursor of @database. Returns false if that key cannot be evicted now. */
 static bool examine(struct shard *shard, uint32_t database, struct victim *victim)
 {
-    struct keydir_cursor unused;
     struct eviction_cursor *cursor = &shard->eviction.cursors[database];
     const uint16_t space = space_of_keys(database);
     const struct keydir *keys = store_keydir(shard->store, space);
     const struct keydir_entry *entry = is_volatile(shard, database)
                                            ? keydir_expiring_at(keys, cursor->rank)
-                                           : keydir_at(keys, cursor->rank, &unused);
+                                           : visible_at(keys, cursor->rank);
     const struct slice key = keydir_entry_key(entry);
     const struct batch_hit hit = batches_find(&shard->batches, space, key);
     const struct item item = hit.is_flying || hit.is_hidden

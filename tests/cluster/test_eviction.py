@@ -56,7 +56,7 @@ class Eviction(unittest.TestCase):
             self.assertEqual({"db": 0, "keys": 3000, "bytes": 321000, "max_bytes": 0, "policy": "noeviction"}, usage(cluster)[0])
             for node in cluster.nodes:
                 wait_until(f"{node.name} reports the same size",
-                           lambda node=node: f'flashkv_database_bytes{{db="1"}} {cache["bytes"]}\n' in node.http("/metrics")[1], 60)
+                           lambda node=node: b'flashkv_database_bytes{db="1"} %d\n' % cache["bytes"] in node.http("/metrics")[1], 60)
 
             path, (node,) = os.path.join(cluster.directory, "backup"), restored.nodes
             wait_until("a backup is saved", lambda: cluster.kvctl("backup", "save", path, timeout=60).returncode == 0, 90)

@@ -43,9 +43,13 @@ class CacheBesideQueues(unittest.TestCase):
         with Cluster(busy_poll=0, park="60s") as cluster, contextlib.ExitStack() as stack:
             node = cluster.nodes[0]  # All clients use this node, which is never killed.
             wait_until("the budget is set", lambda: node.call("KV.BUDGET", 1, "MAXBYTES", BUDGET, "POLICY", "allkeys-lru"), 60)
+            node.call("CONFIG", "SET", "notify-keyspace-events", "Ee", timeout=60)
+            listener = stack.enter_context(node.client(60))
+            listener.call("SUBSCRIBE", "__keyevent@0__:evicted")
             queues = [Deployment(library, cluster, node, node) for library in (BULLMQ, SIDEKIQ)]
             for queue in queues:
                 queue.workers_environment["DATABASE"] = queue.callers_environment["DATABASE"] = "0"
+                queue.workers_environment["STALLED_MS"] = "3000"
             for_each(queues, lambda queue: queue.step("submit", 0, KILLS * JOBS, 0))
             # Held jobs occupy all threads, so that a backlog waits in database 0 while the cache evicts.
             holds = [[queue.hold(kill * JOBS + n) for queue in queues for n in range(THREADS)] for kill in range(KILLS)]
@@ -77,7 +81,8 @@ class CacheBesideQueues(unittest.TestCase):
             for queue in queues:
                 wait_until(f"{queue.library.name} has run every job",
                            lambda queue=queue: set(queue.runs()) == set(range(KILLS * JOBS)), 180)
-                self.assertNotRegex(pathlib.Path(f"{queue.record}-0.log").read_text(), "(?i)evict|maxmemory|OOM ")
+                self.assertNotRegex(pathlib.Path(f"{queue.record}-0.log").read_text(), "(?i)eviction|will evict|maxmemory|OOM ")
+            self.assertEqual([b"pong", b""], listener.call("PING"), "a key of database 0 was evicted")
             wait_until("the cache is full but within its budget", lambda: BUDGET / 2 < usage(node)[1]["bytes"] <= BUDGET, 60)
             self.assertEqual([(0, "noeviction"), (1, "allkeys-lru")], [(row["db"], row["policy"]) for row in usage(node)])
 

@@ -145,6 +145,7 @@ TEST(eviction, locks_and_internal_keys_are_never_evicted)
     pass(1500);
     const uint64_t internal_count = keydir_reserved(store_keys(shard()->store)).count;
     fill('k', 500, VALUE);
+    DO("SET \"\\x00a\" 1"); /* This key sorts before the internal ones. */
     DO("CONFIG SET maxmemory 1");
     UNTIL(eviction_is_full(shard(), 0))
     EXPECT_HAS(ask("INFO keyspace"), "keys=2,");

@@ -7,7 +7,7 @@ const { setTimeout: sleep } = require('node:timers/promises');
 const { Queue, QueueEvents, Worker } = require('bullmq');
 const Redis = require('ioredis');
 
-const { CLUSTER_PORTS, DATABASE = 7, PORT, RUNS } = process.env;
+const { CLUSTER_PORTS, DATABASE = 7, PORT, RUNS, STALLED_MS } = process.env;
 const address = (port) => ({ host: '127.0.0.1', port: Number(port) });
 const connect = () => new Redis.Cluster(CLUSTER_PORTS.split(',').map(address));
 const options = CLUSTER_PORTS ? { connection: connect(), prefix: '{bull}' } : { connection: { ...address(PORT), db: Number(DATABASE) } };
@@ -65,7 +65,9 @@ const steps = {
 
 const [step, ...numbers] = process.argv.slice(2);
 if (step === 'work') {
-  const worker = new Worker('jobs', perform, { ...options, concurrency: 8 });
+  // By default, a job whose delivery was lost with a connection waits for up to a minute.
+  const recovery = STALLED_MS && { lockDuration: Number(STALLED_MS), stalledInterval: Number(STALLED_MS), maxStalledCount: 1000 };
+  const worker = new Worker('jobs', perform, { ...options, ...recovery, concurrency: 8 });
   worker.on('error', console.error);
   process.on('SIGTERM', () => worker.close().then(() => process.exit(0)));
 } else {
