@@ -79,9 +79,9 @@ TEST(eviction, keys_in_use_outlive_a_scan)
         begin();
         DO("KV.BUDGET 0 MAXBYTES 50000 POLICY %s", policies[i]);
         fill('H', 200, VALUE " EX 1000");
-        for (char round = 'a'; round < 'k'; round++) {
+        for (int round = 'a'; round < 'k'; round++) {
             EXPECT_EQ(each("TOUCH", 'H', 0, 200, "", ":1"), 200);
-            fill(round, 500, VALUE " EX 1000");
+            fill((char)round, 500, VALUE " EX 1000");
         }
         end();
     }
