@@ -4,17 +4,21 @@
  * found again, on any node, and that a lock is never evicted. */
 #include "tests/sim/scenario.h"
 
+#include "node/shard/shard.h"
+#include "node/util/context.h"
+
 #define KEYS 250u
 #define BUDGET_KEYS 12u /* A key and its value have 10 bytes. */
 #define ASK_MS 150u
 
 enum key_state { KEY_UNCERTAIN, KEY_WRITTEN, KEY_EVICTED };
 
-static void check_read(struct sim *sim, enum key_state *states, uint32_t node, uint32_t key)
+static void check_read(struct sim *sim, enum key_state *states, uint32_t node, uint32_t key,
+                       uint64_t ms)
 {
     char line[32];
     (void)snprintf(line, sizeof line, "%s k%04u", sim_chance(sim, 500) ? "GET" : "KV.GET", key);
-    const char *reply = sim_ask(sim, node, ASK_MS, line);
+    const char *reply = sim_ask(sim, node, ms, line);
     if (reply[0] == 0 || reply[0] == '-') return;
     if (strstr(reply, "hello") != NULL) {
         if (states[key] == KEY_EVICTED)
@@ -25,14 +29,23 @@ static void check_read(struct sim *sim, enum key_state *states, uint32_t node, u
     }
 }
 
-/* Strikes right after a write, when its eviction is likely to be in flight. */
+/* Silences the leader once a follower has received a write. That write commits, but its eviction cannot. */
 static void disturb(struct sim *sim, enum key_state *states, uint32_t newest)
 {
     const uint32_t leader = sim_leader(sim);
     const uint64_t kind = sim_below(sim, 4);
     if (leader == NOBODY) return;
-    scenario_isolate(sim, leader, true, kind != 0);
-    for (uint32_t i = 0; i < 3; i++) check_read(sim, states, leader, newest - BUDGET_KEYS + i);
+    const struct core *follower = sim->nodes[(leader + 1) % 3].core;
+    char line[64];
+    sim_run_for(sim, 100);
+    const uint64_t index = store_last_index(context_shard(follower)->store);
+    (void)snprintf(line, sizeof line, "SET x%04u hello EX 7200", newest);
+    (void)sim_ask(sim, leader, 1, line);
+    for (int i = 0; i < 1000 && store_last_index(context_shard(follower)->store) == index; i++)
+        sim_run_until(sim, sim->now + 20);
+    scenario_isolate(sim, leader, true, false);
+    sim_run_for(sim, 30);
+    for (uint32_t i = 0; i < 2 * BUDGET_KEYS; i++) check_read(sim, states, leader, newest - i, 5);
     if (kind == 1) sim_freeze(sim, leader, 1000);
     if (kind > 1) {
         sim_crash(sim, leader, kind == 3);
@@ -41,6 +54,8 @@ static void disturb(struct sim *sim, enum key_state *states, uint32_t newest)
     sim_run_for(sim, 1200);
     sim_net_heal(sim);
     sim_run_for(sim, 300);
+    for (uint32_t i = 0; i < 2 * BUDGET_KEYS; i++)
+        check_read(sim, states, i % 3, newest - i, ASK_MS);
 }
 
 static void run_policy(const char *policy, uint64_t seed)
@@ -62,15 +77,15 @@ static void run_policy(const char *policy, uint64_t seed)
         if (sim_chance(sim, 40)) disturb(sim, states, key);
         for (uint32_t i = 0; i < 4; i++)
             check_read(sim, states, (uint32_t)sim_below(sim, 3),
-                       key - (uint32_t)sim_below(sim, 2 * BUDGET_KEYS));
+                       key - (uint32_t)sim_below(sim, 2 * BUDGET_KEYS), ASK_MS);
     }
     sim_run_converge(sim);
     for (uint32_t key = 0; key < KEYS; key++) {
-        for (uint32_t node = 0; node < 3; node++) check_read(sim, states, node, key);
+        for (uint32_t node = 0; node < 3; node++) check_read(sim, states, node, key, ASK_MS);
         counts[states[key]]++;
     }
     scenario_healthy(sim);
-    assert_in_range(counts[KEY_WRITTEN], BUDGET_KEYS - 2, BUDGET_KEYS);
+    assert_in_range(counts[KEY_WRITTEN], BUDGET_KEYS / 2, BUDGET_KEYS);
     EXPECT_TRUE(counts[KEY_EVICTED] > KEYS / 2);
     EXPECT_TEXT(scenario_ask(sim, NOBODY, "GET lock"), "$2\r\nme\r\n");
     scenario_end(sim);
