@@ -22,6 +22,34 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "eviction: a read does not wait for the delete to commit",
+        "node/shard/eval.c",
+        "    saw(eval, item.flight);\n    if (!item.exists)",
+        "    if (item.exists) saw(eval, item.flight);\n    eval->promises_nothing = !item.exists && item.flight != 0;\n    if (!item.exists)",
+        ["scenarios"],
+    ),
+    (
+        "eviction: locks are evicted",
+        "node/shard/victims.c",
+        "&& pins_has(",
+        "&& false && pins_has(",
+        ["scenarios"],
+    ),
+    (
+        "eviction: garbage counts as live data",
+        "node/shard/victims.c",
+        "if (subkeys == NULL) return cost;",
+        "if (subkeys == NULL || database == 0) return cost;",
+        ["test_eviction"],
+    ),
+    (
+        "eviction: peers get no hints",
+        "node/shard/touches.c",
+        "    send_hints(shard);",
+        "    if (false) send_hints(shard);",
+        ["test_touches"],
+    ),
+    (
         "large: a follower ignores locks",
         "node/shard/roll_forward.c",
         "    if (prewrite_applied(shard->store, &roll_forward->record) ||",
@@ -465,7 +493,8 @@ MUTANTS = [
     (
         "lock: anybody can give it back",
         "node/commands/data/cmd_lock.c",
-        "    if (is_own) eval_delete(eval, eval->args[1], &item);\n    resp_put_int(eval->out, is_own ? 1 : 0);\n",
+        "    if (is_own) eval_delete(eval, eval->args[1], &item);\n    if (is_own) pins_remove(eval, eval->args[1]);\n"
+        "    resp_put_int(eval->out, is_own ? 1 : 0);\n",
         "    if (item.exists) eval_delete(eval, eval->args[1], &item);\n"
         "    resp_put_int(eval->out, item.exists ? 1 : 0);\n",
         ["sim", "test_lock"],

@@ -2,6 +2,7 @@
 #include "node/clients/pubsub.h"
 #include "node/core_inner.h"
 #include "node/setup/config.h"
+#include "node/setup/config_events.h"
 #include "node/types/type.h"
 #include "storage/effect.h"
 #include "storage/metadata.h"
@@ -70,6 +71,10 @@ static void notify_delete(struct core *core, const struct effect *effect)
     const uint64_t events = effect_type(effect) == KEY_STRING ? 0 : effect->expiry_ms;
     if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) {
         tell(core, CONFIG_EVENT_EXPIRED, "expired", effect);
+        return;
+    }
+    if (effect->expiry_ms == EVENT_EVICTED) {
+        tell(core, CONFIG_EVENT_EVICTED, "evicted", effect);
         return;
     }
     notify_event(core, (uint8_t)events, effect);

@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "node/setup/config_events.h"
 #include "storage/base/bytes.h"
 #include "storage/base/err.h"
 #include "storage/base/limits.h"
@@ -34,22 +35,6 @@ enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY
 enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };
 enum config_disk_io { CONFIG_DISK_AUTO, CONFIG_DISK_THREAD, CONFIG_DISK_URING };
-
-/* Classes of notify-keyspace-events, with Redis' letters. */
-enum config_event {
-    CONFIG_EVENT_KEYSPACE = 1,  /* K */
-    CONFIG_EVENT_KEYEVENT = 2,  /* E */
-    CONFIG_EVENT_GENERIC = 4,   /* g */
-    CONFIG_EVENT_STRING = 8,    /* $ */
-    CONFIG_EVENT_LIST = 16,     /* l */
-    CONFIG_EVENT_SET = 32,      /* s */
-    CONFIG_EVENT_HASH = 64,     /* h */
-    CONFIG_EVENT_ZSET = 128,    /* z */
-    CONFIG_EVENT_EXPIRED = 256, /* x */
-    CONFIG_EVENT_STREAM = 1024, /* t */
-    CONFIG_EVENT_NEW = 16384,   /* n */
-    CONFIG_EVENT_MISS = 2048,   /* m: never happens here, as those of e d */
-};
 
 struct config {
     char name[NAME_SIZE_MAX + 1];

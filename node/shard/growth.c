@@ -1,5 +1,6 @@
 #include "node/shard/growth.h"
 
+#include "node/shard/databases.h"
 #include "node/shard/view.h"
 #include "node/shard/write_set.h"
 
@@ -60,7 +61,15 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
     if (before.is_packed && after.value_size < before.value_size + before.value_size / 8 &&
         after.value_size > before.value_size)
         after.value_size = before.value_size;
-    growth->data_size += size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
+    const int64_t size = size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
+    const uint8_t database = (uint8_t)space_database(effect->space);
+    if (eviction_is_full(shard, database)) {
+        growth->full_size += size;
+        /* MOVE does not drain its target. */
+        growth->drains_full |= is_removal(eval->command) &&
+                               database == databases_stored(shard, eval->selected);
+    }
+    growth->data_size += size;
     growth->index_size += index_size_of(effect->key, &after) - index_size_of(effect->key, &before);
 }
 
@@ -69,7 +78,7 @@ static bool fits_memory(const struct shard *shard, const struct growth *growth)
     const struct memory *memory = &shard->memory;
     const uint64_t size = memory_index_size(shard);
     const uint64_t more = growth->index_size > 0 ? (uint64_t)growth->index_size : 0;
-    if (growth->removes || growth->data_size <= 0)
+    if (growth->removes || growth->data_size <= 0 || eviction_frees_index(&shard->eviction))
         return more == 0 || size + more <= memory->index_size_max + memory->reserve_size;
     return size < memory->index_size_max &&
            size + more <= memory->index_size_max + memory->reserve_size / 8;
@@ -77,6 +86,7 @@ static bool fits_memory(const struct shard *shard, const struct growth *growth)
 
 const char *growth_rejection(struct shard *shard, const struct growth *growth)
 {
+    if (growth->full_size > 0 && !growth->drains_full) return EVICTION_OOM_TEXT;
     if (fits_memory(shard, growth)) return NULL;
     shard->oom_count++;
     return growth->removes ? GROWTH_OOM_TEXT " The reserve for removals is too small for this "

@@ -27,6 +27,9 @@ struct growth {
     int64_t data_size;  /* Bytes of keys and values. */
     int64_t index_size; /* Bytes of index. */
     bool removes;       /* It has popped, moved, acknowledged or deleted something. */
+    int64_t
+        full_size; /* The part of data_size in databases that are over their budget (eviction_is_full()). */
+    bool drains_full; /* It removes something from such a database. */
 };
 
 /* Call before @effect of @eval is added: always in a write set, and otherwise if shard.measures_growth. */

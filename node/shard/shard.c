@@ -92,6 +92,7 @@ static COLD void forget_leading(struct shard *shard)
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
+    shard->eviction.has_waiters = false;
     order_close(&shard->order);
     buf_close(&shard->element_key);
 }
@@ -105,6 +106,7 @@ void shard_close(struct shard *shard)
         batches_close(&shard->batches);
         fetches_close(&shard->fetches);
     }
+    touches_close(&shard->touches);
     script_destroy(shard->machine);
     shard->machine = NULL;
     buf_close(&shard->packed);
@@ -165,6 +167,7 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     if (ready && !shard->was_ready && !shard->lost) {
         shard->was_ready = true;
         expiry_become_leader(shard, now_ms);
+        eviction_refresh(shard);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
                    shard->expiry.is_logged ? 0 : wall_ms);
         tell_time(shard, now_ms, wall_ms);
@@ -202,7 +205,9 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     follow_role(shard, now_ms, wall_ms);
     budget_begin_iteration(&shard->budget);
     if (shard->memory.is_defragmenting) memory_defrag(shard, now_ms);
-    shard->measures_growth = store_memory(shard->store)->allocated_size >= shard->memory.watch_size;
+    shard->measures_growth = store_memory(shard->store)->allocated_size >=
+                                 shard->memory.watch_size ||
+                             shard->eviction.full != 0;
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
@@ -315,7 +320,8 @@ static const char *write_refusal(struct shard *shard, uint32_t flags, bool is_no
     if (refusal != NULL) return refusal;
     /* Before the log: what is in it must be applied by every node. */
     if ((flags & (CMD_FREES | CMD_EXPIRY)) == 0 &&
-        store_keys_full(shard->store, shard->config->max_index_memory)) {
+        store_keys_full(shard->store, shard->config->max_index_memory) &&
+        !eviction_frees_index(&shard->eviction)) {
         shard->oom_count++;
         return "OOM command not allowed when used memory > 'max-index-memory'.";
     }
@@ -594,6 +600,7 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (!shard->was_ready || shard->lost) return;
     if (now_ms >= shard->expiry.sweep_ms && shard_ready(shard)) expiry_sweep(shard, now_ms);
     if (shard->jobs.roll_forward != NULL && shard_ready(shard)) roll_forward_turn(shard, now_ms);
+    if (shard->eviction.is_enabled) eviction_turn(shard);
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
     if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
@@ -607,6 +614,7 @@ static NOINLINE void retire(struct shard *shard)
     const uint32_t flying_count = shard->batches.node_count;
     if (batches_retire(&shard->batches, store_applied_index(shard->store))) {
         order_retire(shard);
+        if (shard->eviction.is_enabled) eviction_refresh(shard);
         if (shard->jobs.roll_forward != NULL) shard->core->more = true;
     }
     shard->retired_effects += flying_count - shard->batches.node_count;
@@ -634,6 +642,7 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     if (expiry < deadline) deadline = expiry;
     const uint64_t gc = shard_ready(shard) ? gc_deadline(shard) : UINT64_MAX;
     if (gc < deadline) deadline = gc > now_ms ? gc : now_ms;
+    if (shard->eviction.is_enabled && eviction_is_due(shard)) return now_ms;
     const uint64_t commit_delay = commit_delay_deadline(&shard->commit_delay, now_ms);
     if (commit_delay < deadline) deadline = commit_delay;
     const uint64_t lazy_replicate = lazy_replicate_deadline(&shard->lazy_replicate, now_ms);

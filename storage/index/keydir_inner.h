@@ -16,6 +16,7 @@ struct keydir {
     struct slab slab;       /* Holds the entries. */
     struct bulk *bulk;      /* Between the begin and the end of a bulk load; else NULL. */
     uint64_t hash;          /* keydir_hash. */
+    uint64_t data_size;     /* keydir_data_size. */
     struct keydir_reserved reserved;
     struct due due;
     bool is_rehashing;

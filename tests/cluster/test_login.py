@@ -171,7 +171,9 @@ class Options(unittest.TestCase):
             wait_for(node, ("app", "any"), None, "GET", "a")
             self.assertEqual("NOPERM", as_user(node, ("app", "any"), "SET", "a", 1))
             path.write_text("user default on nopass ~* &* db=0,1 +@all\n")
-            self.assertRaisesRegex(ReplyError, "line 1: .* cannot be limited to some databases", node.call, "ACL", "LOAD")
+            node.call("ACL", "LOAD")
+            self.assertEqual("OK", node.call("SELECT", 1))
+            self.assertRaisesRegex(ReplyError, "NOPERM", node.call, "SELECT", 2)
 
     def test_requirepass_lets_in_who_has_locked_everybody_out(self):
         with Cluster(1, **SMALL) as cluster:

@@ -219,7 +219,7 @@ TEST(users, follower_acknowledges_a_change_only_when_it_is_sure_to_have_it)
     trio_run(&trio, 200);
     EXPECT_TEXT(heard(&trio, 1), "");
     trio_run(&trio, 2 * trio.members[1].config.park_ms);
-    EXPECT_BEGINS(heard(&trio, 1), "-UNCERTAIN the change of users is committed");
+    EXPECT_BEGINS(heard(&trio, 1), "-UNCERTAIN the change is committed");
     trio_close(&trio);
 }
 
@@ -361,7 +361,7 @@ TEST(users, rules_of_newer_servers_grant_no_more_than_they_say)
                                         "+@search",
                                         "+cluster|slot-stats",
                                         "\"(alldbs +xcfgset)\""};
-    static const char *const refused[] = {"db=0",     "resetdbs",   "\"(db=1,2 +get)\"",
+    static const char *const refused[] = {"db=",      "db=16",      "\"(db=1, +get)\"",
                                           "-flushal", "-@dangerus", "-config|sett",
                                           "-kv.lok",  "-.get"};
     char line[96];
