@@ -525,7 +525,8 @@ static NOINLINE enum err receive_ship(struct replica *replica, const struct wire
 static bool is_backlogged(const struct replica *replica)
 {
     return replica->config.buffer_size != NULL && replica->raft.state == RAFT_FOLLOWER &&
-           store_pending_size(replica->store) > *replica->config.buffer_size;
+           (store_pending_size(replica->store) > *replica->config.buffer_size ||
+            store_hint_backlog_size(replica->store) > 2 * *replica->config.buffer_size);
 }
 
 enum err replica_receive(struct replica *replica, const struct wire_frame *frame, uint64_t now_ms)

@@ -143,7 +143,9 @@ static void run_grow(const struct compact_file *files, uint32_t count,
                      const struct compact_limits *limits, bool presses, struct compact_run *run)
 {
     uint64_t out = 0;
+    uint64_t deletes = 0;
     for (uint32_t i = run->begin; i < run->begin + run->count; i++) {
+        deletes += files[i].deletes;
         out += files[i].used - garbage_of(files, i, presses);
     }
     while (run->count < COMPACT_RUN_MAX) {
@@ -159,6 +161,8 @@ static void run_grow(const struct compact_file *files, uint32_t count,
                                    files[run->begin - 1].used);
         }
         const uint32_t taken = takes_left ? run->begin - 1 : end;
+        deletes += files[taken].deletes;
+        if (limits->deletes_max != 0 && deletes > limits->deletes_max) return;
         if (takes_left) run->begin--;
         run->count++;
         out += files[taken].used - garbage_of(files, taken, presses);

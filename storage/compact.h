@@ -36,6 +36,7 @@ struct compact_file {
 
 struct compact_limits {
     uint64_t target_size; /* of a table; also the garbage that is left alone */
+    uint64_t deletes_max; /* Bytes of deletes in a run, which take memory; 0: any. */
     bool is_forced;       /* Everything with garbage is worth it. */
     bool is_full;         /* The disk is: what can go without a table goes without. */
 };

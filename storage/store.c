@@ -3,7 +3,6 @@
 #include "storage/base/mem.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
-#include "storage/store_past.h"
 
 #define BURY_STEPS 3u /* of keydir_bury() in one turn */
 
@@ -44,7 +43,7 @@ enum err store_open(const struct store_config *config, struct store **out, char 
     store->retained_index = UINT64_MAX;
     list_init(&store->reads);
     list_init(&store->pasts);
-    store->pasts_size = STORE_PASTS_SIZE;
+    store->buffer_size = UINT64_MAX;
     list_init(&store->chunks);
     store->config = *config;
     spaces_init(&store->spaces, config->hash_seed);

@@ -169,6 +169,7 @@ static void look(struct store *store)
     const uint32_t count = eligible_count(store);
     const struct compact_limits limits = {
         .target_size = store->config.segment_size,
+        .deletes_max = store->buffer_size,
         .is_forced = job->is_forced,
         .is_full = log_nospace(&store->log),
     };

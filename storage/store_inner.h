@@ -90,7 +90,7 @@ struct store_pins {
 struct store {
     struct store_config config;
     struct spaces spaces;
-    uint64_t pasts_size;                /* of all undo maps, at most */
+    uint64_t buffer_size;               /* see store_limit_buffers() */
     struct spaces_memory memory;        /* of the keydirs, as of the last change */
     uint8_t databases[SPACE_DATABASES]; /* store_databases() */
     bool has_commit_record;

@@ -12,10 +12,18 @@ uint64_t store_pending_size(const struct store *store)
     return log_pending_size(&store->log);
 }
 
-void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t pasts_size)
+uint64_t store_hint_backlog_size(const struct store *store)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i + 1 < store->growth_count && !store->seal.is_refused; i++)
+        size += store->growths[i].hint.bytes.size;
+    return size;
+}
+
+void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t buffer_size)
 {
     tail_resize(&store->log.tail, tail_size);
-    store->pasts_size = pasts_size;
+    store->buffer_size = buffer_size;
 }
 
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps)

@@ -22,8 +22,12 @@ struct store_defrag {
 const struct spaces_memory *store_memory(const struct store *store);
 /* Bytes of log entries that are not yet submitted to the disk. */
 uint64_t store_pending_size(const struct store *store);
-/* Replaces store_config.tail_size and STORE_PASTS_SIZE. Call between event loop iterations. */
-void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t pasts_size);
+/* Bytes of hints that wait for the disk because sealing has fallen behind the log. 0 on a full disk, where deletes must
+ * not wait for sealing. */
+uint64_t store_hint_backlog_size(const struct store *store);
+/* Replaces store_config.tail_size. @buffer_size bounds the undo maps, and the deletes of one compaction.
+ * Call between event loop iterations. */
+void store_limit_buffers(struct store *store, uint64_t tail_size, uint64_t buffer_size);
 /* Runs @steps of keydir_defrag(). False: the pass is complete. */
 bool store_defrag(struct store *store, struct store_defrag *position, uint32_t steps);
 

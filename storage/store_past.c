@@ -198,7 +198,9 @@ static struct store_past *past_at(struct list *at)
 /* The memory of all is shared out anew. */
 static void share(struct store *store)
 {
-    const uint64_t each = store->pasts_size / (store->past_count > 4 ? store->past_count : 4);
+    const uint64_t all = store->buffer_size < STORE_PASTS_SIZE ? store->buffer_size
+                                                               : STORE_PASTS_SIZE;
+    const uint64_t each = all / (store->past_count > 4 ? store->past_count : 4);
     for (struct list *at = store->pasts.next; at != &store->pasts; at = at->next) {
         past_at(at)->keys.size_max = store->past_size_max > 0 ? store->past_size_max : each;
     }

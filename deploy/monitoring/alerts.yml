@@ -314,7 +314,9 @@ groups:
 
       - alert: FlashKVIndexFillsUp
         expr: |
-          max by (flashkv_cluster) (flashkv_index_memory_bytes / (flashkv_index_memory_max_bytes > 0)) > 0.8
+          max by (flashkv_cluster) (
+            (flashkv_index_unevictable_bytes or flashkv_index_memory_bytes) / (flashkv_index_memory_max_bytes > 0)
+          ) > 0.8
           unless on (flashkv_cluster) ALERTS{alertname="FlashKVIndexFull", alertstate="firing"}
         for: 15m
         labels: { severity: warning }

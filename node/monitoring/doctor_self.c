@@ -203,6 +203,9 @@ static void check_index(struct core *core)
     const uint64_t percent = doctor_open_ms(core, DOCTOR_INDEX_NEARLY_FULL, "") > 0
                                  ? INDEX_OPEN_PERCENT
                                  : INDEX_PERCENT;
+    if (eviction_frees_index(&core->shard.eviction) &&
+        eviction_unevictable_size(&core->shard) < memory_index_limit(&core->shard) / 100 * percent)
+        return;
     if (memory_index_limit(&core->shard) != max || memory_is_full(&core->shard)) {
         check_memory_limit(core, percent);
         return;

@@ -41,8 +41,9 @@ void vitals_health(struct core *core, char health[VITALS_HEALTH_SIZE])
         skew_describe(core, skew, sizeof skew);
         const char *text = skew[0] != 0 ? skew : "ok";
         if (core->shard.stalled_ms > 0) text = "the disk hangs";
-        if (shard_keys_full(&core->shard)) text = "max-index-memory reached";
-        if (memory_is_full(&core->shard)) text = "memory-limit reached";
+        if (shard_rejects_growth(&core->shard))
+            text = memory_is_full(&core->shard) ? "memory-limit reached"
+                                                : "max-index-memory reached";
         if (store_nospace(core->shard.store)) text = "nospace";
         (void)snprintf(health, VITALS_HEALTH_SIZE, "%s", text);
     }

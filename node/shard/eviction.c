@@ -151,6 +151,20 @@ void eviction_note_change(struct shard *shard)
     eviction_refresh(shard);
 }
 
+uint64_t eviction_unevictable_size(const struct shard *shard)
+{
+    const struct spaces *spaces = store_spaces(shard->store);
+    uint64_t size = memory_index_size(shard);
+    SPACES_EACH(space, spaces->made) {
+        const uint32_t database = space_database(space);
+        if ((shard->eviction.evictable >> database & 1) == 0) continue;
+        const uint64_t count = keydir_count(store_keydir(shard->store, space_of_keys(database)));
+        const uint64_t percent = count > 0 ? 100 * victims_population(shard, database) / count : 0;
+        size = minus(size, keydir_used(spaces->keydirs[space]) / 100 * percent);
+    }
+    return size;
+}
+
 /* ---- admission ------------------------------------------------------------------------------- */
 
 bool eviction_is_full(const struct shard *shard, uint8_t stored_database)

@@ -71,6 +71,8 @@ static inline bool eviction_frees_index(const struct eviction *eviction)
 {
     return eviction->evictable != 0;
 }
+/* An estimate of the index memory that eviction cannot free. Warnings use it, since a cache may always be full. */
+uint64_t eviction_unevictable_size(const struct shard *shard);
 
 /* Leader, if is_enabled, after commands have run: evicts one slice. */
 void eviction_turn(struct shard *shard);

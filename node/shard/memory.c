@@ -7,7 +7,6 @@
 #include "storage/base/mem.h"
 #include "storage/tail.h"
 #include "node/lua/script.h"
-#include "storage/store_past.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
@@ -62,6 +61,7 @@ bool memory_is_full(const struct shard *shard)
 bool memory_throttles_writes(const struct shard *shard)
 {
     const struct batches *batches = &shard->batches;
+    if (store_hint_backlog_size(shard->store) > shard->memory.log_buffer_size) return true;
     /* A key takes at most twice as much in the index as in the log. */
     const uint64_t size = 2 * (batches->flying_size + batches_open_size(batches));
     return size > shard->memory.reserve_size / 8 && batches->node_count > 0 &&
@@ -111,13 +111,15 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     if (index->used_size > memory_index_ceiling(shard->config))
         return memory_explain(shard->config, index->used_size, message);
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
-                        config_buffer_limit(shard->config, STORE_PASTS_SIZE));
+                        config_buffer_limit(shard->config, UINT64_MAX));
     if (shard->machine != NULL &&
         script_size(shard->machine) >
             2 * config_buffer_limit(shard->config, SCRIPT_IDLE_SIZE_MAX)) {
         script_destroy(shard->machine); /* Scripts are compiled again on demand. */
         shard->machine = NULL;
     }
+    if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;
+    shard_log_index(shard);
     if (!memory->is_defragmenting && now_ms >= memory->defrag_ms &&
         index->allocated_size > memory->index_size_max / 2 &&
         index->allocated_size > index->used_size + memory->slack_size &&

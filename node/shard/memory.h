@@ -41,14 +41,14 @@ uint64_t memory_index_size(const struct shard *shard);
 /* The lower one of index_size_max and the option max-index-memory. */
 uint64_t memory_index_limit(const struct shard *shard);
 bool memory_is_full(const struct shard *shard);
-/* True if the writes in flight could fill the rest of the index, so that further ones must wait. */
+/* True if writes must wait: those in flight could fill the rest of the index, or hints pile up. */
 bool memory_throttles_writes(const struct shard *shard);
 /* True if a command, script or transaction may allocate @size more bytes. All of them share this budget. */
 bool memory_is_available(const struct shard *shard, uint64_t size);
 /* The total_max of fetch_value() for the current command. */
 uint64_t memory_fetch_limit(const struct shard *shard);
 
-/* Call every 50 ms. ERR_TOO_BIG: the index no longer fits in this node; see memory_explain(). */
+/* Call every 50 ms, after memory_set_least(). ERR_TOO_BIG: the index no longer fits in this node. */
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message);
 /* Runs a slice of the defragmentation. Call before commands run. */
 void memory_defrag(struct shard *shard, uint64_t now_ms);

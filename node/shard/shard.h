@@ -155,6 +155,11 @@ void shard_put_own(struct shard *shard, struct slice key, struct slice value);
 void shard_drop_own(struct shard *shard, struct slice key); /* which is there */
 /* The keydir takes what max-index-memory or memory-limit allows. */
 bool shard_keys_full(const struct shard *shard);
+/* And eviction cannot free any of it. */
+static inline bool shard_rejects_growth(const struct shard *shard)
+{
+    return shard_keys_full(shard) && !eviction_frees_index(&shard->eviction);
+}
 /* False: the command is refused now, for a key that is too long, a full disk or a full index (an error was replied). */
 bool shard_admits(struct eval *eval);
 /* Why commands with these flags are refused now; NULL: they are not. */
@@ -179,6 +184,7 @@ void shard_check(const struct shard *shard);
 /* These functions log leader changes, and the start and end of a disk stall, a full disk or a full index. shard_log()
  * also logs snapshots that cannot be stored. */
 void shard_log_leader(struct shard *shard);
+void shard_log_index(struct shard *shard);
 void shard_log(struct shard *shard, uint64_t now_ms);
 /* Why the replica cannot continue; @message has 512 bytes. */
 void shard_explain(const struct shard *shard, enum err err, char *message);

@@ -66,11 +66,10 @@ static void watch_snapshot_space(struct shard *shard, uint64_t now_ms)
         "its current data: free or add space, and replication resumes automatically");
 }
 
-/* Logs once that writes are rejected for lack of space or memory, and once that they are accepted again. */
+/* Logs once that writes are rejected for lack of space, and once that they are accepted again. */
 static void watch_limits(struct shard *shard)
 {
     const bool is_full = store_nospace(shard->store);
-    const bool is_index_full = shard_keys_full(shard);
     if (is_full != shard->said_full) {
         logger_write(
             shard->core, is_full ? CONFIG_WARN : CONFIG_INFO, "disk_space", "%s",
@@ -80,6 +79,12 @@ static void watch_limits(struct shard *shard)
                   "with NOSPACE"
                 : "the disk has space again");
     }
+    shard->said_full = is_full;
+}
+
+void shard_log_index(struct shard *shard)
+{
+    const bool is_index_full = shard_rejects_growth(shard);
     if (is_index_full && !shard->said_keydir) {
         logger_write(
             shard->core, CONFIG_WARN, "index_memory", "%s",
@@ -92,7 +97,6 @@ static void watch_limits(struct shard *shard)
         logger_write(shard->core, CONFIG_INFO, "index_memory",
                      "the index is below its memory limit again: writes are accepted");
     }
-    shard->said_full = is_full;
     shard->said_keydir = is_index_full;
 }
 

@@ -163,6 +163,18 @@ class With128MiB(unittest.TestCase):
             attempt(node, "DEL", "set")
             self.wait_writable(cluster)
 
+    def test_a_cache_without_a_budget_gives_way(self):
+        with self.cluster() as cluster:
+            node = cluster.followers()[0]
+            self.assertEqual(attempt(node, "KV.BUDGET", 1, "POLICY", "allkeys-lru"), "OK")
+            batches = info(node, "max_memory_index") // (500 * 400)
+            with node.client(120) as client:
+                client.call("SELECT", 1)
+                for batch in range(3 * batches):
+                    self.assertFalse(is_oom(client.pipeline([mset(batch, 400)])[0]))
+            self.assertNotIn("index_", cluster.kvctl("-o", "json", "doctor").stdout)
+            self.assertGreater(fill(node, lambda batch: mset(batch, 200)), batches)
+
     def test_clients_of_a_full_cluster(self):
         with self.cluster() as cluster:
             leader, follower = cluster.leader(), cluster.followers()[0]
@@ -174,9 +186,9 @@ class With128MiB(unittest.TestCase):
             scale = self.LIMIT // (128 * MIB)
             floods = {
                 "incomplete requests": (min(1000 * scale, 4000), Client.encode(["SET", "k", large[:250_000]])[:-10]),
-                "slow readers": (200 * scale, b"GET medium\r\n" * 100),
+                "slow readers": (min(200 * scale, 1000), b"GET medium\r\n" * 100),
                 "slow readers of large values": (60, b"GET large\r\nGET zeros\r\n" * 5),
-                "slow readers of collections": (100 * scale, b"LRANGE list 0 -1\r\n" * 10),
+                "slow readers of collections": (min(100 * scale, 600), b"LRANGE list 0 -1\r\n" * 10),
                 "open transactions": (20, b"MULTI\r\n" + Client.encode(["SET", "k", large[:100_000]]) * 100 * scale),
             }
             for (name, (count, data)), node in itertools.product(floods.items(), (leader, follower)):

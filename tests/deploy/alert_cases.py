@@ -215,6 +215,8 @@ NEAR = [
     Case("long-ago", {"node3": {"flashkv_damage_found_total": 3}}, "DiskDamaged"),
     Case("small", {"*": {"flashkv_garbage_bytes": GIB / 2, "flashkv_live_bytes": 1000}}, "CompactionBehind"),
     Case("room-for-keys", {"*": {"flashkv_index_memory_max_bytes": GIB / 0.75}}, "IndexFillsUp"),
+    Case("cache", {"*": {"flashkv_index_memory_max_bytes": GIB, "flashkv_index_unevictable_bytes": GIB / 10}},
+         "IndexFillsUp"),
     Case("some-files", {"*": {"process_open_fds": 750}}, "FileHandlesLow"),
     Case("old-feed", {"*": {"flashkv_watches_compacted_total": 3}}, "FeedsCutOff"),
     Case("near-clocks", {"node3": {"flashkv_clock_apart_seconds": 1.5}}, "ClocksApart"),

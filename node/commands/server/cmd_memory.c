@@ -75,7 +75,7 @@ static void diagnose(const struct eval *eval, const struct metrics *metrics, str
     const struct metrics_memory *memory = &metrics->memory;
     const uint64_t index_max = eval->shard->config->max_index_memory;
     const uint64_t resident = metrics->process.resident_size;
-    if (memory_index_size(eval->shard) > eval->shard->memory.index_size_max / 10 * 8) {
+    if (eviction_unevictable_size(eval->shard) > eval->shard->memory.index_size_max / 10 * 8) {
         buf_text(text, "The key index uses over 80% of what memory-limit allows. At 100%, writes "
                        "that add data are rejected. Delete keys or add memory.\n");
     } else if (shard_keys_full(eval->shard)) {

@@ -81,9 +81,10 @@ static void collect_keys(const struct shard *shard, struct metrics_node *node)
     node->keys = spaces_key_count(spaces, shard->now);
     node->index_entries = spaces_sum(spaces, keydir_count);
     node->index_memory_max = memory_index_limit(shard);
+    node->index_unevictable = eviction_unevictable_size(shard);
     node->memory_limit = shard->config->memory_size;
     node->index_memory = spaces_sum(spaces, keydir_memory);
-    node->is_index_full = shard_keys_full(shard);
+    node->is_index_full = shard_rejects_growth(shard);
     node->jobs = shard->jobs.count;
     node->scripts = scripts_count(shard);
     SPACES_EACH(space, store_spaces(shard->store)->made & ~SPACES_OF_KEYS) {
