@@ -509,7 +509,8 @@ static void take_ready(struct core *core, struct list *work)
 static NOINLINE void serve_ready(struct core *core, bool is_signalled)
 {
     struct list work;
-    struct list served; /* Proxies that have filled the link to their node. They go behind those that found it full. */
+    struct list
+        served; /* Proxies that have filled the link to their node. They go behind those that found it full. */
     list_init(&served);
     take_ready(core, &work);
     core->guessed_count = WARM_MAX;
@@ -521,7 +522,9 @@ static NOINLINE void serve_ready(struct core *core, bool is_signalled)
         struct session *session = LIST_ITEM(work.next, struct session, ready);
         const uint64_t count = session->command_count;
         serve_share(core, session, &work, share);
-        if (list_empty(&session->ready) || session->command_count == count || !is_loaded(core, session)) continue;
+        if (list_empty(&session->ready) || session->command_count == count ||
+            !is_loaded(core, session))
+            continue;
         list_remove(&session->ready);
         list_append(&served, &session->ready);
     }

@@ -205,9 +205,10 @@ void shard_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     follow_role(shard, now_ms, wall_ms);
     budget_begin_iteration(&shard->budget);
     if (shard->memory.is_defragmenting) memory_defrag(shard, now_ms);
-    shard->measures_growth = store_memory(shard->store)->allocated_size >=
-                                 shard->memory.watch_size ||
-                             shard->eviction.full != 0;
+    if (shard->was_ready)
+        shard->measures_growth = store_memory(shard->store)->allocated_size >=
+                                     shard->memory.watch_size ||
+                                 shard->eviction.full != 0;
     const struct fetches *fetches = &shard->fetches;
     if (fetches->more || !list_empty(&fetches->active) || !list_empty(&fetches->orphans))
         turn_fetches(shard);
