@@ -16,6 +16,7 @@
 
 static uint64_t size_of(const struct session *session)
 {
+    if (session->no_evict) return 0;
     return buffers_size(session) + txn_size(session) + push_held_size(session->push);
 }
 

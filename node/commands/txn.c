@@ -165,6 +165,14 @@ static uint64_t size_of_args(const struct slice *args, uint32_t count)
     return size;
 }
 
+/* A node with little memory accepts only smaller requests (config_request_limit()), but any upload. */
+static bool exceeds_small_request(struct core *core, uint64_t size)
+{
+    if (size <= 2 * MIB || size <= core->shard.memory.least_size / 32) return false;
+    const struct peer *leader = shard_ready(&core->shard) ? NULL : leader_peer(core);
+    return leader == NULL || leader->level >= WIRE_LEVEL_LARGE;
+}
+
 const char *txn_queue(struct core *core, struct session *session, const struct command *command,
                       const struct slice *args, uint32_t count)
 {
@@ -182,6 +190,7 @@ const char *txn_queue(struct core *core, struct session *session, const struct c
         if (leader != NULL && leader->level < WIRE_LEVEL_LARGE) return TXN_TOO_OLD_TEXT;
         txn->is_large = true;
     }
+    if (!txn->is_large && exceeds_small_request(core, size_of(txn) + size)) txn->is_large = true;
     const char *refusal = txn->count < INT32_MAX ? no_room(core, txn, size) : TXN_OOM_TEXT;
     if (refusal != NULL) return refusal;
     if (txn->count == txn->capacity) {

@@ -305,7 +305,8 @@ static struct eval_script_job *scripts_of(struct eval_job *state)
 {
     struct eval *job = state->write_set.job;
     if (state->scripts != NULL) return state->scripts;
-    struct eval_script_job *scripts = task_alloc(job, sizeof *scripts);
+    /* task_alloc() could end the job, which must not happen while its write set is entered. */
+    struct eval_script_job *scripts = arena_alloc(&job->task->arena, sizeof *scripts);
     *scripts = (struct eval_script_job){.machine = script_create(),
                                         .used = task_buf(job),
                                         .text = task_buf(job),

@@ -21,15 +21,11 @@ static void add_entry(struct eviction_cost *cost, const struct keydir *keydir,
                     keydir_cost(keydir, info.key.size, info.value_size, info.expiry_ms != 0);
 }
 
-/* Adds the applied subkeys of the collection @id, @weight times. */
-static void add_subkeys(struct eviction_cost *cost, const struct keydir *subkeys, const uint8_t *id,
-                        uint64_t weight)
+/* Adds the @count subkeys from rank @first on, @weight times. */
+static void add_range(struct eviction_cost *cost, const struct keydir *subkeys, uint64_t first,
+                      uint64_t count, uint64_t weight)
 {
     struct keydir_cursor cursor;
-    uint8_t end[ELEMENT_PREFIX_SIZE] = {[ELEMENT_ID_SIZE] = UINT8_MAX};
-    memcpy(end, id, ELEMENT_ID_SIZE);
-    const uint64_t first = keydir_rank(subkeys, slice_of(id, ELEMENT_ID_SIZE));
-    const uint64_t count = keydir_rank(subkeys, slice_of(end, sizeof end)) - first;
     for (uint64_t i = 0; i < SUBKEY_SAMPLES; i++) {
         const uint64_t from = count * i / SUBKEY_SAMPLES;
         const uint64_t to = count * (i + 1) / SUBKEY_SAMPLES;
@@ -37,6 +33,41 @@ static void add_subkeys(struct eviction_cost *cost, const struct keydir *subkeys
             add_entry(cost, subkeys, keydir_at(subkeys, first + from, &cursor),
                       weight * (to - from));
     }
+}
+
+static uint64_t section_rank(const struct keydir *subkeys, const uint8_t *id, uint8_t section)
+{
+    uint8_t prefix[ELEMENT_PREFIX_SIZE] = {[ELEMENT_ID_SIZE] = section};
+    memcpy(prefix, id, ELEMENT_ID_SIZE);
+    return keydir_rank(subkeys, slice_of(prefix, sizeof prefix));
+}
+
+/* Adds the applied subkeys of the collection or prewrite @id, @weight times. A prewrite has few large chunks and many
+ * small locks, so they are sampled separately. */
+static void add_subkeys(struct eviction_cost *cost, const struct keydir *subkeys, const uint8_t *id,
+                        uint64_t weight)
+{
+    const uint64_t first = section_rank(subkeys, id, 0);
+    const uint64_t locks = section_rank(subkeys, id, ELEMENT_LOCK);
+    add_range(cost, subkeys, first, locks - first, weight);
+    add_range(cost, subkeys, locks, section_rank(subkeys, id, UINT8_MAX) - locks, weight);
+}
+
+/* Estimates the garbage from a sample of all subkeys, which cannot miss one huge collection among many small ones. */
+static struct eviction_cost garbage_by_subkeys(const struct keydir *subkeys)
+{
+    struct eviction_cost cost = {0};
+    struct keydir_cursor cursor;
+    const uint64_t stride = keydir_count(subkeys) / SAMPLES;
+    for (uint64_t i = 0; i < SAMPLES; i++) {
+        const struct keydir_entry *entry = keydir_at(subkeys, i * stride, &cursor);
+        uint8_t gc_task[1 + ELEMENT_ID_SIZE] = {ELEMENT_GARBAGE};
+        if (keydir_entry_key(entry).size < ELEMENT_ID_SIZE) continue;
+        memcpy(gc_task + 1, keydir_entry_key(entry).data, ELEMENT_ID_SIZE);
+        if (keydir_find(subkeys, slice_of(gc_task, sizeof gc_task)) != NULL)
+            add_entry(&cost, subkeys, entry, stride);
+    }
+    return cost;
 }
 
 struct eviction_cost victims_garbage(const struct shard *shard, uint32_t database)
@@ -58,6 +89,12 @@ struct eviction_cost victims_garbage(const struct shard *shard, uint32_t databas
         add_entry(&cost, subkeys, gc_task, to - from);
         if (key.size == 1 + ELEMENT_ID_SIZE) add_subkeys(&cost, subkeys, key.data + 1, to - from);
     }
+    /* Too high an estimate delays eviction until the garbage is collected. Too low a one would cost keys. */
+    const struct eviction_cost other = count > GARBAGE_SAMPLES ? garbage_by_subkeys(subkeys) : cost;
+    if (other.size > cost.size) cost = other;
+    struct prewrite prewrite;
+    if (prewrite_applied(shard->store, &prewrite) && prewrite.database == database)
+        add_subkeys(&cost, subkeys, prewrite.id.bytes, 1);
     return cost;
 }
 

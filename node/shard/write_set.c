@@ -43,6 +43,7 @@ void write_set_open(struct write_set *write_set, struct eval *job)
 void write_set_close(struct write_set *write_set)
 {
     struct shard *shard = write_set->job->shard;
+    CHECK(write_set->batches.arena == &write_set->arena); /* It is not entered. */
     if (write_set->part != NULL) arena_close(&write_set->part->arena, &shard->jobs.to_free);
     swap_batches(write_set);
     order_discard(shard);

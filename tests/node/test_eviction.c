@@ -346,3 +346,17 @@ TEST(eviction, golden_pin)
     UNTIL(pins_count(shard()) == 0)
     end();
 }
+
+TEST(eviction, the_prewrite_of_a_large_transaction_counts_toward_no_budget)
+{
+    begin();
+    fixture.config.entry_effects_max = 64;
+    DO("KV.BUDGET 1 MAXBYTES 8kb POLICY allkeys-lru\r\nSELECT 1");
+    fill('k', 100, VALUE);
+    (void)run("redis.call('get', 'k000001') redis.call('select', 0) for i = 10000, 19999 do "
+              "redis.call('set', i, i) end");
+    pass(200);
+    EXPECT_EQ(size_of(0), 100000);
+    EXPECT_EQ(present('k', 100), 100);
+    end();
+}

@@ -139,8 +139,11 @@ TEST(memory_limit, the_client_with_the_largest_buffers_is_evicted)
     }
     limit_heap(0);
     pass(3);
-    EXPECT_EQ(fixture.core->stats.evicted_clients, 0);
     fixture.config.heap_size_max = mem_used() - MIB;
+    fixture.clients[2].session->no_evict = true;
+    pass(3);
+    EXPECT_EQ(fixture.core->stats.evicted_clients, 0);
+    fixture.clients[2].session->no_evict = false;
     pass(3);
     EXPECT_EQ(fixture.core->stats.evicted_clients, 1);
     EXPECT_LT(100 * KIB, session_input(fixture.clients[1].session));
@@ -156,4 +159,39 @@ TEST(memory_limit, a_node_exits_when_the_index_no_longer_fits)
     pass(60);
     EXPECT_EQ(core_failed(fixture.core), EXIT_BAD_CONFIG);
     fixture_close(&fixture);
+}
+
+static void queue_values(uint32_t count)
+{
+    static uint8_t value[100000];
+    post(0, "multi");
+    for (uint32_t i = 0; i < count; i++)
+        post_words(0, slice_text("set"), slice_text("k"), slice_of(value, sizeof value));
+}
+
+TEST(memory_limit, a_transaction_may_exceed_the_largest_request)
+{
+    begin();
+    config_fit_memory(&fixture.config, 128 * MIB);
+    pass(60);
+    queue_values(100);
+    post(0, "exec\r\nstrlen k");
+    EXPECT_TRUE(strstr(answer(0), "+OK :100000 ") != NULL);
+    end();
+}
+
+TEST(memory_limit, the_heap_may_run_out_before_the_first_script_of_a_transaction)
+{
+    begin();
+    queue_values(4);
+    for (uint32_t i = 0; i < 5000; i++) post(0, "exists k");
+    post_script(0, SPIN SPIN "for i = 1, 1e7 do end");
+    post(0, "exec");
+    UNTIL(shard()->jobs.write_set_count == 1)
+    pass(2);
+    EXPECT_EQ(shard()->jobs.script_count, 0);
+    fixture.config.heap_size_max = 0;
+    EXPECT_TRUE(strstr(answer(0), "OOM") != NULL);
+    EXPECT_TEXT(ask("dbsize"), ":0 ");
+    end();
 }

@@ -394,7 +394,6 @@ void cmd_client_reply(struct eval *eval)
     }
 }
 
-/* The node never evicts clients, so NO-EVICT only appears in CLIENT LIST. */
 void cmd_client_switch(struct eval *eval)
 {
     struct session *session = eval->session;
