@@ -413,7 +413,7 @@ void core_note_input(struct core *core, struct session *session)
     if (session->user == NULL) regulate(core, session);
     if (session_input(session) < SESSIONS_CROWDED_SIZE) return;
     /* A large argument is of no use before it is whole: is_over() bounds those. */
-    if (parser->bulk_expected >= (int64_t)INPUT_PAUSE_SIZE) return;
+    if (parser->bulk_expected >= (int64_t)INPUT_PAUSE_SIZE && !is_short_of_memory(core)) return;
     if (sessions_crowd(core, session)) regulate(core, session);
 }
 

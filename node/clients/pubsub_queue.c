@@ -12,7 +12,8 @@
 #include "storage/base/mem.h"
 
 #define TURN_WORK_MIN 512u /* deliveries in a turn however much it has done already */
-#define SKIP_STEPS 32u     /* for skipping a pattern that only other nodes use */
+#define PACED_SIZE_MIN (4u * KIB)
+#define SKIP_STEPS 32u /* for skipping a pattern that only other nodes use */
 
 struct message {
     struct list all; /* In pubsub.queue; alone: it is told at once. */
@@ -130,7 +131,11 @@ static void tell_one(struct core *core, struct push *push, struct message *messa
     const int protocol = push->session->protocol;
     struct push_text **text = &message->texts[protocol - 2];
     if (*text == NULL) *text = make_text(core, message, protocol);
-    if ((*text)->size > OUTPUT_LIMIT_LARGE_SIZE) {
+    /* A copy for each subscriber at once could exceed max-output, although all of them read. */
+    const uint64_t size = (*text)->size;
+    if (size > OUTPUT_LIMIT_LARGE_SIZE ||
+        (size > PACED_SIZE_MIN &&
+         size * core->pubsub.telling->count > output_limit_max(core) / 2)) {
         push_send_large(core, push, *text);
     } else {
         push_send(core, push, *text);

@@ -134,13 +134,27 @@ static uint32_t database_bit(struct slice text)
                : 0;
 }
 
+/* These settings can evict keys from any database. */
+static bool sets_maxmemory(const struct call *call)
+{
+    if (call->count < 4 || strcmp(call->command->name, "config") != 0 ||
+        !slice_equal_fold(call->args[1], "set"))
+        return false;
+    for (uint32_t at = 2; at < call->count; at += 2) {
+        if (slice_equal_fold(call->args[at], "maxmemory") ||
+            slice_equal_fold(call->args[at], "maxmemory-policy"))
+            return true;
+    }
+    return false;
+}
+
 /* Returns a bit mask of the databases that @call accesses when it runs in @database. */
 static uint32_t databases_of(const struct call *call, enum catalog_databases kind,
                              uint32_t database)
 {
     uint32_t mask = 1u << database;
     switch (kind) {
-    case CATALOG_DB_NONE: return 0;
+    case CATALOG_DB_NONE: return sets_maxmemory(call) ? USER_ALL_DATABASES : 0;
     case CATALOG_DB_CURRENT: return mask;
     case CATALOG_DB_FIRST: return database_bit(call->args[1]);
     case CATALOG_DB_SWAP: return database_bit(call->args[1]) | database_bit(call->args[2]);

@@ -5,6 +5,7 @@
 #include "node/monitoring/doctor_inner.h"
 #include "node/setup/exposure.h"
 #include "storage/store_disk.h"
+#include "node/shard/databases.h"
 
 #define FREE_SEGMENTS 8u /* free space is low below this many segments */
 #define FREE_SHARE 5u    /* free space is also low below the data size divided by this */
@@ -227,6 +228,21 @@ static void check_index(struct core *core)
         percent, text);
 }
 
+static void check_budgets(struct core *core)
+{
+    const struct shard *shard = &core->shard;
+    for (uint32_t name = 0; name < SPACE_DATABASES && shard->was_ready; name++) {
+        if (!eviction_is_full(shard, databases_stored(shard, name))) continue;
+        doctor_observe(core, DOCTOR_BUDGET_FULL, FINDING_CRITICAL, "", 0,
+                       "See `kvctl database list`. Delete keys, raise the budget or maxmemory, or "
+                       "set an eviction policy.",
+                       "Database %u has reached its budget or maxmemory, and has no key to evict. "
+                       "Writes that add data are rejected with OOM.",
+                       name);
+        return;
+    }
+}
+
 static void check_refusal(struct core *core)
 {
     char text[400];
@@ -299,5 +315,6 @@ void doctor_check_self(struct core *core)
     check_corruption(core);
     check_past_corruption(core);
     check_index(core);
+    check_budgets(core);
     check_listeners(core);
 }

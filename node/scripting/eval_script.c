@@ -248,6 +248,18 @@ static bool promote_to_job(struct eval *eval)
     return true;
 }
 
+/* Rejects the script before it is stored, because a client sends EVALSHA next even after an error. */
+static NOINLINE void check_growth(struct eval *eval, struct eval_script_run *run,
+                                  const struct eval_mark *mark, uint64_t begin)
+{
+    const char *rejection = growth_settle(eval->shard);
+    if (rejection == NULL || !eval->wrote) return;
+    eval_rollback(eval, mark);
+    eval->out->size = begin;
+    run->messages.size = 0;
+    growth_reject(eval, rejection);
+}
+
 static void run_inline(struct eval *eval, const struct eval_script *script)
 {
     struct shard *shard = eval->shard;
@@ -267,6 +279,8 @@ static void run_inline(struct eval *eval, const struct eval_script *script)
             run.refusal = "TRYAGAIN the script publish queue is full: nothing was changed";
             end = SCRIPT_STOPPED;
         }
+        if (is_top_level && shard->measures_growth && end <= SCRIPT_FAILED)
+            check_growth(eval, &run, &mark, begin);
         /* Storing the script is not one of the script's own changes. */
         if (is_top_level) eval->root = NULL;
         if (end <= SCRIPT_FAILED) store_script(eval, SCRIPTS_SEEN, script);

@@ -5,6 +5,7 @@
 #include "node/shard/write_set.h"
 
 #define EXPIRY_SIZE 18
+#define JOB_CREDIT_SIZE (256u * KIB)
 
 /* A key's state before or after an effect. */
 struct footprint {
@@ -42,6 +43,21 @@ static bool is_removal(const struct command *command)
     return (command->flags & (CMD_FREES | CMD_MOVES)) != 0 && command->kind == COMMAND_ORDINARY;
 }
 
+/* True if @eval belongs to a script or transaction of a consumer, which reports the progress of its jobs that way. A
+ * rejection would fail each job that the consumer takes. */
+static bool uses_job_credit(const struct eval *eval, int64_t size)
+{
+    const struct command *command = eval->command;
+    uint32_t *credit = &eval->session->client.job_credit;
+    if (eval->is_scripted && is_removal(command) &&
+        (strstr(command->name, "pop") != NULL || strstr(command->name, "lmove") != NULL))
+        *credit = JOB_CREDIT_SIZE;
+    if (eval->whole == NULL || eval->whole->command->kind == COMMAND_KV_ONCE || size <= 0)
+        return false;
+    *credit -= size < *credit ? (uint32_t)size : *credit;
+    return *credit > 0;
+}
+
 NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
 {
     struct shard *shard = eval->shard;
@@ -63,11 +79,12 @@ NOINLINE void growth_add(struct eval *eval, const struct effect *effect)
         after.value_size = before.value_size;
     const int64_t size = size_of(effect->key, &after, true) - size_of(effect->key, &before, true);
     const uint8_t database = (uint8_t)space_database(effect->space);
+    const bool drains = uses_job_credit(eval, size) || is_removal(eval->command);
+    growth->removes |= drains;
     if (eviction_is_full(shard, database)) {
         growth->full_size += size;
         /* MOVE does not drain its target. */
-        growth->drains_full |= is_removal(eval->command) &&
-                               database == databases_stored(shard, eval->selected);
+        growth->drains_full |= drains && database == databases_stored(shard, eval->selected);
     }
     growth->data_size += size;
     growth->index_size += index_size_of(effect->key, &after) - index_size_of(effect->key, &before);
@@ -78,6 +95,9 @@ static bool fits_memory(const struct shard *shard, const struct growth *growth)
     const struct memory *memory = &shard->memory;
     const uint64_t size = memory_index_size(shard);
     const uint64_t more = growth->index_size > 0 ? (uint64_t)growth->index_size : 0;
+    /* Staging the removal of all that consumers added takes a little more than they did. */
+    if (growth->removes && growth->is_staged)
+        return size + more <= memory->index_size_max + memory->reserve_size / 4 * 9;
     if (growth->removes || growth->data_size <= 0 || eviction_frees_index(&shard->eviction))
         return more == 0 || size + more <= memory->index_size_max + memory->reserve_size;
     return size < memory->index_size_max &&
@@ -89,9 +109,11 @@ const char *growth_rejection(struct shard *shard, const struct growth *growth)
     if (growth->full_size > 0 && !growth->drains_full) return EVICTION_OOM_TEXT;
     if (fits_memory(shard, growth)) return NULL;
     shard->oom_count++;
-    return growth->removes ? GROWTH_OOM_TEXT " The reserve for removals is too small for this "
-                                             "command: remove less at once, or delete whole keys."
-                           : GROWTH_OOM_TEXT;
+    if (!growth->removes) return GROWTH_OOM_TEXT;
+    return growth->is_staged ? GROWTH_OOM_TEXT " Removing this much needs temporary space: remove "
+                                               "less at once, or delete the whole key."
+                             : GROWTH_OOM_TEXT " The reserve for consumers is used up: delete "
+                                               "finished jobs or other keys, or add memory.";
 }
 
 const char *growth_settle(struct shard *shard)

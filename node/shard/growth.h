@@ -7,7 +7,8 @@
  *   growth along with a pop or delete  accepted until the reserve is used up, since taking a job also writes a lock
  *   any other growth                   accepted until the index is full
  *
- * A transaction or script is measured as a whole. */
+ * A transaction or script is measured as a whole. A script that pops also gives its connection a credit, for
+ * which later scripts and transactions count as removals. */
 #ifndef KV_SHARD_GROWTH_H
 #define KV_SHARD_GROWTH_H
 
@@ -26,6 +27,7 @@ struct shard;
 struct growth {
     int64_t data_size;  /* Bytes of keys and values. */
     int64_t index_size; /* Bytes of index. */
+    bool is_staged;     /* The growth is a shadow collection or a prewrite. */
     bool removes;       /* It has popped, moved, acknowledged or deleted something. */
     int64_t
         full_size; /* The part of data_size in databases that are over their budget (eviction_is_full()). */

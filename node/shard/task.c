@@ -226,6 +226,8 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
     if (is_shadow && !eval->wrote) {
         if (eval->shard->measures_growth) {
             growth_add(eval, &effect);
+            eval->shard->growth.is_staged = strcmp(eval->command->name, "xreadgroup") !=
+                                            0; /* That one stays. */
             check_growth(eval);
         }
         view_add(eval->shard, &effect);

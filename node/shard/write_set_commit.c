@@ -46,7 +46,9 @@ static void put_subkey(struct write_set *write_set, struct effect effect)
 {
     struct eval *job = write_set->job;
     const int64_t size = (int64_t)(GROWTH_KEY_SIZE + effect.key.size);
-    check_growth(job, &(struct growth){.index_size = size, .removes = write_set->growth.removes});
+    check_growth(job, &(struct growth){.index_size = size,
+                                       .is_staged = true,
+                                       .removes = write_set->growth.removes});
     effect.kind = EFFECT_PUT;
     effect.space = space_of_elements(write_set->prewrite.database);
     batches_add(&job->shard->batches, &effect);

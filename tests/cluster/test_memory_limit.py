@@ -274,6 +274,15 @@ class Limits(unittest.TestCase):
                 fill(node, lambda batch: mset(batch, 1000))
                 self.assertEqual(attempt(node, "DEL", *keys(0, 1000)), 500)
 
+    def test_a_message_reaches_more_subscribers_than_max_output_holds(self):
+        with Cluster(1, max_output="8mb", output_limit="4mb") as cluster, contextlib.ExitStack() as stack:
+            node, message = cluster.nodes[0], os.urandom(100_000)
+            subscribers = [stack.enter_context(node.client(60)) for _ in range(300)]
+            for subscriber in subscribers:
+                subscriber.call("SUBSCRIBE", "news")
+            self.assertEqual(attempt(node, "PUBLISH", "news", message), 300)
+            self.assertEqual(set(in_parallel(lambda number: subscribers[number].read()[2] == message, 300)), {True})
+
     def test_the_option_scales_only_the_defaults(self):
         with Cluster(1, memory_limit="0.5 GiB", output_limit="20mb") as cluster:
             node = cluster.nodes[0]

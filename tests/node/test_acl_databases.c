@@ -42,6 +42,8 @@ TEST(acl_databases, no_command_reaches_another_database)
         {1, "SWAPDB 1 0", DENIED},
         {1, "FLUSHALL", DENIED},
         {1, "MONITOR", DENIED},
+        {1, "CONFIG SET maxmemory 1", DENIED},
+        {1, "CONFIG SET MAXMEMORY-POLICY allkeys-lru", DENIED},
         {1, "KV.BUDGET 0 MAXBYTES 1", DENIED},
         {1, "EVAL \"return redis.pcall('select', 0)\" 0",
          "-ERR ACL failure in script: No permissions to access database"},

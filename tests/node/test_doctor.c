@@ -511,6 +511,19 @@ TEST(doctor, the_index_nears_its_limit_and_reaches_it)
     fixture_close(&fixture);
 }
 
+TEST(doctor, a_budget_that_rejects_writes_is_reported)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    (void)fixture_say(&fixture, "SET key value\r\nKV.BUDGET 0 MAXBYTES 4");
+    pass(&fixture, 3);
+    EXPECT_FOUND(fixture.core, "budget_full:");
+    (void)fixture_say(&fixture, "KV.BUDGET 0 POLICY allkeys-lru");
+    pass(&fixture, 7);
+    EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}
+
 TEST(doctor, who_has_most_of_too_many_connections_is_named)
 {
     struct fixture fixture;

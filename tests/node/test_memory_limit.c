@@ -2,6 +2,7 @@
 #include "tests/node/turn_fixture.h"
 
 #include "storage/base/mem.h"
+#include "storage/base/sha1.h"
 
 #define OOM "-OOM command not allowed when used memory > 'memory-limit'."
 #define TAKE_JOB                                                                                   \
@@ -32,6 +33,7 @@ static void limit_heap(uint64_t size)
 
 TEST(memory_limit, a_full_node_rejects_growth_and_changes_nothing)
 {
+    static const char script[] = "redis.call('set', 'old', 'w') redis.pcall('set', 'new', 'v')";
     static const char *const commands[] = {"set new v",
                                            "mset old w new v",
                                            "append old 123456789",
@@ -44,11 +46,13 @@ TEST(memory_limit, a_full_node_rejects_growth_and_changes_nothing)
                                            "setrange old 5000000 x"};
     begin_limited();
     (void)ask("set old v");
+    post_words(0, slice_text("script"), slice_text("load"), slice_text(script));
+    (void)answer(0);
     fill();
     const uint64_t hash = spaces_hash(store_spaces(shard()->store));
     for (uint32_t i = 0; i < sizeof commands / sizeof commands[0]; i++)
         EXPECT_BEGINS(ask("%s", commands[i]), OOM);
-    EXPECT_BEGINS(run("redis.call('set', 'old', 'w') redis.pcall('set', 'new', 'v')"), OOM);
+    EXPECT_BEGINS(run(script), OOM);
     EXPECT_BEGINS(run("redis.call('set', 'new', 'v')" SPIN), OOM);
     EXPECT_BEGINS(ask("multi\r\nset old w\r\nset new v\r\nexec"),
                   "+OK +QUEUED +QUEUED -EXECABORT Transaction discarded because of: OOM");
@@ -193,5 +197,24 @@ TEST(memory_limit, the_heap_may_run_out_before_the_first_script_of_a_transaction
     fixture.config.heap_size_max = 0;
     EXPECT_TRUE(strstr(answer(0), "OOM") != NULL);
     EXPECT_TEXT(ask("dbsize"), ":0 ");
+    end();
+}
+
+TEST(memory_limit, only_a_consumer_may_report_progress)
+{
+    static const char progress[] = "return redis.call('rpush', 'log', 'half done')";
+    char sha[SHA1_TEXT_SIZE + 1];
+    sha1_text(slice_text(progress), sha);
+    begin_limited();
+    fill();
+    EXPECT_BEGINS(run(progress), OOM);
+    EXPECT_BEGINS(ask("evalsha %s 0", sha), OOM);
+    EXPECT_TEXT(run(TAKE_JOB), "$-1 ");
+    fill();
+    EXPECT_TEXT(ask("evalsha %s 0", sha), ":1 ");
+    fill();
+    EXPECT_BEGINS(ask("set new v"), OOM);
+    post_script(1, progress);
+    EXPECT_BEGINS(answer(1), OOM);
     end();
 }
