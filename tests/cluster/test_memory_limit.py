@@ -204,6 +204,14 @@ class With128MiB(unittest.TestCase):
             attempt(follower, "FLUSHALL")
             self.wait_writable(cluster)
 
+    def test_a_full_follower_slows_its_writers_down(self):
+        with self.cluster() as cluster:
+            node, value = cluster.followers()[0], os.urandom(MIB)
+            attempt(node, "SET", "large", value)
+            fill(node, lambda batch: mset(batch, 200))
+            self.assertEqual(in_parallel(lambda _: attempt(node, "SET", "large", value), 60), ["OK"] * 60)
+            self.assertEqual(info(node, "evicted_clients"), 0)
+
     def test_scripts_and_long_commands_share_the_free_memory(self):
         with self.cluster(1) as cluster:
             node = cluster.nodes[0]
