@@ -111,6 +111,11 @@ static uint8_t incremented(struct prng *prng, uint8_t counter)
     return counter < RANK_MAX && prng_below(prng, odds) == 0 ? (uint8_t)(counter + 1) : counter;
 }
 
+void sketch_prefetch(const struct sketch *sketch, uint64_t hash)
+{
+    __builtin_prefetch(bucket_of(&sketch->segments[segment_of(hash)], hash));
+}
+
 void sketch_touch(struct sketch *sketch, uint64_t hash)
 {
     struct segment *segment = &sketch->segments[segment_of(hash)];

@@ -23,6 +23,7 @@ void sketch_destroy(struct sketch *sketch); /* NULL is allowed. */
 bool sketch_is_lfu(const struct sketch *sketch);
 uint64_t sketch_memory(const struct sketch *sketch);
 
+void sketch_prefetch(const struct sketch *sketch, uint64_t hash);
 void sketch_touch(struct sketch *sketch, uint64_t hash);
 /* Ages a bounded part of the table and resizes it for @key_count keys. An access gets its time from the next call that
  * reaches its segment. */

@@ -9,6 +9,7 @@
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 
+#define PREFETCH_HINTS 16u
 #define TIMELINE_MAX 1024u
 #define QUEUED_SIZE_MAX (4u * MIB) /* A peer with a longer send queue gets no hints. */
 #define SAMPLED_COUNT 4096u        /* Sampling aims at this many hints per tick. */
@@ -26,6 +27,7 @@ struct touches_state {
     uint32_t load;     /* Moving average of the accesses per tick. */
     uint32_t
         sampled_count; /* Accesses sampled in this tick, including those that did not fit in hints. */
+    uint32_t applied_count; /* Hints of this tick that are in the sketches. */
     uint32_t point_count;
     struct point timeline[TIMELINE_MAX];                      /* Oldest first. */
     uint8_t hints[TOUCHES_HINTS_MAX * TOUCHES_HINT_SIZE + 2]; /* A hint is written as a u64. */
@@ -116,6 +118,37 @@ static uint64_t hash_of(const struct shard *shard, struct slice key)
     return hash64_seeded(key.data, key.size, shard->storage_id) % (UINT64_C(1) << SKETCH_HASH_BITS);
 }
 
+static uint64_t hash_in(const uint8_t *hint)
+{
+    return get_u32(hint) | (uint64_t)hint[4] << 32;
+}
+
+/* One access at a time would miss the CPU cache twice. In a batch, the misses overlap. */
+static void apply_hints(const struct touches_state *state, const uint8_t *hints, uint64_t count)
+{
+    for (uint64_t i = 0; i < count; i++, hints += TOUCHES_HINT_SIZE) {
+        const uint8_t *ahead = i + PREFETCH_HINTS < count
+                                   ? hints + PREFETCH_HINTS * TOUCHES_HINT_SIZE
+                                   : hints;
+        if (state->sketches[ahead[5]] != NULL)
+            sketch_prefetch(state->sketches[ahead[5]], hash_in(ahead));
+        if (state->sketches[hints[5]] != NULL)
+            sketch_touch(state->sketches[hints[5]], hash_in(hints));
+    }
+}
+
+static uint32_t hint_count(const struct touches_state *state)
+{
+    return state->sampled_count < TOUCHES_HINTS_MAX ? state->sampled_count : TOUCHES_HINTS_MAX;
+}
+
+static void apply_own_hints(struct touches_state *state)
+{
+    apply_hints(state, state->hints + (uint64_t)state->applied_count * TOUCHES_HINT_SIZE,
+                hint_count(state) - state->applied_count);
+    state->applied_count = hint_count(state);
+}
+
 NOINLINE void touches_record(const struct eval *eval, struct slice key)
 {
     struct touches *touches = &eval->shard->touches;
@@ -129,17 +162,18 @@ NOINLINE void touches_record(const struct eval *eval, struct slice key)
     if (eval->session->no_touch && strcmp(eval->command->name, "touch") != 0) return;
     const uint64_t hash = hash_of(eval->shard, key);
     const uint64_t at = state->sampled_count++;
-    if (at < TOUCHES_HINTS_MAX)
+    if (at < TOUCHES_HINTS_MAX) {
         put_u64(state->hints + at * TOUCHES_HINT_SIZE,
                 hash | (uint64_t)eval->database << SKETCH_HASH_BITS);
-    sketch_touch(sketch, hash);
+    } else {
+        sketch_touch(sketch, hash);
+    }
 }
 
 static void send_hints(const struct shard *shard)
 {
     const struct touches_state *state = shard->touches.state;
-    const uint64_t count = state->sampled_count < TOUCHES_HINTS_MAX ? state->sampled_count
-                                                                    : TOUCHES_HINTS_MAX;
+    const uint64_t count = hint_count(state);
     for (uint32_t i = 0; i < shard->peers->count && count > 0; i++) {
         struct peer *peer = &shard->peers->list[i];
         if (!peer->is_connected || peer->level < WIRE_LEVEL_LARGE ||
@@ -158,7 +192,7 @@ static void adjust_interval(struct touches *touches)
     const uint32_t count = state->sampled_count * state->interval;
     state->load = count < state->load ? count : state->load + (count - state->load) / 4;
     state->interval = 1 + state->load / SAMPLED_COUNT;
-    state->sampled_count = 0;
+    state->sampled_count = state->applied_count = 0;
     touches->countdown = 1;
 }
 
@@ -166,6 +200,7 @@ void touches_tick(struct shard *shard)
 {
     struct touches_state *state = shard->touches.state;
     if (state == NULL) return;
+    apply_own_hints(state);
     send_hints(shard);
     adjust_interval(&shard->touches);
     extend_timeline(shard);
@@ -182,11 +217,9 @@ NOINLINE enum err touches_receive(struct shard *shard, struct slice body)
     if (body.size % TOUCHES_HINT_SIZE != 0 || body.size / TOUCHES_HINT_SIZE > TOUCHES_HINTS_MAX)
         return ERR_CORRUPT;
     for (uint64_t at = 0; at < body.size; at += TOUCHES_HINT_SIZE) {
-        const uint8_t *hint = body.data + at;
-        if (hint[5] >= SPACE_DATABASES) return ERR_CORRUPT;
-        if (state != NULL && state->sketches[hint[5]] != NULL)
-            sketch_touch(state->sketches[hint[5]], get_u32(hint) | (uint64_t)hint[4] << 32);
+        if (body.data[at + 5] >= SPACE_DATABASES) return ERR_CORRUPT;
     }
+    if (state != NULL) apply_hints(state, body.data, body.size / TOUCHES_HINT_SIZE);
     return OK;
 }
 
@@ -197,6 +230,7 @@ struct touches_key touches_find(const struct shard *shard, uint32_t database, st
     const struct sketch *sketch = state != NULL ? state->sketches[database] : NULL;
     const uint64_t now_ms = context_now_ms(shard->core);
     if (sketch == NULL) return (struct touches_key){0};
+    apply_own_hints(shard->touches.state);
     const uint64_t age_ms = revision != 0 ? age_of_entry(state, revision_index(revision), now_ms)
                                           : 0;
     if (!sketch_is_lfu(sketch)) {
