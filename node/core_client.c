@@ -12,6 +12,7 @@
 #include "node/shard/uploads.h"
 #include "node/shard/warm.h"
 #include "storage/base/mem.h"
+#include "node/cluster/forward.h"
 
 #define TURN_COMMANDS_MAX 512u /* of one session in one turn, so that none starves the others, */
 #define TURN_COMMANDS_MIN 16u  /* and as few when many have very many */
@@ -364,26 +365,16 @@ static void count_requests(struct core *core, struct session *session)
     }
 }
 
-/* Forwarded commands complete without further input, so even the first connection can wait for them. */
-static NOINLINE bool has_forwarded_enough(const struct core *core)
-{
-    uint64_t size = 0;
-    for (const struct list *at = core->hogs.next; at != &core->hogs; at = at->next) {
-        const struct session *session = LIST_ITEM(at, const struct session, hog);
-        if (!blocking_is_blocked(session))
-            size += session->forwarded.size - session->forwarded_start;
-    }
-    return size > core->config->max_inflight_size;
-}
-
 /* All connections together hold more than they may: those that hold much stop reading. One of them goes on, the first,
  * or nobody could ever finish a command; so a single command may be larger than the bound. It does not count, or one
  * slow sender would stop all others. */
 static bool is_over(const struct core *core, const struct session *session)
 {
     if (list_empty(&session->hog)) return false;
+    /* Forwarded commands complete without further input, so even the first connection can wait for them. */
     if (core->hogs.next == &session->hog)
-        return is_short_of_memory(core) && has_forwarded_enough(core);
+        return is_short_of_memory(core) &&
+               forward_large_size(core) > core->config->max_inflight_size;
     const struct session *first = LIST_ITEM(core->hogs.next, struct session, hog);
     return core->request_size - first->request_counted > core->config->max_inflight_size;
 }

@@ -129,6 +129,17 @@ static NOINLINE struct session_forward *add_in_place(struct core *core, struct s
     return forward;
 }
 
+NOINLINE uint64_t forward_large_size(const struct core *core)
+{
+    uint64_t size = 0;
+    for (const struct list *at = core->hogs.next; at != &core->hogs; at = at->next) {
+        const struct session *session = LIST_ITEM(at, const struct session, hog);
+        if (!blocking_is_blocked(session))
+            size += session->forwarded.size - session->forwarded_start;
+    }
+    return size;
+}
+
 bool forward_send(struct core *core, struct session *session, uint64_t node, struct slice request,
                   const struct command *command, bool is_write)
 {
@@ -140,6 +151,11 @@ bool forward_send(struct core *core, struct session *session, uint64_t node, str
         session->forwarded.size - session->forwarded_start >= SESSIONS_CROWDED_SIZE) {
         return false;
     }
+    /* The leader may be the voter with the least memory. */
+    const uint64_t share = core->shard.memory.least_size / 64;
+    if (request.size > SESSIONS_CROWDED_SIZE && core->request_size > share &&
+        forward_large_size(core) > share)
+        return false;
     /* The passwords of an audited command are wiped from its arguments, so the queue needs a copy. */
     const bool is_in_place = request.size >= IN_PLACE_SIZE_MIN && session->forward_count == 0 &&
                              (command->flags & CMD_AUDITED) == 0 &&

@@ -77,5 +77,7 @@ void forward_give(struct core *core, struct peer *peer, const struct fragment_pi
 void forward_tick(struct core *core);
 /* The client went away. */
 void forward_forget(struct core *core, struct session *session);
+/* Bytes of unanswered forwarded commands, of the connections that have much input and are not blocked. */
+uint64_t forward_large_size(const struct core *core);
 
 #endif

@@ -31,11 +31,21 @@ bool cluster_version_has_without(struct shard *shard, uint8_t level, uint64_t le
     return is_supported;
 }
 
+/* A command that waits asks for its version again in every iteration, and each would log it once more. */
+static bool is_in_flight(const struct shard *shard, uint8_t level)
+{
+    int64_t found = 0;
+    const struct batch_hit hit = batches_find(&shard->batches, RESERVED_SPACE,
+                                              slice_of(LEVEL_KEY, sizeof LEVEL_KEY - 1));
+    return hit.is_flying && hit.exists && slice_int64(hit.value, &found) && found >= level;
+}
+
 void cluster_version_turn(struct shard *shard)
 {
     char text[8];
     if (shard->level_wanted == 0) return;
-    if (shard->level_wanted > shard->level && shard->level_wanted > cluster_version_logged(shard)) {
+    if (shard->level_wanted > shard->level && shard->level_wanted > cluster_version_logged(shard) &&
+        !is_in_flight(shard, shard->level_wanted)) {
         (void)snprintf(text, sizeof text, "%u", shard->level_wanted);
         shard_put_own(shard, slice_of(LEVEL_KEY, sizeof LEVEL_KEY - 1), slice_text(text));
     }

@@ -247,8 +247,13 @@ static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *ent
                                struct slice *value)
 {
     struct shard *shard = eval->shard;
-    return fetch_value(&shard->fetches, &eval->session->head.fetch, shard->store, entry,
-                       shard->config->output_limit_size, memory_fetch_limit(shard), value);
+    struct fetch **own = &eval->session->head.fetch;
+    /* A plain read of one key has no use for a value that was overwritten while it waited. */
+    if (eval->whole == NULL && eval->count == 2 && eval->command->key_last == 1 &&
+        eval->task == NULL && eval->command->query == QUERY_NONE)
+        fetch_keep_only(own, entry);
+    return fetch_value(&shard->fetches, own, shard->store, entry, shard->config->output_limit_size,
+                       memory_fetch_limit(shard), value);
 }
 
 /* Replaces the packed @value of @entry. */

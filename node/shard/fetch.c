@@ -270,6 +270,13 @@ enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *s
     return found->result;
 }
 
+void fetch_keep_only(struct fetch **fetch, const struct keydir_entry *entry)
+{
+    if (*fetch == NULL || find(*fetch, keydir_info(entry).place) != NULL) return;
+    fetch_end(*fetch);
+    *fetch = NULL;
+}
+
 bool fetch_waits(const struct fetch *fetch)
 {
     return fetch != NULL && fetch->missing > 0;

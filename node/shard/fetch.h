@@ -56,6 +56,8 @@ void fetches_turn(struct fetches *fetches);
 enum err fetch_value(struct fetches *fetches, struct fetch **fetch, struct store *store,
                      const struct keydir_entry *entry, uint64_t kept_max, uint64_t total_max,
                      struct slice *value);
+/* Ends *@fetch, which may be NULL, unless it has the value of @entry or is reading it. */
+void fetch_keep_only(struct fetch **fetch, const struct keydir_entry *entry);
 /* The value of @entry if it was fetched before and is here, as fetch_value gives it. */
 bool fetch_has(const struct fetches *fetches, const struct fetch *fetch,
                const struct keydir_entry *entry, struct slice *value);

@@ -198,7 +198,8 @@ class With128MiB(unittest.TestCase):
             def overwrite(number):
                 with cluster.nodes[number % 3].client(120) as client:
                     return client.call("SET", "large", large) == "OK" and client.call("GET", "large") == large
-            self.assertNotIn(False, in_parallel(overwrite, 24))
+            for result in in_parallel(overwrite, 24):  # A client may be evicted, or meet an election.
+                self.assertTrue(result is True or isinstance(result, Lost) or getattr(result, "code", "") in ELECTION, result)
             self.assertEqual(attempt(follower, "SET", "large", large), "OK")
             self.assertEqual(attempt(follower, "GET", "large"), large)
             attempt(follower, "FLUSHALL")
