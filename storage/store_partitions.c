@@ -58,8 +58,13 @@ static void apply_one(struct store_partition *partition, struct shelf_file *file
 static bool is_too_big(const struct store_partition *partition)
 {
     const struct store_startup *startup = partition->store->config.startup;
-    return startup != NULL &&
-           spaces_sum(partition->spaces, keydir_used) > startup->size_max / partition->count;
+    if (startup == NULL) return false;
+    /* The limit allows for hints of the usual size. */
+    const uint64_t usual_size = startup->size_max / 8;
+    const uint64_t hint_size = partition->reader.file_size;
+    const uint64_t extra = hint_size > usual_size ? hint_size - usual_size : 0;
+    return spaces_sum(partition->spaces, keydir_used) * partition->count + extra >
+           startup->size_max;
 }
 
 static void apply_partition(void *context)

@@ -69,7 +69,10 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
     const enum err err = store_open(&store_config, &shard->store, message, 512);
     if (shard->memory.least_size == 0)
         memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
-    return startup.index_size > 0 ? memory_explain(config, startup.index_size, message) : err;
+    if (err != ERR_TOO_BIG || message[0] != 0) return err;
+    /* If the sample misses it, the index or a hint file is still known to exceed this node's share. */
+    const uint64_t share = config_index_limit(config->memory_size);
+    return memory_explain(config, startup.index_size > share ? startup.index_size : share, message);
 }
 
 enum err shard_bootstrap(struct shard *shard, const struct replica_member *members, uint32_t count,
