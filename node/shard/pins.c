@@ -50,12 +50,25 @@ bool pins_admit(struct eval *eval, struct slice key)
                             "policy noeviction");
 }
 
+static void pin_database(struct eval *eval, uint64_t expiry_ms)
+{
+    struct pin pin;
+    const struct slice name = name_of(eval->shard, eval->database, slice_text(""), &pin);
+    const struct item item = eval_peek(eval, name);
+    if (!item.exists || item.expiry_ms < expiry_ms)
+        eval_put(eval, name, slice_text(""), expiry_ms, &item);
+}
+
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms)
 {
     struct pin pin;
     const struct slice name = name_of(eval->shard, eval->database, key, &pin);
     const struct item item = eval_peek(eval, name);
-    if (item.exists || has_room(eval)) eval_put(eval, name, slice_text(""), expiry_ms, &item);
+    if (item.exists || has_room(eval)) {
+        eval_put(eval, name, slice_text(""), expiry_ms, &item);
+    } else {
+        pin_database(eval, expiry_ms);
+    }
 }
 
 void pins_remove(struct eval *eval, struct slice key)
@@ -69,5 +82,7 @@ void pins_remove(struct eval *eval, struct slice key)
 bool pins_has(const struct shard *shard, uint32_t database, struct slice key)
 {
     struct pin pin;
-    return view_find(shard, RESERVED_SPACE, name_of(shard, database, key, &pin), false).exists;
+    return view_find(shard, RESERVED_SPACE, name_of(shard, database, key, &pin), false).exists ||
+           view_find(shard, RESERVED_SPACE, name_of(shard, database, slice_text(""), &pin), false)
+               .exists;
 }

@@ -4,7 +4,8 @@
  *
  *   RESERVED_PREFIX "pin:", u8 stored database, u64 XXH3-64 of the lock's key, seeded with the storage id
  *
- * Locks are pinned in every database, because a policy may be set while they are held. */
+ * Locks are pinned in every database, because a policy may be set while they are held. If there is no room for a
+ * pin, the pin of the empty key covers the whole database until that lock would expire. */
 #ifndef KV_SHARD_PINS_H
 #define KV_SHARD_PINS_H
 
@@ -16,7 +17,7 @@
 
 /* Call before a lock is granted. Returns false after an error reply if the lock needs a pin and there is no room. */
 bool pins_admit(struct eval *eval, struct slice key);
-/* Creates or extends the pin of @key, if there is room. */
+/* Creates or extends the pin of @key, or that of its database. */
 void pins_put(struct eval *eval, struct slice key, uint64_t expiry_ms);
 void pins_remove(struct eval *eval, struct slice key);
 uint64_t pins_count(const struct shard *shard); /* Applied pins. */

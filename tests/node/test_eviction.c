@@ -360,3 +360,16 @@ TEST(eviction, the_prewrite_of_a_large_transaction_counts_toward_no_budget)
     EXPECT_EQ(present('k', 100), 100);
     end();
 }
+
+TEST(eviction, locks_without_a_pin_survive_a_policy_that_is_set_later)
+{
+    const uint32_t count = PINS_OPTIONAL_MAX + 500;
+    begin();
+    EXPECT_EQ(each("KV.LOCK", 'l', 0, count, "600000 first", ":"), count);
+    EXPECT_LT(pins_count(shard()), count);
+    EXPECT_BEGINS(ask("KV.LOCK short 1 first"), ":");
+    DO("KV.BUDGET 0 MAXBYTES 1 POLICY allkeys-lru");
+    pass(500);
+    EXPECT_EQ(present('l', count), count);
+    end();
+}
