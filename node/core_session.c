@@ -131,7 +131,7 @@ static FLATTEN NOINLINE void flush_session(struct core *core, struct session *se
         cmd_client_close(core, session);
         return;
     }
-    const uint64_t limit = 2 * core->config->output_limit_size + core->config->max_value_size;
+    const uint64_t limit = 2 * shard_reply_limit(&core->shard) + core->config->max_value_size;
     if (session_end(session) - session->sent > limit) {
         core->stats.output_limit_closed++;
         logger_write(core, CONFIG_WARN, "client_closed",

@@ -104,8 +104,10 @@ void output_stall_turn(struct core *core)
     CHECK(core->output_limits.count > 0);
     struct output_limits *output_limits = &core->output_limits;
     const bool is_wanted = output_limits->wanted_ms == core->now_ms;
-    const bool is_over = output_limit_all(core) > output_limit_max(core);
-    const uint64_t limit = is_over ? output_limit_max(core) : output_limits->wanted_size;
+    const uint64_t replies = 2 * shard_reply_limit(&core->shard);
+    const uint64_t max = replies > output_limit_max(core) ? replies : output_limit_max(core);
+    const bool is_over = output_limit_all(core) > max;
+    const uint64_t limit = is_over ? max : output_limits->wanted_size;
     if (!is_over && !is_wanted) return;
     const uint64_t share = limit / output_limits->count;
     LIST_EACH(struct session, session, &output_limits->clients, unread.all) {

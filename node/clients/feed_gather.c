@@ -18,7 +18,7 @@
 
 static uint64_t size_limit(struct core *core)
 {
-    return context_config(core)->output_limit_size;
+    return shard_reply_limit(context_shard(core));
 }
 
 static void update_size(struct feed *feed)

@@ -193,8 +193,10 @@ static enum err value_in_past(struct core *core, struct feed *feed, struct slice
         *value = buf_slice(&shard->unpacked);
         return err;
     }
-    const enum err err = fetch_value(&shard->fetches, &feed->fetch, shard->store, entry,
-                                     VALUE_SIZE_MAX + KIB, memory_fetch_limit(shard), value);
+    const struct fetch_limits limits = {.kept_max = VALUE_SIZE_MAX + KIB,
+                                        .total_max = memory_fetch_limits(shard).total_max};
+    const enum err err = fetch_value(&shard->fetches, &feed->fetch, shard->store, entry, limits,
+                                     value);
     return err == ERR_CORRUPT && !store_past_keeps(feed->past, entry) ? ERR_NOT_FOUND : err;
 }
 
@@ -365,7 +367,7 @@ static bool is_too_big(const struct core *core, const struct feed *feed)
 {
     const struct config *config = core->config;
     return feed->rows.size + (feed->is_rolled ? feed->gather.rows.size : 0) >
-           config->output_limit_size + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
+           shard_reply_limit(&core->shard) + config->max_value_size - 2ull * FEED_PAUSE_SIZE;
 }
 
 /* Handles the commit point of a large transaction or the end of its roll forward. ERR_MORE: it was handled. */

@@ -106,7 +106,7 @@ static void enqueue(struct core *core, struct push *push, struct push_text *text
     /* One message may be as large as the limit. */
     const struct push_text *first = push->held[push->held_first];
     push->is_over = push->held_size - (first->is_large ? first->size : 0) >
-                    core->config->output_limit_size;
+                    shard_reply_limit(&core->shard);
     if (push->is_over) core->more = true;
     if ((push->is_over || push->session->head.query != NULL) && list_empty(&push->holding)) {
         list_append(&core->holding, &push->holding);

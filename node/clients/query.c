@@ -626,7 +626,7 @@ static enum query_result walk(struct query *query, struct eval *eval, int64_t *b
                                          : walk_window(query, eval, budget, &err);
     if (err != OK && err != ERR_AGAIN) return handle_read_error(query, eval, err);
     query->is_blocked = err == ERR_AGAIN;
-    if (query->gathered.size > eval->shard->config->output_limit_size) {
+    if (query->gathered.size > shard_reply_limit(eval->shard)) {
         return query_error(eval, "TOOBIG the reply would be longer than output-limit: use SCAN");
     }
     if (result == QUERY_DONE) return next_stage(query, eval);

@@ -40,7 +40,7 @@ static enum err put_row(struct query *query, struct eval *eval, struct slice pay
 
 static bool is_too_long(const struct query *query, const struct eval *eval)
 {
-    return query->gathered.size > eval->shard->config->output_limit_size;
+    return query->gathered.size > shard_reply_limit(eval->shard);
 }
 
 /* ERR_MORE: call it again for the rest. */

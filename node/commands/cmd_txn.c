@@ -208,7 +208,7 @@ const char *cmd_parts_refusal(struct eval *eval, const struct cmd_parts *parts)
 
 static uint64_t reply_max(const struct eval *eval)
 {
-    const uint64_t limit = eval->shard->config->output_limit_size;
+    const uint64_t limit = shard_reply_limit(eval->shard);
     const uint64_t forward_max = shard_forward_reply_size_max(eval->shard, eval->session);
     return limit < forward_max ? limit : forward_max;
 }

@@ -177,6 +177,7 @@ static void find_least_memory(struct core *core)
     for (uint32_t i = 0; i < core->peers.count; i++) {
         const struct vitals_member *member = &core->vitals->members[i];
         const uint64_t limit = member->report.numbers.usable_size;
+        memory_set_peer(&core->shard, i, member->id != 0 ? limit : 0);
         if (member->id == 0 || !member->is_voter || limit == 0 || limit >= size) continue;
         id = member->id;
         size = limit;

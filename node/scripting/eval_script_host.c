@@ -301,7 +301,7 @@ static void write_lines(const struct eval_script_run *run)
 struct script_host eval_script_host(struct eval_script_run *run)
 {
     struct shard *shard = run->whole->shard;
-    const uint64_t limit = shard->config->output_limit_size;
+    const uint64_t limit = shard_reply_limit(shard);
     const uint64_t forward_max = shard_forward_reply_size_max(shard, run->whole->session);
     return (struct script_host){.context = run,
                                 .work = charge_lua,

@@ -6,7 +6,9 @@
 
 #define BUFFERS_SIZE (56ull * MIB) /* Kept from the index, in addition to a quarter of the limit. */
 #define SCRIPT_SIZE_MIN (128ull * MIB)
-#define VALUE_SIZE_USUAL (8ull * MIB) /* The default max-value of release 0.2. */
+#define VALUE_SIZE_USUAL (8ull * MIB)   /* The default max-value of release 0.2. */
+#define REPLY_SIZE_USUAL (128ull * MIB) /* The default output-limit. */
+#define OUTPUT_SHARE 32u
 #define CONNECTION_SIZE (48ull * KIB) /* Of the limit, for each connection. */
 
 /* Lowers @size to @share, in whole MiB. */
@@ -21,7 +23,7 @@ void config_fit_memory(struct config *config, uint64_t limit)
     const uint64_t value_size = config_buffer_limit(config, VALUE_SIZE_USUAL);
     lower(&config->max_value_size, limit / 64 > value_size ? limit / 64 : value_size);
     lower(&config->max_inflight_size, limit / 64);
-    lower(&config->output_limit_size, limit / 32);
+    lower(&config->output_limit_size, limit / OUTPUT_SHARE);
     lower(&config->max_output_size, limit / 16);
     lower(&config->segment_size, limit / 32);
     lower(&config->script_memory_size, limit / 8 > SCRIPT_SIZE_MIN ? limit / 8 : SCRIPT_SIZE_MIN);
@@ -68,4 +70,21 @@ uint64_t config_index_limit(uint64_t limit)
 uint64_t config_memory_needed(uint64_t index_size)
 {
     return align_up((index_size + index_size / 16 + BUFFERS_SIZE) / 3 * 4, 16 * MIB);
+}
+
+uint64_t config_reply_limit(uint64_t limit, uint64_t index_size)
+{
+    /* A reply exists up to three times: as values read from disk, in its buffer, and in a frame. */
+    const uint64_t heap = config_heap_limit(limit), used = index_size + limit / 8;
+    const uint64_t least = limit / OUTPUT_SHARE + MIB;
+    return heap > used + 3 * least ? (heap - used) / 3 : least;
+}
+
+uint64_t config_reply_extra(const struct config *config, uint64_t index_size)
+{
+    uint64_t lowered = REPLY_SIZE_USUAL;
+    lower(&lowered, config->memory_size / OUTPUT_SHARE);
+    if (config->output_limit_size != lowered) return 0;
+    const uint64_t size = config_reply_limit(config->memory_size, index_size);
+    return (size < REPLY_SIZE_USUAL ? size : REPLY_SIZE_USUAL) - lowered;
 }

@@ -20,6 +20,10 @@ uint64_t config_usable_memory(const struct config *config);
 uint64_t config_index_limit(uint64_t limit);
 /* The smallest limit with which an index of @index_size bytes leaves some space for writes. */
 uint64_t config_memory_needed(uint64_t index_size);
+/* The largest reply that fits beside an index of @index_size bytes. */
+uint64_t config_reply_limit(uint64_t limit, uint64_t index_size);
+/* By how much one reply may exceed output-limit: 0 unless that option has a lowered default. */
+uint64_t config_reply_extra(const struct config *config, uint64_t index_size);
 /* What the heap may take. The rest is for code, stacks, kernel objects and a minimal page cache. */
 static inline uint64_t config_heap_limit(uint64_t limit)
 {

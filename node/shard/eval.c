@@ -252,8 +252,8 @@ static NOINLINE enum err fetch(struct eval *eval, const struct keydir_entry *ent
     if (eval->whole == NULL && eval->count == 2 && eval->command->key_last == 1 &&
         eval->task == NULL && eval->command->query == QUERY_NONE)
         fetch_keep_only(own, entry);
-    return fetch_value(&shard->fetches, own, shard->store, entry, shard->config->output_limit_size,
-                       memory_fetch_limit(shard), value);
+    return fetch_value(&shard->fetches, own, shard->store, entry, memory_fetch_limits(shard),
+                       value);
 }
 
 /* Replaces the packed @value of @entry. */

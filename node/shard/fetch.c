@@ -26,6 +26,7 @@ struct fetch {
     uint32_t capacity; /* A power of two, at least twice the count. */
     uint32_t missing;
     uint64_t missing_size;
+    uint64_t value_max; /* Of struct fetch_limits. */
     uint64_t kept_size;
 };
 
@@ -97,6 +98,11 @@ static void finish(struct fetch *fetch, struct fetched *value, enum err result)
     fetch->missing_size -= value->size;
 }
 
+static bool is_too_big(uint64_t size, uint64_t max)
+{
+    return max != 0 && size > max;
+}
+
 /* Takes what was read for @value, and unpacks some of it. Returns what that cost of the budget. */
 static uint64_t advance(struct fetch *fetch, struct fetched *value, uint64_t budget)
 {
@@ -112,6 +118,10 @@ static uint64_t advance(struct fetch *fetch, struct fetched *value, uint64_t bud
     if (!value->is_taken) {
         /* From now on it takes as much as is unpacked. */
         const uint64_t raw_size = compress_raw_size(stored);
+        if (is_too_big(value->size + raw_size, fetch->value_max)) {
+            finish(fetch, value, ERR_TOO_BIG);
+            return cost;
+        }
         value->is_taken = true;
         (void)buf_extend(&value->undo.out, FETCH_FRONT_SIZE);
         value->size += raw_size;
@@ -241,22 +251,24 @@ bool fetch_is_full(const struct fetch *fetch)
 }
 
 enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *store,
-                     const struct keydir_entry *entry, uint64_t kept_max, uint64_t total_max,
+                     const struct keydir_entry *entry, struct fetch_limits limits,
                      struct slice *value)
 {
     const struct keydir_info info = keydir_info(entry);
     const uint64_t size = keydir_size_on_disk(&info);
+    if (is_too_big(size, limits.value_max)) return ERR_TOO_BIG;
     if (*of != NULL && (*of)->epoch != fetches->epoch) {
         fetch_end(*of);
         *of = NULL;
     }
     const bool is_begun = *of != NULL && (*of)->count > 0;
-    if (!is_begun && fetches->size > 0 && fetches->size + size > total_max) return ERR_AGAIN;
+    if (!is_begun && fetches->size > 0 && fetches->size + size > limits.total_max) return ERR_AGAIN;
     if (*of == NULL) *of = fetch_create(fetches);
     struct fetch *fetch = *of;
+    fetch->value_max = limits.value_max;
     struct fetched *found = find(fetch, info.place);
     if (found == NULL && is_begun) {
-        if (fetch->kept_size > kept_max) return ERR_TOO_BIG;
+        if (fetch->kept_size > limits.kept_max) return ERR_TOO_BIG;
         const bool is_far = fetch->missing >= FETCH_COUNT_MAX ||
                             fetch->missing_size + size > FETCH_AHEAD_SIZE;
         if (is_far && fetch->missing > 0) return ERR_AGAIN;
@@ -264,7 +276,7 @@ enum err fetch_value(struct fetches *fetches, struct fetch **of, struct store *s
     if (found == NULL) found = begin(fetch, store, entry, size);
     if (!found->is_ready) return ERR_AGAIN;
     *value = found->value;
-    if (found->result != OK) {
+    if (found->result != OK && found->result != ERR_TOO_BIG) {
         store_note_damage(store, info.place.file, info.place.offset, keydir_size_on_disk(&info));
     }
     return found->result;

@@ -47,14 +47,21 @@ void fetches_void(struct fetches *fetches);
 /* Once a turn, before sessions run: takes what was read, unpacks some more. */
 void fetches_turn(struct fetches *fetches);
 
-/* The value of @entry, unpacked, for the command to which *@fetch (NULL at first) belongs; @kept_max bounds what a
- * command may gather. Borrowed until fetch_end.
+struct fetch_limits {
+    uint64_t value_max; /* Of one value, compressed plus decompressed; 0: no limit. */
+    uint64_t kept_max;  /* Of the values that one command gathers. */
+    uint64_t total_max; /* A fetch begins only if all stay within this, or there is no other. */
+};
+#define FETCH_BACKGROUND                                                                           \
+    ((struct fetch_limits){.kept_max = FETCH_AHEAD_SIZE, .total_max = UINT64_MAX})
+
+/* The value of @entry, unpacked, for the command to which *@fetch (NULL at first) belongs.
+ * Borrowed until fetch_end.
  *   ERR_AGAIN    it is on its way, or will be: evaluate again when fetch_waits() says no
- *   ERR_TOO_BIG  the command asks for more than @kept_max bytes
- *   ERR_CORRUPT ERR_IO  the disk does not give it
- * A fetch begins only if all fetches together stay within @total_max, or there is no other. */
+ *   ERR_TOO_BIG  the command asks for more than @limits allow
+ *   ERR_CORRUPT ERR_IO  the disk does not give it */
 enum err fetch_value(struct fetches *fetches, struct fetch **fetch, struct store *store,
-                     const struct keydir_entry *entry, uint64_t kept_max, uint64_t total_max,
+                     const struct keydir_entry *entry, struct fetch_limits limits,
                      struct slice *value);
 /* Ends *@fetch, which may be NULL, unless it has the value of @entry or is reading it. */
 void fetch_keep_only(struct fetch **fetch, const struct keydir_entry *entry);

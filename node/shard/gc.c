@@ -241,8 +241,8 @@ static bool merge_one(struct gc_slice *work, const struct prefix_scan *delta, st
     struct slice value;
     enum err err = store_value_now(shard->store, delta->entry, &value);
     if (err == ERR_AGAIN)
-        err = fetch_value(&shard->fetches, &gc->fetch, shard->store, delta->entry, FETCH_AHEAD_SIZE,
-                          UINT64_MAX, &value);
+        err = fetch_value(&shard->fetches, &gc->fetch, shard->store, delta->entry, FETCH_BACKGROUND,
+                          &value);
     if (err != OK || value.size == 0) return false;
     const bool is_put = value.data[0] == EFFECT_PUT;
     gc->key.size = 0;

@@ -38,6 +38,15 @@ void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size)
     memory->watch_size = memory->index_size_max > margin ? memory->index_size_max - margin : 0;
 }
 
+void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size)
+{
+    if (shard->store == NULL) return;
+    const bool is_smaller = size != 0 && size < config_usable_memory(shard->config) / 4 * 3;
+    shard->memory.peer_reply_sizes[place] = is_smaller
+                                                ? config_reply_limit(size, memory_index_size(shard))
+                                                : 0;
+}
+
 uint64_t memory_index_size(const struct shard *shard)
 {
     const struct spaces_memory *index = store_memory(shard->store);
@@ -74,12 +83,23 @@ bool memory_is_available(const struct shard *shard, uint64_t size)
     return mem_used() + size + shard->config->memory_size / 16 <= shard->config->heap_size_max;
 }
 
-uint64_t memory_fetch_limit(const struct shard *shard)
+static uint64_t fetch_total_limit(const struct shard *shard)
 {
     /* A command that waits for a job's lock keeps its values, so the job must not wait for that command. */
     if (shard->jobs.running != NULL) return UINT64_MAX;
     const uint64_t share = config_buffer_limit(shard->config, FETCH_TOTAL_SIZE);
     return memory_is_available(shard, 4 * share) ? FETCH_TOTAL_SIZE : share;
+}
+
+struct fetch_limits memory_fetch_limits(const struct shard *shard)
+{
+    struct fetch_limits limits = {.kept_max = shard_reply_limit(shard),
+                                  .total_max = fetch_total_limit(shard)};
+    /* A value may date from a time when the node had more memory. */
+    const uint64_t value = shard->config->max_value_size + MIB;
+    if (shard->memory.reply_extra_size > 0)
+        limits.value_max = 2 * (limits.kept_max > value ? limits.kept_max : value);
+    return limits;
 }
 
 uint64_t memory_index_ceiling(const struct config *config)
@@ -110,6 +130,7 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     const uint64_t applied = store_applied_index(shard->store);
     if (index->used_size > memory_index_ceiling(shard->config))
         return memory_explain(shard->config, index->used_size, message);
+    memory->reply_extra_size = config_reply_extra(shard->config, memory_index_size(shard));
     store_limit_buffers(shard->store, memory_tail_size(shard->config),
                         config_buffer_limit(shard->config, UINT64_MAX));
     if (shard->machine != NULL &&

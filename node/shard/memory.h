@@ -7,6 +7,8 @@
 
 #include "node/setup/config_memory.h"
 #include "storage/store_memory.h"
+#include "raft/peer.h"
+#include "node/shard/fetch.h"
 
 #define MEMORY_SMALL_SIZE (256u * KIB) /* A command may always use this much. */
 #define MEMORY_OOM_TEXT                                                                            \
@@ -25,7 +27,9 @@ struct memory {
     uint64_t
         watch_size; /* From this size of the index on, the growth of each command is measured. */
     uint64_t value_size_max; /* Stands in for the max-value of a voter that has much less memory. */
-    uint64_t log_buffer_size; /* replica_config.buffer_size */
+    uint64_t log_buffer_size;             /* replica_config.buffer_size */
+    uint64_t reply_extra_size;            /* By this much a reply may exceed output-limit. */
+    uint64_t peer_reply_sizes[PEERS_MAX]; /* The largest reply for a smaller peer; else 0. */
     bool is_defragmenting;
     struct store_defrag defrag;
     uint64_t defrag_ms;    /* No pass starts before this time. */
@@ -36,6 +40,8 @@ struct memory {
 uint64_t memory_tail_size(const struct config *config);
 /* The voter @node_id has the lowest memory limit, of @size bytes. */
 void memory_set_least(struct shard *shard, uint64_t node_id, uint64_t size);
+/* The peer at @place has a memory limit of @size bytes; 0: unknown. */
+void memory_set_peer(struct shard *shard, uint32_t place, uint64_t size);
 /* The size of the index as it counts toward index_size_max. */
 uint64_t memory_index_size(const struct shard *shard);
 /* The lower one of index_size_max and the option max-index-memory. */
@@ -45,8 +51,8 @@ bool memory_is_full(const struct shard *shard);
 bool memory_throttles_writes(const struct shard *shard);
 /* True if a command, script or transaction may allocate @size more bytes. All of them share this budget. */
 bool memory_is_available(const struct shard *shard, uint64_t size);
-/* The total_max of fetch_value() for the current command. */
-uint64_t memory_fetch_limit(const struct shard *shard);
+/* The limits of fetch_value() for the current command. */
+struct fetch_limits memory_fetch_limits(const struct shard *shard);
 
 /* Call every 50 ms, after memory_set_least(). ERR_TOO_BIG: the index no longer fits in this node. */
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message);

@@ -152,7 +152,7 @@ static enum err load_chunks(struct shard *shard, const struct prewrite *record)
         chunks[count] = keydir_info(entry).inline_value;
         if (!keydir_info(entry).is_inline) {
             err = fetch_value(&shard->fetches, &roll_forward->fetch, shard->store, entry,
-                              FETCH_AHEAD_SIZE, UINT64_MAX, &chunks[count]);
+                              FETCH_BACKGROUND, &chunks[count]);
         }
         if (err == OK && chunks[count].size != smaller(PREWRITE_CHUNK_SIZE, record->size - at))
             return ERR_CORRUPT;

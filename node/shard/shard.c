@@ -235,17 +235,23 @@ bool shard_is_full(const struct shard *shard)
     return batches->flying_size + batches_open_size(batches) >= shard->config->max_inflight_size;
 }
 
+uint64_t shard_reply_limit(const struct shard *shard)
+{
+    return shard->config->output_limit_size + shard->memory.reply_extra_size;
+}
+
 uint64_t shard_value_size_max(const struct shard *shard)
 {
-    return shard->config->output_limit_size + VALUE_SPARE_SIZE;
+    return shard_reply_limit(shard) + VALUE_SPARE_SIZE;
 }
 
 uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct session *session)
 {
     if (!session_is_proxy(session)) return UINT64_MAX;
     const struct peer *origin = peers_find(shard->peers, session->origin_node);
-    return origin != NULL && origin->level >= WIRE_LEVEL_LARGE ? FORWARD_LARGE_REPLY_SIZE_MAX
-                                                               : FORWARD_REPLY_SIZE_MAX;
+    if (origin == NULL || origin->level < WIRE_LEVEL_LARGE) return FORWARD_REPLY_SIZE_MAX;
+    const uint64_t size = shard->memory.peer_reply_sizes[origin - shard->peers->list];
+    return size != 0 && size < FORWARD_LARGE_REPLY_SIZE_MAX ? size : FORWARD_LARGE_REPLY_SIZE_MAX;
 }
 
 static bool keys_fit(struct eval *eval)
@@ -518,9 +524,9 @@ bool shard_evaluate(struct shard *shard, struct session *session, const struct c
     const uint64_t begin = session->out.size;
     shard->budget.value_left = shard_value_size_max(shard);
     if (!run(&eval, shard_admits(&eval), begin)) return false;
-    if (session_is_proxy(session) && session->out.size - begin > FORWARD_REPLY_SIZE_MAX &&
+    /* The reply to a write is at most one value, which always fits in a frame. */
+    if (session_is_proxy(session) && session->out.size - begin > MIB && !eval.wrote &&
         session->out.size - begin > shard_forward_reply_size_max(shard, session)) {
-        CHECK(!eval.wrote); /* What a write answers is at most one value. */
         session->out.size = begin;
         eval_error(&eval, "TOOBIG the reply exceeds the forwarding limit: request less at once");
     }

@@ -138,6 +138,8 @@ bool shard_ready(const struct shard *shard);
 bool shard_is_full(const struct shard *shard);
 /* Bytes of values that one command may read. */
 uint64_t shard_value_size_max(const struct shard *shard);
+/* The size of the largest reply: output-limit, or more if that default was lowered and memory is free. */
+uint64_t shard_reply_limit(const struct shard *shard);
 /* The largest reply that can be forwarded to the origin node of @session; UINT64_MAX for a local client. */
 uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct session *session);
 /* A job, the sweeper or a script is at work, for which commands may have to wait. */

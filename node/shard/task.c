@@ -45,7 +45,7 @@ static void check_reply(struct eval *eval)
     const uint64_t size = eval->out->size - eval->task->reply_begin;
     /* A reply to a script goes into the script's memory and not to the client. */
     if (eval->is_scripted && size <= config->script_memory_size) return;
-    if (size > config->output_limit_size && size > config->max_value_size + 2 * KEY_SIZE_MAX) {
+    if (size > shard_reply_limit(eval->shard) && size > config->max_value_size + 2 * KEY_SIZE_MAX) {
         if (eval->is_scripted)
             task_fail(eval, "TOOBIG the reply would exceed script-memory-limit: request a range");
         task_fail(eval, "TOOBIG the reply would be longer than output-limit: request a range, or "
@@ -226,8 +226,7 @@ void task_add(struct eval *eval, struct effect effect, bool is_shadow)
     if (is_shadow && !eval->wrote) {
         if (eval->shard->measures_growth) {
             growth_add(eval, &effect);
-            eval->shard->growth.is_staged = strcmp(eval->command->name, "xreadgroup") !=
-                                            0; /* That one stays. */
+            eval->shard->growth.is_staged = (eval->command->flags & CMD_DELIVERS) == 0;
             check_growth(eval);
         }
         view_add(eval->shard, &effect);

@@ -24,8 +24,10 @@ enum command_flag {
     CMD_FREES = 1 << 8, /* A write that is accepted even when the disk is full. */
     /* A write that adds no key, and is accepted even when the keydir is full. */
     CMD_EXPIRY = 1 << 9,
-    CMD_MOVES = 1 << 22, /* A write that removes what it adds elsewhere (growth.h). */
-    CMD_ALONE = 1 << 10, /* Not allowed in a transaction. */
+    CMD_MOVES = 1 << 22,    /* A write that removes what it adds elsewhere (growth.h). */
+    CMD_POPS = 1 << 23,     /* Takes an element off a queue. */
+    CMD_DELIVERS = 1 << 24, /* Consumes without removing, so what it adds to the index stays. */
+    CMD_ALONE = 1 << 10,    /* Not allowed in a transaction. */
     /* Executed immediately between MULTI and EXEC instead of being queued. */
     CMD_NOT_QUEUED = 1 << 11,
     /* Forwarding. */

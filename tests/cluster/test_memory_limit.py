@@ -239,6 +239,32 @@ class With2GiB(With128MiB):
 
 
 class Limits(unittest.TestCase):
+    def test_a_reply_may_use_free_memory_and_a_larger_one_gets_an_error(self):
+        with limited_cluster(4096 * MIB, 4096 * MIB, 128 * MIB) as cluster:
+            large, small = cluster.nodes[0], cluster.nodes[2]
+            value = os.urandom(MIB // 2)
+            for number in range(160):
+                attempt(large, "HSET", "hash", number, value)
+            attempt(large, "SET", "string", value)
+            for leader in (large, small):
+                wait_until("the transfer", lambda: cluster.kvctl("leader", "transfer", leader.name).returncode == 0, 60)
+                for command in (("HMGET", "hash", *range(32)), ("MGET", *["string"] * 32)):
+                    self.assertTrue(attempt(small, *command) == [value] * 32, command[0])
+                for command in (("HVALS", "hash"), ("MGET", *["string"] * 160)):
+                    self.assertRegex(str(attempt(small, *command))[:80], "^(TOOBIG|OOM) ")
+
+    def test_a_value_from_before_the_node_shrank_is_returned_or_gets_an_error(self):
+        with Cluster(1, memory_limit="4gb") as cluster:
+            node, value = cluster.nodes[0], bytes(40 * MIB)
+            attempt(node, "SET", "fits", value)
+            attempt(node, "SET", "too large", bytes(64 * MIB))
+            node.terminate()
+            node.options["memory-limit"] = "128mb"
+            node.start().wait_serving(60)
+            self.assertTrue(attempt(node, "GET", "fits") == value)
+            self.assertRegex(str(attempt(node, "GET", "too large"))[:80], "^TOOBIG ")
+            self.assertEqual(attempt(node, "DEL", "too large"), 1)
+
     def test_the_smallest_voter_decides_even_while_it_is_paused(self):
         with limited_cluster(2048 * MIB, 2048 * MIB, 128 * MIB) as cluster:
             node, small = cluster.nodes[0], cluster.nodes[2]

@@ -198,7 +198,7 @@ static void put_random(struct eval *eval, struct collection *collection, uint32_
 static void reply_repeating(struct eval *eval, struct collection *collection, uint64_t count,
                             uint32_t show)
 {
-    if (count > eval->shard->config->output_limit_size / BULK_SIZE_MIN) {
+    if (count > shard_reply_limit(eval->shard) / BULK_SIZE_MIN) {
         task_fail(eval,
                   "TOOBIG the reply would be longer than output-limit: request fewer elements");
     }

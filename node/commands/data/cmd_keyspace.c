@@ -312,8 +312,7 @@ static void keys_of_script(struct eval *eval)
     keys_in_flight_new_keys(eval, take, &found);
     do {
         cursor = scan_some(&found, cursor);
-        if (found.keys->size > eval->shard->config->output_limit_size)
-            task_fail(eval, KEYS_TOO_LONG_TEXT);
+        if (found.keys->size > shard_reply_limit(eval->shard)) task_fail(eval, KEYS_TOO_LONG_TEXT);
     } while (cursor != 0);
     resp_put_array(eval->out, found.count);
     task_append(eval, eval->out, buf_slice(found.keys));
@@ -350,7 +349,7 @@ void cmd_keys(struct eval *eval)
     struct buf keys = {0};
     struct found found = {
         .eval = eval, .pattern = eval->args[1], .keys = &keys, .steps_max = KEYS_STEPS_MAX};
-    const uint64_t limit = eval->shard->config->output_limit_size;
+    const uint64_t limit = shard_reply_limit(eval->shard);
     uint64_t cursor = 0;
     if (!eval_pattern_fits(eval, eval->args[1])) return;
     if (eval->is_scripted) {

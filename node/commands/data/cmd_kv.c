@@ -161,7 +161,7 @@ void cmd_kv_range(struct eval *eval)
                           .from = eval->args[1],
                           .to = eval->args[2],
                           .options = {.limit = UINT64_MAX},
-                          .bytes_max = eval->shard->config->output_limit_size};
+                          .bytes_max = shard_reply_limit(eval->shard)};
     if (!query_read_options(eval, true, &range.options)) return;
     if (range_walk(&range)) {
         resp_put_array(eval->out, range.count);

@@ -58,7 +58,7 @@ void cmd_mget(struct eval *eval)
         struct item item = eval_find(eval, eval->args[i]);
         const bool ok = add_value(eval, &item) || eval->waits;
         if (!eval_wants_more(eval)) return;
-        if (ok && eval->out->size - begin <= eval->shard->config->output_limit_size) continue;
+        if (ok && eval->out->size - begin <= shard_reply_limit(eval->shard)) continue;
         if (ok) {
             eval->out->size = begin;
             eval_error(eval,
