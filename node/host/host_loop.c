@@ -221,7 +221,7 @@ static void turn_once(struct host *host)
     host_net_begin_turn(&host->net);
     core_turn(host->core, now, wall);
     if (core_closing(host->core)) host_net_refuse(&host->net);
-    if (now >= host->memory.check_ms) host_memory_check(&host->memory, host->config, now);
+    if (now >= host->memory.check_ms) host_memory_check(&host->memory, host->config, "", now);
     const bool reported = host_net_turn(&host->net);
     host_http_turn(&host->http);
     host->exit_code = core_failed(host->core);

@@ -474,7 +474,7 @@ static void probe_mincore(void)
 
 void host_maps_allow(struct host_maps *maps, const uv_loop_t *loop, uint64_t size_max)
 {
-    const uint64_t memory = host_memory_allowed();
+    const uint64_t memory = host_memory_limit("", 0);
     maps->loop = loop;
     maps->size_max = memory > 0 && memory < size_max / MEMORY_FACTOR ? memory * MEMORY_FACTOR
                                                                      : size_max;

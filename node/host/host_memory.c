@@ -10,6 +10,7 @@
 #include "node/host/host_maps.h"
 #include "node/host/host_process.h"
 #include "node/setup/config_memory.h"
+#include "node/setup/config_share.h"
 #include "storage/base/mem.h"
 
 #define CHECK_MS 20u
@@ -30,13 +31,18 @@ static uint64_t rlimit_size(void)
     return size > 2 * UNTOUCHED_SIZE ? size - UNTOUCHED_SIZE : size / 2;
 }
 
-uint64_t host_memory_allowed(void)
+static uint64_t allowed_size(uint64_t option, uint64_t cgroup_size)
 {
     const uint64_t machine_size = uv_get_total_memory();
-    const uint64_t cgroup_size = host_process_memory_limit("");
-    uint64_t size = machine_size > 0 ? machine_size : CONFIG_MEMORY_UNKNOWN;
-    if (cgroup_size < size) size = cgroup_size;
+    const uint64_t size = config_share_resolve(
+        option, machine_size > 0 ? machine_size : CONFIG_MEMORY_UNKNOWN, cgroup_size);
     return rlimit_size() < size ? rlimit_size() : size;
+}
+
+uint64_t host_memory_limit(const char *root, uint64_t option)
+{
+    if (config_share_is_size(option)) return option;
+    return allowed_size(option, host_process_memory_limit(root));
 }
 
 void host_memory_start(struct config *config)
@@ -60,12 +66,13 @@ void host_memory_log(const struct config *config)
                     "the memory limit is %" PRIu64 " MiB, of which the index may use %" PRIu64
                     " MiB",
                     limit / MIB, config_index_limit(config_usable_memory(config)) / MIB);
-    if (config->memory_limit > host_memory_allowed()) {
+    const uint64_t allowed = host_memory_limit("", 0);
+    if (config->memory_limit > allowed) {
         host_log_printf(CONFIG_WARN, "memory_limit",
                         "memory-limit is %" PRIu64
                         " MiB, but the cgroup, the rlimits and the machine allow only %" PRIu64
                         " MiB: the node may be killed; lower the option, or set it to auto",
-                        limit / MIB, host_memory_allowed() / MIB);
+                        limit / MIB, allowed / MIB);
     }
 }
 
@@ -97,33 +104,45 @@ static uint64_t excess_size(void)
     return resident > used ? resident - used : 0;
 }
 
-/* A container can be resized while it runs. */
-static void follow_limit(struct config *config)
+/* A container can be resized, and memory-limit changed, while the node runs. */
+static void follow_limit(struct config *config, const char *root)
 {
     /* Without a free file descriptor, the cgroup would seem to have no limit. */
-    if (config->memory_limit != 0 || host_maps_resident() == 0) return;
-    const uint64_t limit = host_memory_allowed();
-    if (limit == config->memory_size || limit != host_memory_allowed()) return;
+    if (host_maps_resident() == 0) return;
+    const uint64_t limit = host_memory_limit(root, config->memory_limit);
+    if (limit == config->memory_size || limit != host_memory_limit(root, config->memory_limit))
+        return;
     config_refit_memory(config, limit);
     host_memory_start(config);
     host_memory_log(config);
 }
 
-void host_memory_check(struct host_memory *memory, struct config *config, uint64_t now_ms)
+/* The sockets may belong to other processes in the cgroup, so they count only if the cgroup has no room for them
+ * besides this node's limit. */
+static uint64_t socket_size(uint64_t option, const char *root)
+{
+    const uint64_t whole = allowed_size(option, host_process_memory_limit(root));
+    const uint64_t rest = allowed_size(option, host_process_memory_less_sockets(root));
+    return whole > rest ? whole - rest : 0;
+}
+
+void host_memory_check(struct host_memory *memory, struct config *config, const char *root,
+                       uint64_t now_ms)
 {
     if (now_ms >= memory->limit_ms) {
         memory->limit_ms = now_ms + LIMIT_MS;
-        follow_limit(config);
+        follow_limit(config, root);
+        memory->socket_size = socket_size(config->memory_limit, root);
     }
     const uint64_t limit = config_heap_limit(config->memory_size);
     memory->check_ms = now_ms + CHECK_MS;
     trim_after_burst(memory, now_ms);
-    if (mem_peak() < limit / 8) return;
-    uint64_t excess = excess_size();
+    uint64_t excess = mem_peak() < limit / 8 ? 0 : excess_size();
     if (excess < memory->excess_size) memory->excess_size = excess;
     if (excess > memory->excess_size + limit / 32) {
         host_memory_trim();
         excess = memory->excess_size = excess_size();
     }
+    excess += memory->socket_size;
     config->heap_size_max = excess < limit ? limit - excess : 0;
 }

@@ -208,13 +208,13 @@ enum err host_options_load(struct host_options *options, struct config *config, 
     if (err != OK || options->wish != HOST_ACTION_RUN) return err;
     if (file != NULL) err = host_options_read("config", file, &text, message);
     /* Defaults depend on memory-limit, so that option causes a second pass. */
-    for (uint64_t limit = host_memory_allowed(); err == OK; limit = config->memory_limit) {
+    for (uint64_t option = 0; err == OK; option = config->memory_limit) {
         config_defaults(config, host);
-        config_fit_memory(config, limit);
+        config_fit_memory(config, host_memory_limit("", option));
         if (file != NULL) err = load_file(config, file, buf_slice(&text), message);
         if (err == OK) err = load_environment(config, message);
         if (err == OK) err = load_arguments(options, config, message);
-        if (config->memory_limit == 0 || config->memory_limit == limit) break;
+        if (config->memory_limit == option) break;
     }
     buf_close(&text);
     if (err == OK) err = config_finish(config, message);

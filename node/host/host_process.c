@@ -129,6 +129,24 @@ static uint64_t read_memory_limit(const char *folder)
     return least;
 }
 
+static uint64_t read_memory_less_sockets(const char *folder)
+{
+    char path[PATH_MAX + 32];
+    char line[128];
+    uint64_t sockets = 0;
+    const uint64_t limit = read_memory_limit(folder);
+    /* The kernel sums memory.stat over all descendants, so skip it without a limit. Version 1 shows none as 2^63. */
+    if (limit > INT64_MAX / 2) return limit;
+    (void)snprintf(path, sizeof path, "%s/memory.stat", folder);
+    FILE *file = fopen(path, "re");
+    if (file == NULL) return limit;
+    while (fgets(line, sizeof line, file) != NULL) {
+        if (strncmp(line, "sock ", 5) == 0) sockets = strtoull(line + 5, NULL, 10);
+    }
+    (void)fclose(file);
+    return sockets < limit ? limit - sockets : 0;
+}
+
 /* Returns the minimum of @least and the limits of the process's cgroup for @controller and of its ancestors. A
  * container may see only its own cgroup, at the top. */
 static uint64_t cgroup_limit(const char *root, const char *controller,
@@ -171,4 +189,9 @@ uint32_t host_process_quota(const char *root)
 uint64_t host_process_memory_limit(const char *root)
 {
     return cgroup_limit(root, "memory", read_memory_limit, UINT64_MAX);
+}
+
+uint64_t host_process_memory_less_sockets(const char *root)
+{
+    return cgroup_limit(root, "memory", read_memory_less_sockets, UINT64_MAX);
 }

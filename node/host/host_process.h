@@ -14,5 +14,7 @@ uint64_t host_process_random(void); /* from the kernel */
 uint32_t host_process_quota(const char *root);
 /* Likewise the bytes of memory that the cgroup allows, or UINT64_MAX. */
 uint64_t host_process_memory_limit(const char *root);
+/* The same, less the socket buffers that cgroup v2 charges against that limit. Version 1 counts them separately. */
+uint64_t host_process_memory_less_sockets(const char *root);
 
 #endif

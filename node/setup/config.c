@@ -7,6 +7,7 @@
 #include "storage/base/check.h"
 #include "storage/base/input.h"
 #include "node/setup/config_memory.h"
+#include "node/setup/config_share.h"
 
 /* Both travel in one text of a node's greeting (raft/handshake.h). */
 #define ADVERTISE_TLS_SIZE_MAX (ADDRESS_SIZE_MAX - 15u)
@@ -213,6 +214,8 @@ static bool set_number(const struct row *row, uint64_t *field, struct slice text
         *field = 0;
         return true;
     }
+    if (row->offset == offsetof(struct config, memory_limit) && config_share_parse(text, field))
+        return true;
     if (row->kind == KIND_SIZE) {
         wrong = input_size(text, &number);
     } else if (row->kind == KIND_MS) {
@@ -591,6 +594,7 @@ void config_get(const struct config *config, const char *option, struct buf *out
     const struct row *row = &config_rows[at];
     const void *field = (const uint8_t *)config + row->offset;
     const struct config_address *address = field;
+    if (field == &config->memory_limit && config_share_print(config->memory_limit, out)) return;
     switch (row->kind) {
     case KIND_FILE:
     case KIND_PATH: get_path(out, field); return;

@@ -1,5 +1,6 @@
 /* config_table.c - every option: name, default, allowed values, and its field in struct config. */
 #include "node/setup/config_inner.h"
+#include "node/setup/config_share.h"
 #include "storage/base/check.h"
 #include "storage/space.h"
 
@@ -127,11 +128,12 @@ const struct row config_rows[] = {
     LIVE(compress_above_size, KIND_SIZE, "compress-above", "1kb",
          "compress larger values when that saves at least 12 %; 0: off", "0 to 64mb",
          .max = VALUE_SIZE_MAX),
-    ROW(memory_limit, KIND_SIZE, "memory-limit", "auto",
-        "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
-        "allow. Below 4 GiB, the defaults of buffers and sizes are lower",
-        "auto, or 128mb to 16384gb", .min = 128ull * MIB, .max = 16384ull * 1024 * MIB,
-        .words = {"auto"}),
+    LIVE(memory_limit, KIND_SIZE, "memory-limit", "auto",
+         "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
+         "allow; 30%: at most that share of the machine's RAM; auto/3: for one of three nodes in "
+         "the same cgroup. Below 4 GiB, the defaults of buffers and sizes are lower",
+         "auto, auto/1 to auto/100, 1% to 100%, or 128mb to 16384gb", .min = CONFIG_MEMORY_MIN,
+         .max = 16384ull * 1024 * MIB, .words = {"auto"}),
     LIVE(max_index_memory, KIND_SIZE, "max-index-memory", "0",
          "memory limit of the key index, above which writes are rejected; 0: only memory-limit "
          "applies",

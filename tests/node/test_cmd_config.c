@@ -51,6 +51,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"busy-poll", "50"},
                                             {"max-connections", "77"},
                                             {"compress-above", "4kb"},
+                                            {"memory-limit", "30%"},
                                             {"max-index-memory", "1gb"},
                                             {"max-inflight", "128mb"},
                                             {"output-limit", "16mb"},

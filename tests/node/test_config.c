@@ -3,6 +3,7 @@
 #include "node/setup/config.h"
 #include "storage/base/bytes.h"
 #include "node/setup/config_memory.h"
+#include "node/setup/config_share.h"
 
 static char message[CONFIG_MESSAGE_SIZE];
 
@@ -67,6 +68,30 @@ TEST(config, default_script_memory_follows_the_available_memory)
         struct config config = defaults();
         config_fit_memory(&config, cases[i][0] * MIB);
         EXPECT_EQ(config.script_memory_size, cases[i][1] * MIB);
+    }
+}
+
+TEST(config, memory_limit_may_be_a_share)
+{
+    static const char *const wrong[] = {"0%",     "101%",     "-1%",   "%",    "30",
+                                        "auto/0", "auto/101", "auto/", "1gb/3"};
+    static const struct {
+        const char *text;
+        uint64_t cgroup_mib, limit_mib;
+    } cases[] = {{"30%", 9000, 1800},  {"30%", 256, 256},      {"100%", 9000, 6000},
+                 {"1%", 9000, 128},    {"auto/3", 9000, 2000}, {"auto/3", 900, 300},
+                 {"auto/1", 900, 900}, {"auto/3", 100, 100}};
+    for (uint32_t i = 0; i < sizeof wrong / sizeof wrong[0]; i++)
+        expect_refused("memory-limit", wrong[i], "1% to 100%");
+    expect_taken("memory-limit", "30 %", "30%");
+    expect_taken("memory-limit", "Auto / 3", "auto/3");
+    for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct config config = defaults();
+        EXPECT_EQ(config_set(&config, "memory-limit", cases[i].text, message), OK);
+        expect_shown(&config, "memory-limit", cases[i].text);
+        EXPECT_EQ(
+            config_share_resolve(config.memory_limit, 6000ull * MIB, cases[i].cgroup_mib * MIB),
+            cases[i].limit_mib * MIB);
     }
 }
 

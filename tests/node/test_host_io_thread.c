@@ -10,7 +10,9 @@
 #include <unistd.h>
 
 #include "node/host/host_io_threads.h"
+#include "node/host/host_memory.h"
 #include "node/host/host_process.h"
+#include "node/setup/config_memory.h"
 #include "storage/base/mem.h"
 #include "tests/test.h"
 
@@ -339,9 +341,21 @@ TEST(host_io_threads, auto_leaves_small_machines_to_the_loop)
     EXPECT_EQ(host_io_threads_auto(192), HOST_IO_THREADS_AUTO_MAX);
 }
 
-static char root[] = "cgroup-XXXXXX";
+static char root[16];
 static char made[32][96];
 static uint32_t made_count;
+
+static void make_root(void)
+{
+    (void)snprintf(root, sizeof root, "cgroup-XXXXXX");
+    EXPECT_TRUE(mkdtemp(root) != NULL);
+}
+
+static void remove_root(void)
+{
+    while (made_count > 0) EXPECT_EQ(remove(made[--made_count]), 0);
+    EXPECT_EQ(remove(root), 0);
+}
 
 static void put_file(const char *name, const char *content)
 {
@@ -360,7 +374,7 @@ static void put_file(const char *name, const char *content)
 
 TEST(host_process, a_limit_is_the_least_of_a_control_group_and_those_above)
 {
-    EXPECT_TRUE(mkdtemp(root) != NULL);
+    make_root();
     EXPECT_EQ(host_process_quota(root), UINT32_MAX);
     put_file("proc/self/cgroup", "nonsense\n0::/a/b\n");
     put_file("sys/fs/cgroup/a/b/cpu.max", "max 100000\n");
@@ -385,6 +399,38 @@ TEST(host_process, a_limit_is_the_least_of_a_control_group_and_those_above)
     put_file("proc/self/cgroup", "4:memory:/docker/c\n0::/\n");
     put_file("sys/fs/cgroup/memory/memory.limit_in_bytes", "134217728\n");
     EXPECT_EQ(host_process_memory_limit(root), 128 * MIB);
-    while (made_count > 0) EXPECT_EQ(remove(made[--made_count]), 0);
-    EXPECT_EQ(remove(root), 0);
+    remove_root();
+}
+
+static void expect_sockets_take(const char *option, uint64_t size)
+{
+    static struct config config;
+    char message[CONFIG_MESSAGE_SIZE];
+    struct host_memory memory = {0};
+    config_defaults(&config, "");
+    EXPECT_EQ(config_set(&config, "memory-limit", option, message), OK);
+    config_fit_memory(&config, host_memory_limit(root, config.memory_limit));
+    host_memory_check(&memory, &config, root, 0);
+    const uint64_t limit = config_heap_limit(config.memory_size);
+    EXPECT_EQ(memory.socket_size, size);
+    EXPECT_LE(config.heap_size_max, size < limit ? limit - size : 0);
+}
+
+TEST(host_memory, socket_buffers_count_against_the_limit_of_a_cgroup)
+{
+    make_root();
+    put_file("proc/self/cgroup", "0::/a/b\n");
+    put_file("sys/fs/cgroup/a/b/memory.stat", "anon 4096\nsock 1048576\n");
+    expect_sockets_take("auto", 0);
+    put_file("sys/fs/cgroup/a/memory.max", "536870912\n");
+    put_file("sys/fs/cgroup/a/memory.stat", "anon 4096\nsock 67108864\nsock_throttled 7\n");
+    expect_sockets_take("auto", 64 * MIB);
+    expect_sockets_take("auto/2", 32 * MIB);
+    expect_sockets_take("500mb", 52 * MIB);
+    expect_sockets_take("256mb", 0);
+    put_file("sys/fs/cgroup/a/memory.stat", "sock 600000000\n");
+    expect_sockets_take("auto", 512 * MIB);
+    put_file("sys/fs/cgroup/a/memory.stat", "cache 4096\nrss 4096\n");
+    expect_sockets_take("auto", 0);
+    remove_root();
 }
