@@ -19,6 +19,8 @@ x-environment: &environment
   KVNODE_CLUSTER: node1=node1:7379,node2=node2:7379,node3=node3:7379
   # With FLASHKV_JOIN=1 a node with an empty volume joins the running cluster. A node with data ignores it.
   KVNODE_JOIN: ${FLASHKV_JOIN:+node1:6379,node2:6379,node3:6379}
+  # The three nodes share the machine's RAM. A container with a lower limit of its own uses all of that limit.
+  KVNODE_MEMORY_LIMIT: ${FLASHKV_MEMORY_LIMIT:-30%}
   KVNODE_CLUSTER_CLIENT: 0.0.0.0:6380
   # The advertised addresses work only on the host. Clients in containers connect from these networks and get the nodes'
   # internal addresses instead.

@@ -2,6 +2,7 @@
 """deploy/up and deploy/down as a new user types them: a cluster in a directory of its own, on ports of its own."""
 
 import os
+import re
 import shutil
 import signal
 import socket
@@ -216,6 +217,29 @@ class Up(unittest.TestCase):
         # The same name once more.
         self.assertIn("adding node3", self.up("--nodes", "3").stdout)
         self.assertEqual(b"v", self.call(3, "GET", "k"))
+
+    def memory_limit(self, number):
+        return int(re.search(rb"\nmemory_limit:(\d+)", self.call(number, "INFO", "memory"))[1])
+
+    def expect_memory_limits(self, *sizes):
+        wait_until(f"the memory limits are {sizes}",
+                   lambda: all(self.memory_limit(at + 1) == size for at, size in enumerate(sizes)), 60)
+
+    def test_nodes_divide_the_memory_unless_the_user_sets_a_limit(self):
+        self.up("--nodes", "1", *self.ports)
+        whole, pid = self.memory_limit(1), self.pid(1)
+        self.up("--nodes", "2", "--", "--memory-limit", "200mb")
+        self.expect_memory_limits(whole // 2, 200 << 20)
+        self.up("--nodes", "3")
+        self.expect_memory_limits(whole // 3, 200 << 20, whole // 3)
+        self.up("--nodes", "2")
+        self.expect_memory_limits(whole // 2, 200 << 20)
+        self.assertEqual(pid, self.pid(1))
+        self.down()
+        with open(os.path.join(self.dir, "node1", "kvnode.conf"), "a", encoding="ascii") as file:
+            file.write("Memory_Limit = 300mb\r\n")
+        self.up()
+        self.expect_memory_limits(300 << 20, whole // 2)
 
     def test_a_node_that_was_removed_by_hand_joins_anew(self):
         self.up(*self.ports)
