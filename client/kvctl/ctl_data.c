@@ -9,8 +9,7 @@
 
 #include "storage/base/limits.h"
 
-/* The failure, or an object on a line of its own that says no more than that it is done. */
-static enum ctl_exit put_outcome(struct ctl *ctl, enum kv_err err)
+enum ctl_exit ctl_put_outcome(struct ctl *ctl, enum kv_err err)
 {
     if (err != KV_OK) return ctl_failed(ctl, err);
     if (ctl->json) {
@@ -134,7 +133,7 @@ static enum ctl_exit set_from_file(struct ctl *ctl, const struct ctl_args *args,
     const enum kv_err err = kv_set(ctl->kv, args->words[0], kv_bytes_of(bytes, size), options,
                                    NULL);
     free(bytes);
-    return put_outcome(ctl, err);
+    return ctl_put_outcome(ctl, err);
 }
 
 enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args)
@@ -165,7 +164,7 @@ enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args)
     }
     if (ctl_is_given(args, CTL_FILE)) return set_from_file(ctl, args, &options);
     const enum kv_err err = kv_set(ctl->kv, args->words[0], args->words[1], &options, NULL);
-    return put_outcome(ctl, err);
+    return ctl_put_outcome(ctl, err);
 }
 
 enum ctl_exit ctl_del(struct ctl *ctl, const struct ctl_args *args)

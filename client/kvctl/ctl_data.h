@@ -9,6 +9,9 @@ static inline bool ctl_is_given(const struct ctl_args *args, enum ctl_option opt
     return args->options[option].data != NULL;
 }
 
+/* Prints the error, or else OK. */
+enum ctl_exit ctl_put_outcome(struct ctl *ctl, enum kv_err err);
+
 /* ctl_data.c, ctl_import.c */
 enum ctl_exit ctl_get(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_set(struct ctl *ctl, const struct ctl_args *args);

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/kvctl/ctl_data.h"
 #include "client/kvctl/ctl_sync.h"
 #include "client/kvctl/ctl_util.h"
 #include "node/shard/quota.h"
@@ -106,13 +107,5 @@ enum ctl_exit ctl_database_set(struct ctl *ctl, const struct ctl_args *args)
     const enum kv_err err = kv_command(ctl->kv, KV_WRITE, words, count, &reply);
     if (err == KV_OK) ctl_sync_wait(ctl, &sync);
     ctl_sync_close(&sync);
-    if (err != KV_OK) return ctl_failed(ctl, err);
-    if (ctl->json) {
-        ctl_json_begin();
-        ctl_json_bool("ok", true);
-        ctl_json_end_line();
-    } else {
-        (void)puts("OK");
-    }
-    return CTL_DONE;
+    return ctl_put_outcome(ctl, err);
 }
