@@ -43,10 +43,10 @@ MUTANTS = [
         ["test_eviction"],
     ),
     (
-        "eviction: peers get no hints",
+        "eviction: peers get no access reports",
         "node/shard/touches.c",
-        "    send_hints(shard);",
-        "    if (false) send_hints(shard);",
+        "    send_reports(shard);",
+        "    if (false) send_reports(shard);",
         ["test_touches"],
     ),
     (

@@ -9,10 +9,10 @@
 #include "storage/base/mem.h"
 #include "storage/base/prng.h"
 
-#define PREFETCH_HINTS 16u
+#define PREFETCH_REPORTS 16u
 #define TIMELINE_MAX 1024u
-#define QUEUED_SIZE_MAX (4u * MIB) /* A peer with a longer send queue gets no hints. */
-#define SAMPLED_COUNT 4096u        /* Sampling aims at this many hints per tick. */
+#define QUEUED_SIZE_MAX (4u * MIB) /* A peer with a longer send queue gets no reports. */
+#define SAMPLED_COUNT 4096u        /* Sampling aims at this many reports per tick. */
 
 /* The entries up to index were applied by time_ms. */
 struct point {
@@ -26,11 +26,12 @@ struct touches_state {
     uint32_t interval; /* On average, one in this many accesses is recorded. */
     uint32_t load;     /* Moving average of the accesses per tick. */
     uint32_t
-        sampled_count; /* Accesses sampled in this tick, including those that did not fit in hints. */
-    uint32_t applied_count; /* Hints of this tick that are in the sketches. */
+        sampled_count; /* Accesses sampled in this tick, including those that did not fit in reports. */
+    uint32_t applied_count; /* Reports of this tick that are in the sketches. */
     uint32_t point_count;
-    struct point timeline[TIMELINE_MAX];                      /* Oldest first. */
-    uint8_t hints[TOUCHES_HINTS_MAX * TOUCHES_HINT_SIZE + 2]; /* A hint is written as a u64. */
+    struct point timeline[TIMELINE_MAX]; /* Oldest first. */
+    uint8_t
+        reports[TOUCHES_REPORTS_MAX * TOUCHES_REPORT_SIZE + 2]; /* A report is written as a u64. */
 };
 
 /* ---- the timeline ---------------------------------------------------------------------------- */
@@ -118,35 +119,35 @@ static uint64_t hash_of(const struct shard *shard, struct slice key)
     return hash64_seeded(key.data, key.size, shard->storage_id) % (UINT64_C(1) << SKETCH_HASH_BITS);
 }
 
-static uint64_t hash_in(const uint8_t *hint)
+static uint64_t hash_in(const uint8_t *report)
 {
-    return get_u32(hint) | (uint64_t)hint[4] << 32;
+    return get_u32(report) | (uint64_t)report[4] << 32;
 }
 
 /* One access at a time would miss the CPU cache twice. In a batch, the misses overlap. */
-static void apply_hints(const struct touches_state *state, const uint8_t *hints, uint64_t count)
+static void apply_reports(const struct touches_state *state, const uint8_t *reports, uint64_t count)
 {
-    for (uint64_t i = 0; i < count; i++, hints += TOUCHES_HINT_SIZE) {
-        const uint8_t *ahead = i + PREFETCH_HINTS < count
-                                   ? hints + PREFETCH_HINTS * TOUCHES_HINT_SIZE
-                                   : hints;
+    for (uint64_t i = 0; i < count; i++, reports += TOUCHES_REPORT_SIZE) {
+        const uint8_t *ahead = i + PREFETCH_REPORTS < count
+                                   ? reports + PREFETCH_REPORTS * TOUCHES_REPORT_SIZE
+                                   : reports;
         if (state->sketches[ahead[5]] != NULL)
             sketch_prefetch(state->sketches[ahead[5]], hash_in(ahead));
-        if (state->sketches[hints[5]] != NULL)
-            sketch_touch(state->sketches[hints[5]], hash_in(hints));
+        if (state->sketches[reports[5]] != NULL)
+            sketch_touch(state->sketches[reports[5]], hash_in(reports));
     }
 }
 
-static uint32_t hint_count(const struct touches_state *state)
+static uint32_t report_count(const struct touches_state *state)
 {
-    return state->sampled_count < TOUCHES_HINTS_MAX ? state->sampled_count : TOUCHES_HINTS_MAX;
+    return state->sampled_count < TOUCHES_REPORTS_MAX ? state->sampled_count : TOUCHES_REPORTS_MAX;
 }
 
-static void apply_own_hints(struct touches_state *state)
+static void apply_own_reports(struct touches_state *state)
 {
-    apply_hints(state, state->hints + (uint64_t)state->applied_count * TOUCHES_HINT_SIZE,
-                hint_count(state) - state->applied_count);
-    state->applied_count = hint_count(state);
+    apply_reports(state, state->reports + (uint64_t)state->applied_count * TOUCHES_REPORT_SIZE,
+                  report_count(state) - state->applied_count);
+    state->applied_count = report_count(state);
 }
 
 NOINLINE void touches_record(const struct eval *eval, struct slice key)
@@ -162,26 +163,26 @@ NOINLINE void touches_record(const struct eval *eval, struct slice key)
     if (eval->session->no_touch && strcmp(eval->command->name, "touch") != 0) return;
     const uint64_t hash = hash_of(eval->shard, key);
     const uint64_t at = state->sampled_count++;
-    if (at < TOUCHES_HINTS_MAX) {
-        put_u64(state->hints + at * TOUCHES_HINT_SIZE,
+    if (at < TOUCHES_REPORTS_MAX) {
+        put_u64(state->reports + at * TOUCHES_REPORT_SIZE,
                 hash | (uint64_t)eval->database << SKETCH_HASH_BITS);
     } else {
         sketch_touch(sketch, hash);
     }
 }
 
-static void send_hints(const struct shard *shard)
+static void send_reports(const struct shard *shard)
 {
     const struct touches_state *state = shard->touches.state;
-    const uint64_t count = hint_count(state);
+    const uint64_t count = report_count(state);
     for (uint32_t i = 0; i < shard->peers->count && count > 0; i++) {
         struct peer *peer = &shard->peers->list[i];
         if (!peer->is_connected || peer->level < WIRE_LEVEL_LARGE ||
             peer_queued(peer) > QUEUED_SIZE_MAX)
             continue;
-        /* Hints may be lost. */
+        /* Reports may be lost. */
         (void)peer_send(shard->peers, peer, WIRE_TOUCHES,
-                        slice_of(state->hints, count * TOUCHES_HINT_SIZE));
+                        slice_of(state->reports, count * TOUCHES_REPORT_SIZE));
     }
 }
 
@@ -200,8 +201,8 @@ void touches_tick(struct shard *shard)
 {
     struct touches_state *state = shard->touches.state;
     if (state == NULL) return;
-    apply_own_hints(state);
-    send_hints(shard);
+    apply_own_reports(state);
+    send_reports(shard);
     adjust_interval(&shard->touches);
     extend_timeline(shard);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) {
@@ -214,12 +215,13 @@ void touches_tick(struct shard *shard)
 NOINLINE enum err touches_receive(struct shard *shard, struct slice body)
 {
     const struct touches_state *state = shard->touches.state;
-    if (body.size % TOUCHES_HINT_SIZE != 0 || body.size / TOUCHES_HINT_SIZE > TOUCHES_HINTS_MAX)
+    if (body.size % TOUCHES_REPORT_SIZE != 0 ||
+        body.size / TOUCHES_REPORT_SIZE > TOUCHES_REPORTS_MAX)
         return ERR_CORRUPT;
-    for (uint64_t at = 0; at < body.size; at += TOUCHES_HINT_SIZE) {
+    for (uint64_t at = 0; at < body.size; at += TOUCHES_REPORT_SIZE) {
         if (body.data[at + 5] >= SPACE_DATABASES) return ERR_CORRUPT;
     }
-    if (state != NULL) apply_hints(state, body.data, body.size / TOUCHES_HINT_SIZE);
+    if (state != NULL) apply_reports(state, body.data, body.size / TOUCHES_REPORT_SIZE);
     return OK;
 }
 
@@ -230,7 +232,7 @@ struct touches_key touches_find(const struct shard *shard, uint32_t database, st
     const struct sketch *sketch = state != NULL ? state->sketches[database] : NULL;
     const uint64_t now_ms = context_now_ms(shard->core);
     if (sketch == NULL) return (struct touches_key){0};
-    apply_own_hints(shard->touches.state);
+    apply_own_reports(shard->touches.state);
     const uint64_t age_ms = revision != 0 ? age_of_entry(state, revision_index(revision), now_ms)
                                           : 0;
     if (!sketch_is_lfu(sketch)) {

@@ -1,8 +1,8 @@
 /* touches.h - tracks key accesses in the databases that have an eviction policy.
  *
  * Accesses are never logged. A node records the accesses that it serves in one sketch per database (sketch.h), and
- * sends them to all peers as hints. Reads on followers therefore count, and every node is prepared to lead. A lost
- * hint affects only which keys are evicted. The body of a TOUCHES frame is a sequence of:
+ * reports them to all peers. Reads on followers therefore count, and every node is prepared to lead. A lost
+ * report affects only which keys are evicted. The body of a TOUCHES frame is a sequence of:
  *
  *   0  u40 low bits of the key's XXH3-64, seeded with the storage id      5  u8 stored database
  *
@@ -13,8 +13,8 @@
 #include "node/shard/quota.h"
 #include "storage/base/err.h"
 
-#define TOUCHES_HINT_SIZE 6u
-#define TOUCHES_HINTS_MAX 8192u /* Hints per frame. A node sends one frame per tick. */
+#define TOUCHES_REPORT_SIZE 6u
+#define TOUCHES_REPORTS_MAX 8192u /* Reports per frame. A node sends one frame per tick. */
 
 /* Zero-initialized. */
 struct touches {
@@ -39,7 +39,7 @@ static inline bool touches_is_sampled(struct touches *touches)
     return touches->countdown != 0 && --touches->countdown == 0;
 }
 void touches_record(const struct eval *eval, struct slice key);
-/* Sends the hints and maintains the sketches. */
+/* Sends the reports and maintains the sketches. */
 void touches_tick(struct shard *shard);
 /* Handles a TOUCHES frame. ERR_CORRUPT: it is malformed. */
 enum err touches_receive(struct shard *shard, struct slice body);

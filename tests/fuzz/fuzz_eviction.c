@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct shard *shard = &fixture.core->shard;
     const enum err err = touches_receive(shard, input);
     CHECK(err == OK || err == ERR_CORRUPT);
-    if (err == OK) CHECK(size % TOUCHES_HINT_SIZE == 0);
+    if (err == OK) CHECK(size % TOUCHES_REPORT_SIZE == 0);
     fixture_run(&fixture, 1);
 
     const struct quota quota = quota_decode(input);

@@ -1,4 +1,4 @@
-/* Access tracking for eviction: the sketch, and the hints between nodes. */
+/* Access tracking for eviction: the sketch, and the access reports between nodes. */
 #include "node/shard/sketch.h"
 #include "storage/base/hash.h"
 #include "tests/node/stage.h"
