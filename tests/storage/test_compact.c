@@ -62,6 +62,24 @@ TEST(compact, the_worst_file_goes_first_with_its_neighbours)
     EXPECT_EQ(run.count, 2);
 }
 
+TEST(compact, a_run_stops_growing_at_the_limit_on_deletes)
+{
+    static const struct {
+        uint64_t deletes_max;
+        uint32_t count;
+    } cases[] = {{0, 4}, {4 * MIB, 4}, {4 * MIB - 1, 3}, {2 * MIB, 2}, {1, 1}};
+    struct compact_file files[] = {segment(20), segment(15), segment(5), segment(10)};
+    for (size_t i = 0; i < 4; i++) files[i].deletes = MIB;
+    for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        struct compact_run run;
+        const struct compact_limits limits = {.target_size = SIZE,
+                                              .deletes_max = cases[i].deletes_max};
+        EXPECT_TRUE(compact_choose(files, 4, &limits, &run));
+        EXPECT_EQ(run.count, cases[i].count);
+        assert_in_range(2, run.begin, run.begin + run.count - 1); /* The file with most garbage. */
+    }
+}
+
 TEST(compact, files_of_which_nothing_is_left_go_at_any_time)
 {
     struct compact_run run;
