@@ -2,6 +2,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
+#include "node/shard/pins.h"
 #include "node/shard/victims.h"
 #include "node/shard/view.h"
 #include "node/util/context.h"
@@ -143,6 +144,7 @@ void eviction_tick(struct shard *shard)
     /* Writes cannot use up the credit then, which would stop eviction too. */
     if (is_index_critical(shard)) shard->eviction.limits[EVICTION_INDEX].credit = 0;
     touches_tick(shard);
+    pins_tick(shard);
 }
 
 void eviction_note_change(struct shard *shard)

@@ -1,5 +1,6 @@
 #include "node/shard/pins.h"
 
+#include "node/shard/cluster_version.h"
 #include "node/shard/eval_reserved.h"
 #include "node/shard/view.h"
 #include "storage/base/hash.h"
@@ -7,6 +8,8 @@
 #define PREFIX RESERVED_PREFIX "pin:"
 #define PREFIX_END RESERVED_PREFIX "pin;"
 #define PREFIX_SIZE (sizeof PREFIX - 1)
+#define WATERMARK_KEY RESERVED_PREFIX "unpinned"
+#define WATERMARK_SIZE 8u
 
 struct pin {
     uint8_t bytes[PREFIX_SIZE + 9];
@@ -79,9 +82,57 @@ void pins_remove(struct eval *eval, struct slice key)
     if (item.exists) eval_delete(eval, name, &item);
 }
 
-bool pins_has(const struct shard *shard, uint32_t database, struct slice key)
+static struct slice watermark_key(void)
+{
+    return slice_of(WATERMARK_KEY, sizeof WATERMARK_KEY - 1);
+}
+
+/* Returns the last log index that may hold a lock without a pin, or UINT64_MAX if that is not logged yet. */
+static uint64_t watermark(const struct shard *shard)
+{
+    const struct slice token = slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
+    if (!view_find(shard, RESERVED_SPACE, token, false).exists) return 0;
+    const struct item item = view_find(shard, RESERVED_SPACE, watermark_key(), false);
+    return item.has_value && item.value.size == WATERMARK_SIZE ? get_u64(item.value.data)
+                                                               : UINT64_MAX;
+}
+
+/* Unlike cluster_version_has(), this does not log the version: older releases can store the watermark. */
+static bool all_members_pin(const struct shard *shard)
+{
+    return peers_level(shard->peers, cluster_version_logged(shard), 0) >= WIRE_LEVEL_LARGE;
+}
+
+void pins_note_first_lock(struct eval *eval)
+{
+    static const uint8_t none[WATERMARK_SIZE] = {0};
+    if (!all_members_pin(eval->shard)) return;
+    const struct item item = eval_peek(eval, watermark_key());
+    eval_put(eval, watermark_key(), slice_of(none, sizeof none), 0, &item);
+}
+
+void pins_tick(struct shard *shard)
+{
+    uint8_t value[WATERMARK_SIZE];
+    if (!shard_ready(shard) || watermark(shard) != UINT64_MAX) return;
+    if (!all_members_pin(shard) || shard_is_full(shard) || !shard_may_delete(shard)) return;
+    /* A ready leader has applied all entries of earlier leaders. */
+    put_u64(value, store_applied_index(shard->store));
+    shard_put_own(shard, watermark_key(), slice_of(value, sizeof value));
+}
+
+static bool may_be_unpinned_lock(const struct shard *shard, const struct item *item)
+{
+    return item->entry != NULL && (item->expiry_ms & EXPIRY_WALL) == 0 &&
+           keydir_info(item->entry).value_size <= LOCK_OWNER_SIZE_MAX &&
+           revision_index(keydir_info(item->entry).revision) <= watermark(shard);
+}
+
+bool pins_has(const struct shard *shard, uint32_t database, struct slice key,
+              const struct item *item)
 {
     struct pin pin;
+    if (may_be_unpinned_lock(shard, item)) return true;
     return view_find(shard, RESERVED_SPACE, name_of(shard, database, key, &pin), false).exists ||
            view_find(shard, RESERVED_SPACE, name_of(shard, database, slice_text(""), &pin), false)
                .exists;

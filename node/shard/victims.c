@@ -154,7 +154,7 @@ static bool is_protected(const struct shard *shard, uint32_t database, struct sl
     if (reserved_key(key)) return true;
     if (!item->exists) return false;
     if (item->expiry_ms == 0) return is_volatile(shard, database);
-    return item->type == KEY_STRING && pins_has(shard, database, key);
+    return item->type == KEY_STRING && pins_has(shard, database, key, item);
 }
 
 /* Like keydir_at(), but skips the range of reserved keys. */

@@ -294,6 +294,16 @@ class Afterwards(unittest.TestCase):
             node.start().wait_serving()
             self.assertEqual(golden.TRANSACTION_CONTENT, golden.read_transaction(node))
 
+    def test_a_lock_granted_by_release_0_2_is_not_evicted(self):
+        with cluster_of(RELEASE_0_2) as cluster:
+            node = cluster.start().nodes[0]
+            self.assertEqual(1, node.call("KV.LOCK", "lock", 3_600_000, "owner"))
+            replace(node, TODAY)
+            node.call("SET", "cached", "value")
+            node.call("KV.BUDGET", 0, "MAXBYTES", 1, "POLICY", "allkeys-lru")
+            wait_until("the newer key is evicted", lambda: node.call("EXISTS", "cached") == 0, 60)
+            self.assertEqual(1, node.call("KV.UNLOCK", "lock", "owner"))
+
     def expect_newer(self, node):
         said = len(node.log())
         self.assertNotEqual(EXIT_CLEAN, start_other(node, BEFORE).wait_exit())

@@ -1,5 +1,7 @@
 /* Budgets and eviction policies on one node. */
 #include "node/shard/pins.h"
+#include "node/shard/victims.h"
+#include "node/shard/view.h"
 #include "storage/base/hash.h"
 #include "tests/node/turn_fixture.h"
 
@@ -371,5 +373,58 @@ TEST(eviction, locks_without_a_pin_survive_a_policy_that_is_set_later)
     DO("KV.BUDGET 0 MAXBYTES 1 POLICY allkeys-lru");
     pass(500);
     EXPECT_EQ(present('l', count), count);
+    end();
+}
+
+TEST(eviction, a_lock_of_an_older_leader_stays_and_keys_that_cannot_be_one_are_evicted)
+{
+    begin();
+    fill('p', 10, VALUE);
+    fill('w', 10, VALUE " EXAT 9000000000");
+    /* The effects of KV.LOCK in release 0.2. */
+    DO("SELECT 1\r\nSET old me PX 900000\r\nSELECT 0");
+    shard_put_own(shard(), slice_of("\0kv\0token", 9), slice_text("1"));
+    pass(120);
+    fill('n', 10, VALUE " EX 1000");
+    fixture_restart(&fixture);
+    DO("CONFIG SET maxmemory 1 maxmemory-policy allkeys-lru");
+    UNTIL(size_of(0) == 0)
+    DO("FLUSHDB\r\nSELECT 1");
+    pass(120);
+    EXPECT_BEGINS(ask("KV.UNLOCK old me"), ":1");
+    end();
+}
+
+TEST(eviction, the_first_lock_of_a_new_cluster_protects_no_other_key)
+{
+    begin();
+    fill('k', 10, VALUE " EX 1000");
+    EXPECT_BEGINS(ask("KV.LOCK l000000 900000 me"), ":1");
+    DO("KV.BUDGET 0 MAXBYTES 1 POLICY allkeys-lru");
+    UNTIL(eviction_is_full(shard(), 0))
+    EXPECT_EQ(present('k', 10), 0);
+    EXPECT_EQ(present('l', 1), 1);
+    end();
+}
+
+TEST(eviction, the_garbage_estimate_finds_one_huge_collection_among_small_ones)
+{
+    begin();
+    EXPECT_EQ(each("SADD live", 'm', 0, 3000, "", ":1"), 3000);
+    const uint64_t live_size = size_of(0);
+    shard()->gc.next_ms = UINT64_MAX; /* Suspends garbage collection. */
+    EXPECT_EQ(each("SADD huge", 'm', 0, 3000, "", ":1"), 3000);
+    EXPECT_BEGINS(ask("DEL huge"), ":1");
+    /* These ids sort last, so the sample of collections skips the huge one. */
+    for (uint8_t i = 0; i < 100; i++) {
+        const uint8_t task[1 + ELEMENT_ID_SIZE] = {ELEMENT_GARBAGE, ELEMENT_MERGE - 1, 0xFF, i};
+        view_change(shard(), (struct effect){.kind = EFFECT_PUT,
+                                             .space = space_of_elements(0),
+                                             .key = slice_of(task, sizeof task)});
+    }
+    pass(20);
+    const uint64_t size = size_of(0) - live_size;
+    EXPECT_LT(live_size / 2, size);
+    assert_in_range(victims_garbage(shard(), 0).size, size * 9 / 10, size * 11 / 10);
     end();
 }

@@ -7,12 +7,11 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "node/shard/eval_reserved.h"
+#include "node/shard/eval.h"
 #include "node/shard/locks.h"
 #include "node/shard/pins.h"
 #include "node/util/context.h"
 
-#define OWNER_SIZE_MAX 1024u
 #define TTL_MS_MAX (365ull * 24 * 3600 * 1000)
 #define WAIT_MS_MAX (24ull * 3600 * 1000)
 
@@ -30,7 +29,7 @@ static bool read_ttl(struct eval *eval, uint32_t at, uint64_t *expiry_ms)
 static bool owner_fits(struct eval *eval, uint32_t at)
 {
     const uint64_t size = eval->args[at].size;
-    if (size > 0 && size <= OWNER_SIZE_MAX) return true;
+    if (size > 0 && size <= LOCK_OWNER_SIZE_MAX) return true;
     return eval_error(eval, "ERR the owner of a lock must be 1 to 1024 bytes long");
 }
 
@@ -53,26 +52,25 @@ static bool find_owner(struct eval *eval, struct slice owner, struct item *item,
 static bool take_token(struct eval *eval, int64_t *token)
 {
     char text[24];
-    struct buf key = {0};
+    const struct slice key = slice_of(LOCK_TOKEN_KEY, sizeof LOCK_TOKEN_KEY - 1);
     struct slice value;
     *token = 0;
-    eval_reserved_key(&key, "token", (struct slice){0});
-    struct item item = eval_find(eval, buf_slice(&key));
+    struct item item = eval_find(eval, key);
     bool ok = !item.exists || eval_value(eval, &item, &value);
     if (ok) {
         const bool is_sound = !item.exists ||
                               (slice_int64(value, token) && *token >= 0 && *token < INT64_MAX);
         if (is_sound) {
+            if (!item.exists) pins_note_first_lock(eval);
             *token += 1;
             (void)snprintf(text, sizeof text, "%" PRId64, *token);
-            eval_put(eval, buf_slice(&key), slice_text(text), 0, &item);
+            eval_put(eval, key, slice_text(text), 0, &item);
         } else { /* A token from a new beginning would be smaller than those before. */
             eval_error(eval,
                        "ERR the fencing token counter is not a number: the lock was not granted");
             ok = false;
         }
     }
-    buf_close(&key);
     return ok;
 }
 
