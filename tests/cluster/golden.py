@@ -2,6 +2,7 @@
 """golden.py - makes a data directory to be kept: what a real node of today leaves behind after kill -9.
 
     python3 tests/cluster/golden.py BIN tests/cluster/golden/vN.tar.gz
+    python3 tests/cluster/golden.py BIN tests/cluster/golden/eviction.tar.gz
 
 Run it once for a new version of any format, never over an existing file: test_golden.py starts every later program on
 these directories and compares what is in them with content() below, which therefore never changes either."""
@@ -91,6 +92,16 @@ def read_transaction(node):
                                 ("LRANGE", "list", 0, -1)])[1:]
 
 
+def write_eviction_state(node):
+    """Budgets, a pin, the watermark of unpinned locks and a db= user. TTLs do not run while the node is down."""
+    with node.client(20) as client:
+        for line in ("SWAPDB 1 2", "CONFIG SET maxmemory 5gb maxmemory-policy volatile-ttl",
+                     "KV.BUDGET 0 POLICY noeviction", "KV.BUDGET 1 MAXBYTES 1mb POLICY allkeys-lru",
+                     "ACL SETUSER cache on >golden allkeys +@all db=1,3", "SELECT 1",
+                     "KV.LOCK lock 86400000 owner", "SET cached owner PX 86400000"):
+            client.call(*line.split())
+
+
 def main():
     if len(sys.argv) != 3:
         print(__doc__, file=sys.stderr)
@@ -99,6 +110,11 @@ def main():
     with Cluster(1, start=False, **OPTIONS) as cluster:
         node = cluster.nodes[0]
         node.start().wait_serving()
+        if os.path.basename(sys.argv[2]) == "eviction.tar.gz":
+            write_eviction_state(node)
+            node.kill()
+            pack(node.data, sys.argv[2])
+            return
         if has_types(sys.argv[2]):
             typed.fill(node, 0, "compacted")
             node.call("SWAPDB", 0, 1)

@@ -71,6 +71,25 @@ class Golden(unittest.TestCase):
             with self.subTest(os.path.basename(path)):
                 self.start_on(path)
 
+    def test_budgets_pins_and_database_rules_of_release_0_3(self):
+        with Cluster(1, start=False, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "eviction.tar.gz"), node.data)
+            node.start().wait_serving()
+            with node.client(30) as client:
+                for database, size, policy in ((0, 5 << 30, b"noeviction"), (2, 5 << 30, b"volatile-ttl"),
+                                               (1, 1 << 20, b"allkeys-lru")):
+                    client.call("SELECT", database)
+                    self.assertEqual(size, int(client.call("CONFIG", "GET", "maxmemory")[1]))
+                    self.assertEqual(policy, client.call("CONFIG", "GET", "maxmemory-policy")[1])
+                self.assertEqual(2, client.call("EXISTS", "lock", "cached"))
+                client.call("KV.BUDGET", 1, "MAXBYTES", 1)
+                harness.wait_until("the key without a pin is evicted", lambda: client.call("EXISTS", "cached") == 0, 60)
+                self.assertEqual(1, client.call("KV.UNLOCK", "lock", "owner"))
+                self.assertEqual("OK", client.call("AUTH", "cache", "golden"))
+                replies = client.pipeline([("SELECT", database) for database in range(4)])
+                self.assertEqual(["NOPERM", "OK", "NOPERM", "OK"], [getattr(one, "code", one) for one in replies])
+
 
 if __name__ == "__main__":
     harness.main()
