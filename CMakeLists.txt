@@ -44,7 +44,7 @@ file(GLOB raft_sources CONFIGURE_DEPENDS raft/*.c)
 file(GLOB_RECURSE core_sources CONFIGURE_DEPENDS node/*.c)
 list(FILTER core_sources EXCLUDE REGEX "/node/host/[^/]+$")
 file(GLOB host_sources CONFIGURE_DEPENDS node/host/*.c)
-file(GLOB ctl_sources CONFIGURE_DEPENDS client/kvctl/*.c)
+file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS client/kvctl/*.c)
 # What the server shares with the client library: the protocol and the key slots.
 file(GLOB protocol_sources CONFIGURE_DEPENDS client/resp/*.c)
 list(REMOVE_ITEM host_sources ${PROJECT_SOURCE_DIR}/node/host/main.c)

@@ -9,6 +9,7 @@
 
 #include "client/kv.h"
 #include "client/kvctl/ctl_table.h"
+#include "client/kvctl/ctl_option.h"
 
 enum ctl_exit {
     CTL_DONE = 0,
@@ -31,50 +32,6 @@ struct ctl {
     struct kv *kv;  /* NULL: not connected yet */
     int kv_database;
     const char *effect; /* what the command has changed, reported if its output is lost; or NULL */
-};
-
-enum ctl_option {
-    CTL_TTL,
-    CTL_IF_ABSENT,
-    CTL_IF_REVISION,
-    CTL_PREFIX,
-    CTL_FROM,
-    CTL_TO,
-    CTL_LIMIT,
-    CTL_KEYS,
-    CTL_REVERSE,
-    CTL_RAW,
-    CTL_FILE,
-    CTL_NODE,
-    CTL_DATA,
-    CTL_NAME,
-    CTL_CLUSTER,
-    CTL_TOKEN,
-    CTL_PEER,
-    CTL_VALUES,
-    CTL_REV,
-    CTL_COUNT,
-    CTL_PREV,
-    CTL_WAIT,
-    CTL_LEARNER,
-    CTL_DRY_RUN,
-    CTL_GENERATE,
-    CTL_CERT_ONLY,
-    CTL_KEEP,
-    CTL_ELEMENTS,
-    CTL_FOLLOW,
-    CTL_NO_FOLLOW,
-    CTL_IDLE,
-    CTL_NOTIFIED,
-    CTL_SOURCE_DB,
-    CTL_SOURCE_CACERT,
-    CTL_SOURCE_CERT,
-    CTL_SOURCE_KEY,
-    CTL_ONCE,
-    CTL_INTERVAL,
-    CTL_MAX_BYTES,
-    CTL_POLICY,
-    CTL_OPTION_COUNT,
 };
 
 #define CTL_WORDS_MAX 1024u
@@ -133,6 +90,9 @@ bool ctl_is_member(const struct kv_cluster *cluster, size_t at, const char *want
 enum ctl_exit ctl_backup_save(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_backup_restore(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_backup_stream(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_backup_list(struct ctl *ctl, const struct ctl_args *args);
+enum ctl_exit ctl_export(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_dump(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args);
 enum ctl_exit ctl_compact(struct ctl *ctl, const struct ctl_args *args);

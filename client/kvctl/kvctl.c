@@ -128,30 +128,10 @@ static const struct ctl_command commands[] = {
      ctl_disk, false},
     {"compact", NULL, "[NAME]", "reclaim disk space on each node and wait for completion", 0, 1, 0,
      ctl_compact, false},
-    {"backup", "save", "FILE [--node NAME]",
-     "save a consistent snapshot of the running cluster to a file, from a follower if there is one",
-     1, 1, BIT(CTL_NODE), ctl_backup_save, false},
-    {"backup", "verify", "FILE", "verify every byte of a backup and print a summary", 1, 1, 0,
-     ctl_backup_verify, true},
-    {"backup", "restore",
-     "FILE --data DIR --name NAME [--cluster NAME=PEER,...] [--cluster-token T] [--peer ADDRESS]",
-     "create the data directory for one node of a new cluster", 1, 1,
-     BIT(CTL_DATA) | BIT(CTL_NAME) | BIT(CTL_CLUSTER) | BIT(CTL_TOKEN) | BIT(CTL_PEER),
-     ctl_backup_restore, true},
-    {"import", NULL,
-     "{redis[s]://[USER:PASSWORD@]HOST:PORT[/DB] | FILE.rdb | -} [--source-db N] "
-     "[--idle TIME | --follow | --no-follow] [--notified] [--keep] [--source-cacert FILE] "
-     "[--source-cert FILE] [--source-key FILE]",
-     "copy the keys and function libraries of a Redis server, follow its changes until it is idle "
-     "for --idle (1s), or with --follow until Ctrl-C, then verify all keys; -: read an RDB file "
-     "from standard input; run it again to resume; exit code 1 if a key or library was skipped or "
-     "the source is still being written to; --notified: do not change the source's "
-     "notify-keyspace-events; --keep: stay resumable after completion; the source's password may "
-     "be in KVCTL_SOURCE_PASS; see docs/using/migrating.md",
-     1, 1,
-     BIT(CTL_KEEP) | BIT(CTL_FOLLOW) | BIT(CTL_NO_FOLLOW) | BIT(CTL_IDLE) | BIT(CTL_NOTIFIED) |
-         BIT(CTL_SOURCE_DB) | BIT(CTL_SOURCE_CACERT) | BIT(CTL_SOURCE_CERT) | BIT(CTL_SOURCE_KEY),
-     ctl_import, true},
+#include "client/kvctl/commands_backup.def"
+#include "client/kvctl/commands_restore.def"
+
+#include "client/kvctl/commands_migrate.def"
     {"dump", NULL, "FILE... [--values]",
      "decode files of a data directory or a backup, even corrupt ones", 1, CTL_WORDS_MAX,
      BIT(CTL_VALUES), ctl_dump, true},
@@ -165,8 +145,8 @@ static const struct ctl_command commands[] = {
 
 static const struct {
     const char *name;
-    bool value;       /* a value follows, */
-    const char *bare; /* but none to this command */
+    bool value;            /* A value follows. */
+    const char *exception; /* For this command, the opposite holds. */
 } options[CTL_OPTION_COUNT] = {
     [CTL_TTL] = {"--ttl", true, NULL},
     [CTL_IF_ABSENT] = {"--if-absent", false, NULL},
@@ -194,7 +174,7 @@ static const struct {
     [CTL_DRY_RUN] = {"--dry-run", false, NULL},
     [CTL_GENERATE] = {"--generate", false, NULL},
     [CTL_CERT_ONLY] = {"--cert-only", false, NULL},
-    [CTL_KEEP] = {"--keep", false, NULL},
+    [CTL_KEEP] = {"--keep", false, "backup"},
     [CTL_ELEMENTS] = {"--elements", false, NULL},
     [CTL_FOLLOW] = {"--follow", false, NULL},
     [CTL_NO_FOLLOW] = {"--no-follow", false, NULL},
@@ -208,6 +188,18 @@ static const struct {
     [CTL_INTERVAL] = {"--interval", true, NULL},
     [CTL_MAX_BYTES] = {"--max-bytes", true, NULL},
     [CTL_POLICY] = {"--policy", true, NULL},
+    [CTL_AT] = {"--at", true, NULL},
+    [CTL_ENDPOINT] = {"--endpoint", true, NULL},
+    [CTL_RECIPIENT] = {"--recipient", true, NULL},
+    [CTL_IDENTITY] = {"--identity", true, NULL},
+    [CTL_SOURCE_CLUSTER] = {"--source-cluster", true, NULL},
+    [CTL_SNAPSHOT_INTERVAL] = {"--snapshot-interval", true, NULL},
+    [CTL_RESUME_TTLS] = {"--resume-ttls", false, NULL},
+    [CTL_PRUNE] = {"--prune", false, NULL},
+    [CTL_FORMAT] = {"--format", true, NULL},
+    [CTL_TARGET_CACERT] = {"--target-cacert", true, NULL},
+    [CTL_TARGET_CERT] = {"--target-cert", true, NULL},
+    [CTL_TARGET_KEY] = {"--target-key", true, NULL},
 };
 
 const struct ctl_command *ctl_command_at(size_t at)
@@ -397,9 +389,10 @@ static enum ctl_exit complain_of_option(const struct ctl *ctl, const char *name)
 
 static bool takes_value(size_t option, const struct ctl_args *args)
 {
-    const char *bare = options[option].bare;
-    if (bare != NULL && args->count > 0 && strcasecmp(args->words[0].data, bare) == 0) return false;
-    return options[option].value;
+    const char *command = options[option].exception;
+    const bool is_exception = command != NULL && args->count > 0 &&
+                              strcasecmp(args->words[0].data, command) == 0;
+    return options[option].value != is_exception;
 }
 
 /* One option at *@at; "--name=value" works, too. */

@@ -1,0 +1,46 @@
+/* object_store.h - named, immutable objects in a directory (file:///DIR) or an S3-compatible store (s3://BUCKET/PREFIX).
+ *
+ * Names are relative to the URL, and consist of [A-Za-z0-9._-] and "/". Calls block for a bounded time, and retry
+ * transient failures a few times. One thread at a time may use a store. After an error, @message (ERR_MESSAGE_SIZE)
+ * says what happened and what to do:
+ *   ERR_NOT_FOUND   no such object      ERR_PERMISSION  the credentials are missing or were rejected
+ *   ERR_INVALID     a bad URL or endpoint, or no such bucket      others: a retry may succeed */
+#ifndef KV_KVCTL_BACKUP_OBJECT_STORE_H
+#define KV_KVCTL_BACKUP_OBJECT_STORE_H
+
+#include "storage/base/bytes.h"
+#include "storage/base/err.h"
+#include "storage/base/limits.h"
+
+#define OBJECT_NAME_SIZE 256u
+#define OBJECT_SIZE_MAX (128u * MIB)
+
+struct object_store;
+
+struct object_info {
+    char name[OBJECT_NAME_SIZE];
+    uint64_t size;
+    int64_t modified_ms; /* By the store's clock. */
+};
+
+/* True for a file:// or s3:// URL, or the path of an existing directory. */
+bool object_store_is_url(const char *text);
+/* @endpoint: the option --endpoint, or NULL. Creates nothing. */
+enum err object_store_open(const char *url, const char *endpoint, struct object_store **store,
+                           char *message);
+void object_store_close(struct object_store *store);
+
+/* Creates or replaces an object atomically. OK means that exactly these bytes are durable. */
+enum err object_store_put(struct object_store *store, const char *name, struct slice data,
+                          char *message);
+/* Replaces the contents of @data. */
+enum err object_store_get(struct object_store *store, const char *name, struct buf *data,
+                          char *message);
+/* Appends to @infos a struct object_info for each name that starts with @prefix and sorts after @after ("": all), in
+ * order. */
+enum err object_store_list(struct object_store *store, const char *prefix, const char *after,
+                           struct buf *infos, char *message);
+/* OK if the object does not exist. */
+enum err object_store_delete(struct object_store *store, const char *name, char *message);
+
+#endif

@@ -1,0 +1,27 @@
+/* replay.h - rebuilds a source's state in a temporary store under $TMPDIR, and keeps it up to date.
+ *
+ * After an error, @message (ERR_MESSAGE_SIZE) says what happened and what to do. */
+#ifndef KV_KVCTL_BACKUP_REPLAY_H
+#define KV_KVCTL_BACKUP_REPLAY_H
+
+#include "client/kvctl/backup/source.h"
+#include "storage/store.h"
+
+struct replay;
+
+/* Installs the snapshot and applies the log up to @point, or else to source.last_index. Shows progress. Keeps @source.
+ * A large transaction may be committed but not yet rolled forward (storage/prewrite.h). */
+enum err replay_open(struct ctl *ctl, struct source *source, struct source_point point,
+                     struct replay **replay, char *message);
+struct store *replay_store(struct replay *replay);
+/* The revision of the last effect that the state includes. */
+uint64_t replay_revision(const struct replay *replay);
+/* Returns the next entry without applying it; borrowed until the next replay_peek(). ERR_MORE: there is none yet. Other
+ * errors are those of source.read_log(). */
+enum err replay_peek(struct replay *replay, struct record *record, char *message);
+/* Applies that entry. The store is compacted as it grows. */
+enum err replay_apply(struct replay *replay, char *message);
+/* Deletes the temporary store. */
+void replay_close(struct replay *replay);
+
+#endif
