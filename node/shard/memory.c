@@ -7,6 +7,7 @@
 #include "storage/base/mem.h"
 #include "storage/tail.h"
 #include "node/lua/script.h"
+#include "node/setup/config_share.h"
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
@@ -113,14 +114,16 @@ uint64_t memory_index_ceiling(const struct config *config)
 
 enum err memory_explain(const struct config *config, uint64_t index_size, char *message)
 {
-    return err_say(
-        ERR_TOO_BIG, message,
-        "the data does not fit in memory: its index takes about %" PRIu64
-        " MiB, so this node needs at least %" PRIu64 " MiB, but has %" PRIu64
-        " MiB; %s and restart the node. No data was lost",
-        index_size / MIB, config_memory_needed(index_size) / MIB, config->memory_size / MIB,
-        config->memory_limit != 0 ? "raise memory-limit"
-                                  : "raise the memory limit of its container or machine,");
+    return err_say(ERR_TOO_BIG, message,
+                   "the data does not fit in memory: its index takes about %" PRIu64
+                   " MiB, so this node needs at least %" PRIu64 " MiB, but has %" PRIu64
+                   " MiB; %s and restart the node. No data was lost",
+                   index_size / MIB, config_memory_needed(index_size) / MIB,
+                   config->memory_size / MIB,
+                   config_share_is_size(config->memory_limit) ? "raise memory-limit"
+                   : config->memory_limit != 0
+                       ? "raise memory-limit, or the memory of its container or machine,"
+                       : "raise the memory limit of its container or machine,");
 }
 
 enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)

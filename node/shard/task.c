@@ -161,16 +161,23 @@ static void check_memory(struct eval *eval, uint64_t used, uint64_t more)
     if (!memory_is_available(eval->shard, more)) task_fail(eval, MEMORY_OOM_TEXT);
 }
 
-void task_work(struct eval *eval, uint64_t units)
+/* Call before each pause: a task that keeps waiting for the disk never uses up a slice. */
+static void check_limits(struct eval *eval)
 {
-    struct task *task = eval->task;
-    task->units -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
-    if (task->units >= 0) return;
+    const struct task *task = eval->task;
     check_reply(eval);
     check_memory(eval, arena_size(&task->arena), 0);
     if (eval->out->size - task->reply_begin > MEMORY_SMALL_SIZE &&
         !memory_is_available(eval->shard, 0))
         task_fail(eval, MEMORY_OOM_TEXT);
+}
+
+void task_work(struct eval *eval, uint64_t units)
+{
+    struct task *task = eval->task;
+    task->units -= (int64_t)(units < INT32_MAX ? units : INT32_MAX);
+    if (task->units >= 0) return;
+    check_limits(eval);
     if (eval->write_set != NULL) {
         write_set_pause(eval);
         return;
@@ -194,6 +201,7 @@ void task_await(struct eval *eval)
     if (eval->waits && eval->write_set != NULL && fetch_waits(head->fetch)) {
         /* Restarting for every uncached value would make a script's long read quadratic. */
         eval->waits = false;
+        check_limits(eval);
         write_set_pause(eval);
         return;
     }
@@ -205,6 +213,7 @@ void task_await(struct eval *eval)
     }
     if (eval->wrote) task_exit(eval, eval->task->uses_delta ? TASK_WAITS : TASK_LARGE);
     eval->waits = false;
+    check_limits(eval);
     job_pause(eval->job, true);
 }
 

@@ -248,10 +248,18 @@ class Limits(unittest.TestCase):
             attempt(large, "SET", "string", value)
             for leader in (large, small):
                 wait_until("the transfer", lambda: cluster.kvctl("leader", "transfer", leader.name).returncode == 0, 60)
-                for command in (("HMGET", "hash", *range(32)), ("MGET", *["string"] * 32)):
-                    self.assertTrue(attempt(small, *command) == [value] * 32, command[0])
+                for command in (("HMGET", "hash", *range(24)), ("MGET", *["string"] * 24)):
+                    self.assertTrue(attempt(small, *command) == [value] * 24, command[0])
                 for command in (("HVALS", "hash"), ("MGET", *["string"] * 160)):
                     self.assertRegex(str(attempt(small, *command))[:80], "^(TOOBIG|OOM) ")
+
+    def test_a_reply_is_bounded_while_its_values_come_from_disk(self):
+        with limited_cluster(128 * MIB) as cluster:
+            node, value = cluster.nodes[0], os.urandom(MIB // 2)
+            for _ in range(100):  # More than the cgroup's page cache holds.
+                attempt(node, "RPUSH", "list", *[value] * 4)
+            with node.client(120) as client:
+                self.assertRegex(str(client.pipeline([("LRANGE", "list", 0, -1)])[0])[:80], "^(TOOBIG|OOM) ")
 
     def test_a_value_from_before_the_node_shrank_is_returned_or_gets_an_error(self):
         with Cluster(1, memory_limit="4gb") as cluster:
