@@ -22,6 +22,9 @@ struct age_reader;
 enum err age_load_recipients(const char *text, struct age_keys *recipients, char *message);
 /* The option --identity: a file as age-keygen writes it. */
 enum err age_load_identities(const char *path, struct age_keys *identities, char *message);
+/* The same for the contents of such a file. Messages call it @origin. */
+enum err age_parse_identities(struct slice text, const char *origin, struct age_keys *identities,
+                              char *message);
 /* @start: the first 64 bytes of a file, or all of a shorter one. */
 bool age_is_encrypted(struct slice start);
 

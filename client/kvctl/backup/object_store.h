@@ -25,6 +25,8 @@ struct object_info {
 
 /* True for a file:// or s3:// URL, or the path of an existing directory. */
 bool object_store_is_url(const char *text);
+/* True for a valid name. No part between slashes is empty or starts with a dot. Listings omit other names. */
+bool object_store_is_name(const char *name);
 /* @endpoint: the option --endpoint, or NULL. Creates nothing. */
 enum err object_store_open(const char *url, const char *endpoint, struct object_store **store,
                            char *message);
