@@ -6,6 +6,7 @@
 
 /* A piece that was read and not fetched for so long makes way for another one. */
 #define STALE_MS 1000u
+#define LOG_RECORDS_MAX 4096u /* in one reply */
 
 void backups_init(struct backups *backups, uint64_t seed)
 {
@@ -25,6 +26,8 @@ static void backup_free(struct store *store, struct running_backup *backup)
 void backups_close(struct backups *backups, struct store *store)
 {
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) backup_free(store, &backups->list[i]);
+    for (uint32_t i = 0; i < BACKUPS_LOG_READERS_MAX; i++)
+        store_records_close(store, &backups->log_readers[i].records);
 }
 
 /* ---- begin ----------------------------------------------------------------------------------------- */
@@ -123,6 +126,58 @@ enum err backups_read(struct backups *backups, struct store *store, uint64_t id,
     return err;
 }
 
+/* ---- log ------------------------------------------------------------------------------------------- */
+
+static struct backups_log_reader *log_reader_of(struct backups *backups, uint64_t owner)
+{
+    struct backups_log_reader *unused = NULL;
+    for (uint32_t i = 0; i < BACKUPS_LOG_READERS_MAX; i++) {
+        struct backups_log_reader *reader = &backups->log_readers[i];
+        if (reader->owner == owner) return reader;
+        if (reader->records.chunk == NULL) unused = reader;
+    }
+    return unused;
+}
+
+/* Appends the record at @position, or its next part. ERR_FULL: it belongs in the next reply. */
+static enum err append_record(struct store *store, struct store_records *records,
+                              struct backups_log_position *position, struct buf *out)
+{
+    const uint64_t size = store_entry_size(store, position->index);
+    struct record record;
+    struct place place;
+    if (size == 0) return ERR_NOT_FOUND;
+    if (position->offset >= size) return ERR_INVALID;
+    if (out->size > 0 && out->size + size > BACKUPS_READ_SIZE_MAX) return ERR_FULL;
+    const enum err err = store_records_read(store, records, position->index, UINT64_MAX, &record,
+                                            &place);
+    if (err != OK) return err;
+    struct slice bytes = slice_of(record.payload.data - RECORD_HEADER_SIZE + position->offset,
+                                  size - position->offset);
+    if (bytes.size > BACKUPS_READ_SIZE_MAX) bytes.size = BACKUPS_READ_SIZE_MAX;
+    buf_append(out, bytes.data, bytes.size);
+    position->offset += bytes.size;
+    if (position->offset == size) *position = (struct backups_log_position){position->index + 1, 0};
+    return OK;
+}
+
+enum err backups_read_log(struct backups *backups, struct store *store, uint64_t owner,
+                          uint64_t now_ms, struct backups_log_position *position, struct buf *out)
+{
+    const uint64_t applied = store_applied_index(store);
+    struct backups_log_reader *reader = log_reader_of(backups, owner);
+    enum err err = OK;
+    if (reader == NULL) return ERR_AGAIN;
+    reader->owner = owner;
+    reader->used_ms = now_ms;
+    for (uint32_t i = 0; i < LOG_RECORDS_MAX && err == OK && position->index <= applied; i++)
+        err = append_record(store, &reader->records, position, out);
+    /* A read in progress serves the session's next request. */
+    if (err != ERR_AGAIN && err != ERR_FULL) store_records_close(store, &reader->records);
+    backups->read_size += out->size;
+    return out->size > 0 ? OK : err;
+}
+
 /* ---- end ------------------------------------------------------------------------------------------- */
 
 enum err backups_end(struct backups *backups, struct store *store, uint64_t id)
@@ -138,11 +193,19 @@ bool backups_active(const struct backups *backups)
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
         if (backups->list[i].state != BACKUPS_FREE) return true;
     }
+    for (uint32_t i = 0; i < BACKUPS_LOG_READERS_MAX; i++) {
+        if (backups->log_readers[i].records.chunk != NULL) return true;
+    }
     return false;
 }
 
 void backups_tick(struct backups *backups, struct store *store, uint64_t now_ms)
 {
+    for (uint32_t i = 0; i < BACKUPS_LOG_READERS_MAX; i++) {
+        struct backups_log_reader *reader = &backups->log_readers[i];
+        if (reader->records.chunk != NULL && now_ms - reader->used_ms >= STALE_MS)
+            store_records_close(store, &reader->records);
+    }
     for (uint32_t i = 0; i < BACKUPS_MAX; i++) {
         struct running_backup *backup = &backups->list[i];
         /* A wait for the disk here would be one of the whole node. */

@@ -13,12 +13,14 @@
 #include "storage/base/limits.h"
 #include "storage/manifest.h"
 #include "storage/store.h"
+#include "storage/store_past.h"
 #include "storage/store_ship.h"
 
 #define BACKUPS_MAX 4u
 #define BACKUPS_IDLE_MS 60000u
 #define BACKUPS_SEAL_MS 20000u /* until the base must reach the wanted index */
 #define BACKUPS_READ_SIZE_MAX (1u * MIB)
+#define BACKUPS_LOG_READERS_MAX 4u
 
 enum backups_state {
     BACKUPS_FREE,
@@ -43,8 +45,22 @@ struct running_backup {
     uint64_t read_ms; /* Since when nobody fetched it; 0: it is not there yet. */
 };
 
+/* A disk read for KV.BACKUP LOG. The slot is free while records.chunk is NULL. */
+struct backups_log_reader {
+    struct store_records records;
+    uint64_t owner; /* A session id. */
+    uint64_t used_ms;
+};
+
+/* A byte position in the sequence of log records. */
+struct backups_log_position {
+    uint64_t index;
+    uint64_t offset; /* Within the record of that entry. */
+};
+
 struct backups {
     struct running_backup list[BACKUPS_MAX];
+    struct backups_log_reader log_readers[BACKUPS_LOG_READERS_MAX];
     uint64_t next_id;
     uint64_t begun_count; /* Figures. */
     uint64_t read_size;
@@ -65,6 +81,11 @@ enum err backups_begin(struct backups *backups, struct store *store, uint64_t ow
  *   ERR_IO ERR_CORRUPT  the disk does not give it */
 enum err backups_read(struct backups *backups, struct store *store, uint64_t id, uint64_t file_id,
                       uint64_t offset, uint64_t size, uint64_t now_ms, struct slice *data);
+/* Fills the empty @out with up to BACKUPS_READ_SIZE_MAX bytes of applied records, and advances @position. Only a record
+ * above that size is split. Does not extend the log's retention. ERR_AGAIN: call again in the next iteration.
+ *   ERR_NOT_FOUND  the entry is no longer retained      ERR_INVALID  a bad offset      ERR_IO ERR_CORRUPT */
+enum err backups_read_log(struct backups *backups, struct store *store, uint64_t owner,
+                          uint64_t now_ms, struct backups_log_position *position, struct buf *out);
 /* ERR_NOT_FOUND: it has ended already. */
 enum err backups_end(struct backups *backups, struct store *store, uint64_t id);
 bool backups_active(const struct backups *backups); /* backups_tick() has something to look at */

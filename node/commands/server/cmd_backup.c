@@ -1,4 +1,4 @@
-/* cmd_backup.c - KV.INDEX and KV.BACKUP: what kvctl backup save is made of. */
+/* cmd_backup.c - KV.INDEX and KV.BACKUP: the snapshots and log records that kvctl fetches. */
 #include <inttypes.h>
 #include <stdio.h>
 
@@ -42,10 +42,18 @@ static void put_number(struct eval *eval, const char *name, uint64_t number)
     resp_put_int(eval->out, (int64_t)number);
 }
 
+/* The wall clock's offset from the log's time, after the entry @index. */
+static void put_clock_offset(struct eval *eval, uint64_t index)
+{
+    resp_put_text(eval->out, "clock_offset");
+    resp_put_int(eval->out,
+                 store_offset(eval->shard->store, revision_of(index, BATCH_EFFECTS_MAX)));
+}
+
 static void put_begun(struct eval *eval, const struct running_backup *backup)
 {
     const struct core *core = eval->core;
-    resp_put_map(eval->out, 8, eval->protocol);
+    resp_put_map(eval->out, 9, eval->protocol);
     put_number(eval, "id", backup->id);
     resp_put_text(eval->out, "node");
     resp_put_text(eval->out, core->identity.name);
@@ -56,6 +64,13 @@ static void put_begun(struct eval *eval, const struct running_backup *backup)
     put_number(eval, "size", manifest_files_size(&backup->manifest));
     resp_put_text(eval->out, "manifest");
     resp_put_bulk(eval->out, buf_slice(&backup->bytes));
+    put_clock_offset(eval, backup->manifest.base_index);
+}
+
+static bool has_all_data(struct eval *eval)
+{
+    if (!replica_installing(eval->shard->replica) && !loss_quarantined(eval->shard)) return true;
+    return eval_error(eval, "ERR this node is still receiving missing data: use another node");
 }
 
 static void backup_begin(struct eval *eval)
@@ -64,10 +79,7 @@ static void backup_begin(struct eval *eval)
     const struct running_backup *backup = NULL;
     uint64_t index = 0;
     if (!eval_uint(eval, 2, &index)) return;
-    if (replica_installing(eval->shard->replica) || loss_quarantined(&core->shard)) {
-        eval_error(eval, "ERR this node is still receiving missing data: use another node");
-        return;
-    }
+    if (!has_all_data(eval)) return;
     const enum err err = backups_begin(&core->backups, eval->shard->store, eval->session->id, index,
                                        core->now_ms, &backup);
     switch (err) {
@@ -110,6 +122,49 @@ static void backup_read(struct eval *eval)
     }
 }
 
+/* @last: the last entry that ends in @records, or else the one before @first. */
+static void put_log(struct eval *eval, uint64_t first, uint64_t last, struct slice records)
+{
+    const struct store *store = eval->shard->store;
+    uint64_t hash = 0;
+    const bool has_hash = store_hash_at(store, last, &hash);
+    resp_put_map(eval->out, has_hash ? 7 : 6, eval->protocol);
+    put_hex(eval, "cluster_id", eval->core->identity.cluster_id);
+    put_number(eval, "leader",
+               replica_leader(eval->shard->replica) == eval->core->identity.node_id);
+    put_number(eval, "applied", store_applied_index(store));
+    put_number(eval, "last", last);
+    put_clock_offset(eval, first - 1);
+    if (has_hash) put_hex(eval, "state_hash", hash);
+    resp_put_text(eval->out, "records");
+    resp_put_bulk(eval->out, records);
+}
+
+static void backup_log(struct eval *eval)
+{
+    struct core *core = eval->core;
+    struct store *store = eval->shard->store;
+    struct backups_log_position position = {0};
+    struct buf records = {0};
+    if (!eval_uint(eval, 2, &position.index)) return;
+    if (eval->count == 4 && !eval_uint(eval, 3, &position.offset)) return;
+    if (!has_all_data(eval)) return;
+    const uint64_t first = position.index;
+    const enum err err = backups_read_log(&core->backups, store, eval->session->id, core->now_ms,
+                                          &position, &records);
+    switch (err) {
+    case OK: put_log(eval, first, position.index - 1, buf_slice(&records)); break;
+    case ERR_AGAIN: eval->is_later = true; break;
+    case ERR_INVALID: eval_error(eval, "ERR the offset is beyond the end of the record"); break;
+    case ERR_NOT_FOUND:
+        eval_errorf(eval, "COMPACTED this node's log starts at index %" PRIu64,
+                    store_first_index(store));
+        break;
+    default: eval_errorf(eval, "ERR the log of this node cannot be read: %s", err_name(err));
+    }
+    buf_close(&records);
+}
+
 void cmd_kv_backup(struct eval *eval)
 {
     struct core *core = eval->core;
@@ -119,6 +174,8 @@ void cmd_kv_backup(struct eval *eval)
         backup_begin(eval);
     } else if (slice_equal_fold(what, "read") && eval->count == 6) {
         backup_read(eval);
+    } else if (slice_equal_fold(what, "log") && eval->count <= 4) {
+        backup_log(eval);
     } else if (slice_equal_fold(what, "end") && eval->count == 3) {
         if (!eval_uint(eval, 2, &id)) return;
         if (backups_end(&core->backups, eval->shard->store, id) == OK) {
