@@ -155,6 +155,7 @@ struct kv_feed_options {
     int64_t
         progress_ms; /* how often a quiet feed tells how far it is; 0: 2000. Three times that is silence */
     int64_t silence_ms; /* ends with KV_ERR_TIMEOUT when no node was heard for so long; 0: never */
+    int with_time;      /* not 0: requests kv_feed_news.time_ms; needs struct_size */
 };
 
 enum kv_event_kind {
@@ -195,6 +196,8 @@ struct kv_feed_news {
     const char *message;
     uint64_t oldest_revision; /* of KV_ERR_COMPACTED: what can still be asked for; 0: not known */
     const struct kv_collection *collections; /* one for each of the events */
+    /* With options.with_time: the Unix time of the events. 0: unknown, as with nodes before version 0.3. */
+    int64_t time_ms;
 };
 
 typedef void kv_heard(void *context, const struct kv_feed_news *news);

@@ -27,6 +27,8 @@ struct kv_feed {
     int64_t progress_ms;
     int64_t silence_ms;
     bool previous;
+    bool with_time;
+    bool is_time_rejected; /* The node of this connection does not support WITHTIME. */
     bool has_position;
     uint64_t position; /* everything up to it was told */
     struct kv_conn *conn;
@@ -108,6 +110,8 @@ enum kv_err kv_feed_open(struct kv_async *async, const struct kv_feed_options *o
                              .position = options->from_revision,
                              .node = (uint32_t)(kv_random_next(&async->random) % KV_NODES_MAX),
                              .heard_ms = kv_now_ms()};
+    if (options->struct_size > offsetof(struct kv_feed_options, with_time))
+        made->with_time = options->with_time != 0;
     kv_op_init_ours(&made->watch, async, KV_OP_WATCH);
     kv_batch_init(&made->message, allocator);
     const bool valid = choose(made, options, &memory);
@@ -188,6 +192,7 @@ static void dial(struct kv_feed *feed, int64_t now)
     const char *address = kv_round_choose(&feed->round, &async->nodes, &feed->node);
     feed->node++;
     feed->state = FEED_DIALED;
+    feed->is_time_rejected = false;
     feed->conn = kv_conn_create(async, address, kv_after(now, kv_route_connect_ms(async)), feed);
     if (feed->conn != NULL) {
         kv_conn_begin(feed->conn);
@@ -200,8 +205,8 @@ static bool add_watch(struct kv_feed *feed)
 {
     char from[NUMBER_SIZE];
     char progress[NUMBER_SIZE];
-    struct kv_bytes args[9] = {KV_TEXT("KV.WATCH"), kv_text(feed->range),
-                               kv_bytes_of(feed->first.data, feed->first.size)};
+    struct kv_bytes args[10] = {KV_TEXT("KV.WATCH"), kv_text(feed->range),
+                                kv_bytes_of(feed->first.data, feed->first.size)};
     size_t count = 3;
     if (strcmp(feed->range, "RANGE") == 0) {
         args[count++] = kv_bytes_of(feed->last.data, feed->last.size);
@@ -215,6 +220,7 @@ static bool add_watch(struct kv_feed *feed)
     (void)snprintf(progress, sizeof progress, "%lld", (long long)feed->progress_ms);
     args[count++] = KV_TEXT("PROGRESS");
     args[count++] = kv_text(progress);
+    if (feed->with_time && !feed->is_time_rejected) args[count++] = KV_TEXT("WITHTIME");
     kv_batch_clear(&feed->watch.batch);
     feed->watch.first = 0;
     return kv_batch_add(&feed->watch.batch, true, args, count) == KV_OK &&
@@ -281,6 +287,12 @@ void kv_feed_watched(struct kv_feed *feed, struct kv_op *op)
     }
     if (item->err == KV_ERR_REFUSED || item->err == KV_ERR_TIMEOUT) {
         retry(feed, op->message);
+        return;
+    }
+    if (item->err == KV_ERR_FAILED && feed->with_time && !feed->is_time_rejected &&
+        strstr(op->message, "syntax error") != NULL) {
+        feed->is_time_rejected = true;
+        kv_feed_greeted(feed);
         return;
     }
     if (item->err != KV_OK) {
@@ -376,7 +388,7 @@ static bool read_event(const struct kv_reply *row, struct kv_event *event)
     return kv_reply_uint(&row->items[3], &event->value.revision);
 }
 
-/* ["kv.watch", id, revision, [event …]] */
+/* ["kv.watch", id, revision, [event …], optional time] */
 static bool take_events(struct kv_feed *feed, const struct kv_reply *message, uint64_t revision)
 {
     void *events = feed->events;
@@ -396,7 +408,10 @@ static bool take_events(struct kv_feed *feed, const struct kv_reply *message, ui
         if (!read_event(&rows->items[i], &feed->events[i])) return false;
     }
     feed->position = revision;
+    const bool has_time = message->count > 4 && message->items[4].type == KV_INTEGER &&
+                          message->items[4].integer > 0;
     const struct kv_feed_news news = {.state = KV_FEED_EVENTS,
+                                      .time_ms = has_time ? message->items[4].integer : 0,
                                       .revision = revision,
                                       .events = feed->events,
                                       .collections = feed->told.collections,

@@ -276,6 +276,7 @@ static COLD void lose_leadership(struct core *core)
     for (struct list *at = core->proxies.next; at != &core->proxies; at = at->next) {
         LIST_ITEM(at, struct session, all)->head.applied_batch = 0;
     }
+    flushes_lose_leadership(core);
     batches_drop(&shard->batches);
     shard->lost = false;
     core->led_ms = core->now_ms;

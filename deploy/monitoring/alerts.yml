@@ -401,6 +401,47 @@ groups:
             Do not restart the node: it may fail to start with these files. `kvctl status` shows the node, the file
             and the error. Fix the file, and the node reloads it.
 
+      # The backup alerts use the lowest value, because a lagging node has not applied the latest report.
+      - alert: FlashKVArchiveStale
+        expr: |
+          min by (flashkv_cluster) (flashkv_backup_stream_age_seconds) > 300
+          unless on (flashkv_cluster) ALERTS{alertname=~"FlashKVUnavailable|FlashKVDiskFull", alertstate="firing"}
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: Continuous backup has stopped or is behind.
+          description: >-
+            The archive of {{ $labels.flashkv_cluster }} was last up to date {{ $value | humanizeDuration }} ago.
+          action: >-
+            Check that `kvctl backup stream` is running, and read its log for errors from the object store.
+            `kvctl backup list` shows what can be restored. If you retired the archiver, run
+            `redis-cli KV.BACKUPDONE CLEAR STREAM`.
+
+      - alert: FlashKVBackupStale
+        expr: |
+          min by (flashkv_cluster) (flashkv_backup_age_seconds) > 26 * 3600
+          unless on (flashkv_cluster) ALERTS{alertname=~"FlashKVUnavailable|FlashKVArchiveStale", alertstate="firing"}
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The last backup is more than 26 hours old.
+          description: The last backup of {{ $labels.flashkv_cluster }} is {{ $value | humanizeDuration }} old.
+          action: >-
+            Run `kvctl backup save` as described in docs/operating/backup.md, and check the job that schedules it.
+            If you back up less often than daily, raise this rule's threshold.
+
+      - alert: FlashKVNoBackup
+        expr: |
+          min by (flashkv_cluster) (flashkv_backup_missing) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: The cluster holds data and has no backup.
+          description: No backup of {{ $labels.flashkv_cluster }} is recorded.
+          action: >-
+            Replication does not protect against an accidental delete. Run `kvctl backup stream`, or schedule
+            `kvctl backup save`; see docs/operating/backup.md. Silence this alert if the cluster is only a cache.
+
       - alert: FlashKVVersionsDiffer
         expr: |
           count by (flashkv_cluster) (group by (flashkv_cluster, version) (flashkv_build_info)) > 1

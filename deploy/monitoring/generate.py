@@ -266,6 +266,15 @@ ROWS["Disks and compaction"] = [
     ],
 ]
 
+ROWS["Backups"] = [
+    [
+        graph("Archive age", "Time since the archive was recorded as up to date. About a minute is normal.", "s",
+              {"archive": "min(flashkv_backup_stream_age_seconds{C})"}, empty="no archiver"),
+        graph("Saved backup age", "Time since `kvctl backup save` last completed.", "s",
+              {"backup": "min(flashkv_backup_save_age_seconds{C})"}, empty="never saved"),
+    ],
+]
+
 ROWS["Memory"] = [
     [
         graph("Memory by owner", "Allocated memory by purpose, summed over the selected nodes.", "bytes",

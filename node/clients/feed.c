@@ -76,6 +76,7 @@ uint64_t feed_open(struct core *core, struct push *push, const struct feed_want 
         spans_add(spans, &feed->span, want->from, want->to);
     }
     feed->has_previous = want->has_previous;
+    feed->has_time = want->has_time;
     feed->progress_ms = want->progress_ms;
     feed_note_message(core, feed);
     feed->told = want->revision;

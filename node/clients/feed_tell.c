@@ -135,13 +135,15 @@ static enum feed_outcome close_compacted(struct core *core, struct feed *feed)
     return close_with(core, feed, "COMPACTED", text, oldest);
 }
 
-void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint32_t count,
-               struct slice rows)
+void feed_send(struct core *core, struct feed *feed, uint64_t revision, uint64_t stamp_ms,
+               uint32_t count, struct slice rows)
 {
-    struct buf *out = feed_message_begin(feed, 4, "kv.watch");
+    struct buf *out = feed_message_begin(feed, feed->has_time ? 5 : 4, "kv.watch");
     resp_put_int(out, (int64_t)revision);
     resp_put_array(out, count);
     buf_append(out, rows.data, rows.size);
+    if (feed->has_time)
+        resp_put_int(out, moment_unix(store_offset(core->shard.store, revision), stamp_ms));
     feed_message_end(core, feed);
     core->feeds.messages++;
     core->feeds.effects += count;
@@ -152,7 +154,8 @@ static void tell_rows(struct core *core, struct feed *feed)
     if (feed->gather.commit != 0) {
         feed_gather_add(core, feed);
     } else {
-        feed_send(core, feed, feed->row_revision, feed->row_count, buf_slice(&feed->rows));
+        feed_send(core, feed, feed->row_revision, feed->stamp_ms, feed->row_count,
+                  buf_slice(&feed->rows));
     }
     feed->told = feed->row_revision;
     feed->row_count = 0;
@@ -392,6 +395,7 @@ static enum err tell_entry(struct core *core, struct feed *feed, const struct re
     struct effect_walk walk;
     struct effect effect;
     enum err err = OK;
+    feed->stamp_ms = record->stamp_ms;
     effect_walk_resume(&walk, record->payload, feed->position, feed->ordinal);
     for (;;) {
         feed->position = walk.position;

@@ -113,9 +113,12 @@ static bool parse_key(struct query *query, struct eval *eval)
     buf_append(&query->from, key.data, key.size);
     buf_append(&query->to, key.data, key.size);
     buf_u8(&query->to, 0); /* The key's successor. */
-    if (eval->count == 2) return true;
     const bool is_history = query->kind == QUERY_HISTORY;
-    if (eval->count != 4 || !slice_equal_fold(eval->args[2], is_history ? "count" : "at")) {
+    query->options.has_time = is_history && eval->count > 2 &&
+                              slice_equal_fold(eval->args[eval->count - 1], "withtime");
+    const uint32_t count = eval->count - query->options.has_time;
+    if (count == 2) return true;
+    if (count != 4 || !slice_equal_fold(eval->args[2], is_history ? "count" : "at")) {
         return eval_syntax_error(eval);
     }
     if (!eval_uint(eval, 3, is_history ? &query->options.limit : &query->options.at)) return false;

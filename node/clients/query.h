@@ -45,6 +45,7 @@ struct query_options {
     bool keys_only;
     bool count_only;
     bool tells_revision;
+    bool has_time; /* KV.HISTORY WITHTIME */
 };
 /* Reads them. Those that a transaction cannot serve are refused if @is_part of one. False: an error was replied. */
 bool query_read_options(struct eval *eval, bool is_part, struct query_options *options);

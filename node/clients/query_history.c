@@ -10,14 +10,20 @@
 #define ROW_ITEMS 4u
 
 /* A row: revision, what it was, the value or nil, when it expires by the wall clock, or -1; then what change.h says,
- * but for what query.change has left of it. The value of @effect is unpacked. @payload empty: its entry is not kept. */
-static enum err put_row(struct query *query, struct eval *eval, struct slice payload,
+ * but for what query.change has left of it. The value of @effect is unpacked. @record is zeroed if its entry is not
+ * retained. With WITHTIME, the row is the second item of a pair whose first is the Unix time, or -1 if unknown. */
+static enum err put_row(struct query *query, struct eval *eval, const struct record *record,
                         const struct effect *effect, uint64_t revision, int64_t *budget)
 {
     struct buf *out = &query->gathered;
+    const struct slice payload = record->payload;
     const bool is_collection = change_is_of_collection(effect);
     const int64_t offset_ms = store_offset(eval->shard->store,
                                            payload.size > 0 ? revision : UINT64_MAX);
+    if (query->options.has_time) {
+        resp_put_array(out, 2);
+        resp_put_int(out, moment_unix(offset_ms, record->stamp_ms));
+    }
     resp_put_array(out, ROW_ITEMS + (is_collection ? CHANGE_ITEMS : 0));
     resp_put_int(out, (int64_t)revision);
     resp_put_text(out, effect_word(effect));
@@ -44,7 +50,7 @@ static bool is_too_long(const struct query *query, const struct eval *eval)
 }
 
 /* ERR_MORE: call it again for the rest. */
-static enum err put_effect(struct query *query, struct eval *eval, struct slice payload,
+static enum err put_effect(struct query *query, struct eval *eval, const struct record *record,
                            struct effect effect, uint64_t revision, int64_t *budget)
 {
     struct shard *shard = eval->shard;
@@ -55,10 +61,10 @@ static enum err put_effect(struct query *query, struct eval *eval, struct slice 
     }
     if (!change_has_more(&query->change)) {
         query->row_offset = query->gathered.size;
-        const enum err err = put_row(query, eval, payload, &effect, revision, budget);
+        const enum err err = put_row(query, eval, record, &effect, revision, budget);
         if (err != OK) return err;
     }
-    return change_continue(eval->core, &query->change, payload, budget);
+    return change_continue(eval->core, &query->change, record->payload, budget);
 }
 
 /* A change of the key in an entry, as struct effect_walk counts. */
@@ -111,8 +117,8 @@ static enum err entry_rows(struct query *query, struct eval *eval, const struct 
         walk.ordinal = at.ordinal - 1;
         err = effect_walk_next(&walk, &effect);
         if (err == OK) {
-            err = put_effect(query, eval, record->payload, effect,
-                             revision_of(record->index, at.ordinal), budget);
+            err = put_effect(query, eval, record, effect, revision_of(record->index, at.ordinal),
+                             budget);
         }
         if (err != OK) break;
         query->done++;
@@ -148,7 +154,7 @@ static enum err look_at_present(struct query *query, struct eval *eval, int64_t 
                                .value = value};
     query->done++;
     query->next = 0;
-    return put_row(query, eval, (struct slice){0}, &put, info.revision, budget);
+    return put_row(query, eval, &(struct record){0}, &put, info.revision, budget);
 }
 
 static enum query_result finish(struct query *query, struct eval *eval)

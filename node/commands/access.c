@@ -183,6 +183,9 @@ static struct access_verdict check_selector(const struct user_selector *selector
 static uint32_t rule_index(const struct catalog *catalog, const struct call *call, uint32_t place)
 {
     int64_t database = 0;
+    /* A user who may take backups may record them, even if the user was created before that command existed. */
+    if (call->row.reach == CATALOG_EVERY_KEY && strcmp(call->command->name, "kv.backupdone") == 0)
+        return catalog_index(command_find(slice_text("kv.backup")), NULL);
     if (call->row.reach != CATALOG_DATABASE || !slice_int64(call->args[1], &database)) return place;
     return database >= 0 && database < SPACE_DATABASES
                ? catalog->database_place + (uint32_t)database

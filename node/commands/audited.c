@@ -102,6 +102,7 @@ static const char *event_of(const struct slice *args, uint32_t count)
         {"kv.member", "add address promote remove replace", "members"},
         {"failover kv.join kv.transfer", NULL, "members"},
         {"kv.backup", "begin end", "backup"},
+        {"kv.backupdone", "clear save", "backup"},
         {"client", "kill pause unpause", "clients"},
     };
     for (uint32_t i = 0; i < sizeof events / sizeof events[0]; i++) {

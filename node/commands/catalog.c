@@ -13,7 +13,7 @@
 /* Operator commands are in no category that an application is granted, whatever they read or write. */
 #define OPERATOR_COMMANDS                                                                          \
     "bgrewriteaof bgsave failover kv.backup kv.check kv.compact kv.disk kv.doctor kv.join "        \
-    "kv.budget kv.databases kv.member kv.transfer lastsave save"
+    "kv.backupdone kv.budget kv.databases kv.member kv.transfer lastsave save"
 /* Rules may name these commands and categories of Redis 8 and Valkey 9, which have no effect here. Other unknown
  * names are rejected: with a misspelled -flushall, a user would keep that command. */
 #define FOREIGN_NAMES                                                                              \
@@ -171,6 +171,7 @@ static uint8_t need_of(const struct command *command, bool is_other)
 {
     const char *flags = catalog_call_flags(command, is_other, NULL, 0);
     if (is_any(command, "flushall flushdb swapdb")) return USER_WRITE;
+    if (is_any(command, "kv.backupdone")) return USER_READ; /* Like KV.BACKUP. */
     /* A user who may compare a value can infer it. */
     const bool reads = strstr(flags, "access") != NULL ||
                        is_any(command, "delex delifeq kv.renew kv.unlock");
@@ -181,16 +182,17 @@ static uint8_t need_of(const struct command *command, bool is_other)
 
 static uint8_t scope_of(const struct command *command)
 {
-    static const char *const names[] = {[CATALOG_SET] = "set",
-                                        [CATALOG_BITFIELD] = "bitfield",
-                                        [CATALOG_DATABASE] = "select",
-                                        [CATALOG_NESTED] = "kv.once kv.txn",
-                                        [CATALOG_RANGE] = "kv.range",
-                                        [CATALOG_FEED] = "kv.watch",
-                                        [CATALOG_EVERY_KEY] = "flushall flushdb kv.backup swapdb",
-                                        [CATALOG_CHANNEL] = "publish spublish",
-                                        [CATALOG_CHANNELS] = "ssubscribe subscribe",
-                                        [CATALOG_PATTERNS] = "psubscribe"};
+    static const char *const names[] = {
+        [CATALOG_SET] = "set",
+        [CATALOG_BITFIELD] = "bitfield",
+        [CATALOG_DATABASE] = "select",
+        [CATALOG_NESTED] = "kv.once kv.txn",
+        [CATALOG_RANGE] = "kv.range",
+        [CATALOG_FEED] = "kv.watch",
+        [CATALOG_EVERY_KEY] = "flushall flushdb kv.backup kv.backupdone swapdb",
+        [CATALOG_CHANNEL] = "publish spublish",
+        [CATALOG_CHANNELS] = "ssubscribe subscribe",
+        [CATALOG_PATTERNS] = "psubscribe"};
     for (uint32_t reach = 0; reach < sizeof names / sizeof names[0]; reach++) {
         if (names[reach] != NULL && is_any(command, names[reach])) return (uint8_t)reach;
     }
@@ -206,7 +208,7 @@ static uint8_t databases_of(const struct command *command, const struct subcomma
         [CATALOG_DB_SWAP] = "swapdb",
         [CATALOG_DB_MOVE] = "move",
         [CATALOG_DB_COPY] = "copy",
-        [CATALOG_DB_ALL] = "flushall kv.backup monitor"};
+        [CATALOG_DB_ALL] = "flushall kv.backup kv.backupdone monitor"};
     for (uint32_t i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (is_any(command, names[i])) return (uint8_t)i;
     }

@@ -90,6 +90,16 @@ static void run_flush(struct eval *part)
     }
 }
 
+static void run_and_note_flush(struct eval *part)
+{
+    struct flushes_by_key *flushes = &eval_job_of(part)->flushes;
+    const bool is_all = strcmp(part->command->name, "flushall") == 0;
+    const uint64_t begin = part->out->size;
+    write_set_run(part, run_flush);
+    if (part->out->size == begin || part->out->data[begin] == '-') return;
+    *(is_all ? &flushes->flushall : &flushes->flushdb) |= 1u << part->selected;
+}
+
 /* ---- parts ----------------------------------------------------------------------------------- */
 
 static bool is_any(const struct eval *part, const char *names)
@@ -114,7 +124,7 @@ static void run_unsliceable(struct eval *part)
         task_exit(job, TASK_WAITS);
     }
     if (is_any(part, "flushall flushdb")) {
-        write_set_run(part, run_flush);
+        run_and_note_flush(part);
         return;
     }
     eval_errorf(
@@ -190,7 +200,9 @@ static void run_job(struct eval *job)
            (state->messages.size > 0 && outbox_size(outbox) >= output_limit_max(job->core)))
         job_pause(job->job, true);
     if (eval_script_is_replaced(state)) task_exit(job, TASK_WAITS);
+    const uint32_t ordinal = job->shard->batches.open->effect_count;
     write_set_commit(&state->write_set);
+    flushes_confirm_job(job, state->flushes, ordinal);
     buf_append(&outbox->bytes, state->messages.data, state->messages.size);
     eval_script_store_all(state);
 }

@@ -10,6 +10,7 @@
 #ifndef KV_COMMANDS_EVAL_JOB_H
 #define KV_COMMANDS_EVAL_JOB_H
 
+#include "node/commands/flushes.h"
 #include "node/monitoring/monitors.h"
 #include "node/shard/write_set.h"
 
@@ -21,6 +22,7 @@ struct eval_job {
     struct eval_script_job *scripts; /* NULL: no script has run. */
     struct buf *bufs[8];             /* See eval_job_buf(). */
     uint32_t buf_count;
+    struct flushes_by_key flushes; /* Reported after the commit. */
 };
 
 /* @eval has a write set. */

@@ -4,6 +4,8 @@
 #include <stdio.h>
 
 #include "node/core_inner.h"
+#include "node/monitoring/events.h"
+#include "node/monitoring/finding.h"
 #include "node/shard/eval.h"
 #include "node/users/audit_log.h"
 #include "storage/base/mem.h"
@@ -11,7 +13,10 @@
 struct flush {
     struct list all;
     uint64_t term, batch;
+    uint64_t index;  /* Log index of the batch; 0: not known yet. */
+    uint64_t change; /* As in struct batch_flush. */
     uint32_t ordinal;
+    uint32_t first_ordinal; /* Of the first effect of its transaction. */
     bool is_swap;
     uint8_t stored_database; /* The database that a flush empties. */
     struct audit_log_flush line;
@@ -35,13 +40,23 @@ void flushes_close(struct flushes *flushes)
     LIST_EACH(struct flush, flush, &flushes->confirmed, all) drop(flush);
 }
 
-static void describe(const struct eval *eval, struct flush *flush)
+static struct flush *create(const struct eval *eval, uint32_t ordinal)
 {
     const struct session *session = eval->session;
+    struct flush *flush = mem_zero(sizeof *flush);
     struct audit_log_flush *line = &flush->line;
+    flush->term = eval->shard->term;
+    flush->batch = eval->shard->batches.open->number;
+    flush->ordinal = flush->first_ordinal = ordinal;
     (void)snprintf(line->user, sizeof line->user, "%s", login_name(session));
     (void)snprintf(line->address, sizeof line->address, "%s", slowlog_address(eval->core, session));
     line->through = session_is_proxy(session) ? session->origin_node : 0;
+    return flush;
+}
+
+static void describe(const struct eval *eval, struct flush *flush)
+{
+    struct audit_log_flush *line = &flush->line;
     line->database = eval->selected;
     if (!flush->is_swap) {
         const bool is_all = slice_equal_fold(eval->args[0], "flushall");
@@ -60,10 +75,9 @@ void flushes_note(const struct eval *eval, uint32_t ordinal)
     /* Flushes whose ordinal in the batch is reused were rolled back. */
     while (!list_empty(noted) && LIST_ITEM(noted->prev, struct flush, all)->ordinal >= ordinal)
         drop(LIST_ITEM(noted->prev, struct flush, all));
-    struct flush *flush = mem_zero(sizeof *flush);
-    flush->term = eval->shard->term;
-    flush->batch = eval->shard->batches.open->number;
-    flush->ordinal = ordinal;
+    struct flush *flush = create(eval, ordinal);
+    if (eval->root != NULL) flush->first_ordinal = eval->root->batches.effect_count;
+    flush->change = eval->shard->batches.flushes[eval->database].change;
     flush->is_swap = slice_equal_fold(eval->args[0], "swapdb");
     flush->stored_database = eval->database;
     describe(eval, flush);
@@ -75,7 +89,9 @@ static bool is_in_open_batch(const struct batches *batches, const struct flush *
 {
     if (flush->batch != batches->open->number || flush->ordinal >= batches->open->effect_count)
         return false;
-    return flush->is_swap || batches->flushes[flush->stored_database].number == flush->batch;
+    /* A rollback restores the previous flush of the database, which may be in the same batch. */
+    const struct batch_flush *newest = &batches->flushes[flush->stored_database];
+    return flush->is_swap || (newest->number == flush->batch && newest->change >= flush->change);
 }
 
 void flushes_confirm(struct core *core, const struct session *session, bool is_done)
@@ -92,8 +108,25 @@ void flushes_confirm(struct core *core, const struct session *session, bool is_d
     }
 }
 
-/* @line has no revision if leadership was lost before its batch was applied: the next leader may commit it. */
-static void write_lines(struct core *core, const struct audit_log_flush *line)
+static void confirm_each(const struct eval *job, const char *command, uint32_t databases,
+                         uint32_t ordinal)
+{
+    for (; databases != 0; databases &= databases - 1) {
+        struct flush *flush = create(job, ordinal);
+        flush->line.database = (uint8_t)__builtin_ctz(databases);
+        (void)snprintf(flush->line.command, sizeof flush->line.command, "%s", command);
+        list_append(&job->core->commandstats.flushes.confirmed, &flush->all);
+    }
+}
+
+void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal)
+{
+    if (job->shard->batches.open->effect_count == ordinal) return; /* The job changed nothing. */
+    confirm_each(job, "FLUSHALL", flushes.flushall, ordinal);
+    confirm_each(job, "FLUSHDB", flushes.flushdb, ordinal);
+}
+
+static void write_log_line(struct core *core, const struct audit_log_flush *line)
 {
     char outcome[80] = "may have taken effect: this node lost leadership";
     const struct net_field fields[] = {
@@ -101,35 +134,68 @@ static void write_lines(struct core *core, const struct audit_log_flush *line)
         {.name = "database", .number = line->database},
         {.name = "user", .text = line->user},
         {.name = "client", .text = line->address},
+        {.name = "revision_before", .number = line->revision_before},
         {.name = line->revision != 0 ? "revision" : NULL, .number = line->revision},
         {0}};
     if (line->revision != 0)
         (void)snprintf(outcome, sizeof outcome, "took effect at revision %" PRIu64, line->revision);
-    logger_metrics(core, CONFIG_INFO, "flush", fields, "%s by user %s at %s (database %u) %s",
-                   line->command, line->user, line->address, line->database, outcome);
-    audit_log_flush(core, line);
+    logger_metrics(core, CONFIG_INFO, "flush", fields,
+                   "%s by user %s at %s (database %u) %s; revision before: %" PRIu64, line->command,
+                   line->user, line->address, line->database, outcome, line->revision_before);
 }
 
-/* Returns the log index of a batch in flight, or UINT64_MAX if the batch is not proposed yet. */
-static uint64_t index_of(const struct batches *batches, uint64_t number)
+/* The revision comes first, because a narrow terminal truncates the text. */
+static void record_event(struct core *core, const struct audit_log_flush *line)
+{
+    struct event event = {.kind = EVENT_FLUSH, .state = line->revision_before};
+    struct buf text = {0};
+    buf_printf(&text, "%s %s (revision before: %" PRIu64 ") in database %u for user %s at %s",
+               line->revision != 0 ? "executed" : "may have executed", line->command,
+               line->revision_before, line->database, line->user, line->address);
+    finding_copy(event.text, sizeof event.text, buf_slice(&text));
+    finding_copy(event.member, sizeof event.member, slice_text(core->config->name));
+    buf_close(&text);
+    events_record(core, &event);
+}
+
+static void report(struct core *core, struct flush *flush, bool is_certain)
+{
+    flush->line.revision_before = revision_of(flush->index, flush->first_ordinal) - 1;
+    if (is_certain) flush->line.revision = revision_of(flush->index, flush->ordinal);
+    write_log_line(core, &flush->line);
+    audit_log_flush(core, &flush->line);
+    record_event(core, &flush->line);
+}
+
+/* Sets the log index of @flush. Returns false if its batch has not been proposed. */
+static bool find_index(const struct batches *batches, struct flush *flush)
 {
     LIST_EACH(const struct batch, batch, &batches->flying, all) {
-        if (batch->number == number) return batch->index;
+        if (flush->index == 0 && batch->number == flush->batch) flush->index = batch->index;
     }
-    return UINT64_MAX;
+    return flush->index != 0;
+}
+
+void flushes_lose_leadership(struct core *core)
+{
+    LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
+        if (!find_index(&core->shard.batches, flush)) drop(flush);
+    }
 }
 
 void flushes_report(struct core *core)
 {
-    const struct shard *shard = &core->shard;
+    const struct store *store = core->shard.store;
+    const uint64_t applied = store_applied_index(store);
     LIST_EACH(struct flush, flush, &core->commandstats.flushes.confirmed, all) {
-        if (flush->batch > shard->batches.retired_number) { /* Otherwise the batch was dropped. */
-            const uint64_t index = index_of(&shard->batches, flush->batch);
-            if (index > store_applied_index(shard->store)) return;
-            if (store_term_at(shard->store, index) == flush->term)
-                flush->line.revision = revision_of(index, flush->ordinal);
+        if (!find_index(&core->shard.batches, flush)) return;
+        if (flush->index <= applied) {
+            /* The term is unknown if a snapshot has replaced the entry. */
+            const uint64_t term = store_term_at(store, flush->index);
+            if (term == flush->term || term == 0) report(core, flush, term != 0);
+        } else if (store_term_at(store, applied) <= flush->term) {
+            return; /* The entry can still be committed. */
         }
-        write_lines(core, &flush->line);
         drop(flush);
     }
 }

@@ -1,8 +1,8 @@
-/* flushes.h - records applied FLUSHALL, FLUSHDB and SWAPDB commands in the leader's log and audit log.
+/* flushes.h - records applied FLUSHALL, FLUSHDB and SWAPDB commands in the leader's log, audit log and events.
  *
  * Such a command may be rolled back with its transaction or script, and its batch may be lost in a leader change. So
  * the command is noted when it is evaluated, confirmed when the client's whole command finishes, and logged when it is
- * applied. */
+ * applied. A deposed leader waits until it knows whether the next leader kept the entry. */
 #ifndef KV_COMMANDS_FLUSHES_H
 #define KV_COMMANDS_FLUSHES_H
 
@@ -20,6 +20,11 @@ struct flushes {
     struct list confirmed; /* Flushes that wait for their batch to be applied, oldest first. */
 };
 
+/* The flushes of a job, which deletes each key instead (eval_job.h). A bit per selected database. */
+struct flushes_by_key {
+    uint32_t flushall, flushdb;
+};
+
 void flushes_init(struct flushes *flushes);
 void flushes_close(struct flushes *flushes);
 
@@ -27,6 +32,10 @@ void flushes_close(struct flushes *flushes);
 void flushes_note(const struct eval *eval, uint32_t ordinal);
 /* Call when the command of @session that noted flushes has finished (@is_done), or will be evaluated again. */
 void flushes_confirm(struct core *core, const struct session *session, bool is_done);
+/* Call after @job has committed its write set to the open batch, starting at @ordinal. */
+void flushes_confirm_job(const struct eval *job, struct flushes_by_key flushes, uint32_t ordinal);
+/* Call before the batches in flight are dropped. */
+void flushes_lose_leadership(struct core *core);
 /* Call after entries are applied and before their batches retire. */
 void flushes_report(struct core *core);
 

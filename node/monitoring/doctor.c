@@ -383,6 +383,7 @@ void doctor_tick(struct core *core)
     if (has_state) doctor_check_stalls(core);
     doctor_check_members(core);
     if (has_state) doctor_check_cluster(core);
+    if (has_state) doctor_check_backups(core, doctor);
     close_problems(core);
     merge(core);
     log_problems(core);

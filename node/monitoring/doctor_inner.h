@@ -82,6 +82,9 @@ struct doctor {
     bool has_aborted_script; /* A limit aborted one of the scripts in script_checks. */
     char script[192];        /* the last slow script and its client */
 
+    /* doctor_backup.c */
+    uint64_t no_backup_ms; /* how long this node has seen keys but no backup */
+
     /* doctor_clients.c */
     /* Counter values at the last check. */
     uint64_t commands_total, forwarded_total, busy_us, request_count, request_us;
@@ -118,6 +121,7 @@ void doctor_check_scripts(struct core *core);
 void doctor_check_stalls(struct core *core);
 void doctor_check_members(struct core *core); /* tracks reachability; needs no replica */
 void doctor_check_cluster(struct core *core);
+void doctor_check_backups(struct core *core, struct doctor *doctor);
 void doctor_watch_leader(struct core *core); /* call on every tick */
 
 #endif

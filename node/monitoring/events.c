@@ -9,10 +9,15 @@
 
 const char *events_kind_name(enum event_kind kind)
 {
-    static const char *const names[EVENT_KINDS] = {"leader",   "member", "link",  "repair",
-                                                   "snapshot", "start",  "stall", "disk"};
+    static const char *const names[EVENT_KINDS] = {"leader", "member", "link", "repair", "snapshot",
+                                                   "start",  "stall",  "disk", "flush"};
     CHECK(kind < EVENT_KINDS);
     return names[kind];
+}
+
+const struct events *events_of(const struct core *core)
+{
+    return core->events;
 }
 
 static void drop(struct events *events, uint32_t at)

@@ -26,13 +26,14 @@ enum event_kind {
     EVENT_START,
     EVENT_STALL,
     EVENT_DISK,
+    EVENT_FLUSH,
     EVENT_KINDS,
 };
 
 struct event {
     uint64_t id; /* identical on all nodes */
     /* Deduplicate changes that several nodes observe: topic identifies what changed, and state is its new state. A
-     * topic of 0 means that only one node observes the event. */
+     * topic of 0 means that only one node observes the event. The state of EVENT_FLUSH is the revision before it. */
     uint64_t topic, state;
     int64_t at_ms;    /* monotonic; negative if before this host booted */
     uint64_t wall_ms; /* by this node's clock */
@@ -55,6 +56,7 @@ void events_add(struct core *core, enum event_kind kind, const char *format, ...
 void events_record(struct core *core, struct event *event);
 /* Inserts @event unless it is a duplicate: same id, or same topic and state at about the same time. */
 void events_insert(struct events *events, const struct event *event);
+const struct events *events_of(const struct core *core);
 const char *events_kind_name(enum event_kind kind);
 
 #endif

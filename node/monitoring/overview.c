@@ -2,6 +2,7 @@
 
 #include "node/clients/advertise.h"
 #include "node/core_inner.h"
+#include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
 #include "node/monitoring/events.h"
 #include "node/monitoring/history.h"
@@ -168,6 +169,7 @@ void overview_put(struct core *core, const struct session *session, enum json_fo
     json_end(&json);
     put_total(core, &json);
     overview_put_databases(&core->shard, &json);
+    json_number(&json, "backup_age_ms", backup_status_age_ms(core));
     put_findings(core, &json);
     put_events(core->events, &json);
     json_end(&json);

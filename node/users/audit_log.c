@@ -75,5 +75,6 @@ void audit_log_flush(struct core *core, const struct audit_log_flush *flush)
     json_end(&json);
     json_number(&json, "database", flush->database);
     if (flush->revision != 0) json_number(&json, "revision", flush->revision);
+    json_number(&json, "revision_before", flush->revision_before);
     end(core, slice_text(flush->revision != 0 ? "ok" : "UNCERTAIN"), &json);
 }

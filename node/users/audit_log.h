@@ -21,9 +21,10 @@ struct audit_log_flush {
     char command[24]; /* Space-separated words. */
     char user[USER_NAME_MAX + 1];
     char address[64];
-    uint64_t through;  /* The node that forwarded the command; 0: none. */
-    uint64_t revision; /* 0: the outcome is unknown. */
-    uint8_t database;  /* The database that the client had selected. */
+    uint64_t through;         /* The node that forwarded the command; 0: none. */
+    uint64_t revision;        /* 0: the outcome is unknown. */
+    uint64_t revision_before; /* The revision just before its transaction. */
+    uint8_t database;         /* The database that the client had selected. */
 };
 void audit_log_flush(struct core *core, const struct audit_log_flush *flush);
 

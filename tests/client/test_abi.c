@@ -65,10 +65,12 @@ TEST(abi, options_grow_at_their_end_only)
     AT(struct kv_txn, otherwise_count, 48);
     AT(struct kv_callback, id, 32);
     AT(struct kv_feed_options, silence_ms, 96);
+    AT(struct kv_feed_options, with_time, 104);
     AT(struct kv_result, op, 80);
     AT(struct kv_result, revision, 112);
     AT(struct kv_feed_news, oldest_revision, 48);
     AT(struct kv_feed_news, collections, 56);
+    AT(struct kv_feed_news, time_ms, 64);
 }
 
 TEST(abi, options_are_the_same_with_and_without_a_call)

@@ -33,6 +33,7 @@ static void heard(void *context, const struct kv_feed_news *news)
     EXPECT_FALSE(world_now->calling);
     EXPECT_EQ(story->ended, 0);
     append(story, "%s %d", states[news->state], (int)news->revision);
+    if (news->time_ms != 0) append(story, " at %d", (int)news->time_ms);
     for (size_t i = 0; i < news->count; i++) {
         const struct kv_event *event = &news->events[i];
         if (event->expiry_ms >= 0) append(story, " until %d", (int)event->expiry_ms);
@@ -94,6 +95,34 @@ TEST(kv_feed, changes_are_told_a_transaction_at_a_time)
     EXPECT_EQ(story.err, KV_ERR_CANCELLED);
     world_close(&world);
     fake_stop(&fake);
+}
+
+TEST(kv_feed, times_are_delivered_if_the_node_supports_them)
+{
+    const struct kv_feed_options options = {
+        .struct_size = sizeof options, .key = kv_text("a"), .with_time = 1};
+    for (int is_old = 0; is_old < 2; is_old++) {
+        struct fake fake = {0};
+        struct world world;
+        struct story story;
+        fake_start(&fake);
+        if (is_old) fake_step(&fake, FAKE_REPLY, "-ERR syntax error\r\n");
+        fake_step(&fake, FAKE_REPLY,
+                  is_old ? WATCHED PUT_A
+                         : WATCHED ">5\r\n+kv.watch\r\n:1\r\n:110\r\n*0\r\n:77\r\n");
+        world_open(&world, fake.address, 1000);
+        open_feed(&world, &options, &story);
+        world_run(&world, &story.count, 2);
+        EXPECT_TEXT(story.text, is_old ? "started 100\nevents 110 [put a 1 110 -]\n"
+                                       : "started 100\nevents 110 at 77\n");
+        expect_log(&fake,
+                   is_old ? "KV.WATCH KEY a PROGRESS 2000 WITHTIME\nKV.WATCH KEY a PROGRESS 2000\n"
+                          : "KV.WATCH KEY a PROGRESS 2000 WITHTIME\n");
+        kv_feed_close(story.feed);
+        world_run(&world, &story.ended, 1);
+        world_close(&world);
+        fake_stop(&fake);
+    }
 }
 
 TEST(kv_feed, arrays_instead_of_pushes_are_understood)

@@ -321,6 +321,9 @@ class Shown(Checks):
         self.find(("warning", "the disk is 92 % full"))
         self.overview["total"]["keys"] = 4321
         tab.wait_text("#totals", "4,321")
+        tab.wait_text("#backup", "none")
+        self.overview["backup_age_ms"] = 42_000
+        tab.wait_text("#backup", "42 s ago")
         self.assertEqual(("the disk is 91 % full", []), (tab.run("String(getSelection())"), tab.run("said")))
         self.assertEqual("Throughput over time", tab.run(FOCUS))
         tab.run("getSelection().empty()")

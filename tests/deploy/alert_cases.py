@@ -97,6 +97,10 @@ def certificate(days, which=""):
     return {f"flashkv_tls_{which}certificate_end_timestamp_seconds": MINUTES * 60 + days * DAY}
 
 
+def archive_age(seconds):
+    return {"flashkv_backup_stream_age_seconds": seconds, "flashkv_backup_age_seconds": seconds}
+
+
 def missed(start=3, end=MINUTES + 1):
     """What the leader tells while node3 is away."""
     return {
@@ -146,6 +150,7 @@ ALONE = {
     "flashkv_connections_refused_total": per_second(1, 3),
     **refusals("no_leader", 100, 3),
     **requests(100, 0.5),
+    **archive_age(lambda minute: max(0, minute - 2) * 60),
 }
 
 # Each of these fires its alert, and no other.
@@ -188,6 +193,10 @@ ILL = [
     Case("leaders-clock", {node: {"flashkv_clock_apart_seconds": 5} for node in NODES[1:]}, "ClocksApart", value="5s"),
     Case("last-week", {"*": certificate(7)}, "CertificateEndsSoon", value="7d 0h 0m 0s"),
     Case("bad-files", {"node3": {"flashkv_tls_files_refused": 1}}, "CertificateRefused"),
+    Case("archiver-stopped", {"*": archive_age(600)}, "ArchiveStale", value="10m 0s"),
+    Case("archiver-forgotten", {"*": archive_age(2 * DAY)}, "ArchiveStale", value="2d 0h 0m 0s"),
+    Case("backup-skipped", {"*": {"flashkv_backup_age_seconds": 2 * DAY}}, "BackupStale", value="2d 0h 0m 0s"),
+    Case("never-saved", {"*": {"flashkv_backup_missing": 1}}, "NoBackup"),
     Case("half-upgraded", {"node3": {version("0.2.0"): None, version("0.3.0"): 1}}, "VersionsDiffer", value="2"),
     Case("finding", {"*": {CRITICAL: 1}}, "DoctorFinds"),
 ]
@@ -222,6 +231,9 @@ NEAR = [
     Case("near-clocks", {"node3": {"flashkv_clock_apart_seconds": 1.5}}, "ClocksApart"),
     Case("three-weeks", {"*": certificate(21)}, "CertificateEndsSoon"),
     Case("half-copied", {"*": {"flashkv_tls_files_refused": between(10, 12, 1, 0)}}, "CertificateRefused"),
+    Case("stale-follower", {"*": archive_age(65), "node3": archive_age(600)}, "ArchiveStale"),
+    Case("daily-backup", {"*": {"flashkv_backup_age_seconds": DAY + 3600}}, "BackupStale"),
+    Case("first-backup", {"*": {"flashkv_backup_missing": between(0, 50, 1, 0)}}, "NoBackup"),
     Case("upgrade", rolling_restart(), "VersionsDiffer"),
     Case("mere-warning", {"*": {'flashkv_findings{severity="warning"}': 1}}, "DoctorFinds"),
     Case("idle", {"*": {"flashkv_commands_total": 0, "flashkv_forwarded_total": 0, **requests(0, 0), **log_writes(0, 0)}}, "NotMonitored"),

@@ -274,6 +274,7 @@ class RealNodes(unittest.TestCase):
             # Something to measure, and garbage to compact.
             with cluster.nodes[0].client(30) as client:
                 client.pipeline([("SET", "k", os.urandom(60_000))] * 3 + [("KV.COMPACT",)])
+                client.pipeline([("KV.BACKUPDONE", kind, 1) for kind in ("SAVE", "STREAM")])
             return False
 
         for panel in panels():

@@ -628,3 +628,51 @@ TEST(doctor, in_a_full_list_the_mildest_give_way)
     EXPECT_EQ(findings.list[0].severity, FINDING_CRITICAL);
     findings_close(&findings);
 }
+
+/* ---- backups -------------------------------------------------------------------------------------------- */
+
+static void pass_minutes(struct fixture *fixture, uint64_t minutes)
+{
+    fixture->now_ms += minutes * 60000;
+    fixture->wall_ms += minutes * 60000;
+    pass(fixture, 12);
+}
+
+TEST(doctor, data_needs_a_daily_backup)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    pass_minutes(&fixture, 120);
+    (void)fixture_say(&fixture, "SET k v");
+    pass_minutes(&fixture, 59);
+    EXPECT_FOUND(fixture.core, "");
+    pass_minutes(&fixture, 1);
+    EXPECT_FOUND(fixture.core, "no_backup:");
+    EXPECT_EQ(worst(fixture.core)->severity, FINDING_NOTE);
+    (void)fixture_say(&fixture, "KV.BACKUPDONE SAVE 1");
+    pass_minutes(&fixture, 25 * 60);
+    EXPECT_FOUND(fixture.core, "");
+    pass_minutes(&fixture, 60);
+    EXPECT_FOUND(fixture.core, "backup_stale:");
+    (void)fixture_say(&fixture, "KV.BACKUPDONE STREAM 1");
+    pass(&fixture, 5);
+    EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}
+
+TEST(doctor, stopped_archiver_is_reported_until_it_is_retired)
+{
+    struct fixture fixture;
+    fixture_open(&fixture);
+    (void)fixture_say(&fixture, "KV.BACKUPDONE STREAM 1");
+    pass_minutes(&fixture, 4);
+    EXPECT_FOUND(fixture.core, "");
+    (void)fixture_say(&fixture, "KV.BACKUPDONE SAVE 1");
+    pass_minutes(&fixture, 1);
+    EXPECT_FOUND(fixture.core, "archive_stale:");
+    EXPECT_ADVISES(fixture.core, "KV.BACKUPDONE CLEAR STREAM");
+    (void)fixture_say(&fixture, "KV.BACKUPDONE CLEAR STREAM");
+    pass(&fixture, 5);
+    EXPECT_FOUND(fixture.core, "");
+    fixture_close(&fixture);
+}

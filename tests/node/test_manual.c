@@ -98,10 +98,13 @@ TEST(manual, unknown_commands_of_redis_name_the_reason)
     EXPECT_TEXT(
         fixture_say(&f, "MIGRATE a b"),
         "-ERR unknown command 'MIGRATE', with args beginning with: 'a' 'b' (a node does not "
-        "send keys to other servers, use DUMP and RESTORE)\r\n");
+        "send keys to other servers, use kvctl export, or DUMP and RESTORE)\r\n");
     EXPECT_TEXT(fixture_say(&f, "KV.TXN THEN 1 3 migrate a b"),
                 "-ERR unknown command 'migrate' (a node does not send keys to other servers, use "
-                "DUMP and RESTORE)\r\n");
+                "kvctl export, or DUMP and RESTORE)\r\n");
+    EXPECT_TRUE(strstr(fixture_say(&f, "SYNC"), "kvctl export") != NULL);
+    EXPECT_TRUE(strstr(fixture_say(&f, "PSYNC ? -1"), "kvctl export") != NULL);
+    EXPECT_TRUE(strstr(fixture_say(&f, "REPLCONF rdb-only 1"), "kvctl export") != NULL);
     EXPECT_TEXT(fixture_say(&f, "lpushy"),
                 "-ERR unknown command 'lpushy', with args beginning with: \r\n");
     EXPECT_TRUE(manual_missing(slice_text("")) == NULL);

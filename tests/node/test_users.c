@@ -401,9 +401,8 @@ TEST(users, flush_without_a_quorum_is_not_recorded_as_done)
     EXPECT_TRUE(trio_second_leads(&trio));
     trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;
     trio_run(&trio, 5000);
-    buf_u8(&audit_lines, 0);
-    EXPECT_TRUE(
-        strstr((const char *)audit_lines.data, "\"database\":0,\"outcome\":\"UNCERTAIN\"") != NULL);
+    EXPECT_EQ(audit_lines.size, 0); /* The new leader has discarded the entry. */
+    EXPECT_TRUE(list_empty(&trio.members[0].core->commandstats.flushes.confirmed));
     buf_close(&audit_lines);
     trio_close(&trio);
 }

@@ -1,5 +1,7 @@
 /* cmd_doctor.c - KV.DOCTOR: the findings of this node and of the members that it hears from. */
+#include "node/monitoring/backup_status.h"
 #include "node/monitoring/doctor.h"
+#include "node/monitoring/events.h"
 #include "node/setup/identity.h"
 #include "node/shard/eval.h"
 #include "node/util/context.h"
@@ -15,11 +17,37 @@ static void put_finding(struct eval *eval, const struct finding *finding)
     eval_field(eval, "advice", finding->advice);
 }
 
+static void put_backup_status(struct eval *eval)
+{
+    const uint64_t age_ms = backup_status_age_ms(eval->core);
+    eval_field_int(eval, "backup_missing", backup_status_is_missing(eval->core));
+    resp_put_text(eval->out, "backup_age_ms");
+    resp_put_int(eval->out, age_ms != BACKUP_STATUS_NONE ? (int64_t)age_ms : -1);
+}
+
+/* Lists the flush events, newest first. */
+static void put_flushes(struct eval *eval)
+{
+    const struct events *events = events_of(eval->core);
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < events->count; i++) count += events->list[i].kind == EVENT_FLUSH;
+    resp_put_text(eval->out, "flushes");
+    resp_put_array(eval->out, count);
+    for (uint32_t i = events->count; i > 0; i--) {
+        const struct event *event = &events->list[i - 1];
+        if (event->kind != EVENT_FLUSH) continue;
+        resp_put_map(eval->out, 3, eval->protocol);
+        eval_field_int(eval, "time_ms", event->wall_ms);
+        eval_field_int(eval, "revision_before", event->state);
+        eval_field(eval, "text", event->text);
+    }
+}
+
 void cmd_kv_doctor(struct eval *eval)
 {
     const struct findings *findings = doctor_findings(eval->core);
     const struct findings *unsettled = doctor_unfiltered(eval->core);
-    resp_put_map(eval->out, 4, eval->protocol);
+    resp_put_map(eval->out, 7, eval->protocol);
     eval_field(eval, "node", context_identity(eval->core)->name);
     eval_field_int(eval, "time_ms", context_wall_ms(eval->core));
     resp_put_text(eval->out, "findings");
@@ -32,4 +60,6 @@ void cmd_kv_doctor(struct eval *eval)
         if (findings_find(findings, finding->code, finding->member) == NULL)
             put_finding(eval, finding);
     }
+    put_backup_status(eval);
+    put_flushes(eval);
 }

@@ -6,6 +6,7 @@
 #ifndef KV_MONITORING_METRICS_METRICS_H
 #define KV_MONITORING_METRICS_METRICS_H
 
+#include "node/monitoring/backup_status.h"
 #include "raft/replica.h"
 #include "storage/base/limits.h"
 #include "storage/latency.h"
@@ -116,6 +117,9 @@ struct metrics_node {
     bool is_full, is_full_here, is_index_full, is_disk_hung;
     uint64_t tls_end_ms, peer_tls_end_ms;
     bool is_tls_ending, is_tls_stale, is_insecure, is_open;
+    bool is_backup_missing;
+    uint64_t backup_age_ms;
+    struct backup_status backups[BACKUP_KINDS];
     struct replica_stats raft;
     struct latency log_writes;
     uint32_t refused_by, voters, members, members_in_reach, level;

@@ -110,6 +110,15 @@ static void collect_tls(const struct core_tls *tls, struct metrics_node *node)
     }
 }
 
+static void collect_backups(const struct core *core, struct metrics_node *node)
+{
+    STATIC_CHECK(BACKUP_STATUS_NONE == METRIC_UNKNOWN, "a missing backup has no age");
+    node->is_backup_missing = backup_status_is_missing(core);
+    node->backup_age_ms = backup_status_age_ms(core);
+    for (enum backup_kind kind = 0; kind < BACKUP_KINDS; kind++)
+        node->backups[kind] = backup_status_get(core, kind);
+}
+
 static void collect_node(struct metrics *metrics)
 {
     struct core *core = metrics->core;
@@ -161,6 +170,7 @@ static void collect_node(struct metrics *metrics)
     collect_eviction(shard, metrics->session, node);
     collect_roles(core, metrics->session, is_tls, node);
     collect_tls(&core->tls, node);
+    collect_backups(core, node);
     char warning[ERR_MESSAGE_SIZE];
     node->is_open = users_are_open(&core->users);
     node->is_insecure = exposure_warning(config, false, warning);

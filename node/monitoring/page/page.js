@@ -53,6 +53,7 @@ function showOverview() {
   for (const cell of document.querySelectorAll("[data-total]")) {
     setText(cell, (cell.dataset.total === "p99_us" ? micros : count)(total[cell.dataset.total]));
   }
+  setText(byId("backup"), isKnown(overview.backup_age_ms) ? `${duration(overview.backup_age_ms)} ago` : "none");
   byId("doctor").hidden = findings.length === 0;
   setList(byId("findings"), findings, keyOfFinding, () => copyOf("finding"), showFinding);
   showMembers(overview);
