@@ -498,6 +498,12 @@ class Cluster:
         leader = self.leader()
         return [node for node in self.alive() if node is not leader]
 
+    def wait_connected(self):
+        """Until every node of a new cluster has connected to every other. Followers serve before that, but Pub/Sub
+        between them needs it."""
+        wait_until("all nodes are connected", lambda: all(
+            f"connected to {peer.name}" in node.log() for node in self.nodes for peer in self.nodes if peer is not node))
+
     def wait_converged(self, seconds=40):
         """Until every live node has applied what the leader has committed now. A load may go on meanwhile."""
         target = int(self.leader().status()["committed"])

@@ -177,6 +177,7 @@ class Members(Case):
                 wiped, down, _ = cluster.nodes
                 cluster.leader()
                 self.assertEqual(0, cluster.kvctl("user", "add", "admin", "allkeys", "+@all", stdin="secret\n").returncode)
+                cluster.wait_converged()  # The survivor cannot learn of the user without a leader.
                 down.kill()
                 wiped.kill()
                 shutil.rmtree(wiped.data)

@@ -195,7 +195,7 @@ class Feed(unittest.TestCase):
             node = cluster.followers()[0]
             node.call("SET", "k", "1")
             with node.client(20) as feed:
-                start = feed.call("KV.WATCH", "KEY", "k", "FROM", "0", "PROGRESS", "100")[1]
+                start = feed.call("KV.WATCH", "KEY", "k", "FROM", "0")[1]
                 self.assertEqual(0, start)
                 revision = feed.read()[2]
                 for other in cluster.nodes:
@@ -210,6 +210,7 @@ class Feed(unittest.TestCase):
 
     def test_messages_reach_clients_of_all_nodes(self):
         with Cluster(**SMALL) as cluster:
+            cluster.wait_connected()
             clients = [node.client() for node in cluster.nodes]
             for client in clients:
                 client.call("SUBSCRIBE", "news")

@@ -66,7 +66,9 @@ class Faults(unittest.TestCase):
         with Cluster(**OPTIONS) as cluster, cluster.leader().client(PATIENCE) as client:
             leader, follower = cluster.leader(), cluster.followers()[0]
             client.send("EVAL", FILL, 0, COUNT, "v")
-            wait_until("the prewrite has begun", lambda: info(follower, "elements") > 0, PATIENCE, 0.001)
+            # The chunks are temporary: a poll that is delayed finds only the keys.
+            wait_until("the prewrite has begun", lambda: info(follower, "elements") or follower.status()["keys"],
+                       PATIENCE, 0.001)
             leader.kill()
             self.assertIn(follower.call("DBSIZE", timeout=PATIENCE), (0, COUNT))
             leader.start().wait_serving()

@@ -22,9 +22,7 @@ class PubSub(unittest.TestCase):
         cls.cluster = Cluster(max_value="64mb", election_timeout=2000).__enter__()
         cls.addClassCleanup(cls.cluster.__exit__, None, None, None)
         cls.nodes = [cls.cluster.leader(), *cls.cluster.followers()]
-        # A node counts a peer's subscribers only once that peer has connected to it.
-        for node in cls.nodes:
-            wait_until("all nodes are connected", lambda node=node: node.log().count("connected to node") >= 2)
+        cls.cluster.wait_connected()
 
     def connect(self, port, *first):
         client = Client(port, PATIENCE)

@@ -52,6 +52,7 @@ class LockLibraries(unittest.TestCase):
     def redisson(self, parts, is_cluster):
         folder = rounds.prepared("redisson")
         with Cluster() as cluster:
+            cluster.wait_connected()
             variables = {**rounds.environment(*cluster.followers(), 1), **(rounds.cluster_mode(cluster) if is_cluster else {})}
             for part in parts:
                 done = subprocess.run([*clients.JAVA, part], cwd=folder, env=variables, stdin=subprocess.DEVNULL,

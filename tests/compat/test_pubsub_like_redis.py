@@ -10,7 +10,7 @@ sys.path.insert(0, HERE)
 sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 
 import harness  # noqa: E402
-from harness import Cluster, wait_until  # noqa: E402
+from harness import Cluster  # noqa: E402
 from reference import Raw, Redis  # noqa: E402
 
 # The client, its command, and the number of replies and messages that it then reads.
@@ -43,10 +43,10 @@ def transcript(ports, protocol):
 class PubSub(unittest.TestCase):
     def test_replies_and_messages_are_those_of_redis(self):
         self.maxDiff = None
-        with Cluster(election_timeout=2000) as cluster, Redis("8.8") as redis:
-            for node in cluster.nodes:
-                wait_until("all nodes are connected", lambda node=node: node.log().count("connected to node") >= 2)
-            for protocol in (2, 3):
+        for protocol in (2, 3):
+            # On a shared cluster, the last message of one transcript could reach a subscriber of the next.
+            with Cluster(election_timeout=2000) as cluster, Redis("8.8") as redis:
+                cluster.wait_connected()
                 self.assertEqual(transcript([redis.port] * 3, protocol),
                                  transcript([node.client_port for node in cluster.nodes], protocol))
 

@@ -15,7 +15,7 @@ sys.path.insert(0, os.path.join(HERE, "..", "cluster"))
 
 import clients  # noqa: E402
 import harness  # noqa: E402
-from harness import Cluster  # noqa: E402
+from harness import Cluster, wait_until  # noqa: E402
 
 
 class RedisPy(unittest.TestCase):
@@ -221,18 +221,22 @@ class RedisPy(unittest.TestCase):
 
     def test_publish_and_subscribe(self):
         with Cluster() as cluster:
-            for client in self.each_node_and_protocol(cluster):
+            cluster.wait_connected()
+            for number, client in enumerate(self.each_node_and_protocol(cluster)):
+                # The message and the unsubscriptions of the previous round may still be on their way to this node.
+                channel, pattern = f"{number}:news", f"{number}:n*"
+                wait_until("no subscriber is left", lambda c=client: not c.pubsub_channels() and not c.pubsub_numpat())
                 publisher = self.connect(cluster.nodes[0])
                 with client.pubsub() as pubsub:
-                    pubsub.subscribe("news")
-                    pubsub.psubscribe("n*")
+                    pubsub.subscribe(channel)
+                    pubsub.psubscribe(pattern)
                     self.assertIsNotNone(pubsub.get_message(timeout=5))
                     self.assertIsNotNone(pubsub.get_message(timeout=5))
-                    publisher.publish("news", "hello")
-                    self.assertEqual([("message", None, "news", "hello"), ("pmessage", "n*", "news", "hello")],
+                    publisher.publish(channel, "hello")
+                    self.assertEqual([("message", None, channel, "hello"), ("pmessage", pattern, channel, "hello")],
                                      self.messages(pubsub, 2))
-                    self.assertEqual([("news", 1)], client.pubsub_numsub("news"))
-                    self.assertEqual(["news"], client.pubsub_channels())
+                    self.assertEqual([(channel, 1)], client.pubsub_numsub(channel))
+                    self.assertEqual([channel], client.pubsub_channels())
                     self.assertEqual(1, client.pubsub_numpat())
                     pubsub.unsubscribe()
                     pubsub.punsubscribe()
@@ -242,6 +246,7 @@ class RedisPy(unittest.TestCase):
         with Cluster() as cluster:
             for client in self.each_node_and_protocol(cluster):
                 writer = self.connect(cluster.nodes[0])
+                cluster.wait_converged()  # A lagging node would send the events of the previous round.
                 self.assertTrue(client.config_set("notify-keyspace-events", "KEA"))
                 self.assertEqual({"notify-keyspace-events": "AKE"}, client.config_get("notify-keyspace-events"))
                 with client.pubsub() as pubsub:

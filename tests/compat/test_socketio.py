@@ -20,6 +20,7 @@ class SocketIo(unittest.TestCase):
         if clients.node_major() < 20:
             self.skipTest("Node.js 20 is needed")
         with Cluster() as cluster:
+            cluster.wait_connected()
             ports = clients.Driver.ports("standalone", [*cluster.followers(), cluster.leader()])
             variables = {**os.environ, "PORTS": ports, **(rounds.cluster_mode(cluster) if is_cluster else {})}
             done = subprocess.run(["node", "servers.js", adapter], cwd=folder, env=variables, stdin=subprocess.DEVNULL,
