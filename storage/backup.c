@@ -7,6 +7,7 @@
 #include "storage/hint_build.h"
 #include "storage/index/keydir.h"
 #include "storage/index/spaces.h"
+#include "storage/offsets.h"
 
 #define HEADER_MAGIC UINT64_C(0x50554b434142564b)  /* "KVBACKUP" */
 #define TRAILER_MAGIC UINT64_C(0x444e45504b42564b) /* "KVBKPEND" */
@@ -244,6 +245,11 @@ void backup_put_end(struct backup *backup, const struct manifest *manifest, stru
 
 /* ---- reading --------------------------------------------------------------------------------------- */
 
+bool backup_has_magic(struct slice start)
+{
+    return start.size >= 8 && get_u64(start.data) == HEADER_MAGIC;
+}
+
 static enum err header_load(struct backup *backup, const char **wrong)
 {
     uint8_t bytes[BACKUP_HEADER_SIZE];
@@ -434,10 +440,19 @@ static enum err keys_apply(struct spaces *spaces, uint32_t number, const struct 
     return err == ERR_NOT_FOUND ? OK : err;
 }
 
+static int64_t clock_offset(const struct spaces *spaces)
+{
+    const struct slice key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE);
+    const struct keydir_entry *entry = spaces_find(spaces, RESERVED_SPACE, key);
+    struct offsets offsets = {0};
+    if (entry != NULL) offsets_note(&offsets, key, keydir_info(entry).inline_value, 0);
+    return offsets_at(&offsets, UINT64_MAX);
+}
+
 /* Files one after the other: what each did to the keys. */
 static enum err keys_verify(struct backup *backup, const struct manifest *manifest,
-                            struct spaces *spaces, const char **wrong, uint64_t *file,
-                            uint64_t *offset)
+                            struct spaces *spaces, struct backup_state *states, const char **wrong,
+                            uint64_t *file, uint64_t *offset)
 {
     for (uint32_t i = 0; i < manifest->file_count; i++) {
         struct hint hint;
@@ -448,12 +463,27 @@ static enum err keys_verify(struct backup *backup, const struct manifest *manife
         err = keys_apply(spaces, manifest->files[i].number, &hint);
         hint_close(&hint);
         if (err != OK) return err;
+        if (states != NULL)
+            states[i] = (struct backup_state){spaces_hash(spaces), clock_offset(spaces)};
+        while (spaces_bury(spaces, UINT16_MAX)) {}
     }
     *file = 0;
     *offset = 0;
     *wrong = "the keys in its files do not match its manifest";
     if (manifest->state_hash != spaces_hash(spaces)) return ERR_CORRUPT;
     return OK;
+}
+
+enum err backup_states(struct backup *backup, const struct manifest *manifest,
+                       struct backup_state *states, const char **wrong, uint64_t *file,
+                       uint64_t *offset)
+{
+    struct spaces spaces;
+    spaces_init(&spaces, manifest->cluster_id);
+    spaces_bulk_begin(&spaces, 0);
+    const enum err err = keys_verify(backup, manifest, &spaces, states, wrong, file, offset);
+    spaces_close(&spaces);
+    return err;
 }
 
 enum err backup_verify(struct backup *backup, struct backup_facts *facts, const char **wrong,
@@ -466,7 +496,7 @@ enum err backup_verify(struct backup *backup, struct backup_facts *facts, const 
     struct spaces spaces;
     spaces_init(&spaces, manifest.cluster_id);
     spaces_bulk_begin(&spaces, 0); /* Nothing is looked at in order. */
-    err = keys_verify(backup, &manifest, &spaces, wrong, file, offset);
+    err = keys_verify(backup, &manifest, &spaces, NULL, wrong, file, offset);
     if (err == OK) {
         *file = 0;
         *wrong = "a piece is corrupt";

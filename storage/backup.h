@@ -98,6 +98,8 @@ void backup_put_end(struct backup *backup, const struct manifest *manifest, stru
 
 /* ---- reading ------------------------------------------------------------------------------------------ */
 
+/* True if @start is the beginning of a backup. */
+bool backup_has_magic(struct slice start);
 /* Reads header, trailer and the header of each piece of a file of @size bytes. @wrong says what is wrong, @at where.
  *   ERR_CORRUPT ERR_NEWER ERR_IO */
 enum err backup_load(struct backup *backup, uint64_t size, const char **wrong, uint64_t *at);
@@ -127,5 +129,14 @@ struct backup_facts {
  * backup itself or its manifest; @offset in it. */
 enum err backup_verify(struct backup *backup, struct backup_facts *facts, const char **wrong,
                        uint64_t *file, uint64_t *offset);
+
+struct backup_state {
+    uint64_t hash;
+    int64_t offset_ms; /* Of the wall clock (offsets.h). */
+};
+/* Verifies the files of @manifest like backup_verify(), and fills @states with the state after each of them. */
+enum err backup_states(struct backup *backup, const struct manifest *manifest,
+                       struct backup_state *states, const char **wrong, uint64_t *file,
+                       uint64_t *offset);
 
 #endif

@@ -73,6 +73,49 @@ const struct log_file *manifest_find(const struct manifest *manifest, uint64_t f
     return NULL;
 }
 
+/* True if the first @file_count files hold the exact state at their last index. */
+static bool is_exact(const struct manifest *manifest, uint32_t file_count)
+{
+    if (file_count == 0 || file_count == manifest->file_count) return true;
+    const struct log_file *file = &manifest->files[file_count - 1];
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
+        if (!file->is_table && manifest->markers[i] == file->last_index) return true;
+    }
+    return false;
+}
+
+uint32_t manifest_ranges(const struct manifest *manifest,
+                         struct manifest_range ranges[MANIFEST_RANGES_MAX])
+{
+    uint32_t count = 0;
+    for (uint32_t at = 0; at <= manifest->file_count; at++) {
+        if (!is_exact(manifest, at)) continue;
+        const uint32_t begin = at;
+        while (at < manifest->file_count && !manifest->files[at].is_table &&
+               manifest->files[at].first_index == manifest_index_at(manifest, at) + 1)
+            at++;
+        CHECK(count < MANIFEST_RANGES_MAX);
+        ranges[count++] = (struct manifest_range){.begin = begin, .end = at};
+    }
+    return count;
+}
+
+static uint16_t encode_marker(const struct manifest *manifest, uint64_t index)
+{
+    for (uint32_t i = 1; index != 0 && i <= manifest->file_count && i <= UINT16_MAX; i++) {
+        const struct log_file *file = &manifest->files[manifest->file_count - i];
+        if (!file->is_table && file->last_index == index) return (uint16_t)i;
+    }
+    return 0;
+}
+
+static uint64_t decode_marker(const struct manifest *manifest, uint16_t marker)
+{
+    if (marker == 0 || marker > manifest->file_count) return 0;
+    const struct log_file *file = &manifest->files[manifest->file_count - marker];
+    return file->is_table ? 0 : file->last_index;
+}
+
 static uint64_t encoded_size(uint64_t header_size, uint64_t file_count, uint64_t change_size)
 {
     return header_size + file_count * MANIFEST_FILE_SIZE + align_up(change_size, 8) + CHECKSUM_SIZE;
@@ -155,7 +198,7 @@ void manifest_encode(const struct manifest *manifest, struct buf *out)
     buf_u32(out, (uint32_t)size);
     buf_u64(out, manifest->cluster_id);
     buf_u16(out, manifest->shard);
-    buf_u16(out, 0);
+    buf_u16(out, encode_marker(manifest, manifest->markers[0]));
     buf_u32(out, manifest->file_count);
     buf_u64(out, manifest->number);
     buf_u64(out, manifest->base_index);
@@ -163,7 +206,8 @@ void manifest_encode(const struct manifest *manifest, struct buf *out)
     buf_u64(out, manifest->stamp_ms);
     buf_u64(out, manifest->change_index);
     buf_u32(out, (uint32_t)manifest->change.size);
-    buf_u32(out, 0);
+    buf_u16(out, encode_marker(manifest, manifest->markers[1]));
+    buf_u16(out, encode_marker(manifest, manifest->markers[2]));
     buf_u64(out, manifest->state_hash);
     CHECK(out->size - start == MANIFEST_HEADER_SIZE);
     for (uint32_t i = 0; i < manifest->file_count; i++) {
@@ -210,7 +254,7 @@ static const char *decode_verified(struct reader *reader, uint32_t version,
 {
     manifest->cluster_id = reader_u64(reader);
     manifest->shard = reader_u16(reader);
-    (void)reader_u16(reader);
+    uint16_t markers[MANIFEST_MARKERS] = {reader_u16(reader)};
     const uint64_t file_count = reader_u32(reader);
     manifest->number = reader_u64(reader);
     manifest->base_index = reader_u64(reader);
@@ -218,7 +262,8 @@ static const char *decode_verified(struct reader *reader, uint32_t version,
     manifest->stamp_ms = reader_u64(reader);
     manifest->change_index = reader_u64(reader);
     const uint64_t change_size = reader_u32(reader);
-    (void)reader_u32(reader);
+    markers[1] = reader_u16(reader);
+    markers[2] = reader_u16(reader);
     const uint64_t rest = (uint64_t)(reader->end - reader->at) + HEADER_SIZE_V1;
     manifest->has_state_hash = version > 1;
     const uint64_t header_size = version > 1 ? MANIFEST_HEADER_SIZE : HEADER_SIZE_V1;
@@ -228,6 +273,8 @@ static const char *decode_verified(struct reader *reader, uint32_t version,
     for (uint64_t i = 0; i < file_count; i++) {
         if (!decode_file(reader, manifest)) return "a file is neither segment nor table";
     }
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++)
+        manifest->markers[i] = decode_marker(manifest, markers[i]);
     const struct slice change = reader_bytes(reader, change_size);
     if (reader->bad) return "it ends early";
     buf_append(&manifest->change, change.data, change.size);

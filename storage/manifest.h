@@ -7,9 +7,9 @@
  * is refused and the replica is restored from its peers. Layout (little-endian):
  *
  *    0  u64 magic                    8  u32 format version (2)      12  u32 size of everything
- *   16  u64 cluster id              24  u16 shard, u16 zero         28  u32 count of files
+ *   16  u64 cluster id              24  u16 shard, u16 marker 0     28  u32 count of files
  *   32  u64 manifest number         40  u64 base index              48  u64 base term
- *   56  u64 highest stamp           64  u64 change index            72  u32 change size, u32 zero
+ *   56  u64 highest stamp           64  u64 change index            72  u32 change size, u16 markers 1, 2
  *   80  u64 state hash: keydir_hash() of the keys at the base index
  *   88  files, 72 bytes each:  0 u32 number, u32 kind (1 segment, 2 table)   8 u64 file id   16 u64 first index
  *         24 u64 last index   32 u64 used bytes   40 u128 chain before its first group
@@ -19,7 +19,11 @@
  *
  * Files stand in the order of the entries that they hold or stand for; those ranges do not overlap, but there
  * may be gaps: entries of which nothing was left to keep. Segments have growing numbers; the last file
- * is one. Version 1 had no state hash (its files began at 80) and no tables (the kind was zero). */
+ * is one. Version 1 had no state hash (its files began at 80) and no tables (the kind was zero).
+ *
+ * A rewind marker names a segment, counted from the last file (1); 0 is no marker. It states that the files up to that
+ * segment still hold the exact state at its last index: none of them was compacted with knowledge of a later entry.
+ * Releases before 0.3 ignore the markers and write zeros. */
 #ifndef KV_STORAGE_MANIFEST_H
 #define KV_STORAGE_MANIFEST_H
 
@@ -34,6 +38,8 @@
 #define MANIFEST_HEADER_SIZE 88u
 #define MANIFEST_FILE_SIZE 72u
 #define MANIFEST_SIZE_MAX (16u * 1024u * 1024u) /* over 200 000 files; fits in a peer frame */
+#define MANIFEST_MARKERS 3u
+#define MANIFEST_RANGES_MAX (MANIFEST_MARKERS + 2u)
 
 struct manifest {
     uint64_t cluster_id;
@@ -49,6 +55,7 @@ struct manifest {
     struct log_file *files; /* Their numbers are local: another node has others. */
     uint32_t file_count;
     uint32_t file_capacity;
+    uint64_t markers[MANIFEST_MARKERS]; /* The last index of each marked segment; 0: unused. */
 };
 
 /* All zero is a valid empty manifest. */
@@ -70,6 +77,22 @@ void manifest_replace(struct manifest *manifest, uint32_t begin, uint32_t count,
 static inline const struct log_file *manifest_last(const struct manifest *manifest)
 {
     return manifest->file_count > 0 ? &manifest->files[manifest->file_count - 1] : NULL;
+}
+
+/* The files before position @begin hold an exact earlier state, and those from there to @end (exclusive) are the
+ * complete log after it. */
+struct manifest_range {
+    uint32_t begin;
+    uint32_t end;
+};
+/* Lists the ranges to which the files can be rewound, oldest first, and returns their number. The last range ends with
+ * the last file, and may be empty. */
+uint32_t manifest_ranges(const struct manifest *manifest,
+                         struct manifest_range ranges[MANIFEST_RANGES_MAX]);
+/* The last index of the first @file_count files. */
+static inline uint64_t manifest_index_at(const struct manifest *manifest, uint32_t file_count)
+{
+    return file_count > 0 ? manifest->files[file_count - 1].last_index : 0;
 }
 
 /* Appends the whole manifest to @out, in the newest version. */

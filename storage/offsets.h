@@ -11,6 +11,10 @@
 #define OFFSETS_KEY "\0kv\0clock" /* see reserved.h */
 #define OFFSETS_KEY_SIZE 9u
 #define OFFSETS_COUNT 256u
+/* A restore sets this key. The first leader then advances the log's time by the wall clock time that has passed since
+ * the restored point, and deletes the key. */
+#define OFFSETS_RESTORED_KEY "\0kv\0restored"
+#define OFFSETS_RESTORED_KEY_SIZE 12u
 
 struct offsets {
     struct {

@@ -48,6 +48,15 @@ static uint64_t entry_size(const struct hint_entry *entry)
     return align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
 }
 
+static COLD void apply_flush(struct store *store, uint32_t database, uint64_t revision)
+{
+    store_grace_flush(store, database, revision_index(revision));
+    spaces_flush(&store->spaces, database);
+    shelf_flush(&store->shelf, database);
+    store->flush_revisions[database] = revision;
+    store->is_burying = spaces_bury(&store->spaces, 0);
+}
+
 void store_apply_entry(struct store *store, struct shelf_file *file, const struct hint_entry *entry)
 {
     if (!list_empty(&store->pasts)) store_pasts_note(store, entry);
@@ -56,9 +65,8 @@ void store_apply_entry(struct store *store, struct shelf_file *file, const struc
     if (entry->kind == EFFECT_PUT) return;
     if (entry->kind == EFFECT_DELETE && !space_has_elements(entry->space))
         recent_deletes_add(&store->recent_deletes, entry->space, entry->key, entry->revision);
-    if (entry->kind != EFFECT_FLUSH) return;
-    store->flush_revisions[space_database(entry->space)] = entry->revision;
-    store->is_burying = spaces_bury(&store->spaces, 0);
+    if (entry->kind == EFFECT_FLUSH)
+        apply_flush(store, space_database(entry->space), entry->revision);
 }
 
 /* Ignores a table that does not list each database exactly once. */
@@ -123,9 +131,7 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
         (void)keydir_expire(keys, entry->key, entry->revision, entry->expiry_ms);
         return;
     }
-    case EFFECT_FLUSH:
-        spaces_flush(spaces, space_database(entry->space));
-        shelf_flush(shelf, space_database(entry->space));
+    case EFFECT_FLUSH: /* The caller empties the database. */
         file->deletes += entry_size(entry);
         return;
     default: UNREACHABLE(); /* Decoding knows no other kind. */

@@ -154,6 +154,24 @@ static bool seals_pending(const struct store *store)
     return false;
 }
 
+/* Like compact_choose(), without the files that are held after a flush. */
+static bool choose(struct store *store, struct compact_file *files, uint32_t count,
+                   const struct compact_limits *limits, struct compact_run *run)
+{
+    struct store_grace *grace = &store->compact.grace;
+    uint32_t held = 0;
+    if (count == 0 || !compact_choose(files, count, limits, run)) {
+        store_grace_caught_up(grace);
+        return false;
+    }
+    grace->is_behind = true;
+    for (; held < count && store_grace_holds(grace, &store->manifest.files[held]); held++) {
+        files[held].is_blocked = true;
+        files[held].live = files[held].used;
+    }
+    return held == 0 || compact_choose(files, count, limits, run);
+}
+
 static void look(struct store *store)
 {
     struct store_compact *job = &store->compact;
@@ -161,6 +179,7 @@ static void look(struct store *store)
     job->looked_count = store->seal.count;
     job->looked_index = store->applied_index;
     job->retry_ms = 0;
+    store_grace_update(store, job->now_ms);
     if (job->is_forced && seals_pending(store)) return;
     if (store->manifest.file_count < 2) {
         job->is_forced = false; /* The newest one stays as it is. */
@@ -175,7 +194,7 @@ static void look(struct store *store)
     };
     struct compact_file *files = figures_of(store, count);
     struct compact_run run;
-    const bool found = count > 0 && compact_choose(files, count, &limits, &run);
+    const bool found = choose(store, files, count, &limits, &run);
     const struct compact_figures figures = compact_figures(files, count);
     job->is_urgent = figures.garbage * 5 > figures.used * 2; /* nearing twice what is needed */
     mem_free(files);
@@ -205,13 +224,15 @@ static uint64_t look_due(const struct store *store)
     if (job->retry_ms > 0) return job->retry_ms;
     if (job->is_forced) return seals_pending(store) ? UINT64_MAX : 0;
     if (job->looked_count != store->seal.count) return 0;
-    if (job->looked_index != store->applied_index) return job->looked_ms + COMPACT_LOOK_MS;
+    if (job->looked_index != store->applied_index || job->grace.index != 0)
+        return job->looked_ms + COMPACT_LOOK_MS;
     return UINT64_MAX;
 }
 
 void store_compact(struct store *store)
 {
     store->compact.is_forced = true;
+    store_grace_release(&store->compact.grace);
     log_roll(&store->log);
 }
 
@@ -220,7 +241,8 @@ void store_compact(struct store *store)
 bool store_compact_ready(const struct store *store, uint64_t index)
 {
     const struct store_compact *job = &store->compact;
-    return job->state == COMPACT_READY && index >= job->decided_index;
+    return job->state == COMPACT_READY && index >= job->decided_index &&
+           !store_grace_holds(&job->grace, &job->inputs[0]);
 }
 
 void store_compact_edit(const struct store *store, struct manifest *next)
@@ -232,6 +254,7 @@ void store_compact_edit(const struct store *store, struct manifest *next)
         CHECK(next->files[begin + i].number == job->inputs[i].number);
     }
     manifest_replace(next, begin, job->input_count, job->has_table ? &job->table.file : NULL);
+    store_grace_mark(&job->grace, next, job->inputs[0].first_index);
 }
 
 void store_compact_taken(struct store *store)
@@ -371,6 +394,23 @@ static void roll_when_due(struct store *store)
     log_roll(&store->log);
 }
 
+/* A flush has arrived since the job began, and no manifest has its result yet. */
+static bool is_cancelled(const struct store *store)
+{
+    const struct store_compact *job = &store->compact;
+    return job->state != COMPACT_SWITCH && !store->seal.has_table &&
+           store_grace_holds(&job->grace, &job->inputs[0]);
+}
+
+static COLD void job_cancel(struct store *store)
+{
+    struct store_compact *job = &store->compact;
+    store_grace_update(store, job->now_ms);
+    if (!is_cancelled(store)) return;
+    if (job->output != NULL) store_file_retire(store, job->output);
+    store_compact_abandon(store);
+}
+
 void store_compact_turn(struct store *store, uint64_t now_ms)
 {
     struct store_compact *job = &store->compact;
@@ -385,7 +425,9 @@ void store_compact_turn(struct store *store, uint64_t now_ms)
     }
     if (job->state == COMPACT_IDLE && now_ms >= look_due(store)) look(store);
     if (job->state == COMPACT_IDLE) return;
-    if (job->state == COMPACT_READY) {
+    if (is_cancelled(store)) {
+        job_cancel(store);
+    } else if (job->state == COMPACT_READY) {
         roll_when_due(store);
     } else if (job->state == COMPACT_SWITCH) {
         switch_step(store);
@@ -400,7 +442,7 @@ uint64_t store_compact_deadline(const struct store *store)
     const struct store_compact *job = &store->compact;
     if (job->op_kind != COMPACT_OP_NONE) return job->op_is_done ? 0 : UINT64_MAX;
     if (job->state == COMPACT_IDLE) return look_due(store);
-    if (job->state == COMPACT_SWITCH) return 0;
+    if (job->state == COMPACT_SWITCH || is_cancelled(store)) return 0;
     if (job->state == COMPACT_READY) {
         if (store->manifest.base_index >= job->decided_index)
             return UINT64_MAX; /* A manifest is due. */

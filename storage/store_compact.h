@@ -22,6 +22,7 @@
 #include "storage/keyset.h"
 #include "storage/manifest.h"
 #include "storage/shelf.h"
+#include "storage/store_grace.h"
 #include "storage/table.h"
 
 #define COMPACT_STEP_ENTRIES 256u      /* looked at in one turn */
@@ -110,6 +111,8 @@ struct store_compact {
     struct shelf_file *output; /* NULL: not made yet */
     uint64_t output_deletes;
     uint8_t block[SEGMENT_BLOCK_SIZE];
+
+    struct store_grace grace;
 
     /* When to go on. */
     uint64_t looked_ms;    /* when a run was looked for last, */

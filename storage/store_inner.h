@@ -149,7 +149,7 @@ enum err store_load(struct store *store, struct buf *message);
 /* One effect of @file into the keydir. */
 void store_apply_entry(struct store *store, struct shelf_file *file,
                        const struct hint_entry *entry);
-/* The same for an index and counts that lie elsewhere. */
+/* The same for an index and counts that lie elsewhere. A flush is only counted. */
 void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_file *file,
                     const struct hint_entry *entry);
 /* Of an effect that was applied so: what it says of the wall clock and of the names of databases. */

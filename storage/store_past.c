@@ -171,6 +171,32 @@ enum err store_records_read(struct store *store, struct store_records *records, 
     return ERR_AGAIN;
 }
 
+enum err store_records_read_part(struct store *store, struct store_records *records, uint64_t index,
+                                 uint64_t offset, struct slice *bytes)
+{
+    struct log_located located;
+    if (index > store->applied_index) return ERR_NOT_FOUND;
+    const enum err err = log_locate(&store->log, index, index, &located);
+    if (err != OK) return err;
+    CHECK(offset < located.size);
+    const uint64_t size = located.size - offset < MIB ? located.size - offset : MIB;
+    if (located.memory.data != NULL) {
+        *bytes = slice_of(located.memory.data + offset, size);
+        return OK;
+    }
+    const struct store_chunk *chunk = records->chunk;
+    const uint64_t begin = located.place.offset + offset;
+    if (chunk != NULL && chunk->number == located.place.file && chunk->op.offset == begin &&
+        chunk->op.size == size) {
+        *bytes = buf_slice(&chunk->bytes);
+        return chunk->is_done ? chunk->op.result : ERR_AGAIN;
+    }
+    chunk_end(records->chunk);
+    records->chunk = chunk_begin(store, located.place.file, located.handle, begin, size);
+    records->chunk->records = records;
+    return ERR_AGAIN;
+}
+
 bool store_records_near(const struct store *store, uint64_t index)
 {
     struct log_located located;

@@ -54,6 +54,10 @@ struct store_records {
  *   ERR_CORRUPT, ERR_IO  the disk does not give it */
 enum err store_records_read(struct store *store, struct store_records *records, uint64_t index,
                             uint64_t other, struct record *record, struct place *place);
+/* Like store_records_read(), but returns some unverified bytes of the record from @offset on, so that a large record
+ * takes little memory. @offset is less than store_entry_size(). */
+enum err store_records_read_part(struct store *store, struct store_records *records, uint64_t index,
+                                 uint64_t offset, struct slice *bytes);
 /* It was asked for, and has not come. */
 bool store_records_waits(const struct store_records *records);
 /* The entry is in memory: it can be had at once. */

@@ -93,6 +93,8 @@ static void manifest_submit(struct store *store, uint32_t begin, uint32_t end)
     if (end > begin) index = store->log.segments[end - 1]->file.last_index;
     struct manifest *next = &seal->next;
     manifest_copy(next, &store->manifest);
+    store_grace_mark(&store->compact.grace, next,
+                     UINT64_MAX); /* An older release may have written it. */
     next->cluster_id = store->config.cluster_id;
     next->shard = store->config.shard;
     next->number = store->manifest.number + 1;

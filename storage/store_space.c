@@ -5,6 +5,19 @@
 
 /* ---- compaction ----------------------------------------------------------------------------------- */
 
+static uint64_t flush_held(struct store *store)
+{
+    uint64_t size = 0;
+    for (uint32_t i = 0; i < store->manifest.file_count; i++) {
+        const struct log_file *file = &store->manifest.files[i];
+        if (!store_grace_holds(&store->compact.grace, file)) break;
+        const uint64_t live = shelf_find(&store->shelf, file->number)->live;
+        if (file->last_index < store->log.first_index && live < file->used)
+            size += file->used - live;
+    }
+    return size;
+}
+
 struct store_compaction store_compaction(struct store *store)
 {
     const struct store_compact *job = &store->compact;
@@ -21,6 +34,7 @@ struct store_compaction store_compaction(struct store *store)
         .user_written = store->user_written,
         .live = shelf_live(&store->shelf),
         .garbage = store_compact_garbage(store),
+        .flush_held = flush_held(store),
     };
     return stats;
 }
@@ -176,4 +190,9 @@ void store_set_rates(struct store *store, const struct store_rates *rates)
     if (store->config.scrub_rate == rates->scrub_rate) return;
     store->config.scrub_rate = rates->scrub_rate;
     store->scrub.next_ms = 0; /* What was waited for at the old rate may be long. */
+}
+
+void store_set_flush_grace(struct store *store, uint64_t period_ms)
+{
+    store->compact.grace.period_ms = period_ms;
 }

@@ -24,12 +24,14 @@ struct store_compaction {
     uint64_t user_written;    /* keys and values in the effects that were applied */
     uint64_t live;            /* bytes of effects in force, in all files */
     uint64_t garbage;         /* what compacting could give back now, about */
+    uint64_t flush_held;      /* bytes of garbage that are kept to undo a flush, about */
     struct latency durations; /* of the jobs */
 };
 struct store_compaction store_compaction(struct store *store);
 /* Bytes written for each byte of the user's, in hundredths. */
 uint64_t store_amplification(const struct store_compaction *stats);
-/* Compacts all that has garbage and may be compacted, whatever the rules say; goes on in the background. */
+/* Compacts all that has garbage and may be compacted, whatever the rules say; goes on in the background.
+ * Ends the grace period of earlier flushes. */
 void store_compact(struct store *store);
 
 /* ---- files --------------------------------------------------------------------------------------- */
@@ -76,5 +78,7 @@ struct store_rates {
     uint64_t retention_size, compaction_rate, scrub_rate; /* as in struct store_config */
 };
 void store_set_rates(struct store *store, const struct store_rates *rates);
+/* Sets how long files are held after a flush (store_grace.h). Initially 0. */
+void store_set_flush_grace(struct store *store, uint64_t period_ms);
 
 #endif

@@ -20,6 +20,11 @@ static int folder_of(void *context)
     return ((const struct ctl_files *)context)->folder;
 }
 
+static bool skips_fsync(void *context)
+{
+    return ((const struct ctl_files *)context)->skips_fsync;
+}
+
 /* ---- one file -------------------------------------------------------------------------------- */
 
 static enum err files_open(void *context, const char *name, bool writable, disk_file *file)
@@ -59,7 +64,7 @@ static enum err files_read(void *context, disk_file file, uint64_t offset, void 
     return OK;
 }
 
-static enum err write_all(int file, uint64_t offset, struct slice data)
+enum err ctl_files_write(int file, uint64_t offset, struct slice data)
 {
     while (data.size > 0) {
         const ssize_t put = TEMP_FAILURE_RETRY(pwrite(file, data.data, data.size, (off_t)offset));
@@ -77,7 +82,7 @@ static enum err write_new(int file, struct slice data)
     for (uint64_t offset = 0; offset < data.size && err == OK; offset += DISK_UNSYNCED_MAX) {
         const uint64_t left = data.size - offset;
         const uint64_t size = left < DISK_UNSYNCED_MAX ? left : DISK_UNSYNCED_MAX;
-        err = write_all(file, offset, slice_of(data.data + offset, size));
+        err = ctl_files_write(file, offset, slice_of(data.data + offset, size));
         if (err == OK && size < left && fdatasync(file) != 0) err = err_of_errno(errno);
     }
     if (err != OK) return err;
@@ -86,9 +91,8 @@ static enum err write_new(int file, struct slice data)
 
 static enum err files_write_sync(void *context, disk_file file, uint64_t offset, struct slice data)
 {
-    (void)context;
-    const enum err err = write_all(file, offset, data);
-    if (err != OK) return err;
+    const enum err err = ctl_files_write(file, offset, data);
+    if (err != OK || skips_fsync(context)) return err;
     return fdatasync(file) == 0 ? OK : err_of_errno(errno);
 }
 
@@ -108,6 +112,11 @@ static enum err sync_folder(int folder, const char *name)
     return err;
 }
 
+static enum err sync_entries(void *context, const char *name)
+{
+    return skips_fsync(context) ? OK : sync_folder(folder_of(context), name);
+}
+
 static bool exists(int folder, const char *name)
 {
     struct stat status;
@@ -115,9 +124,10 @@ static bool exists(int folder, const char *name)
 }
 
 /* A file under the name NAME.tmp, with @size bytes reserved and @data at its start, synced. */
-static enum err make_temporary(int folder, const char *name, uint64_t size, struct slice data,
+static enum err make_temporary(void *context, const char *name, uint64_t size, struct slice data,
                                char temporary[NAME_SIZE], int *file)
 {
+    const int folder = folder_of(context);
     if (snprintf(temporary, NAME_SIZE, "%s.tmp", name) >= (int)NAME_SIZE) return ERR_INVALID;
     *file = openat(folder, temporary, O_RDWR | O_CREAT | O_TRUNC | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (*file < 0) return err_of_errno(errno);
@@ -130,7 +140,8 @@ static enum err make_temporary(int folder, const char *name, uint64_t size, stru
             err = err_of_errno(code);
         }
     }
-    if (err == OK) err = write_new(*file, data);
+    if (err == OK)
+        err = skips_fsync(context) ? ctl_files_write(*file, 0, data) : write_new(*file, data);
     if (err == OK) return OK;
     (void)close(*file);
     (void)unlinkat(folder, temporary, 0);
@@ -144,10 +155,10 @@ static enum err files_create(void *context, const char *name, uint64_t size, str
     const int folder = folder_of(context);
     *file = -1;
     if (exists(folder, name)) return ERR_EXISTS;
-    enum err err = make_temporary(folder, name, size, data, temporary, file);
+    enum err err = make_temporary(context, name, size, data, temporary, file);
     if (err != OK) return err;
     err = renameat(folder, temporary, folder, name) == 0 ? OK : err_of_errno(errno);
-    if (err == OK) err = sync_folder(folder, name);
+    if (err == OK) err = sync_entries(context, name);
     if (err == OK) return OK;
     (void)close(*file);
     *file = -1;
@@ -159,19 +170,19 @@ static enum err files_replace(void *context, const char *name, struct slice data
     char temporary[NAME_SIZE];
     const int folder = folder_of(context);
     int file = -1;
-    enum err err = make_temporary(folder, name, 0, data, temporary, &file);
+    enum err err = make_temporary(context, name, 0, data, temporary, &file);
     if (err != OK) return err;
     (void)close(file);
     err = renameat(folder, temporary, folder, name) == 0 ? OK : err_of_errno(errno);
-    return err == OK ? sync_folder(folder, name) : err;
+    return err == OK ? sync_entries(context, name) : err;
 }
 
 static enum err files_rename(void *context, const char *from, const char *to)
 {
     const int folder = folder_of(context);
     if (renameat(folder, from, folder, to) != 0) return err_of_errno(errno);
-    const enum err err = sync_folder(folder, to);
-    return err == OK ? sync_folder(folder, from) : err;
+    const enum err err = sync_entries(context, to);
+    return err == OK ? sync_entries(context, from) : err;
 }
 
 static enum err files_remove(void *context, const char *name)
@@ -183,7 +194,7 @@ static enum err files_make_folder(void *context, const char *name)
 {
     const int folder = folder_of(context);
     if (mkdirat(folder, name, 0700) != 0) return errno == EEXIST ? OK : err_of_errno(errno);
-    return sync_folder(folder, name);
+    return sync_entries(context, name);
 }
 
 /* Opens the folder @name in @folder to read its entries; closedir() closes it. NULL on an error. */
@@ -243,28 +254,38 @@ static enum err files_space(void *context, uint64_t *available)
 
 /* ---- submitted operations -------------------------------------------------------------------- */
 
+static enum err run_read(void *context, const struct disk_op *op)
+{
+    disk_file file = op->file;
+    if (file >= 0) return files_read(context, file, op->offset, op->into, op->size);
+    enum err err = files_open(context, op->name, false, &file);
+    if (err != OK) return err;
+    err = files_read(context, file, op->offset, op->into, op->size);
+    files_close(context, file);
+    return err;
+}
+
 static void run(void *context, struct disk_op *op)
 {
     struct stat status;
     switch (op->kind) {
     case DISK_WRITE:
         op->result = op->sync ? files_write_sync(context, op->file, op->offset, op->data)
-                              : write_all(op->file, op->offset, op->data);
+                              : ctl_files_write(op->file, op->offset, op->data);
         break;
     case DISK_CREATE:
         op->result = files_create(context, op->name, op->size, op->data, &op->file);
         break;
     case DISK_REPLACE: op->result = files_replace(context, op->name, op->data); break;
-    case DISK_READ:
-        op->result = files_read(context, op->file, op->offset, op->into, op->size);
-        break;
+    case DISK_READ: op->result = run_read(context, op); break;
     case DISK_REMOVE: op->result = files_remove(context, op->name); break;
     case DISK_TRIM:
         op->result = OK;
         if (fstat(op->file, &status) != 0) {
             op->result = err_of_errno(errno);
         } else if ((uint64_t)status.st_size > op->size &&
-                   (ftruncate(op->file, (off_t)op->size) != 0 || fsync(op->file) != 0)) {
+                   (ftruncate(op->file, (off_t)op->size) != 0 ||
+                    (!skips_fsync(context) && fsync(op->file) != 0))) {
             op->result = err_of_errno(errno);
         }
         break;
@@ -291,6 +312,13 @@ static void files_wait(void *context, struct disk_op *op)
         if (files->first == NULL) files->last = NULL;
         run(context, next);
     }
+}
+
+bool ctl_files_drain(struct ctl_files *files)
+{
+    const bool has_work = files->first != NULL;
+    while (files->first != NULL) files_wait(files, files->first);
+    return has_work;
 }
 
 /* ---- life ------------------------------------------------------------------------------------ */

@@ -11,6 +11,7 @@ struct ctl_files {
     int lock;              /* of a data directory; -1: none */
     struct disk_op *first; /* submitted and not done, oldest first */
     struct disk_op *last;
+    bool skips_fsync; /* The files are temporary. */
 };
 
 /* Names are paths. Nothing to close. */
@@ -21,5 +22,9 @@ void ctl_files_here(struct ctl_files *files);
 enum err ctl_files_open(struct ctl_files *files, const char *path, bool *is_restoring,
                         bool *is_empty, char *message);
 void ctl_files_close(struct ctl_files *files);
+/* Executes all submitted operations. False if there were none. */
+bool ctl_files_drain(struct ctl_files *files);
+/* Writes all of @data, without fsync. */
+enum err ctl_files_write(int file, uint64_t offset, struct slice data);
 
 #endif

@@ -96,6 +96,7 @@ struct config {
     uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
     uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
     uint64_t retention_size;
+    uint64_t flush_grace_ms;
     uint64_t ship_rate;
     uint64_t compaction_rate;
     uint64_t segment_size; /* segment-size, default 32mb */

@@ -6,8 +6,8 @@
 #include "raft/guard.h"
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
+#include "storage/offsets.h"
 
-#define FOLDER "shard-0000"
 #define PIECE_SIZE (1u * MIB)
 
 enum err restore_members(struct store *store, const struct identity_member *members, uint32_t count)
@@ -72,12 +72,12 @@ static enum err prepare_folder(struct restore *restore, char *message)
             ERR_EXISTS, message,
             "this directory holds a node already: nothing was changed, choose an empty one");
     }
-    buf_printf(&note, "backup %016llx\n", (unsigned long long)restore->backup->header.backup_id);
+    buf_printf(&note, "storage %016llx\n", (unsigned long long)restore->identity.storage_id);
     enum err err = disk->replace(disk->context, IDENTITY_RESTORING_FILE, buf_slice(&note));
     buf_close(&note);
-    if (err == OK) err = empty(disk, FOLDER "/incoming");
-    if (err == OK) err = empty(disk, FOLDER);
-    if (err == OK) err = disk->make_folder(disk->context, FOLDER);
+    if (err == OK) err = empty(disk, RESTORE_FOLDER "/incoming");
+    if (err == OK) err = empty(disk, RESTORE_FOLDER);
+    if (err == OK) err = disk->make_folder(disk->context, RESTORE_FOLDER);
     if (err == OK) return OK;
     return err_say(err, message, "the directory cannot be prepared: %s", err_name(err));
 }
@@ -86,10 +86,10 @@ static enum err begin_install(struct restore *restore, char *message)
 {
     struct buf bytes = {0};
     enum err err = store_open(&restore->store_config, &restore->store, message, ERR_MESSAGE_SIZE);
-    if (err != OK) return err;
+    if (err != OK || restore->file_size == 0) return err;
     /* A log whose term is above that of the vote, or that has none beside it, would be refused. */
-    store_save_ballot(restore->store, restore->manifest.base_term, 0);
-    manifest_encode(&restore->manifest, &bytes);
+    store_save_ballot(restore->store, restore->manifest->base_term, 0);
+    manifest_encode(restore->manifest, &bytes);
     err = store_install_begin(restore->store, buf_slice(&bytes));
     buf_close(&bytes);
     if (err == ERR_NOSPACE) {
@@ -101,36 +101,30 @@ static enum err begin_install(struct restore *restore, char *message)
     return err;
 }
 
-enum err restore_begin(struct restore *restore, struct disk *disk, struct backup *backup,
-                       const struct config *config, uint64_t random, char *message)
+enum err restore_begin(struct restore *restore, struct disk *disk, const struct manifest *manifest,
+                       uint64_t source_id, const struct config *config, uint64_t random,
+                       char *message)
 {
-    const char *wrong = NULL;
-    uint64_t offset = 0;
-    *restore = (struct restore){.disk = disk, .backup = backup};
-    enum err err = backup_manifest(backup, &restore->manifest, &wrong, &offset);
-    if (err != OK) {
-        return err_say(err, message, "the backup is corrupt: offset %llu: %s",
-                       (unsigned long long)offset, wrong);
-    }
-    restore->file_size = manifest_files_size(&restore->manifest);
-    if (restore->manifest.shard != 0) {
+    *restore = (struct restore){.disk = disk, .manifest = manifest};
+    restore->file_size = manifest_files_size(restore->manifest);
+    if (restore->manifest->shard != 0) {
         return err_say(ERR_INVALID, message, "the backup is of shard %u, there is only shard 0",
-                       restore->manifest.shard);
+                       restore->manifest->shard);
     }
-    const uint64_t origin = hash64_seeded("restored", 8, backup->header.backup_id);
-    err = identity_make(config, origin, random, &restore->identity, message);
+    const uint64_t origin = hash64_seeded("restored", 8, source_id);
+    enum err err = identity_make(config, origin, random, &restore->identity, message);
     if (err != OK) return err;
-    restore->identity.storage_id = restore->manifest.cluster_id;
+    restore->identity.storage_id = restore->manifest->cluster_id;
     restore->identity.is_begun = true;
     restore->store_config = (struct store_config){
         .disk = disk,
-        .folder = FOLDER,
+        .folder = RESTORE_FOLDER,
         .cluster_id = restore->identity.storage_id,
         .node_id = restore->identity.node_id,
         .hash_seed = restore->identity.storage_id,
         .random_seed = hash64_seeded("store", 5, random),
         .segment_size = config->segment_size,
-        .tail_size = MIB,
+        .tail_size = 8 * MIB,
     };
     err = prepare_folder(restore, message);
     return err == OK ? begin_install(restore, message) : err;
@@ -138,38 +132,27 @@ enum err restore_begin(struct restore *restore, struct disk *disk, struct backup
 
 /* ---- pieces ---------------------------------------------------------------------------------------- */
 
-enum err restore_step(struct restore *restore, char *message)
+bool restore_want(struct restore *restore, struct restore_piece *piece)
 {
-    uint64_t file_id = 0;
-    uint64_t offset = 0;
-    uint64_t size = 0;
-    uint64_t at = 0;
-    enum err err = store_install_wait(restore->store);
+    if (!store_install_want(restore->store, &piece->file_id, &piece->offset, &piece->size))
+        return false;
+    if (piece->size > PIECE_SIZE) piece->size = PIECE_SIZE;
+    piece->data = buf_reserve(&restore->piece, piece->size);
+    return true;
+}
+
+enum err restore_put(struct restore *restore, const struct restore_piece *piece, char *message)
+{
+    enum err err = store_install_chunk(restore->store, piece->file_id, piece->offset,
+                                       slice_of(piece->data, piece->size));
     if (err != OK) {
-        return err_say(err == ERR_NOT_FOUND ? ERR_IO : err, message,
-                       "a file of the backup cannot be written: %s", err_name(err));
+        return err_say(err, message, "file %016llx of the backup: %s",
+                       (unsigned long long)piece->file_id, err_name(err));
     }
-    if (!store_install_want(restore->store, &file_id, &offset, &size)) return ERR_NOT_FOUND;
-    if (size > PIECE_SIZE) size = PIECE_SIZE;
-    const disk_file handle = backup_handle(restore->backup, file_id);
-    restore->piece.size = 0;
-    uint8_t *data = buf_extend(&restore->piece, size);
-    err = ERR_CORRUPT;
-    if (handle >= 0) err = backup_read(restore->backup, handle, offset, data, size, &at);
-    if (err != OK) {
-        return err_say(
-            err == ERR_NOT_FOUND ? ERR_CORRUPT : err, message,
-            "the backup is corrupt: offset %llu: file %016llx does not match the manifest: %s",
-            (unsigned long long)at, (unsigned long long)file_id, err_name(err));
-    }
-    err = store_install_chunk(restore->store, file_id, offset, buf_slice(&restore->piece));
-    if (err != OK) {
-        return err_say(err == ERR_NOT_FOUND ? ERR_CORRUPT : err, message,
-                       "file %016llx of the backup: %s", (unsigned long long)file_id,
-                       err_name(err));
-    }
-    restore->done_size += size;
-    return OK;
+    restore->done_size += piece->size;
+    err = store_install_wait(restore->store);
+    if (err == OK) return OK;
+    return err_say(err, message, "a file of the backup cannot be written: %s", err_name(err));
 }
 
 /* ---- finish ---------------------------------------------------------------------------------------- */
@@ -180,9 +163,9 @@ static void store_release(struct restore *restore)
     restore->store = NULL;
 }
 
-enum err restore_finish(struct restore *restore, char *message)
+enum err restore_load(struct restore *restore, char *message)
 {
-    struct identity *identity = &restore->identity;
+    if (restore->file_size == 0) return OK;
     enum err err = store_install_finish(restore->store);
     if (err != OK) {
         return err_say(err, message, "the manifest cannot be written: %s", err_name(err));
@@ -192,10 +175,54 @@ enum err restore_finish(struct restore *restore, char *message)
     restore->store_config.random_seed++;
     err = store_open(&restore->store_config, &restore->store, message, ERR_MESSAGE_SIZE);
     if (err != OK) return err;
-    if (store_last_index(restore->store) != restore->manifest.base_index) {
+    if (store_last_index(restore->store) != restore->manifest->base_index) {
         return err_say(ERR_CORRUPT, message, "the restored log does not end where the backup does");
     }
-    err = restore_members(restore->store, identity->members, identity->member_count);
+    return OK;
+}
+
+/* Mixes in everything that determines the log, because Raft assumes that entries with the same index and term are
+ * equal. */
+static uint64_t final_cluster_id(const struct restore *restore, uint64_t revision,
+                                 bool resumes_ttls)
+{
+    struct store *store = restore->store;
+    const uint64_t point[] = {revision, store_term_at(store, store_last_index(store)),
+                              store_last_stamp(store), spaces_hash(store_spaces(store)),
+                              resumes_ttls};
+    return hash64_seeded(point, sizeof point, restore->identity.cluster_id) >> 1 | 1;
+}
+
+/* The current time would differ between the nodes, so the entry only asks the first leader to advance the clock. */
+static enum err append_restored_key(struct store *store)
+{
+    struct buf payload = {0};
+    struct buf bytes = {0};
+    buf_u32(&payload, 1);
+    buf_u32(&payload, 0);
+    effect_encode(
+        &(struct effect){.kind = EFFECT_PUT,
+                         .key = slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE)},
+        &payload);
+    record_encode(&(struct record){.index = store_last_index(store) + 1,
+                                   .term = store_term(store),
+                                   .stamp_ms = store_last_stamp(store),
+                                   .type = RECORD_COMMAND,
+                                   .payload = buf_slice(&payload)},
+                  &bytes);
+    store_append(store, buf_slice(&bytes));
+    buf_close(&payload);
+    buf_close(&bytes);
+    return store_flush_wait(store);
+}
+
+enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes_ttls,
+                        char *message)
+{
+    struct identity *identity = &restore->identity;
+    identity->cluster_id = final_cluster_id(restore, revision, resumes_ttls);
+    enum err err = restore_members(restore->store, identity->members, identity->member_count);
+    if (err == OK && !resumes_ttls) err = append_restored_key(restore->store);
     if (err != OK) {
         return err_say(err, message,
                        err == ERR_INVALID
@@ -214,6 +241,5 @@ enum err restore_finish(struct restore *restore, char *message)
 void restore_close(struct restore *restore)
 {
     store_release(restore);
-    manifest_close(&restore->manifest);
     buf_close(&restore->piece);
 }

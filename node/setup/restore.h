@@ -1,9 +1,8 @@
-/* restore.h - a data directory for a node of a new cluster, from a backup (storage/backup.h).
+/* restore.h - builds the data directory for a node of a new cluster from a snapshot.
  *
- * The files of the backup become the base of the new node as they are: they are received as from another replica, each
- * verified as a whole. Then one entry is appended: the members of the new cluster, in a term that no old leader
- * had. Every node of the new cluster restores the same backup with the same members and so has the very same log;
- * its cluster id follows from the backup and the members. The revisions go on behind those of the backup.
+ * The snapshot is installed and verified like one from another replica. The caller may then replay log entries into
+ * the store. Finally the new membership is appended, in a new term. Nodes that restore the same point with the same
+ * members and options get the same log and cluster id; any other nodes reject each other.
  *
  * While it works there is DIR/RESTORING; such a directory is refused by a node, and emptied by the next restore. The
  * last step is the file `identity`. */
@@ -14,14 +13,15 @@
 
 #include "node/setup/config.h"
 #include "node/setup/identity.h"
-#include "storage/backup.h"
+#include "storage/manifest.h"
 #include "storage/store.h"
 #include "storage/store_ship.h"
 
+#define RESTORE_FOLDER "shard-0000"
+
 struct restore {
     struct disk *disk;
-    struct backup *backup;
-    struct manifest manifest;
+    const struct manifest *manifest;
     struct identity identity;
     struct store *store;
     struct store_config store_config;
@@ -30,20 +30,33 @@ struct restore {
     struct buf piece;
 };
 
-/* @disk: the new directory, empty or left by a restore that was interrupted. @backup is loaded. @config: name,
- * cluster_token, members or advertise_peer, segment_size. All are borrowed until restore_close(). @random: any number
- * that no other directory has.
+struct restore_piece {
+    uint64_t file_id;
+    uint64_t offset;
+    uint64_t size;
+    uint8_t *data; /* For the caller to fill. */
+};
+
+/* @disk: the new directory, empty or left by an interrupted restore. @manifest: a snapshot of the cluster @source_id;
+ * without files, the log starts at index 1. Keeps both. @config: name, cluster_token, members or advertise_peer,
+ * segment_size. @random: any number that no other directory has.
  *   ERR_EXISTS   the directory holds a node already
  *   ERR_INVALID  the members do not fit, or the backup is of another shard
  *   ERR_NOSPACE  there is not enough room; nothing is left but RESTORING
  *   ERR_CORRUPT ERR_NEWER ERR_IO and other errors of the disk
  * @message (ERR_MESSAGE_SIZE) is one line after every error. */
-enum err restore_begin(struct restore *restore, struct disk *disk, struct backup *backup,
-                       const struct config *config, uint64_t random, char *message);
-/* Moves one piece. ERR_NOT_FOUND: everything is here. */
-enum err restore_step(struct restore *restore, char *message);
-/* The base becomes the state, the new members are appended, the identity is written. */
-enum err restore_finish(struct restore *restore, char *message);
+enum err restore_begin(struct restore *restore, struct disk *disk, const struct manifest *manifest,
+                       uint64_t source_id, const struct config *config, uint64_t random,
+                       char *message);
+/* Names the next piece of the snapshot. False if the snapshot is complete. */
+bool restore_want(struct restore *restore, struct restore_piece *piece);
+enum err restore_put(struct restore *restore, const struct restore_piece *piece, char *message);
+/* Opens restore.store with the snapshot's state. */
+enum err restore_load(struct restore *restore, char *message);
+/* Completes the directory. The store has applied its whole log, which ends at @revision. With @resumes_ttls, the time
+ * since then does not count against relative TTLs. */
+enum err restore_finish(struct restore *restore, uint64_t revision, bool resumes_ttls,
+                        char *message);
 /* After any of them. What is unfinished stays for the next restore to empty. */
 void restore_close(struct restore *restore);
 

@@ -209,6 +209,24 @@ COLD void expiry_become_leader(struct shard *shard, uint64_t now_ms)
     shard->expiry.sweep_ms = now_ms;
 }
 
+static bool is_restored(const struct shard *shard)
+{
+    const struct slice key = slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE);
+    return keydir_find(store_keys(shard->store), key) != NULL;
+}
+
+COLD uint64_t expiry_restored_ms(const struct shard *shard, uint64_t wall_ms)
+{
+    const int64_t log_ms = (int64_t)wall_ms - shard->expiry.offset_ms;
+    return log_ms > 0 && is_restored(shard) ? (uint64_t)log_ms : 0;
+}
+
+COLD void expiry_end_restore(struct shard *shard)
+{
+    if (!is_restored(shard) || !shard_ready(shard) || !shard_may_delete(shard)) return;
+    shard_drop_own(shard, slice_of(OFFSETS_RESTORED_KEY, OFFSETS_RESTORED_KEY_SIZE));
+}
+
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
 {
     struct expiry *expiry = &shard->expiry;

@@ -28,6 +28,11 @@ struct expiry {
 
 /* Call when this node becomes leader, once the entries of earlier leaders are applied. */
 void expiry_become_leader(struct shard *shard, uint64_t now_ms);
+/* In a restored cluster whose clock has yet to catch up (OFFSETS_RESTORED_KEY), returns the log time that corresponds
+ * to @wall_ms. Otherwise returns 0. */
+uint64_t expiry_restored_ms(const struct shard *shard, uint64_t wall_ms);
+/* New leader: logs that the clock has caught up. If it cannot write now, the next leader does. */
+void expiry_end_restore(struct shard *shard);
 /* Leader, before evaluating commands: logs the time if necessary. */
 void expiry_begin(struct shard *shard, uint64_t now_ms, uint64_t wall_ms);
 /* Leader, before the open batch or a single value becomes an entry: if this is the first entry with an expiry, logs

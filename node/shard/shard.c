@@ -12,6 +12,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"
+#include "storage/store_space.h"
 
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
@@ -67,6 +68,7 @@ enum err shard_open_store(struct shard *shard, struct damage_fault *fault, char 
         .startup = &startup,
     };
     const enum err err = store_open(&store_config, &shard->store, message, 512);
+    if (err == OK) store_set_flush_grace(shard->store, config->flush_grace_ms);
     if (shard->memory.least_size == 0)
         memory_set_least(shard, shard->peers->self.node_id, config_usable_memory(config));
     if (err != ERR_TOO_BIG || message[0] != 0) return err;
@@ -150,7 +152,10 @@ static void tell_time(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
     const struct peer *leader = peers_find(shard->peers, replica_leader(shard->replica));
     const bool is_told = clock->term > 0 && !clock->is_resumed &&
                          (leader == NULL || leader->level >= WIRE_LEVEL_CLOCK);
-    if (!is_told) shard->now.wall_ms = wall_ms;
+    if (is_told) return;
+    const uint64_t restored_ms = expiry_restored_ms(shard, wall_ms);
+    if (restored_ms > log_ms) shard->now.log_ms = restored_ms;
+    shard->now.wall_ms = wall_ms;
 }
 
 /* Notices gain and loss of leadership. */
@@ -172,8 +177,9 @@ static void follow_role(struct shard *shard, uint64_t now_ms, uint64_t wall_ms)
         expiry_become_leader(shard, now_ms);
         eviction_refresh(shard);
         clock_lead(replica_clock(replica), term, store_last_stamp(shard->store), now_ms,
-                   shard->expiry.is_logged ? 0 : wall_ms);
+                   shard->expiry.is_logged ? expiry_restored_ms(shard, wall_ms) : wall_ms);
         tell_time(shard, now_ms, wall_ms);
+        expiry_end_restore(shard);
     }
     shard->term = term;
     shard_log_leader(shard);

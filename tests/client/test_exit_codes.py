@@ -278,18 +278,12 @@ class Alone(Case):
                 self.assertIn("the lock was lost", done.stderr)
             self.assertEqual("", self.ctl(cluster, "lock", "job", "--", "sh", "-c", "exit 7", code=7).stderr)
 
-    def test_backups_need_files_and_a_restore_explains_ttls(self):
+    def test_a_restore_explains_ttls(self):
         with Cluster(1, **SMALL) as cluster:
-            node = cluster.nodes[0]
             target = ("--data", os.path.join(cluster.directory, "restored"), "--name", "new")
-            for arguments in (("save", "-"), ("verify", "-"), ("restore", "-", *target)):
-                done = run(command(node, "backup", *arguments), stdin=subprocess.DEVNULL, cwd=cluster.directory)
-                self.assertEqual(USAGE, done.returncode)
-                self.assertIn("give a file name", done.stderr)
-            self.assertEqual([node.name], os.listdir(cluster.directory))
             path = os.path.join(cluster.directory, "backup")
             self.ctl(cluster, "backup", "save", path)
-            self.assertIn("TTLs resume from the time of the backup", self.ctl(cluster, "backup", "restore", path, *target).stdout)
+            self.assertIn("counts against TTLs", self.ctl(cluster, "backup", "restore", path, *target).stdout)
             shutil.rmtree(target[1])
             self.assertEqual(self.json(cluster, "backup", "verify", path)["made_ms"],
                              self.json(cluster, "backup", "restore", path, *target)["ttls_resume_from_ms"])

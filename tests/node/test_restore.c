@@ -3,6 +3,7 @@
 
 #include "node/setup/rescue.h"
 #include "raft/replica.h"
+#include "storage/backup.h"
 #include "storage/base/hash.h"
 #include "storage/quarantine.h"
 #include "tests/node/core_fixture.h"
@@ -132,12 +133,30 @@ static void begin(void)
     sim_disk_init(&target, 4);
 }
 
+static enum err restore_to(struct sim_disk *disk, uint64_t random, bool resumes_ttls)
+{
+    struct manifest manifest = {0};
+    struct restore_piece piece;
+    const char *wrong = NULL;
+    uint64_t at = 0;
+    EXPECT_EQ(backup_manifest(&backup, &manifest, &wrong, &at), OK);
+    enum err err = restore_begin(&restore, &disk->disk, &manifest, 99, &config, random, message);
+    while (err == OK && restore_want(&restore, &piece)) {
+        const disk_file handle = backup_handle(&backup, piece.file_id);
+        EXPECT_EQ(backup_read(&backup, handle, piece.offset, piece.data, piece.size, &at), OK);
+        err = restore_put(&restore, &piece, message);
+    }
+    if (err == OK) err = restore_load(&restore, message);
+    const uint64_t revision = revision_of(backup.base_index, UINT16_MAX);
+    if (err == OK) err = restore_finish(&restore, revision, resumes_ttls, message);
+    restore_close(&restore);
+    manifest_close(&manifest);
+    return err;
+}
+
 static enum err restore_all(void)
 {
-    enum err err = restore_begin(&restore, &target.disk, &backup, &config, 1234, message);
-    while (err == OK) err = restore_step(&restore, message);
-    if (err == ERR_NOT_FOUND) err = restore_finish(&restore, message);
-    restore_close(&restore);
+    const enum err err = restore_to(&target, 1234, false);
     if (err != OK && getenv("VERBOSE") != NULL) fprintf(stderr, "restore: %s\n", message);
     return err;
 }
@@ -243,13 +262,8 @@ TEST(restore, all_members_of_the_new_cluster_get_the_same_log)
         uint32_t count = 0;
         sim_disk_init(&disks[i], i);
         (void)snprintf(config.name, sizeof config.name, "%s", names[i]);
-        EXPECT_EQ(restore_begin(&restore, &disks[i].disk, &backup, &config, 77 + i, message), OK);
-        enum err err;
-        while ((err = restore_step(&restore, message)) == OK) {}
-        EXPECT_EQ(err, ERR_NOT_FOUND);
-        EXPECT_EQ(restore_finish(&restore, message), OK);
+        EXPECT_EQ(restore_to(&disks[i], 77 + i, false), OK);
         struct store_config store_config = restore.store_config;
-        restore_close(&restore);
         EXPECT_EQ(identity_read(&disks[i].disk, &ids[i], message), OK);
         EXPECT_EQ(ids[i].cluster_id, ids[0].cluster_id);
         EXPECT_EQ(ids[i].node_id, ids[0].members[i].id);
@@ -257,8 +271,8 @@ TEST(restore, all_members_of_the_new_cluster_get_the_same_log)
         store_config.random_seed += 100;
         EXPECT_EQ(store_open(&store_config, &store, message, sizeof message), OK);
         const uint64_t last = store_last_index(store);
-        EXPECT_EQ(last, backup.base_index + 1);
-        EXPECT_EQ(store_read(store, last, last, MIB, &record, &count), OK);
+        EXPECT_EQ(last, backup.base_index + 2);
+        EXPECT_EQ(store_read(store, last - 1, last, MIB, &record, &count), OK);
         if (i == 0) buf_append(&first, record.data, record.size);
         EXPECT_TRUE(slice_equal(buf_slice(&record), buf_slice(&first)));
         EXPECT_EQ(store_term(store), store_term_at(store, last));

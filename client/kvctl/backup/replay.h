@@ -7,6 +7,9 @@
 #include "client/kvctl/backup/source.h"
 #include "storage/store.h"
 
+struct config;
+struct ctl_files;
+struct identity;
 struct replay;
 
 /* Installs the snapshot and applies the log up to @point, or else to source.last_index. Shows progress. Keeps @source.
@@ -23,5 +26,19 @@ enum err replay_peek(struct replay *replay, struct record *record, char *message
 enum err replay_apply(struct replay *replay, char *message);
 /* Deletes the temporary store. */
 void replay_close(struct replay *replay);
+
+struct replay_target {
+    struct ctl_files *files;     /* The new data directory. */
+    const struct config *config; /* See restore_begin(). */
+    bool resumes_ttls;
+    /* The results: the new node, and the point that was reached. */
+    struct identity *identity;
+    uint64_t revision;
+    uint64_t wall_ms;
+    uint64_t state_hash;
+};
+/* Like replay_open(), but builds the data directory for a node of a new cluster (node/setup/restore.h). */
+enum err replay_restore(struct ctl *ctl, struct source *source, struct source_point point,
+                        struct replay_target *target, char *message);
 
 #endif

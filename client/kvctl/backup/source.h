@@ -19,6 +19,8 @@ struct source_options {
     const char *identity; /* --identity, or NULL */
     const char *cluster;  /* --source-cluster: one of several in an archive; or NULL */
     struct source_point point;
+    const char *spool_directory; /* For the copy of a piped or encrypted file; NULL: $TMPDIR. */
+    struct slice consumed;       /* What the caller has already read from a pipe. */
 };
 
 /* The first member of each implementation's state. */
@@ -29,6 +31,7 @@ struct source {
     /* The newest entry that the source is known to have. A cluster's covers all writes that were acknowledged before
      * the source was opened or refreshed. */
     uint64_t last_index;
+    uint64_t saved_ms; /* When a backup file was saved; 0 for other sources and earlier points. */
 
     /* Reads from a file of the manifest. Sequential reads are fastest. */
     enum err (*read_file)(struct source *source, uint64_t file_id, uint64_t offset, void *data,

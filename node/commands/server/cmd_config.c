@@ -291,6 +291,7 @@ void cmd_config_apply(struct core *core, const struct config *fresh)
     slowlog_trim(&core->commandstats.slowlog, config->slowlog_max);
     /* A store or replica that is opened later takes what is in force then. */
     if (shard->store != NULL) store_set_rates(shard->store, &rates);
+    if (shard->store != NULL) store_set_flush_grace(shard->store, config->flush_grace_ms);
     if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
     const uint64_t next_ms = core->now_ms + config->check_interval_ms;
     if (shard->integrity->audit.next_ms > next_ms) shard->integrity->audit.next_ms = next_ms;

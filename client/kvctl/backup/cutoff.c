@@ -1,0 +1,75 @@
+#include "client/kvctl/backup/cutoff.h"
+
+#include "storage/effect.h"
+#include "storage/moment.h"
+#include "storage/offsets.h"
+
+/* The effects of one command, transaction or script. */
+struct transaction {
+    bool has_key; /* False for background work on subkeys, which no client sees. */
+    bool has_client_key;
+    uint32_t ordinal; /* A restore keeps the transaction if it reaches this effect. */
+};
+
+/* False at the end of the entry. */
+static bool next_transaction(struct effect_walk *walk, struct transaction *transaction)
+{
+    struct effect effect;
+    bool is_begun = false;
+    *transaction = (struct transaction){0};
+    for (struct effect_walk ahead = *walk; effect_walk_next_checked(&ahead, &effect);) {
+        if (is_begun && (effect.flags & EFFECT_FLAG_JOINED) == 0) break;
+        is_begun = true;
+        *walk = ahead;
+        if (space_has_elements(effect.space)) continue;
+        const bool is_client_key = !effect_is_internal(&effect);
+        if (!transaction->has_key || effect.kind == EFFECT_FLUSH ||
+            (is_client_key && !transaction->has_client_key))
+            transaction->ordinal = walk->ordinal;
+        transaction->has_key = true;
+        transaction->has_client_key |= is_client_key;
+    }
+    return is_begun;
+}
+
+uint32_t cutoff_count(const struct record *record, uint64_t revision)
+{
+    struct effect_walk walk;
+    struct transaction transaction;
+    uint32_t count = 0;
+    if (record->type != RECORD_COMMAND) return CUTOFF_ALL;
+    effect_walk_open(&walk, record->payload);
+    while (next_transaction(&walk, &transaction)) {
+        /* The steps of a delta merge are not marked as joined, so never stop between them. */
+        if (!transaction.has_key) continue;
+        if (revision_of(record->index, transaction.ordinal) > revision) return count;
+        count = walk.ordinal + 1;
+    }
+    return CUTOFF_ALL;
+}
+
+void cutoff_encode(const struct record *record, uint32_t count, struct buf *out)
+{
+    struct record shortened = *record;
+    shortened.payload.size = EFFECT_BODY_HEADER_SIZE;
+    for (uint32_t i = 0; i < count; i++)
+        shortened.payload.size += effect_size_in(record->payload.data + shortened.payload.size);
+    uint8_t *at = buf_extend(out, record_size(shortened.payload.size));
+    memcpy(at + RECORD_HEADER_SIZE, record->payload.data, shortened.payload.size);
+    put_u32(at + RECORD_HEADER_SIZE, count);
+    (void)record_seal(at, &shortened);
+}
+
+uint64_t cutoff_wall_ms(const struct record *record, int64_t offset_ms)
+{
+    struct effect_walk walk;
+    struct effect effect;
+    effect_walk_open(&walk, record->payload);
+    while (record->type == RECORD_COMMAND && effect_walk_next_checked(&walk, &effect)) {
+        if (effect.kind != EFFECT_PUT || !effect_is_internal(&effect)) continue;
+        struct offsets offsets = {.first_ms = offset_ms};
+        offsets_note(&offsets, effect.key, effect.value, 0);
+        offset_ms = offsets_at(&offsets, UINT64_MAX);
+    }
+    return moment_of(record->stamp_ms, offset_ms).wall_ms;
+}

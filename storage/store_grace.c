@@ -1,0 +1,137 @@
+#include "storage/store_grace.h"
+
+#include "storage/store_inner.h"
+
+/* Files are held only while this many segments, and this fraction of the data files, would fit on the disk. */
+#define FREE_SEGMENTS 4u
+#define FREE_SHARE 4u
+
+/* Finds the snapshot from which the state before entry @index can be rebuilt. */
+static bool find_base(const struct manifest *manifest, uint64_t index, uint64_t *base_index)
+{
+    struct manifest_range ranges[MANIFEST_RANGES_MAX];
+    const uint32_t count = manifest_ranges(manifest, ranges);
+    for (uint32_t i = 0; i < count; i++) {
+        *base_index = manifest_index_at(manifest, ranges[i].begin);
+        if (i + 1 == count || index <= manifest_index_at(manifest, ranges[i].end))
+            return index > *base_index;
+    }
+    return false;
+}
+
+/* Keeps one weight per range, for the ranges with the largest flushes. */
+static void add_weight(struct store_grace *grace, uint64_t base_index, uint64_t index,
+                       uint64_t keys)
+{
+    uint32_t slot = 0;
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
+        if (grace->weights[i].index > base_index) {
+            slot = i;
+            break;
+        }
+        if (grace->weights[i].keys < grace->weights[slot].keys) slot = i;
+    }
+    if (keys < grace->weights[slot].keys) return;
+    grace->weights[slot].index = index;
+    grace->weights[slot].keys = keys;
+}
+
+COLD void store_grace_flush(struct store *store, uint32_t database, uint64_t index)
+{
+    struct store_grace *grace = &store->compact.grace;
+    const struct keydir *names = store->spaces.keydirs[space_of_keys(database)];
+    const struct keydir *subkeys = store->spaces.keydirs[space_of_elements(database)];
+    uint64_t keys = names != NULL ? keydir_visible(names) : 0;
+    uint64_t base_index = 0;
+    if (keys > 0 && subkeys != NULL) keys += keydir_count(subkeys);
+    if (!find_base(&store->manifest, index, &base_index)) return;
+    /* Startup sees only a share of the keys here, and does not know which flushes were protected. */
+    if (!store->spaces.is_loading) {
+        const bool is_routine = grace->counts[database] >= GRACE_FLUSHES_MAX &&
+                                keys <= 2 * grace->largest[database];
+        if (keys == 0 || is_routine) return;
+        if (grace->is_behind) grace->counts[database]++;
+        if (keys > grace->largest[database]) grace->largest[database] = keys;
+    }
+    grace->index = index;
+    grace->begin_ms = UINT64_MAX;
+    add_weight(grace, base_index, index, keys + 1);
+}
+
+static bool is_space_low(const struct store *store)
+{
+    struct disk *disk = store->config.disk;
+    uint64_t available = 0;
+    if (log_nospace(&store->log)) return true;
+    return disk->space(disk->context, &available) == OK &&
+           available < FREE_SEGMENTS * store->config.segment_size +
+                           manifest_files_size(&store->manifest) / FREE_SHARE;
+}
+
+static bool needs_repair(const struct store *store)
+{
+    for (uint32_t i = 0; store->damage.count > 0 && i < store->manifest.file_count; i++) {
+        const struct log_file *file = &store->manifest.files[i];
+        if (store_grace_holds(&store->compact.grace, file) &&
+            damage_has(&store->damage, file->number))
+            return true;
+    }
+    return false;
+}
+
+void store_grace_update(struct store *store, uint64_t now_ms)
+{
+    struct store_grace *grace = &store->compact.grace;
+    if (grace->index == 0) return;
+    if (grace->begin_ms > now_ms) grace->begin_ms = now_ms;
+    if (now_ms - grace->begin_ms >= grace->period_ms || needs_repair(store) || is_space_low(store))
+        store_grace_release(grace);
+}
+
+void store_grace_release(struct store_grace *grace)
+{
+    grace->index = 0;
+    memset(grace->weights, 0, sizeof grace->weights);
+}
+
+void store_grace_caught_up(struct store_grace *grace)
+{
+    grace->is_behind = false;
+    memset(grace->counts, 0, sizeof grace->counts);
+    memset(grace->largest, 0, sizeof grace->largest);
+}
+
+/* The largest protected flush that is recoverable through @marker, plus 1; 0 for an unused marker. */
+static uint64_t marker_weight(const struct store_grace *grace, const struct manifest *manifest,
+                              uint64_t marker)
+{
+    uint64_t keys = 0;
+    uint64_t base_index = 0;
+    if (marker == 0) return 0;
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
+        if (find_base(manifest, grace->weights[i].index, &base_index) && base_index == marker &&
+            grace->weights[i].keys > keys)
+            keys = grace->weights[i].keys;
+    }
+    return keys + 1;
+}
+
+void store_grace_mark(const struct store_grace *grace, struct manifest *next,
+                      uint64_t compacted_index)
+{
+    uint64_t base_index = 0;
+    uint64_t least = UINT64_MAX;
+    uint32_t slot = 0;
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
+        if (next->markers[i] >= compacted_index) next->markers[i] = 0;
+    }
+    if (next->file_count == 0 || find_base(next, next->base_index, &base_index)) return;
+    for (uint32_t i = 0; i < MANIFEST_MARKERS; i++) {
+        if (next->markers[i] == next->base_index) return;
+        const uint64_t weight = marker_weight(grace, next, next->markers[i]);
+        if (weight > least || (weight == least && next->markers[i] > next->markers[slot])) continue;
+        least = weight;
+        slot = i;
+    }
+    next->markers[slot] = next->base_index;
+}
