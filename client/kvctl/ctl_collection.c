@@ -107,11 +107,12 @@ static void put_element(enum kv_key_type type, const struct kv_element *element,
     if (element->expiry_ms > 0) (void)printf("\t(expires at %" PRId64 " ms)", element->expiry_ms);
 }
 
-void ctl_put_content(struct kv_bytes value, const struct kv_collection *collection, bool is_change)
+size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collection,
+                       bool is_change)
 {
     if (collection->type == KV_KEY_STRING) {
         ctl_put_text(value, true);
-        return;
+        return 1;
     }
     (void)printf("(%s of %" PRIu64, kv_key_type_name(collection->type), collection->count);
     for (size_t i = 0; i < 2 && collection->events[i] != NULL; i++) {
@@ -124,6 +125,7 @@ void ctl_put_content(struct kv_bytes value, const struct kv_collection *collecti
         (void)fputc('\t', stdout);
         put_element(collection->type, &collection->elements.items[i], is_change, '=');
     }
+    return 1 + collection->elements.count;
 }
 
 void ctl_put_elements(const struct kv_collection *collection)

@@ -289,8 +289,10 @@ enum ctl_exit ctl_scan(struct ctl *ctl, const struct ctl_args *args)
     return err == KV_OK || err == KV_ERR_NOT_FOUND ? CTL_DONE : ctl_failed(ctl, err);
 }
 
+#define HISTORY_COLUMNS 4u /* revision, kind, value, expiry */
+
 /* Revision, what it was, value or nil, expiry. */
-static bool put_change(const struct ctl *ctl, const struct kv_reply *row)
+static bool put_change(const struct ctl *ctl, const struct kv_reply *row, int64_t time_ms)
 {
     if (row->type != KV_ARRAY || row->count < 4 || row->items[1].type != KV_STRING) return false;
     struct kv_collection collection;
@@ -304,31 +306,48 @@ static bool put_change(const struct ctl *ctl, const struct kv_reply *row)
         ctl_json_text("kind", row->items[1].data);
         if (has_value) ctl_json_content(kv_bytes_of(value->data, value->size), &collection, true);
         if (expiry_ms >= 0) ctl_json_int("expires_at_ms", expiry_ms);
+        ctl_json_time(time_ms);
         ctl_json_end();
     } else {
+        size_t column_count = expiry_ms >= 0 ? 3 : 2;
         (void)printf("%" PRId64 "\t%s", row->items[0].integer, row->items[1].data);
         if (has_value) (void)fputc('\t', stdout);
-        if (has_value) ctl_put_content(kv_bytes_of(value->data, value->size), &collection, true);
+        if (has_value)
+            column_count += ctl_put_content(kv_bytes_of(value->data, value->size), &collection,
+                                            true);
         if (expiry_ms >= 0) (void)printf("\texpires at %" PRId64 " ms", expiry_ms);
+        ctl_put_time(time_ms, column_count, HISTORY_COLUMNS);
     }
     (void)fputc('\n', stdout);
     return true;
 }
 
+static bool put_timed_change(const struct ctl *ctl, const struct kv_reply *pair)
+{
+    return pair->type == KV_ARRAY && pair->count == 2 && pair->items[0].type == KV_INTEGER &&
+           put_change(ctl, &pair->items[1], pair->items[0].integer);
+}
+
 enum ctl_exit ctl_history(struct ctl *ctl, const struct ctl_args *args)
 {
-    const struct kv_bytes words[] = {kv_text("KV.HISTORY"), args->words[0], kv_text("COUNT"),
-                                     args->options[CTL_COUNT]};
+    struct kv_bytes words[5] = {kv_text("KV.HISTORY"), args->words[0], kv_text("COUNT"),
+                                args->options[CTL_COUNT]};
     const struct kv_reply *reply = NULL;
     int64_t count = 0;
     if (ctl_is_given(args, CTL_COUNT) &&
         !ctl_number(args->options[CTL_COUNT], 1, INT64_MAX, &count)) {
         return ctl_complain(ctl, CTL_USAGE, "usage", "--count takes a number, 1 or more");
     }
-    const enum kv_err err = kv_command(ctl->kv, KV_READ, words, count > 0 ? 4 : 2, &reply);
+    const size_t word_count = count > 0 ? 4 : 2;
+    words[word_count] = kv_text("WITHTIME");
+    enum kv_err err = kv_command(ctl->kv, KV_READ, words, word_count + 1, &reply);
+    /* Nodes before version 0.3 do not have that option. */
+    const bool is_old = err == KV_ERR_FAILED && strstr(kv_message(ctl->kv), "syntax error") != NULL;
+    if (is_old) err = kv_command(ctl->kv, KV_READ, words, word_count, &reply);
     if (err != KV_OK) return ctl_failed(ctl, err);
     for (size_t i = 0; i < reply->count; i++) {
-        if (!put_change(ctl, &reply->items[i])) {
+        const struct kv_reply *item = &reply->items[i];
+        if (is_old ? !put_change(ctl, item, 0) : !put_timed_change(ctl, item)) {
             return ctl_complain(ctl, CTL_REFUSED, "failed", "malformed reply to KV.HISTORY");
         }
     }

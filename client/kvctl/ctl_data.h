@@ -27,7 +27,15 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args);
  * a line. @is_change is set for a collection from a feed or a history. */
 void ctl_json_content(struct kv_bytes value, const struct kv_collection *collection,
                       bool is_change);
-void ctl_put_content(struct kv_bytes value, const struct kv_collection *collection, bool is_change);
+/* Returns the number of tab-separated columns that it printed. */
+size_t ctl_put_content(struct kv_bytes value, const struct kv_collection *collection,
+                       bool is_change);
 void ctl_put_elements(const struct kv_collection *collection); /* one per line */
+
+/* ctl_watch.c: print the Unix time of a change, unless it is unknown (0 or less). In text, the time follows the
+ * @column_count columns of the line so far. Empty columns keep it out of the first @reserved_count, in which scripts
+ * expect optional fields. */
+void ctl_json_time(int64_t time_ms);
+void ctl_put_time(int64_t time_ms, size_t column_count, size_t reserved_count);
 
 #endif

@@ -8,6 +8,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/timestamp.h"
 #include "client/kvctl/ctl_util.h"
 
 #define INDENT "    "
@@ -18,6 +19,19 @@
 #define STALE_MS 1000
 #define ELECTION_MS 3000 /* how long to wait for a leader */
 #define PAUSE_MS 250     /* polling interval during that wait */
+
+/* Prefers the leader's reply, because a follower may lag. */
+static const struct ctl_doctor_backups *backups_of(const struct ctl_doctor *doctor)
+{
+    static const struct ctl_doctor_backups unknown = {.age_ms = -1};
+    const struct ctl_doctor_backups *best = &unknown;
+    for (uint32_t i = 0; i < doctor->member_count; i++) {
+        const struct ctl_doctor_probe *answer = doctor->members[i].answer;
+        if (answer == NULL || !answer->backups.is_reported) continue;
+        if (best == &unknown || streq(answer->name, doctor->leader)) best = &answer->backups;
+    }
+    return best;
+}
 
 /* ---- text ------------------------------------------------------------------------------------ */
 
@@ -90,6 +104,23 @@ static bool put_finding(const struct ctl *ctl, const struct findings *findings, 
     return true;
 }
 
+static void put_backups(const struct ctl_doctor_backups *backups)
+{
+    char age[FINDING_SIZE_TEXT];
+    char date[TIMESTAMP_SIZE];
+    if (backups->age_ms >= 0) {
+        (void)printf("last backup: %s ago\n", finding_time_text((uint64_t)backups->age_ms, age));
+    } else if (backups->is_missing) {
+        put_words("last backup: none; run `kvctl backup stream` or `kvctl backup save`", 0);
+    }
+    if (backups->flush_count == 0) return;
+    put_words("recent flushes; to undo one, restore with --rev and the revision before it:", 0);
+    for (size_t i = 0; i < backups->flush_count; i++) {
+        (void)printf("  %s ", timestamp_format(backups->flushes[i].time_ms, date));
+        put_words(backups->flushes[i].text, strlen(date) + 3);
+    }
+}
+
 static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
 {
     static const char *const words[FINDING_SEVERITIES][2] = {
@@ -104,6 +135,7 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
                    doctor->cluster, doctor->leader[0] != 0 ? doctor->leader : no_leader,
                    reply_count, doctor->member_count);
     put_words(doctor->member_count > 0 ? line : "no member could be queried", 0);
+    put_backups(backups_of(doctor));
     for (uint32_t i = 0; i < doctor->findings.count; i++) {
         counts[doctor->findings.list[i].severity] += put_finding(ctl, &doctor->findings, i);
     }
@@ -120,6 +152,20 @@ static void put_text(const struct ctl *ctl, const struct ctl_doctor *doctor)
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
+
+static void put_json_backups(const struct ctl_doctor_backups *backups)
+{
+    if (backups->age_ms >= 0) ctl_json_int("backup_age_ms", backups->age_ms);
+    ctl_json_list_begin("flushes");
+    for (size_t i = 0; i < backups->flush_count; i++) {
+        ctl_json_begin();
+        ctl_json_uint("time_ms", backups->flushes[i].time_ms);
+        ctl_json_uint("revision_before", backups->flushes[i].revision_before);
+        ctl_json_text("text", backups->flushes[i].text);
+        ctl_json_end();
+    }
+    ctl_json_end();
+}
 
 static void put_json(const struct ctl_doctor *doctor)
 {
@@ -156,6 +202,7 @@ static void put_json(const struct ctl_doctor *doctor)
         ctl_json_end();
     }
     ctl_json_end();
+    put_json_backups(backups_of(doctor));
     ctl_json_end_line();
 }
 

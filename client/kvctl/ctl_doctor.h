@@ -4,10 +4,12 @@
 #define KV_KVCTL_CTL_DOCTOR_H
 
 #include "client/kvctl/ctl.h"
+#include "node/monitoring/events.h"
 #include "node/monitoring/finding.h"
 
 #define CTL_DOCTOR_MEMBERS_MAX (PEERS_MAX + 1u)
 #define CTL_DOCTOR_GIVEN_MAX 64u
+#define CTL_DOCTOR_FLUSHES_MAX 10u
 #define CTL_DOCTOR_ADDRESS_SIZE 264u
 #define CTL_DOCTOR_NAME_SIZE (NAME_SIZE_MAX + 1u)
 
@@ -27,6 +29,20 @@ struct ctl_doctor_row {
     bool is_voter, is_connected;
 };
 
+struct ctl_doctor_flush {
+    uint64_t time_ms, revision_before;
+    char text[EVENTS_TEXT_SIZE];
+};
+
+/* The fields of KV.DOCTOR that help to recover data. */
+struct ctl_doctor_backups {
+    bool is_reported; /* False for nodes before version 0.3. */
+    bool is_missing;  /* The cluster has keys and no backup. */
+    int64_t age_ms;   /* of the last backup; negative: none */
+    struct ctl_doctor_flush flushes[CTL_DOCTOR_FLUSHES_MAX]; /* newest first */
+    size_t flush_count;
+};
+
 /* The result of querying one address. All strings are printable ASCII. */
 struct ctl_doctor_probe {
     char address[CTL_DOCTOR_ADDRESS_SIZE];
@@ -43,6 +59,7 @@ struct ctl_doctor_probe {
     bool has_findings;        /* The node answered KV.DOCTOR. */
     bool is_forbidden;        /* The user may not run KV.DOCTOR. */
     struct findings findings; /* with times converted to kvctl's clock */
+    struct ctl_doctor_backups backups;
 };
 
 struct ctl_doctor_member {

@@ -133,6 +133,22 @@ static void read_findings(struct ctl_doctor_probe *probe, const struct kv_reply 
     }
 }
 
+static void read_backups(struct ctl_doctor_backups *backups, const struct kv_reply *reply)
+{
+    const struct kv_reply *age = ctl_field(reply, "backup_age_ms");
+    const struct kv_reply *flushes = ctl_field(reply, "flushes");
+    backups->is_reported = age->type == KV_INTEGER;
+    backups->age_ms = age->integer;
+    backups->is_missing = ctl_field_number(reply, "backup_missing") != 0;
+    backups->flush_count = ctl_count_of(flushes, CTL_DOCTOR_FLUSHES_MAX);
+    for (size_t i = 0; i < backups->flush_count; i++) {
+        struct ctl_doctor_flush *flush = &backups->flushes[i];
+        flush->time_ms = ctl_field_number(&flushes->items[i], "time_ms");
+        flush->revision_before = ctl_field_number(&flushes->items[i], "revision_before");
+        COPY(flush->text, ctl_field_text(&flushes->items[i], "text"));
+    }
+}
+
 static enum kv_err query_node(struct ctl_doctor_probe *probe)
 {
     const struct kv_reply *reply = NULL;
@@ -153,6 +169,7 @@ static enum kv_err query_node(struct ctl_doctor_probe *probe)
     probe->is_forbidden = err == KV_ERR_FAILED && strstr(kv_message(probe->kv), "NOPERM") != NULL;
     if (err == KV_OK) read_findings(probe, reply, "findings");
     if (err == KV_OK) read_findings(probe, reply, "consequences");
+    if (err == KV_OK) read_backups(&probe->backups, reply);
     return err == KV_ERR_FAILED ? KV_OK : err; /* Release 0.1 does not have this command. */
 }
 

@@ -4,6 +4,9 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/kvctl/backup/timestamp.h"
+
+#define COLUMNS 5u /* revision, event, key, value, previous value */
 #define WAIT_MS 60000
 #define SILENCE_FACTOR 6 /* times --timeout without any node: it gives up */
 
@@ -15,6 +18,22 @@ struct watch {
     bool is_over;     /* All of them were shown, or nobody reads any more. */
 };
 
+void ctl_json_time(int64_t time_ms)
+{
+    char text[TIMESTAMP_SIZE];
+    if (time_ms <= 0) return;
+    ctl_json_text("time", timestamp_format((uint64_t)time_ms, text));
+    ctl_json_int("time_ms", time_ms);
+}
+
+void ctl_put_time(int64_t time_ms, size_t column_count, size_t reserved_count)
+{
+    char text[TIMESTAMP_SIZE];
+    if (time_ms <= 0) return;
+    for (; column_count < reserved_count; column_count++) (void)fputc('\t', stdout);
+    (void)printf("\t%s", timestamp_format((uint64_t)time_ms, text));
+}
+
 static const char *name_of(enum kv_event_kind kind)
 {
     static const char *const names[] = {"put", "delete", "expired", "flush", "expire-change"};
@@ -22,11 +41,11 @@ static const char *name_of(enum kv_event_kind kind)
 }
 
 static void put_json(const struct watch *watch, const struct kv_event *event,
-                     const struct kv_collection *collection, uint64_t transaction)
+                     const struct kv_collection *collection, const struct kv_feed_news *news)
 {
     ctl_json_begin();
     ctl_json_uint("revision", event->value.revision);
-    ctl_json_uint("transaction", transaction);
+    ctl_json_uint("transaction", news->revision);
     ctl_json_text("event", name_of(event->kind));
     if (event->key != NULL) ctl_json_bytes("key", kv_bytes_of(event->key, event->key_size));
     if (event->value.data != NULL) {
@@ -35,28 +54,34 @@ static void put_json(const struct watch *watch, const struct kv_event *event,
     if (watch->with_previous && event->previous.data != NULL) {
         ctl_json_bytes("previous", kv_bytes_of(event->previous.data, event->previous.size));
     }
+    ctl_json_time(news->time_ms);
     ctl_json_end_line();
 }
 
 static void put_text(const struct watch *watch, const struct kv_event *event,
-                     const struct kv_collection *collection, uint64_t transaction)
+                     const struct kv_collection *collection, const struct kv_feed_news *news)
 {
     /* The changes of a large transaction have revisions above its own. --from with those would skip other changes. */
-    const uint64_t revision = event->value.revision < transaction ? event->value.revision
-                                                                  : transaction;
+    const uint64_t revision = event->value.revision < news->revision ? event->value.revision
+                                                                     : news->revision;
+    size_t column_count = 2;
     (void)printf("%" PRIu64 "\t%s", revision, name_of(event->kind));
     if (event->key != NULL) {
         (void)fputc('\t', stdout);
         ctl_put_text(kv_bytes_of(event->key, event->key_size), true);
+        column_count++;
     }
     if (event->value.data != NULL) {
         (void)fputc('\t', stdout);
-        ctl_put_content(kv_bytes_of(event->value.data, event->value.size), collection, true);
+        column_count += ctl_put_content(kv_bytes_of(event->value.data, event->value.size),
+                                        collection, true);
     }
     if (watch->with_previous && event->previous.data != NULL) {
         (void)fputs("\tbefore: ", stdout);
         ctl_put_text(kv_bytes_of(event->previous.data, event->previous.size), true);
+        column_count++;
     }
+    ctl_put_time(news->time_ms, column_count, COLUMNS);
     (void)fputc('\n', stdout);
 }
 
@@ -64,9 +89,9 @@ static void show(struct watch *watch, const struct kv_feed_news *news)
 {
     for (size_t i = 0; i < news->count; i++) {
         if (watch->ctl->json) {
-            put_json(watch, &news->events[i], &news->collections[i], news->revision);
+            put_json(watch, &news->events[i], &news->collections[i], news);
         } else {
-            put_text(watch, &news->events[i], &news->collections[i], news->revision);
+            put_text(watch, &news->events[i], &news->collections[i], news);
         }
         if (watch->left > 0 && --watch->left == 0) {
             watch->is_over = true;
@@ -119,6 +144,7 @@ enum ctl_exit ctl_watch(struct ctl *ctl, const struct ctl_args *args)
     int64_t limit = 0;
     struct watch watch = {.ctl = ctl};
     struct kv_feed_options range = {.struct_size = sizeof range,
+                                    .with_time = 1,
                                     .silence_ms = SILENCE_FACTOR * ctl->timeout_ms};
     const struct kv_bytes from_text = args->options[CTL_FROM];
     const struct kv_bytes limit_text = args->options[CTL_LIMIT];

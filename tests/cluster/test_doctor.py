@@ -292,7 +292,7 @@ class Stranger(socketserver.StreamRequestHandler):
         b"KV.STATUS": tuple(word for field in ("name", "cluster", "leader", "version", "health")
                             for word in (field, "x\x1b[2J\x9b\a")) + ("role", "leader"),
         b"KV.MEMBERS": ((WORD, "1", WORD, WORD, "voter", 1),),
-        b"KV.DOCTOR": ("findings", (FINDING,)),
+        b"KV.DOCTOR": ("findings", (FINDING,), "backup_age_ms", 2**62, "flushes", (("time_ms", 2**62, "text", WORD),)),
     }
 
     def encode(self, reply):

@@ -106,6 +106,26 @@ class InUse(unittest.TestCase):
                     for command in (("member", "list"), ("user", "list"), ("leader",), ("status",), ("check",)):
                         kvctl(program, "--nodes", addresses(cluster.nodes), *command)
 
+    def test_backup_age_history_and_watch_work_beside_a_node_of_0_2(self):
+        with cluster_of(RELEASE_0_2, TODAY, TODAY) as cluster:
+            cluster.start()
+            old, new, _ = cluster.nodes
+
+            def as_leader(node, *command):
+                make_leader(cluster, node)
+                return node.call(*command)
+
+            wait_until("a backup is recorded", lambda: as_leader(new, "KV.BACKUPDONE", "SAVE", 1), 60)
+            wait_until("0.2 flushes", lambda: as_leader(old, "FLUSHALL"), 60)
+            wait_until("a write", lambda: old.call("SET", "k", "v"), 60)
+            cluster.wait_converged()
+            self.assertIn(b"backup_save_index:1\r\n", new.call("INFO", "persistence"))
+        with cluster_of(RELEASE_0_2) as cluster:
+            cluster.start()
+            wait_until("a write", lambda: cluster.nodes[0].call("SET", "k", "v"), 60)
+            self.assertRegex(cluster.kvctl("history", "k").stdout, r"^\d+\tput\tv\n")
+            self.assertRegex(cluster.kvctl("watch", "--from", "0", "--limit", "1").stdout, r"^\d+\tput\tk\tv\n")
+
     def upgrade_in_use(self, release):
         with cluster_of(release, release, release) as cluster:
             cluster.start()
