@@ -3,6 +3,7 @@
 #include "storage/base/mem.h"
 #include "storage/log_index.h"
 #include "storage/store_inner.h"
+#include "storage/store_memory.h"
 
 #define BURY_STEPS 3u /* of keydir_bury() in one turn */
 
@@ -34,11 +35,8 @@ static void message_copy(const struct buf *from, char *message, uint64_t size)
     message[fits] = 0;
 }
 
-enum err store_open(const struct store_config *config, struct store **out, char *message,
-                    uint64_t message_size)
+static struct store *create(const struct store_config *config)
 {
-    CHECK(message_size >= 512);
-    CHECK(strlen(config->folder) <= NAME_SIZE_MAX);
     struct store *store = mem_zero(sizeof *store);
     store->retained_index = UINT64_MAX;
     list_init(&store->reads);
@@ -49,8 +47,34 @@ enum err store_open(const struct store_config *config, struct store **out, char 
     spaces_init(&store->spaces, config->hash_seed);
     for (uint8_t name = 0; name < SPACE_DATABASES; name++) store->databases[name] = name;
     install_init(&store->install, config->disk, config->folder, config->cluster_id, config->shard);
+    return store;
+}
+
+/* The index did not fit in memory, but the files may hold flushed keys. Loads them again without the keys that precede
+ * the flushes that the first attempt found. */
+static enum err load_unflushed(struct store **store, struct buf *message)
+{
+    struct store *failed = *store;
+    bool has_flush = false;
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) has_flush |= failed->flush_revisions[i] != 0;
+    if (!has_flush || failed->config.startup == NULL) return ERR_TOO_BIG;
+    failed->config.startup->index_size = 0;
+    *store = create(&failed->config);
+    memcpy((*store)->flush_revisions, failed->flush_revisions, sizeof failed->flush_revisions);
+    destroy(failed);
+    message->size = 0;
+    return store_load(*store, message);
+}
+
+enum err store_open(const struct store_config *config, struct store **out, char *message,
+                    uint64_t message_size)
+{
+    CHECK(message_size >= 512);
+    CHECK(strlen(config->folder) <= NAME_SIZE_MAX);
+    struct store *store = create(config);
     struct buf line = {0};
-    const enum err err = store_load(store, &line);
+    enum err err = store_load(store, &line);
+    if (err == ERR_TOO_BIG) err = load_unflushed(&store, &line);
     message_copy(&line, message, message_size);
     buf_close(&line);
     if (err != OK) {

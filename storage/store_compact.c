@@ -169,6 +169,8 @@ static bool choose(struct store *store, struct compact_file *files, uint32_t cou
         files[held].is_blocked = true;
         files[held].live = files[held].used;
     }
+    /* A restart can skip the flushed keys only if the flush is in a sealed file. */
+    if (held > 0) (void)store_seal_upto(store, grace->index);
     return held == 0 || compact_choose(files, count, limits, run);
 }
 

@@ -26,6 +26,7 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
                                               .number = i,
                                               .count = partitions->count,
                                               .modulus = partitions->count * sample};
+        memcpy(partition->flush_revisions, store->flush_revisions, sizeof store->flush_revisions);
         if (i > 0) spaces_init(&partition->own_spaces, store->config.hash_seed);
         partition->spaces = i == 0 ? &store->spaces : &partition->own_spaces;
         partition->shelf = i == 0 ? &store->shelf : &partition->own;
@@ -42,7 +43,10 @@ void store_partitions_begin(struct store_partitions *partitions, struct store *s
 static void apply_one(struct store_partition *partition, struct shelf_file *file,
                       const struct hint_entry *entry)
 {
-    if (partition->number == 0) {
+    if (entry->revision < partition->flush_revisions[space_database(entry->space)] &&
+        entry->kind != EFFECT_FLUSH && !reserved_in(entry->space, entry->key)) {
+        file->told += align_up(EFFECT_HEADER_SIZE + entry->key.size + entry->value_size, 8);
+    } else if (partition->number == 0) {
         store_apply_entry(partition->store, file, entry);
     } else if (entry->kind != EFFECT_FLUSH) {
         store_apply_to(partition->spaces, partition->shelf, file, entry);

@@ -20,7 +20,8 @@ struct store_partition {
     struct shelf *shelf;   /* The first partition uses the store's shelf. */
     struct spaces own_spaces;
     struct shelf own;
-    uint32_t file; /* The file whose hint is being applied. */
+    uint64_t flush_revisions[SPACE_DATABASES]; /* Known in advance: older effects are skipped. */
+    uint32_t file;                             /* The file whose hint is being applied. */
     struct hint_reader reader;
     enum err err;
 };

@@ -87,8 +87,9 @@ static bool is_list(const struct kv_reply *reply)
 static const char *const file_numbers[] = {"number", "size",  "used", "hint",   "live",
                                            "dead",   "first", "last", "window", "damaged"};
 static const char *const node_numbers[] = {
-    "disk_bytes", "free_bytes", "live",          "garbage",     "compacting",    "forced",
-    "jobs",       "bytes_read", "bytes_written", "bytes_freed", "total_written", "user_written"};
+    "disk_bytes",    "free_bytes",   "live",       "garbage",       "compacting",
+    "forced",        "jobs",         "bytes_read", "bytes_written", "bytes_freed",
+    "total_written", "user_written", "flush_held"};
 
 static void put_disk_json(const char *name, const struct kv_reply *disk)
 {
@@ -182,6 +183,10 @@ static void put_disk_text(const struct ctl *ctl, const char *name, const struct 
         ctl_size_text(ctl_field_number(disk, "total_written"), size[4]), is_much ? " (" : "",
         is_much ? ctl_field_text(disk, "write_amplification") : "",
         is_much ? " for each byte of keys and values)" : "");
+    if (ctl_field_number(disk, "flush_held") == 0) return;
+    (void)printf(
+        "%s is kept for flush-grace, to undo a recent flush; `kvctl compact` discards it\n",
+        ctl_size_text(ctl_field_number(disk, "flush_held"), size[0]));
 }
 
 enum ctl_exit ctl_disk(struct ctl *ctl, const struct ctl_args *args)
@@ -277,12 +282,14 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
     struct ctl_progress progress;
     char size[CTL_SIZE_TEXT];
     uint64_t before = 0;
+    bool ends_grace = false;
     struct compacted result = {0};
     struct kv *kv = connect_node(ctl, name, address);
     if (kv == NULL) return CTL_NO_ANSWER;
     enum ctl_exit exit = ask(ctl, kv, name, "KV.DISK", NULL, &reply);
     if (exit == CTL_DONE) {
         before = ctl_field_number(reply, "bytes_freed");
+        ends_grace = ctl_field_number(reply, "flush_held") > 0;
         result.freed = before;
         result.written = ctl_field_number(reply, "total_written");
         exit = ask(ctl, kv, name, "KV.COMPACT", NULL, &reply);
@@ -300,9 +307,12 @@ static enum ctl_exit compact_node(struct ctl *ctl, const char *name, const char 
         ctl_json_text("node", name);
         ctl_json_uint("bytes_freed", freed);
         ctl_json_uint("bytes_kept", result.kept);
+        ctl_json_bool("flush_grace_ended", ends_grace);
         ctl_json_end_line();
     } else {
         (void)printf("%s: %s reclaimed", name, ctl_size_text(freed, size));
+        if (ends_grace)
+            (void)fputs("; this ended flush-grace: the flushed data is discarded", stdout);
         if (result.kept > 0) {
             (void)printf("; %s of garbage stays in the newest files: the option retention keeps "
                          "them for lagging nodes and change feeds; lower it to reclaim them",

@@ -30,6 +30,14 @@ static void check_manifest(struct slice bytes)
     CHECK(again.base_index == manifest.base_index);
     CHECK(again.file_count == manifest.file_count);
     CHECK(slice_equal(buf_slice(&again.change), buf_slice(&manifest.change)));
+    CHECK(memcmp(again.markers, manifest.markers, sizeof again.markers) == 0);
+    struct manifest_range ranges[MANIFEST_RANGES_MAX];
+    const uint32_t count = manifest_ranges(&manifest, ranges);
+    CHECK(ranges[count - 1].end == manifest.file_count);
+    for (uint32_t i = 0; i < count; i++) {
+        for (uint32_t k = ranges[i].begin; k < ranges[i].end; k++)
+            CHECK(!manifest.files[k].is_table);
+    }
     buf_close(&out);
     manifest_close(&again);
     manifest_close(&manifest);

@@ -286,6 +286,31 @@ TEST(restore, all_members_of_the_new_cluster_get_the_same_log)
     end();
 }
 
+TEST(restore, the_time_since_the_backup_counts_against_ttls_unless_they_resume)
+{
+    for (int resumes = 0; resumes <= 1; resumes++) {
+        begin();
+        f.wall_ms += 7200000; /* The log's time now differs from the wall clock. */
+        fixture_run(&f, 1100);
+        EXPECT_TEXT(fixture_say(&f, "SET token valid EX 600"), "+OK\r\n");
+        EXPECT_TEXT(fixture_say(&f, "SET session valid EX 5000"), "+OK\r\n");
+        save();
+        load();
+        EXPECT_EQ(restore_to(&target, 1, resumes), OK);
+        f.wall_ms += 1000000;
+        switch_to(&target, "new");
+        for (int start = 0; start < 2; start++) { /* Later downtime does not count. */
+            EXPECT_TEXT(fixture_say(&f, "EXISTS token"), resumes ? ":1\r\n" : ":0\r\n");
+            const uint64_t ttl = strtoull(fixture_say(&f, "TTL session") + 1, NULL, 10);
+            EXPECT_EQ((ttl + 50) / 100, resumes ? 50 : 40);
+            stop_node();
+            f.wall_ms += 1000000;
+            fixture_start(&f);
+        }
+        end();
+    }
+}
+
 TEST(restore, what_cannot_be_restored_is_refused)
 {
     begin();

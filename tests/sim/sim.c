@@ -170,6 +170,7 @@ static void configure(struct sim *sim, struct sim_node *node)
     config->compress_above_size = 100;
     config->segment_size = 64 * 1024;
     config->retention_size = 64 * 1024;
+    config->flush_grace_ms = sim->options.seed % 3 * 1000;
     config->compaction_rate = 64 * MIB;
     config->check_interval_ms = 500;
     config->log_level = CONFIG_INFO;

@@ -6,27 +6,44 @@
 
 /* The effects of one command, transaction or script. */
 struct transaction {
-    bool has_key; /* False for background work on subkeys, which no client sees. */
+    bool has_key; /* False if all effects are auxiliary. */
+    bool has_flush;
+    uint32_t first; /* Ordinal of the first effect. */
     bool has_client_key;
     uint32_t ordinal; /* A restore keeps the transaction if it reaches this effect. */
 };
+
+static bool has_family(struct slice key, const char *family)
+{
+    return key.size >= RESERVED_PREFIX_SIZE + strlen(family) &&
+           memcmp(key.data + RESERVED_PREFIX_SIZE, family, strlen(family)) == 0;
+}
+
+/* Background work, such as merging a delta or sorting the script cache, does not mark its effects as joined. A
+ * restore therefore never stops between two effects of these kinds. */
+static bool is_auxiliary(const struct effect *effect)
+{
+    if (!effect_is_internal(effect)) return space_has_elements(effect->space);
+    return has_family(effect->key, "loaded#") || has_family(effect->key, "seen#");
+}
 
 /* False at the end of the entry. */
 static bool next_transaction(struct effect_walk *walk, struct transaction *transaction)
 {
     struct effect effect;
     bool is_begun = false;
-    *transaction = (struct transaction){0};
+    *transaction = (struct transaction){.first = walk->ordinal + 1, .ordinal = walk->ordinal + 1};
     for (struct effect_walk ahead = *walk; effect_walk_next_checked(&ahead, &effect);) {
         if (is_begun && (effect.flags & EFFECT_FLAG_JOINED) == 0) break;
         is_begun = true;
         *walk = ahead;
-        if (space_has_elements(effect.space)) continue;
+        if (is_auxiliary(&effect)) continue;
         const bool is_client_key = !effect_is_internal(&effect);
         if (!transaction->has_key || effect.kind == EFFECT_FLUSH ||
             (is_client_key && !transaction->has_client_key))
             transaction->ordinal = walk->ordinal;
         transaction->has_key = true;
+        transaction->has_flush |= effect.kind == EFFECT_FLUSH;
         transaction->has_client_key |= is_client_key;
     }
     return is_begun;
@@ -40,10 +57,9 @@ uint32_t cutoff_count(const struct record *record, uint64_t revision)
     if (record->type != RECORD_COMMAND) return CUTOFF_ALL;
     effect_walk_open(&walk, record->payload);
     while (next_transaction(&walk, &transaction)) {
-        /* The steps of a delta merge are not marked as joined, so never stop between them. */
-        if (!transaction.has_key) continue;
-        if (revision_of(record->index, transaction.ordinal) > revision) return count;
-        count = walk.ordinal + 1;
+        if (revision_of(record->index, transaction.ordinal) > revision)
+            return transaction.has_flush ? transaction.first : count;
+        if (transaction.has_key) count = walk.ordinal + 1;
     }
     return CUTOFF_ALL;
 }

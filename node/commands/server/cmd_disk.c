@@ -59,7 +59,7 @@ void cmd_kv_disk(struct eval *eval)
     char amplification[24];
     (void)snprintf(amplification, sizeof amplification, "%" PRIu64 ".%02u", hundredths / 100,
                    (unsigned)(hundredths % 100));
-    resp_put_map(eval->out, 15, eval->protocol);
+    resp_put_map(eval->out, 16, eval->protocol);
     eval_field(eval, "node", core->identity.name);
     eval_field_int(eval, "disk_bytes", store_stats(store).disk_size);
     eval_field_int(eval, "free_bytes", available);
@@ -73,6 +73,7 @@ void cmd_kv_disk(struct eval *eval)
     eval_field_int(eval, "bytes_freed", compaction.bytes_freed);
     eval_field_int(eval, "total_written", compaction.total_written);
     eval_field_int(eval, "user_written", compaction.user_written);
+    eval_field_int(eval, "flush_held", compaction.flush_held);
     eval_field(eval, "write_amplification", amplification);
     resp_put_text(eval->out, "files");
     struct listing listing = {.eval = eval, .is_counting = true};

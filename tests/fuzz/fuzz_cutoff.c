@@ -1,0 +1,54 @@
+/* fuzz_cutoff.c - any bytes as the argument of --at, and as a log entry that --rev cuts. */
+#include <stddef.h>
+
+#include "client/kvctl/backup/cutoff.h"
+#include "client/kvctl/backup/timestamp.h"
+#include "storage/base/check.h"
+#include "storage/effect.h"
+
+#define YEAR_10000_MS UINT64_C(253402300800000)
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
+
+static void check_time(const char *text)
+{
+    char formatted[TIMESTAMP_SIZE];
+    uint64_t ms = 0;
+    uint64_t again = 0;
+    if (!timestamp_parse(text, UINT64_C(1) << 41, &ms) || ms >= YEAR_10000_MS) return;
+    CHECK(timestamp_parse(timestamp_format(ms, formatted), 0, &again));
+    CHECK(again == ms);
+}
+
+static void check_cut(const struct record *record, uint32_t ordinal)
+{
+    struct buf bytes = {0};
+    struct record cut;
+    uint64_t size = 0;
+    const uint32_t count = cutoff_count(record, revision_of(record->index, ordinal));
+    if (count == 0 || count == CUTOFF_ALL) return;
+    /* The revision that a restore reports names the same point. */
+    CHECK(cutoff_count(record, revision_of(record->index, count - 1)) == count);
+    cutoff_encode(record, count, &bytes);
+    CHECK(record_decode(buf_slice(&bytes), &cut, &size) == OK);
+    CHECK(effect_body_check(cut.payload) == OK);
+    const struct slice rest = slice_of(record->payload.data + cut.payload.size,
+                                       record->payload.size - cut.payload.size);
+    CHECK((effect_head(rest).flags & EFFECT_FLAG_JOINED) == 0);
+    buf_close(&bytes);
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
+{
+    struct buf text = {0};
+    buf_append(&text, data, size);
+    buf_u8(&text, 0);
+    check_time((const char *)text.data);
+    buf_close(&text);
+    const struct record record = {
+        .index = 5, .type = RECORD_COMMAND, .payload = slice_of(data, size)};
+    if (effect_body_check(record.payload) != OK) return 0;
+    (void)cutoff_wall_ms(&record, 0);
+    for (uint32_t i = 0; i < get_u32(data) && i < 64; i++) check_cut(&record, i);
+    return 0;
+}

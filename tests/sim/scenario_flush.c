@@ -1,0 +1,108 @@
+/* The grace period after a flush (storage/store_grace.h). */
+#include "tests/sim/scenario.h"
+
+#include "storage/manifest.h"
+#include "storage/store_ship.h"
+#include "storage/store_space.h"
+
+#define NODES 3u
+#define GRACE_MS 30000u
+
+static struct store *store_of(struct sim *sim, uint32_t node)
+{
+    return core_store(sim->nodes[node].core);
+}
+
+static struct sim *begin(uint64_t seed)
+{
+    struct sim *sim = scenario_begin(NODES, NODES, seed);
+    for (uint32_t i = 0; i < NODES; i++) {
+        sim->nodes[i].config.flush_grace_ms = GRACE_MS;
+        store_set_flush_grace(store_of(sim, i), GRACE_MS);
+    }
+    scenario_set(sim, NOBODY, "old", 1);
+    scenario_fill(sim, 40);
+    return sim;
+}
+
+/* Flushes, writes more than the retention, and returns the index before the flush. */
+static uint64_t flush(struct sim *sim)
+{
+    EXPECT_TEXT(scenario_ask(sim, NOBODY, "FLUSHALL"), "+OK\r\n");
+    const uint64_t index = store_applied_index(store_of(sim, sim_leader(sim))) - 1;
+    scenario_fill(sim, 40);
+    sim_run_for(sim, 1500);
+    return index;
+}
+
+static bool can_rewind(struct sim *sim, uint32_t node, uint64_t index)
+{
+    struct buf bytes = {0};
+    struct manifest manifest = {0};
+    struct manifest_range ranges[MANIFEST_RANGES_MAX];
+    const char *reason = NULL;
+    bool is_covered = false;
+    store_ship_manifest(store_of(sim, node), &bytes);
+    EXPECT_EQ(manifest_decode(buf_slice(&bytes), &manifest, &reason), OK);
+    for (uint32_t i = manifest_ranges(&manifest, ranges); i-- > 0;) {
+        is_covered |= manifest_index_at(&manifest, ranges[i].begin) <= index &&
+                      manifest_index_at(&manifest, ranges[i].end) >= index;
+    }
+    manifest_close(&manifest);
+    buf_close(&bytes);
+    return is_covered;
+}
+
+TEST(flush, two_flushes_survive_compaction_and_power_loss_until_the_period_ends)
+{
+    struct sim *sim = begin(1);
+    const uint64_t first = flush(sim);
+    const uint64_t second = flush(sim);
+    for (uint32_t i = 0; i < NODES; i++) {
+        sim_crash(sim, i, true);
+        EXPECT_TRUE(sim_start(sim, i));
+    }
+    scenario_fill(sim, 60);
+    for (uint32_t i = 0; i < NODES; i++) {
+        EXPECT_LT(0, store_compaction(store_of(sim, i)).jobs);
+        EXPECT_TRUE(can_rewind(sim, i, first));
+        EXPECT_TRUE(can_rewind(sim, i, second));
+    }
+    sim_run_for(sim, GRACE_MS + 3000);
+    for (uint32_t i = 0; i < NODES; i++) EXPECT_FALSE(can_rewind(sim, i, first));
+    scenario_end(sim);
+}
+
+TEST(flush, a_node_that_runs_low_on_space_releases_its_files)
+{
+    struct sim *sim = begin(2);
+    const uint64_t index = flush(sim);
+    const uint64_t used = sim_disk_used(&sim->nodes[0].disk);
+    sim->nodes[0].disk.capacity = used + 3 * sim->nodes[0].config.segment_size;
+    sim_run_for(sim, 3000);
+    EXPECT_LT(sim_disk_used(&sim->nodes[0].disk), used);
+    EXPECT_FALSE(can_rewind(sim, 0, index));
+    EXPECT_TRUE(can_rewind(sim, 1, index));
+    sim->nodes[0].disk.capacity = UINT64_MAX;
+    sim_run_for(sim, GRACE_MS);
+    scenario_end(sim);
+}
+
+TEST(flush, routine_flushes_use_bounded_space_and_a_large_one_is_still_protected)
+{
+    struct sim *sim = begin(3);
+    char key[16];
+    for (uint32_t i = 0; i < 50; i++) { /* 12 MB of values, in more than two periods. */
+        (void)flush(sim);
+        EXPECT_LT(sim_disk_used(&sim->nodes[0].disk), 3 * MIB);
+    }
+    for (uint32_t i = 0; i < 40; i++) {
+        (void)snprintf(key, sizeof key, "order%u", i);
+        scenario_set(sim, NOBODY, key, i);
+    }
+    const uint64_t index = flush(sim);
+    for (uint32_t i = 0; i < 6; i++) (void)flush(sim);
+    for (uint32_t i = 0; i < NODES; i++) EXPECT_TRUE(can_rewind(sim, i, index));
+    sim_run_for(sim, GRACE_MS);
+    scenario_end(sim);
+}

@@ -1,0 +1,89 @@
+/* Tests of storage/store_grace.c. See also tests/sim/scenario_flush.c and tests/client/test_rewind.c. */
+#include "tests/storage/store_model.h"
+
+#include "storage/store_memory.h"
+#include "storage/store_space.h"
+
+#define GRACE_MS 3600000u
+
+static struct model model;
+
+static void run(uint32_t turns)
+{
+    for (uint32_t i = 0; i < turns; i++) {
+        store_turn(model.store, model.now_ms += 10);
+        sim_disk_settle(&model.disk);
+    }
+}
+
+/* Applies one entry with @count puts of new keys, or with a flush. */
+static void apply(uint8_t kind, uint32_t count)
+{
+    struct buf payload = {0};
+    buf_u64(&payload, count);
+    for (uint32_t i = 0; i < count; i++) {
+        const uint64_t key[8] = {model.last_index, i};
+        const uint64_t size = kind == EFFECT_PUT ? sizeof key : 0;
+        effect_encode(&(struct effect){.kind = kind, .key = slice_of(key, size)}, &payload);
+    }
+    model_add(&model, RECORD_COMMAND, buf_slice(&payload));
+    store_append(model.store, buf_slice(&model.entries[model.last_index]->record));
+    buf_close(&payload);
+    EXPECT_EQ(store_flush_wait(model.store), OK);
+    EXPECT_EQ(store_apply(model.store, model.last_index), OK);
+    run(4);
+}
+
+static void fill(uint32_t entries)
+{
+    model_init(&model, 1);
+    model.config.retention_size = 0;
+    model.config.compaction_rate = 1u << 30;
+    model_bootstrap(&model);
+    store_set_flush_grace(model.store, GRACE_MS);
+    for (uint32_t i = 0; i < entries; i++) apply(EFFECT_PUT, 500);
+}
+
+TEST(store_grace, flushed_keys_need_no_memory_at_startup)
+{
+    struct store_startup startup = {.size_max = 4 * MIB};
+    fill(160);
+    store_close(model.store);
+    model.config.startup = &startup;
+    EXPECT_EQ(model_try_open(&model), ERR_TOO_BIG);
+    model.config.startup = NULL;
+    model_open(&model);
+    store_set_flush_grace(model.store, GRACE_MS);
+    apply(EFFECT_FLUSH, 1);
+    apply(EFFECT_PUT, 3);
+    run(300);
+    store_close(model.store);
+    model.config.startup = &startup;
+    model_open(&model);
+    store_set_flush_grace(model.store, GRACE_MS);
+    EXPECT_EQ(store_apply(model.store, model.last_index), OK);
+    EXPECT_EQ(keydir_count(store_keys(model.store)), 3);
+    run(300);
+    EXPECT_LT(7 * MIB, store_compaction(model.store).flush_held);
+    store_close(model.store);
+    model_close(&model);
+}
+
+TEST(store_grace, files_are_released_by_time_option_request_and_a_full_disk)
+{
+    for (uint32_t cause = 0; cause < 4; cause++) {
+        fill(20);
+        apply(EFFECT_FLUSH, 1);
+        run(300);
+        const uint64_t used = sim_disk_used(&model.disk);
+        EXPECT_EQ(store_compaction(model.store).jobs, 0);
+        if (cause == 0) model.now_ms += GRACE_MS;
+        if (cause == 1) store_set_flush_grace(model.store, 0);
+        if (cause == 2) store_compact(model.store);
+        if (cause == 3) model.disk.capacity = used + 16 * KIB;
+        run(1000);
+        EXPECT_LT(sim_disk_used(&model.disk), used / 4);
+        store_close(model.store);
+        model_close(&model);
+    }
+}
