@@ -33,6 +33,10 @@ kv_need(XXHASH libxxhash 0.8 libxxhash)
 kv_need(SODIUM libsodium 1.0.18 libsodium)
 kv_need(LZ4 liblz4 1.9 liblz4)
 kv_need(URING liburing 2.3 liburing)
+# For s3:// archives. kvctl loads libcurl at run time, so the build needs only its headers.
+kv_need(CURL libcurl 7.84 libcurl)
+kv_need(EXPAT expat 2.4 expat)
+kv_need(JANSSON jansson 2.13 jansson)
 kv_need(LUA lua5.1 5.1.5 "Lua 5.1")
 kv_need(BITOP lua5.1-bitop 1.0 lua-bitop)
 # node/lua/sandbox_intern.c replaces two internal functions of Lua, which needs the static library of this very release.

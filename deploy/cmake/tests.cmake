@@ -89,6 +89,9 @@ target_link_libraries(power_writer PRIVATE kv_test_storage)
 # Makes a node's keys differ from those of the others: tests/cluster/test_differ.py.
 add_executable(differ tests/cluster/differ.c)
 target_link_libraries(differ PRIVATE kv_storage)
+# Calls the object store for tests/cluster/test_s3.py.
+add_executable(object_tool tests/cluster/object_tool.c)
+target_link_libraries(object_tool PRIVATE kv_ctl)
 kv_test(raft ${test_libraries})
 kv_test(node kv_test_storage ${test_libraries})
 add_executable(roster_make tests/node/golden/roster_make.c)

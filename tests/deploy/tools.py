@@ -1,11 +1,13 @@
 """tools.py - programs that only these tests use. They come from the PATH, or are fetched into build/tools/."""
 
+import fcntl
 import importlib.util
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+import time
 import unittest
 
 sys.path.insert(
@@ -16,6 +18,7 @@ import harness
 
 FOLDER = os.path.join(harness.TOP, "build", "tools")
 FETCH_SECONDS = 240
+RETRY_SECONDS = 60
 
 
 def _path(name, package, exact):
@@ -39,13 +42,33 @@ def _run(name, command, **more):
 
 def fetch(name, package, exact=False):
     """Installs a package, as micromamba names it, unless its program is here. What hinders that is printed."""
-    if os.path.exists(_path(name, package, exact)):
+    prefix = os.path.join(FOLDER, package)
+    incomplete = prefix + ".incomplete"  # Exists during an installation, and after an interrupted one.
+
+    def is_installed():
+        return os.path.exists(_path(name, package, exact)) and not os.path.exists(incomplete)
+
+    if is_installed():
         return
     if not shutil.which("micromamba"):
         print(f"{name}: there is no micromamba, which would fetch it")
         return
-    command = ["micromamba", "create", "-y", "-q", "-p", os.path.join(FOLDER, package), "-c", "conda-forge", package]
-    _run(name, command, env={**os.environ, "MAMBA_ROOT_PREFIX": os.path.join(FOLDER, "cache")})
+    command = ["micromamba", "create", "-y", "-q", "-p", prefix, "-c", "conda-forge", package]
+    environment = {**os.environ, "MAMBA_ROOT_PREFIX": os.path.join(FOLDER, "cache")}
+    deadline = time.monotonic() + RETRY_SECONDS
+    os.makedirs(FOLDER, exist_ok=True)
+    # Test programs run in parallel, and share the package cache.
+    with open(os.path.join(FOLDER, "lock"), "wb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        for pause in (0, 2, 6):
+            if is_installed() or (pause and time.monotonic() > deadline):
+                return
+            time.sleep(pause)
+            open(incomplete, "wb").close()
+            shutil.rmtree(prefix, ignore_errors=True)
+            if not _run(name, command, env=environment):
+                shutil.rmtree(prefix, ignore_errors=True)
+            os.remove(incomplete)
 
 
 def unpack(name, *packages):

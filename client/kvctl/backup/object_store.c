@@ -5,11 +5,13 @@
 #include <sys/stat.h>
 
 #include "client/kvctl/backup/object_store_directory.h"
+#include "client/kvctl/backup/s3.h"
 #include "storage/base/mem.h"
 
 #define NAME_CHARACTERS "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789._-"
 
 struct object_store {
+    struct s3 *s3; /* NULL for a directory. */
     struct object_directory directory;
 };
 
@@ -40,6 +42,8 @@ bool object_store_is_name(const char *name)
 static enum err open_backend(struct object_store *store, const char *url, const char *endpoint,
                              char *message)
 {
+    const char *location = after_scheme(url, "s3://");
+    if (location != NULL) return s3_create(location, endpoint, &store->s3, message);
     const char *path = after_scheme(url, "file://");
     if (path != NULL && path[0] != '/') {
         return err_say(ERR_INVALID, message,
@@ -71,6 +75,7 @@ enum err object_store_open(const char *url, const char *endpoint, struct object_
 
 void object_store_close(struct object_store *store)
 {
+    if (store != NULL) s3_destroy(store->s3);
     mem_free(store);
 }
 
@@ -85,6 +90,7 @@ enum err object_store_put(struct object_store *store, const char *name, struct s
     if (!object_store_is_name(name)) return reject_name(name, message);
     if (data.size > OBJECT_SIZE_MAX)
         return err_say(ERR_TOO_BIG, message, "%s exceeds the size limit for objects", name);
+    if (store->s3 != NULL) return s3_put(store->s3, name, data, message);
     return object_directory_put(&store->directory, name, data, message);
 }
 
@@ -92,6 +98,7 @@ enum err object_store_get(struct object_store *store, const char *name, struct b
                           char *message)
 {
     if (!object_store_is_name(name)) return reject_name(name, message);
+    if (store->s3 != NULL) return s3_get(store->s3, name, data, message);
     return object_directory_get(&store->directory, name, data, message);
 }
 
@@ -104,7 +111,9 @@ enum err object_store_list(struct object_store *store, const char *prefix, const
                            struct buf *infos, char *message)
 {
     const uint64_t start = infos->size;
-    const enum err err = object_directory_list(&store->directory, prefix, after, infos, message);
+    const enum err err = store->s3 != NULL ? s3_list(store->s3, prefix, after, infos, message)
+                                           : object_directory_list(&store->directory, prefix, after,
+                                                                   infos, message);
     if (err != OK) infos->size = start;
     const size_t count = (infos->size - start) / sizeof(struct object_info);
     if (count > 1) qsort(infos->data + start, count, sizeof(struct object_info), compare_infos);
@@ -114,5 +123,6 @@ enum err object_store_list(struct object_store *store, const char *prefix, const
 enum err object_store_delete(struct object_store *store, const char *name, char *message)
 {
     if (!object_store_is_name(name)) return reject_name(name, message);
+    if (store->s3 != NULL) return s3_delete(store->s3, name, message);
     return object_directory_delete(&store->directory, name, message);
 }

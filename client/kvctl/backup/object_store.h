@@ -35,7 +35,7 @@ void object_store_close(struct object_store *store);
 /* Creates or replaces an object atomically. OK means that exactly these bytes are durable. */
 enum err object_store_put(struct object_store *store, const char *name, struct slice data,
                           char *message);
-/* Replaces the contents of @data. */
+/* Replaces the contents of @data.   ERR_CORRUPT  it does not match the checksum that S3 stores with it */
 enum err object_store_get(struct object_store *store, const char *name, struct buf *data,
                           char *message);
 /* Appends to @infos a struct object_info for each name that starts with @prefix and sorts after @after ("": all), in
