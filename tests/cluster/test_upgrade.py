@@ -210,6 +210,31 @@ class Data(unittest.TestCase):
             new.start()
             self.assertEqual(contents(node), contents(alone))
 
+    def test_a_flush_by_a_leader_of_0_2_is_undone_from_a_node_of_today(self):
+        with cluster_of(RELEASE_0_2, RELEASE_0_2, TODAY, **SMALL) as cluster, cluster_of(TODAY, **SMALL) as new:
+            cluster.start()
+            old, node, alone = cluster.nodes[0], cluster.nodes[2], new.nodes[0]
+            make_leader(cluster, old)
+
+            def write(prefix):
+                for _ in range(8):  # A follower that falls behind would install the leader's files.
+                    data.fill(old, prefix, 40, 8000)
+                    cluster.wait_converged()
+
+            write("k")
+            old.call("FLUSHALL")
+            flush = int(cluster.kvctl("history", data.key("k", 0)).stdout.split()[0])
+            write("later")
+            path = os.path.join(new.directory, "backup")
+            kvctl(TODAY, "--nodes", addresses([node]), "backup", "save", path, "--node", node.name)
+            kvctl(RELEASE_0_2, "backup", "verify", path)
+            kvctl(TODAY, "backup", "restore", path, "--rev", str(flush - 1), "--data", alone.data, "--name", alone.name,
+                  "--peer", f"127.0.0.1:{alone.peer_port}")
+            new.start()
+            data.verify(alone, "k", 40, 8000)
+            replace(node, RELEASE_0_2)
+            self.expect_same_state(cluster)
+
     def test_scripts_run_while_a_node_of_today_leads_and_a_leader_of_the_release_before_keeps_them(self):
         with cluster_of(TODAY, BEFORE, BEFORE, election_timeout=500) as cluster:
             cluster.start()

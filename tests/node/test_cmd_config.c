@@ -60,6 +60,7 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"script-time-limit", "2000"},
                                             {"script-memory-limit", "32mb"},
                                             {"transaction-memory-limit", "1gb"},
+                                            {"flush-grace", "600000"},
                                             {"retention", "64mb"},
                                             {"ship-rate", "1mb"},
                                             {"compaction-rate", "3mb"},
