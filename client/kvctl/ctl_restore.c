@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/archive_verify.h"
 #include "client/kvctl/backup/backup_input.h"
 #include "client/kvctl/backup/object_store.h"
 #include "client/kvctl/backup/replay.h"
@@ -62,6 +63,7 @@ enum ctl_exit ctl_backup_verify(struct ctl *ctl, const struct ctl_args *args)
     struct backup_facts facts;
     uint64_t file = 0;
     uint64_t offset = 0;
+    if (object_store_is_url(path)) return archive_verify(ctl, args);
     const enum ctl_exit exit = source_parse_options(ctl, args, path, &options);
     if (exit != CTL_DONE) return exit;
     enum err err = backup_input_open(&input, ctl, &options, message);

@@ -146,15 +146,18 @@ static enum err append_record(struct store *store, struct store_records *records
     const uint64_t size = store_entry_size(store, position->index);
     struct record record;
     struct place place;
+    struct slice bytes = {0};
     if (size == 0) return ERR_NOT_FOUND;
     if (position->offset >= size) return ERR_INVALID;
     if (out->size > 0 && out->size + size > BACKUPS_READ_SIZE_MAX) return ERR_FULL;
-    const enum err err = store_records_read(store, records, position->index, UINT64_MAX, &record,
-                                            &place);
+    const bool is_whole = size <= BACKUPS_READ_SIZE_MAX && position->offset == 0;
+    const enum err err = is_whole ? store_records_read(store, records, position->index, UINT64_MAX,
+                                                       &record, &place)
+                                  : store_records_read_part(store, records, position->index,
+                                                            position->offset, &bytes);
     if (err != OK) return err;
-    struct slice bytes = slice_of(record.payload.data - RECORD_HEADER_SIZE + position->offset,
-                                  size - position->offset);
-    if (bytes.size > BACKUPS_READ_SIZE_MAX) bytes.size = BACKUPS_READ_SIZE_MAX;
+    if (is_whole) bytes = slice_of(record.payload.data - RECORD_HEADER_SIZE, size);
+    CHECK(bytes.size <= BACKUPS_READ_SIZE_MAX);
     buf_append(out, bytes.data, bytes.size);
     position->offset += bytes.size;
     if (position->offset == size) *position = (struct backups_log_position){position->index + 1, 0};

@@ -59,35 +59,44 @@ static enum err request(struct fetch_log *log, uint64_t index, uint64_t offset, 
     return fetch_node_check_cluster(node, *reply, message);
 }
 
+/* ERR_MORE: the node has not applied the last record yet. */
 static enum err connect_node(struct fetch_log *log, char *message)
 {
-    const bool is_new = log->node.kv == NULL;
+    if (log->node.kv == NULL) log->is_compared = false;
     const struct kv_reply *reply = NULL;
     struct slice bytes = {0};
     enum err err = fetch_node_connect(
         &log->node, log->is_slow ? log->node.ctl->timeout_ms : FAILOVER_MS, message);
-    if (err != OK || !is_new || log->last_index == 0) return err;
+    if (err != OK || log->is_compared || log->last_index == 0) return err;
     err = request(log, log->last_index, 0, &bytes, &reply, message);
     if (err != OK) return err == ERR_NOT_FOUND ? OK : err;
-    if (bytes.size < RECORD_HEADER_SIZE || get_u64(bytes.data) == log->last_checksum) return OK;
-    return diverged(log, message);
+    if (bytes.size < RECORD_HEADER_SIZE) return ERR_MORE;
+    log->is_compared = fetch_log_fingerprint(bytes.data) == log->last_fingerprint;
+    return log->is_compared ? OK : diverged(log, message);
 }
 
 /* Verifies @bytes, and remembers the last record. ERR_MORE: the first one is incomplete. */
 static enum err accept_records(struct fetch_log *log, uint64_t index, struct slice bytes)
 {
-    uint64_t checksum = 0;
+    const uint8_t *last = bytes.data;
     for (uint64_t at = 0, size = 0; at < bytes.size; at += size, index++) {
         struct record record;
         const enum err err = record_decode(slice_of(bytes.data + at, bytes.size - at), &record,
                                            &size);
         if (err != OK) return err == ERR_MORE && at > 0 ? ERR_CORRUPT : err;
         if (record.index != index) return ERR_CORRUPT;
-        checksum = get_u64(bytes.data + at);
+        last = bytes.data + at;
     }
     log->last_index = index - 1;
-    log->last_checksum = checksum;
+    log->last_fingerprint = fetch_log_fingerprint(last);
+    log->is_compared = true;
     return OK;
+}
+
+static enum err nothing_yet(const struct fetch_log *log, uint64_t index, char *message)
+{
+    if (index > log->due_index) return OK;
+    return err_say(ERR_AGAIN, message, "%s lags behind the leader", fetch_node_name(&log->node));
 }
 
 static enum err read_node(struct fetch_log *log, uint64_t index, struct buf *records, char *message)
@@ -96,14 +105,15 @@ static enum err read_node(struct fetch_log *log, uint64_t index, struct buf *rec
     const uint64_t start = records->size;
     const struct kv_reply *reply = NULL;
     enum err err = connect_node(log, message);
+    if (err == ERR_MORE) return nothing_yet(log, index, message);
     if (err != OK) return err;
     do {
         struct slice bytes = {0};
         err = request(log, index, records->size - start, &bytes, &reply, message);
         if (err != OK) return err;
         if (bytes.size == 0) {
-            if (records->size == start && index > log->due_index) return OK;
-            return err_say(ERR_AGAIN, message, "%s lags behind the leader", name);
+            records->size = start;
+            return nothing_yet(log, index, message);
         }
         buf_append(records, bytes.data, bytes.size);
         err = accept_records(log, index, slice_of(records->data + start, records->size - start));

@@ -38,7 +38,7 @@ static void release(struct fetch_snapshot *snapshot)
     fetch_node_disconnect(&snapshot->node);
 }
 
-static void close_verifier(struct fetch_snapshot *snapshot)
+void fetch_snapshot_rewind(struct fetch_snapshot *snapshot)
 {
     if (snapshot->verified_size > 0) hint_build_close(&snapshot->verifier);
     snapshot->verified_size = 0;
@@ -72,7 +72,7 @@ static enum err begin_once(struct fetch_snapshot *snapshot, char *message)
         return reject(snapshot, "its manifest has an old format version", message);
     if (manifest->base_index < index)
         return reject(snapshot, "its snapshot is older than requested", message);
-    if (node_id != snapshot->node_id) close_verifier(snapshot);
+    if (node_id != snapshot->node_id) fetch_snapshot_rewind(snapshot);
     snapshot->node_id = node_id;
     /* Nodes of release 0.2 do not report the offset. */
     const struct kv_reply *offset = ctl_field(reply, "clock_offset");
@@ -94,6 +94,7 @@ enum err fetch_snapshot_retry(struct fetch_snapshot *snapshot, enum err err, cha
     struct fetch_node *node = &snapshot->node;
     while (err != OK) {
         release(snapshot);
+        if (snapshot->is_cancelled != NULL && *snapshot->is_cancelled) return err;
         if (++snapshot->failure_count >= ATTEMPTS_MAX || err == ERR_PERMISSION) return err;
         if (err != ERR_AGAIN || snapshot->failure_count % ATTEMPTS_PER_NODE == 0) {
             if (node->current + 1 == node->count) return err;
@@ -153,7 +154,7 @@ enum err fetch_snapshot_next(struct fetch_snapshot *snapshot, const struct log_f
 {
     struct hint_build *verifier = &snapshot->verifier;
     if (verifier->file.file_id != file->file_id || verifier->file.used != file->used)
-        close_verifier(snapshot);
+        fetch_snapshot_rewind(snapshot);
     enum err err = fetch_snapshot_read(snapshot, file, snapshot->verified_size, message);
     if (err != OK) return err;
     if (snapshot->verified_size == 0) {
@@ -171,14 +172,14 @@ enum err fetch_snapshot_next(struct fetch_snapshot *snapshot, const struct log_f
             ERR_CORRUPT, message, "%s: its file %016" PRIx64 " is corrupt: offset %" PRIu64 ": %s",
             fetch_node_name(&snapshot->node), file->file_id, verifier->offset, verifier->wrong);
     }
-    if (err != OK || *is_last) close_verifier(snapshot);
+    if (err != OK || *is_last) fetch_snapshot_rewind(snapshot);
     return err;
 }
 
 void fetch_snapshot_close(struct fetch_snapshot *snapshot)
 {
     release(snapshot);
-    close_verifier(snapshot);
+    fetch_snapshot_rewind(snapshot);
     manifest_close(&snapshot->manifest);
     buf_close(&snapshot->chunk);
 }

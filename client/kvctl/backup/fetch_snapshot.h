@@ -5,16 +5,19 @@
 #ifndef KV_KVCTL_BACKUP_FETCH_SNAPSHOT_H
 #define KV_KVCTL_BACKUP_FETCH_SNAPSHOT_H
 
+#include <stdatomic.h>
+
 #include "client/kvctl/backup/fetch_node.h"
 #include "storage/hint_build.h"
 #include "storage/manifest.h"
 
 #define FETCH_SNAPSHOT_CHUNK_SIZE (4u * MIB)
 
-/* Initialize node, and optionally progress. */
+/* Initialize node, and optionally progress and is_cancelled. */
 struct fetch_snapshot {
     struct fetch_node node;
-    struct ctl_progress *progress; /* If set, retries are reported in text mode. */
+    struct ctl_progress *progress;   /* If set, retries are reported in text mode. */
+    const atomic_bool *is_cancelled; /* If set, ends the retries when it becomes true. */
     struct manifest manifest;
     uint64_t node_id;
     uint64_t wall_ms;   /* Of the snapshot's last entry. */
@@ -36,6 +39,8 @@ enum err fetch_snapshot_read(struct fetch_snapshot *snapshot, const struct log_f
 /* Reads the next chunk of @file. Returns the last one, with @is_last, only if the whole file is valid. */
 enum err fetch_snapshot_next(struct fetch_snapshot *snapshot, const struct log_file *file,
                              bool *is_last, char *message);
+/* Makes fetch_snapshot_next() restart an interrupted file. */
+void fetch_snapshot_rewind(struct fetch_snapshot *snapshot);
 /* Releases the files on the node, and all memory. May be called repeatedly. */
 void fetch_snapshot_close(struct fetch_snapshot *snapshot);
 

@@ -33,5 +33,7 @@ enum err source_open(struct ctl *ctl, const struct source_options *options, stru
                      char *message)
 {
     if (options->location == NULL) return source_cluster_open(ctl, source, message);
+    if (object_store_is_url(options->location))
+        return source_archive_open(ctl, options, source, message);
     return source_file_open(ctl, options, source, message);
 }

@@ -1,0 +1,281 @@
+#include "client/kvctl/backup/archive.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+
+#define BUFFER_KEEP_SIZE (32u * MIB)
+
+void archive_objects_add(struct archive_objects *objects, const struct archive_object *object)
+{
+    if (objects->count == objects->capacity) {
+        objects->capacity = 2 * objects->capacity + 16;
+        objects->items = mem_resize(objects->items, objects->capacity * sizeof *object);
+    }
+    objects->items[objects->count++] = *object;
+}
+
+void archive_objects_close(struct archive_objects *objects)
+{
+    mem_free(objects->items);
+    *objects = (struct archive_objects){0};
+}
+
+uint64_t archive_objects_last_index(const struct archive_objects *objects)
+{
+    return objects->count > 0 ? objects->items[objects->count - 1].index : 0;
+}
+
+static int compare_parts(const void *left, const void *right)
+{
+    const struct archive_object *a = left;
+    const struct archive_object *b = right;
+    if (a->generation != b->generation) return a->generation < b->generation ? -1 : 1;
+    if (a->key_id != b->key_id) return a->key_id < b->key_id ? -1 : 1;
+    if (a->fingerprint != b->fingerprint) return a->fingerprint < b->fingerprint ? -1 : 1;
+    return (a->offset > b->offset) - (a->offset < b->offset);
+}
+
+const struct archive_object *archive_objects_find_part(const struct archive_objects *parts,
+                                                       const struct archive_object *part)
+{
+    if (parts->count == 0) return NULL;
+    return bsearch(part, parts->items, parts->count, sizeof *part, compare_parts);
+}
+
+uint64_t archive_objects_missing_parts(const struct archive_objects *parts,
+                                       const struct archive_object *snapshot,
+                                       const struct log_file *file)
+{
+    uint64_t count = 0;
+    for (uint64_t offset = 0; offset < file->used; offset += ARCHIVE_PART_SIZE) {
+        const struct archive_object part = archive_format_part(snapshot, file, offset);
+        count += archive_objects_find_part(parts, &part) == NULL;
+    }
+    return count;
+}
+
+enum err archive_open(struct archive *archive, const struct source_options *options, char *message)
+{
+    *archive = (struct archive){.url = options->location};
+    if (options->identity != NULL &&
+        age_load_identities(options->identity, &archive->identities, message) != OK)
+        return ERR_INVALID;
+    return object_store_open(options->location, options->endpoint, &archive->store, message);
+}
+
+void archive_set_recipients(struct archive *archive, const struct age_keys *recipients)
+{
+    archive->recipients = *recipients;
+    archive->key_id = recipients->count > 0;
+    /* The sum is odd, so it is not 0, and it does not depend on the order. */
+    for (uint32_t i = 0; i < recipients->count; i++)
+        archive->key_id += hash64(recipients->keys[i], AGE_KEY_SIZE) << 1;
+}
+
+void archive_close(struct archive *archive)
+{
+    if (archive->store != NULL) object_store_close(archive->store);
+    buf_close(&archive->plaintext);
+    buf_close(&archive->ciphertext);
+    explicit_bzero(archive, sizeof *archive);
+}
+
+bool archive_is_transient(enum err err)
+{
+    return err != OK && err != ERR_NOT_FOUND && err != ERR_CORRUPT && err != ERR_NEWER &&
+           err != ERR_PERMISSION && err != ERR_INVALID && err != ERR_FOREIGN;
+}
+
+enum ctl_exit archive_complain(const struct ctl *ctl, enum err err, const char *message)
+{
+    switch (err) {
+    case ERR_INVALID: return ctl_complain(ctl, CTL_USAGE, "usage", "%s", message);
+    case ERR_CORRUPT: return ctl_complain(ctl, CTL_REFUSED, "damaged", "%s", message);
+    case ERR_NOT_FOUND: return ctl_complain(ctl, CTL_REFUSED, "not_found", "%s", message);
+    case ERR_AGAIN: return ctl_complain(ctl, CTL_NO_ANSWER, "backup", "%s", message);
+    default: return ctl_complain(ctl, CTL_REFUSED, "backup", "%s", message);
+    }
+}
+
+static enum err list(struct archive *archive, const char *prefix, const char *after,
+                     struct archive_objects *objects, char *message)
+{
+    struct buf infos = {0};
+    const enum err err = object_store_list(archive->store, prefix, after, &infos, message);
+    objects->count = 0;
+    for (uint64_t at = 0; err == OK && at < infos.size; at += sizeof(struct object_info)) {
+        const struct object_info *info = (const void *)(infos.data + at);
+        struct archive_object object;
+        if (archive_format_parse_name(info->name, &object)) archive_objects_add(objects, &object);
+    }
+    buf_close(&infos);
+    return err;
+}
+
+enum err archive_find_clusters(struct archive *archive, const char *wanted,
+                               struct archive_objects *clusters, char *message)
+{
+    const enum err err = list(archive, ARCHIVE_CLUSTERS_PREFIX, "", clusters, message);
+    uint64_t count = 0;
+    if (err != OK) return err;
+    if (clusters->count == 0)
+        return err_say(ERR_NOT_FOUND, message,
+                       "there is no archive at %.300s: use the URL that backup stream was given",
+                       archive->url);
+    for (uint64_t i = 0; i < clusters->count; i++) {
+        const uint64_t id = clusters->items[i].cluster_id;
+        char text[20];
+        (void)snprintf(text, sizeof text, "%016" PRIx64, id);
+        if (wanted != NULL && !slice_equal_fold(slice_text(wanted), text)) continue;
+        if (count == 0 || clusters->items[count - 1].cluster_id != id)
+            clusters->items[count++].cluster_id = id;
+    }
+    clusters->count = count;
+    if (count > 0) return OK;
+    return err_say(ERR_NOT_FOUND, message,
+                   "the archive has no cluster with that id: see kvctl backup list");
+}
+
+enum err archive_find(struct archive *archive, enum archive_kind kind, uint64_t from,
+                      struct archive_objects *objects, char *message)
+{
+    const struct archive_object first = {
+        .kind = kind, .cluster_id = archive->cluster_id, .index = from, .generation = from};
+    char prefix[OBJECT_NAME_SIZE];
+    char after[OBJECT_NAME_SIZE] = "";
+    archive_format_prefix(&first, 0, prefix);
+    if (from > 0) archive_format_prefix(&first, 1, after);
+    return list(archive, prefix, after, objects, message);
+}
+
+static bool is_encrypted(const struct archive_object *object)
+{
+    return object->key_id != 0 && object->kind != ARCHIVE_UPLOAD;
+}
+
+static void clear_buffers(struct archive *archive)
+{
+    archive->plaintext.size = 0;
+    archive->ciphertext.size = 0;
+    buf_trim(&archive->plaintext, BUFFER_KEEP_SIZE);
+    buf_trim(&archive->ciphertext, BUFFER_KEEP_SIZE);
+}
+
+enum err archive_put(struct archive *archive, const struct archive_object *object,
+                     struct slice payload, uint64_t state_hash, char *message)
+{
+    char name[OBJECT_NAME_SIZE];
+    clear_buffers(archive);
+    archive_format_encode(object, payload, state_hash, &archive->plaintext);
+    struct slice bytes = buf_slice(&archive->plaintext);
+    if (payload.size > 0 && object->kind != ARCHIVE_HEAD) CHECK(object->key_id == archive->key_id);
+    if (is_encrypted(object)) {
+        struct age_writer *writer = age_writer_create(&archive->recipients, &archive->ciphertext);
+        age_write(writer, bytes, true, &archive->ciphertext);
+        age_writer_destroy(writer);
+        bytes = buf_slice(&archive->ciphertext);
+    }
+    return object_store_put(archive->store, archive_format_name(object, name), bytes, message);
+}
+
+enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
+                            char *message)
+{
+    return archive_put(archive, object, slice_text(""), 0, message);
+}
+
+enum err archive_put_head(struct archive *archive, const struct archive_head *head, char *message)
+{
+    const struct archive_object object = {.kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id};
+    struct buf payload = {0};
+    archive_format_encode_head(head, &payload);
+    const enum err err = archive_put(archive, &object, buf_slice(&payload), 0, message);
+    buf_close(&payload);
+    return err;
+}
+
+enum err archive_delete(struct archive *archive, const struct archive_object *object, char *message)
+{
+    char name[OBJECT_NAME_SIZE];
+    return object_store_delete(archive->store, archive_format_name(object, name), message);
+}
+
+static enum err reject(const struct archive_object *object, enum err err, char *message)
+{
+    char name[OBJECT_NAME_SIZE];
+    const char *reason = err == ERR_NOT_FOUND ? "is missing" : "is corrupt";
+    if (err == ERR_NEWER) reason = "has a newer format: upgrade kvctl";
+    return err_say(err, message, "the object %s %s", archive_format_name(object, name), reason);
+}
+
+enum err archive_get(struct archive *archive, const struct archive_object *object,
+                     struct buf *payload, char *message)
+{
+    char name[OBJECT_NAME_SIZE];
+    payload->size = 0;
+    clear_buffers(archive);
+    if (is_encrypted(object) && archive->identities.count == 0)
+        return err_say(ERR_PERMISSION, message,
+                       "the archive is encrypted: give the private key with --identity FILE");
+    enum err err = object_store_get(
+        archive->store, archive_format_name(object, name),
+        is_encrypted(object) ? &archive->ciphertext : &archive->plaintext, message);
+    if (err != OK) return err == ERR_NOT_FOUND ? reject(object, err, message) : err;
+    if (is_encrypted(object)) {
+        char reason[ERR_MESSAGE_SIZE];
+        struct age_reader *reader = age_reader_create(&archive->identities);
+        err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, reason);
+        age_reader_destroy(reader);
+        if (err == ERR_PERMISSION) return err_say(err, message, "%s: %s", name, reason);
+    }
+    if (err == OK)
+        err = archive_format_decode(object, buf_slice(&archive->plaintext), payload,
+                                    &archive->state_hash);
+    return err == OK ? OK : reject(object, err, message);
+}
+
+enum err archive_get_head(struct archive *archive, struct archive_head *head, char *message)
+{
+    const struct archive_object object = {.kind = ARCHIVE_HEAD, .cluster_id = archive->cluster_id};
+    struct buf payload = {0};
+    enum err err = archive_get(archive, &object, &payload, message);
+    if (err == OK && !archive_format_decode_head(buf_slice(&payload), head))
+        err = reject(&object, ERR_CORRUPT, message);
+    if (err != OK) *head = (struct archive_head){0};
+    buf_close(&payload);
+    return err;
+}
+
+enum err archive_get_manifest(struct archive *archive, const struct archive_object *snapshot,
+                              struct manifest *manifest, char *message)
+{
+    struct buf payload = {0};
+    const char *wrong = NULL;
+    manifest_close(manifest);
+    enum err err = archive_get(archive, snapshot, &payload, message);
+    if (err == OK) {
+        err = manifest_decode(buf_slice(&payload), manifest, &wrong);
+        if (err == OK && (manifest->base_index != snapshot->index || !manifest->has_state_hash))
+            err = ERR_CORRUPT;
+        if (err != OK) err = reject(snapshot, err, message);
+    }
+    buf_close(&payload);
+    return err;
+}
+
+enum err archive_get_part(struct archive *archive, const struct archive_object *snapshot,
+                          const struct log_file *file, uint64_t offset, struct buf *data,
+                          char *message)
+{
+    const struct archive_object part = archive_format_part(snapshot, file, offset);
+    const uint64_t left = file->used - offset;
+    const enum err err = archive_get(archive, &part, data, message);
+    if (err != OK || data->size == (left < ARCHIVE_PART_SIZE ? left : ARCHIVE_PART_SIZE))
+        return err;
+    data->size = 0;
+    return reject(&part, ERR_CORRUPT, message);
+}

@@ -1,0 +1,78 @@
+/* archive.h - reads, writes and lists the objects of an archive, with compression and encryption.
+ *
+ * One thread at a time may use a struct archive. Errors and @message are those of object_store.h, and also ERR_CORRUPT
+ * and ERR_NEWER. */
+#ifndef KV_KVCTL_BACKUP_ARCHIVE_H
+#define KV_KVCTL_BACKUP_ARCHIVE_H
+
+#include "client/kvctl/backup/age.h"
+#include "client/kvctl/backup/archive_format.h"
+#include "client/kvctl/backup/source.h"
+
+struct archive {
+    struct object_store *store;
+    const char *url;
+    uint64_t cluster_id; /* Selects the history. The caller sets it. */
+    struct age_keys identities;
+    struct age_keys recipients;
+    uint64_t key_id;     /* Of the recipients. */
+    uint64_t state_hash; /* From the object that was read last. */
+    struct buf plaintext;
+    struct buf ciphertext;
+};
+
+/* A growing array. Zero-initialized: empty. */
+struct archive_objects {
+    struct archive_object *items;
+    uint64_t count;
+    uint64_t capacity;
+};
+void archive_objects_add(struct archive_objects *objects, const struct archive_object *object);
+void archive_objects_close(struct archive_objects *objects);
+/* The index of the last item, or 0. */
+uint64_t archive_objects_last_index(const struct archive_objects *objects);
+/* Searches a listing of parts. NULL: it does not have @part. */
+const struct archive_object *archive_objects_find_part(const struct archive_objects *parts,
+                                                       const struct archive_object *part);
+/* Counts the parts of @file that such a listing lacks. */
+uint64_t archive_objects_missing_parts(const struct archive_objects *parts,
+                                       const struct archive_object *snapshot,
+                                       const struct log_file *file);
+
+/* Keeps options->location. Close @archive also after an error. */
+enum err archive_open(struct archive *archive, const struct source_options *options, char *message);
+void archive_set_recipients(struct archive *archive, const struct age_keys *recipients);
+void archive_close(struct archive *archive);
+/* True if a retry may succeed. */
+bool archive_is_transient(enum err err);
+/* Reports a command's failure, and returns its exit code. */
+enum ctl_exit archive_complain(const struct ctl *ctl, enum err err, const char *message);
+
+/* Adds one object for each cluster, or only for @wanted (--source-cluster). ERR_NOT_FOUND: there is none. */
+enum err archive_find_clusters(struct archive *archive, const char *wanted,
+                               struct archive_objects *clusters, char *message);
+/* Replaces @objects with those of @kind whose index (for parts: generation) is at least @from, in the order of their
+ * names. Ignores foreign objects. */
+enum err archive_find(struct archive *archive, enum archive_kind kind, uint64_t from,
+                      struct archive_objects *objects, char *message);
+
+enum err archive_put(struct archive *archive, const struct archive_object *object,
+                     struct slice payload, uint64_t state_hash, char *message);
+/* Writes an object that has no payload. */
+enum err archive_put_marker(struct archive *archive, const struct archive_object *object,
+                            char *message);
+enum err archive_put_head(struct archive *archive, const struct archive_head *head, char *message);
+enum err archive_delete(struct archive *archive, const struct archive_object *object,
+                        char *message);
+
+/* These verify the object, and replace the contents of their output. */
+enum err archive_get(struct archive *archive, const struct archive_object *object,
+                     struct buf *payload, char *message);
+enum err archive_get_head(struct archive *archive, struct archive_head *head, char *message);
+enum err archive_get_manifest(struct archive *archive, const struct archive_object *snapshot,
+                              struct manifest *manifest, char *message);
+enum err archive_get_part(struct archive *archive, const struct archive_object *snapshot,
+                          const struct log_file *file, uint64_t offset, struct buf *data,
+                          char *message);
+
+#endif

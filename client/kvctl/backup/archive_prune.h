@@ -1,0 +1,24 @@
+/* archive_prune.h - deletes the objects that an archive no longer needs.
+ *
+ * Pruning has two steps. A floor marker first hides old snapshots from new restores and uploads. Their objects are
+ * deleted after a grace period, in which running restores finish. Once *@is_cancelled, deleting stops early. */
+#ifndef KV_KVCTL_BACKUP_ARCHIVE_PRUNE_H
+#define KV_KVCTL_BACKUP_ARCHIVE_PRUNE_H
+
+#include <stdatomic.h>
+
+#include "client/kvctl/backup/archive_catalog.h"
+
+/* Raises the floor to the newest snapshot that is at least @keep_ms old, both at @wall_ms and by the cluster's clock.
+ * @expired_index receives the highest floor whose grace period has passed, or 0. */
+enum err archive_prune_mark(struct archive *archive, const struct archive_catalog *catalog,
+                            uint64_t keep_ms, uint64_t wall_ms, uint64_t *expired_index,
+                            char *message);
+/* Deletes everything that only states before that floor need. */
+enum err archive_prune_expired(struct archive *archive, uint64_t expired_index,
+                               const atomic_bool *is_cancelled, char *message);
+/* Deletes each log object from @index on that a larger one with the same recipients contains. */
+enum err archive_prune_merged(struct archive *archive, uint64_t index,
+                              const atomic_bool *is_cancelled, char *message);
+
+#endif

@@ -1,0 +1,104 @@
+#include "client/kvctl/backup/archive_worker.h"
+
+#include <inttypes.h>
+
+#include "client/kvctl/backup/archive_prune.h"
+#include "client/kvctl/backup/archive_retry.h"
+#include "client/kvctl/backup/archive_snapshot.h"
+#include "client/kvctl/ctl_util.h"
+
+#define POLL_MS 100
+#define CHECK_MS_MAX 60000u
+
+void archive_worker_note_merge(struct archive_worker *worker, uint64_t index)
+{
+    uint64_t old = worker->merged_index;
+    while (old == 0 || index < old) {
+        if (atomic_compare_exchange_weak(&worker->merged_index, &old, index)) break;
+    }
+}
+
+bool archive_worker_has_snapshot(const struct archive_worker *worker)
+{
+    const uint64_t index = worker->snapshot_index;
+    return index > 0 && index >= worker->gap_index;
+}
+
+/* The decision rests on a listing, so it covers another archiver's snapshots, and objects that were lost. */
+static enum err ensure_snapshot(struct archive_worker *worker, struct archive_catalog *catalog,
+                                char *message)
+{
+    struct archive *archive = &worker->archive;
+    uint64_t index = 0;
+    enum err err = archive_catalog_load(archive, ARCHIVE_CATALOG_RECENT, catalog, message);
+    const struct archive_object *newest = archive_snapshot_newest(catalog, archive->key_id);
+    if (err == OK && newest != NULL && newest->index < catalog->from_index) {
+        err = archive_catalog_load(archive, newest->index, catalog, message);
+        newest = archive_snapshot_newest(catalog, archive->key_id);
+    }
+    if (err != OK) return err;
+    const bool is_usable = newest != NULL && newest->index >= worker->gap_index &&
+                           archive_catalog_range(catalog, newest).index >= catalog->log_index;
+    worker->snapshot_index = is_usable ? newest->index : 0;
+    if (is_usable && !archive_snapshot_is_due(catalog, newest, worker->snapshot_interval_ms))
+        return OK;
+    err = archive_snapshot_upload(archive, &worker->ctl, worker->keep_ms, &worker->is_cancelled,
+                                  &index, message);
+    if (err == OK) worker->snapshot_index = index;
+    return err;
+}
+
+static enum err prune(struct archive_worker *worker, const struct archive_catalog *catalog,
+                      char *message)
+{
+    uint64_t index = 0;
+    const enum err marked = archive_prune_mark(&worker->archive, catalog, worker->keep_ms,
+                                               (uint64_t)ctl_wall_ms(), &index, message);
+    if (index <= worker->pruned_index) return marked;
+    /* This runs even if the marker could not be written, because the store may be full. */
+    const enum err err = archive_prune_expired(&worker->archive, index, &worker->is_cancelled,
+                                               message);
+    if (err != OK || worker->is_cancelled) return err;
+    worker->pruned_index = index;
+    ctl_note(&worker->ctl, &(struct ctl_progress){0}, "pruned the archive before index %" PRIu64,
+             index);
+    return marked;
+}
+
+static enum err delete_merged(struct archive_worker *worker, char *message)
+{
+    const uint64_t index = atomic_exchange(&worker->merged_index, 0);
+    const enum err err = archive_prune_merged(&worker->archive, index, &worker->is_cancelled,
+                                              message);
+    if (err != OK) archive_worker_note_merge(worker, index);
+    return err;
+}
+
+void *archive_worker_run(void *argument)
+{
+    struct archive_worker *worker = argument;
+    struct archive_retry snapshots = {.activity = "archiving a snapshot", .delay_max_ms = 30000};
+    struct archive_retry pruning = {.activity = "pruning"};
+    struct archive_retry merging = {.activity = "deleting merged objects", .delay_max_ms = 600000};
+    const uint64_t quarter_ms = worker->snapshot_interval_ms / 4;
+    int64_t check_ms = 0;
+    for (; !worker->is_cancelled; ctl_sleep_ms(POLL_MS)) {
+        const int64_t now_ms = ctl_now_ms();
+        if (now_ms >= snapshots.next_ms &&
+            (now_ms >= check_ms || !archive_worker_has_snapshot(worker))) {
+            struct archive_catalog catalog = {0};
+            const enum err err = ensure_snapshot(worker, &catalog, snapshots.message);
+            worker->is_failing = err != OK;
+            if (!worker->is_cancelled) archive_retry_note(&snapshots, &worker->ctl, err);
+            if (!worker->is_cancelled && worker->keep_ms > 0)
+                archive_retry_note(&pruning, &worker->ctl,
+                                   prune(worker, &catalog, pruning.message));
+            archive_catalog_close(&catalog);
+            check_ms = ctl_now_ms() +
+                       (int64_t)(quarter_ms < CHECK_MS_MAX ? quarter_ms : CHECK_MS_MAX);
+        }
+        if (!worker->is_cancelled && worker->merged_index != 0 && now_ms >= merging.next_ms)
+            archive_retry_note(&merging, &worker->ctl, delete_merged(worker, merging.message));
+    }
+    return NULL;
+}
