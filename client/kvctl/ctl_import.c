@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/object_store.h"
+#include "client/kvctl/export/mirror.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 
@@ -51,9 +53,9 @@ void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice 
     char text[CTL_IMPORT_TEXT_SIZE];
     import->bookmark.skipped_count++;
     ctl_progress_end(&import->progress);
-    (void)ctl_complain(import->ctl, CTL_REFUSED, "skipped",
-                       "not imported: \"%s\" of database %" PRIu64 ": %s",
-                       ctl_import_key_text(key, text), database, why);
+    (void)ctl_complain(
+        import->ctl, CTL_REFUSED, "skipped", "not %s: \"%s\" of database %" PRIu64 ": %s",
+        import->is_export ? "exported" : "imported", ctl_import_key_text(key, text), database, why);
 }
 
 /* ---- signals --------------------------------------------------------------------------------- */
@@ -171,7 +173,7 @@ static void resume(struct ctl_import *import, const struct kv_reply *saved)
 }
 
 /* If the user may not read the option, returns the lowest default of any release. */
-static uint64_t query_value_size_max(struct kv *kv)
+uint64_t ctl_import_value_size_max(struct kv *kv)
 {
     const struct kv_bytes args[] = {kv_text("CONFIG"), kv_text("GET"), kv_text("max-value")};
     const struct kv_reply *reply = NULL;
@@ -182,23 +184,33 @@ static uint64_t query_value_size_max(struct kv *kv)
     return is_known ? size : VALUE_SIZE_DEFAULT;
 }
 
+bool ctl_import_connect(struct ctl_import *import)
+{
+    if (ctl_import_state_database(import) >= SPACE_DATABASES ||
+        (import->only_database < 0 && import->target_database > 0)) {
+        ctl_import_fail(
+            import, CTL_USAGE, "usage",
+            import->is_export
+                ? "to export one database give --source-db N; --db, or /M in the URL, sets its "
+                  "number on the target, 0 to 15"
+                : "to import one database under another number give both: --source-db N, or "
+                  "/N in the URL, and --db with 0 to 15");
+    }
+    if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
+    return import->exit == CTL_DONE;
+}
+
 void ctl_import_begin(struct ctl_import *import, uint64_t identity)
 {
     const uint64_t source[] = {identity, (uint64_t)import->only_database};
     const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (ctl_import_state_database(import) >= SPACE_DATABASES ||
-        (import->only_database < 0 && import->ctl->database > 0)) {
-        ctl_import_fail(import, CTL_USAGE, "usage",
-                        "to import one database under another number give both: --source-db N, or "
-                        "/N in the URL, and --db with 0 to 15");
-    }
-    if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
-    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
+    if (!ctl_import_connect(import) || !ctl_import_use(import, ctl_import_state_database(import)))
+        return;
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(source, sizeof source));
     (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);
     (void)snprintf(import->library_ledger, sizeof import->library_ledger, "%s:libs", import->name);
-    import->value_size_max = query_value_size_max(import->place->kv);
+    import->value_size_max = ctl_import_value_size_max(import->place->kv);
     const struct kv_bytes args[] = {kv_text("GET"), kv_text(import->name)};
     const struct kv_reply *saved = ctl_import_call(import, KV_READ, args, 2);
     if (saved->type == KV_STRING) resume(import, saved);
@@ -239,6 +251,11 @@ static enum ctl_exit report(const struct ctl_import *import)
         ctl_json_uint("libraries", import->library_count);
         ctl_json_uint("libraries_skipped", import->skipped_library_count);
         ctl_json_bool("resumed", import->is_resumed);
+        if (import->revision != 0) {
+            ctl_json_uint("revision", import->revision);
+            ctl_json_uint("time_ms", import->time_ms);
+        }
+        if (import->copy_count > 0) ctl_json_uint("full_copies", import->copy_count);
         ctl_json_end();
     } else {
         (void)printf("keys: %" PRIu64 " copied (%s)", import->copied_count,
@@ -250,43 +267,77 @@ static enum ctl_exit report(const struct ctl_import *import)
             (void)printf("\nfunction libraries: %" PRIu64 " copied", import->library_count);
         if (import->skipped_library_count > 0)
             (void)printf(", %" PRIu64 " skipped", import->skipped_library_count);
+        if (import->revision != 0) (void)printf("\nsource revision: %" PRIu64, import->revision);
     }
     (void)fputc('\n', stdout);
     return import->bookmark.skipped_count + import->skipped_library_count > 0 ? CTL_REFUSED
                                                                               : CTL_DONE;
 }
 
-static void run(struct ctl_import *import, const struct ctl_args *args)
+bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
+                        enum ctl_import_source source)
 {
-    if (ctl_is_given(args, CTL_SOURCE_DB) &&
-        !ctl_number(args->options[CTL_SOURCE_DB], 0, INT32_MAX, &import->only_database)) {
-        ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes the number of a database");
-        return;
-    }
-    if (strstr(args->words[0].data, "://") != NULL) {
-        ctl_import_live(import, args);
-        return;
-    }
+    static const char *const names[] = {"redis://HOST:PORT", "a file in RDB format",
+                                        "a backup or an archive"};
+    static const enum ctl_import_source owners[CTL_OPTION_COUNT] = {
+        [CTL_AT] = CTL_IMPORT_BACKUP,          [CTL_REV] = CTL_IMPORT_BACKUP,
+        [CTL_PREFIX] = CTL_IMPORT_BACKUP,      [CTL_PRUNE] = CTL_IMPORT_BACKUP,
+        [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP, [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
+        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP};
     for (enum ctl_option option = 0; option < CTL_OPTION_COUNT; option++) {
-        if (option == CTL_SOURCE_DB || !ctl_is_given(args, option)) continue;
-        ctl_import_fail(import, CTL_USAGE, "usage", "%s is for redis://HOST:PORT, not for a file",
-                        ctl_option_name(option));
-        return;
+        if (!ctl_is_given(args, option) || owners[option] == source || option == CTL_SOURCE_DB ||
+            (option == CTL_FOLLOW && source == CTL_IMPORT_BACKUP))
+            continue;
+        ctl_import_fail(import, CTL_USAGE, "usage", "%s is for %s%s, not for %s",
+                        ctl_option_name(option), names[owners[option]],
+                        option == CTL_FOLLOW ? " or an archive" : "", names[source]);
     }
-    ctl_import_file(import, args->words[0].data);
+    return import->exit == CTL_DONE;
+}
+
+static void import_any(struct ctl_import *import, const struct ctl_args *args)
+{
+    const char *location = args->words[0].data;
+    if (strstr(location, "://") == NULL) {
+        ctl_import_file(import, args);
+    } else if (object_store_is_url(location)) {
+        mirror_import(import, args, location, (struct slice){0});
+    } else if (ctl_import_accepts(import, args, CTL_IMPORT_SERVER)) {
+        ctl_import_live(import, args);
+    }
 }
 
 enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
+{
+    return ctl_import_run(ctl, args, import_any);
+}
+
+static bool parse_selection(struct ctl_import *import, const struct ctl_args *args)
+{
+    const struct kv_bytes prefix = args->options[CTL_PREFIX];
+    if (ctl_is_given(args, CTL_SOURCE_DB) &&
+        !ctl_number(args->options[CTL_SOURCE_DB], 0, INT32_MAX, &import->only_database))
+        ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes the number of a database");
+    /* An unset shell variable must not select every key. */
+    if (prefix.data != NULL && prefix.size == 0)
+        ctl_import_fail(import, CTL_USAGE, "usage", "--prefix is empty; omit it to copy all keys");
+    import->prefix = slice_of(prefix.data != NULL ? prefix.data : "", prefix.size);
+    return import->exit == CTL_DONE;
+}
+
+enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
+                             void (*run)(struct ctl_import *import, const struct ctl_args *args))
 {
     struct sigaction before[SIGNAL_COUNT];
     struct ctl_import import = {
         .ctl = ctl,
         .timeout_ms = ctl->has_timeout ? ctl->timeout_ms : TIMEOUT_MS,
         .only_database = -1,
+        .target_database = ctl->has_database ? ctl->database : -1,
         .room = {.name = &import.bufs[0], .value = &import.bufs[1], .size_max = VALUE_SIZE_MAX}};
     ctl_progress_begin(&import.progress, ctl, "importing");
     catch_signals(before);
-    run(&import, args);
+    if (parse_selection(&import, args)) run(&import, args);
     ctl_progress_end(&import.progress);
     for (size_t i = 0; i < SIGNAL_COUNT; i++) (void)sigaction(signals[i], &before[i], NULL);
     for (size_t i = 0; i < SPACE_DATABASES; i++) {
@@ -297,5 +348,5 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
         buf_close(&import.bufs[i]);
     buf_close(&import.queued_keys);
     buf_close(&import.reported_libraries);
-    return import.exit != CTL_DONE ? import.exit : report(&import);
+    return import.exit != CTL_DONE || import.is_quiet ? import.exit : report(&import);
 }

@@ -8,9 +8,13 @@
  *   kvctl-import:SOURCE:libs   the function libraries that the import loaded. Only these are deleted.
  *   kvctl-import:SOURCE:RUN    a collection that is written in pieces, until it is renamed
  *
+ * Backups, archives and kvctl export use export/mirror.h, which has a marker instead of the first three keys.
+ *
  * Writes carry ids, so a leader change duplicates none. The first failure is sticky: all later calls do nothing. */
 #ifndef KV_KVCTL_CTL_IMPORT_H
 #define KV_KVCTL_CTL_IMPORT_H
+
+#include <stdio.h>
 
 #include "client/kvctl/ctl_data.h"
 #include "node/types/rdb_stream.h"
@@ -38,7 +42,14 @@ struct ctl_import {
     struct ctl *ctl;
     enum ctl_exit exit;
     int64_t timeout_ms;
-    int64_t only_database; /* source database; -1: all */
+    int64_t only_database;      /* source database; -1: all */
+    int64_t target_database;    /* receives only_database; -1: the same number */
+    struct slice prefix;        /* of the keys to copy */
+    struct target *target;      /* receives the commands instead of places; may be NULL */
+    uint64_t revision, time_ms; /* the copied state of a FlashKV source; otherwise 0 */
+    uint64_t copy_count;        /* full copies of a FlashKV source */
+    bool is_export;
+    bool is_quiet; /* Standard output has the data, so the totals are omitted. */
     bool is_resumed;
     bool ends_at_signal; /* A signal ends the import normally. */
     uint64_t copied_count, copied_size, same_count, deleted_count, expired_count;
@@ -72,6 +83,16 @@ static inline struct kv_bytes ctl_bytes(struct slice slice)
 
 /* ---- ctl_import.c: start and finish ---------------------------------------------------------- */
 
+/* Calls @run with a new import and with signals caught, then prints the totals. */
+enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
+                             void (*run)(struct ctl_import *import, const struct ctl_args *args));
+enum ctl_import_source { CTL_IMPORT_SERVER, CTL_IMPORT_RDB, CTL_IMPORT_BACKUP };
+/* Fails the import if an option does not apply to @source. */
+bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
+                        enum ctl_import_source source);
+/* Validates the database options, and connects to the cluster. */
+bool ctl_import_connect(struct ctl_import *import);
+uint64_t ctl_import_value_size_max(struct kv *kv); /* the cluster's option max-value */
 void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *code,
                      const char *format, ...) __attribute__((format(printf, 4, 5)));
 bool ctl_import_is_signalled(void);
@@ -139,7 +160,10 @@ void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const 
 
 /* ---- ctl_import_file.c, ctl_live.c: the sources ---------------------------------------------- */
 
-void ctl_import_file(struct ctl_import *import, const char *path);
+/* Imports an RDB file, or passes a backup or an archive's directory on to mirror_import(). */
+void ctl_import_file(struct ctl_import *import, const struct ctl_args *args);
+/* Creates an unlinked file in TMPDIR. Returns NULL and sets errno on failure. */
+FILE *ctl_import_temporary_file(void);
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args);
 
 #endif

@@ -15,14 +15,18 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/kvctl/backup/age.h"
+#include "client/kvctl/export/mirror.h"
 #include "node/types/rdb_function.h"
+#include "storage/backup.h"
 
 #define RESIDENT_SIZE (8u * MIB) /* bytes read before the pages are released */
 #define CHUNK_SIZE (64u * KIB)
 #define POLL_MS 100
 
-struct source {
+struct input {
     struct ctl_import *import;
+    const struct ctl_args *args;
     const char *path;
     uint8_t *bytes;
     uint64_t size;
@@ -34,7 +38,7 @@ struct source {
 
 static void on_read(void *context, uint64_t size)
 {
-    struct source *source = context;
+    struct input *source = context;
     const uint64_t before = source->read_size;
     source->read_size += size;
     if (source->read_size / RESIDENT_SIZE == before / RESIDENT_SIZE) return;
@@ -45,7 +49,7 @@ static void on_read(void *context, uint64_t size)
 
 /* ---- rejected input -------------------------------------------------------------------------- */
 
-static void reject_aof(struct source *source, const char *what)
+static void reject_aof(struct input *source, const char *what)
 {
     ctl_import_fail(source->import, CTL_REFUSED, "file",
                     "%s: %s; kvctl does not replay append-only files, so nothing was imported. "
@@ -55,7 +59,7 @@ static void reject_aof(struct source *source, const char *what)
                     source->path, what);
 }
 
-static void reject_content(struct source *source, const struct rdb_file *file, uint64_t valid_size)
+static void reject_content(struct input *source, const struct rdb_file *file, uint64_t valid_size)
 {
     if (file->is_aof) reject_aof(source, file->wrong);
     ctl_import_fail(source->import, CTL_REFUSED, "file",
@@ -63,10 +67,11 @@ static void reject_content(struct source *source, const struct rdb_file *file, u
                     file->wrong, valid_size);
 }
 
-static void reject_path(struct source *source, const char *wrong)
+static void reject_path(struct input *source, const char *wrong)
 {
     ctl_import_fail(source->import, CTL_USAGE, "file",
-                    "%s: %s; give an RDB file, or redis://HOST:PORT", source->path, wrong);
+                    "%s: %s; give an RDB file, a backup, an archive or redis://HOST:PORT",
+                    source->path, wrong);
 }
 
 /* Recognizes a part of an append-only file by its name, because the content is not conclusive: an incremental file may
@@ -84,24 +89,52 @@ static const char *aof_part_of(const char *path)
     return NULL;
 }
 
-static void reject_directory(struct source *source)
+static void open_directory(struct input *source)
 {
     DIR *directory = opendir(source->path);
+    bool has_subdirectory = false;
     for (struct dirent *entry; directory != NULL && (entry = readdir(directory)) != NULL;) {
         const char *name = entry->d_name;
+        has_subdirectory |= name[0] != '.' && entry->d_type != DT_REG;
         if (aof_part_of(name) != NULL || fnmatch("*.aof", name, 0) == 0 ||
             strcmp(name, "appendonlydir") == 0) {
             reject_aof(source, "it is a directory with an append-only file");
         }
     }
     if (directory != NULL) (void)closedir(directory);
-    reject_path(source, "it is a directory");
+    if (!has_subdirectory) reject_path(source, "it is a directory without an archive");
+    mirror_import(source->import, source->args, source->path, (struct slice){0});
 }
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
-static void map(struct source *source, int fd)
+static bool is_backup(struct slice start)
 {
+    return backup_has_magic(start) || age_is_encrypted(start);
+}
+
+static bool is_backup_file(int fd)
+{
+    uint8_t start[64];
+    const ssize_t size = pread(fd, start, sizeof start, 0);
+    return size > 0 && is_backup(slice_of(start, (uint64_t)size));
+}
+
+/* Presents the pipe as standard input, because a named one cannot be opened again once its writer has finished. */
+static void import_piped_backup(struct input *source, int fd, struct slice consumed)
+{
+    const int saved = dup(STDIN_FILENO);
+    if (saved < 0 || fcntl(fd, F_SETFL, 0) != 0 || dup2(fd, STDIN_FILENO) < 0)
+        reject_path(source, strerror(errno));
+    mirror_import(source->import, source->args, "-", consumed);
+    if (saved < 0) return;
+    (void)dup2(saved, STDIN_FILENO); /* Both descriptors are open. */
+    (void)close(saved);
+}
+
+static void map(struct input *source, int fd)
+{
+    if (!ctl_import_accepts(source->import, source->args, CTL_IMPORT_RDB)) return;
     source->bytes = mmap(NULL, source->size, PROT_READ, MAP_PRIVATE, fd, 0);
     if (source->bytes != MAP_FAILED) return;
     source->bytes = NULL;
@@ -109,7 +142,7 @@ static void map(struct source *source, int fd)
 }
 
 /* Fills @chunk, unless the input ends or a signal arrives first. Returns the number of bytes read. */
-static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SIZE])
+static uint64_t read_chunk(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE])
 {
     uint64_t size = 0;
     while (size < CHUNK_SIZE && ctl_import_is_running(source->import)) {
@@ -123,46 +156,58 @@ static uint64_t read_chunk(struct source *source, int fd, uint8_t chunk[CHUNK_SI
     return size;
 }
 
-/* Copies @fd to @out. Returns false and sets errno if a write fails. */
-static bool spool(struct source *source, int fd, FILE *out)
+/* Copies the @size bytes in @chunk, then the rest of @fd, to @out. Returns false and sets errno if a write fails. */
+static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint64_t size, FILE *out)
 {
-    uint8_t chunk[CHUNK_SIZE];
-    struct rdb_file file;
-    STATIC_CHECK(CHUNK_SIZE >= RDB_FILE_HEAD_SIZE, "the first chunk shows what it is");
-    for (uint64_t size; (size = read_chunk(source, fd, chunk)) > 0; source->size += size) {
-        if (source->size == 0) {
-            rdb_file_begin(&file, slice_of(chunk, size));
-            if (file.wrong != NULL) reject_content(source, &file, 0);
-        }
+    for (; size > 0; size = read_chunk(source, fd, chunk)) {
+        source->size += size;
         if (fwrite(chunk, 1, size, out) != size) return false;
     }
     return fflush(out) == 0;
 }
 
-static void map_pipe(struct source *source, int fd)
+static const char *temporary_directory(void)
+{
+    const char *directory = getenv("TMPDIR");
+    return directory != NULL && directory[0] != 0 ? directory : "/tmp";
+}
+
+FILE *ctl_import_temporary_file(void)
 {
     char path[PATH_MAX];
-    const char *directory = getenv("TMPDIR");
-    if (directory == NULL || directory[0] == 0) directory = "/tmp";
-    (void)snprintf(path, sizeof path, "%s/kvctl-import-XXXXXX", directory);
-    const int temporary = mkostemp(path, O_CLOEXEC);
-    FILE *out = temporary >= 0 && unlink(path) == 0 ? fdopen(temporary, "w") : NULL;
-    if (out == NULL || !spool(source, fd, out)) {
+    (void)snprintf(path, sizeof path, "%s/kvctl-import-XXXXXX", temporary_directory());
+    const int fd = mkostemp(path, O_CLOEXEC);
+    FILE *file = fd >= 0 && unlink(path) == 0 ? fdopen(fd, "w") : NULL;
+    if (file == NULL && fd >= 0) (void)close(fd);
+    return file;
+}
+
+static void map_pipe(struct input *source, int fd)
+{
+    uint8_t chunk[CHUNK_SIZE];
+    struct rdb_file file;
+    STATIC_CHECK(CHUNK_SIZE >= RDB_FILE_HEAD_SIZE, "the first chunk shows what it is");
+    const struct slice start = slice_of(chunk, read_chunk(source, fd, chunk));
+    if (is_backup(start)) {
+        import_piped_backup(source, fd, start);
+        return;
+    }
+    rdb_file_begin(&file, start);
+    if (start.size > 0 && file.wrong != NULL) reject_content(source, &file, 0);
+    FILE *out = ctl_import_temporary_file();
+    if (out == NULL || !spool(source, fd, chunk, start.size, out)) {
         ctl_import_fail(source->import, CTL_REFUSED, "file",
                         "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
                         "space for the whole file",
-                        source->path, directory, strerror(errno));
+                        source->path, temporary_directory(), strerror(errno));
     }
-    if (source->import->exit == CTL_DONE) map(source, temporary);
-    if (out != NULL) {
-        (void)fclose(out); /* The data is flushed, and the mapping keeps the file. */
-    } else if (temporary >= 0) {
-        (void)close(temporary);
-    }
+    if (out == NULL) return;
+    map(source, fileno(out));
+    (void)fclose(out); /* The data is flushed, and the mapping keeps the file. */
 }
 
-/* Sets source.bytes, or the import fails. */
-static void open_source(struct source *source, const char *path)
+/* Sets source.bytes for an RDB file. Imports a backup or an archive at once. */
+static void open_source(struct input *source, const char *path)
 {
     struct stat status;
     const bool is_stdin = strcmp(path, "-") == 0;
@@ -170,8 +215,10 @@ static void open_source(struct source *source, const char *path)
     source->path = is_stdin ? "standard input" : path;
     if (fd < 0 || fstat(fd, &status) != 0) {
         reject_path(source, strerror(errno));
+    } else if (S_ISREG(status.st_mode) && is_backup_file(fd)) {
+        mirror_import(source->import, source->args, path, (struct slice){0});
     } else if (S_ISDIR(status.st_mode)) {
-        reject_directory(source);
+        open_directory(source);
     } else if (aof_part_of(path) != NULL) {
         reject_aof(source, aof_part_of(path));
     } else if (S_ISREG(status.st_mode)) {
@@ -187,13 +234,13 @@ static void open_source(struct source *source, const char *path)
 
 /* ---- importing ------------------------------------------------------------------------------- */
 
-static uint64_t offset_of(const struct source *source, const struct rdb_file *file)
+static uint64_t offset_of(const struct input *source, const struct rdb_file *file)
 {
     return (uint64_t)(file->in.at - source->bytes);
 }
 
 /* Returns the checksum, which identifies the file. */
-static uint64_t verify(struct source *source)
+static uint64_t verify(struct input *source)
 {
     struct ctl_import *import = source->import;
     struct rdb_file file;
@@ -223,7 +270,7 @@ static uint64_t verify(struct source *source)
     return sum;
 }
 
-static void copy_libraries(struct source *source)
+static void copy_libraries(struct input *source)
 {
     struct ctl_import *import = source->import;
     struct rdb_functions functions = {.in = reader_of(buf_slice(&source->functions))};
@@ -250,7 +297,7 @@ static void copy_key(struct ctl_import *import, uint64_t database, const struct 
     if (why != NULL) ctl_import_skip(import, database, entry->key, why);
 }
 
-static void copy(struct source *source)
+static void copy(struct input *source)
 {
     struct ctl_import *import = source->import;
     struct rdb_file file;
@@ -271,11 +318,11 @@ static void copy(struct source *source)
     }
 }
 
-void ctl_import_file(struct ctl_import *import, const char *path)
+void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
 {
     struct buf key = {0};
-    struct source source = {.import = import};
-    open_source(&source, path);
+    struct input source = {.import = import, .args = args};
+    open_source(&source, args->words[0].data);
     if (source.bytes == NULL) return;
     import->room.work = on_read;
     import->room.context = &source;

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "client/kvctl/export/target.h"
 #include "node/types/score.h"
 #include "node/types/type.h"
 #include "storage/reserved.h"
@@ -119,7 +120,9 @@ void ctl_import_restore(struct ctl_import *import, const struct rdb_entry *entry
     char expiry[RDB_DIGITS_SIZE];
     struct buf *payload = &import->bufs[2];
     const bool is_valkey = entry->value.version >= RDB_VERSION_VALKEY;
-    rdb_payload_seal(payload, is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_REDIS, &import->room);
+    const uint16_t newest = is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_REDIS;
+    rdb_payload_seal(payload, import->target != NULL ? entry->value.version : newest,
+                     &import->room);
     const struct kv_bytes args[] = {kv_text("RESTORE"),
                                     ctl_bytes(entry->key),
                                     ctl_digits(entry->expiry_ms, expiry),
@@ -205,7 +208,9 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
     words->size = 0;
     rdb_read_begin(&reader, &entry->value, &import->room);
     while (ctl_import_is_running(import) && next(&reader, &element)) {
-        if (element.expiry_ms != 0) {
+        if (element.expiry_ms != 0 && import->target != NULL) { /* Redis 7.4 lacks HSETEX. */
+            target_add_element(import->target, slice_text(import->partial), KEY_HASH, &element);
+        } else if (element.expiry_ms != 0) {
             send_expiring(import, &element);
         } else {
             add_words(words, reader.type, &element);
@@ -215,7 +220,22 @@ static void put_pieces(struct ctl_import *import, const struct rdb_entry *entry)
         }
     }
     send_piece(import, reader.type, words);
-    publish(import, entry);
+}
+
+static void put_staged(struct ctl_import *import, const struct rdb_entry *entry,
+                       const struct summary *summary)
+{
+    if (import->target != NULL) target_stage(import->target);
+    if (summary->type == KEY_STREAM) {
+        ctl_import_stream(import, &entry->value, summary->groups, summary->item_count);
+    } else {
+        put_pieces(import, entry);
+    }
+    if (import->target != NULL) {
+        target_publish(import->target, entry, summary->type);
+    } else {
+        publish(import, entry);
+    }
 }
 
 const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *entry)
@@ -225,13 +245,11 @@ const char *ctl_import_put(struct ctl_import *import, const struct rdb_entry *en
     if (summary.type == KEY_STRING) {
         put_string(import, entry);
     } else if (summary.count <= PIECE_COUNT && summary.size <= CTL_IMPORT_PIECE_SIZE &&
-               entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max) {
+               entry->value.body.size + RDB_FRAME_SIZE <= import->value_size_max &&
+               (import->target == NULL || !import->target->avoids_restore)) {
         put_whole(import, entry, summary.count);
-    } else if (summary.type == KEY_STREAM) {
-        ctl_import_stream(import, &entry->value, summary.groups, summary.item_count);
-        publish(import, entry);
     } else {
-        put_pieces(import, entry);
+        put_staged(import, entry, &summary);
     }
     import->copied_count++;
     import->copied_size += summary.size;

@@ -2,6 +2,8 @@
 #include "client/kvctl/ctl_import.h"
 
 #include "client/kvctl/ctl_access.h"
+#include "client/kvctl/export/dataset.h"
+#include "client/kvctl/export/target.h"
 
 #define QUEUE_SIZE_MAX (4u * MIB)
 /* KV.ONCE would execute a larger command within one event loop iteration. */
@@ -9,15 +11,16 @@
 
 bool ctl_import_includes(const struct ctl_import *import, uint64_t database, struct slice key)
 {
-    const size_t size = strlen(CTL_IMPORT_PREFIX);
-    if (key.size >= size && memcmp(key.data, CTL_IMPORT_PREFIX, size) == 0) return false;
+    if (dataset_has_prefix(key, slice_text(CTL_IMPORT_PREFIX)) ||
+        !dataset_has_prefix(key, import->prefix))
+        return false;
     return import->only_database < 0 || (uint64_t)import->only_database == database;
 }
 
 uint64_t ctl_import_target(const struct ctl_import *import, uint64_t database)
 {
-    const bool is_moved = import->only_database >= 0 && import->ctl->has_database;
-    return is_moved ? (uint64_t)import->ctl->database : database;
+    const bool is_moved = import->only_database >= 0 && import->target_database >= 0;
+    return is_moved ? (uint64_t)import->target_database : database;
 }
 
 bool ctl_import_check(struct ctl_import *import, enum kv_err err)
@@ -73,6 +76,11 @@ void ctl_import_queue_write(struct ctl_import *import, const struct kv_bytes *ar
 {
     uint64_t size = 0;
     if (import->exit != CTL_DONE) return;
+    if (import->target != NULL) {
+        struct buf *out = target_begin_command(import->target, count);
+        for (size_t i = 0; i < count; i++) resp_put_bulk(out, slice_of(args[i].data, args[i].size));
+        return;
+    }
     for (size_t i = 0; i < count; i++) size += args[i].size;
     const unsigned flags = is_long || size > ONCE_SIZE_MAX ? KV_NOT_ONCE : KV_WRITE;
     if (!ctl_import_check(import, kv_pipeline_add(import->place->pipeline, flags, args, count)))

@@ -325,20 +325,9 @@ static void run(struct ctl_live *live)
 static const char *parse_source(struct ctl_live *live, const struct ctl_args *args)
 {
     struct ctl_redis_url *url = &live->url;
-    const char *password = getenv("KVCTL_SOURCE_PASS");
-    const char *error = ctl_redis_url_parse(args->words[0].data, url);
+    const char *error = ctl_redis_url_from_args(args, false, url);
     if (error != NULL) return error;
-    if (password != NULL && url->password[0] == 0) {
-        (void)snprintf(url->password, sizeof url->password, "%s", password);
-    }
-    url->ca_file = args->options[CTL_SOURCE_CACERT].data;
-    url->cert_file = args->options[CTL_SOURCE_CERT].data;
-    url->key_file = args->options[CTL_SOURCE_KEY].data;
     url->timeout_ms = live->import->timeout_ms;
-    if (!url->has_tls &&
-        (url->ca_file != NULL || url->cert_file != NULL || url->key_file != NULL)) {
-        return "certificates are given, so it must begin with rediss://";
-    }
     if (url->database < 0) return NULL;
     if (ctl_is_given(args, CTL_SOURCE_DB)) return "it names a database, and so does --source-db";
     live->import->only_database = url->database;

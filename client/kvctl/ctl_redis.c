@@ -154,10 +154,12 @@ const struct resp_node *ctl_redis_check(struct ctl_redis *redis, const struct re
     const struct slice text = reply->text;
     if (reply->kind != RESP_ERROR) return reply;
     const bool needs_auth = text.size >= 6 && memcmp(text.data, "NOAUTH", 6) == 0;
+    const char *advice = needs_auth && redis->url->is_target
+                             ? " Give the password in the URL, or as KVCTL_TARGET_PASS"
+                             : " Give the password in the URL, or as KVCTL_SOURCE_PASS";
     ctl_redis_fail(redis, CTL_REDIS_REFUSED, "it refuses %s: %.*s%s", name,
                    text.size < SHOWN_SIZE_MAX ? (int)text.size : SHOWN_SIZE_MAX,
-                   (const char *)text.data,
-                   needs_auth ? " Give the password in the URL, or as KVCTL_SOURCE_PASS" : "");
+                   (const char *)text.data, needs_auth ? advice : "");
     return &null;
 }
 
@@ -238,7 +240,8 @@ static void handshake(struct ctl_redis *redis)
     (void)BIO_get_ssl(redis->bio, &ssl);
     SSL_set_verify(ssl, SSL_VERIFY_PEER, NULL);
     if (SSL_set_min_proto_version(ssl, TLS1_2_VERSION) != 1 ||
-        !expect_host(ssl, redis->url->host)) {
+        !expect_host(ssl, redis->url->server_name != NULL ? redis->url->server_name
+                                                          : redis->url->host)) {
         fail_connection(redis);
     }
     while (redis->state == CTL_REDIS_OPEN && BIO_do_handshake(redis->bio) != 1) {
@@ -246,8 +249,9 @@ static void handshake(struct ctl_redis *redis)
         if (verdict != X509_V_OK) {
             ctl_redis_fail(redis, CTL_REDIS_REFUSED,
                            "its certificate is not trusted (%s); use a host name that it lists, "
-                           "and give its CA with --source-cacert",
-                           X509_verify_cert_error_string(verdict));
+                           "and give its CA with --%s-cacert",
+                           X509_verify_cert_error_string(verdict),
+                           redis->url->is_target ? "target" : "source");
         }
         await_retry(redis);
     }

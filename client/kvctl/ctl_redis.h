@@ -1,4 +1,4 @@
-/* ctl_redis.h - a connection to the Redis or Valkey server from which kvctl imports.
+/* ctl_redis.h - a connection to a server that kvctl imports from or exports to.
  *
  * The import cannot use libkvclient, which hides lost connections, cannot subscribe, and authenticates in a way that
  * needs Redis 6 or newer. The first failure is sticky: all later calls do nothing and read a null. */
@@ -20,11 +20,16 @@ struct ctl_redis_url {
     int64_t database;                 /* -1: none in the URL */
     /* The caller sets the remaining fields. */
     const char *ca_file, *cert_file, *key_file;
-    int64_t timeout_ms; /* inactivity timeout */
+    const char *server_name; /* expected in the certificate; NULL: the host */
+    bool is_target;          /* selects the options that errors name */
+    int64_t timeout_ms;      /* inactivity timeout */
 };
 /* Parses redis[s]://[[USER]:PASSWORD@]HOST[:PORT][/DB]. Returns NULL, or an error text that quotes no part of the
  * URL. */
 const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url);
+/* The same for a command's first word, with the TLS options and the password variable of a source or target. */
+const char *ctl_redis_url_from_args(const struct ctl_args *args, bool is_target,
+                                    struct ctl_redis_url *url);
 
 enum ctl_redis_state {
     CTL_REDIS_CLOSED,

@@ -1,4 +1,4 @@
-/* Parses the URL of an import source. */
+/* Parses the URL of an import source or export target. */
 #include "client/kvctl/ctl_redis.h"
 
 #include <ctype.h>
@@ -71,4 +71,21 @@ const char *ctl_redis_url_parse(const char *text, struct ctl_redis_url *url)
         return "only the number of a database may follow the address";
     }
     return parse_address(at, path, url);
+}
+
+const char *ctl_redis_url_from_args(const struct ctl_args *args, bool is_target,
+                                    struct ctl_redis_url *url)
+{
+    const char *password = getenv(is_target ? "KVCTL_TARGET_PASS" : "KVCTL_SOURCE_PASS");
+    const char *error = ctl_redis_url_parse(args->words[0].data, url);
+    if (error != NULL) return error;
+    if (password != NULL && url->password[0] == 0) {
+        (void)snprintf(url->password, sizeof url->password, "%s", password);
+    }
+    url->ca_file = args->options[is_target ? CTL_TARGET_CACERT : CTL_SOURCE_CACERT].data;
+    url->cert_file = args->options[is_target ? CTL_TARGET_CERT : CTL_SOURCE_CERT].data;
+    url->key_file = args->options[is_target ? CTL_TARGET_KEY : CTL_SOURCE_KEY].data;
+    const bool has_files = url->ca_file != NULL || url->cert_file != NULL || url->key_file != NULL;
+    return has_files && !url->has_tls ? "certificates are given, so it must begin with rediss://"
+                                      : NULL;
 }

@@ -6,8 +6,7 @@
 #include "node/types/type.h"
 
 #define POLYNOMIAL UINT64_C(0x95AC9329AC4BC9B5) /* Jones', reflected */
-#define VERSION_PLAIN 6u                        /* Redis 2.6 */
-#define VERSION_EXPIRING 12u                    /* Redis 7.4 */
+#define CODE_EXPIRING_VALKEY 22u
 #define CODE_EXPIRING 24u
 
 /* ---- payloads ------------------------------------------------------------------------------------------- */
@@ -26,7 +25,7 @@ __attribute__((constructor)) static void init_crc_table(void)
     }
 }
 
-static uint64_t crc_update(uint64_t sum, struct slice bytes)
+uint64_t rdb_checksum_update(uint64_t sum, struct slice bytes)
 {
     uint64_t at = 0;
     for (; at + 8 <= bytes.size; at += 8) {
@@ -51,7 +50,7 @@ static struct slice next_chunk(struct slice *bytes, const struct rdb_scratch *ro
 uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room)
 {
     uint64_t sum = 0;
-    while (bytes.size > 0) sum = crc_update(sum, next_chunk(&bytes, room));
+    while (bytes.size > 0) sum = rdb_checksum_update(sum, next_chunk(&bytes, room));
     return sum;
 }
 
@@ -115,10 +114,17 @@ static void put_score(struct buf *out, double score)
     buf_append(out, text, size);
 }
 
+void rdb_put_code(const struct rdb_writer *writer, uint8_t code)
+{
+    buf_u8(writer->out, code);
+    if (writer->key.size > 0) rdb_put_string(writer, writer->key);
+}
+
 void rdb_write_begin(const struct rdb_writer *writer, uint64_t count)
 {
-    buf_u8(writer->out, writer->due_ms != 0 ? CODE_EXPIRING : type_table[writer->type].rdb_code);
-    if (writer->due_ms != 0) buf_u64(writer->out, writer->due_ms);
+    const uint8_t expiring = writer->is_valkey ? CODE_EXPIRING_VALKEY : CODE_EXPIRING;
+    rdb_put_code(writer, writer->due_ms != 0 ? expiring : type_table[writer->type].rdb_code);
+    if (writer->due_ms != 0 && !writer->is_valkey) buf_u64(writer->out, writer->due_ms);
     if (writer->type != KEY_STRING) rdb_put_length(writer->out, count);
 }
 
@@ -126,16 +132,19 @@ void rdb_write(const struct rdb_writer *writer, const struct element *element)
 {
     const struct type *type = &type_table[writer->type];
     const uint64_t expiry_ms = element->expiry_ms;
-    if (writer->due_ms != 0) {
+    if (writer->due_ms != 0 && !writer->is_valkey) {
         rdb_put_length(writer->out, expiry_ms != 0 ? expiry_ms - writer->due_ms + 1 : 0);
     }
     if (type->has_name) rdb_put_string(writer, element->name);
     if (type->has_value) rdb_put_string(writer, element->value);
     if (type->has_score) put_score(writer->out, element->score);
+    if (writer->due_ms != 0 && writer->is_valkey)
+        buf_u64(writer->out, expiry_ms != 0 ? expiry_ms : UINT64_MAX);
 }
 
 void rdb_write_end(const struct rdb_writer *writer)
 {
-    const uint16_t version = writer->due_ms != 0 ? VERSION_EXPIRING : VERSION_PLAIN;
+    const uint16_t expiring = writer->is_valkey ? RDB_VERSION_VALKEY : RDB_VERSION_7_4;
+    const uint16_t version = writer->due_ms != 0 ? expiring : RDB_VERSION_2_6;
     rdb_payload_seal(writer->out, version, writer->room);
 }

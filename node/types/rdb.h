@@ -13,6 +13,8 @@
 #include "node/types/rdb_pack.h"
 #include "storage/element.h"
 
+/* Formats, named after the Redis release that introduced them. */
+enum { RDB_VERSION_2_6 = 6, RDB_VERSION_7_0 = 10, RDB_VERSION_7_2, RDB_VERSION_7_4 };
 #define RDB_VERSION_REDIS 14u /* Newest known Redis format: Redis 8.8. */
 /* Newest known Valkey format: Valkey 9, whose numbering starts here. */
 #define RDB_VERSION_VALKEY 80u
@@ -36,6 +38,7 @@ struct rdb_scratch {
 /* ---- payloads (rdb.c) ----------------------------------------------------------------------------------- */
 
 uint64_t rdb_checksum(struct slice bytes, const struct rdb_scratch *room);
+uint64_t rdb_checksum_update(uint64_t sum, struct slice bytes);
 /* False if the payload is too short or its checksum is wrong. */
 bool rdb_payload_open(struct slice payload, const struct rdb_scratch *room,
                       struct rdb_value *value);
@@ -48,9 +51,11 @@ struct rdb_writer {
     struct buf *out;
     const struct rdb_scratch *room;
     enum key_type type;
-    uint64_t due_ms; /* When the first field expires; 0: none does. */
+    uint64_t due_ms;  /* When the first field expires; 0: none does. */
+    bool is_valkey;   /* Field expiries use the encoding of Valkey 9. */
+    struct slice key; /* In a file, the key follows the code. Empty for a payload. */
 };
-/* Starts a payload of @count elements in writer.out, which must be empty. A string is one element with a value. */
+/* Starts a value of @count elements. For a payload, writer.out must be empty. A string is one element with a value. */
 void rdb_write_begin(const struct rdb_writer *writer, uint64_t count);
 void rdb_write(const struct rdb_writer *writer, const struct element *element);
 void rdb_write_end(const struct rdb_writer *writer);

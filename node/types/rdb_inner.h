@@ -61,6 +61,7 @@ struct slice rdb_read_string(struct rdb_reader *reader, struct buf *buf, char *d
 /* Sets reader.status if any input so far was malformed. */
 bool rdb_is_ok(struct rdb_reader *reader);
 
+void rdb_put_code(const struct rdb_writer *writer, uint8_t code);
 void rdb_put_length(struct buf *out, uint64_t length);
 void rdb_put_string(const struct rdb_writer *writer, struct slice text);
 

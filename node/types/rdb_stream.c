@@ -275,7 +275,9 @@ static void end_item(struct rdb_stream_writer *writer, uint64_t begin)
 {
     const uint64_t size = writer->pack->size - begin;
     uint32_t count = size <= 127 ? 1 : 2;
-    while (count > 1 && count < 5 && size >= (UINT64_C(1) << 7 * count) - 1) count++;
+    while (count > 1 && count < 5 &&
+           size >= (UINT64_C(1) << 7 * count) - !writer->has_short_backlen)
+        count++;
     for (uint32_t i = count; i-- > 0;)
         buf_u8(writer->pack, (uint8_t)((size >> 7 * i & 0x7F) | (i + 1 < count ? 0x80 : 0)));
     writer->item_count++;
@@ -338,11 +340,12 @@ static void close_pack(struct rdb_stream_writer *writer)
     pack->size = 0;
 }
 
-void rdb_stream_write_begin(struct rdb_stream_writer *writer, uint64_t entry_count, bool has_groups)
+void rdb_stream_write_begin(struct rdb_stream_writer *writer, uint64_t entry_count,
+                            bool has_active_times)
 {
-    writer->has_groups = has_groups;
+    writer->has_active_times = has_active_times;
     writer->left = entry_count;
-    buf_u8(writer->to.out, has_groups ? CODE_GROUPED : CODE_PLAIN);
+    rdb_put_code(&writer->to, has_active_times ? CODE_GROUPED : CODE_PLAIN);
     rdb_put_length(writer->to.out, (entry_count + PACK_COUNT - 1) / PACK_COUNT);
 }
 
@@ -402,7 +405,7 @@ void rdb_stream_write(const struct rdb_stream_writer *writer, const struct rdb_s
         buf_u64(out, (uint64_t)item->time_ms);
     }
     if (item->kind == RDB_STREAM_CONSUMER) {
-        buf_u64(out, (uint64_t)item->active_ms);
+        if (writer->has_active_times) buf_u64(out, (uint64_t)item->active_ms);
     } else {
         rdb_put_length(out, item->count);
     }
@@ -415,6 +418,6 @@ void rdb_stream_write_id(const struct rdb_stream_writer *writer, struct stream_i
 
 void rdb_stream_write_end(const struct rdb_stream_writer *writer)
 {
-    rdb_payload_seal(writer->to.out, writer->has_groups ? VERSION_GROUPED : VERSION_PLAIN,
+    rdb_payload_seal(writer->to.out, writer->has_active_times ? VERSION_GROUPED : VERSION_PLAIN,
                      writer->to.room);
 }

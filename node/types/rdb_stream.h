@@ -61,14 +61,16 @@ void rdb_stream_put_groups(const struct rdb_reader *reader, struct slice groups,
 /* To initialize, set the first two fields and zero the rest. */
 struct rdb_stream_writer {
     struct rdb_writer to;
-    struct buf *pack; /* The caller's buffer. */
-    bool has_groups;
+    struct buf *pack;      /* The caller's buffer. */
+    bool has_active_times; /* The encoding of Redis 7.2 instead of 7.0. */
+    /* Redis 8.8 and Valkey 9.1 use one byte less for the backlen of an item of 2^14 - 1 or 2^21 - 1 bytes. */
+    bool has_short_backlen;
     uint64_t left, pack_left, item_count;
     struct stream_id base;
 };
 
 void rdb_stream_write_begin(struct rdb_stream_writer *writer, uint64_t entry_count,
-                            bool has_groups);
+                            bool has_active_times);
 /* False: @value is malformed. */
 bool rdb_stream_write_entry(struct rdb_stream_writer *writer, struct stream_id id,
                             struct slice value);

@@ -147,7 +147,7 @@ class Moving(ImportTest):
                 (USAGE, "neither redis://", self.url.replace("redis", "http")), (USAGE, "its port", self.url + "00"),
                 (USAGE, "number of a database", self.url + "/x"), (USAGE, "give both", self.url, "-n", "1"),
                 (USAGE, "mutually exclusive", self.url, "--follow", "--idle", "1s"), (USAGE, "give an RDB file", self.log),
-                (USAGE, "not for a file", self.log, "--follow"),
+                (USAGE, "not for a file", self.saved(), "--follow"),
                 (NO_ANSWER, "check the address", f"redis://127.0.0.1:{harness.free_port()}"),
                 (REFUSED, "kvctl backup", f"redis://127.0.0.1:{self.cluster.nodes[0].client_port}")):
             self.assertIn(text, self.copy(*arguments, code=code).stderr)

@@ -12,7 +12,8 @@ import harness  # noqa: E402
 import tools  # noqa: E402
 from harness import free_port, spawn, wait_until, work_directory  # noqa: E402
 
-RELEASES = {"7.2": "redis-server=7.2.11", "7.4": "redis-server=7.4.7", "8.8": "redis-server=8.8.0"}
+RELEASES = {"7.2": "redis-server=7.2.11", "7.4": "redis-server=7.4.7", "8.8": "redis-server=8.8.0",
+            "valkey": "valkey-server=9.1.0"}
 
 # `value` is a bulk string as bytes, an aggregate as a list of values, anything else as its line. Aggregates have `parts`.
 Reply = collections.namedtuple("Reply", "raw value parts")
@@ -20,8 +21,9 @@ Reply = collections.namedtuple("Reply", "raw value parts")
 
 def fetch(release):
     """The path of its program. The test is skipped when it cannot be had."""
-    tools.fetch("redis-server", RELEASES[release], exact=True)
-    return tools.program("redis-server", RELEASES[release], exact=True)
+    name = RELEASES[release].split("=")[0]
+    tools.fetch(name, RELEASES[release], exact=True)
+    return tools.program(name, RELEASES[release], exact=True)
 
 
 class Raw:

@@ -44,8 +44,8 @@ static void write_stream(const struct rdb_value *value, const struct rdb_scratch
         CHECK(rdb_stream_write_entry(&writer, item.id, item.bytes));
     CHECK(item.kind == RDB_STREAM_HEAD);
     rdb_stream_write_head(&writer, count, (struct stream_id){0}, &item);
-    if (writer.has_groups) buf_append(out, stream.groups.data, stream.groups.size);
-    if (!writer.has_groups) rdb_stream_write_count(&writer, 0);
+    if (writer.has_active_times) buf_append(out, stream.groups.data, stream.groups.size);
+    if (!writer.has_active_times) rdb_stream_write_count(&writer, 0);
     rdb_stream_write_end(&writer);
     buf_close(&bufs[0]);
     buf_close(&bufs[1]);

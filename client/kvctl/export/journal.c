@@ -1,0 +1,245 @@
+#include "client/kvctl/export/journal.h"
+
+#include "storage/base/limits.h"
+#include "storage/effect.h"
+
+STATIC_CHECK(sizeof(struct journal_key) <= VALUE_INLINE_MAX, "a keydir holds the record itself");
+
+static void put(const struct journal *journal, struct keydir **keys, struct slice key,
+                struct slice value)
+{
+    if (*keys == NULL) *keys = keydir_create(store_cluster_id(journal->dataset->store));
+    keydir_put(*keys, key, value, 0, 1, 0, (struct place){0}, NULL);
+}
+
+static const struct keydir_entry *find(const struct keydir *keys, struct slice key)
+{
+    return keys != NULL ? keydir_find(keys, key) : NULL;
+}
+
+static void drop(struct keydir **keys)
+{
+    if (*keys != NULL) keydir_destroy(*keys);
+    *keys = NULL;
+}
+
+/* The metadata of a collection with subkeys is always inline, so this never reads from disk. */
+static struct journal_key state_of(struct dataset *dataset, uint32_t database, struct slice key)
+{
+    struct dataset_collection collection = {0};
+    struct dataset_item item;
+    if (!dataset_find(dataset, space_of_keys(database), key, &item)) return (struct journal_key){0};
+    if (item.type != KEY_STRING && keydir_entry_inline(item.entry))
+        (void)dataset_collection(dataset, database, &item, &collection); /* An error is sticky. */
+    return (struct journal_key){.expiry_ms = item.expiry_ms,
+                                .last = collection.metadata.last,
+                                .id = collection.metadata.id};
+}
+
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+static struct slice owner_key(struct journal *journal, const struct element_id *id,
+                              struct slice key)
+{
+    journal->scratch.size = 0;
+    buf_append(&journal->scratch, id->bytes, ELEMENT_ID_SIZE);
+    buf_append(&journal->scratch, key.data, key.size);
+    return buf_slice(&journal->scratch);
+}
+
+/* Longer keys cannot be copied: see ctl_import_key_error(). */
+static void update_owner(struct journal *journal, uint32_t database, struct slice key,
+                         const struct element_id *before)
+{
+    struct keydir **owners = &journal->owners[database];
+    const struct element_id id = state_of(journal->dataset, database, key).id;
+    if (element_id_equal(&id, before) || key.size > ELEMENT_NAME_SIZE_MAX) return;
+    if (*owners != NULL) (void)keydir_remove(*owners, owner_key(journal, before, key), NULL);
+    if (!element_id_is_none(&id))
+        put(journal, owners, owner_key(journal, &id, key), slice_text(""));
+}
+
+static bool find_owner(const struct keydir *owners, struct slice subkey, struct slice *key)
+{
+    struct keydir_cursor cursor;
+    if (owners == NULL || subkey.size < ELEMENT_PREFIX_SIZE) return false;
+    const struct slice id = slice_of(subkey.data, ELEMENT_ID_SIZE);
+    const struct keydir_entry *entry = keydir_seek(owners, id, &cursor);
+    if (entry == NULL) return false;
+    const struct slice found = keydir_entry_key(entry);
+    *key = slice_of(found.data + id.size, found.size - id.size);
+    return dataset_has_prefix(found, id);
+}
+
+void journal_init(struct journal *journal, struct dataset *dataset)
+{
+    *journal = (struct journal){.dataset = dataset};
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct dataset_cursor cursor = dataset_keys(dataset, database, slice_text(""));
+        for (struct dataset_item item; dataset_next(&cursor, &item);) {
+            if (item.type != KEY_STRING)
+                update_owner(journal, database, item.key, &(struct element_id){0});
+        }
+    }
+    journal_reset(journal);
+}
+
+void journal_reset(struct journal *journal)
+{
+    struct journal_key before;
+    for (uint32_t database = 0; database < SPACE_DATABASES; database++) {
+        struct journal_cursor cursor = journal_keys(journal, database);
+        for (struct slice key; journal_next_key(&cursor, &key, &before);)
+            update_owner(journal, database, key, &before.id);
+    }
+    for (uint32_t space = 0; space < SPACE_COUNT; space++) drop(&journal->changes[space]);
+    memcpy(journal->databases, store_databases(journal->dataset->store), SPACE_DATABASES);
+    journal->flushed = 0;
+    journal->has_library_change = false;
+    journal->effect_count = journal->size = 0;
+}
+
+void journal_close(struct journal *journal)
+{
+    for (uint32_t space = 0; space < SPACE_COUNT; space++) drop(&journal->changes[space]);
+    for (uint32_t i = 0; i < SPACE_DATABASES; i++) drop(&journal->owners[i]);
+    buf_close(&journal->scratch);
+}
+
+/* ---- recording ------------------------------------------------------------------------------- */
+
+static void record_key(struct journal *journal, uint32_t database, struct slice key,
+                       bool is_rewritten, bool is_written)
+{
+    struct keydir **changes = &journal->changes[space_of_keys(database)];
+    const struct keydir_entry *entry = find(*changes, key);
+    struct journal_key before = {0};
+    if (entry != NULL) {
+        memcpy(&before, keydir_info(entry).inline_value.data, sizeof before);
+    } else if ((journal->flushed >> database & 1) == 0) {
+        before = state_of(journal->dataset, database, key);
+    }
+    before.is_rewritten |= is_rewritten;
+    before.is_written |= is_written;
+    put(journal, changes, key, slice_of(&before, sizeof before));
+}
+
+/* The record is empty if the subkey did not exist, and otherwise holds journal_subkey.number. */
+static void record_subkey(struct journal *journal, const struct effect *effect)
+{
+    const uint32_t database = space_database(effect->space);
+    struct keydir **changes = &journal->changes[effect->space];
+    struct dataset_item item;
+    struct slice key;
+    uint64_t number = 0;
+    if (!find_owner(journal->owners[database], effect->key, &key) ||
+        find(*changes, effect->key) != NULL)
+        return;
+    const uint8_t section = effect->key.data[ELEMENT_ID_SIZE];
+    if (section == ELEMENT_SCORE || section == ELEMENT_DUE || section == ELEMENT_OWNED) return;
+    const bool exists = dataset_find(journal->dataset, effect->space, effect->key, &item);
+    if (exists && (section == ELEMENT_GROUP || section == ELEMENT_CONSUMER)) {
+        struct reader value = reader_of(dataset_value(journal->dataset, &item));
+        number = reader_u64(&value);
+    }
+    put(journal, changes, effect->key, slice_of(&number, exists ? sizeof number : 0));
+    /* The subkeys of an expired stream are deleted by the garbage collector. */
+    record_key(journal, database, key, false,
+               section >= ELEMENT_GROUP &&
+                   dataset_find(journal->dataset, space_of_keys(database), key, &item));
+}
+
+static bool is_expiry(const struct effect *effect)
+{
+    struct metadata metadata;
+    if ((effect->flags & EFFECT_FLAG_EXPIRED) != 0) return true;
+    if (effect_type(effect) != KEY_HASH) return false;
+    if (effect->kind == EFFECT_DELETE) return (effect->expiry_ms & 0xFF) == EVENT_HEXPIRED;
+    return metadata_decode(effect->value, &metadata) && metadata.events[0] == EVENT_HEXPIRED;
+}
+
+void journal_record(struct journal *journal, const struct record *record)
+{
+    struct effect_walk walk;
+    journal->size += record_size(record->payload.size);
+    if (record->type != RECORD_COMMAND) return;
+    effect_walk_open(&walk, record->payload);
+    for (struct effect effect; effect_walk_next(&walk, &effect) == OK; journal->effect_count++) {
+        const uint32_t database = space_database(effect.space);
+        if (!effect_is_change(effect.kind)) continue;
+        if (effect.kind == EFFECT_FLUSH) {
+            journal->flushed |= 1u << database;
+            drop(&journal->changes[space_of_keys(database)]);
+            drop(&journal->changes[space_of_elements(database)]);
+            drop(&journal->owners[database]);
+        } else if (space_has_elements(effect.space)) {
+            record_subkey(journal, &effect);
+        } else if (reserved_key(effect.key)) {
+            journal->has_library_change |= dataset_is_library(effect.space, effect.key);
+        } else {
+            record_key(journal, database, effect.key, effect.kind != EFFECT_EXPIRE_AT,
+                       !is_expiry(&effect));
+        }
+    }
+}
+
+/* ---- reading --------------------------------------------------------------------------------- */
+
+static struct journal_cursor seek(const struct journal *journal, struct journal_cursor cursor)
+{
+    const struct keydir *changes = journal->changes[cursor.space];
+    cursor.dataset = journal->dataset;
+    if (changes != NULL)
+        cursor.entry = keydir_seek(changes, slice_of(cursor.prefix, cursor.prefix_size),
+                                   &cursor.cursor);
+    return cursor;
+}
+
+static bool next(struct journal_cursor *cursor, struct keydir_info *info)
+{
+    if (cursor->entry == NULL || cursor->dataset->error != NULL) return false;
+    *info = keydir_info(cursor->entry);
+    cursor->entry = keydir_next(&cursor->cursor);
+    return dataset_has_prefix(info->key, slice_of(cursor->prefix, cursor->prefix_size));
+}
+
+struct journal_cursor journal_keys(const struct journal *journal, uint32_t database)
+{
+    return seek(journal, (struct journal_cursor){.space = space_of_keys(database)});
+}
+
+bool journal_next_key(struct journal_cursor *cursor, struct slice *key, struct journal_key *before)
+{
+    struct keydir_info info;
+    if (!next(cursor, &info)) return false;
+    CHECK(info.is_inline);
+    *key = info.key;
+    memcpy(before, info.inline_value.data, sizeof *before);
+    return true;
+}
+
+struct journal_cursor journal_subkeys(const struct journal *journal,
+                                      const struct dataset_collection *collection, uint8_t section,
+                                      const uint64_t *number)
+{
+    struct journal_cursor cursor = {.space = space_of_elements(collection->database),
+                                    .prefix_size = ELEMENT_PREFIX_SIZE + (number != NULL ? 8 : 0)};
+    memcpy(cursor.prefix, collection->metadata.id.bytes, ELEMENT_ID_SIZE);
+    cursor.prefix[ELEMENT_ID_SIZE] = section;
+    if (number != NULL) put_u64(cursor.prefix + ELEMENT_PREFIX_SIZE, __builtin_bswap64(*number));
+    return seek(journal, cursor);
+}
+
+bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey)
+{
+    struct keydir_info info;
+    if (!next(cursor, &info)) return false;
+    const bool existed = info.inline_value.size > 0;
+    *subkey = (struct journal_subkey){.suffix = slice_of(info.key.data + cursor->prefix_size,
+                                                         info.key.size - cursor->prefix_size),
+                                      .key = info.key,
+                                      .existed = existed,
+                                      .number = existed ? get_u64(info.inline_value.data) : 0};
+    subkey->exists = dataset_find(cursor->dataset, cursor->space, info.key, &subkey->item);
+    return true;
+}

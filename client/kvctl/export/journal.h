@@ -1,0 +1,65 @@
+/* journal.h - the keys and subkeys that some log entries have changed, each with its state before the first change.
+ *
+ * The store must be settled (dataset.h) where a journal begins and where it is read. The difference between those two
+ * states then consists of whole transactions, however they were spread over entries. Subkeys that belong to no key at
+ * the beginning, such as deltas and garbage, are not recorded. */
+#ifndef KV_KVCTL_EXPORT_JOURNAL_H
+#define KV_KVCTL_EXPORT_JOURNAL_H
+
+#include "client/kvctl/export/dataset.h"
+
+struct journal_key {
+    uint64_t expiry_ms;
+    struct stream_id last; /* Of a stream. */
+    struct element_id id;  /* None unless the key had subkeys. */
+    bool is_rewritten;     /* The value or metadata has since been put or deleted. */
+    bool is_written;       /* A client has since changed the key, which is more than expiry. */
+};
+
+struct journal_subkey {
+    struct slice suffix; /* After the cursor's prefix. */
+    struct slice key;
+    bool existed, exists;
+    uint64_t number;          /* The number that a group or consumer had. */
+    struct dataset_item item; /* If it exists. */
+};
+
+struct journal {
+    struct dataset *dataset;
+    struct keydir *changes[SPACE_COUNT]; /* NULL: none. */
+    /* A collection's id followed by its key. Changes to consumer groups name only the id. */
+    struct keydir *owners[SPACE_DATABASES];
+    uint8_t databases[SPACE_DATABASES]; /* store_databases() at the beginning. */
+    uint32_t flushed;                   /* Bit mask of stored databases. */
+    bool has_library_change;
+    uint64_t effect_count, size; /* Of the recorded entries. */
+    struct buf scratch;
+};
+
+struct journal_cursor {
+    struct dataset *dataset;
+    uint16_t space;
+    uint8_t prefix[ELEMENT_PREFIX_SIZE + 8];
+    uint32_t prefix_size;
+    struct keydir_cursor cursor;
+    const struct keydir_entry *entry;
+};
+
+/* Keeps @dataset. */
+void journal_init(struct journal *journal, struct dataset *dataset);
+void journal_close(struct journal *journal);
+/* Call before @record is applied. */
+void journal_record(struct journal *journal, const struct record *record);
+/* Begins again at the store's current state. */
+void journal_reset(struct journal *journal);
+
+/* Both cursors are in key order. */
+struct journal_cursor journal_keys(const struct journal *journal, uint32_t database);
+bool journal_next_key(struct journal_cursor *cursor, struct slice *key, struct journal_key *before);
+/* The arguments are those of dataset_subkeys(). */
+struct journal_cursor journal_subkeys(const struct journal *journal,
+                                      const struct dataset_collection *collection, uint8_t section,
+                                      const uint64_t *number);
+bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey);
+
+#endif

@@ -1,0 +1,85 @@
+/* mirror.h - copies a struct source to a struct target, and keeps the copy current. This is both kvctl
+ * export to a server and kvctl import of a backup or archive (docs/internals/decisions/0027). */
+#ifndef KV_KVCTL_EXPORT_MIRROR_H
+#define KV_KVCTL_EXPORT_MIRROR_H
+
+#include "client/kvctl/backup/replay.h"
+#include "client/kvctl/export/encoder.h"
+#include "client/kvctl/export/journal.h"
+#include "client/kvctl/export/target.h"
+
+struct mirror {
+    struct ctl_import *import; /* The selection of keys, the totals and the sticky failure. */
+    struct source_options options;
+    bool follows, prunes, resumes_ttls;
+
+    struct source *source;
+    struct source interruptible; /* Reads from the source until the import is interrupted. */
+    char cluster[17]; /* The source's id. An archive may later contain other clusters too. */
+    struct replay *replay;
+    struct dataset dataset;
+    struct encoder encoder;
+    struct journal journal;
+    struct target target;
+    uint64_t libraries_hash; /* Of the function libraries last sent; 0: none were sent. */
+    uint64_t write_count;    /* Changes by clients that were forwarded. */
+};
+
+/* ---- mirror.c: the source and the phases ----------------------------------------------------- */
+
+void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct ctl_args *args);
+/* Opens the source and rebuilds its state as mirror.dataset. */
+bool mirror_load(struct mirror *mirror);
+/* Does the whole job, after the caller has described mirror.target. */
+void mirror_run(struct mirror *mirror);
+void mirror_close(struct mirror *mirror);
+/* Fails the import if the dataset or the encoder has an error. Then like target_is_ok(). */
+bool mirror_is_ok(struct mirror *mirror);
+/* Commits the batch, which makes the target equal to the dataset. */
+void mirror_commit(struct mirror *mirror);
+/* kvctl import of the backup or archive at @location. @consumed: as in struct source_options. */
+void mirror_import(struct ctl_import *import, const struct ctl_args *args, const char *location,
+                   struct slice consumed);
+
+/* ---- mirror_copy.c: whole keys --------------------------------------------------------------- */
+
+/* The selected keys of all databases. Zero-initialized but for the first two fields. */
+struct mirror_walk {
+    struct mirror *mirror;
+    const char *activity; /* For the progress line. */
+    uint32_t next_database;
+    uint32_t database,
+        stored; /* The current key's database as clients see it, and as it is stored. */
+    uint64_t count;
+    struct dataset_cursor cursor;
+    struct dataset_item item;
+};
+bool mirror_next(struct mirror_walk *walk);
+/* Whether the source's @database is selected. */
+bool mirror_selects(const struct mirror *mirror, uint32_t database);
+/* Function libraries belong to no database or prefix. */
+bool mirror_selects_all(const struct mirror *mirror);
+/* Queues the commands that replace a key of the source's @database. False: it has expired. */
+bool mirror_put(struct mirror *mirror, uint32_t database, const struct dataset_item *item);
+/* With @prunes, these delete what the source lacks. */
+void mirror_copy_libraries(struct mirror *mirror, bool prunes);
+void mirror_copy(struct mirror *mirror, bool prunes);
+
+/* ---- mirror_compare.c: reading the target ---------------------------------------------------- */
+
+/* Each of these considers only the selected keys. */
+void mirror_require_empty(struct mirror *mirror);
+void mirror_prune(struct mirror *mirror);
+/* Fails the import unless the target equals the dataset. Repairs nothing. */
+void mirror_verify(struct mirror *mirror);
+
+/* ---- mirror_forward.c, mirror_follow.c: changes ---------------------------------------------- */
+
+/* Sends the journal's changes as one transaction, and resets it. */
+void mirror_forward(struct mirror *mirror);
+/* These return false if the source no longer has the next entry. */
+bool mirror_settle(struct mirror *mirror); /* Applies entries until the store is settled. */
+/* Forwards changes until kvctl is signalled and has caught up, or the target diverges. */
+bool mirror_follow(struct mirror *mirror);
+
+#endif

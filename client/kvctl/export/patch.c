@@ -1,0 +1,146 @@
+#include "client/kvctl/export/patch.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+/* The target searches the list for each insertion or removal in its middle. */
+#define SEARCH_COUNT_MAX 256u
+
+struct slice patch_number(int64_t number, char text[RDB_DIGITS_SIZE])
+{
+    (void)snprintf(text, RDB_DIGITS_SIZE, "%" PRId64, number);
+    return slice_text(text);
+}
+
+/* ---- sets, sorted sets and hashes ------------------------------------------------------------ */
+
+static void patch_names(const struct patch *patch)
+{
+    static const char *const removals[KEY_TYPES] = {
+        [KEY_SET] = "SREM", [KEY_ZSET] = "ZREM", [KEY_HASH] = "HDEL"};
+    const enum key_type type = patch->collection.type;
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_NAME, NULL);
+    struct element element;
+    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
+        if (change.exists && dataset_element(&patch->collection, &change.item, &element)) {
+            target_add_element(patch->target, patch->key, type, &element);
+        } else if (change.existed && element_decode(type, change.key, slice_text(""), &element)) {
+            target_add(patch->target,
+                       TARGET_ARGS(slice_text(removals[type]), patch->key, element.name));
+        }
+    }
+}
+
+/* ---- lists ----------------------------------------------------------------------------------- */
+
+/* Where a change lies in relation to the elements that have not changed. */
+enum part { PART_HEAD, PART_MIDDLE, PART_TAIL, PART_COUNT };
+
+struct list_walk {
+    const struct patch *patch;
+    const struct keydir *subkeys;
+    struct journal_cursor cursor;
+    uint64_t first_rank; /* Of the list's first element among the subkeys. */
+    uint64_t unchanged_count;
+    uint64_t passed_count; /* Changed elements so far that exist. */
+    /* The current change. */
+    struct journal_subkey change;
+    uint64_t rank;
+    enum part part;
+};
+
+static struct list_walk walk_list(const struct patch *patch)
+{
+    struct list_walk walk = {.patch = patch,
+                             .cursor = patch_changes(patch, ELEMENT_POSITION, NULL),
+                             .unchanged_count = patch->collection.metadata.count};
+    walk.subkeys = store_keydir(patch->collection.dataset->store, walk.cursor.space);
+    walk.first_rank = keydir_rank(walk.subkeys,
+                                  slice_of(walk.cursor.prefix, walk.cursor.prefix_size));
+    for (struct journal_cursor cursor = walk.cursor; journal_next_subkey(&cursor, &walk.change);)
+        walk.unchanged_count -= walk.change.exists;
+    return walk;
+}
+
+static bool next_change(struct list_walk *walk)
+{
+    if (!journal_next_subkey(&walk->cursor, &walk->change)) return false;
+    walk->rank = keydir_rank(walk->subkeys, walk->change.key) - walk->first_rank;
+    const uint64_t unchanged_before = walk->rank - walk->passed_count;
+    walk->passed_count += walk->change.exists;
+    walk->part = unchanged_before == walk->unchanged_count ? PART_TAIL : PART_MIDDLE;
+    if (unchanged_before == 0) walk->part = PART_HEAD;
+    return true;
+}
+
+static struct slice value_at(const struct list_walk *walk, uint64_t rank)
+{
+    struct keydir_cursor cursor;
+    const struct dataset_item item = {
+        .entry = keydir_at(walk->subkeys, walk->first_rank + rank, &cursor)};
+    return dataset_value(walk->patch->collection.dataset, &item);
+}
+
+static void set_at(const struct patch *patch, uint64_t rank, struct slice value)
+{
+    target_add(patch->target,
+               TARGET_ARGS(slice_text("LSET"), patch->key, PATCH_NUMBER(rank), value));
+}
+
+/* The elements before the change are final. Redis inserts and removes only by value, so a sentinel marks the place. */
+static void patch_middle(const struct list_walk *walk)
+{
+    const struct patch *patch = walk->patch;
+    const struct slice sentinel = slice_text(patch->target->sentinel);
+    const uint64_t rank = walk->rank;
+    if (walk->change.existed && walk->change.exists) {
+        set_at(patch, rank, value_at(walk, rank));
+    } else if (walk->change.existed) {
+        const bool is_near_head = rank < patch->collection.metadata.count / 2;
+        set_at(patch, rank, sentinel);
+        target_add(patch->target, TARGET_ARGS(slice_text("LREM"), patch->key,
+                                              slice_text(is_near_head ? "1" : "-1"), sentinel));
+    } else if (walk->change.exists) {
+        set_at(patch, rank - 1, sentinel);
+        target_add(patch->target, TARGET_ARGS(slice_text("LINSERT"), patch->key,
+                                              slice_text("AFTER"), sentinel, value_at(walk, rank)));
+        set_at(patch, rank - 1, value_at(walk, rank - 1));
+    }
+}
+
+static bool patch_list(const struct patch *patch)
+{
+    const struct list_walk start = walk_list(patch);
+    int64_t old_counts[PART_COUNT] = {0};
+    uint64_t head_count = 0;
+    uint64_t search_count = 0;
+    for (struct list_walk walk = start; next_change(&walk);) {
+        old_counts[walk.part] += walk.change.existed;
+        head_count += walk.part == PART_HEAD && walk.change.exists;
+        search_count += walk.part == PART_MIDDLE && walk.change.existed != walk.change.exists;
+    }
+    if (start.unchanged_count == 0 || search_count > SEARCH_COUNT_MAX) return false;
+    if (old_counts[PART_HEAD] + old_counts[PART_TAIL] > 0) {
+        target_add(patch->target,
+                   TARGET_ARGS(slice_text("LTRIM"), patch->key, PATCH_NUMBER(old_counts[PART_HEAD]),
+                               PATCH_NUMBER(-1 - old_counts[PART_TAIL])));
+    }
+    for (uint64_t rank = head_count; rank > 0; rank--)
+        target_add(patch->target,
+                   TARGET_ARGS(slice_text("LPUSH"), patch->key, value_at(&start, rank - 1)));
+    for (struct list_walk walk = start; next_change(&walk);) {
+        if (walk.part == PART_MIDDLE) patch_middle(&walk);
+        if (walk.part == PART_TAIL && walk.change.exists)
+            target_add(patch->target,
+                       TARGET_ARGS(slice_text("RPUSH"), patch->key, value_at(&walk, walk.rank)));
+    }
+    return true;
+}
+
+bool patch_collection(const struct patch *patch)
+{
+    if (patch->collection.type == KEY_STREAM) return patch_stream(patch);
+    if (patch->collection.type == KEY_LIST) return patch_list(patch);
+    patch_names(patch);
+    return true;
+}

@@ -1,0 +1,90 @@
+#!/usr/bin/env python3
+"""kvctl import of a backup file into a running cluster."""
+
+import os
+import pathlib
+import subprocess
+
+import harness
+from harness import Cluster, wait_until
+from importing import REFUSED, USAGE, content, run
+from mirroring import LIBRARY, Background, MirrorTest, fill
+
+
+class Repair(MirrorTest):
+    @classmethod
+    def setUpClass(cls):
+        cls.cluster = cls.enterClassContext(Cluster())
+
+    def setUp(self):
+        self.ours = self.enterContext(self.cluster.followers()[0].client(60))
+        run(self.ours, [("FLUSHALL",), ("FUNCTION", "FLUSH")])
+        self.file = pathlib.Path(harness.work_directory("repair"), "backup")
+
+    def save(self):
+        self.kvctl(self.cluster, "backup", "save", self.file)
+
+    def repair(self, *arguments, **more):
+        return self.kvctl(self.cluster, "import", self.file, *arguments, **more)
+
+    def test_everything_is_restored_while_the_leader_dies(self):
+        fill(self.ours, field_ttls=True)
+        run(self.ours, (("RPUSH", f"queue{number}", *range(3000)) for number in range(15)))
+        before = content(self.ours)
+        self.save()
+        run(self.ours, [("FLUSHALL",), ("FUNCTION", "FLUSH")])
+        importer = Background(self, self.cluster, "import", self.file)
+        wait_until("it copies", lambda: self.ours.call("EXISTS", "queue0"), 60, 0.002)
+        self.restart_leader(self.cluster)
+        importer.result()
+        with self.cluster.leader().client(60) as client:
+            self.assert_same(before, client)
+            self.assertEqual(42, client.call("FCALL", "answer", 0))
+
+    def test_a_prefix_is_restored_to_a_revision(self):
+        run(self.ours, [("MSET", "user:1", "old", "other", "old"), ("FUNCTION", "LOAD", LIBRARY % 1)])
+        revision = self.ours.call("KV.INDEX") << 16 | 0xFFFF
+        run(self.ours, [("MSET", "user:1", "new", "user:2", "new", "other", "new"), ("FUNCTION", "LOAD", "REPLACE", LIBRARY % 2)])
+        self.save()
+        self.repair("--rev", revision, "--source-db", 0, "-n", 5)
+        self.assertEqual([b"old", None], run(self.ours, [("SELECT", 5), ("MGET", "other", "user:2"), ("SELECT", 0)])[1])
+        for options, added in (((), b"new"), (("--prune",), None)):
+            self.repair("--rev", revision, "--prefix", "user:", "--source-db", 0, *options)
+            self.assertEqual([b"old", added, b"new"], self.ours.call("MGET", "user:1", "user:2", "other"))
+        self.assertEqual(4, len(content(self.ours)))
+        self.assertEqual(2, self.ours.call("FCALL", "answer", 0))
+
+    def test_expired_keys_return_only_on_request(self):
+        run(self.ours, [("MULTI",), ("SET", "short", 1, "PX", 500), ("SET", "long", 1, "EX", 90_000), ("EXEC",)])
+        revision = self.ours.call("KV.GET", "long")[1] | 0xFFFF
+        expiry = self.ours.call("PEXPIRETIME", "long")
+        wait_until("the key expires", lambda: not self.ours.call("EXISTS", "short"))
+        self.save()
+        self.assertRegex(self.repair("--rev", revision), "keys: 1 copied .*, 1 expired")
+        self.assertEqual(0, self.ours.call("EXISTS", "short"))
+        self.assertIn("keys: 2 copied", self.repair("--rev", revision, "--resume-ttls"))
+        self.assertGreater(self.ours.call("PEXPIRETIME", "long"), expiry + 400)
+
+    def test_a_pipe_is_read_and_corruption_changes_nothing(self):
+        self.ours.call("SET", "k", "old")
+        self.save()
+        self.ours.call("SET", "k", "new")
+        data = self.file.read_bytes()
+        for name, piped, code, value in (("-", data[:-100], REFUSED, b"new"), ("/dev/stdin", data, 0, b"old"), ("-", data, 0, b"old")):
+            done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.leader().client_port}",
+                                   "import", name], input=piped, capture_output=True, env=harness.clean_environment(), check=False)
+            self.assertEqual((code, value), (done.returncode, self.ours.call("GETSET", "k", "new")), done.stderr)
+
+    def test_options_of_other_sources_are_rejected(self):
+        self.save()
+        rdb = self.file.with_suffix(".rdb")
+        self.kvctl(self.cluster, "export", rdb)
+        for text, *arguments in (("needs an archive", self.file, "--follow"), ("not for a backup", self.file, "--keep"),
+                                 ("give both", self.file, "-n", 1), ("is for a backup", rdb, "--prefix", "p"),
+                                 ("is for a backup", f"redis://127.0.0.1:{harness.free_port()}", "--prune")):
+            with self.subTest(arguments):
+                self.assertIn(text, self.kvctl(self.cluster, "import", *arguments, code=USAGE))
+
+
+if __name__ == "__main__":
+    harness.main()
