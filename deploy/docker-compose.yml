@@ -9,6 +9,7 @@ x-node: &node
   # Unlike on-failure, this also restarts the nodes after a restart of the machine or the engine.
   restart: unless-stopped
   stop_grace_period: 15s
+  # Each service has a volume at /tmp, where kvctl stages data for import, export and restore.
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
@@ -39,7 +40,7 @@ services:
       KVNODE_ADVERTISE_CLIENT: 127.0.0.1:7001
       KVNODE_ADVERTISE_CLUSTER_CLIENT: 127.0.0.1:7301
     ports: ["127.0.0.1:7001:6379", "127.0.0.1:7201:8379", "127.0.0.1:7301:6380"]
-    volumes: ["node1:/data"]
+    volumes: ["node1:/data", /tmp]
 
   node2:
     <<: *node
@@ -50,7 +51,7 @@ services:
       KVNODE_ADVERTISE_CLIENT: 127.0.0.1:7002
       KVNODE_ADVERTISE_CLUSTER_CLIENT: 127.0.0.1:7302
     ports: ["127.0.0.1:7002:6379", "127.0.0.1:7202:8379", "127.0.0.1:7302:6380"]
-    volumes: ["node2:/data"]
+    volumes: ["node2:/data", /tmp]
 
   node3:
     <<: *node
@@ -61,9 +62,33 @@ services:
       KVNODE_ADVERTISE_CLIENT: 127.0.0.1:7003
       KVNODE_ADVERTISE_CLUSTER_CLIENT: 127.0.0.1:7303
     ports: ["127.0.0.1:7003:6379", "127.0.0.1:7203:8379", "127.0.0.1:7303:6380"]
-    volumes: ["node3:/data"]
+    volumes: ["node3:/data", /tmp]
+
+  # Continuous backup, with --profile backup: to the volume `backup`, or to FLASHKV_ARCHIVE=s3://BUCKET/PREFIX.
+  backup:
+    <<: *node
+    profiles: [backup]
+    pull_policy: never
+    # The archiver stops before the nodes, and ships the last writes.
+    depends_on: [node1, node2, node3]
+    stop_grace_period: 60s
+    entrypoint: [kvctl]
+    command: >-
+      backup stream "${FLASHKV_ARCHIVE:-file:///data/archive}" --keep "${FLASHKV_KEEP:-7d}"
+      ${FLASHKV_RECIPIENT:+--recipient "${FLASHKV_RECIPIENT:-}"}
+    healthcheck: { disable: true }
+    environment:
+      KVCTL_NODES: node1:6379,node2:6379,node3:6379
+      # Passed on from the environment of `docker compose`.
+      AWS_ACCESS_KEY_ID:
+      AWS_SECRET_ACCESS_KEY:
+      AWS_SESSION_TOKEN:
+      AWS_REGION:
+      AWS_ENDPOINT_URL:
+    volumes: ["backup:/data", /tmp]
 
 volumes:
+  backup:
   node1:
   node2:
   node3:

@@ -51,6 +51,33 @@ secretOptions: {}
 secretFiles: {}
 #  revoked: /etc/revoked
 
+# Continuous backup: a pod that runs `kvctl backup stream` as users.admin.
+backup:
+  enabled: false
+  keep: 7d # how far back a restore can go; "" keeps everything
+  recipient: "" # public keys (age1...) that encrypt the archive, separated by commas
+  s3:
+    url: "" # s3://BUCKET/PREFIX. Without it, the archive is file:///data/archive on a volume
+    endpoint: "" # for stores other than Amazon S3
+    region: ""
+    # The keys of this secret, usually AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, become environment variables. They
+    # are also files in /secrets/s3.
+    secret: ""
+  # Instead of the secret: an existing service account with an IAM role (IRSA or EKS Pod Identity).
+  serviceAccountName: ""
+  # More variables, as in docs/operating/object-stores.md.
+  env: {}
+  #  AWS_CA_BUNDLE: /secrets/s3/ca.crt
+  #  AWS_SHARED_CREDENTIALS_FILE: /secrets/s3/credentials
+  # The volume. `helm uninstall` keeps it.
+  storage:
+    size: 50Gi
+    className: ""
+    existingClaim: ""
+  resources:
+    requests: { cpu: 100m, memory: 128Mi }
+    limits: { memory: 1Gi }
+
 service:
   type: ClusterIP
   annotations: {}

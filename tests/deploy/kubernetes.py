@@ -24,6 +24,8 @@ PROGRAMS = (("kube-apiserver", PACKAGE), ("kube-controller-manager", PACKAGE))
 # Those that a release needs. Others would look for machines, of which there is none.
 CONTROLLERS = (
     "statefulset-controller",
+    "deployment-controller",
+    "replicaset-controller",
     "job-controller",
     "disruption-controller",
     "persistentvolumeclaim-protection-controller",
@@ -376,9 +378,9 @@ class Machine:
 
     def scripts(self, volumes):
         """A folder with the files of the pod's ConfigMap, as they are now."""
-        name = next(
-            volume["configMap"]["name"] for volume in volumes if "configMap" in volume
-        )
+        name = next((volume["configMap"]["name"] for volume in volumes if "configMap" in volume), None)
+        if name is None:
+            return self.volume([])
         folder = os.path.join(self.folder, name)
         os.makedirs(folder, exist_ok=True)
         for key, text in self.control.call("GET", f"{self.path}/configmaps/{name}")[

@@ -14,16 +14,18 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import tools  # noqa: I001 - it finds the others
 
+import archived
 import checkout
 import harness
 import pages
 from engine import COMPOSE, Engine
 from harness import Client
+from s3 import S3
 
 IMAGE = "flashkv-test"
 BASE = "debian:13-slim"
 NODES = ("node1", "node2", "node3")
-SIZE_MAX = 25e6
+SIZE_MAX = 38e6  # libcurl and the libraries that Debian links it with take about a third.
 
 
 def read(*path):
@@ -44,7 +46,7 @@ class Containers(unittest.TestCase):
         cls.ports = {
             (name, port): harness.free_port() for name in NODES for port in (6379, 6380)
         }
-        lines = ["services:"]
+        lines = ["services:", "  backup:", f"    image: {IMAGE}"]
         for name in NODES:
             client, cluster = (cls.ports[name, port] for port in (6379, 6380))
             lines += [
@@ -58,7 +60,7 @@ class Containers(unittest.TestCase):
         cls.override = os.path.join(cls.folder, "override.yml")
         with open(cls.override, "w", encoding="utf-8") as file:
             file.write("\n".join(lines) + "\n")
-        cls.addClassCleanup(cls.compose, "down", "--volumes", "--timeout", "5")
+        cls.addClassCleanup(cls.compose, "--profile", "backup", "down", "--volumes", "--timeout", "5")
 
     @classmethod
     def build_from_programs(cls):
@@ -224,7 +226,35 @@ class Containers(unittest.TestCase):
         )
         self.assertIn("leader", self.engine.run("bash", "-c", ask, cwd=self.folder).stdout)
 
+    def test_the_image_can_reach_s3(self):
+        run = ("docker", "run", "--rm", "--read-only", "--cap-drop=ALL")
+        bundle = self.engine.run(*run, "--network=none", "--entrypoint=cat", IMAGE, "/etc/ssl/certs/ca-certificates.crt")
+        self.assertIn("BEGIN CERTIFICATE", bundle.stdout)
+        with S3() as s3:
+            variables = [f"--env={name}={value}" for name, value in s3.environment().items() if name.startswith("AWS_")]
+            done = self.engine.run(*run, "--network=host", *variables, "--env=no_proxy=*", "--entrypoint=kvctl", IMAGE,
+                                   "backup", "list", "s3://missing/db", check=False)
+        self.assertIn("the bucket does not exist", done.stderr)
+
     # ---- compose ----
+
+    def test_the_backup_profile(self):
+        settings = dict.fromkeys(("FLASHKV_ARCHIVE", "FLASHKV_KEEP", "FLASHKV_RECIPIENT"), "")
+        config = json.loads(self.compose("--profile", "backup", "config", "--format", "json", **settings))
+        self.assertEqual("backup stream file:///data/archive --keep 7d".split(), config["services"]["backup"]["command"])
+        identity, settings["FLASHKV_RECIPIENT"] = archived.make_key(self.folder)
+        start, show = (line.split()[4:] for line in pages.commands("Backups with Compose"))
+        self.up()
+        self.addCleanup(self.compose, "rm", "--stop", "--force", "--volumes", "backup")
+        self.compose(*(word.replace("--build", "--no-build") for word in start), **settings)
+        harness.wait_until("the archive is current", lambda: archived.CURRENT in self.compose("logs", "backup"), 90, 0.3)
+        self.compose("exec", "-T", *show[1:])
+        for service in ("node1", "backup"):
+            self.compose("exec", "-T", service, "mktemp")
+        self.compose("exec", "-T", "backup", "kvctl", "set", "k", "archived")
+        self.compose("stop", "backup")
+        self.engine.run("docker", "cp", f"{IMAGE}-backup-1:/data/archive", self.folder)
+        self.assertEqual(b"archived", archived.read_key(os.path.join(self.folder, "archive"), "k", identity))
 
     def test_the_commands_of_the_page(self):
         for command in pages.commands("Containers"):

@@ -16,6 +16,7 @@ sys.path.insert(0, os.path.dirname(os.path.abspath(__file__)))
 
 import tools  # noqa: I001 - it finds the others
 
+import archived
 import harness
 import kubernetes
 import network
@@ -53,18 +54,32 @@ class Templates(unittest.TestCase):
         values = {**EVERYTHING, "options": {"retention": 1073741824}}
         text = self.render("--values", "-", input=json.dumps(values)).stdout
         self.assertIn('value: "1073741824"', text)
-        self.assertEqual(2, text.count("tolerations:"), "of the nodes and of the job")
+        self.assertEqual(3, text.count("tolerations:"), "of the nodes, the job and the archiver")
         names = re.findall(r"name: (\S+), mountPath: \"/etc/", text)
         self.assertEqual(2, len(names))
         for name in names:
             self.assertRegex(name, "^secret-[a-z0-9]+$")
 
     def test_insecure_with_the_values_of_an_older_chart(self):
-        text = self.render("--set", "tls=null,users=null,rollout=null").stdout
+        text = self.render("--set", "tls=null,users=null,rollout=null,backup=null").stdout
         self.assertIn('/etc/flashkv/stop, "3600"', text)
         self.assertRegex(text, 'KVNODE_INSECURE\n +value: "yes"')
         self.assertEqual(3, text.count("scheme: HTTP }"))
         self.assertNotIn("/secrets/", text)
+
+    def test_backup_to_s3(self):
+        text = self.render("--show-only", "templates/backup.yaml", "--values", "-", input=json.dumps(EVERYTHING)).stdout
+        for part in ('- "s3://backups/db"', '- "--keep=7d"', '"AWS_ENDPOINT_URL_S3", value: "https://s3.example"',
+                     '"AWS_REGION", value: "auto"', '"AWS_MAX_ATTEMPTS", value: "9"', 'secretRef: { name: "keys" }',
+                     "mountPath: /secrets/s3", "mountPath: /tmp", 'serviceAccountName: "backup"'):
+            self.assertIn(part, text)
+        self.assertNotIn("VolumeClaim", text)
+
+    def test_backup_to_an_existing_claim(self):
+        text = self.render("--set", "backup.enabled=true,backup.s3=null,backup.keep=,backup.storage.existingClaim=mine").stdout
+        self.assertIn('claimName: "mine"', text)
+        self.assertNotIn("kind: PersistentVolumeClaim", text)
+        self.assertNotIn("--keep", text)
 
     def test_lint(self):
         done = helm("lint", "--strict", CHART, *INSECURE)
@@ -80,6 +95,9 @@ class Templates(unittest.TestCase):
             (["--set", "replica=3"], "replica"),
             (["--set", "options.name=x"], "the chart itself sets 'name'"),
             (["--set", "options.Retention=1"], "Retention"),
+            (["--set", "backup.enabled=true,backup.s3.secret=a"], "set backup.s3.url"),
+            (["--set", "backup.enabled=true,backup.s3.url=s3://a"], "needs credentials"),
+            (["--set", "backup.enabled=true,backup.recipient=AGE-SECRET-KEY-1A"], "must be a public key"),
         ):
             done = self.render(*arguments)
             self.assertNotEqual(0, done.returncode, arguments)
@@ -95,6 +113,12 @@ EVERYTHING = {
     "options": {"retention": "1gb", "park": 1000, "keep-damaged": True},
     "secretOptions": {"cluster-token": {"name": "secret", "key": "token"}},
     "secretFiles": {"db.example": "/etc/certificates", "scripts": "/etc/users"},
+    "backup": {
+        "enabled": True,
+        "s3": {"url": "s3://backups/db", "endpoint": "https://s3.example", "region": "auto", "secret": "keys"},
+        "serviceAccountName": "backup",
+        "env": {"AWS_MAX_ATTEMPTS": 9},
+    },
     "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "networkPolicy": {
         "clients": [{"namespaceSelector": {"matchLabels": {"team": "web"}}}]
@@ -115,6 +139,7 @@ PLACES = {
     "ConfigMap": "/api/v1",
     "Service": "/api/v1",
     "StatefulSet": "/apis/apps/v1",
+    "Deployment": "/apis/apps/v1",
     "Job": "/apis/batch/v1",
     "PodDisruptionBudget": "/apis/policy/v1",
     "NetworkPolicy": "/apis/networking.k8s.io/v1",
@@ -169,7 +194,7 @@ class Release(unittest.TestCase):
 
     def pods(self):
         """Those of the nodes. The pods of jobs that are done stay, since no garbage collector runs."""
-        return {pod.name: pod for pod in self.machine.pods.values() if "-members-" not in pod.name}
+        return {pod.name: pod for pod in self.machine.pods.values() if pod.container["name"] == "node"}
 
     def call(self, name, *command):
         """The answer of a pod's node; None: there is none now."""
@@ -447,6 +472,27 @@ class Release(unittest.TestCase):
         self.control.call("POST", f"{self.machine.path}/secrets", secret)
         self.roll("users.secret=file,users.file=acl,users.admin=root")
         self.scale(4)
+
+    def test_backup_to_a_volume_with_tls_and_a_password(self):
+        def archivers():
+            return [pod for pod in self.machine.pods.values() if pod.container["name"] == "backup"]
+
+        identity, recipient = archived.make_key(self.machine.folder)
+        generation = self.stateful_set()["metadata"]["generation"]
+        self.upgrade(f"backup.enabled=true,backup.recipient={recipient}")
+        (pod,) = self.machine.until("the archiver starts", archivers)
+        self.machine.until("it is current", lambda: archived.CURRENT in pathlib.Path(pod.log_path).read_text("utf-8"))
+        self.machine.until("a write succeeds", lambda: self.call("db-0", "SET", "k", "archived") == "OK")
+        # No garbage collector runs, so deleting the Deployment would leave its pod.
+        self.control.call("PATCH", "/apis/apps/v1/namespaces/prod/deployments/db-backup/scale", {"spec": {"replicas": 0}},
+                          "application/merge-patch+json")
+        self.machine.until("the archiver stops", lambda: not archivers())
+        self.upgrade("backup.enabled=false")
+        self.assertEqual(generation, self.stateful_set()["metadata"]["generation"], "the nodes were restarted")
+        claim = self.control.call("GET", f"{self.machine.path}/persistentvolumeclaims/db-backup")
+        self.assertNotIn("deletionTimestamp", claim["metadata"])
+        archive = os.path.join(self.machine.volume(pod.told["spec"]["volumes"]), "archive")
+        self.assertEqual(b"archived", archived.read_key(archive, "k", identity))
 
     def test_a_lost_volume(self):
         self.assertEqual("OK", self.call("db-0", "SET", "k", "lost"))

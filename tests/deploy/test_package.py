@@ -3,9 +3,11 @@
 
 import glob
 import os
+import pathlib
 import re
 import shlex
 import shutil
+import string
 import subprocess
 import sys
 import tarfile
@@ -15,6 +17,7 @@ sys.path.insert(
     0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "..", "cluster")
 )
 
+import archived
 import harness
 import pages
 from harness import Client, wait_until
@@ -22,6 +25,7 @@ from root import Root
 
 OLDER = "0.1.9"
 UNIT = "/etc/systemd/system/multi-user.target.wants/kvnode.service"
+BACKUP_UNIT = UNIT.replace("kvnode", "flashkv-backup")
 DATA = "/var/lib/flashkv"
 
 
@@ -119,10 +123,10 @@ class Packages(unittest.TestCase):
         name = os.path.basename(self.package("flashkv"))
         run("dpkg-deb", "--build", "-z1", folder, f"{root.path}/tmp/packages/{name}")
 
-    def start(self, root, port):
-        """What systemd does with the unit, as far as a test can."""
+    def start_unit(self, root, name):
+        """What systemd does with the unit, as far as a test can. Returns the process and its log."""
         (path,) = re.findall(
-            r"^.*/kvnode\.service$", root.run("dpkg -L flashkv"), re.MULTILINE
+            rf"^.*/{name}\.service$", root.run("dpkg -L flashkv"), re.MULTILINE
         )
         unit = dict(re.findall(r"^(\w+)=(.*)$", root.read(path), re.MULTILINE))
         state = "/var/lib/" + unit["StateDirectory"]
@@ -130,9 +134,25 @@ class Packages(unittest.TestCase):
             f"install -d -m {unit['StateDirectoryMode']} -o {unit['User']} -g {unit['Group']} {state}"
         )
         user = f"--userspec={unit['User']}:{unit['Group']}"
-        log = os.path.join(self.folder, "kvnode.log")
-        command = ["chroot", user, root.path, *shlex.split(unit["ExecStart"])]
-        process = harness.spawn(command, log, harness.clean_environment())
+        log = os.path.join(self.folder, f"{name}.log")
+        settings = root.read(unit["EnvironmentFile"]) if "EnvironmentFile" in unit else ""
+        variables = dict(re.findall(r"^(\w+)=(.*)$", settings, re.MULTILINE))
+        words = shlex.split(string.Template(unit["ExecStart"]).substitute(variables))
+        return harness.spawn(["chroot", user, root.path, *words], log, harness.clean_environment(variables)), log
+
+    def start_archiver(self, root, address):
+        path = "/etc/flashkv/backup.env"
+        self.assertEqual("600 root\n", root.run(f"stat -c '%a %U' {path}"))
+        self.assertFalse(root.exists(BACKUP_UNIT))
+        root.write(path, root.read(path) + f"KVCTL_NODES={address}\nKVCTL_CACERT=/srv/ca.crt\n")
+        root.run(pages.commands("The backup service")[-1].replace(" --now", ""))
+        self.assertTrue(root.exists(BACKUP_UNIT))
+        process, log = self.start_unit(root, "flashkv-backup")
+        wait_until(f"{log} reports a current archive", lambda: archived.CURRENT in pathlib.Path(log).read_text("utf-8"), 60)
+        return process
+
+    def start(self, root, port):
+        process, log = self.start_unit(root, "kvnode")
 
         def answers():
             if process.poll() is not None:
@@ -171,7 +191,9 @@ class Packages(unittest.TestCase):
         self.assertTrue(root.exists(UNIT))
 
         node = self.start(root, port)
+        archiver = self.start_archiver(root, secure)
         root.run(f"kvctl --nodes {secure} --cacert /srv/ca.crt set greeting hello")
+        self.stop(archiver)
         self.stop(node)
         shutil.copy(self.package("flashkv"), root.path + "/tmp/packages/")
         root.run(install)
@@ -189,8 +211,9 @@ class Packages(unittest.TestCase):
         self.assertTrue(root.exists(DATA + "/IDENTITY") or os.listdir(root.path + DATA))
         self.assertEqual(conf, root.read("/etc/flashkv/kvnode.conf"))
         root.run("apt-get purge flashkv")
-        for path in (DATA, "/etc/flashkv", UNIT):
+        for path in (DATA, "/etc/flashkv", UNIT, BACKUP_UNIT):
             self.assertFalse(root.exists(path), path)
+        self.assertEqual(b"hello", archived.read_key(root.path + "/var/lib/flashkv-backup", "greeting"))
 
     # ---- the other packages ----------------------------------------------------------------------------
 

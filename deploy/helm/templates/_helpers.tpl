@@ -73,6 +73,35 @@ missing: hence the parentheses. */ -}}
 {{- end }}
 {{- end }}
 
+{{- /* The files that "flashkv.environment" names, for pods that run only kvctl. */ -}}
+{{- define "flashkv.clientMounts" -}}
+{{- if (.Values.tls).secret }}
+- { name: tls, mountPath: /secrets/tls, readOnly: true }
+{{- end }}
+{{- if (.Values.users).secret }}
+- { name: users, mountPath: /secrets/users, readOnly: true }
+{{- end }}
+{{- end }}
+
+{{- define "flashkv.clientVolumes" -}}
+{{- with (.Values.tls).secret }}
+- name: tls
+  secret:
+    secretName: {{ . | quote }}
+    defaultMode: 0440
+    {{- if not (include "flashkv.showsCertificate" $) }}
+    items: [{ key: ca.crt, path: ca.crt }]
+    {{- end }}
+{{- end }}
+{{- with (.Values.users).secret }}
+- name: users
+  secret:
+    secretName: {{ . | quote }}
+    defaultMode: 0440
+    items: [{ key: password, path: password }]
+{{- end }}
+{{- end }}
+
 {{- /* Not empty when the nodes ask every client for a certificate. To YAML a bare yes is true. */ -}}
 {{- define "flashkv.showsCertificate" -}}
 {{- if has (get (.Values.options | default dict) "tls-auth-clients" | toString) (list "yes" "true") }}yes{{ end }}

@@ -56,29 +56,9 @@ spec:
           {{- include "flashkv.container" . | nindent 10 }}
           volumeMounts:
             - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
-            {{- if (.Values.tls).secret }}
-            - { name: tls, mountPath: /secrets/tls, readOnly: true }
-            {{- end }}
-            {{- if (.Values.users).secret }}
-            - { name: users, mountPath: /secrets/users, readOnly: true }
-            {{- end }}
+            {{- include "flashkv.clientMounts" . | trim | nindent 12 }}
       volumes:
-        {{- with (.Values.tls).secret }}
-        - name: tls
-          secret:
-            secretName: {{ . | quote }}
-            defaultMode: 0440
-            {{- if not (include "flashkv.showsCertificate" $) }}
-            items: [{ key: ca.crt, path: ca.crt }]
-            {{- end }}
-        {{- end }}
-        {{- with (.Values.users).secret }}
-        - name: users
-          secret:
-            secretName: {{ . | quote }}
-            defaultMode: 0440
-            items: [{ key: password, path: password }]
-        {{- end }}
+        {{- include "flashkv.clientVolumes" . | trim | nindent 8 }}
         - name: scripts
           configMap:
             name: {{ .Release.Name }}-members

@@ -11,7 +11,7 @@ spec:
       {{- include "flashkv.selector" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    # The nodes among themselves, and the jobs of this release.
+    # The nodes among themselves, and the jobs and the archiver of this release.
     - from:
         - podSelector:
             matchLabels:

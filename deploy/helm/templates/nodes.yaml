@@ -152,6 +152,7 @@
           {{- include "flashkv.container" . | nindent 10 }}
           volumeMounts:
             - { name: data, mountPath: /data }
+            - { name: tmp, mountPath: /tmp }
             - { name: scripts, mountPath: /etc/flashkv, readOnly: true }
             {{- range $secret, $folder := .Values.secretFiles }}
             - { name: {{ include "flashkv.volume" $secret }}, mountPath: {{ $folder | quote }}, readOnly: true }
@@ -162,6 +163,8 @@
             {{- end }}
             {{- end }}
       volumes:
+        # For `kubectl exec`: kvctl stages data here for import, export and restore.
+        - { name: tmp, emptyDir: {} }
         {{- range $name, $secret := $secrets }}
         {{- if $secret }}
         - name: {{ $name }}

@@ -1,0 +1,26 @@
+"""archived.py - checks the archive that a deployed `kvctl backup stream` has written."""
+
+import os
+import subprocess
+
+import harness
+
+CURRENT = "the archive is current"
+
+
+def make_key(directory):
+    """Returns the path of a new age identity, and its recipient."""
+    path = os.path.join(directory, "backup.key")
+    subprocess.run(["age-keygen", "-o", path], check=True, capture_output=True)
+    return path, subprocess.check_output(["age-keygen", "-y", path], text=True).strip()
+
+
+def read_key(archive, key, identity=None):
+    """Imports the archive into a new cluster, and returns the key's value. With an identity, it must be encrypted."""
+    with harness.Cluster(1) as cluster:
+        done = cluster.kvctl("import", f"file://{archive}", timeout=60)
+        if identity:
+            assert done.returncode != 0 and "--identity" in done.stderr, done
+            done = cluster.kvctl("import", f"file://{archive}", "--identity", identity, timeout=60)
+        assert done.returncode == 0, done
+        return cluster.leader().call("GET", key)
