@@ -1,4 +1,4 @@
-"""archived.py - checks the archive that a deployed `kvctl backup stream` has written."""
+"""archived.py - checks the archive that `kvctl backup stream` has written."""
 
 import os
 import subprocess

@@ -1,0 +1,161 @@
+"""Continuous backup to a real S3 server, and restores from it, with faults, expiring credentials and encryption."""
+
+import itertools
+import json
+import os
+import pathlib
+import subprocess
+import unittest
+
+import archived
+import harness
+from harness import Cluster, wait_until
+from s3 import FAULTS, S3, error
+
+QUICK_FAULTS = [fault for fault in FAULTS if fault != "stall"]
+
+
+class ArchiveInS3(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.s3 = cls.enterClassContext(S3())
+
+    def setUp(self):
+        self.s3.heal()
+        self.cluster = self.enterContext(Cluster(1))
+        self.directory = pathlib.Path(self.cluster.directory)
+        self.prefix = self._testMethodName
+        self.url = self.s3.url(self.prefix)
+        self.environment = self.s3.environment()
+        self.token = None
+        self.data = {}
+
+    def command(self, *words):
+        return [os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.nodes[0].client_port}", *words]
+
+    def backup(self, verb, *options, succeeds=True):
+        done = subprocess.run(self.command("backup", verb, self.url, "--endpoint", self.s3.endpoint, *options),
+                              env=self.environment, capture_output=True, text=True, timeout=120, check=False)
+        self.assertIn(done.returncode, (0,) if succeeds else range(1, 10), done)
+        return done.stdout + done.stderr
+
+    def stream(self, *options):
+        self.log = self.directory / "stream.log"
+        self.log.unlink(missing_ok=True)
+        self.archiver = harness.spawn(self.command("backup", "stream", self.url, *options), self.log, self.environment)
+        self.addCleanup(self.archiver.wait)
+        self.addCleanup(self.archiver.kill)
+        self.wait_for_line(archived.CURRENT)
+
+    def wait_for_line(self, text):
+        def is_logged():
+            self.assertIsNone(self.archiver.poll(), self.log.read_text())
+            return text in self.log.read_text()
+
+        wait_until(f"the archiver logs '{text}'", is_logged, 90)
+
+    def stop(self):
+        self.archiver.terminate()
+        self.assertEqual(self.archiver.wait(120), 0, self.log.read_text())
+
+    def write(self):
+        key, value = f"key{len(self.data)}".encode(), os.urandom(300)
+        self.cluster.nodes[0].call("SET", key, value, timeout=60)
+        self.data[key] = value
+
+    def write_until(self, what, condition):
+        wait_until(what, lambda: self.write() or condition(), 90)
+
+    def rotate_credentials(self):
+        session = self.s3.session()
+        (self.directory / "next").write_text(json.dumps(session))
+        (self.directory / "next").rename(self.directory / "session")
+        if self.token:
+            self.s3.expired.add(self.token)
+        self.token = session["SessionToken"]
+
+    def assert_restores(self, expected, *options):
+        with Cluster(1, start=False) as restored:
+            node = restored.nodes[0]
+            self.backup("restore", "--data", node.data, "--name", node.name,
+                        "--cluster", f"{node.name}=127.0.0.1:{node.peer_port}", *options)
+            restored.start()
+            with node.client(60) as client:
+                self.assertEqual({key: client.call("GET", key) for key in client.call("KEYS", "*")}, expected)
+
+    def test_a_flush_is_undone_despite_faults_and_expiring_credentials(self):
+        identity, recipient = archived.make_key(self.directory)
+        config = self.directory / "config"
+        config.write_text(f'[default]\ncredential_process = cat "{self.directory}/session"\n')
+        self.environment = self.s3.environment(keys=False, AWS_CONFIG_FILE=str(config), AWS_MAX_ATTEMPTS="60",
+                                               KVCTL_S3_TIMEOUT="3s")
+        self.rotate_credentials()
+        faults = itertools.cycle(step for fault in QUICK_FAULTS for step in (fault, None, None))
+        self.s3.choose = lambda _: next(faults)
+        self.write()
+        self.stream("--recipient", recipient)
+        for _ in range(20 if harness.LONG else 2):
+            self.rotate_credentials()
+            self.write_until("the new credentials are used", lambda: ("PUT", self.token, None) in self.s3.requests)
+        self.s3.inject("stall", None, "stall", method="PUT")
+        self.write_until("a second upload stalls", lambda: not self.s3.pending)
+        self.archiver.kill()
+        self.stream("--recipient", recipient)
+        self.write()
+        before, self.data = self.data, {}
+        revision = json.loads(self.cluster.kvctl("-o", "json", "get", list(before)[-1]).stdout)["revision"]
+        self.cluster.nodes[0].call("FLUSHALL", timeout=60)
+        self.write()
+        self.stop()
+        self.assertNotIn(self.token, self.log.read_text())
+
+        # From here on, the credentials are read-only.
+        self.s3.choose = lambda method: next(faults) if method == "GET" else error(403, "AccessDenied")
+        self.backup("verify", "--identity", identity)
+        self.assert_restores(before, "--identity", identity, "--rev", str(revision))
+        self.assert_restores(self.data, "--identity", identity)
+
+        objects = [self.s3.object("GET", key).body for key in self.s3.keys(self.prefix)]
+        decrypted = b"".join(subprocess.check_output(["age", "-d", "-i", identity], input=body)
+                             for body in objects if body.startswith(b"age-"))
+        for value in (before[b"key0"], self.data[b"key0"]):
+            self.assertIn(value[100:116], decrypted)
+            self.assertNotIn(value[100:116], b"".join(objects))
+
+    def test_archiving_resumes_after_outages(self):
+        self.stream()
+        for count, (status, code) in enumerate(((503, "SlowDown"), (403, "AccessDenied")), 1):
+            self.s3.choose = {"PUT": error(status, code)}.get
+            self.write_until("the outage is logged", lambda code=code: any(
+                "archiving the log failed" in line and code in line for line in self.log.read_text().splitlines()))
+            self.s3.heal()
+            self.write_until("it resumes", lambda count=count: self.log.read_text().count("archiving the log resumed") >= count)
+        self.stop()
+        self.assert_restores(self.data)
+
+    def test_stopping_during_an_outage_is_an_error(self):
+        self.stream("--timeout", "5s")
+        self.s3.choose = lambda _: error(403, "AccessDenied")
+        self.write()
+        self.archiver.terminate()
+        self.assertIn(self.archiver.wait(120), range(1, 10))
+        self.assertIn("may not be archived", self.log.read_text())
+
+    def test_verify_finds_a_corrupt_and_a_missing_object(self):
+        self.stream()
+        self.write()
+        self.stop()
+        objects = {key: self.s3.object("GET", key).body for key in self.s3.keys(self.prefix)}
+        holders = [key for key, body in objects.items() if self.data[b"key0"][100:116] in body]
+        key = holders[0]
+        self.s3.object("PUT", key, objects[key][:-1])
+        self.assertIn(os.path.basename(key), self.backup("verify", succeeds=False))
+        self.s3.object("PUT", key, objects[key])  # Without the checksum header, as after a copy by another tool.
+        self.backup("verify")
+        for key in holders:
+            self.s3.object("DELETE", key)
+        self.assertIn("missing", self.backup("verify", succeeds=False))
+
+
+if __name__ == "__main__":
+    harness.main()
