@@ -218,3 +218,77 @@ TEST(backups, a_read_under_way_at_the_stop_and_one_nobody_fetches)
     manifest_close(&manifest);
     fixture_close(&f);
 }
+
+/* Appends the records in the reply to KV.BACKUP LOG, and returns the index of the last complete one. */
+static uint64_t read_log(uint64_t index, uint64_t offset, struct buf *records)
+{
+    char line[96];
+    char *data = NULL;
+    (void)snprintf(line, sizeof line, "KV.BACKUP LOG %llu %llu", (unsigned long long)index, (unsigned long long)offset);
+    const char *reply = fixture_say(&f, line);
+    const uint64_t last = (uint64_t)field(reply, "last");
+    const uint64_t size = strtoull(strstr(reply, "records\r\n$") + 10, &data, 10);
+    EXPECT_LE(size, BACKUPS_READ_SIZE_MAX);
+    buf_append(records, data + 2, size);
+    return last;
+}
+
+static void expect_whole_log(void)
+{
+    const uint64_t applied = strtoull(fixture_say(&f, "KV.INDEX") + 1, NULL, 10);
+    struct buf records = {0};
+    uint32_t split_count = 0;
+    for (uint64_t index = 1; index <= applied;) {
+        const uint64_t last = read_log(index, records.size, &records);
+        EXPECT_NE(records.size, 0);
+        split_count += last < index;
+        for (uint64_t size = 0; index <= last; index++) {
+            struct record record;
+            EXPECT_EQ(record_decode(buf_slice(&records), &record, &size), OK);
+            EXPECT_EQ(record.index, index);
+            buf_shift(&records, size);
+        }
+    }
+    EXPECT_EQ(split_count, 2);
+    EXPECT_EQ(read_log(applied + 100, 0, &records), applied + 99);
+    EXPECT_EQ(records.size, 0);
+    buf_close(&records);
+}
+
+TEST(backups, the_log_comes_in_bounded_replies_from_memory_and_from_disk)
+{
+    struct buf value = {0};
+    fixture_open(&f);
+    fill(20);
+    while (value.size < 2 * MIB) buf_u64(&value, hash64(&value.size, sizeof value.size));
+    const struct slice args[] = {slice_text("SET"), slice_text("large"), buf_slice(&value)};
+    EXPECT_TEXT(fixture_ask_args(&f, 0, 3, args), "+OK\r\n");
+    fill(20);
+    expect_whole_log();
+    fixture_restart(&f);
+    expect_whole_log();
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 0"), "-COMPACTED this node's log starts at index 1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1 99999"), "-ERR the offset is beyond the end of the record\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1 0 0"), "-ERR syntax error\r\n");
+    buf_close(&value);
+    fixture_close(&f);
+}
+
+TEST(backups, log_readers_wait_for_the_disk_alone_and_abandoned_reads_expire)
+{
+    fixture_open_sized(&f, 64 * KIB);
+    fill(100);
+    fixture_restart(&f);
+    f.disk.latency_min = f.disk.latency_max = 200;
+    for (int i = 1; i <= (int)BACKUPS_LOG_READERS_MAX; i++) {
+        EXPECT_TEXT(fixture_say_as(&f, i, "KV.BACKUP LOG 1"), "");
+        core_client_closed(f.core, f.clients[i].session);
+        f.clients[i].session = NULL;
+    }
+    EXPECT_TEXT(fixture_say_as(&f, 6, "KV.BACKUP LOG 1"), "");
+    EXPECT_TEXT(fixture_say(&f, "PING"), "+PONG\r\n");
+    fixture_run(&f, 3000);
+    EXPECT_LT(1, field(fixture_got(&f, 6), "last"));
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1"), ""); /* The node stops during this read. */
+    fixture_close(&f);
+}

@@ -1,0 +1,300 @@
+#!/usr/bin/env python3
+"""Real processes: kvctl backup stream, list and verify on a directory, restores from it, and backup save to pipes."""
+
+import contextlib
+import datetime
+import json
+import os
+import pathlib
+import random
+import shutil
+import signal
+import subprocess
+import tarfile
+import unittest
+
+import harness
+import typed
+from archiving import KEYS, PATIENCE, Archive, command, kvctl, revision, state_of
+from harness import SMALL, Cluster, Lost, ReplyError, Unsent, clean_environment, wait_until
+from history import Load
+
+OPTIONS = {**SMALL, "retention": "256mb", "busy_poll": 0}
+GOLDEN = pathlib.Path(__file__).resolve().parent / "golden" / "archives"
+
+
+def write(node, count=1, size=100):
+    with node.client(PATIENCE) as client:
+        for number in range(count):
+            client.call("SET", f"secret:{number}", os.urandom(size))
+    return state_of(node)
+
+
+def rfc3339(ms):
+    return datetime.datetime.fromtimestamp(ms // 1000, datetime.timezone.utc).strftime(f"%FT%T.{ms % 1000:03}Z")
+
+
+class Faults(unittest.TestCase):
+    def test_a_fault_run_restores_to_the_clusters_state_hashes(self):
+        fill = "for i = 1, 40000 do redis.call('set', 'large:' .. i, ARGV[1]) end return 1"
+        options = ("--snapshot-interval", "4s", "--recipient", KEYS[0][0])
+        states = set()
+        with Cluster(busy_poll=0, retention="4gb", park=30000) as cluster, Archive() as archive:
+            archivers = [archive.stream(cluster, *options).wait_for() for _ in range(2)]
+            with Load(cluster.nodes, clients=2, pause=0.01, value_size=200) as load:
+                for turn in range(10 if harness.LONG else 2):
+                    leader = cluster.leader(PATIENCE)
+                    writes = [("SELECT", turn + 1), *(row[0] for row in [*typed.rows("t"), *typed.stream_rows("t")]),
+                              ("SET", "big", os.urandom(2_500_000)), ("SWAPDB", 1, 2)]
+                    with contextlib.suppress(Lost, Unsent), leader.client(PATIENCE) as client:
+                        client.pipeline(writes)
+                        states.add(state_of(leader))
+                        client.send(*(("FLUSHDB",) if turn % 2 else ("EVAL", fill, 0, turn)))
+                        states.update(state_of(leader) for _ in range(3))
+                        client.read()
+                    archivers[turn % 2].kill()
+                    leader.kill()
+                    load.wait_ok(10, PATIENCE)
+                    states.add(archive.wait_shipped(cluster.leader(PATIENCE)))
+                    leader.start().wait_serving(PATIENCE)
+                    archivers[turn % 2] = archive.stream(cluster, *options, "--timeout", "60s").wait_for()
+                    archive.verify()
+            last = state_of(cluster.leader(PATIENCE))
+            for archiver in archivers:
+                archiver.stop()
+            self.assertEqual([], archive.verify()["clusters"][0]["gaps"])
+            for state in [last, *random.sample(sorted(states), min(len(states), 40 if harness.LONG else 4))]:
+                archive.check(state)
+
+    def test_the_log_is_read_from_another_node_while_one_hangs(self):
+        with Cluster(**OPTIONS) as cluster, Archive() as archive:
+            archiver = archive.stream(cluster).wait_for()
+            for node, other in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1]):
+                node.pause()
+                wait_until("a write succeeds", lambda other=other: other.call("INCR", "n", timeout=2), PATIENCE)
+                state = archive.wait_shipped(other)
+                node.resume()
+            archiver.stop()
+            archive.check(state)
+
+    def test_a_store_outage_is_retried_and_fails_a_stop(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+
+            def point_at(target):
+                (archive.directory / "link").symlink_to(target)
+                (archive.directory / "link").replace(archive.path)
+            (archive.directory / "real").mkdir()
+            point_at("real")
+            first = archive.stream(cluster).wait_for()
+            second = archive.stream(cluster, "--timeout", "3s" if harness.SLOW == 1 else "10s").wait_for()
+            point_at(archive.identity)
+            state = write(node)
+            first.wait_for("archiving the log failed, retrying")
+            second.stop(code=3)
+            self.assertIn("may not be archived", second.log())
+            point_at("real")
+            first.wait_for("archiving the log resumed").stop()
+            archive.check(state)
+
+    def test_falling_behind_records_a_gap(self):
+        with Cluster(1, **SMALL) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archiver = archive.stream(cluster).wait_for()
+            write(node)
+            before = archive.wait_shipped(node)
+            archiver.process.send_signal(signal.SIGSTOP)
+            os.waitpid(archiver.process.pid, os.WUNTRACED)
+            lost = write(node, 40, 60000)
+
+            def is_compacted():
+                write(node, 10, 60000)
+                with node.client() as client:
+                    return isinstance(client.pipeline([("KV.BACKUP", "LOG", lost[0])])[0], ReplyError)
+            wait_until("the node drops its log", is_compacted, PATIENCE)
+            archiver.process.send_signal(signal.SIGCONT)
+            archiver.wait_for("recorded a gap")
+            wait_until("there is a new snapshot", lambda: len(archive.objects("/snapshots")) > 1, PATIENCE)
+            after = write(node)
+            archiver.stop()
+            (listing,) = archive.verify()["clusters"]
+            self.assertEqual(2, len(listing["ranges"]))
+            self.assertTrue(any(gap["first_index"] <= lost[0] <= gap["last_index"] for gap in listing["gaps"]), listing)
+            archive.check(before)
+            archive.check(after)
+            for point in (("--rev", revision(lost[0])), ("--at", rfc3339(listing["ranges"][0]["last_time_ms"] + 1))):
+                self.assertIn("cannot restore that point", archive.restore(*point, code=1))
+
+
+class Objects(unittest.TestCase):
+    def test_each_deleted_or_corrupt_object_is_found(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            write(node)
+            # Each change of recipients takes a full snapshot.
+            for recipients in ((), ("--recipient", KEYS[0][0]), ("--recipient", KEYS[1][0])):
+                archiver = archive.stream(cluster, *recipients).wait_for()
+                write(node, 3)
+                archiver.stop()
+            self.assertEqual(3, len(archive.objects("/snapshots")))
+            self.assertEqual(len(archive.objects()), archive.verify()["objects"])
+            newest = archive.restore()
+            for path in archive.objects():
+                good = path.read_bytes()
+                at = random.randrange(len(good))
+                for bad in (None, good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], *[good[:at]] * harness.LONG):
+                    with self.subTest(path=path, at=at, deleted=bad is None):
+                        path.unlink() if bad is None else path.write_bytes(bad)
+                        self.assertRegex(archive.verify(code=1), "missing|corrupt|identit")
+                        restored = archive.restore(code=None)
+                        if not isinstance(restored, str):
+                            self.assertEqual((newest["index"], newest["state_hash"]),
+                                             (restored["index"], restored["state_hash"]))
+                path.write_bytes(good)
+            archive.objects("/snapshots")[-1].write_bytes(b"")
+            self.assertEqual(newest["state_hash"], archive.restore()["state_hash"], "an earlier snapshot is used")
+
+    def test_encryption_needs_only_the_public_key(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            for key in (KEYS[0], KEYS[0], KEYS[1]):
+                write(node)
+                archiver = archive.stream(cluster, "--recipient", key[0]).wait_for()
+                state = write(node)
+                archiver.stop()
+            self.assertEqual([True, True], [snapshot["encrypted"] for snapshot in archive.list()["snapshots"]])
+            self.assertFalse([path for path in archive.objects() if b"secret" in path.read_bytes()])
+            self.assertIn("--identity", kvctl("backup", "verify", archive.url, code=1))
+            self.assertIn("give --recipient", kvctl("backup", "stream", archive.url, cluster=cluster, code=2))
+            archive.use_keys(KEYS[1])
+            archive.check(state)
+            archive.use_keys(KEYS[0])
+            archive.restore(code=1)
+
+    def test_snapshots_are_incremental_and_pruning_keeps_the_window(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archiver = archive.stream(cluster, "--snapshot-interval", "1s").wait_for()
+            old = [*archive.objects("/files"), archive.objects("/snapshots")[0], archive.objects("/log")[0]]
+            wait_until("a second snapshot", lambda: write(node) and len(archive.objects("/snapshots")) > 1, PATIENCE)
+            archiver.stop()
+            self.assertEqual(1, len({path.name[:16] for path in archive.objects("/files")}), "one generation")
+            foreign = [path.with_name(path.name + ".copy") for path in old]
+            for path in foreign:
+                path.write_text("not ours")
+            archiver = archive.stream(cluster, "--keep", "1s").wait_for()
+            wait_until("old objects are pruned", lambda: write(node) and not any(map(os.path.exists, old)), PATIENCE)
+            state = write(node)
+            archiver.stop()
+            self.assertTrue(all(map(os.path.exists, foreign)))
+            window = archive.verify()["clusters"][0]["ranges"][0]
+            self.assertGreaterEqual(window["last_time_ms"] - window["first_time_ms"], 1000)
+            archive.restore("--at", window["first_time"])
+            archive.check(state)
+            self.assertIn(window["first_time"], archive.restore("--at", "1h", code=1))
+
+    def test_golden_archives_restore(self):
+        for path in (GOLDEN / "v1.tar.gz",):
+            with Archive() as archive, tarfile.open(path) as packed:
+                packed.extraction_filter = getattr(tarfile, "data_filter", None)
+                packed.extractall(archive.directory)
+                self.assertEqual(len(archive.objects()), archive.verify()["objects"])
+                for state in json.loads((archive.directory / "states.json").read_text()):
+                    archive.check(state)
+
+
+class Histories(unittest.TestCase):
+    def test_a_restored_cluster_shares_the_url_and_a_wiped_one_is_refused(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archiver = archive.stream(cluster).wait_for()
+            old = write(node, 3)
+            archiver.stop()
+            listing = archive.list()
+            node.kill()
+            shutil.rmtree(node.data)
+            node.start().wait_serving()
+            write(node, 30)
+            self.assertIn("another history", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
+            self.assertEqual(listing, archive.list())
+            node.kill()
+            shutil.rmtree(node.data)
+            kvctl("backup", "restore", archive.url, "--data", node.data, "--name", node.name, "--peer",
+                  f"127.0.0.1:{node.peer_port}")
+            node.start().wait_serving()
+            write(node)
+            archiver = archive.stream(cluster).wait_for()
+            new = write(node, 3)
+            archiver.stop()
+            (other,) = [found for found in archive.verify()["clusters"] if found != listing]
+            self.assertIn("--source-cluster", archive.restore(code=1))
+            self.assertIn("--source-cluster", archive.restore("--rev", revision(old[0]), code=1))
+            for state, history in ((old, listing), (new, other)):
+                archive.check(state, "--source-cluster", history["cluster"])
+            for history, end in ((listing, "first"), (other, "last")):
+                span = history["ranges"][0]
+                self.assertIn(archive.restore("--at", span[f"{end}_time"])["index"],
+                              range(span[f"{end}_index"], span["last_index"] + 1))
+
+    def test_misconfiguration_fails_at_startup(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            for options in (("--keep", "3600"), ("--keep", "0s"), ("--snapshot-interval", "soon"), ("--recipient", "age1x")):
+                kvctl("backup", "stream", archive.url, *options, cluster=cluster, code=2)
+            self.assertIn(str(archive.identity), kvctl("backup", "stream", f"file://{archive.identity}/x", cluster=cluster, code=None))
+            cluster.nodes[0].call("ACL", "SETUSER", "default", "-kv.backup")
+            self.assertIn("NOPERM", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
+            self.assertIn("no archive", kvctl("backup", "list", archive.url, code=1))
+
+
+class Save(unittest.TestCase):
+    def test_pipes_terminals_and_encryption(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            write(cluster.nodes[0], 10, 60000)
+            path, fifo = archive.directory / "saved", archive.directory / "fifo"
+
+            def save(*arguments, stdout=subprocess.PIPE):
+                return subprocess.run(command(cluster, "-o", "json", "backup", "save", *arguments), stdout=stdout,
+                                      stderr=subprocess.PIPE, env=clean_environment(), timeout=PATIENCE, check=False)
+
+            def check(done, is_encrypted=False):
+                self.assertEqual(0, done.returncode, done.stderr)
+                self.assertEqual(is_encrypted, b"secret" not in path.read_bytes())
+                self.assertEqual(10, kvctl("backup", "verify", path, "--identity", archive.identity)["keys"])
+                path.unlink()
+            done = save("-")
+            self.assertEqual(path.write_bytes(done.stdout), json.loads(done.stderr.splitlines()[-1])["bytes"])
+            check(done)
+            with open(path, "wb") as file:
+                check(save("/dev/stdout", "--recipient", KEYS[0][0], stdout=file), True)
+            check(save(path, "--recipient", KEYS[1][0]), True)
+            os.mkfifo(fifo)
+            reader = harness.spawn(["cat", fifo], path)
+            done = save(fifo)
+            reader.wait(PATIENCE)
+            check(done)
+            (closed, broken), (master, terminal), full = os.pipe(), os.openpty(), os.open("/dev/full", os.O_WRONLY)
+            os.close(closed)
+            # The failures outnumber the node's backup slots, so each must release its own.
+            for fd, code, text in [(terminal, 2, b"terminal"), (full, 1, b"No space")] + [(broken, 1, b"Broken pipe")] * 4:
+                done = save("-", stdout=fd)
+                self.assertEqual((code, True), (done.returncode, text in done.stderr), done)
+            for fd in (broken, master, terminal, full):
+                os.close(fd)
+
+    def test_a_stream_survives_a_restart_of_its_node(self):
+        with Cluster(**OPTIONS) as cluster, Archive() as archive:
+            wait_until("the keys are written", lambda: write(cluster.nodes[0], 20, 60000), PATIENCE)
+            with subprocess.Popen(command(cluster, "backup", "save", "-"), stdout=subprocess.PIPE, stderr=subprocess.PIPE,
+                                  env=clean_environment(), bufsize=0) as process:
+                start = process.stdout.read(1)  # The full pipe now holds the save in its first file.
+                for node in cluster.nodes:
+                    node.kill()
+                cluster.start()
+                rest, log = process.communicate(timeout=PATIENCE * harness.SLOW)
+            self.assertEqual((0, True), (process.returncode, b"retrying the save" in log), log)
+            (archive.directory / "saved").write_bytes(start + rest)
+            self.assertEqual(20, kvctl("backup", "verify", archive.directory / "saved")["keys"])
+
+
+if __name__ == "__main__":
+    harness.main()
