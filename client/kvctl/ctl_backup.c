@@ -112,12 +112,12 @@ static void print_summary(const struct ctl *ctl, const struct save *save)
     } else {
         buf_printf(&line,
                    "%s: cluster %s, from %s, up to index %" PRIu64 " (revision %" PRIu64
-                   "), %u file%s, %s",
+                   "), %u file%s, %s\n",
                    save->output.is_stdout ? "standard output" : save->output.path, id, node,
                    manifest->base_index, revision, manifest->file_count,
                    manifest->file_count == 1 ? "" : "s", ctl_size_text(save->output.size, size));
     }
-    (void)fprintf(save->output.is_stdout ? stderr : stdout, "%.*s\n", (int)line.size,
+    (void)fprintf(save->output.is_stdout ? stderr : stdout, "%.*s", (int)line.size,
                   (const char *)line.data);
     buf_close(&line);
 }

@@ -43,7 +43,11 @@ static void end(void)
     EXPECT_EQ(nftw(directory, remove_entry, 8, FTW_DEPTH | FTW_PHYS), 0);
 }
 
-#define PUT(...) EXPECT_EQ(archive_put_marker(&archive, &(struct archive_object){.cluster_id = 7, .kind = __VA_ARGS__}, message), OK)
+#define PUT(...)                                                                                   \
+    EXPECT_EQ(archive_put_marker(&archive,                                                         \
+                                 &(struct archive_object){.cluster_id = 7, .kind = __VA_ARGS__},   \
+                                 message),                                                         \
+              OK)
 
 static uint64_t count_of(enum archive_kind kind)
 {
@@ -64,17 +68,22 @@ static enum err check(void)
 static void ship(void)
 {
     const uint64_t index = ++head.log_index;
-    record_encode(&(struct record){.index = index, .term = 1, .stamp_ms = 1000 * index, .type = RECORD_BARRIER}, &writer.records);
+    record_encode(
+        &(struct record){
+            .index = index, .term = 1, .stamp_ms = 1000 * index, .type = RECORD_BARRIER},
+        &writer.records);
     archive_log_appended(&writer, 0, 0);
     EXPECT_EQ(archive_log_flush(&writer, &archive, &head.log, message), OK);
 }
 
-static void put_snapshot_at_1(void)
+static void put_snapshot_at_2(void)
 {
-    const struct archive_object snapshot = {.kind = ARCHIVE_SNAPSHOT, .cluster_id = 7, .index = 1};
-    const struct log_file file = {.number = 1, .file_id = 1, .first_index = 1, .last_index = 1, .used = 65536};
+    const struct archive_object snapshot = {.kind = ARCHIVE_SNAPSHOT, .cluster_id = 7, .index = 2};
+    const struct log_file file = {
+        .number = 1, .file_id = 1, .first_index = 1, .last_index = 2, .used = 65536};
     const struct archive_object part = archive_format_part(&snapshot, &file, 0);
-    struct manifest manifest = {.number = 1, .base_index = 1, .base_term = 1, .change_index = 1, .has_state_hash = true};
+    struct manifest manifest = {
+        .number = 1, .base_index = 2, .base_term = 1, .change_index = 1, .has_state_hash = true};
     struct buf bytes = {0};
     buf_u64(&manifest.change, 1);
     manifest_add(&manifest, &file);
@@ -96,7 +105,8 @@ TEST(archive, every_byte_and_the_name_are_covered_by_the_checksum)
         bytes.data[at] ^= 1;
         EXPECT_EQ(archive_format_decode(&object, buf_slice(&bytes), &payload, &hash), ERR_CORRUPT);
         bytes.data[at] ^= 1;
-        EXPECT_EQ(archive_format_decode(&object, slice_of(bytes.data, at), &payload, &hash), ERR_CORRUPT);
+        EXPECT_EQ(archive_format_decode(&object, slice_of(bytes.data, at), &payload, &hash),
+                  ERR_CORRUPT);
     }
     EXPECT_EQ(archive_format_decode(&object, buf_slice(&bytes), &payload, &hash), OK);
     EXPECT_EQ(hash, 42);
@@ -112,9 +122,11 @@ TEST(archive, a_reader_survives_a_merge_follows_the_head_and_stops_at_a_lost_obj
     struct source *source = NULL;
     struct buf records = {0};
     begin();
-    put_snapshot_at_1();
+    put_snapshot_at_2();
     while (head.log_index < ARCHIVE_LOG_MERGE_COUNT - 1) ship();
-    EXPECT_EQ(source_archive_open(&ctl, &(struct source_options){.location = directory}, &source, message), OK);
+    EXPECT_EQ(source_archive_open(&ctl, &(struct source_options){.location = directory}, &source,
+                                  message),
+              OK);
     EXPECT_EQ(source->last_index, head.log_index);
     ship();
     EXPECT_EQ(writer.merged_index, 1);
@@ -142,9 +154,12 @@ TEST(archive, only_objects_within_a_larger_one_of_the_same_recipients_are_redund
     PUT(ARCHIVE_LOG, .first_index = 1, .index = 5, .wall_ms = 1);
     PUT(ARCHIVE_LOG, .first_index = 4, .index = 8);
     PUT(ARCHIVE_LOG, .first_index = 6, .index = 8);
-    const struct archive_object other = {.kind = ARCHIVE_LOG, .cluster_id = 7, .first_index = 1, .index = 9, .key_id = 1};
+    const struct archive_object other = {
+        .kind = ARCHIVE_LOG, .cluster_id = 7, .first_index = 1, .index = 9, .key_id = 1};
     char name[OBJECT_NAME_SIZE];
-    EXPECT_EQ(object_store_put(archive.store, archive_format_name(&other, name), slice_text("x"), message), OK);
+    EXPECT_EQ(object_store_put(archive.store, archive_format_name(&other, name), slice_text("x"),
+                               message),
+              OK);
     EXPECT_EQ(archive_prune_merged(&archive, 1, &never, message), OK);
     EXPECT_EQ(count_of(ARCHIVE_LOG), 4);
     PUT(ARCHIVE_LOG, .first_index = 12, .index = 13);
@@ -157,14 +172,23 @@ TEST(archive, only_objects_within_a_larger_one_of_the_same_recipients_are_redund
 
 TEST(archive, names_have_the_wall_clock_range_when_the_clock_steps_back)
 {
-    const struct effect effect = {.kind = EFFECT_PUT, .key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE), .value = slice_text("-5000 100")};
+    const struct effect effect = {.kind = EFFECT_PUT,
+                                  .key = slice_of(OFFSETS_KEY, OFFSETS_KEY_SIZE),
+                                  .value = slice_text("-5000 100")};
     struct buf body = {0};
     begin();
     buf_u64(&body, 1);
     effect_encode(&effect, &body);
-    record_encode(&(struct record){.index = 1, .term = 1, .stamp_ms = 9000, .type = RECORD_BARRIER}, &writer.records);
-    record_encode(&(struct record){.index = 2, .term = 1, .stamp_ms = 9500, .type = RECORD_COMMAND, .payload = buf_slice(&body)}, &writer.records);
-    record_encode(&(struct record){.index = 3, .term = 1, .stamp_ms = 9900, .type = RECORD_BARRIER}, &writer.records);
+    record_encode(&(struct record){.index = 1, .term = 1, .stamp_ms = 9000, .type = RECORD_BARRIER},
+                  &writer.records);
+    record_encode(&(struct record){.index = 2,
+                                   .term = 1,
+                                   .stamp_ms = 9500,
+                                   .type = RECORD_COMMAND,
+                                   .payload = buf_slice(&body)},
+                  &writer.records);
+    record_encode(&(struct record){.index = 3, .term = 1, .stamp_ms = 9900, .type = RECORD_BARRIER},
+                  &writer.records);
     archive_log_appended(&writer, 100, 0);
     EXPECT_EQ(writer.pending.wall_min_ms, 4500);
     EXPECT_EQ(writer.pending.wall_ms, 9100);
@@ -176,7 +200,8 @@ static uint64_t mark(uint64_t keep_ms, uint64_t wall_ms)
 {
     uint64_t expired_index = 0;
     EXPECT_EQ(check(), OK);
-    EXPECT_EQ(archive_prune_mark(&archive, &catalog, keep_ms, wall_ms, &expired_index, message), OK);
+    EXPECT_EQ(archive_prune_mark(&archive, &catalog, keep_ms, wall_ms, &expired_index, message),
+              OK);
     EXPECT_EQ(check(), OK);
     return expired_index;
 }
@@ -187,7 +212,8 @@ TEST(archive, pruning_waits_for_restores_and_spares_the_window_and_uploads)
     while (head.log_index < 6) ship();
     for (uint64_t i = 1; i <= 5; i++) {
         PUT(ARCHIVE_PART, .generation = i);
-        PUT(ARCHIVE_SNAPSHOT, .index = i, .previous_index = i - 1, .wall_ms = 1000 * i, .generation = i);
+        PUT(ARCHIVE_SNAPSHOT, .index = i, .previous_index = i - 1, .wall_ms = 1000 * i,
+            .generation = i);
     }
     PUT(ARCHIVE_UPLOAD, .index = 2, .generation = 2); /* Abandoned. */
     PUT(ARCHIVE_UPLOAD, .index = 6, .generation = 1);
@@ -211,11 +237,13 @@ TEST(archive, a_snapshot_is_due_by_time_or_by_bytes_of_log)
 {
     struct archive_object snapshot = {.index = 1, .wall_ms = 1000};
     begin();
-    PUT(ARCHIVE_LOG, .first_index = 1, .index = 2, .wall_ms = 3000, .size = ARCHIVE_SNAPSHOT_LOG_SIZE);
+    PUT(ARCHIVE_LOG, .first_index = 1, .index = 2, .wall_ms = 3000,
+        .size = ARCHIVE_SNAPSHOT_LOG_SIZE);
     EXPECT_EQ(check(), OK);
     EXPECT_TRUE(archive_snapshot_is_due(&catalog, &snapshot, 2000));
     EXPECT_FALSE(archive_snapshot_is_due(&catalog, &snapshot, 2001));
-    PUT(ARCHIVE_LOG, .first_index = 3, .index = 3, .wall_ms = 3000, .size = ARCHIVE_SNAPSHOT_LOG_SIZE / 2);
+    PUT(ARCHIVE_LOG, .first_index = 3, .index = 3, .wall_ms = 3000,
+        .size = ARCHIVE_SNAPSHOT_LOG_SIZE / 2);
     EXPECT_EQ(check(), OK);
     EXPECT_TRUE(archive_snapshot_is_due(&catalog, &snapshot, 2001));
     snapshot.size = ARCHIVE_SNAPSHOT_LOG_SIZE + 1;

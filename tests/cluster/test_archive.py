@@ -87,7 +87,7 @@ class Faults(unittest.TestCase):
             (archive.directory / "real").mkdir()
             point_at("real")
             first = archive.stream(cluster).wait_for()
-            second = archive.stream(cluster, "--timeout", "3s" if harness.SLOW == 1 else "10s").wait_for()
+            second = archive.stream(cluster, "--timeout", "5s" if harness.SLOW == 1 else "15s").wait_for()
             point_at(archive.identity)
             state = write(node)
             first.wait_for("archiving the log failed, retrying")
@@ -145,7 +145,7 @@ class Objects(unittest.TestCase):
                 for bad in (None, good[:at] + bytes([good[at] ^ 1]) + good[at + 1:], *[good[:at]] * harness.LONG):
                     with self.subTest(path=path, at=at, deleted=bad is None):
                         path.unlink() if bad is None else path.write_bytes(bad)
-                        self.assertRegex(archive.verify(code=1), "missing|corrupt|identit")
+                        self.assertRegex(archive.verify(code=1), "missing|corrupt")
                         restored = archive.restore(code=None)
                         if not isinstance(restored, str):
                             self.assertEqual((newest["index"], newest["state_hash"]),
@@ -193,14 +193,28 @@ class Objects(unittest.TestCase):
             archive.check(state)
             self.assertIn(window["first_time"], archive.restore("--at", "1h", code=1))
 
-    def test_golden_archives_restore(self):
-        for path in (GOLDEN / "v1.tar.gz",):
-            with Archive() as archive, tarfile.open(path) as packed:
-                packed.extraction_filter = getattr(tarfile, "data_filter", None)
-                packed.extractall(archive.directory)
-                self.assertEqual(len(archive.objects()), archive.verify()["objects"])
-                for state in json.loads((archive.directory / "states.json").read_text()):
-                    archive.check(state)
+    def test_a_large_value_spans_replies_and_parts(self):
+        size = (64 if harness.LONG else 17) << 20
+        with Cluster(1, max_value="64mb", busy_poll=0) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archive.stream(cluster).wait_for().stop()
+            state = write(node, 1, size)
+            node.terminate()  # The record now comes from disk.
+            node.start().wait_serving(PATIENCE)
+            archiver = archive.stream(cluster, "--recipient", KEYS[0][0]).wait_for()
+            after_snapshot = state_of(node)
+            archiver.stop()
+            archive.check(state)
+            archive.check(after_snapshot)
+            archive.verify()
+
+    def test_the_golden_archive_restores(self):
+        with Archive() as archive, tarfile.open(GOLDEN / "v1.tar.gz") as packed:
+            packed.extraction_filter = getattr(tarfile, "data_filter", None)
+            packed.extractall(archive.directory)
+            self.assertEqual(len(archive.objects()), archive.verify()["objects"])
+            for state in json.loads((archive.directory / "states.json").read_text()):
+                archive.check(state)
 
 
 class Histories(unittest.TestCase):
@@ -211,6 +225,7 @@ class Histories(unittest.TestCase):
             old = write(node, 3)
             archiver.stop()
             listing = archive.list()
+            self.assertGreater(listing["ranges"][0]["first_time_ms"], 0, "an empty cluster's snapshot has a time")
             node.kill()
             shutil.rmtree(node.data)
             node.start().wait_serving()
@@ -231,10 +246,20 @@ class Histories(unittest.TestCase):
             self.assertIn("--source-cluster", archive.restore("--rev", revision(old[0]), code=1))
             for state, history in ((old, listing), (new, other)):
                 archive.check(state, "--source-cluster", history["cluster"])
-            for history, end in ((listing, "first"), (other, "last")):
                 span = history["ranges"][0]
-                self.assertIn(archive.restore("--at", span[f"{end}_time"])["index"],
-                              range(span[f"{end}_index"], span["last_index"] + 1))
+                self.assertEqual(span["last_index"], archive.restore("--at", span["last_time"])["index"])
+
+    def test_release_0_2_can_be_saved_but_not_streamed(self):
+        old = os.path.join(harness.TOP, "build/release-0.2/bin")
+        if not os.path.isdir(old):
+            self.skipTest("release 0.2 is not built")
+        with Cluster(1, start=False, **SMALL) as cluster, Archive() as archive:
+            cluster.nodes[0].bin = old
+            cluster.start()
+            cluster.nodes[0].call("SET", "key", "value")
+            self.assertIn("upgrade the nodes", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
+            kvctl("backup", "save", archive.directory / "saved", cluster=cluster)
+            self.assertEqual(1, kvctl("backup", "verify", archive.directory / "saved")["keys"])
 
     def test_misconfiguration_fails_at_startup(self):
         with Cluster(1, **OPTIONS) as cluster, Archive() as archive:

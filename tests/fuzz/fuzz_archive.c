@@ -18,7 +18,8 @@ static void decode(const struct archive_object *object, struct slice bytes)
         CHECK(archive_format_decode(object, buf_slice(&encoded), &again, &hashes[1]) == OK);
         CHECK(slice_equal(buf_slice(&payload), buf_slice(&again)));
         CHECK(hashes[0] == hashes[1]);
-        if (archive_format_decode_head(buf_slice(&payload), &head)) CHECK(head.log.first_index <= head.log.index);
+        if (archive_format_decode_head(buf_slice(&payload), &head))
+            CHECK(head.log.first_index <= head.log.index);
     } else {
         CHECK(payload.size == 0);
     }
@@ -40,7 +41,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     /* With a correct checksum, the decompressor and the payload's parsers are reached. */
     if (bytes.size >= ARCHIVE_HEADER_SIZE) {
         buf_append(&copy, bytes.data, bytes.size);
-        put_u64(copy.data + 8, hash64_seeded(copy.data + 16, copy.size - 16, hash64(name, strlen(name))));
+        put_u64(copy.data + 8,
+                hash64_seeded(copy.data + 16, copy.size - 16, hash64(name, strlen(name))));
         decode(&object, buf_slice(&copy));
     }
     archive_format_encode(&object, bytes, 0, &copy);

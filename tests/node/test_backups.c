@@ -224,7 +224,8 @@ static uint64_t read_log(uint64_t index, uint64_t offset, struct buf *records)
 {
     char line[96];
     char *data = NULL;
-    (void)snprintf(line, sizeof line, "KV.BACKUP LOG %llu %llu", (unsigned long long)index, (unsigned long long)offset);
+    (void)snprintf(line, sizeof line, "KV.BACKUP LOG %llu %llu", (unsigned long long)index,
+                   (unsigned long long)offset);
     const char *reply = fixture_say(&f, line);
     const uint64_t last = (uint64_t)field(reply, "last");
     const uint64_t size = strtoull(strstr(reply, "records\r\n$") + 10, &data, 10);
@@ -267,8 +268,10 @@ TEST(backups, the_log_comes_in_bounded_replies_from_memory_and_from_disk)
     expect_whole_log();
     fixture_restart(&f);
     expect_whole_log();
-    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 0"), "-COMPACTED this node's log starts at index 1\r\n");
-    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1 99999"), "-ERR the offset is beyond the end of the record\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 0"),
+                "-COMPACTED this node's log starts at index 1\r\n");
+    EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1 99999"),
+                "-ERR the offset is beyond the end of the record\r\n");
     EXPECT_TEXT(fixture_say(&f, "KV.BACKUP LOG 1 0 0"), "-ERR syntax error\r\n");
     buf_close(&value);
     fixture_close(&f);

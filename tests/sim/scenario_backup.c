@@ -1,4 +1,5 @@
 /* KV.BACKUP LOG returns only committed records, whichever node serves it. */
+#include "storage/base/hash.h"
 #include "storage/record.h"
 #include "tests/sim/scenario.h"
 
@@ -19,7 +20,7 @@ static uint64_t follow(struct sim *sim, uint32_t node, uint64_t index)
             EXPECT_EQ(record_decode(bytes, &record, &size), OK);
             EXPECT_EQ(record.index, index);
             EXPECT_LE(index, sim->log.last);
-            EXPECT_EQ(get_u64(bytes.data), check_log_entry(&sim->log, index)->checksum);
+            EXPECT_EQ(hash64(bytes.data, size) | 1, check_log_entry(&sim->log, index)->checksum);
         }
     }
 }
@@ -50,7 +51,8 @@ TEST(backup, a_reader_that_falls_behind_does_not_retain_the_log)
 {
     struct sim *sim = scenario_begin(3, 3, 1);
     EXPECT_LT(1, follow(sim, sim_leader(sim), 1));
-    for (uint32_t i = 0; i < 100 && sim_ask(sim, 0, 3000, "KV.BACKUP LOG 1")[0] != '-'; i++) scenario_fill(sim, 20);
+    for (uint32_t i = 0; i < 100 && sim_ask(sim, 0, 3000, "KV.BACKUP LOG 1")[0] != '-'; i++)
+        scenario_fill(sim, 20);
     EXPECT_EQ(strncmp(sim_ask(sim, 0, 3000, "KV.BACKUP LOG 1"), "-COMPACTED", 10), 0);
     scenario_end(sim);
 }

@@ -226,11 +226,10 @@ enum err archive_get(struct archive *archive, const struct archive_object *objec
         is_encrypted(object) ? &archive->ciphertext : &archive->plaintext, message);
     if (err != OK) return err == ERR_NOT_FOUND ? reject(object, err, message) : err;
     if (is_encrypted(object)) {
-        char reason[ERR_MESSAGE_SIZE];
         struct age_reader *reader = age_reader_create(&archive->identities);
-        err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, reason);
+        err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, message);
         age_reader_destroy(reader);
-        if (err == ERR_PERMISSION) return err_say(err, message, "%s: %s", name, reason);
+        if (err == ERR_PERMISSION) return err_say(err, message, "no key in the --identity file decrypts the object %s: add the private key of one of its recipients; if it is there, the object is corrupt", name);
     }
     if (err == OK)
         err = archive_format_decode(object, buf_slice(&archive->plaintext), payload,
