@@ -229,7 +229,11 @@ enum err archive_get(struct archive *archive, const struct archive_object *objec
         struct age_reader *reader = age_reader_create(&archive->identities);
         err = age_read(reader, buf_slice(&archive->ciphertext), true, &archive->plaintext, message);
         age_reader_destroy(reader);
-        if (err == ERR_PERMISSION) return err_say(err, message, "no key in the --identity file decrypts the object %s: add the private key of one of its recipients; if it is there, the object is corrupt", name);
+        if (err == ERR_PERMISSION)
+            return err_say(err, message,
+                           "no key in the --identity file decrypts the object %s: add the private "
+                           "key of one of its recipients; if it is there, the object is corrupt",
+                           name);
     }
     if (err == OK)
         err = archive_format_decode(object, buf_slice(&archive->plaintext), payload,
