@@ -22,6 +22,13 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "rewind: a compaction keeps the markers after its files",
+        "storage/store_grace.c",
+        "if (next->markers[i] >= compacted_index) next",
+        "if (next->markers[i] == compacted_index) next",
+        ["test_rewind"],
+    ),
+    (
         "eviction: a read does not wait for the delete to commit",
         "node/shard/eval.c",
         "    saw(eval, item.flight);\n    if (!item.exists)",

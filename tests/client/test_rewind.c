@@ -2,10 +2,14 @@
  * had, or rejects the point. */
 #include "tests/storage/store_model.h"
 
+#include <signal.h>
+#include <stdlib.h>
 #include <sys/mman.h>
+#include <sys/wait.h>
 #include <unistd.h>
 
 #include "client/kvctl/backup/replay.h"
+#include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/ctl_files.h"
 #include "storage/backup.h"
 #include "storage/store_space.h"
@@ -219,4 +223,27 @@ TEST(replay, a_temporary_store_is_compacted)
         store_value(store, keydir_find(store_keys(store), slice_of(&key, sizeof key)), &value), OK);
     EXPECT_EQ(get_u64(value.data), key);
     replay_close(replay);
+}
+
+TEST(replay, a_signal_removes_the_temporary_store)
+{
+    char root[PATH_MAX];
+    int status = 0;
+    (void)snprintf(root, sizeof root, "%s/test-rewind-XXXXXX", temporary_root());
+    EXPECT_TRUE(mkdtemp(root) != NULL);
+    const pid_t child = fork();
+    if (child == 0) {
+        char message[ERR_MESSAGE_SIZE];
+        struct source source = {
+            .manifest.cluster_id = 1, .last_index = 3, .read_log = read_overwrites};
+        struct replay *replay = NULL;
+        (void)signal(SIGTERM, SIG_DFL);
+        if (setenv("TMPDIR", root, 1) == 0 &&
+            replay_open(&ctl, &source, (struct source_point){0}, &replay, message) == OK)
+            (void)raise(SIGTERM);
+        _exit(1);
+    }
+    EXPECT_EQ(waitpid(child, &status, 0), child);
+    EXPECT_TRUE(WIFSIGNALED(status));
+    EXPECT_EQ(rmdir(root), 0);
 }

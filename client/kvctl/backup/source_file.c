@@ -5,6 +5,7 @@
 
 #include "client/kvctl/backup/rewind.h"
 #include "storage/base/mem.h"
+#include "storage/effect.h"
 
 struct source_file {
     struct source source;
@@ -63,7 +64,8 @@ static enum err load(struct source_file *file, struct source_point point, char *
     const enum err err = backup_manifest(&file->input.backup, &file->manifest, &reason, &offset);
     if (err != OK) return backup_input_corrupt(&file->input, err, 0, offset, reason, message);
     file->source.cluster_id = file->input.backup.header.cluster_id;
-    if (point.revision != 0 || point.wall_ms != 0)
+    const uint64_t newest = revision_of(file->manifest.base_index, UINT16_MAX);
+    if ((point.revision != 0 && point.revision != newest) || point.wall_ms != 0)
         return rewind_plan(&file->input, &file->manifest, point, &file->source, message);
     manifest_copy(&file->source.manifest, &file->manifest);
     file->source.last_index = file->manifest.base_index;
