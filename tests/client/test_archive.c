@@ -6,6 +6,7 @@
 #include "client/kvctl/backup/archive_log.h"
 #include "client/kvctl/backup/archive_prune.h"
 #include "client/kvctl/backup/archive_snapshot.h"
+#include "client/kvctl/backup/source_archive.h"
 #include "storage/effect.h"
 #include "storage/offsets.h"
 #include "tests/test.h"
@@ -136,12 +137,17 @@ TEST(archive, a_reader_survives_a_merge_follows_the_head_and_stops_at_a_lost_obj
     EXPECT_EQ(records.size, (head.log_index - 4) * RECORD_HEADER_SIZE);
     EXPECT_EQ(source->read_log(source, head.log_index + 1, &records, message), OK);
     EXPECT_EQ(records.size, 0);
+    head.wall_ms = 77;
     ship();
     EXPECT_EQ(archive_put_head(&archive, &head, message), OK);
     EXPECT_EQ(source->read_log(source, head.log_index, &records, message), OK);
     EXPECT_EQ(records.size, RECORD_HEADER_SIZE);
     EXPECT_EQ(archive_delete(&archive, &head.log, message), OK);
     EXPECT_EQ(source->read_log(source, head.log_index, &records, message), ERR_NOT_FOUND);
+    EXPECT_EQ(source_archive_current_ms(source), 77);
+    ship(); /* The archiver crashes before it writes the head. */
+    EXPECT_EQ(source->refresh(source, message), OK);
+    EXPECT_EQ(source->last_index, head.log_index);
     source->close(source);
     buf_close(&records);
     end();

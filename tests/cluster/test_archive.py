@@ -69,7 +69,8 @@ class Faults(unittest.TestCase):
     def test_the_log_is_read_from_another_node_while_one_hangs(self):
         with Cluster(**OPTIONS) as cluster, Archive() as archive:
             archiver = archive.stream(cluster).wait_for()
-            for node, other in zip(cluster.nodes, cluster.nodes[1:] + cluster.nodes[:1]):
+            for node in cluster.nodes if harness.LONG else cluster.followers():
+                other = cluster.nodes[cluster.nodes.index(node) - 1]
                 node.pause()
                 wait_until("a write succeeds", lambda other=other: other.call("INCR", "n", timeout=2), PATIENCE)
                 state = archive.wait_shipped(other)

@@ -1,4 +1,6 @@
 /* source_archive.c - an archive as a source. An archiver may write, merge and prune it meanwhile. */
+#include "client/kvctl/backup/source_archive.h"
+
 #include <inttypes.h>
 
 #include "client/kvctl/backup/archive_catalog.h"
@@ -54,14 +56,13 @@ static enum err list_from(struct archive_source *self, uint64_t index, char *mes
     return archive_catalog_load(&self->archive, index, &self->catalog, message);
 }
 
-/* Usually takes one small read. An occasional listing finds what an archiver wrote just before it crashed. */
-static enum err refresh(struct source *source, char *message)
+/* Reading the head is cheap, but only a listing finds what an archiver wrote just before it crashed. */
+static enum err update(struct source *source, bool should_list, char *message)
 {
     struct archive_source *self = (struct archive_source *)source;
     struct archive_catalog *catalog = &self->catalog;
-    const enum err err = ctl_now_ms() - self->listed_ms >= LIST_INTERVAL_MS
-                             ? list_from(self, source->last_index, message)
-                             : archive_get_head(&self->archive, &catalog->head, message);
+    const enum err err = should_list ? list_from(self, source->last_index, message)
+                                     : archive_get_head(&self->archive, &catalog->head, message);
     /* The archive was readable when it was opened, so even rejected credentials may be temporary. */
     if (err != OK) return err == ERR_NEWER ? err : ERR_AGAIN;
     if (catalog->head.log.index > archive_objects_last_index(&catalog->logs))
@@ -69,6 +70,18 @@ static enum err refresh(struct source *source, char *message)
     if (catalog->head.log_index > source->last_index) source->last_index = catalog->head.log_index;
     if (catalog->log_index > source->last_index) source->last_index = catalog->log_index;
     return OK;
+}
+
+static enum err refresh(struct source *source, char *message)
+{
+    return update(source, true, message);
+}
+
+uint64_t source_archive_current_ms(const struct source *source)
+{
+    if (source->refresh != refresh) return 0;
+    const struct archive_head *head = &((const struct archive_source *)source)->catalog.head;
+    return source->last_index >= head->log_index ? head->wall_ms : 0;
 }
 
 /* Tries each listed object that contains the entry. */
@@ -113,7 +126,8 @@ static enum err read_log(struct source *source, uint64_t index, struct buf *reco
     struct archive_source *self = (struct archive_source *)source;
     buf_close(&self->part);
     records->size = 0;
-    enum err err = index > source->last_index ? refresh(source, message) : OK;
+    const bool should_list = ctl_now_ms() - self->listed_ms >= LIST_INTERVAL_MS;
+    enum err err = index > source->last_index ? update(source, should_list, message) : OK;
     if (err != OK || index > source->last_index) return err;
     err = read_listed(self, index, records, message);
     /* The object may be new, or merged into another. */
