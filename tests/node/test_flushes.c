@@ -130,3 +130,27 @@ TEST(flushes, deposed_leader_reports_what_its_successor_commits)
     EXPECT_TRUE(strstr(audit.last, "\"outcome\":\"ok\"") != NULL);
     trio_close(&trio);
 }
+
+TEST(flushes, outcome_is_uncertain_if_a_snapshot_replaces_the_entry)
+{
+    static char line[60000] = "SET k ";
+    struct trio trio;
+    open_audited(&trio);
+    trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = true;
+    EXPECT_TEXT(trio_ask(&trio, 0, "FLUSHALL\r\n", 100), "");
+    trio_stop_first(&trio);
+    EXPECT_TRUE(trio_second_leads(&trio));
+    struct shard *leader = &trio.members[1].core->shard;
+    for (size_t i = 6; i < sizeof line - 3; i++) line[i] = (char)('a' + shard_random(leader) % 26);
+    memcpy(line + sizeof line - 3, "\r\n", 3);
+    EXPECT_TEXT(trio_ask(&trio, 1, "CONFIG SET retention 1mb\r\n", 100), "+OK\r\n");
+    for (int i = 0; i < 300 && store_first_index(leader->store) < 10; i++)
+        (void)trio_ask(&trio, 1, line, 50);
+    trio.members[0].to[1].is_swallowed = trio.members[0].to[2].is_swallowed = false;
+    trio.members[0].is_frozen = false;
+    for (int i = 0; i < 100 && audit.count == 0; i++) trio_run(&trio, 100);
+    EXPECT_EQ(audit.count, 1);
+    EXPECT_TRUE(strstr(audit.last, "\"outcome\":\"UNCERTAIN\"") != NULL);
+    EXPECT_TRUE(strstr(audit.last, "\"revision\"") == NULL);
+    trio_close(&trio);
+}
