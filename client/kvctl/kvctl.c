@@ -621,6 +621,7 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
                                                                          ctl_database_set,
                                                                          ctl_backup_save,
                                                                          ctl_backup_restore,
+                                                                         ctl_export,
                                                                          ctl_import};
     for (size_t i = 0; i < sizeof changing / sizeof changing[0]; i++) {
         if (changing[i] == command->run) return args->options[CTL_DRY_RUN].data == NULL;
