@@ -7,8 +7,7 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-#include "client/kvctl/backup/object_store.h"
-#include "client/kvctl/export/mirror.h"
+#include "client/kvctl/backup/temporary.h"
 #include "storage/base/hash.h"
 #include "storage/base/input.h"
 
@@ -16,6 +15,15 @@
 #define SAVE_MS 1000
 #define VALUE_SIZE_DEFAULT (8u * MIB)
 #define SIGNAL_COUNT 4u
+
+FILE *ctl_import_temporary_file(void)
+{
+    char message[ERR_MESSAGE_SIZE];
+    int fd = -1;
+    FILE *file = temporary_file(temporary_root(), &fd, message) == OK ? fdopen(fd, "w") : NULL;
+    if (file == NULL && fd >= 0) (void)close(fd);
+    return file;
+}
 
 /* ---- failures -------------------------------------------------------------------------------- */
 
@@ -184,27 +192,11 @@ uint64_t ctl_import_value_size_max(struct kv *kv)
     return is_known ? size : VALUE_SIZE_DEFAULT;
 }
 
-bool ctl_import_connect(struct ctl_import *import)
-{
-    if (ctl_import_state_database(import) >= SPACE_DATABASES ||
-        (import->only_database < 0 && import->target_database > 0)) {
-        ctl_import_fail(
-            import, CTL_USAGE, "usage",
-            import->is_export
-                ? "to export one database give --source-db N; --db, or /M in the URL, sets its "
-                  "number on the target, 0 to 15"
-                : "to import one database under another number give both: --source-db N, or "
-                  "/N in the URL, and --db with 0 to 15");
-    }
-    if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
-    return import->exit == CTL_DONE;
-}
-
 void ctl_import_begin(struct ctl_import *import, uint64_t identity)
 {
     const uint64_t source[] = {identity, (uint64_t)import->only_database};
     const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (!ctl_import_connect(import) || !ctl_import_use(import, ctl_import_state_database(import)))
+    if (!ctl_import_use(import, ctl_import_state_database(import)))
         return;
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(source, sizeof source));
@@ -272,44 +264,6 @@ static enum ctl_exit report(const struct ctl_import *import)
     (void)fputc('\n', stdout);
     return import->bookmark.skipped_count + import->skipped_library_count > 0 ? CTL_REFUSED
                                                                               : CTL_DONE;
-}
-
-bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
-                        enum ctl_import_source source)
-{
-    static const char *const names[] = {"redis://HOST:PORT", "a file in RDB format",
-                                        "a backup or an archive"};
-    static const enum ctl_import_source owners[CTL_OPTION_COUNT] = {
-        [CTL_AT] = CTL_IMPORT_BACKUP,          [CTL_REV] = CTL_IMPORT_BACKUP,
-        [CTL_PREFIX] = CTL_IMPORT_BACKUP,      [CTL_PRUNE] = CTL_IMPORT_BACKUP,
-        [CTL_RESUME_TTLS] = CTL_IMPORT_BACKUP, [CTL_IDENTITY] = CTL_IMPORT_BACKUP,
-        [CTL_ENDPOINT] = CTL_IMPORT_BACKUP,    [CTL_SOURCE_CLUSTER] = CTL_IMPORT_BACKUP};
-    for (enum ctl_option option = 0; option < CTL_OPTION_COUNT; option++) {
-        if (!ctl_is_given(args, option) || owners[option] == source || option == CTL_SOURCE_DB ||
-            (option == CTL_FOLLOW && source == CTL_IMPORT_BACKUP))
-            continue;
-        ctl_import_fail(import, CTL_USAGE, "usage", "%s is for %s%s, not for %s",
-                        ctl_option_name(option), names[owners[option]],
-                        option == CTL_FOLLOW ? " or an archive" : "", names[source]);
-    }
-    return import->exit == CTL_DONE;
-}
-
-static void import_any(struct ctl_import *import, const struct ctl_args *args)
-{
-    const char *location = args->words[0].data;
-    if (strstr(location, "://") == NULL) {
-        ctl_import_file(import, args);
-    } else if (object_store_is_url(location)) {
-        mirror_import(import, args, location, (struct slice){0});
-    } else if (ctl_import_accepts(import, args, CTL_IMPORT_SERVER)) {
-        ctl_import_live(import, args);
-    }
-}
-
-enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
-{
-    return ctl_import_run(ctl, args, import_any);
 }
 
 static bool parse_selection(struct ctl_import *import, const struct ctl_args *args)

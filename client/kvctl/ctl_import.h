@@ -86,13 +86,9 @@ static inline struct kv_bytes ctl_bytes(struct slice slice)
 /* Calls @run with a new import and with signals caught, then prints the totals. */
 enum ctl_exit ctl_import_run(struct ctl *ctl, const struct ctl_args *args,
                              void (*run)(struct ctl_import *import, const struct ctl_args *args));
-enum ctl_import_source { CTL_IMPORT_SERVER, CTL_IMPORT_RDB, CTL_IMPORT_BACKUP };
-/* Fails the import if an option does not apply to @source. */
-bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
-                        enum ctl_import_source source);
-/* Validates the database options, and connects to the cluster. */
-bool ctl_import_connect(struct ctl_import *import);
 uint64_t ctl_import_value_size_max(struct kv *kv); /* the cluster's option max-value */
+/* Creates an unlinked file in TMPDIR. Returns NULL and sets errno on failure. */
+FILE *ctl_import_temporary_file(void);
 void ctl_import_fail(struct ctl_import *import, enum ctl_exit exit, const char *code,
                      const char *format, ...) __attribute__((format(printf, 4, 5)));
 bool ctl_import_is_signalled(void);
@@ -109,6 +105,15 @@ void ctl_import_end(struct ctl_import *import); /* removes the import's own keys
 void ctl_import_skip(struct ctl_import *import, uint64_t database, struct slice key,
                      const char *why);
 const char *ctl_import_key_text(struct slice key, char text[CTL_IMPORT_TEXT_SIZE]);
+
+/* ---- ctl_import_command.c: options ----------------------------------------------------------- */
+
+enum ctl_import_source { CTL_IMPORT_SERVER, CTL_IMPORT_RDB, CTL_IMPORT_BACKUP };
+/* Fails the import if an option does not apply to @source. */
+bool ctl_import_accepts(struct ctl_import *import, const struct ctl_args *args,
+                        enum ctl_import_source source);
+/* Validates the database options, and connects to the cluster. */
+bool ctl_import_connect(struct ctl_import *import);
 
 /* ---- ctl_import_queue.c: commands for the cluster -------------------------------------------- */
 
@@ -162,8 +167,6 @@ void ctl_import_skip_libraries(struct ctl_import *import, uint64_t count, const 
 
 /* Imports an RDB file, or passes a backup or an archive's directory on to mirror_import(). */
 void ctl_import_file(struct ctl_import *import, const struct ctl_args *args);
-/* Creates an unlinked file in TMPDIR. Returns NULL and sets errno on failure. */
-FILE *ctl_import_temporary_file(void);
 void ctl_import_live(struct ctl_import *import, const struct ctl_args *args);
 
 #endif

@@ -7,7 +7,6 @@
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <inttypes.h>
-#include <limits.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,6 +15,7 @@
 #include <unistd.h>
 
 #include "client/kvctl/backup/age.h"
+#include "client/kvctl/backup/temporary.h"
 #include "client/kvctl/export/mirror.h"
 #include "node/types/rdb_function.h"
 #include "storage/backup.h"
@@ -166,22 +166,6 @@ static bool spool(struct input *source, int fd, uint8_t chunk[CHUNK_SIZE], uint6
     return fflush(out) == 0;
 }
 
-static const char *temporary_directory(void)
-{
-    const char *directory = getenv("TMPDIR");
-    return directory != NULL && directory[0] != 0 ? directory : "/tmp";
-}
-
-FILE *ctl_import_temporary_file(void)
-{
-    char path[PATH_MAX];
-    (void)snprintf(path, sizeof path, "%s/kvctl-import-XXXXXX", temporary_directory());
-    const int fd = mkostemp(path, O_CLOEXEC);
-    FILE *file = fd >= 0 && unlink(path) == 0 ? fdopen(fd, "w") : NULL;
-    if (file == NULL && fd >= 0) (void)close(fd);
-    return file;
-}
-
 static void map_pipe(struct input *source, int fd)
 {
     uint8_t chunk[CHUNK_SIZE];
@@ -199,7 +183,7 @@ static void map_pipe(struct input *source, int fd)
         ctl_import_fail(source->import, CTL_REFUSED, "file",
                         "%s: cannot store it in %s: %s; set TMPDIR to a writable directory with "
                         "space for the whole file",
-                        source->path, temporary_directory(), strerror(errno));
+                        source->path, temporary_root(), strerror(errno));
     }
     if (out == NULL) return;
     map(source, fileno(out));
@@ -333,7 +317,7 @@ void ctl_import_file(struct ctl_import *import, const struct ctl_args *args)
     source.is_verified = true;
     ctl_progress_end(&import->progress);
     ctl_progress_begin(&import->progress, import->ctl, "importing");
-    ctl_import_begin(import, identity);
+    if (ctl_import_connect(import)) ctl_import_begin(import, identity);
     ctl_import_save(import);
     copy_libraries(&source);
     copy(&source);

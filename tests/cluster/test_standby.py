@@ -1,0 +1,129 @@
+#!/usr/bin/env python3
+"""kvctl import --follow keeps a standby cluster current from an archive."""
+
+import os
+import pathlib
+
+import harness
+from certs import Certs
+from harness import Cluster, wait_until
+from importing import NO_ANSWER, REFUSED, run
+from mirroring import MARKER, Background, MirrorTest, fill
+from s3 import S3
+
+
+class Standby(MirrorTest):
+    environment = None
+    archive = None
+
+    def prepare(self, node_count=1, **options):
+        self.primary = self.enterContext(Cluster(node_count, **options))
+        self.standby = self.enterContext(Cluster(node_count, cluster_token="standby"))
+        self.archive = self.archive or f"file://{harness.work_directory('archive')}"
+        self.connect()
+        fill(self.ours, field_ttls=True)
+        self.start_archiver()
+        wait_until("the archive has a snapshot", lambda: self.start(self.primary, "backup", "verify").process.wait() == 0, 60, 0.2)
+
+    def connect(self):
+        self.ours, self.theirs = (self.enterContext(cluster.leader().client(60)) for cluster in (self.primary, self.standby))
+
+    def start(self, cluster, *arguments):
+        return Background(self, cluster, *arguments, self.archive, environment=self.environment)
+
+    def start_archiver(self):
+        self.archiver = self.start(self.primary, "backup", "stream")
+
+    def follow(self, *options):
+        self.follower = self.start(self.standby, "import", "--follow", *options).wait_for("following changes")
+
+    def check(self):
+        self.catch_up(self.follower, self.ours, self.theirs)
+        self.assert_same(self.ours, self.theirs, MARKER)
+
+    def test_random_commands_with_failovers_on_both_sides(self):
+        self.prepare(3)
+        self.follow()
+        rounds = list(self.random_rounds([3]))
+        # Each comparison waits for the archiver, so ten families run at once, each in its own database.
+        for first in range(0, len(rounds), 10):
+            self.ours.call("FLUSHALL")
+            for step in range(3):
+                for database, (_, begin, pipelines) in enumerate(rounds[first:first + 10], 3):
+                    for commands in pipelines[step - 1::2] if step else [begin]:
+                        self.ours.pipeline([("SELECT", database), *commands, ("SELECT", 0)])
+                if step == 1:
+                    self.restart_leader(self.primary if first % 20 else self.standby)
+                    self.connect()
+                with self.subTest(rounds[first][0], step=step):
+                    self.check()
+        self.assertEqual(1, self.follower.stop()["full_copies"], self.follower.log())
+
+    def test_kill_resume_and_promote(self):
+        self.prepare()
+        self.assertIn("own archive", str(self.start(self.primary, "import", "--follow", "--prune").result(REFUSED)))
+        self.theirs.call("SET", "mine", 1)
+        self.assertIn("not empty", str(self.start(self.standby, "import", "--follow").result(REFUSED)))
+        self.follow("--prune")
+        for number in range(2):
+            run(self.ours, [("RPUSH", "list:many", number), ("LPOP", "list:many"), ("DEL", f"string{number}")])
+            self.follower.kill()
+            self.follow()
+            self.check()
+        self.follower.wait_for("the target is at revision")
+        self.assertEqual(42, self.theirs.call("FCALL", "answer", 0))
+        report = self.follower.stop()
+        self.assertEqual((True, None), (report["resumed"], report.get("full_copies")))
+        self.theirs.call("DEL", *self.theirs.call("KEYS", MARKER + b"*"))
+        self.assertIn("not empty", str(self.start(self.standby, "import", "--follow").result(REFUSED)))
+        self.assert_same(self.ours, self.theirs)
+
+    def test_a_gap_causes_a_new_copy(self):
+        self.prepare(segment_size="256KB", retention="256KB")
+        self.follow()
+        self.archiver.kill()
+        self.ours.call("DEL", "list:many")
+        index = self.ours.call("KV.INDEX")
+
+        def is_forgotten():
+            self.ours.call("SET", "filler", os.urandom(200_000))
+            return str(self.ours.pipeline([("KV.BACKUP", "LOG", index)])[0]).startswith("COMPACTED")
+
+        wait_until("the node drops the entry", is_forgotten, 60)
+        self.start_archiver()
+        self.follower.wait_for("all keys are copied", 2)
+        self.check()
+
+    def test_an_outage_of_the_store_is_survived_or_reported(self):
+        s3 = self.enterContext(S3())
+        self.archive, self.environment = s3.url("standby"), s3.environment()
+        self.prepare()
+        self.follow("--timeout", "5s")
+        s3.choose = lambda _: "503"
+        self.ours.call("LPOP", "list:many")
+        self.follower.wait_for("unreachable")
+        s3.heal()
+        self.check()
+        s3.choose = lambda _: "503"
+        self.assertIn("may lack later writes", str(self.follower.stop(NO_ANSWER)))
+
+    def test_import_with_tls_and_the_documented_permissions(self):
+        self.prepare()
+        certs = Certs("node1")
+        password = pathlib.Path(self.standby.directory, "password")
+        password.write_text("a long secret\r\n")
+        rules = "+@read +@write +@transaction +@connection +time +function +config|get ~list:* ~kvctl-import:*"
+        self.theirs.call("ACL", "SETUSER", "mover", "on", ">a long secret", *rules.split())
+        node = self.standby.nodes[0]
+        node.terminate()
+        node.start({"tls-cert-file": certs / "node1.crt", "tls-key-file": certs / "node1.key",
+                    "tls-ca-cert-file": certs / "ca.crt", "tls-auth-clients": "no"})
+        login = ["--cacert", str(certs / "ca.crt"), "--user", "mover", "--pass-file", str(password)]
+        wait_until("the node serves", lambda: self.standby.kvctl(*login, "set", "list:extra", "1").returncode == 0, 60)
+        self.assertIn("NOPERM", str(self.start(self.standby, *login, "import").result(REFUSED)))
+        report = self.start(self.standby, *login, "import", "--prefix", "list:", "--prune").result()
+        self.assertEqual((3, 1), (report["copied"], report["deleted"]))
+
+
+if __name__ == "__main__":
+    harness.main()
