@@ -196,8 +196,7 @@ void ctl_import_begin(struct ctl_import *import, uint64_t identity)
 {
     const uint64_t source[] = {identity, (uint64_t)import->only_database};
     const int64_t run[] = {ctl_wall_ms(), ctl_now_ms(), getpid()};
-    if (!ctl_import_use(import, ctl_import_state_database(import)))
-        return;
+    if (!ctl_import_use(import, ctl_import_state_database(import))) return;
     (void)snprintf(import->name, sizeof import->name, CTL_IMPORT_PREFIX "%016" PRIx64,
                    hash64(source, sizeof source));
     (void)snprintf(import->ledger, sizeof import->ledger, "%s:keys", import->name);

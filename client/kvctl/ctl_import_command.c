@@ -57,4 +57,3 @@ enum ctl_exit ctl_import(struct ctl *ctl, const struct ctl_args *args)
 {
     return ctl_import_run(ctl, args, import_any);
 }
-

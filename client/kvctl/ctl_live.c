@@ -358,7 +358,8 @@ void ctl_import_live(struct ctl_import *import, const struct ctl_args *args)
     struct ctl_live live = {.import = import, .written_ms = ctl_now_ms() - IDLE_MS};
     if (parse_options(&live, args)) ctl_live_connect(&live);
     if (ctl_live_is_healthy(&live)) {
-        if (ctl_import_connect(import)) ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
+        if (ctl_import_connect(import))
+            ctl_import_begin(import, hash64(live.url.address, strlen(live.url.address)));
         import->bookmark.skipped_count = 0; /* The walk counts skipped keys again. */
         import->flushed = ctl_live_read_events;
         import->context = &live;

@@ -186,6 +186,14 @@ class Following(ExportTest):
         self.assertNotRegex(self.theirs.call("INFO", "commandstats"), b"cmdstat_(restore|rename)")
         self.finish()
 
+    def test_a_hole_left_by_trimming_records_no_deletion(self):
+        run(self.ours, [*(("XADD", "s", number, "f", "v") for number in (1, 2, 3)), ("XGROUP", "CREATE", "s", "g", 0),
+                        ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">"), ("XACK", "s", "g", 2)])
+        self.serve()
+        self.follow()
+        self.assertEqual(1, self.ours.call("XTRIM", "s", "MAXLEN", 0, "ACKED"))
+        self.finish()
+
     def test_transactions_stay_atomic(self):
         run(self.ours, [("SADD", "set", *range(200)), ("SELECT", 1), ("SET", "size", 200), ("SELECT", 0)])
         self.serve()

@@ -186,6 +186,8 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
     open_dataset(mirror);
     mirror->dataset.offset_ms = checkpoint->offset_ms;
     mirror->import->is_resumed = true;
+    mirror->import->revision = point.revision;
+    mirror->import->time_ms = checkpoint->time_ms;
     return true;
 }
 

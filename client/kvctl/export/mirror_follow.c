@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "client/kvctl/backup/source_archive.h"
 #include "client/kvctl/ctl_util.h"
 
 /* A transaction on the target ends at the first settled state after either limit. */
@@ -94,19 +95,30 @@ static enum err read_batch(struct follower *follower)
     return OK;
 }
 
-/* An idle source writes no entries, so the age of the last one is a lag only while more are waiting. */
+/* The last time at which the target is known to have lacked nothing. An idle source writes no entries. */
+static uint64_t current_ms(const struct mirror *mirror, bool is_caught_up)
+{
+    const uint64_t entry_ms = mirror->import->time_ms;
+    if (!is_caught_up) return entry_ms;
+    const uint64_t idle_ms = mirror->options.location != NULL
+                                 ? source_archive_current_ms(mirror->source)
+                                 : (uint64_t)ctl_wall_ms();
+    return idle_ms > entry_ms ? idle_ms : entry_ms;
+}
+
 static void show_status(struct follower *follower, enum err err)
 {
     struct ctl_import *import = follower->mirror->import;
-    const char *state = err == ERR_MORE && follower->mirror->journal.size == 0 ? "caught up"
-                                                                               : "catching up";
+    const bool is_caught_up = err == ERR_MORE && follower->mirror->journal.size == 0;
+    const char *state = is_caught_up ? "caught up" : "catching up";
     if (follower->status_ms != 0 && ctl_now_ms() - follower->status_ms < STATUS_MS) return;
     follower->status_ms = ctl_now_ms();
-    const double age_s = ((double)ctl_wall_ms() - (double)import->time_ms) / 1000;
-    ctl_note(import->ctl, &import->progress,
-             "%s: the target is at revision %" PRIu64 ", written %.1f s ago",
-             err == ERR_AGAIN ? "source unreachable" : state, import->revision,
-             age_s > 0 ? age_s : 0);
+    const double lag_s = ((double)ctl_wall_ms() -
+                          (double)current_ms(follower->mirror, is_caught_up)) /
+                         1000;
+    ctl_note(
+        import->ctl, &import->progress, "%s: the target is at revision %" PRIu64 ", lag %.1f s",
+        err == ERR_AGAIN ? "source unreachable" : state, import->revision, lag_s > 0 ? lag_s : 0);
 }
 
 bool mirror_follow(struct mirror *mirror)

@@ -44,6 +44,13 @@ static bool is_claimable(const struct patch *patch, struct stream_id id)
            keydir_find(patch->journal->changes[space], key) != NULL;
 }
 
+static bool precedes_all_entries(const struct patch *patch, struct slice subkey)
+{
+    struct dataset_cursor entries = dataset_subkeys(&patch->collection, ELEMENT_ENTRY, NULL);
+    struct dataset_item first;
+    return !dataset_next(&entries, &first) || slice_compare(subkey, first.key) < 0;
+}
+
 /* XSETID can move the last id back, and leave counters that the target's commands reject. */
 static bool is_patchable(const struct patch *patch)
 {
@@ -52,11 +59,15 @@ static bool is_patchable(const struct patch *patch)
     struct dataset_cursor groups = dataset_subkeys(&patch->collection, ELEMENT_GROUP, NULL);
     struct journal_subkey change;
     struct stream_id id;
+    const struct stream_id deleted = dataset_deleted_id(&patch->collection);
     if (stream_id_compare(metadata->last, patch->before.last) < 0 ||
-        stream_id_compare(metadata->last, dataset_deleted_id(&patch->collection)) < 0 ||
-        metadata->added_count < metadata->count)
+        stream_id_compare(metadata->last, deleted) < 0 || metadata->added_count < metadata->count)
         return false;
     while (next_id(&cursor, &change, &id)) {
+        /* XTRIM ACKED leaves holes without a deleted id, and XSETID cannot reset the one that XDEL records. */
+        if (!change.exists && stream_id_is_zero(deleted) &&
+            !precedes_all_entries(patch, change.key))
+            return false;
         if (change.existed && !change.exists) continue;
         if (stream_id_compare(id, patch->before.last) <= 0 ||
             stream_id_compare(id, metadata->last) > 0)
@@ -107,15 +118,12 @@ static void add_entries(const struct patch *patch)
 /* Entries before the first one are trimmed, because XDEL would record a deletion that the source may not have. */
 static void delete_entries(const struct patch *patch)
 {
-    struct dataset_cursor entries = dataset_subkeys(&patch->collection, ELEMENT_ENTRY, NULL);
     struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
     struct journal_subkey change;
-    struct dataset_item first;
-    const bool is_empty = !dataset_next(&entries, &first);
     bool is_trimmed = false;
     for (struct stream_id id; next_id(&cursor, &change, &id);) {
         if (change.exists) continue;
-        if (is_empty || slice_compare(change.key, first.key) < 0) {
+        if (precedes_all_entries(patch, change.key)) {
             is_trimmed = true;
         } else {
             target_add(patch->target, TARGET_ARGS(slice_text("XDEL"), patch->key, ID_TEXT(id)));
