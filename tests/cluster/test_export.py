@@ -261,8 +261,8 @@ class Following(ExportTest):
         self.ours.call("SET", "k", 1)
         self.serve()
         self.follow()
-        first = self.follower
-        self.follow()
+        first, self.follower = self.follower, Background(self, self.cluster, "export", self.url, "--follow")
+        self.follower.wait("it takes over", lambda: self.ours.call("INCR", "k") and "all keys are copied" in self.follower.log())
         self.assertIn("another kvctl", str(first.result(REFUSED)))
         self.finish()
 

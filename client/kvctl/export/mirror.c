@@ -137,8 +137,9 @@ static bool should_retry(struct mirror *mirror, enum err err, const char *messag
 static void open_dataset(struct mirror *mirror)
 {
     struct store *store = replay_store(mirror->replay);
-    const uint64_t now_ms = (uint64_t)ctl_wall_ms();
     const uint64_t then_ms = store_moment(store).wall_ms;
+    /* The cluster's clock decides what has expired. A wrong local clock must not drop keys. */
+    const uint64_t now_ms = mirror->target.is_cluster ? target_now_ms(&mirror->target) : then_ms;
     dataset_init(&mirror->dataset, store, now_ms);
     if (mirror->resumes_ttls && now_ms > then_ms) mirror->dataset.shift_ms = now_ms - then_ms;
     if (mirror->follows) journal_init(&mirror->journal, &mirror->dataset);

@@ -64,7 +64,7 @@ static struct buf *append(struct target_batch *batch, uint64_t database)
 
 /* ---- transactions ---------------------------------------------------------------------------- */
 
-bool target_claim(struct target *target, struct target_checkpoint *checkpoint)
+static bool read_marker(struct target *target, struct target_checkpoint *checkpoint)
 {
     const struct ctl_import *import = target->import;
     uint64_t numbers[6];
@@ -99,7 +99,7 @@ static bool watch_marker(struct target *target, const char *next, bool was_sent)
     if (strcmp(found, target->marker) == 0) return true;
     /* A Redis server without the marker may have restarted instead of executing the last batch. */
     if (was_sent && strcmp(found, next) == 0 && (next[0] != 0 || target->is_cluster)) return false;
-    if (found[0] != 0 && strtoull(found, NULL, 10) != target->run) {
+    if (!target->is_claiming && found[0] != 0 && strtoull(found, NULL, 10) != target->run) {
         ctl_import_fail(import, CTL_REFUSED, "ousted",
                         "another kvctl has begun to copy this source to the target");
     }
@@ -189,6 +189,18 @@ void target_commit(struct target *target, const struct target_checkpoint *checkp
     execute(target, &target->batch, checkpoint);
     target->staged_count = 0;
     target->has_flush = false;
+}
+
+/* The previous owner may still be committing, so it is fenced off before its checkpoint is trusted. */
+bool target_claim(struct target *target, struct target_checkpoint *checkpoint)
+{
+    target->is_claiming = true;
+    while (read_marker(target, checkpoint)) {
+        target_commit(target, checkpoint);
+        if (!target->has_lost_data) break;
+    }
+    target->is_claiming = false;
+    return target->marker[0] != 0;
 }
 
 void target_commit_if_full(struct target *target)

@@ -40,6 +40,7 @@ struct target {
 
     char marker[CTL_IMPORT_TEXT_SIZE]; /* As stored; empty: absent. */
     uint64_t run, batch_number;
+    bool is_claiming;
     char sentinel[64]; /* A random string that no data equals. */
 
     uint64_t database; /* Receives the next commands. */
@@ -80,7 +81,7 @@ bool target_is_ok(struct target *target); /* neither failed, interrupted nor div
 /* Keeps the first reason. */
 void target_diverge(struct target *target, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Discards queued commands and reads the marker, which the next commit takes over. False: there is none. */
+/* Discards queued commands and takes over the marker. False: there is none. */
 bool target_claim(struct target *target, struct target_checkpoint *checkpoint);
 /* Fails the import if the target lacks @database. */
 bool target_use(struct target *target, uint64_t database);
