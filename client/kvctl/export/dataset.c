@@ -24,7 +24,9 @@ static struct effect effect_of(const struct dataset *dataset, const struct keydi
     struct effect effect;
     uint64_t size = 0;
     const struct buf *bytes = &dataset->write_set;
-    const uint64_t at = get_u64(keydir_info(entry).inline_value.data);
+    const struct keydir_info info = keydir_info(entry);
+    CHECK(info.is_inline);
+    const uint64_t at = get_u64(info.inline_value.data);
     CHECK(effect_decode_trusted(slice_of(bytes->data + at, bytes->size - at), &effect, &size) ==
           OK);
     return effect;

@@ -115,7 +115,9 @@ static void record_key(struct journal *journal, uint32_t database, struct slice 
     const struct keydir_entry *entry = find(*changes, key);
     struct journal_key before = {0};
     if (entry != NULL) {
-        memcpy(&before, keydir_info(entry).inline_value.data, sizeof before);
+        const struct keydir_info info = keydir_info(entry);
+        CHECK(info.is_inline);
+        memcpy(&before, info.inline_value.data, sizeof before);
     } else if ((journal->flushed >> database & 1) == 0) {
         before = state_of(journal->dataset, database, key);
     }
