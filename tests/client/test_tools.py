@@ -81,7 +81,7 @@ class Kvctl(unittest.TestCase):
             for key in ("user:1", "user:2", "other", "two words"):
                 self.ctl(cluster, "set", key, "1")
             self.assertEqual(["set"], offers("se"))
-            self.assertEqual(["save", "verify", "restore"], offers("backup", ""))
+            self.assertEqual(["save", "verify", "stream", "list", "restore"], offers("backup", ""))
             self.assertEqual(["--ttl"], offers("set", "k", "--tt"))
             self.assertEqual(["json"], offers("-o", "j"))
             self.assertEqual(["user:1", "user:2"], offers("-o", "json", "get", "user"))
