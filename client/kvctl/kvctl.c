@@ -15,6 +15,7 @@
 #include "client/kvctl/ctl_foreign.h"
 #include "storage/base/input.h"
 #include "storage/space.h"
+#include "storage/base/check.h"
 
 #define TIMEOUT_MAX_MS 86400000
 #define HELP_INDENT 30
@@ -235,11 +236,12 @@ bool ctl_takes_value(const char *word)
 
 static void put_usage(const struct ctl_command *command)
 {
-    char left[256];
-    (void)snprintf(left, sizeof left, "%s%s%s %s", command->name,
-                   command->second != NULL ? " " : "",
-                   command->second != NULL ? command->second : "", command->usage);
-    if (strlen(left) > HELP_INDENT - 4) {
+    char left[512];
+    const int size = snprintf(left, sizeof left, "%s%s%s %s", command->name,
+                              command->second != NULL ? " " : "",
+                              command->second != NULL ? command->second : "", command->usage);
+    CHECK(size < (int)sizeof left);
+    if (size > HELP_INDENT - 4) {
         (void)fputs("  ", stdout);
         ctl_put_wrapped(left, 2, HELP_INDENT / 5);
         (void)printf("%*s", HELP_INDENT, "");
