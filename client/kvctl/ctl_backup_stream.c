@@ -48,6 +48,7 @@ struct stream {
     bool is_current;
     int64_t flush_ms; /* When the next log object may be written. */
     int64_t report_ms;
+    int64_t heartbeat_ms;
     struct archive_retry reading;
     struct archive_retry writing;
     struct ctl_progress no_progress;
@@ -117,20 +118,23 @@ static enum err skip_lost_entries(struct stream *stream, char *message)
                      message);
 }
 
-/* Writes the head if the archive has grown. A later time alone does not cause a write. */
+/* Writes the head if the archive has grown, or as a heartbeat, which extends the restorable time. */
 static enum err write_head(struct stream *stream, char *message)
 {
     struct archive_head *head = &stream->head;
     const uint64_t snapshot_index = stream->worker.snapshot_index;
     stream->is_head_dirty |= stream->archived_index > head->log_index ||
                              snapshot_index > head->snapshot_index;
+    const bool is_complete = stream->archived_index >= stream->fetch.leader_index;
+    stream->is_head_dirty |= is_complete && stream->fetch.leader_wall_ms != head->wall_ms &&
+                             ctl_now_ms() >= stream->heartbeat_ms;
     if (!stream->is_head_dirty) return OK;
     if (stream->archived_index > head->log_index) head->log_index = stream->archived_index;
     if (snapshot_index > head->snapshot_index) head->snapshot_index = snapshot_index;
-    if (stream->archived_index >= stream->fetch.leader_index)
-        head->wall_ms = stream->fetch.leader_wall_ms;
+    if (is_complete) head->wall_ms = stream->fetch.leader_wall_ms;
     const enum err err = archive_put_head(&stream->archive, head, message);
     stream->is_head_dirty = err != OK;
+    stream->heartbeat_ms = ctl_now_ms() + ARCHIVE_HEARTBEAT_MS;
     return err;
 }
 
@@ -223,7 +227,10 @@ static enum err ship(struct stream *stream, char *message)
             err = read_step(stream, stream->reading.message);
             if (err != ERR_FOREIGN) archive_retry_note(&stream->reading, stream->ctl, err);
             if (err != OK) stream->flush_ms = 0;
+            stream->worker.leader_index = stream->fetch.leader_index;
         }
+        /* The leader's index and time may be those of the other history. */
+        if (err == ERR_FOREIGN) stream->fetch.leader_wall_ms = stream->head.wall_ms;
         if (ctl_now_ms() >= stream->writing.next_ms)
             archive_retry_note(&stream->writing, stream->ctl,
                                write_step(stream, stream->writing.message));
@@ -251,9 +258,17 @@ static enum err ship(struct stream *stream, char *message)
 static enum err probe_cluster(struct stream *stream, char *message)
 {
     struct buf records = {0};
-    enum err err = fetch_log_refresh(&stream->fetch, message);
-    if (err == OK)
-        err = fetch_log_read(&stream->fetch, stream->fetch.leader_index + 1, &records, message);
+    struct fetch_log *fetch = &stream->fetch;
+    const uint64_t last_index = fetch->last_index;
+    const uint64_t last_fingerprint = fetch->last_fingerprint;
+    enum err err = fetch_log_refresh(fetch, message);
+    fetch->refresh_ms = INT64_MAX; /* A periodic refresh has a short timeout. */
+    if (err == OK) err = fetch_log_read(fetch, fetch->leader_index + 1, &records, message);
+    fetch->refresh_ms = 0;
+    /* The records are discarded, so they must not replace the one that is compared. */
+    fetch->last_index = last_index;
+    fetch->last_fingerprint = last_fingerprint;
+    fetch->is_compared = false;
     buf_close(&records);
     return err;
 }
@@ -271,7 +286,6 @@ static enum err check_history(struct stream *stream, const struct archive_catalo
                            "the archive is encrypted: give --recipient, or use another URL");
         fetch->last_index = last->index;
         fetch->last_fingerprint = last->fingerprint;
-        fetch_node_disconnect(&fetch->node);
     }
     enum err err = probe_cluster(stream, message);
     while (err == OK && fetch->leader_index < catalog->last_index) {

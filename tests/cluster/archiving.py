@@ -1,9 +1,11 @@
 """archiving.py - runs kvctl backup stream, and compares restored states with the cluster's."""
 
+import contextlib
 import json
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 
 import harness
@@ -39,6 +41,13 @@ def state_of(node):
     return wait_until("the node reports a state hash", ask, PATIENCE)
 
 
+def wipe(node):
+    """Starts a single node again without its data. Its cluster id stays the same."""
+    node.kill()
+    shutil.rmtree(node.data)
+    node.start().wait_serving(PATIENCE)
+
+
 def revision(index):
     return index << 16 | 0xffff
 
@@ -61,6 +70,13 @@ class Archiver:
     def stop(self, code=0):
         self.process.terminate()
         assert self.process.wait(PATIENCE * harness.SLOW) == code, self.log()
+
+    @contextlib.contextmanager
+    def paused(self):
+        self.process.send_signal(signal.SIGSTOP)
+        os.waitpid(self.process.pid, os.WUNTRACED)
+        yield
+        self.process.send_signal(signal.SIGCONT)
 
     def kill(self):
         self.process.kill()

@@ -8,15 +8,16 @@ import os
 import pathlib
 import random
 import shutil
-import signal
 import subprocess
 import tarfile
+import time
 import unittest
 
 import harness
 import typed
-from archiving import KEYS, PATIENCE, Archive, command, kvctl, revision, state_of
-from harness import SMALL, Cluster, Lost, ReplyError, Unsent, clean_environment, wait_until
+from archiving import KEYS, PATIENCE, Archive, command, kvctl, revision, state_of, wipe
+from clockio import Clock
+from harness import SMALL, Cluster, Lost, Unsent, clean_environment, wait_until
 from history import Load
 
 OPTIONS = {**SMALL, "retention": "256mb", "busy_poll": 0}
@@ -28,6 +29,15 @@ def write(node, count=1, size=100):
         for number in range(count):
             client.call("SET", f"secret:{number}", os.urandom(size))
     return state_of(node)
+
+
+def first_index(node):
+    with node.client(PATIENCE) as client:
+        return int(str(client.pipeline([("KV.BACKUP", "LOG", 0)])[0]).split()[-1])
+
+
+def compact(node, index):
+    wait_until("the node drops its log", lambda: write(node, 10, 60000) and first_index(node) > index, PATIENCE)
 
 
 def rfc3339(ms):
@@ -104,16 +114,9 @@ class Faults(unittest.TestCase):
             archiver = archive.stream(cluster).wait_for()
             write(node)
             before = archive.wait_shipped(node)
-            archiver.process.send_signal(signal.SIGSTOP)
-            os.waitpid(archiver.process.pid, os.WUNTRACED)
-            lost = write(node, 40, 60000)
-
-            def is_compacted():
-                write(node, 10, 60000)
-                with node.client() as client:
-                    return isinstance(client.pipeline([("KV.BACKUP", "LOG", lost[0])])[0], ReplyError)
-            wait_until("the node drops its log", is_compacted, PATIENCE)
-            archiver.process.send_signal(signal.SIGCONT)
+            with archiver.paused():
+                lost = write(node, 40, 60000)
+                compact(node, lost[0])
             archiver.wait_for("recorded a gap")
             wait_until("there is a new snapshot", lambda: len(archive.objects("/snapshots")) > 1, PATIENCE)
             after = write(node)
@@ -218,7 +221,77 @@ class Objects(unittest.TestCase):
                 archive.check(state)
 
 
+class Times(unittest.TestCase):
+    def test_an_idle_archive_advances_and_a_stopped_one_names_its_end(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            archiver = archive.stream(cluster).wait_for()
+            state = write(cluster.nodes[0])
+            times = {}
+
+            def advances_without_entries():
+                span = archive.list()["ranges"][0]
+                return span["last_time_ms"] >= times.setdefault(span["last_index"], span["last_time_ms"]) + 2000
+            wait_until("the restorable time advances", advances_without_entries, PATIENCE, 0.5)
+            # This time is always after the archive's end, so only a restore that waits can succeed.
+            wait_until("the present is restored", lambda: isinstance(archive.restore("--at", "0s", code=None), dict), PATIENCE)
+            archiver.stop()
+            message = archive.restore("--at", rfc3339(int(time.time() + 60) * 1000), code=1)
+            self.assertIn("is after its end", message)
+            self.assertGreaterEqual(archive.restore(*message.split()[-2:])["index"], state[0])
+
+    def test_a_time_that_occurred_twice_means_the_first_despite_a_later_snapshot(self):
+        with Cluster(1, start=False, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            clock = Clock(node)
+            node.environment = clock.environment
+            cluster.start()
+
+            def write_at(ahead):
+                clock.set_ahead(ahead)
+                wait_until("the cluster's time follows", lambda: abs(int(node.call("TIME")[0]) - time.time() - ahead) < 300, PATIENCE)
+                return write(node)
+            write(node)
+            archiver = archive.stream(cluster).wait_for()
+            good = write_at(3600)
+            point = rfc3339(int(time.time() + 5400) * 1000)
+            bad = write_at(7200)
+            write_at(1800)
+            archiver.stop()
+            archiver = archive.stream(cluster, "--snapshot-interval", "10m").wait_for("archived a snapshot")
+            last = write_at(7200)
+            archiver.stop()
+            self.assertIn(archive.restore("--at", point)["index"], range(good[0], bad[0]))
+            archive.check(last)
+
+
 class Histories(unittest.TestCase):
+    def test_a_running_archiver_notices_a_wiped_cluster_that_has_overtaken_it(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archiver = archive.stream(cluster).wait_for()
+            write(node)
+            old = archive.wait_shipped(node)
+            with archiver.paused():
+                wipe(node)
+                new = write(node, old[0] + 30)
+            archiver.wait_for("created again")
+            self.assertEqual(1, archiver.process.wait(PATIENCE))
+            self.assertLess(archive.log_index(), new[0])
+            archive.check(old)
+
+    def test_a_log_that_cannot_be_compared_is_not_continued(self):
+        with Cluster(1, **SMALL) as cluster, Archive() as archive:
+            node = cluster.nodes[0]
+            archive.stream(cluster).wait_for().stop()
+            wipe(node)
+            compact(node, archive.log_index() + 1)
+            node.call("CONFIG", "SET", "retention", "256mb", timeout=PATIENCE)
+            kvctl("backup", "save", archive.directory / "saved", cluster=cluster)  # Lets compaction finish.
+            # The old history's log ends exactly where the node's begins.
+            path, index = archive.objects("/log")[-1], first_index(node)
+            path.rename(path.with_name(f"{index - 1:016x}{path.name[16:]}"))
+            archive.stream(cluster).wait_for(f"recorded a gap: the entries {index} ")
+
     def test_a_restored_cluster_shares_the_url_and_a_wiped_one_is_refused(self):
         with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
             node = cluster.nodes[0]
@@ -227,9 +300,7 @@ class Histories(unittest.TestCase):
             archiver.stop()
             listing = archive.list()
             self.assertGreater(listing["ranges"][0]["first_time_ms"], 0, "an empty cluster's snapshot has a time")
-            node.kill()
-            shutil.rmtree(node.data)
-            node.start().wait_serving()
+            wipe(node)
             write(node, 30)
             self.assertIn("another history", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
             self.assertEqual(listing, archive.list())
@@ -237,7 +308,7 @@ class Histories(unittest.TestCase):
             shutil.rmtree(node.data)
             kvctl("backup", "restore", archive.url, "--data", node.data, "--name", node.name, "--peer",
                   f"127.0.0.1:{node.peer_port}")
-            node.start().wait_serving()
+            node.start().wait_serving(PATIENCE)
             write(node)
             archiver = archive.stream(cluster).wait_for()
             new = write(node, 3)
@@ -257,7 +328,7 @@ class Histories(unittest.TestCase):
         with Cluster(1, start=False, **SMALL) as cluster, Archive() as archive:
             cluster.nodes[0].bin = old
             cluster.start()
-            cluster.nodes[0].call("SET", "key", "value")
+            cluster.nodes[0].call("SET", "key", "value", timeout=PATIENCE)
             self.assertIn("upgrade the nodes", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
             kvctl("backup", "save", archive.directory / "saved", cluster=cluster)
             self.assertEqual(1, kvctl("backup", "verify", archive.directory / "saved")["keys"])
@@ -267,7 +338,7 @@ class Histories(unittest.TestCase):
             for options in (("--keep", "3600"), ("--keep", "0s"), ("--snapshot-interval", "soon"), ("--recipient", "age1x")):
                 kvctl("backup", "stream", archive.url, *options, cluster=cluster, code=2)
             self.assertIn(str(archive.identity), kvctl("backup", "stream", f"file://{archive.identity}/x", cluster=cluster, code=None))
-            cluster.nodes[0].call("ACL", "SETUSER", "default", "-kv.backup")
+            cluster.nodes[0].call("ACL", "SETUSER", "default", "-kv.backup", timeout=PATIENCE)
             self.assertIn("NOPERM", kvctl("backup", "stream", archive.url, cluster=cluster, code=1))
             self.assertIn("no archive", kvctl("backup", "list", archive.url, code=1))
 

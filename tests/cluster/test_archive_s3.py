@@ -5,12 +5,14 @@ import json
 import os
 import pathlib
 import subprocess
+import threading
 import unittest
 
 import archived
 import harness
+from archiving import state_of, wipe
 from harness import Cluster, wait_until
-from s3 import FAULTS, S3, error
+from s3 import FAULTS, S3, error, serve
 
 QUICK_FAULTS = [fault for fault in FAULTS if fault != "stall"]
 
@@ -140,6 +142,33 @@ class ArchiveInS3(unittest.TestCase):
         self.archiver.terminate()
         self.assertIn(self.archiver.wait(120), range(1, 10))
         self.assertIn("may not be archived", self.log.read_text())
+
+    def test_a_wiped_cluster_adds_no_snapshot_while_the_log_upload_stalls(self):
+        armed, stalled, released = (threading.Event() for _ in range(3))
+
+        def respond(request):
+            if armed.is_set() and request.command == "PUT" and "/log/" in request.path:
+                stalled.set()
+                released.wait(300)
+            return self.s3.proxy(request)
+
+        def is_refused():
+            for key in self.s3.keys(self.prefix):
+                if "/snapshots/" in key:
+                    self.s3.object("DELETE", key)  # Makes a snapshot due.
+            return "log now ends before index" in self.log.read_text()
+
+        self.environment["KVCTL_S3_TIMEOUT"] = "10m"
+        self.write_until("the log is longer than a new one", lambda: state_of(self.cluster.nodes[0])[0] > 20)
+        self.stream("--snapshot-interval", "8s", "--endpoint", self.enterContext(serve(respond)))
+        self.addCleanup(released.set)
+        armed.set()
+        self.write_until("the upload stalls", stalled.is_set)
+        wipe(self.cluster.nodes[0])
+        # After an earlier failure, the next one is logged a minute later.
+        wait_until("the snapshot is refused", is_refused, 180, 0.3)
+        released.set()
+        self.assertEqual(self.archiver.wait(120), 1, self.log.read_text())
 
     def test_verify_finds_a_corrupt_and_a_missing_object(self):
         self.stream()

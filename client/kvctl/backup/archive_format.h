@@ -15,6 +15,7 @@
 #define ARCHIVE_HEADER_SIZE 32u
 #define ARCHIVE_PAYLOAD_SIZE_MAX (112u * MIB)
 #define ARCHIVE_PART_SIZE (16u * MIB)
+#define ARCHIVE_HEARTBEAT_MS 3000u /* An idle archiver rewrites the head this often. */
 #define ARCHIVE_CLUSTERS_PREFIX "clusters/"
 
 enum archive_kind {

@@ -200,6 +200,13 @@ enum err archive_snapshot_upload(struct archive *archive, struct ctl *ctl, uint6
     ctl_progress_begin(&upload->progress, ctl, "uploading a snapshot");
     enum err err = fetch_snapshot_begin(&upload->fetch, message);
     while (err == OK) {
+        if (upload->fetch.manifest.base_index < *index) {
+            err = err_say(ERR_FOREIGN, message,
+                          "the cluster's log now ends before index %" PRIu64
+                          ": it was restored or created again; use a new URL for it",
+                          *index);
+            break;
+        }
         err = attempt(upload, message);
         if (!upload->has_fetch_failed) break;
         err = fetch_snapshot_retry(&upload->fetch, err, message);

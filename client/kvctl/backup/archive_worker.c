@@ -29,7 +29,7 @@ static enum err ensure_snapshot(struct archive_worker *worker, struct archive_ca
                                 char *message)
 {
     struct archive *archive = &worker->archive;
-    uint64_t index = 0;
+    uint64_t index = worker->leader_index;
     enum err err = archive_catalog_load(archive, ARCHIVE_CATALOG_RECENT, catalog, message);
     const struct archive_object *newest = archive_snapshot_newest(catalog, archive->key_id);
     if (err == OK && newest != NULL && newest->index < catalog->from_index) {

@@ -14,6 +14,7 @@ struct archive_worker {
     uint64_t snapshot_interval_ms;
     uint64_t pruned_index; /* Everything before it is deleted. */
 
+    _Atomic uint64_t leader_index; /* Set by the caller: no new snapshot can be older. */
     _Atomic uint64_t gap_index; /* Set by the caller: the log is complete only after this entry. */
     _Atomic uint64_t
         snapshot_index; /* Of the newest snapshot from which the log is complete, or 0. */

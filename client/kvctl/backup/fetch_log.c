@@ -56,6 +56,11 @@ static enum err request(struct fetch_log *log, uint64_t index, uint64_t offset, 
     *bytes = slice_of(records->data, records->type == KV_STRING ? records->size : 0);
     log->applied_index = ctl_field_number(*reply, "applied");
     log->is_leader = ctl_field_number(*reply, "leader") != 0;
+    /* The client library reconnects without notice. */
+    const char *run_id = ctl_field_text(*reply, "run_id");
+    const uint64_t run_hash = hash64(run_id, strlen(run_id));
+    if (run_hash != log->run_hash) log->is_compared = false;
+    log->run_hash = run_hash;
     return fetch_node_check_cluster(node, *reply, message);
 }
 
@@ -107,6 +112,7 @@ static enum err read_node(struct fetch_log *log, uint64_t index, struct buf *rec
     enum err err = connect_node(log, message);
     if (err == ERR_MORE) return nothing_yet(log, index, message);
     if (err != OK) return err;
+    const bool was_compared = log->is_compared;
     do {
         struct slice bytes = {0};
         err = request(log, index, records->size - start, &bytes, &reply, message);
@@ -115,6 +121,11 @@ static enum err read_node(struct fetch_log *log, uint64_t index, struct buf *rec
             records->size = start;
             return nothing_yet(log, index, message);
         }
+        if (was_compared && !log->is_compared)
+            return err_say(ERR_AGAIN, message, "%s restarted", name);
+        /* Without the record before them, these could belong to another history. */
+        if (!log->is_compared && log->last_index > 0 && index == log->last_index + 1)
+            return ERR_NOT_FOUND;
         buf_append(records, bytes.data, bytes.size);
         err = accept_records(log, index, slice_of(records->data + start, records->size - start));
     } while (err == ERR_MORE && records->size - start < RECORD_SIZE_MAX);

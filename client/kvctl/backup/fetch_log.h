@@ -13,9 +13,10 @@
 struct fetch_log {
     struct fetch_node node;
     /* The last record that was read, or 0. A cluster that was created again can have the same id, so this record
-     * is compared after each change of node. A caller that resumes earlier work sets these two fields. */
+     * is compared after each change or restart of the node. A caller that resumes sets these two fields. */
     uint64_t last_index;
     uint64_t last_fingerprint;
+    uint64_t run_hash;       /* Of the node's run id, which changes when it restarts. */
     uint64_t state_hash;     /* After that record; 0: unknown. */
     int64_t clock_offset_ms; /* Before the first record of the last read (storage/offsets.h). */
     uint64_t applied_index;  /* Of the node, at the last read. */

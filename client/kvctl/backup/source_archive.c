@@ -4,12 +4,18 @@
 #include <inttypes.h>
 
 #include "client/kvctl/backup/archive_catalog.h"
+#include "client/kvctl/backup/timestamp.h"
+#include "client/kvctl/ctl_util.h"
 #include "storage/base/mem.h"
 #include "storage/effect.h"
 
 #define ATTEMPTS_MAX 3u
 #define LIST_INTERVAL_MS 10000
 #define RANGES_SHOWN_MAX 2u
+#define POLL_MS 200
+#define LIVE_MS (2 * ARCHIVE_HEARTBEAT_MS) /* An older head means that no archiver keeps up. */
+/* A clock that was further ahead than this does not hide the times that follow its correction. */
+#define CLOCK_STEP_MS_MAX 86400000u
 
 struct archive_source {
     struct source source;
@@ -140,6 +146,20 @@ static enum err read_log(struct source *source, uint64_t index, struct buf *reco
 
 /* ---- opening --------------------------------------------------------------------------------- */
 
+/* Waits for a running archiver to pass @wall_ms. The listing that follows reports any error. */
+static void await_time(struct archive *archive, uint64_t wall_ms)
+{
+    const int64_t deadline_ms = ctl_now_ms() + 2 * LIVE_MS;
+    char ignored[ERR_MESSAGE_SIZE];
+    struct archive_head head;
+    while (ctl_now_ms() < deadline_ms && archive_get_head(archive, &head, ignored) == OK) {
+        const uint64_t end_ms = head.wall_ms > head.log.wall_ms ? head.wall_ms : head.log.wall_ms;
+        if (wall_ms <= end_ms || wall_ms > end_ms + LIVE_MS) return;
+        if ((uint64_t)ctl_wall_ms() > end_ms + LIVE_MS) return;
+        ctl_sleep_ms(POLL_MS);
+    }
+}
+
 /* Only a time can choose among several clusters, because a restored cluster repeats revisions. */
 static enum err choose_cluster(struct archive_source *self, const struct source_options *options,
                                char *message)
@@ -154,6 +174,7 @@ static enum err choose_cluster(struct archive_source *self, const struct source_
     for (uint64_t i = 0; i < clusters.count && err == OK; i++) {
         self->archive.cluster_id = clusters.items[i].cluster_id;
         buf_printf(&ids, " %016" PRIx64, self->archive.cluster_id);
+        if (wall_ms != 0) await_time(&self->archive, wall_ms);
         if (clusters.count > 1 && wall_ms != 0) {
             err = list_from(self, ARCHIVE_CATALOG_RECENT, message);
             if (err != OK || snapshots->count == 0 || wall_ms < snapshots->items[0].wall_ms)
@@ -193,6 +214,15 @@ static bool reaches(const struct archive_catalog *catalog, const struct archive_
     return catalog->has_head && range->index >= catalog->last_index;
 }
 
+static void suggest_ranges(const struct archive_objects *ranges, struct buf *text)
+{
+    for (uint64_t i = 0; i < ranges->count && i < RANGES_SHOWN_MAX; i++) {
+        buf_text(text, i == 0 ? "; choose --at or --rev from " : ", or from ");
+        archive_catalog_describe(&ranges->items[ranges->count - 1 - i], text);
+    }
+    if (ranges->count > RANGES_SHOWN_MAX) buf_text(text, ", or see kvctl backup list");
+}
+
 static enum err reject_point(struct archive_source *self, struct source_point point, char *message)
 {
     struct archive_objects ranges = {0};
@@ -207,13 +237,17 @@ static enum err reject_point(struct archive_source *self, struct source_point po
     if (err != OK) buf_printf(&text, ": %s", problem);
     archive_catalog_ranges(&self->catalog, &ranges);
     if (ranges.count == 0) buf_text(&text, "; it has no complete snapshot");
-    for (uint64_t i = 0; i < ranges.count && i < RANGES_SHOWN_MAX; i++) {
-        buf_text(&text, i == 0 ? "; choose --at or --rev from " : ", or from ");
-        archive_catalog_describe(&ranges.items[ranges.count - 1 - i], &text);
+    if (err == OK && ranges.count > 0 && point.wall_ms > ranges.items[ranges.count - 1].wall_ms) {
+        char times[2][TIMESTAMP_SIZE];
+        buf_printf(&text,
+                   ": %s is after its end, and later writes may not be archived; for its newest "
+                   "state, omit --at or give --at %s",
+                   timestamp_format(point.wall_ms, times[0]),
+                   timestamp_format(ranges.items[ranges.count - 1].wall_ms, times[1]));
+    } else if (ranges.count > 0) {
+        suggest_ranges(&ranges, &text);
+        if (err == OK && !is_newest) buf_text(&text, "; omit both for the newest state");
     }
-    if (ranges.count > RANGES_SHOWN_MAX) buf_text(&text, ", or see kvctl backup list");
-    if (err == OK && !is_newest && ranges.count > 0)
-        buf_text(&text, "; omit both for the newest state");
     err = err_say(err != OK ? err : ERR_NOT_FOUND, message, "%.*s", (int)text.size,
                   (const char *)text.data);
     archive_objects_close(&ranges);
@@ -275,6 +309,48 @@ static enum err choose_snapshot(struct archive_source *self, const struct ctl *c
     return OK;
 }
 
+/* Returns a snapshot from before the log first passed @wall_ms, or NULL. */
+static const struct archive_object *find_before_time(const struct archive_catalog *catalog,
+                                                     uint64_t wall_ms)
+{
+    const struct archive_object *log = NULL;
+    const struct archive_object *found = NULL;
+    for (uint64_t i = 0; i < catalog->logs.count && log == NULL; i++) {
+        if (catalog->logs.items[i].wall_ms > wall_ms) log = &catalog->logs.items[i];
+    }
+    if (log == NULL || log->wall_ms - wall_ms > CLOCK_STEP_MS_MAX) return NULL;
+    for (uint64_t i = 0; i < catalog->snapshots.count; i++) {
+        const struct archive_object *snapshot = &catalog->snapshots.items[i];
+        /* The clock may step within the object, so a snapshot within it is the last resort. */
+        if (snapshot->index >= (found != NULL ? log->first_index : log->index)) break;
+        if (snapshot->wall_ms <= wall_ms && snapshot->key_id == log->key_id &&
+            archive_catalog_range(catalog, snapshot).index >= log->index)
+            found = snapshot;
+    }
+    return found;
+}
+
+/* After the clock steps back, a snapshot with an earlier time than @wall_ms can contain later writes. This chooses one
+ * that does not, or leaves the choice to choose_snapshot(). */
+static enum err choose_first_occurrence(struct archive_source *self, uint64_t wall_ms,
+                                        char *message)
+{
+    struct archive_catalog *catalog = &self->catalog;
+    uint64_t from_index = 0;
+    enum err err = archive_find(&self->archive, ARCHIVE_SNAPSHOT, 0, &catalog->snapshots, message);
+    for (uint64_t i = catalog->snapshots.count; i > 0; i--) {
+        from_index = catalog->snapshots.items[i - 1].index;
+        if (catalog->snapshots.items[i - 1].wall_ms + CLOCK_STEP_MS_MAX <= wall_ms) break;
+    }
+    if (err == OK) err = list_from(self, from_index, message);
+    const struct archive_object *snapshot = err == OK ? find_before_time(catalog, wall_ms) : NULL;
+    if (snapshot == NULL) return err;
+    self->snapshot = *snapshot;
+    err = load_snapshot(self, message);
+    if (err == OK) self->source.last_index = archive_catalog_range(catalog, snapshot).index;
+    return archive_is_transient(err) ? err : OK;
+}
+
 /* True if the wall clock passed @wall_ms and then stepped back over it. */
 static bool is_ambiguous(const struct archive_objects *logs, uint64_t wall_ms)
 {
@@ -305,7 +381,9 @@ enum err source_archive_open(struct ctl *ctl, const struct source_options *optio
         .read_file = read_file, .read_log = read_log, .refresh = refresh, .close = close_source};
     enum err err = archive_open(&self->archive, options, message);
     if (err == OK) err = choose_cluster(self, options, message);
-    if (err == OK) {
+    if (err == OK && options->point.wall_ms != 0)
+        err = choose_first_occurrence(self, options->point.wall_ms, message);
+    if (err == OK && self->source.last_index == 0) {
         err = choose_snapshot(self, ctl, options->point, message);
         /* The revision may be that of a snapshot's last write. The replay checks this. */
         const struct source_point rounded = {.revision = options->point.revision |

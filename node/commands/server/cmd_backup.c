@@ -128,8 +128,10 @@ static void put_log(struct eval *eval, uint64_t first, uint64_t last, struct sli
     const struct store *store = eval->shard->store;
     uint64_t hash = 0;
     const bool has_hash = store_hash_at(store, last, &hash);
-    resp_put_map(eval->out, has_hash ? 7 : 6, eval->protocol);
+    resp_put_map(eval->out, has_hash ? 8 : 7, eval->protocol);
     put_hex(eval, "cluster_id", eval->core->identity.cluster_id);
+    resp_put_text(eval->out, "run_id");
+    resp_put_text(eval->out, eval->core->run_id);
     put_number(eval, "leader",
                replica_leader(eval->shard->replica) == eval->core->identity.node_id);
     put_number(eval, "applied", store_applied_index(store));
