@@ -22,7 +22,9 @@ void core_unknown_command(struct session *session, const struct slice *args, uin
     struct buf text = {0};
     const struct slice name = args[0];
     const int name_size = name.size < 128 ? (int)name.size : 128;
-    buf_printf(&text, "ERR unknown command '%.*s', with args beginning with: ", name_size,
+    /* After ERR, a Redis replica tries SYNC and reconnects at once. After NOMASTERLINK, it waits for a second. */
+    const char *code = slice_equal_fold(name, "psync") ? "NOMASTERLINK" : "ERR";
+    buf_printf(&text, "%s unknown command '%.*s', with args beginning with: ", code, name_size,
                (const char *)name.data);
     const uint32_t tail = audited_secret_tail(args, count); /* Clients log their errors. */
     for (uint32_t i = 1; i < count && text.size < 256; i++) {

@@ -227,7 +227,8 @@ static void put_missing(struct buf *out)
         "## Unsupported commands\n"
         "\n"
         "These Redis commands return `ERR unknown command '...', with args beginning with: ...`,\n"
-        "followed by the reason:\n"
+        "followed by the reason. For `PSYNC` the code is `NOMASTERLINK`, so that a replica\n"
+        "retries only once per second.\n"
         "\n"
         "| Family | Commands | Reason |\n"
         "| --- | --- | --- |\n");

@@ -3,6 +3,7 @@
 
 import os
 import pathlib
+import re
 import shutil
 import signal
 import subprocess
@@ -132,6 +133,12 @@ class Servers(ExportTest):
                 self.export(self.url)
                 self.assertTrue(original == content(self.theirs))
                 self.assertEqual(42, self.theirs.call("FCALL", "answer", 0))
+
+    def test_a_replica_is_told_to_use_export_and_backs_off(self):
+        log = self.directory / "replica.log"
+        self.serve(None, "--logfile", str(log)).call("REPLICAOF", "127.0.0.1", self.cluster.nodes[0].client_port)
+        wait_until("a second attempt", lambda: len(re.findall("PSYNC.*kvctl export", log.read_text())) >= 2, 60)
+        self.assertNotIn("Retrying with SYNC", log.read_text())
 
     def test_a_target_with_data_needs_prune(self):
         fill(self.ours)

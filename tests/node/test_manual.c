@@ -104,6 +104,7 @@ TEST(manual, unknown_commands_of_redis_name_the_reason)
                 "kvctl export, or DUMP and RESTORE)\r\n");
     EXPECT_TRUE(strstr(fixture_say(&f, "SYNC"), "kvctl export") != NULL);
     EXPECT_TRUE(strstr(fixture_say(&f, "PSYNC ? -1"), "kvctl export") != NULL);
+    EXPECT_TRUE(strncmp(fixture_say(&f, "PSYNC ? -1"), "-NOMASTERLINK ", 14) == 0);
     EXPECT_TRUE(strstr(fixture_say(&f, "REPLCONF rdb-only 1"), "kvctl export") != NULL);
     EXPECT_TEXT(fixture_say(&f, "lpushy"),
                 "-ERR unknown command 'lpushy', with args beginning with: \r\n");
