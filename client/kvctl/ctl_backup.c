@@ -40,7 +40,7 @@ static enum err write_header(struct save *save, char *message)
     struct backup_header header = {.storage_id = snapshot->manifest.cluster_id,
                                    .cluster_id = snapshot->node.cluster_id,
                                    .node_id = snapshot->node_id,
-                                   .made_ms = (uint64_t)ctl_wall_ms()};
+                                   .made_ms = snapshot->requested_ms};
     if (save->backup.size > 0) {
         if (save->backup.header.node_id == header.node_id || !save->output.has_partial) return OK;
         save->has_output_failed = save_output_truncate(&save->output, message) != OK;

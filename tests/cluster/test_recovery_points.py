@@ -5,6 +5,7 @@ times of changes."""
 import datetime
 import json
 import os
+import re
 import time
 import unittest
 
@@ -53,7 +54,7 @@ class BackupAge(Case):
             cluster.start()
             wait_until("all nodes know the age",
                        lambda: all(has_metric(node, "backup_save_age_seconds ") for node in cluster.nodes), 60)
-            self.assertRegex(self.doctor(cluster, "text"), r"last backup: \d+ \w+ ago")
+            wait_until("doctor shows the age", lambda: re.search(r"last backup: \d+ \w+ ago", self.doctor(cluster, "text")), 60)
             self.assertIsInstance(json.loads(cluster.nodes[0].http("/overview", 30)[1])["backup_age_ms"], int)
             self.assertFalse(has_metric(cluster.nodes[0], "backup_stream_age_seconds "))
         restored = self.restore(path)

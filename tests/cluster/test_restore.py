@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import subprocess
+import time
 import unittest
 from pathlib import Path
 
@@ -17,6 +18,7 @@ import harness
 import typed
 from harness import SMALL, Cluster, wait_until
 from test_golden import FOLDER, unpack
+from test_import_verify import Proxy
 
 OPTIONS = {**SMALL, "retention": "256kb"}
 
@@ -24,6 +26,10 @@ OPTIONS = {**SMALL, "retention": "256kb"}
 def kvctl(*arguments, stdin=b""):
     return subprocess.run([os.path.join(harness.BIN, "kvctl"), "-o", "json", *map(str, arguments)], input=stdin,
                           capture_output=True, timeout=60 * harness.SLOW, env=harness.clean_environment(), check=False)
+
+
+def online(cluster, *arguments):
+    return cluster.kvctl("--timeout", "60s", *arguments, timeout=120)
 
 
 def rfc3339(ms):
@@ -46,7 +52,7 @@ class Restore(unittest.TestCase):
 
     def save(self, cluster):
         self.path.unlink(missing_ok=True)
-        return self.result(cluster.kvctl("-o", "json", "backup", "save", self.path, timeout=60))
+        return self.result(online(cluster, "-o", "json", "backup", "save", self.path))
 
     def attempt(self, *options, source=None, stdin=b""):
         shutil.rmtree(self.folder / "data", True)
@@ -103,7 +109,7 @@ class Restore(unittest.TestCase):
                              ("EXEC",), ("MSET", "a", 3, "b", 3)])
             first = revision(client, "first")
             client.call("EVAL", script, 0)
-            history = cluster.kvctl("history", "b").stdout.splitlines()
+            history = online(cluster, "history", "b").stdout.splitlines()
             flush = next(int(line.split()[0]) for line in history if "flush" in line)
             self.save(cluster)
         for point, values in ((first - 1, [b"1", b"1"]), (first, [b"2", b"2"]), (flush - 1, [b"3", b"3"]),
@@ -119,7 +125,7 @@ class Restore(unittest.TestCase):
             client.call("SADD", "set", *range(1000, 41000))
             middle = revision(client, "k20000")
             self.assertLess(middle >> 16, revision(client, "k40000") >> 16)
-            added = int(cluster.kvctl("history", "set").stdout.split()[0])
+            added = int(online(cluster, "history", "set").stdout.split()[0])
             points = {revision(client, "begin") + 65536: (2, 1000), middle: (40002, 1000), added - 1: (40002, 1000),
                       added: (40002, 41000)}
             self.save(cluster)
@@ -155,6 +161,24 @@ class Restore(unittest.TestCase):
             for node in cluster.nodes:
                 self.assertEqual(wait_until("a read", lambda node=node: node.call("GET", "k"), 60), b"good")
 
+    def test_a_backup_does_not_claim_to_cover_the_time_after_its_snapshot(self):
+        times_ms = []
+
+        def delay_snapshot(reply):
+            if b"\nmanifest\r" in reply:
+                times_ms.append(time.time_ns() // 1_000_000)
+                wait_until("the clock advances", lambda: time.time_ns() // 1_000_000 > times_ms[-1])
+            return reply
+
+        with Cluster(1, start=False, **SMALL) as cluster:
+            node = cluster.nodes[0]
+            proxy = Proxy(node.client_port, edit=delay_snapshot)
+            node.start({"advertise-client": proxy.url.removeprefix("redis://")}).wait_serving()
+            node.call("SET", "k", "v", timeout=60)
+            with proxy:
+                self.save(cluster)
+        self.assertLessEqual(self.result(kvctl("backup", "verify", self.path))["made_ms"], times_ms[-1])
+
     def test_an_expired_key_stays_expired(self):
         with Cluster(1, **SMALL) as cluster, cluster.nodes[0].client(30) as client:
             client.pipeline([("MULTI",), ("SET", "token", "valid", "EX", 2), ("SET", "session", "valid", "EX", 1000),
@@ -165,19 +189,25 @@ class Restore(unittest.TestCase):
         with self.restored("--rev", point) as node:
             self.assertIsNone(node.call("GET", "token"))
             self.assertIn(node.call("PTTL", "session"), range(1, 998000))
+        with Cluster(3, start=False, **SMALL) as cluster:
+            for node in cluster.nodes:
+                self.restore(node, "--rev", point)
+            for node in cluster.start().nodes:
+                self.assertEqual(wait_until("a read", lambda node=node: node.call("MGET", "token"), 60), [None])
+                self.assertIn(wait_until("a read", lambda node=node: node.call("PTTL", "session"), 60), range(1, 998000))
 
     def test_a_flush_of_compacted_data_can_be_undone_until_a_requested_compaction(self):
         with Cluster(1, **OPTIONS) as cluster:
             old = cluster.nodes[0]
 
             def disk():
-                return self.result(cluster.kvctl("-o", "json", "disk"))
+                return self.result(online(cluster, "-o", "json", "disk"))
 
             typed.fill(old, 1, "kept")
             for start in range(0, 120, 10):
                 data.fill(old, "k", 10, 8000, start)
                 data.fill(old, "churn", 15, 8000)
-            self.result(cluster.kvctl("-o", "json", "compact", timeout=60))
+            self.result(online(cluster, "-o", "json", "compact"))
             self.assertIn("table", [file["kind"] for file in disk()["files"]])
             old.call("FLUSHALL")
             point = wait_until("the flush is logged", lambda: re.search(r"revision before: (\d+)", old.log()))[1]
@@ -191,8 +221,8 @@ class Restore(unittest.TestCase):
             with self.restored("--rev", point) as node:
                 data.verify(node, "k", 120, 8000)
                 typed.verify(node, 1, "kept")
-            self.assertIn("kept for flush-grace", cluster.kvctl("disk").stdout)
-            self.assertIn("ended flush-grace", cluster.kvctl("compact", timeout=60).stdout)
+            self.assertIn("kept for flush-grace", online(cluster, "disk").stdout)
+            self.assertIn("ended flush-grace", online(cluster, "compact").stdout)
             self.save(cluster)
             oldest = re.search(r"it covers revision (\d+)", self.rejected("--rev", point))[1]
             self.result(self.attempt("--rev", oldest))

@@ -44,7 +44,7 @@ class Undo(unittest.TestCase):
 
             def write():
                 for command in (("SET", "order:17", "paid"), mistake, ("SET", "order:18", "later")):
-                    node.call(*command)
+                    node.call(*command, timeout=60)
 
             if has_archive:
                 first = listing.replace("s3://backups/prod", self.archive(cluster, write))

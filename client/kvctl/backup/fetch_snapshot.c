@@ -53,7 +53,7 @@ static enum err begin_once(struct fetch_snapshot *snapshot, char *message)
     const char *wrong = NULL;
     uint64_t index = 0;
     uint64_t node_id = 0;
-    const uint64_t requested_ms = (uint64_t)ctl_wall_ms();
+    snapshot->requested_ms = (uint64_t)ctl_wall_ms();
     enum err err = fetch_node_leader_index(node, timeout_ms, &index, message);
     if (err == OK) err = fetch_node_connect(node, timeout_ms, message);
     if (err != OK) return err;
@@ -79,7 +79,7 @@ static enum err begin_once(struct fetch_snapshot *snapshot, char *message)
     const struct kv_reply *offset = ctl_field(reply, "clock_offset");
     snapshot->wall_ms = offset->type == KV_INTEGER && manifest->stamp_ms > 0
                             ? moment_of(manifest->stamp_ms, offset->integer).wall_ms
-                            : requested_ms;
+                            : snapshot->requested_ms;
     return OK;
 }
 

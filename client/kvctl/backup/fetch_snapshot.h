@@ -20,8 +20,9 @@ struct fetch_snapshot {
     const atomic_bool *is_cancelled; /* If set, ends the retries when it becomes true. */
     struct manifest manifest;
     uint64_t node_id;
-    uint64_t wall_ms;   /* Of the snapshot's last entry. */
-    uint64_t backup_id; /* On the node; 0: released. */
+    uint64_t wall_ms;      /* Of the snapshot's last entry. */
+    uint64_t requested_ms; /* Unix time. The snapshot has every write acknowledged before it. */
+    uint64_t backup_id;    /* On the node; 0: released. */
     uint32_t failure_count;
     struct buf chunk;      /* The bytes that were read last. */
     uint64_t chunk_offset; /* In their file. */
