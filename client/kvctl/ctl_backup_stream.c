@@ -410,6 +410,7 @@ static enum ctl_exit run(struct stream *stream, const struct ctl_args *args)
     err = ship(stream, message);
     worker->is_cancelled = true;
     (void)pthread_join(thread, NULL);
+    if (err == OK) err = archive_worker_finish(worker, message);
     /* The final head extends the restorable time to the signal, even if the cluster was idle. */
     stream->head.wall_ms = stream->stop.wall_ms;
     stream->is_head_dirty = true;

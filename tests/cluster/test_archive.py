@@ -88,6 +88,15 @@ class Faults(unittest.TestCase):
             archiver.stop()
             archive.check(state)
 
+    def test_an_archive_that_disappears_is_reported_and_started_again(self):
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            archiver = archive.stream(cluster).wait_for()
+            archive.path.rename(archive.directory / "moved")
+            state = write(cluster.nodes[0])
+            archiver.stop()
+            self.assertIn("objects have disappeared", archiver.log())
+            self.assertGreaterEqual(archive.restore()["index"], state[0])
+
     def test_a_store_outage_is_retried_and_fails_a_stop(self):
         with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
             node = cluster.nodes[0]

@@ -209,7 +209,9 @@ static enum err reject(const struct archive_object *object, enum err err, char *
     char name[OBJECT_NAME_SIZE];
     const char *reason = err == ERR_NOT_FOUND ? "is missing" : "is corrupt";
     if (err == ERR_NEWER) reason = "has a newer format: upgrade kvctl";
-    return err_say(err, message, "the object %s %s", archive_format_name(object, name), reason);
+    return err_say(
+        err, message, "the object %s %s%s", archive_format_name(object, name), reason,
+        err == ERR_NEWER ? "" : " (see docs/operating/continuous-backup.md#a-damaged-archive)");
 }
 
 enum err archive_get(struct archive *archive, const struct archive_object *object,

@@ -8,6 +8,7 @@
 #include "client/kvctl/ctl_util.h"
 
 #define POLL_MS 100
+#define FINAL_ATTEMPTS 3u
 #define CHECK_MS_MAX 60000u
 
 void archive_worker_note_merge(struct archive_worker *worker, uint64_t index)
@@ -26,7 +27,7 @@ bool archive_worker_has_snapshot(const struct archive_worker *worker)
 
 /* The decision rests on a listing, so it covers another archiver's snapshots, and objects that were lost. */
 static enum err ensure_snapshot(struct archive_worker *worker, struct archive_catalog *catalog,
-                                char *message)
+                                bool is_final, char *message)
 {
     struct archive *archive = &worker->archive;
     uint64_t index = worker->leader_index;
@@ -39,8 +40,20 @@ static enum err ensure_snapshot(struct archive_worker *worker, struct archive_ca
     if (err != OK) return err;
     const bool is_usable = newest != NULL && newest->index >= worker->gap_index &&
                            archive_catalog_range(catalog, newest).index >= catalog->log_index;
+    if (!is_usable && archive_worker_has_snapshot(worker) &&
+        archive_objects_last_index(&catalog->gaps) <= worker->snapshot_index) {
+        const struct archive_object cluster = {.kind = ARCHIVE_CLUSTER,
+                                               .cluster_id = archive->cluster_id};
+        ctl_note(&worker->ctl, &(struct ctl_progress){0},
+                 "warning: objects have disappeared from %s, and earlier points may be lost; "
+                 "taking a new snapshot; check the store and run backup verify",
+                 archive->url);
+        err = archive_put_marker(archive, &cluster, message);
+        if (err != OK) return err;
+    }
     worker->snapshot_index = is_usable ? newest->index : 0;
-    if (is_usable && !archive_snapshot_is_due(catalog, newest, worker->snapshot_interval_ms))
+    if (is_usable &&
+        (is_final || !archive_snapshot_is_due(catalog, newest, worker->snapshot_interval_ms)))
         return OK;
     err = archive_snapshot_upload(archive, &worker->ctl, worker->keep_ms, &worker->is_cancelled,
                                   &index, message);
@@ -87,7 +100,7 @@ void *archive_worker_run(void *argument)
         if (now_ms >= snapshots.next_ms &&
             (now_ms >= check_ms || !archive_worker_has_snapshot(worker))) {
             struct archive_catalog catalog = {0};
-            const enum err err = ensure_snapshot(worker, &catalog, snapshots.message);
+            const enum err err = ensure_snapshot(worker, &catalog, false, snapshots.message);
             worker->is_failing = err != OK;
             if (!worker->is_cancelled) archive_retry_note(&snapshots, &worker->ctl, err);
             if (!worker->is_cancelled && worker->keep_ms > 0)
@@ -101,4 +114,16 @@ void *archive_worker_run(void *argument)
             archive_retry_note(&merging, &worker->ctl, delete_merged(worker, merging.message));
     }
     return NULL;
+}
+
+enum err archive_worker_finish(struct archive_worker *worker, char *message)
+{
+    enum err err = ERR_AGAIN;
+    worker->is_cancelled = false;
+    for (uint32_t i = 0; i < FINAL_ATTEMPTS && err != OK; i++) {
+        struct archive_catalog catalog = {0};
+        err = ensure_snapshot(worker, &catalog, true, message);
+        archive_catalog_close(&catalog);
+    }
+    return err;
 }

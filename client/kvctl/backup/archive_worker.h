@@ -25,6 +25,8 @@ struct archive_worker {
 
 /* The thread's function. @argument is the struct archive_worker. */
 void *archive_worker_run(void *argument);
+/* Call after the thread has ended. Takes a snapshot if the archive can no longer restore its newest state. */
+enum err archive_worker_finish(struct archive_worker *worker, char *message);
 /* Requests the deletion of redundant log objects from @index on. */
 void archive_worker_note_merge(struct archive_worker *worker, uint64_t index);
 /* True if the end of the log can be restored. */

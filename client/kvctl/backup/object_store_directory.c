@@ -39,7 +39,9 @@ enum err object_directory_init(struct object_directory *directory, const char *p
         return err_say(ERR_INVALID, message, "the path of the archive is too long");
     if (stat(path, &status) == 0 ? !S_ISDIR(status.st_mode) : errno == ENOTDIR) {
         return err_say(ERR_INVALID, message,
-                       "%s is not a directory; name a backup file without file://", path);
+                       "%s is not a directory; file:// names the directory of an archive, and a "
+                       "plain path names a backup file",
+                       path);
     }
     while (size > 1 && path[size - 1] == '/') size--;
     *directory = (struct object_directory){0};
