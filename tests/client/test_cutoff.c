@@ -84,6 +84,8 @@ TEST(timestamp, accepts_rfc_3339_and_ages)
         EXPECT_TRUE(timestamp_parse(accepted[i], now_ms, &ms));
         EXPECT_TEXT(timestamp_format(ms, text), "2024-02-29T23:30:00.250Z");
     }
+    EXPECT_TRUE(timestamp_parse("2024-02-29T23:30Z", now_ms, &ms));
+    EXPECT_TEXT(timestamp_format(ms, text), "2024-02-29T23:30:00.000Z");
     for (size_t i = 0; i < sizeof rejected / sizeof rejected[0]; i++)
         EXPECT_FALSE(timestamp_parse(rejected[i], now_ms, &ms));
 }

@@ -90,6 +90,23 @@ class Restore(unittest.TestCase):
         self.assertEqual(os.listdir(self.folder), ["backup"])
 
     @unittest.skipUnless(shutil.which("age-keygen"), "age is not installed")
+    def test_a_failed_write_names_the_local_directory_and_leaves_no_copy(self):
+        with Cluster(1, **OPTIONS) as cluster:
+            self.result(online(cluster, "-o", "json", "set", "key", "value"))
+            point = str(revision(cluster.nodes[0], "key"))
+            self.result(online(cluster, "-o", "json", "set", "key", "later"))
+            self.save(cluster)
+            for place, arguments in (("data directory", ("backup", "restore", self.path, "--data", "new", "--name", "n")),
+                                     ("TMPDIR", ("--timeout", "60s", "import", self.path, "--rev", point))):
+                done = subprocess.run(
+                    ["sh", "-c", 'trap "" XFSZ; ulimit -f 400; exec "$@"', "sh", os.path.abspath(f"{harness.BIN}/kvctl"),
+                     "--nodes", f"127.0.0.1:{cluster.nodes[0].client_port}", *arguments],
+                    cwd=self.folder, env=harness.clean_environment({"TMPDIR": str(self.folder)}), capture_output=True,
+                    text=True, timeout=120, check=False)
+                self.assertEqual(done.returncode, 1, done)
+                self.assertIn(place, done.stderr)
+                self.assertEqual(list(self.folder.glob("kvctl-replay-*")), [])
+
     def test_an_encrypted_backup_needs_its_identity(self):
         unpack(os.path.join(FOLDER, "backup-0.3.tar.gz"), self.folder)
         key, other, plain = (self.folder / name for name in ("key", "other", "plain"))

@@ -1,8 +1,10 @@
 #include "client/kvctl/backup/replay.h"
 
 #include <errno.h>
+#include <execinfo.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #include "client/kvctl/backup/cutoff.h"
 #include "client/kvctl/backup/temporary.h"
@@ -22,6 +24,7 @@
 #define STALL_MS 30000 /* How long a source may fail to return an entry that it has. */
 
 struct replay {
+    const struct ctl *ctl;
     struct source *source;
     struct temporary_store temporary;
     struct ctl_files temporary_files;
@@ -56,6 +59,24 @@ static enum err store_failed(const struct replay *replay, enum err err, char *me
                    "cannot write a temporary copy of the data in %s: %s; set TMPDIR to another "
                    "directory",
                    temporary_root(), err_name(err));
+}
+
+static struct replay *active; /* For report_fatal(). */
+
+/* The store ends the process after a failed write, with a message and an exit code that are meant for a node. */
+static void report_fatal(const char *event, const char *text, void *const *stack, int depth)
+{
+    const bool is_temporary = active->temporary.path[0] != 0;
+    temporary_store_remove(&active->temporary);
+    if (streq(event, "bug")) {
+        (void)fprintf(stderr, "kvctl: bug: %s\n", text);
+        backtrace_symbols_fd(stack, depth, STDERR_FILENO);
+        return;
+    }
+    _exit((int)ctl_complain(
+        active->ctl, CTL_REFUSED, "file",
+        "cannot rebuild the data in %s: %.*s; check this machine's disk and memory, and retry",
+        is_temporary ? "TMPDIR" : "the --data directory", (int)strcspn(text, ";"), text));
 }
 
 /* Writes and applies the appended entries, then seals and compacts. */
@@ -155,7 +176,9 @@ static enum err install_snapshot(struct replay *replay, const struct ctl *ctl, c
     while (err == OK && restore_want(restore, &piece)) {
         err = replay->source->read_file(replay->source, piece.file_id, piece.offset, piece.data,
                                         piece.size, message);
-        if (err == OK) err = restore_put(restore, &piece, message);
+        if (err != OK) break;
+        err = restore_put(restore, &piece, message);
+        if (err == ERR_IO) err = store_failed(replay, err, message);
         ctl_progress_show(&progress, restore->done_size, restore->file_size);
     }
     if (err == OK) err = restore_load(restore, message);
@@ -245,6 +268,9 @@ static enum err rebuild(struct replay *replay, const struct ctl *ctl, const stru
     const struct source *source = replay->source;
     struct ctl_progress progress;
     uint64_t random = 0;
+    replay->ctl = ctl;
+    active = replay;
+    check_set_reporter(report_fatal);
     if (!ctl_random(&random))
         return err_say(ERR_IO, message, "no random number: %s", strerror(errno));
     enum err err = restore_begin(&replay->restore, &replay->files->disk, &source->manifest,
@@ -299,6 +325,7 @@ void replay_close(struct replay *replay)
 {
     if (replay == NULL) return;
     restore_close(&replay->restore);
+    check_set_reporter(NULL);
     if (replay->files == &replay->temporary_files) ctl_files_close(replay->files);
     temporary_store_remove(&replay->temporary);
     buf_close(&replay->records);

@@ -16,11 +16,12 @@
 #define REQUEST_SECONDS_MAX 900L
 #define UNRESERVED "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~"
 
+/* clang-format off */
 #define FUNCTIONS(EACH)                                                                            \
-    EACH(easy_cleanup)                                                                             \
-    EACH(easy_getinfo) EACH(easy_header) EACH(easy_init) EACH(easy_perform) EACH(easy_reset)       \
-        EACH(easy_setopt) EACH(easy_strerror) EACH(free) EACH(global_init) EACH(slist_append)      \
-            EACH(slist_free_all) EACH(url) EACH(url_cleanup) EACH(url_get) EACH(url_set)
+    EACH(easy_cleanup) EACH(easy_getinfo) EACH(easy_header) EACH(easy_init) EACH(easy_perform)     \
+    EACH(easy_reset) EACH(easy_setopt) EACH(easy_strerror) EACH(free) EACH(global_init)            \
+    EACH(slist_append) EACH(slist_free_all) EACH(url) EACH(url_cleanup) EACH(url_get) EACH(url_set)
+/* clang-format on */
 #define FIELD(name) __typeof__(curl_##name) *(name);
 #define ROW(name) {"curl_" #name, offsetof(struct libcurl, name)},
 

@@ -61,9 +61,10 @@ static bool parse_absolute(struct slice text, uint64_t *ms)
     parts.tm_mon = month;
     parts.tm_mday = read_field(&reader, 2, 31, "Tt ");
     parts.tm_hour = read_field(&reader, 2, 23, ":");
-    parts.tm_min = read_field(&reader, 2, 59, ":");
-    const int64_t second = read_field(&reader, 2, 60, NULL);
-    const int64_t fraction = read_milliseconds(&reader);
+    parts.tm_min = read_field(&reader, 2, 59, NULL);
+    const bool has_seconds = accept_any(&reader, ":");
+    const int64_t second = has_seconds ? read_field(&reader, 2, 60, NULL) : 0;
+    const int64_t fraction = has_seconds ? read_milliseconds(&reader) : 0;
     const int64_t zone = read_zone(&reader);
     if (reader.bad) return false;
     const int64_t result = (timegm(&parts) + second - 60 * zone) * 1000 + fraction;
