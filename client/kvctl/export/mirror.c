@@ -242,6 +242,18 @@ static void finish_export(struct mirror *mirror)
         "the source is still being written to; stop all writers and run the command again");
 }
 
+/* The marker reveals neither evictions nor other writers, nor a command that failed in a transaction whose reply was
+ * lost. */
+static void finish_standby(struct mirror *mirror)
+{
+    struct ctl_import *import = mirror->import;
+    ctl_note(import->ctl, &import->progress,
+             "all changes up to revision %" PRIu64
+             " are applied; verifying the standby (repeat the signal to skip this)",
+             import->revision);
+    mirror_verify(mirror);
+}
+
 static void reject_own_archive(struct mirror *mirror)
 {
     char message[ERR_MESSAGE_SIZE];
@@ -287,6 +299,7 @@ void mirror_run(struct mirror *mirror)
     synchronize(mirror, true);
     while (mirror->follows && mirror_is_ok(mirror) && follow(mirror)) synchronize(mirror, false);
     if (!target->is_cluster && mirror_is_ok(mirror)) finish_export(mirror);
+    if (is_standby && mirror_is_ok(mirror)) finish_standby(mirror);
     if (!is_standby && mirror_is_ok(mirror)) target_commit(target, NULL);
     if (!mirror_is_ok(mirror))
         ctl_import_fail(import, CTL_REFUSED, "target", "%s; the copy is incomplete",

@@ -153,19 +153,43 @@ static void report(struct verifier *verifier, uint32_t database, struct slice ke
                        ctl_import_key_text(key, text), database);
 }
 
+/* A standby resumes from its marker, so running the same command again would repair nothing. */
+static const char *repair_advice(const struct mirror *mirror)
+{
+    return mirror->target.is_cluster ? "stop eviction and other writers on the standby, and run "
+                                       "the command once with --prune"
+                                     : "stop other writers to the target and run the command again";
+}
+
+/* Reads the reply to DUMP. NULL: @key exists, but exceeds FlashKV's limit for that command. */
+static const struct resp_node *read_dump(struct mirror *mirror, struct slice key)
+{
+    char text[CTL_IMPORT_TEXT_SIZE];
+    struct target *target = &mirror->target;
+    const struct resp_node *reply = ctl_redis_read(&target->redis);
+    if (target_is_unavailable(target, reply) || reply->kind != RESP_ERROR ||
+        !dataset_has_prefix(reply->text, slice_text("TOOBIG ")))
+        return ctl_redis_check(&target->redis, reply, "DUMP");
+    ctl_note(mirror->import->ctl, &mirror->import->progress,
+             "\"%s\" is too large for DUMP; only its existence and expiry are verified",
+             ctl_import_key_text(key, text));
+    return NULL;
+}
+
 /* Reads the replies for one key. */
 static bool is_equal(struct mirror *mirror, uint32_t database, const struct dataset_item *item)
 {
     struct ctl_import *import = mirror->import;
     struct rdb_entry entry;
     const int64_t expiry_ms = target_expect(&mirror->target, "PEXPIRETIME")->integer;
-    const struct resp_node *dump = target_expect(&mirror->target, "DUMP");
+    const struct resp_node *dump = read_dump(mirror, item->key);
     const uint64_t now_ms = target_now_ms(&mirror->target);
     const uint64_t horizon_ms = HORIZON_MS +
                                 (now_ms > mirror->dataset.now_ms ? now_ms : mirror->dataset.now_ms);
     struct ctl_digest source = {.horizon_ms = horizon_ms, .expiry_ms = item->expiry_ms};
     struct ctl_digest copy = {.horizon_ms = horizon_ms,
                               .expiry_ms = expiry_ms > 0 ? (uint64_t)expiry_ms : 0};
+    if (dump == NULL) return source.expiry_ms == copy.expiry_ms;
     if (dump->kind != RESP_NULL && (!rdb_payload_open(dump->text, &import->room, &entry.value) ||
                                     !ctl_digest_add_value(&copy, import, &entry.value)))
         return false;
@@ -207,9 +231,9 @@ static void verify_libraries(struct mirror *mirror)
     (void)dataset_libraries(&mirror->dataset, &payload);
     rdb_function_seal(&payload);
     if (digest_libraries(mirror, buf_slice(&payload)) != digest_target_libraries(mirror))
-        ctl_import_fail(
-            mirror->import, CTL_REFUSED, "differs",
-            "the target's function libraries differ from the source's; run the command again");
+        ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
+                        "the target's function libraries differ from the source's; %s",
+                        repair_advice(mirror));
     buf_close(&payload);
 }
 
@@ -236,9 +260,8 @@ void mirror_verify(struct mirror *mirror)
     }
     if (verifier.difference_count > 0) {
         ctl_import_fail(mirror->import, CTL_REFUSED, "differs",
-                        "keys that differ on the target: %" PRIu64
-                        "; stop other writers to the target and run the command again",
-                        verifier.difference_count);
+                        "keys that differ on the target: %" PRIu64 "; %s",
+                        verifier.difference_count, repair_advice(mirror));
     }
     if (mirror_is_ok(mirror) && mirror_selects_all(mirror)) verify_libraries(mirror);
 }
