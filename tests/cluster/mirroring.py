@@ -5,6 +5,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import sys
 import time
 import unittest
@@ -20,7 +21,12 @@ from test_like_redis import pipeline  # noqa: E402
 LIBRARY = "#!lua name=lib\nredis.register_function('answer', function() return %d end)"
 MARKER = b"kvctl-import:"
 FAMILIES = [*random_types.OF_7_4, *random_types.OF_8]
+ELECTION_MS = 3000  # A loaded machine must not cause elections of its own.
 _serials = itertools.count()
+
+
+def timeout_option():
+    return "--timeout", f"{30 * harness.SLOW}s"
 
 
 def fill(client, field_ttls=False, many=600):
@@ -49,8 +55,8 @@ class Background:
         directory = harness.work_directory("kvctl")
         self.path = pathlib.Path(directory, "kvctl.log")
         nodes = ",".join(f"{node.host}:{node.client_port}" for node in cluster.nodes)
-        self.process = harness.spawn([os.path.join(harness.BIN, "kvctl"), "--nodes", nodes, "-o", "json", *map(str, arguments)],
-                                     self.path, {**(environment or harness.clean_environment()), "TMPDIR": str(directory)})
+        command = [os.path.join(harness.BIN, "kvctl"), "--nodes", nodes, *timeout_option(), "-o", "json", *map(str, arguments)]
+        self.process = harness.spawn(command, self.path, {**(environment or harness.clean_environment()), "TMPDIR": str(directory)})
         test.addCleanup(self.kill)
 
     def log(self):
@@ -66,6 +72,10 @@ class Background:
         self.wait(f"kvctl reports '{text}'", lambda: self.log().count(text) >= times)
         return self
 
+    def is_following(self):
+        log = self.log()
+        return log.rfind("following changes") > log.rfind("copying all keys again")
+
     def kill(self):
         self.process.kill()
         self.process.wait()
@@ -78,15 +88,23 @@ class Background:
         self.process.terminate()
         return self.result(code)
 
+    def finish(self, copies=1):
+        """Stops it and checks the number of full copies. Two causes of a copy depend on timing: a stall during a
+        failover shifts log time, and a long batch that ends with SWAPDB exceeds a standby's limit."""
+        report = self.stop()
+        copies += len(re.findall("(?i)clock was corrected|TOOBIG a transaction or script with 'swapdb'", self.log()))
+        self.test.assertEqual(copies, report["full_copies"], self.log())
+
 
 class MirrorTest(unittest.TestCase):
     def kvctl(self, cluster, *arguments, code=DONE):
-        done = cluster.kvctl(*map(str, arguments), timeout=90)
+        done = cluster.kvctl(*timeout_option(), *map(str, arguments), timeout=90)
         self.assertEqual(code, done.returncode, done.stdout + done.stderr)
         return done.stdout + done.stderr
 
     def assert_same(self, source, target, ignored=None):
-        ours, theirs = (side if isinstance(side, dict) else content(side) for side in (source, target))
+        ours, theirs = (side if isinstance(side, dict) else wait_until("the keys are read", lambda side=side: content(side), 60)
+                        for side in (source, target))
         self.assertTrue(ours)
         for name in ours | theirs:
             if not (ignored and name[1].startswith(ignored)) and not is_same(ours.get(name), theirs.get(name)):
@@ -95,16 +113,16 @@ class MirrorTest(unittest.TestCase):
                 self.fail(f"{name} differs:\n{a[at:]:.600}\n{b[at:]:.600}")
 
     def catch_up(self, follower, source, target, key="barrier"):
-        """Both clients have selected the same database."""
+        """Both clients have selected the same database. In a full copy, the key arrives before others."""
         serial = b"%d" % next(_serials)
-        source.call("SET", key, serial)
-        follower.wait("the target catches up", lambda: target.pipeline([("GET", key)]) == [serial])
+        wait_until("the source accepts a write", lambda: source.call("SET", key, serial), 60)
+        follower.wait("the target catches up", lambda: target.pipeline([("GET", key)]) == [serial] and follower.is_following())
 
     def restart_leader(self, cluster):
         leader = cluster.leader()
         leader.kill()
         leader.start()
-        leader.wait_serving()
+        leader.wait_serving(60)
 
     def random_rounds(self, sizes):
         """For each family of commands and each index into random_types.SIZES: a name, the commands that create the

@@ -14,7 +14,7 @@ import harness
 from certs import Certs
 from harness import Client, Cluster, wait_until
 from importing import NO_ANSWER, REFUSED, USAGE, content, run
-from mirroring import LIBRARY, MARKER, Background, MirrorTest, fill
+from mirroring import ELECTION_MS, LIBRARY, MARKER, Background, MirrorTest, fill, timeout_option
 from reference import Redis
 
 
@@ -24,7 +24,7 @@ class ExportTest(MirrorTest):
 
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster(cls.node_count))
+        cls.cluster = cls.enterClassContext(Cluster(cls.node_count, election_timeout=ELECTION_MS))
 
     def setUp(self):
         self.connect()
@@ -55,7 +55,7 @@ class ExportTest(MirrorTest):
         self.catch_up(self.follower, self.ours, self.theirs, **more)
 
     def finish(self, copies=1):
-        self.assertEqual(copies, self.follower.stop()["full_copies"], self.follower.log())
+        self.follower.finish(copies)
         self.assert_same(self.ours, self.theirs)
 
 
@@ -98,7 +98,8 @@ class Files(ExportTest):
 
     def test_standard_output_and_a_large_collection(self):
         run(self.ours, (("RPUSH", "large", os.urandom(100_000)) for _ in range(100)))
-        command = [os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.nodes[0].client_port}", "export", "-"]
+        command = [os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.nodes[0].client_port}",
+                   *timeout_option(), "export", "-"]
         for path, code in ((self.file, 0), ("/dev/full", REFUSED)):
             with open(path, "wb") as out:
                 done = subprocess.run(command, stdout=out, stderr=subprocess.PIPE, env=harness.clean_environment(), check=False)
@@ -285,7 +286,7 @@ class Following(ExportTest):
             if self.follower.process.poll() is not None or b"cmdstat_scan" in self.theirs.call("INFO", "commandstats"):
                 break
             safe = number
-        if self.follower.process.wait(90) == 0:
+        if self.follower.process.wait(90 * harness.SLOW) == 0:
             self.assertGreaterEqual(int(self.theirs.call("GET", "counter") or 0), safe)
         else:
             self.assertIn("still being written to", str(self.follower.result(REFUSED)))

@@ -1,31 +1,40 @@
 #!/usr/bin/env python3
 """kvctl import of a backup file into a running cluster."""
 
+import datetime
 import os
 import pathlib
 import subprocess
+import time
 
 import harness
+from archived import make_key
 from harness import Cluster, wait_until
 from importing import REFUSED, USAGE, content, run
-from mirroring import LIBRARY, Background, MirrorTest, fill
+from mirroring import ELECTION_MS, LIBRARY, Background, MirrorTest, fill, timeout_option
 
 
-class Repair(MirrorTest):
+class RepairTest(MirrorTest):
+    node_count = 1
+
     @classmethod
     def setUpClass(cls):
-        cls.cluster = cls.enterClassContext(Cluster())
+        cls.cluster = cls.enterClassContext(Cluster(cls.node_count, election_timeout=ELECTION_MS))
 
     def setUp(self):
-        self.ours = self.enterContext(self.cluster.followers()[0].client(60))
+        self.ours = self.enterContext(self.cluster.leader().client(60))
         run(self.ours, [("FLUSHALL",), ("FUNCTION", "FLUSH")])
         self.file = pathlib.Path(harness.work_directory("repair"), "backup")
 
-    def save(self):
-        self.kvctl(self.cluster, "backup", "save", self.file)
+    def save(self, *options):
+        self.kvctl(self.cluster, "backup", "save", self.file, *options)
 
     def repair(self, *arguments, **more):
         return self.kvctl(self.cluster, "import", self.file, *arguments, **more)
+
+
+class Failover(RepairTest):
+    node_count = 3
 
     def test_everything_is_restored_while_the_leader_dies(self):
         fill(self.ours, field_ttls=True)
@@ -41,6 +50,22 @@ class Repair(MirrorTest):
             self.assert_same(before, client)
             self.assertEqual(42, client.call("FCALL", "answer", 0))
 
+
+class Repair(RepairTest):
+    def test_an_encrypted_backup_is_imported_at_a_time(self):
+        identity, recipient = make_key(self.file.parent)
+        self.ours.call("SET", "k", "old")
+        between = time.time() + 0.5  # The times of log entries follow the wall clock only approximately.
+        wait_until("the clock advances", lambda: time.time() > between + 0.5)
+        self.ours.call("SET", "k", "new")
+        self.save("--recipient", recipient)
+        at = datetime.datetime.fromtimestamp(between, datetime.UTC).isoformat(timespec="milliseconds")
+        self.assertIn("--identity", self.repair("--at", at, code=REFUSED))
+        self.repair("--at", "2001-01-01T00:00:00Z", "--identity", identity, "--prune", code=REFUSED)
+        self.assertEqual(b"new", self.ours.call("GET", "k"))
+        self.repair("--at", at, "--identity", identity)
+        self.assertEqual(b"old", self.ours.call("GET", "k"))
+
     def test_a_prefix_is_restored_to_a_revision(self):
         run(self.ours, [("MSET", "user:1", "old", "other", "old"), ("FUNCTION", "LOAD", LIBRARY % 1)])
         revision = self.ours.call("KV.INDEX") << 16 | 0xFFFF
@@ -55,7 +80,7 @@ class Repair(MirrorTest):
         self.assertEqual(2, self.ours.call("FCALL", "answer", 0))
 
     def test_expired_keys_return_only_on_request(self):
-        run(self.ours, [("MULTI",), ("SET", "short", 1, "PX", 500), ("SET", "long", 1, "EX", 90_000), ("EXEC",)])
+        run(self.ours, [("MULTI",), ("SET", "short", 1, "PX", 2000), ("SET", "long", 1, "EX", 90_000), ("EXEC",)])
         revision = self.ours.call("KV.GET", "long")[1] | 0xFFFF
         expiry = self.ours.call("PEXPIRETIME", "long")
         wait_until("the key expires", lambda: not self.ours.call("EXISTS", "short"))
@@ -63,7 +88,7 @@ class Repair(MirrorTest):
         self.assertRegex(self.repair("--rev", revision), "keys: 1 copied .*, 1 expired")
         self.assertEqual(0, self.ours.call("EXISTS", "short"))
         self.assertIn("keys: 2 copied", self.repair("--rev", revision, "--resume-ttls"))
-        self.assertGreater(self.ours.call("PEXPIRETIME", "long"), expiry + 400)
+        self.assertGreater(self.ours.call("PEXPIRETIME", "long"), expiry + 1000)
 
     def test_a_pipe_is_read_and_corruption_changes_nothing(self):
         self.ours.call("SET", "k", "old")
@@ -72,7 +97,8 @@ class Repair(MirrorTest):
         data = self.file.read_bytes()
         for name, piped, code, value in (("-", data[:-100], REFUSED, b"new"), ("/dev/stdin", data, 0, b"old"), ("-", data, 0, b"old")):
             done = subprocess.run([os.path.join(harness.BIN, "kvctl"), "--nodes", f"127.0.0.1:{self.cluster.leader().client_port}",
-                                   "import", name], input=piped, capture_output=True, env=harness.clean_environment(), check=False)
+                                   *timeout_option(), "import", name],
+                                  input=piped, capture_output=True, env=harness.clean_environment(), check=False)
             self.assertEqual((code, value), (done.returncode, self.ours.call("GETSET", "k", "new")), done.stderr)
 
     def test_options_of_other_sources_are_rejected(self):

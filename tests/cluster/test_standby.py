@@ -3,12 +3,13 @@
 
 import os
 import pathlib
+import sys
 
 import harness
 from certs import Certs
 from harness import Cluster, wait_until
 from importing import NO_ANSWER, REFUSED, run
-from mirroring import MARKER, Background, MirrorTest, fill
+from mirroring import ELECTION_MS, MARKER, Background, MirrorTest, fill
 from s3 import S3
 
 
@@ -17,8 +18,8 @@ class Standby(MirrorTest):
     archive = None
 
     def prepare(self, node_count=1, **options):
-        self.primary = self.enterContext(Cluster(node_count, **options))
-        self.standby = self.enterContext(Cluster(node_count, cluster_token="standby"))
+        self.primary = self.enterContext(Cluster(node_count, election_timeout=ELECTION_MS, **options))
+        self.standby = self.enterContext(Cluster(node_count, election_timeout=ELECTION_MS, cluster_token="standby"))
         self.archive = self.archive or f"file://{harness.work_directory('archive')}"
         self.connect()
         fill(self.ours, field_ttls=True)
@@ -47,7 +48,7 @@ class Standby(MirrorTest):
         rounds = list(self.random_rounds([3]))
         # Each comparison waits for the archiver, so ten families run at once, each in its own database.
         for first in range(0, len(rounds), 10):
-            self.ours.call("FLUSHALL")
+            wait_until("the primary is flushed", lambda: self.ours.call("FLUSHALL"), 60)
             for step in range(3):
                 for database, (_, begin, pipelines) in enumerate(rounds[first:first + 10], 3):
                     for commands in pipelines[step - 1::2] if step else [begin]:
@@ -57,7 +58,7 @@ class Standby(MirrorTest):
                     self.connect()
                 with self.subTest(rounds[first][0], step=step):
                     self.check()
-        self.assertEqual(1, self.follower.stop()["full_copies"], self.follower.log())
+        self.follower.finish()
 
     def test_kill_resume_and_promote(self):
         self.prepare()
@@ -77,6 +78,29 @@ class Standby(MirrorTest):
         self.theirs.call("DEL", *self.theirs.call("KEYS", MARKER + b"*"))
         self.assertIn("not empty", str(self.start(self.standby, "import", "--follow").result(REFUSED)))
         self.assert_same(self.ours, self.theirs)
+
+    def test_evicted_and_changed_keys_are_reported_until_a_new_copy(self):
+        self.prepare()
+        self.follow()
+        self.theirs.call("LSET", "list:many", 5, "x")
+        self.theirs.call("KV.BUDGET", 3, "MAXBYTES", 1, "POLICY", "allkeys-random")
+        wait_until("the standby evicts", lambda: not run(self.theirs, [("SELECT", 3), ("DBSIZE",), ("SELECT", 0)])[1], 60)
+        self.theirs.call("KV.BUDGET", 3, "MAXBYTES", 0, "POLICY", "default")
+        for options in ((), ("--prune",)):
+            self.assertRegex(str(self.follower.stop(REFUSED)), "differ on the target: 2;.*--prune")
+            self.follow(*options)
+        self.follower.finish()
+        self.assert_same(self.ours, self.theirs, MARKER)
+
+    if "--long" in sys.argv:
+        def test_a_key_too_large_for_dump_does_not_prevent_promotion(self):
+            self.prepare()
+            for _ in range(66):
+                self.ours.call("RPUSH", "large", os.urandom(2 ** 20))
+            self.follow()
+            self.catch_up(self.follower, self.ours, self.theirs)
+            self.follower.stop()
+            self.assertIn("too large for DUMP", self.follower.log())
 
     def test_a_gap_causes_a_new_copy(self):
         self.prepare(segment_size="256KB", retention="256KB")
