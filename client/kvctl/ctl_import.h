@@ -49,7 +49,8 @@ struct ctl_import {
     uint64_t revision, time_ms; /* the copied state of a FlashKV source; otherwise 0 */
     uint64_t copy_count;        /* full copies of a FlashKV source */
     bool is_export;
-    bool is_quiet; /* Standard output has the data, so the totals are omitted. */
+    bool is_from_flashkv; /* An export, or an import of a backup or an archive. */
+    bool is_quiet;        /* Standard output has the data, so the totals are omitted. */
     bool is_resumed;
     bool ends_at_signal; /* A signal ends the import normally. */
     uint64_t copied_count, copied_size, same_count, deleted_count, expired_count;

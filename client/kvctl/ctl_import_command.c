@@ -6,15 +6,17 @@
 
 bool ctl_import_connect(struct ctl_import *import)
 {
+    /* For RDB files and Redis servers, release 0.2 accepts --db 0 and copies all databases. */
+    const bool names_database = import->target_database >= (import->is_from_flashkv ? 0 : 1);
     if (ctl_import_state_database(import) >= SPACE_DATABASES ||
-        (import->only_database < 0 && import->target_database > 0)) {
+        (import->only_database < 0 && names_database)) {
         ctl_import_fail(
             import, CTL_USAGE, "usage",
             import->is_export
                 ? "to export one database give --source-db N; --db, or /M in the URL, sets its "
-                  "number on the target, 0 to 15"
+                  "number on the target, 0 to 15; omit both to export all databases"
                 : "to import one database under another number give both: --source-db N, or "
-                  "/N in the URL, and --db with 0 to 15");
+                  "/N in the URL, and --db with 0 to 15; omit both to import all databases");
     }
     if (import->exit == CTL_DONE) import->exit = ctl_connect(import->ctl);
     return import->exit == CTL_DONE;

@@ -8,6 +8,7 @@ import shutil
 import signal
 import subprocess
 import sys
+import time
 import unittest
 
 import harness
@@ -116,7 +117,8 @@ class Files(ExportTest):
                 (REFUSED, "already exists", self.file), (REFUSED, "cannot write", self.directory / "no" / "file"),
                 (USAGE, "not for a file", self.file, "--follow"), (USAGE, "redis or valkey", self.file, "--format", "x"),
                 (USAGE, "--prefix is empty", self.file, "--prefix", ""), (USAGE, "0 to 15", self.file, "--source-db", 16),
-                (USAGE, "--source-db", closed + "/2"), (USAGE, "give a server as", closed.removeprefix("redis://")),
+                (USAGE, "--source-db", closed + "/2"), (USAGE, "--source-db", closed + "/0", "--prune"),
+                (USAGE, "give a server as", closed.removeprefix("redis://")),
                 (USAGE, "is for a file", closed, "--format", "redis"), (NO_ANSWER, "refused", closed)):
             with self.subTest(arguments):
                 self.assertIn(text, self.export(*arguments, code=code))
@@ -308,6 +310,7 @@ class Failovers(ExportTest):
     def check_random_commands(self, release):
         self.serve(release)
         self.follow()
+        began = time.monotonic()
         for at, (name, begin, pipelines) in enumerate(self.random_rounds([3])):
             with self.subTest(name):
                 for step, commands in enumerate([[("FLUSHALL",), *begin], *pipelines]):
@@ -318,6 +321,9 @@ class Failovers(ExportTest):
                     if step % 3 == 0:
                         self.sync()
                         self.assert_same(self.ours, self.theirs, MARKER)
+        if self.follower.log().count("following changes") == 1:
+            outages = self.follower.log().partition("following changes")[2].count("the source is unreachable")
+            self.assertLessEqual(outages, 2 + (time.monotonic() - began) / 10, "at most one report in 10 s")
         self.finish()
 
     def test_random_commands(self):

@@ -79,6 +79,24 @@ class Repair(RepairTest):
         self.assertEqual(4, len(content(self.ours)))
         self.assertEqual(2, self.ours.call("FCALL", "answer", 0))
 
+    def test_an_empty_selection_changes_nothing(self):
+        self.ours.call("SET", "order:1", 1)
+        self.save()
+        for options in (("--source-db", 1, "--db", 0, "--prune"), ("--prefix", "order:*")):
+            self.assertRegex(self.repair(*options, code=REFUSED), "no key matches.*not a pattern")
+            self.assertEqual([(0, b"order:1")], list(content(self.ours)))
+
+    def test_a_failed_import_names_the_key_that_it_leaves(self):
+        self.ours.call("SET", "k", 1)
+        self.save()
+        self.addCleanup(self.ours.call, "ACL", "SETUSER", "default", "allkeys")
+        self.ours.call("ACL", "SETUSER", "default", "resetkeys", "~kvctl-import:*")
+        output = self.repair(code=REFUSED)
+        self.ours.call("ACL", "SETUSER", "default", "allkeys")
+        self.assertIn(self.ours.call("KEYS", "kvctl-import:*")[0].decode(), output)
+        self.repair()
+        self.assertEqual([b"k"], self.ours.call("KEYS", "*"))
+
     def test_expired_keys_return_only_on_request(self):
         run(self.ours, [("MULTI",), ("SET", "short", 1, "PX", 2000), ("SET", "long", 1, "EX", 90_000), ("EXEC",)])
         revision = self.ours.call("KV.GET", "long")[1] | 0xFFFF
@@ -106,7 +124,8 @@ class Repair(RepairTest):
         rdb = self.file.with_suffix(".rdb")
         self.kvctl(self.cluster, "export", rdb)
         for text, *arguments in (("needs an archive", self.file, "--follow"), ("not for a backup", self.file, "--keep"),
-                                 ("give both", self.file, "-n", 1), ("is for a backup", rdb, "--prefix", "p"),
+                                 ("give both", self.file, "-n", 1), ("give both", self.file, "-n", 0, "--prefix", "p", "--prune"),
+                                 ("is for a backup", rdb, "--prefix", "p"),
                                  ("is for a backup", f"redis://127.0.0.1:{harness.free_port()}", "--prune")):
             with self.subTest(arguments):
                 self.assertIn(text, self.kvctl(self.cluster, "import", *arguments, code=USAGE))

@@ -144,7 +144,9 @@ class Standby(MirrorTest):
                     "tls-ca-cert-file": certs / "ca.crt", "tls-auth-clients": "no"})
         login = ["--cacert", str(certs / "ca.crt"), "--user", "mover", "--pass-file", str(password)]
         wait_until("the node serves", lambda: self.standby.kvctl(*login, "set", "list:extra", "1").returncode == 0, 60)
-        self.assertIn("NOPERM", str(self.start(self.standby, *login, "import").result(REFUSED)))
+        rejected = self.start(self.standby, *login, "import")
+        rejected.result(REFUSED)
+        self.assertIn("NOPERM", rejected.log())
         report = self.start(self.standby, *login, "import", "--prefix", "list:", "--prune").result()
         self.assertEqual((3, 1), (report["copied"], report["deleted"]))
 

@@ -18,6 +18,7 @@ void mirror_init(struct mirror *mirror, struct ctl_import *import, const struct 
                               .resumes_ttls = ctl_is_given(args, CTL_RESUME_TTLS),
                               .encoder.dataset = &mirror->dataset,
                               .target.import = import};
+    import->is_from_flashkv = true;
     if (import->only_database >= (int64_t)SPACE_DATABASES)
         ctl_import_fail(import, CTL_USAGE, "usage", "--source-db takes a number from 0 to 15");
 }
@@ -194,6 +195,18 @@ static bool resume(struct mirror *mirror, const struct target_checkpoint *checkp
 
 /* ---- the phases ------------------------------------------------------------------------------ */
 
+/* With --prune, a mistyped selection would delete keys and restore none. */
+static void require_selected_key(struct mirror *mirror)
+{
+    struct mirror_walk walk = {.mirror = mirror, .activity = "inspecting"};
+    if (mirror_selects_all(mirror) || mirror_next(&walk) || !mirror_is_ok(mirror)) return;
+    ctl_import_fail(mirror->import, CTL_REFUSED, "source",
+                    "no key matches at revision %" PRIu64
+                    ", so nothing was changed; check the point in time, "
+                    "--source-db and --prefix (a literal prefix, not a pattern)",
+                    replay_revision(mirror->replay));
+}
+
 /* Makes the target equal to some state of the source. */
 static void synchronize(struct mirror *mirror, bool is_first)
 {
@@ -208,7 +221,8 @@ static void synchronize(struct mirror *mirror, bool is_first)
     if (is_first && mirror->follows && target->is_cluster && !mirror->prunes &&
         checkpoint.index != 0 && resume(mirror, &checkpoint))
         return;
-    if (mirror_load(mirror)) mirror_copy(mirror, prunes);
+    if (mirror_load(mirror) && !is_exclusive) require_selected_key(mirror);
+    if (mirror_is_ok(mirror)) mirror_copy(mirror, prunes);
 }
 
 /* Returns true if all keys must be copied again. */
@@ -304,6 +318,11 @@ void mirror_run(struct mirror *mirror)
     if (!mirror_is_ok(mirror))
         ctl_import_fail(import, CTL_REFUSED, "target", "%s; the copy is incomplete",
                         target->diverged);
+    if (target->is_cluster && !is_standby && import->exit != CTL_DONE && import->copy_count > 0)
+        ctl_note(import->ctl, &import->progress,
+                 "the import is incomplete and may have left keys that start with %s; run it "
+                 "again, or delete them",
+                 import->name);
     if (is_standby && import->exit == CTL_DONE)
         ctl_note(import->ctl, &import->progress, "to promote the standby, delete its key %s",
                  import->name);

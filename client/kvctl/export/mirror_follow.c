@@ -21,6 +21,7 @@ struct follower {
     uint64_t final_index; /* The source's last index after the signal; 0: not known yet. */
     int64_t patient_ms;   /* The last time at which there was progress, or no signal. */
     int64_t forwarded_ms, status_ms;
+    int64_t quiet_ms; /* Until then, no further outage is reported. */
 };
 
 /* Sleeps after @err, which is not OK. Returns false if waiting will not help. */
@@ -37,9 +38,11 @@ static bool wait_for_source(struct follower *follower, enum err err)
         ctl_import_fail(import, CTL_REFUSED, "source", "%s", follower->message);
         return false;
     }
-    if (err == ERR_AGAIN && !follower->is_unreachable)
+    if (err == ERR_AGAIN && !follower->is_unreachable && ctl_now_ms() >= follower->quiet_ms) {
+        follower->quiet_ms = ctl_now_ms() + STATUS_MS;
         ctl_note(import->ctl, &import->progress, "the source is unreachable, retrying: %s",
                  follower->message);
+    }
     follower->is_unreachable = err == ERR_AGAIN;
     if (!ctl_import_is_signalled() || follower->patient_ms == 0)
         follower->patient_ms = ctl_now_ms();
