@@ -107,7 +107,7 @@ class Files(ExportTest):
             self.assertEqual(code, done.returncode, done.stderr)
         self.assert_loads(b"REDIS0006", None)
         self.theirs.call("FLUSHALL")
-        self.export(self.url)
+        self.export(self.url + "/0")
         self.assert_same(self.ours, self.theirs)
 
     def test_mistakes_are_explained(self):

@@ -197,7 +197,9 @@ static void export_server(struct mirror *mirror, const struct ctl_args *args)
     if (ctl_is_given(args, CTL_FORMAT))
         ctl_import_fail(import, CTL_USAGE, "usage",
                         "--format is for a file; a server's format is detected");
-    if (url->database >= 0) import->target_database = url->database;
+    /* Many URLs end in /0 by habit. That is harmless unless --prune could delete keys in other databases. */
+    const bool is_default = url->database == 0 && import->only_database < 0 && !mirror->prunes;
+    if (url->database >= 0 && !is_default) import->target_database = url->database;
     mirror_run(mirror);
 }
 
