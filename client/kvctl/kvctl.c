@@ -631,16 +631,18 @@ static bool makes_change(const struct ctl_command *command, const struct ctl_arg
     return false;
 }
 
-/* SIGPIPE is ignored meanwhile: it would end kvctl without a word about the change. */
+/* SIGPIPE and SIGXFSZ are ignored meanwhile: they would end kvctl without a word about the change. */
 static enum ctl_exit run_change(struct ctl *ctl, const struct ctl_command *command,
                                 const struct ctl_args *args)
 {
     void (*const handler)(int) = signal(SIGPIPE, SIG_IGN);
+    void (*const size_handler)(int) = signal(SIGXFSZ, SIG_IGN);
     const enum ctl_exit exit = command->run(ctl, args);
     if (exit == CTL_DONE && ctl->effect == NULL)
         ctl->effect = "the change was made: do not retry it blindly";
     (void)fflush(stdout); /* ctl_flush() reports a failure. */
     (void)signal(SIGPIPE, handler);
+    (void)signal(SIGXFSZ, size_handler);
     return exit;
 }
 

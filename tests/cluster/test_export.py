@@ -108,6 +108,7 @@ class Files(ExportTest):
         self.assert_loads(b"REDIS0006", None)
         self.theirs.call("FLUSHALL")
         self.export(self.url + "/0")
+        self.assertIn("no key matches", self.export(self.url + "/0", "--source-db", 13, "--prune", code=REFUSED))
         self.assert_same(self.ours, self.theirs)
 
     def test_mistakes_are_explained(self):

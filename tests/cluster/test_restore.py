@@ -99,7 +99,7 @@ class Restore(unittest.TestCase):
             for place, arguments in (("data directory", ("backup", "restore", self.path, "--data", "new", "--name", "n")),
                                      ("TMPDIR", ("--timeout", "60s", "import", self.path, "--rev", point))):
                 done = subprocess.run(
-                    ["sh", "-c", 'trap "" XFSZ; ulimit -f 400; exec "$@"', "sh", os.path.abspath(f"{harness.BIN}/kvctl"),
+                    ["sh", "-c", 'ulimit -f 400; exec "$@"', "sh", os.path.abspath(f"{harness.BIN}/kvctl"),
                      "--nodes", f"127.0.0.1:{cluster.nodes[0].client_port}", *arguments],
                     cwd=self.folder, env=harness.clean_environment({"TMPDIR": str(self.folder)}), capture_output=True,
                     text=True, timeout=120, check=False)

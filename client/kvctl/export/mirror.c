@@ -221,7 +221,9 @@ static void synchronize(struct mirror *mirror, bool is_first)
     if (is_first && mirror->follows && target->is_cluster && !mirror->prunes &&
         checkpoint.index != 0 && resume(mirror, &checkpoint))
         return;
-    if (mirror_load(mirror) && !is_exclusive) require_selected_key(mirror);
+    /* A follower may wait for its first key. */
+    if (mirror_load(mirror) && (!mirror->follows || (mirror->prunes && !has_marker && is_first)))
+        require_selected_key(mirror);
     if (mirror_is_ok(mirror)) mirror_copy(mirror, prunes);
 }
 
