@@ -2,6 +2,7 @@
 """Real processes: kvctl backup stream, list and verify on a directory, restores from it, and backup save to pipes."""
 
 import contextlib
+import ctypes
 import datetime
 import json
 import os
@@ -220,6 +221,22 @@ class Objects(unittest.TestCase):
             archive.check(state)
             archive.check(after_snapshot)
             archive.verify()
+
+    def test_replay_rejects_a_state_hash_that_differs_from_the_clusters(self):
+        xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits_withSeed
+        xxh3.restype, xxh3.argtypes = ctypes.c_uint64, (ctypes.c_char_p, ctypes.c_size_t, ctypes.c_uint64)
+        with Cluster(1, **OPTIONS) as cluster, Archive() as archive:
+            archiver = archive.stream(cluster).wait_for()
+            write(cluster.nodes[0])
+            archiver.stop()
+            archive.restore()
+            for path in archive.objects("/log"):
+                data, name = path.read_bytes(), bytes(path.relative_to(archive.path))
+                body = data[16:24] + b"mismatch" + data[32:]
+                checksum = xxh3(body, len(body), xxh3(name, len(name), 0))
+                path.write_bytes(data[:8] + checksum.to_bytes(8, "little") + body)
+            self.assertIn("state hash", archive.restore(code=1))
+            self.assertIn("state hash", kvctl("--timeout", "60s", "import", archive.url, cluster=cluster, code=1))
 
     def test_the_golden_archive_restores(self):
         with Archive() as archive, tarfile.open(GOLDEN / "v1.tar.gz") as packed:

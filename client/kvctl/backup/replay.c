@@ -35,6 +35,9 @@ struct replay {
     struct slice next;  /* The record that replay_peek() returned. */
     uint64_t pending_size;
     uint64_t clock_ms;
+    uint64_t
+        expected_index; /* An appended entry after which the cluster had expected_hash; or 0. */
+    uint64_t expected_hash;
     uint64_t cut_revision; /* Of the last effect, if the last entry was shortened; or 0. */
 };
 
@@ -79,13 +82,31 @@ static void report_fatal(const char *event, const char *text, void *const *stack
         is_temporary ? "TMPDIR" : "the --data directory", (int)strcspn(text, ";"), text));
 }
 
+/* Applies the appended entries, and compares the result with the cluster's state hash where that is known. */
+static enum err apply(struct replay *replay, char *message)
+{
+    struct store *store = replay->restore.store;
+    const uint64_t index = replay->expected_index;
+    enum err err = index != 0 ? store_apply(store, index) : OK;
+    if (err == OK && index != 0 && spaces_hash(store_spaces(store)) != replay->expected_hash) {
+        return err_say(ERR_CORRUPT, message,
+                       "the state hash at revision %" PRIu64
+                       " differs from the cluster's; choose an earlier point, and run kvctl check "
+                       "on that cluster",
+                       revision_of(index, UINT16_MAX));
+    }
+    replay->expected_index = 0;
+    if (err == OK) err = store_apply(store, store_last_index(store));
+    return err == OK ? OK : store_failed(replay, err, message);
+}
+
 /* Writes and applies the appended entries, then seals and compacts. */
 static enum err write_group(struct replay *replay, char *message)
 {
     struct store *store = replay->restore.store;
     enum err err = store_flush_wait(store);
-    if (err == OK) err = store_apply(store, store_last_index(store));
-    if (err != OK) return store_failed(replay, err, message);
+    err = err == OK ? apply(replay, message) : store_failed(replay, err, message);
+    if (err != OK) return err;
     replay->pending_size = 0;
     replay->clock_ms += GROUP_MS;
     do {
@@ -101,6 +122,10 @@ static enum err append_next(struct replay *replay, char *message)
     replay->position += replay->next.size;
     replay->pending_size += replay->next.size;
     replay->next = (struct slice){0};
+    if (replay->position == replay->records.size && replay->source->state_hash != 0) {
+        replay->expected_index = store_last_index(replay->restore.store);
+        replay->expected_hash = replay->source->state_hash;
+    }
     return replay->pending_size >= GROUP_SIZE ? write_group(replay, message) : OK;
 }
 
@@ -110,8 +135,7 @@ enum err replay_apply(struct replay *replay, char *message)
     enum err err = append_next(replay, message);
     if (err != OK) return err;
     if (store_placeable_index(store) < store_last_index(store)) err = store_flush_wait(store);
-    if (err == OK) err = store_apply(store, store_last_index(store));
-    return err == OK ? OK : store_failed(replay, err, message);
+    return err == OK ? apply(replay, message) : store_failed(replay, err, message);
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

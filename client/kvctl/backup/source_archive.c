@@ -112,6 +112,7 @@ static enum err read_listed(struct archive_source *self, uint64_t index, struct 
     for (uint64_t i = low; i < logs->count; i++) {
         if (logs->items[i].first_index > index) continue;
         err = archive_get(&self->archive, &logs->items[i], records, message);
+        self->source.state_hash = self->archive.state_hash;
         if (archive_is_transient(err)) break;
         if (err != OK) continue;
         uint64_t skip = 0;

@@ -5,7 +5,7 @@
 #include "client/kvctl/backup/source.h"
 
 /* The entries up to source->last_index include all writes that were acknowledged before this time, by the archiver's
- * clock. It advances about once a minute while the cluster is idle. 0: unknown, or @source is not an archive. */
+ * clock. It advances every few seconds while the cluster is idle. 0: unknown, or @source is not an archive. */
 uint64_t source_archive_current_ms(const struct source *source);
 
 #endif

@@ -61,6 +61,7 @@ static enum err read_log(struct source *source, uint64_t index, struct buf *reco
     fetch_snapshot_close(&self->snapshot); /* The node may now delete the files. */
     records->size = 0;
     const enum err err = fetch_log_read(&self->log, index, records, message);
+    source->state_hash = self->log.state_hash;
     if (self->log.last_index > source->last_index) source->last_index = self->log.last_index;
     return err;
 }

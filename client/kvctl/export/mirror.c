@@ -100,7 +100,9 @@ static enum err read_log(struct source *source, uint64_t index, struct buf *reco
 {
     const struct mirror *mirror = LIST_ITEM(source, struct mirror, interruptible);
     if (!ctl_import_is_running(mirror->import)) return err_say(ERR_CLOSED, message, "interrupted");
-    return mirror->source->read_log(mirror->source, index, records, message);
+    const enum err err = mirror->source->read_log(mirror->source, index, records, message);
+    source->state_hash = mirror->source->state_hash;
+    return err;
 }
 
 static enum err open_replay(struct mirror *mirror, struct source_point point, char *message)
