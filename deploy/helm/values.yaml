@@ -35,7 +35,6 @@ insecure: false
 storage:
   size: 10Gi
   className: "" # the default class. It must honour fsync: no in-memory or network file system
-# Without a CPU limit, a busy node uses a whole CPU for polling. The option `busy-poll: 0` disables polling.
 resources:
   requests: { cpu: 250m, memory: 512Mi }
   limits: { memory: 2Gi }

@@ -229,7 +229,7 @@ static bool set_number(const struct row *row, uint64_t *field, struct slice text
     bool is_on = false;
     if (row->offset == offsetof(struct config, busy_poll_us) && wrong != NULL &&
         input_flag(text, &is_on)) {
-        wrong = input_us(slice_text(is_on ? row->option.fallback : "0"), &number);
+        wrong = input_us(slice_text(is_on ? "200us" : "0"), &number);
     }
     if (row->offset == offsetof(struct config, slowlog_us) && slice_equal(text, slice_text("-1"))) {
         *field = UINT64_MAX;

@@ -21,7 +21,7 @@ from clockio import Clock
 from harness import SMALL, Cluster, Lost, Unsent, clean_environment, wait_until
 from history import Load
 
-OPTIONS = {**SMALL, "retention": "256mb", "busy_poll": 0}
+OPTIONS = {**SMALL, "retention": "256mb"}
 GOLDEN = pathlib.Path(__file__).resolve().parent / "golden" / "archives"
 
 
@@ -50,7 +50,7 @@ class Faults(unittest.TestCase):
         fill = "for i = 1, 40000 do redis.call('set', 'large:' .. i, ARGV[1]) end return 1"
         options = ("--snapshot-interval", "4s", "--recipient", KEYS[0][0])
         states = set()
-        with Cluster(busy_poll=0, retention="4gb", park=30000) as cluster, Archive() as archive:
+        with Cluster(retention="4gb", park=30000) as cluster, Archive() as archive:
             archivers = [archive.stream(cluster, *options).wait_for() for _ in range(2)]
             with Load(cluster.nodes, clients=2, pause=0.01, value_size=200) as load:
                 for turn in range(10 if harness.LONG else 2):
@@ -209,7 +209,7 @@ class Objects(unittest.TestCase):
 
     def test_a_large_value_spans_replies_and_parts(self):
         size = (64 if harness.LONG else 17) << 20
-        with Cluster(1, max_value="64mb", busy_poll=0) as cluster, Archive() as archive:
+        with Cluster(1, max_value="64mb") as cluster, Archive() as archive:
             node = cluster.nodes[0]
             archive.stream(cluster).wait_for().stop()
             state = write(node, 1, size)

@@ -12,7 +12,7 @@ from network import Network
 
 class Partition(unittest.TestCase):
     def test_writes_are_archived_whichever_node_is_isolated(self):
-        with Network() as links, Cluster(network=links, insecure="yes", busy_poll=0) as cluster, Archive() as archive:
+        with Network() as links, Cluster(network=links, insecure="yes") as cluster, Archive() as archive:
             archiver = archive.stream(cluster).wait_for()
             # The archiver reads from a follower, so a short run spares the leader.
             for node in cluster.nodes if harness.LONG else cluster.followers():

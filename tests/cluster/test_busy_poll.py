@@ -57,8 +57,8 @@ class BusyPoll(unittest.TestCase):
             for each, was in zip(cluster.nodes, before):
                 self.assertLess(polled_s(each) - was, 0.03, each.name)
 
-    def test_it_is_turned_on_and_off_while_the_node_runs(self):
-        with Cluster(1, busy_poll="off") as cluster:
+    def test_it_is_off_by_default_and_can_be_changed_at_runtime(self):
+        with Cluster(1) as cluster:
             node = cluster.nodes[0]
             chat(node)
             self.assertEqual((0, 0), (polled_s(node), figure(node, "busy_poll_enabled")))

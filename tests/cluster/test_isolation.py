@@ -14,7 +14,7 @@ import harness
 from harness import SMALL, Cluster, ReplyError, wait_until
 
 PATIENCE = 60  # seconds
-OPTIONS = {"script_time_limit": 50000, "park": 30000, "busy_poll": 0}
+OPTIONS = {"script_time_limit": 50000, "park": 30000}
 SPIN = " for _ = 1, tonumber(ARGV[1]) do end "
 NOW = "(function() local t = redis.call('time') return t[1] * 1000 + math.floor(t[2] / 1000) end)()"
 

@@ -13,7 +13,7 @@ from test_catchup import INSTALLED, make_leader
 from test_isolation import info
 
 PATIENCE = 120  # seconds
-OPTIONS = {"park": 30000, "busy_poll": 0}
+OPTIONS = {"park": 30000}
 COUNT = 100000
 FILL = "for i = 1, ARGV[1] do redis.call('set', 'k' .. i, ARGV[2]) end return tonumber(ARGV[1])"
 

@@ -151,7 +151,7 @@ class Scenarios:
     @contextlib.contextmanager
     def deployed(self):
         rounds.prepared(self.library.folder)
-        with Cluster(busy_poll=0) as cluster:
+        with Cluster() as cluster:
             yield Deployment(self.library, cluster, *cluster.followers())
 
     def test_backlog(self):
@@ -241,7 +241,7 @@ class Outage(unittest.TestCase):
         libraries = self.available()
         if not libraries:
             self.skipTest("no library is installed")
-        with Cluster(busy_poll=0) as cluster, contextlib.ExitStack() as stack:
+        with Cluster() as cluster, contextlib.ExitStack() as stack:
             leader, (survivor, other) = cluster.leader(), cluster.followers()
             killed, paused = (leader, other) if is_leader_killed else (other, leader)
             deployments = [Deployment(library, cluster, survivor, other) for library in libraries]

@@ -40,7 +40,7 @@ def other_leader(cluster, node):
 class CacheBesideQueues(unittest.TestCase):
     def test_leaders_are_killed(self):
         web, *_ = [rounds.prepared(name) for name in ("web", BULLMQ.folder, SIDEKIQ.folder)]
-        with Cluster(busy_poll=0, park="60s") as cluster, contextlib.ExitStack() as stack:
+        with Cluster(park="60s") as cluster, contextlib.ExitStack() as stack:
             node = cluster.nodes[0]  # All clients use this node, which is never killed.
             wait_until("the budget is set", lambda: node.call("KV.BUDGET", 1, "MAXBYTES", BUDGET, "POLICY", "allkeys-lru"), 60)
             node.call("CONFIG", "SET", "notify-keyspace-events", "Ee", timeout=60)

@@ -17,7 +17,7 @@ from harness import Cluster  # noqa: E402
 class Glide(unittest.TestCase):
     def test_it_connects_to_any_one_address_and_to_all_in_any_order(self):
         folder = rounds.prepared("glide")
-        with Cluster(busy_poll=0) as cluster:
+        with Cluster() as cluster:
             ports = [node.client_port for node in cluster.nodes]
             cases = [("standalone", port) for port in ports]
             cases += [("standalone", *order) for order in itertools.permutations(ports)]
