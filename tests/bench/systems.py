@@ -1,6 +1,8 @@
 """systems.py - the systems that tests/bench/run compares: each starts its own processes on loopback, with a fresh
 data directory, and stops them by their numbers."""
 
+import argparse
+import contextlib
 import copy
 import json
 import os
@@ -9,11 +11,19 @@ import re
 import shutil
 import signal
 import socket
+import statistics
 import subprocess
+import sys
+import tempfile
 import time
+import unittest
 import urllib.error
 import urllib.request
+from collections.abc import Iterator
+from typing import TypeVar
 
+T = TypeVar("T")
+TOP = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 HZ = os.sysconf("SC_CLK_TCK")
 
 
@@ -109,12 +119,43 @@ def busy_percent(seconds):
     return 100 * (after[0] - before[0]) / max(1, after[1] - before[1])
 
 
+def rotated(items: list[T], round_number: int) -> list[T]:
+    """Starts each round with a different item, so that none always runs first."""
+    first = round_number % max(1, len(items))
+    return items[first:] + items[:first]
+
+
+def measure_round_trip_ms(proxy_port: int, target: socket.socket) -> float:
+    """Returns the median round-trip time through a proxy that forwards to the listening socket `target`."""
+    def connect() -> socket.socket | None:
+        with contextlib.suppress(ConnectionRefusedError):
+            return socket.create_connection(("127.0.0.1", proxy_port), timeout=10)
+        return None
+
+    times = []
+    target.settimeout(10)
+    with wait_for(connect, 10, "delayproxy does not listen") as client, target.accept()[0] as server:
+        server.settimeout(10)
+        for _ in range(51):
+            begin = time.monotonic()
+            client.sendall(b"x")
+            server.sendall(server.recv(1))
+            if client.recv(1) != b"x":
+                raise Failed("delayproxy closed the connection")
+            times.append(time.monotonic() - begin)
+    return 1000 * statistics.median(times)
+
+
 class System:
     """One system under test. `rows` are the ways in which it is measured: (name, name of its address)."""
 
     name = ""
     protocol = "resp"
     rows = ()
+    operations = ("set", "get", "mix")
+    stop_signal = signal.SIGTERM
+    delay_ms = 0.0  # Between the nodes, in each direction. Set it before start().
+    round_trip_ms = 0.0  # Measured by start() if there is a delay.
 
     def __init__(self, options, directory):
         self.options = options
@@ -134,6 +175,18 @@ class System:
 
     def take_ports(self, count):
         return free_ports(count)
+
+    def advertised(self, peer_ports: list[int], spare_ports: list[int]) -> list[int]:
+        """Returns the ports at which the nodes reach each other. With a delay, starts a proxy that uses one spare port
+        per node and two more to measure the delay."""
+        if not self.delay_ms:
+            return peer_ports
+        *proxy_ports, probe_port = spare_ports
+        routes = [str(port) for route in zip(proxy_ports, [*peer_ports, probe_port], strict=True) for port in route]
+        with socket.create_server(("127.0.0.1", probe_port)) as probe:
+            self.spawn("proxy", [os.path.join(self.options.bin, "delayproxy"), f"{1000 * self.delay_ms:.0f}", *routes])
+            self.round_trip_ms = measure_round_trip_ms(proxy_ports.pop(), probe)
+        return proxy_ports
 
     def spawn(self, name, command):
         os.makedirs(self.directory, exist_ok=True)
@@ -169,7 +222,7 @@ class System:
     def stop(self):
         for _, process in self.processes:
             if process.poll() is None:
-                process.send_signal(signal.SIGTERM)
+                process.send_signal(self.stop_signal)
         deadline = time.monotonic() + 15
         for _, process in self.processes:
             try:
@@ -195,9 +248,10 @@ class FlashKV(System):
         return version_of([os.path.join(self.options.bin, "kvnode"), "--version"], r"(\d+\.\d+\S*)")
 
     def start(self, options_of=lambda name: ()):
-        ports = free_ports(9)
+        ports = free_ports(14)
+        peers = self.advertised(ports[3:6], ports[9:])
         self.ports = ports[0:3]
-        members = ",".join(f"node{n + 1}=127.0.0.1:{ports[3 + n]}" for n in range(3))
+        members = ",".join(f"node{n + 1}=127.0.0.1:{peers[n]}" for n in range(3))
         for n in range(3):
             self.spawn(f"node{n + 1}", [
                 os.path.join(self.options.bin, "kvnode"), "--name", f"node{n + 1}", "--cluster", members,
@@ -226,6 +280,15 @@ class FlashKV(System):
         return f"127.0.0.1:{port}"
 
 
+class Lease(FlashKV):
+    name = "FlashKV-lease"
+    rows = (("FlashKV, lease reads", "leader"),)
+    operations = ("get", "mix")
+
+    def start(self) -> None:
+        super().start(lambda name: ("--reads", "lease"))
+
+
 class Before(FlashKV):
     """Another build of FlashKV, or the same one with other options."""
 
@@ -246,6 +309,7 @@ class Etcd(System):
     name = "etcd"
     protocol = "etcd"
     rows = (("etcd", "leader"),)
+    stop_signal = signal.SIGKILL  # After SIGTERM, the leader spends seconds trying to transfer leadership.
 
     @classmethod
     def missing(cls, options):
@@ -255,9 +319,10 @@ class Etcd(System):
         return version_of(["etcd", "--version"], r"etcd Version: (\S+)")
 
     def start(self):
-        ports = free_ports(6)
+        ports = free_ports(11)
+        peers = self.advertised(ports[3:6], ports[6:])
         self.ports = ports[0:3]
-        cluster = ",".join(f"etcd{n + 1}=http://127.0.0.1:{ports[3 + n]}" for n in range(3))
+        cluster = ",".join(f"etcd{n + 1}=http://127.0.0.1:{peers[n]}" for n in range(3))
         for n in range(3):
             client, peer = f"http://127.0.0.1:{ports[n]}", f"http://127.0.0.1:{ports[3 + n]}"
             data = os.path.join(self.directory, f"etcd{n + 1}")
@@ -266,7 +331,7 @@ class Etcd(System):
             self.spawn(f"etcd{n + 1}-log", [
                 "etcd", "--name", f"etcd{n + 1}", "--data-dir", data, "--log-level", "warn", "--logger", "zap",
                 "--listen-client-urls", client, "--advertise-client-urls", client,
-                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+                "--listen-peer-urls", peer, "--initial-advertise-peer-urls", f"http://127.0.0.1:{peers[n]}",
                 "--initial-cluster", cluster, "--initial-cluster-state", "new",
                 "--initial-cluster-token", "flashkv-bench", "--quota-backend-bytes", "8589934592"])
         wait_for(self.leader_port, 30, "etcd has no leader")
@@ -291,17 +356,21 @@ class Redis(System):
     def missing(cls, options):
         return None if shutil.which("redis-server") else "redis-server is not installed (deploy/deps --test installs it)"
 
+    @classmethod
+    def program(cls) -> str:
+        return "redis-server"
+
     def version(self):
-        return version_of(["redis-server", "--version"], r"v=(\S+)")
+        return version_of([self.program(), "--version"], r"v=(\S+)")
 
     def start(self, more=()):
         self.port = self.take_ports(1)[0]
         os.makedirs(self.directory)
         # No rewrite of the append-only file in the background: that would take CPU time from Redis here.
         self.spawn("redis", [
-            "redis-server", "--bind", "127.0.0.1", "--port", str(self.port), "--dir", self.directory,
+            self.program(), "--bind", "127.0.0.1", "--port", str(self.port), "--dir", self.directory,
             "--save", "", "--appendonly", "yes", "--appendfsync", "always", "--auto-aof-rewrite-percentage", "0", *more])
-        wait_for(self.serves, 20, "Redis does not serve")
+        wait_for(self.serves, 20, f"{self.name} does not serve")
 
     def serves(self):
         self.check_alive()
@@ -311,4 +380,40 @@ class Redis(System):
         return f"127.0.0.1:{self.port}"
 
 
-SYSTEMS = {"flashkv": FlashKV, "before": Before, "etcd": Etcd, "redis": Redis}
+class Valkey(Redis):
+    name = "Valkey"
+    rows = (("Valkey", "node"),)
+
+    @classmethod
+    def program(cls) -> str:
+        """Installs the release that the compatibility tests use, unless it is already installed."""
+        sys.path.append(os.path.join(TOP, "tests", "compat"))
+        import reference
+        return str(reference.fetch("valkey"))
+
+    @classmethod
+    def missing(cls, options: argparse.Namespace) -> str | None:
+        try:
+            cls.program()
+        except unittest.SkipTest as error:
+            return f"{error} (install micromamba, or omit valkey from --systems)"
+        return None
+
+
+SYSTEMS = {"flashkv": FlashKV, "lease": Lease, "before": Before, "etcd": Etcd, "redis": Redis, "valkey": Valkey}
+
+
+@contextlib.contextmanager
+def running(options: argparse.Namespace, kind: type[System]) -> Iterator[System]:
+    """Runs a system in a temporary directory."""
+    if missing := kind.missing(options):
+        raise Failed(missing)
+    parent = os.path.join(TOP, "build", "bench-data")
+    os.makedirs(parent, exist_ok=True)
+    with tempfile.TemporaryDirectory(dir=parent) as directory:
+        system = kind(options, directory)
+        try:
+            system.start()
+            yield system
+        finally:
+            system.stop()
