@@ -121,6 +121,8 @@ if(EXISTS ${PROJECT_SOURCE_DIR}/tests/bench/kvbench.c)
   target_link_libraries(kvbench PRIVATE kv_bench)
   add_executable(packbench tests/bench/packbench.c)
   target_link_libraries(packbench PRIVATE kv_storage)
+  add_executable(delayproxy tests/bench/delayproxy.c)
+  target_link_libraries(delayproxy PRIVATE kv_flags)
 endif()
 
 include(deploy/cmake/tests.cmake)

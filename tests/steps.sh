@@ -165,6 +165,9 @@ check_python() {
     # Everything outside of the tests has types, but for the two that make manual pages.
     scripts '^#!.*python' '*.py' | sed -E '\,^(tests/|client/reference.py|deploy/manual.py),d' |
         xargs --no-run-if-empty -n 1 mypy --strict --cache-dir build/mypy || status=1
+    # These benchmarks have types, but call test modules and libraries that do not.
+    MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
+        --ignore-missing-imports tests/bench/queues tests/bench/workloads/*.py || status=1
     return $status
 }
 
