@@ -3,6 +3,7 @@
 #include "storage/base/check.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
+#include "storage/long_name.h"
 
 #define SIGN (UINT64_C(1) << 63)
 
@@ -54,6 +55,16 @@ struct slice element_key(struct buf *key, const struct element_id *id, uint8_t s
                          uint64_t number, struct slice rest)
 {
     put_u64(build_key(key, id, section, 8, rest), __builtin_bswap64(number));
+    return buf_slice(key);
+}
+
+struct slice element_key_in(struct buf *key, struct slice subkey, uint8_t section)
+{
+    if (subkey.data != key->data) {
+        key->size = 0;
+        buf_append(key, subkey.data, subkey.size);
+    }
+    key->data[ELEMENT_ID_SIZE] = section;
     return buf_slice(key);
 }
 
@@ -116,6 +127,8 @@ bool element_decode(enum key_type type, struct slice key, struct slice value,
     element->name = slice_of(rest + skip, size - skip);
     if (section == ELEMENT_SCORE) element->score = score_of(element_number(rest));
     if (section == ELEMENT_DUE) element->expiry_ms = element_number(rest);
+    if (section == ELEMENT_SCORE ? value.size > 0 : long_name_is_subkey(key))
+        return long_name_decode(value, element);
     if (type != KEY_ZSET) {
         element->value = value;
     } else if (value.size == sizeof element->score) {

@@ -9,6 +9,10 @@
  *   SCORE     u64 ordered score, name        none
  *   POSITION  u64, then any number of u32    the list's element
  *   DUE       u64 expiry, name               none
+ *   BOUND     like SCORE                     none: a range tombstone begins or ends here
+ *
+ * A member of a sorted set is deleted if an odd number of bounds are at or before its SCORE subkey. Long names have
+ * another form (long_name.h).
  *
  * Streams (stream.h) and large transactions (prewrite.h) have their own sections.
  *
@@ -18,6 +22,7 @@
  * GC tasks (node/shard/gc.h) start with a byte that no slot starts with:
  *
  *   MERGE     id of a delta                  id of the collection to merge it into
+ *   PURGE     id                             none: the sorted set has range tombstones
  *   GARBAGE   id                             none: the elements are garbage
  *   TIMER     u64 expiry, key of a hash      none: the hash's first field expires at that time */
 #ifndef KV_STORAGE_ELEMENT_H
@@ -29,7 +34,7 @@
 
 #define ELEMENT_ID_SIZE 10u
 #define ELEMENT_PREFIX_SIZE 11u      /* id and section */
-#define ELEMENT_NAME_SIZE_MAX 65500u /* Longest field or member. */
+#define ELEMENT_NAME_SIZE_MAX 65500u /* Longest name within a subkey. */
 
 enum element_section {
     ELEMENT_NAME = 1,
@@ -45,8 +50,9 @@ enum element_section {
     ELEMENT_OWNED,
     ELEMENT_CHUNK,
     ELEMENT_LOCK,
+    ELEMENT_BOUND = 16,
 };
-enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER };
+enum element_gc_task { ELEMENT_MERGE = 0xF0, ELEMENT_GARBAGE, ELEMENT_TIMER, ELEMENT_PURGE };
 
 /* All zero: none. */
 struct element_id {
@@ -81,6 +87,8 @@ struct slice element_key_name(struct buf *key, const struct element_id *id, uint
 /* Builds a key of any section other than NAME. */
 struct slice element_key(struct buf *key, const struct element_id *id, uint8_t section,
                          uint64_t number, struct slice rest);
+/* Copies @subkey, which may be the contents of @key, with another @section. */
+struct slice element_key_in(struct buf *key, struct slice subkey, uint8_t section);
 struct slice element_key_gc_task(struct buf *key, enum element_gc_task gc_task,
                                  const struct element_id *id);
 struct slice element_key_timer(struct buf *key, uint64_t expiry_ms, struct slice hash);
@@ -94,7 +102,8 @@ static inline uint64_t element_number(const uint8_t *at)
 
 /* Returns the section that holds the elements of @type in rank order. */
 uint8_t element_section_of(enum key_type type);
-/* Decodes an element from @key and @value, which may be empty. @element borrows from both. False if malformed. */
+/* Decodes an element from @key and @value, which may be empty unless the name is long. @element borrows from both.
+ * False if malformed. */
 bool element_decode(enum key_type type, struct slice key, struct slice value,
                     struct element *element);
 

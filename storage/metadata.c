@@ -5,7 +5,7 @@
 
 #define FLAGS_KNOWN                                                                                \
     (METADATA_SUBKEYS | METADATA_FRACTIONS | METADATA_FRESH | METADATA_UNTOLD | METADATA_STREAM |  \
-     METADATA_HOLES)
+     METADATA_HOLES | METADATA_LONG_NAMES)
 #define EMBEDDED_HEADER_SIZE 4u
 
 STATIC_CHECK(METADATA_STREAM_SIZE <= VALUE_INLINE_MAX,
@@ -42,6 +42,7 @@ void metadata_encode(const struct metadata *metadata, struct buf *out)
     put_u64(at + 31, metadata->first);
     put_u64(at + 39, metadata->end);
     if (is_stream) buf_u64(out, metadata->added_count);
+    if (metadata->has_tombstones) buf_u8(out, 1);
 }
 
 uint64_t metadata_element_size(enum key_type type, const struct element *element)
@@ -79,7 +80,11 @@ bool metadata_decode(struct slice value, struct metadata *metadata)
         metadata->embedded = slice_of(at + EMBEDDED_HEADER_SIZE, value.size - EMBEDDED_HEADER_SIZE);
         return !is_stream && metadata->count > 0 && metadata->count <= METADATA_EMBEDDED_COUNT_MAX;
     }
-    if (value.size != (is_stream ? METADATA_STREAM_SIZE : METADATA_SUBKEYS_SIZE)) return false;
+    metadata->has_tombstones = value.size == METADATA_SUBKEYS_SIZE + 1 &&
+                               at[METADATA_SUBKEYS_SIZE] == 1;
+    if (value.size !=
+        (is_stream ? METADATA_STREAM_SIZE : METADATA_SUBKEYS_SIZE + metadata->has_tombstones))
+        return false;
     metadata->id = element_id_at(at + 3);
     metadata->delta = element_id_at(at + 13);
     metadata->count = get_u64(at + 23);

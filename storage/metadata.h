@@ -9,6 +9,7 @@
  *   embedded   3 u8 count, 1 or more; then for each element, as far as the type has them:
  *                u16 size, name;  u16 size, value;  f64 score
  *   subkeys    3 id   13 id of a delta   23 u64 count   31 u64, u64: first and end of a list, dues of a hash
+ *              47 u8 1, only in a sorted set that may have range tombstones
  *   stream     as subkeys, but the count may be 0;   31 its last id   47 u64 count of all entries that were added
  *
  * A command that removes the last element or the key writes a delete effect. That effect carries the type, and both
@@ -33,7 +34,8 @@ enum metadata_flag {
     /* The effects do not describe the change: the collection was renamed, or changed over several entries. */
     METADATA_UNTOLD = 8,
     METADATA_STREAM = 16,
-    METADATA_HOLES = 32, /* The stream's notes hold an id that XDEL deleted. */
+    METADATA_HOLES = 32,       /* The stream's notes hold an id that XDEL deleted. */
+    METADATA_LONG_NAMES = 128, /* Some elements may have the form of long_name.h. */
 };
 
 /* The cause of a change, named as in Redis keyspace notifications. The values are stored on disk. */
@@ -96,6 +98,7 @@ enum metadata_event {
 struct metadata {
     uint8_t flags;
     uint8_t events[2];
+    bool has_tombstones; /* Applies only while the sorted set's PURGE task exists. */
     uint64_t count;
     struct slice embedded; /* Borrowed; pass to metadata_element_read(). */
     struct element_id id;

@@ -7,6 +7,7 @@
 #include "node/types/score.h"
 #include "storage/metadata.h"
 #include "storage/prewrite.h"
+#include "storage/long_name.h"
 
 #define HEX_SHOWN 32u
 
@@ -41,8 +42,9 @@ static bool put_gc_task(struct ctl_dump *dump, struct slice key)
         ctl_dump_bytes(dump, "key", skip_bytes(key, 1 + 8), CTL_DUMP_KEY_SHOWN);
         return true;
     }
-    if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] > ELEMENT_GARBAGE) return false;
-    ctl_dump_text(dump, "chore", key.data[0] == ELEMENT_MERGE ? "merge" : "trash");
+    if (key.size != 1 + ELEMENT_ID_SIZE || key.data[0] > ELEMENT_PURGE) return false;
+    static const char *const names[] = {"merge", "trash", "timer", "purge"};
+    ctl_dump_text(dump, "chore", names[key.data[0] - ELEMENT_MERGE]);
     put_hex(dump, "collection", skip_bytes(key, 1));
     return true;
 }
@@ -108,13 +110,14 @@ void ctl_dump_commit_record(struct ctl_dump *dump, struct slice value)
 
 bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
 {
-    static const char *const names[] = {NULL, "name", "score", "position", "due"};
+    static const char *const names[] = {NULL,       "name", "score",
+                                        "position", "due",  [ELEMENT_BOUND] = "bound"};
     struct element element;
     if (key.size > 0 && key.data[0] >= ELEMENT_MERGE) return put_gc_task(dump, key);
     const uint8_t section = key.size >= ELEMENT_PREFIX_SIZE ? key.data[ELEMENT_ID_SIZE] : 0;
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
     if (section == ELEMENT_CHUNK || section == ELEMENT_LOCK) return put_prewrite_key(dump, key);
-    if (section > ELEMENT_DUE) return put_stream_key(dump, key);
+    if (section > ELEMENT_DUE && section != ELEMENT_BOUND) return put_stream_key(dump, key);
     if (section == 0 || key.size < name_offset) return false;
     put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));
     ctl_dump_text(dump, "section", names[section]);
@@ -122,7 +125,11 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
         put_hex(dump, "position", skip_bytes(key, ELEMENT_PREFIX_SIZE));
         return true;
     }
-    ctl_dump_bytes(dump, "name", skip_bytes(key, name_offset), CTL_DUMP_KEY_SHOWN);
+    if (long_name_is_reference(skip_bytes(key, name_offset))) {
+        put_hex(dump, "digest", skip_bytes(key, name_offset + LONG_NAME_MAGIC_SIZE));
+    } else {
+        ctl_dump_bytes(dump, "name", skip_bytes(key, name_offset), CTL_DUMP_KEY_SHOWN);
+    }
     if (section == ELEMENT_DUE) {
         ctl_dump_expiry(dump, "due", element_number(key.data + ELEMENT_PREFIX_SIZE));
     }

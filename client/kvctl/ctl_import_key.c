@@ -88,9 +88,8 @@ static struct summary summarize(struct ctl_import *import, const struct rdb_entr
     if (reader.type == KEY_STREAM) summarize_stream(import, &reader, &summary);
     while (reader.type != KEY_STREAM && summary.error == NULL && next(&reader, &element)) {
         if (element.value.size > import->value_size_max) summary.error = TOO_LONG;
-        if (element.name.size > ELEMENT_NAME_SIZE_MAX) {
-            summary.error = "a field or member is longer than 65500 bytes";
-        }
+        if (element.name.size > ELEMENT_NAME_SIZE_MAX && element.name.size > import->value_size_max)
+            summary.error = "a field or member is longer than the cluster's option max-value";
         summary.size += element.name.size + element.value.size;
     }
     summary.count = reader.count;

@@ -6,6 +6,7 @@
 #include "storage/base/mem.h"
 #include "storage/effect.h"
 #include "storage/metadata.h"
+#include "storage/long_name.h"
 
 /* Links are numbered from 1, in the order of the effects. */
 struct chain_link {
@@ -31,6 +32,9 @@ static bool read_link(const struct effect *effect, struct chain_link *link)
     if (key.size < ELEMENT_PREFIX_SIZE || key.data[0] >= ELEMENT_MERGE) return false;
     link->id = element_id_at(key.data);
     const uint8_t section = key.data[ELEMENT_ID_SIZE];
+    /* Of a long name's effects, only those with a name record are reported. */
+    if (section == ELEMENT_SCORE || long_name_is_subkey(key))
+        return effect->value.size > VALUE_INLINE_MAX || (effect->flags & EFFECT_FLAG_LZ4) != 0;
     return section == ELEMENT_NAME || section == ELEMENT_POSITION || section == ELEMENT_ENTRY;
 }
 

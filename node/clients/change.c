@@ -4,6 +4,7 @@
 #include "node/clients/chains.h"
 #include "node/core_inner.h"
 #include "node/types/type.h"
+#include "storage/long_name.h"
 
 #define OFFSET_SIZE 4u
 
@@ -57,7 +58,8 @@ static enum err put_next(struct core *core, struct change *change, struct slice 
     if (err != OK) return err;
     if (!element_decode(change->to.type, effect.key, value, &element)) return ERR_CORRUPT;
     element.expiry_ms = effect.expiry_ms;
-    contents_put_element(&change->to, &element, effect.kind == EFFECT_DELETE);
+    contents_put_element(&change->to, &element,
+                         effect.kind == EFFECT_DELETE || long_name_is_removal(effect.key, value));
     *budget -= 1 + (int64_t)((effect.key.size + value.size) / KIB);
     change->offsets.size -= OFFSET_SIZE;
     unpacking_forget(&change->value);

@@ -24,6 +24,7 @@ struct query_subkeys {
     struct contents to;
     struct metadata metadata;
     uint64_t key_revision;
+    bool is_deleted; /* The iterator is within a range tombstone. */
     int64_t ttl_ms;
     struct moment now;          /* Fields that have expired by this time are omitted. */
     uint64_t revision;          /* The revision at which the elements match the metadata. */

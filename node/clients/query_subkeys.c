@@ -1,5 +1,7 @@
 /* query_subkeys.c - KV.GET of a collection stored as subkeys. Returns the elements at one revision, overlaid with the
- * changes that the delta held at that revision (storage/element.h). A merged delta is empty. */
+ * changes that the delta held at that revision (storage/element.h). A merged delta is empty.
+ *
+ * A sorted set with range tombstones has no delta. The second iterator then reads the bounds of the tombstones. */
 #include "node/clients/query_inner.h"
 #include "node/shard/shard.h"
 #include "node/types/type.h"
@@ -32,21 +34,30 @@ void query_subkeys_note(struct query *query, const struct keydir_info *info,
                             : revision_of(index - 1, BATCH_EFFECTS_MAX);
 }
 
+static bool needs_values(const struct query_subkeys *subkeys)
+{
+    return type_table[subkeys->to.type].has_value ||
+           (subkeys->metadata.flags & METADATA_LONG_NAMES) != 0;
+}
+
 static struct store_past *open_side(struct query *query, bool is_delta)
 {
     struct query_subkeys *subkeys = &query->subkeys;
-    const struct element_id *id = is_delta ? &subkeys->metadata.delta : &subkeys->metadata.id;
-    const uint8_t section = element_section_of(subkeys->to.type);
+    const bool is_bounds = is_delta && subkeys->metadata.has_tombstones;
+    const struct element_id *id = is_delta && !is_bounds ? &subkeys->metadata.delta
+                                                         : &subkeys->metadata.id;
+    const uint8_t section = is_bounds ? ELEMENT_BOUND : element_section_of(subkeys->to.type);
     return store_past_open(context_shard(query->core)->store, space_of_elements(query->database),
                            subkeys->revision, element_prefix(&subkeys->from[is_delta], id, section),
                            element_prefix(&subkeys->end[is_delta], id, (uint8_t)(section + 1)),
-                           false, is_delta || type_table[query->subkeys.to.type].has_value);
+                           false, !is_bounds && (is_delta || needs_values(subkeys)));
 }
 
 bool query_subkeys_open(struct query *query)
 {
     const struct metadata *metadata = &query->subkeys.metadata;
-    const bool has_delta = !element_id_is_none(&metadata->delta);
+    const bool has_delta = !element_id_is_none(&metadata->delta) || metadata->has_tombstones;
+    query->subkeys.is_deleted = false;
     query->past = open_side(query, false);
     if (has_delta) query->staged = open_side(query, true);
     if (query->past == NULL || (has_delta && query->staged == NULL)) {
@@ -77,9 +88,7 @@ enum err query_subkeys_put(struct query *query, struct eval *eval, const struct 
     const struct keydir_info info = keydir_info(entry);
     struct slice value = {0};
     struct element element;
-    const enum err err = type_table[query->subkeys.to.type].has_value
-                             ? eval_entry_try(eval, entry, &value)
-                             : OK;
+    const enum err err = needs_values(&query->subkeys) ? eval_entry_try(eval, entry, &value) : OK;
     if (err != OK) return err;
     const bool in_delta = memcmp(info.key.data, query->subkeys.metadata.id.bytes,
                                  ELEMENT_ID_SIZE) != 0;
@@ -110,22 +119,23 @@ static void side_pass(struct side *side)
     side->step = past_next(&side->past->keys, &side->walk, &side->entry);
 }
 
-static struct slice key_after_id(const struct side *side)
+static struct slice key_suffix(const struct side *side)
 {
     const struct slice key = keydir_info(side->entry).key;
-    return slice_of(key.data + ELEMENT_ID_SIZE, key.size - ELEMENT_ID_SIZE);
+    return slice_of(key.data + ELEMENT_PREFIX_SIZE, key.size - ELEMENT_PREFIX_SIZE);
 }
 
 static int compare(const struct side *base, const struct side *delta)
 {
     if (delta->step == PAST_END) return -1;
-    return base->step == PAST_END ? 1 : slice_compare(key_after_id(base), key_after_id(delta));
+    return base->step == PAST_END ? 1 : slice_compare(key_suffix(base), key_suffix(delta));
 }
 
 static bool is_element(const struct query *query, const struct side *side)
 {
     const struct keydir_info info = keydir_info(side->entry);
     const uint8_t removal = EFFECT_DELETE;
+    if (query->subkeys.is_deleted) return false;
     if (info.revision == 0 || moment_passed(query->subkeys.now, info.expiry_ms)) return false;
     return side->past != query->staged || !info.is_inline ||
            !slice_equal(info.inline_value, slice_of(&removal, 1));
@@ -136,6 +146,11 @@ static enum err merge_next(struct query *query, struct eval *eval, struct side *
                            struct side *delta, int64_t *budget)
 {
     const int order = compare(base, delta);
+    if (query->subkeys.metadata.has_tombstones && order >= 0) {
+        query->subkeys.is_deleted ^= keydir_info(delta->entry).revision != 0;
+        side_pass(delta);
+        return OK;
+    }
     const bool in_delta = order > 0 || (order == 0 && keydir_info(delta->entry).revision != 0);
     struct side *side = in_delta ? delta : base;
     if (query->stage == QUERY_COUNT) {

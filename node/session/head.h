@@ -43,6 +43,7 @@ struct head_task {
     uint64_t dropped_count;
     bool is_long;            /* The command needs a job, and therefore the leader. */
     bool is_large;           /* The job also needs a delta. */
+    bool needs_write_set;    /* The job needs a write set instead. */
     bool is_unsliced;        /* A script or transaction that cannot run as a job. */
     bool is_oversized;       /* It cannot run inline either (node/commands/eval_job.h). */
     bool is_heavy;           /* An unsliced script that is throttled. */

@@ -95,6 +95,8 @@ struct config {
     uint64_t memory_size;             /* The limit in force: see config_memory.h. */
     uint64_t heap_size_max;     /* For mem_used(); the host keeps it current. UINT64_MAX: none. */
     uint32_t entry_effects_max; /* Not an option: more effects make a large transaction. */
+    uint64_t index_name_size;
+    uint64_t range_tombstone_count;
     uint64_t retention_size;
     uint64_t flush_grace_ms;
     uint64_t ship_rate;

@@ -128,6 +128,14 @@ const struct row config_rows[] = {
     LIVE(compress_above_size, KIND_SIZE, "compress-above", "1kb",
          "compress larger values when that saves at least 12 %; 0: off", "0 to 64mb",
          .max = VALUE_SIZE_MAX),
+    LIVE(index_name_size, KIND_SIZE, "name-on-disk-above", "128",
+         "keep longer hash fields and set members on disk instead of in memory; half of this "
+         "applies to sorted sets",
+         "8 to 63kb", .min = 8, .max = 63 * KIB),
+    LIVE(range_tombstone_count, KIND_COUNT, "range-tombstone-above", "2048",
+         "remove a range of more sorted set members with one tombstone, and purge them in the "
+         "background",
+         "0 to 1000000000", .max = 1000000000),
     LIVE(memory_limit, KIND_SIZE, "memory-limit", "auto",
          "memory that the process may use; auto: what its cgroup, its rlimits and the machine "
          "allow; 30%: at most that share of the machine's RAM; auto/3: for one of three nodes in "

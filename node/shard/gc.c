@@ -6,14 +6,17 @@
 #include "node/util/counters.h"
 #include "storage/base/limits.h"
 #include "storage/store_value.h"
+#include "node/shard/purge.h"
+#include "storage/long_name.h"
 
 #define SLICE_EFFECTS 1024u /* Plus the elements that clients created since the last slice. */
 #define SLICE_EFFECTS_MAX 3072u
 #define SHARE_EFFECTS_MIN 128u /* Minimum share of one delta. */
 #define DEBT_MAX 32768u        /* Writes stall above this gc.debt. */
-#define REPEAT_MS 5u           /* Pause between slices, except after a merge or with debt. */
-#define TIMER_MS_MAX 1000      /* The wall clock may be corrected before a timer is due. */
+#define REPEAT_MS 5u      /* Pause between slices that compete with clients and are not urgent. */
+#define TIMER_MS_MAX 1000 /* The wall clock may be corrected before a timer is due. */
 #define TIMER_HEADER_SIZE 9u
+#define DUE_HEADER_SIZE (ELEMENT_PREFIX_SIZE + 8)
 
 /* ---- GC tasks -------------------------------------------------------------------------------- */
 
@@ -106,6 +109,10 @@ static void list_due(struct shard *shard, uint16_t space, struct metadata *metad
         if (i == GC_FIELDS_MAX || keys->size >= BATCH_SIZE_SOFT / 4) return;
         if (!moment_passed(now, metadata->dues[by_wall])) return;
         buf_sized(keys, key);
+        /* Only a disk read could tell change feeds a long name. */
+        if (long_name_is_reference(
+                slice_of(key.data + DUE_HEADER_SIZE, key.size - DUE_HEADER_SIZE)))
+            metadata->flags |= METADATA_UNTOLD;
         metadata->count--;
     }
     metadata->dues[by_wall] = 0;
@@ -141,7 +148,9 @@ NOINLINE void gc_fields(struct shard *shard, uint32_t database, struct slice key
     if (view_subkeys(shard, effect.space, key, &before) != KEY_HASH) return;
     if (gc_is_merging(shard, database, &before, false)) return;
 
-    struct metadata after = {.flags = METADATA_SUBKEYS, .id = before.id, .count = before.count};
+    struct metadata after = {.flags = before.flags & (METADATA_SUBKEYS | METADATA_LONG_NAMES),
+                             .id = before.id,
+                             .count = before.count};
     list_due(shard, space_of_elements(database), &after, 0, now, &bytes);
     list_due(shard, space_of_elements(database), &after, 1, now, &bytes);
     delete_fields(shard, database, buf_slice(&bytes), joined);
@@ -186,7 +195,7 @@ struct gc_slice {
     const struct keydir *keys;
     uint32_t end; /* The slice ends at this effect count in the open batch. */
     bool has_gc_tasks;
-    bool has_merged;
+    bool is_urgent;        /* Commands may be waiting for a merge or a purge. */
     bool has_garbage_left; /* Garbage remains only because the slice was full. */
     uint64_t reclaimed_count;
 };
@@ -255,7 +264,7 @@ static bool merge_one(struct gc_slice *work, const struct prefix_scan *delta, st
                                 .key = buf_slice(&gc->key),
                                 .value = slice_of(value.data + 1, is_put ? value.size - 1 : 0)});
     delete_applied(work, &delta->info);
-    work->has_merged = true;
+    work->is_urgent = true;
     return true;
 }
 
@@ -327,6 +336,22 @@ static void collect_garbage(struct gc_slice *work)
     keydir_destroy(targets);
 }
 
+static void purge_tombstones(struct gc_slice *work)
+{
+    static const uint8_t first = ELEMENT_PURGE;
+    const struct batch *open = work->shard->batches.open;
+    const uint32_t before = open->effect_count;
+    struct prefix_scan gc_tasks = {.prefix = slice_of(&first, 1)};
+    while (has_budget(work) && prefix_scan_next(work, &gc_tasks)) {
+        if (gc_tasks.info.key.size != 1 + ELEMENT_ID_SIZE) continue;
+        const struct element_id id = element_id_at(gc_tasks.info.key.data + 1);
+        work->has_garbage_left |= !purge_some(work->shard, work->space, &id,
+                                              work->end - open->effect_count);
+    }
+    work->reclaimed_count += open->effect_count - before;
+    work->has_gc_tasks = work->is_urgent = true;
+}
+
 /* Fires the due timers of one clock, whose timers start at @from. */
 static void fire_timers(struct gc_slice *work, uint64_t from)
 {
@@ -356,7 +381,7 @@ static void give_share(struct gc_slice *work, uint32_t end, uint32_t shares)
     work->end = count < end ? count + (end - count) / shares : end;
 }
 
-/* Timers, garbage and deltas share the slice, so that none of them starves. */
+/* Timers, tombstones, garbage and deltas share the slice, so that none of them starves. */
 static void gc_space(struct gc_slice *work, uint16_t space)
 {
     const uint32_t end = work->end;
@@ -366,9 +391,12 @@ static void gc_space(struct gc_slice *work, uint16_t space)
     if (has_budget(work)) work->shard->gc.space = space;
     const uint64_t merge_count = gc_task_count(work, ELEMENT_MERGE);
     const bool has_garbage = gc_task_count(work, ELEMENT_GARBAGE) > 0;
-    give_share(work, end, 1u + has_garbage + (merge_count > 0));
+    const bool has_tombstones = gc_task_count(work, ELEMENT_PURGE) > 0;
+    give_share(work, end, 1u + has_tombstones + has_garbage + (merge_count > 0));
     fire_timers(work, 0);
     fire_timers(work, EXPIRY_WALL);
+    give_share(work, end, 1u + has_garbage + (merge_count > 0));
+    if (has_tombstones) purge_tombstones(work);
     give_share(work, end, 1u + (merge_count > 0));
     if (has_garbage) collect_garbage(work);
     work->end = end;
@@ -407,7 +435,11 @@ NOINLINE void gc_turn(struct shard *shard, uint64_t now_ms)
     struct gc *gc = &shard->gc;
     if (now_ms < gc_deadline(shard)) return;
     const uint32_t before = shard->batches.open->effect_count;
-    const uint64_t effects = SLICE_EFFECTS + gc->made_count + gc->debt;
+    /* No client is delayed on an idle node. */
+    const bool is_idle = gc->command_count == context_stats(shard->core)->commands_total;
+    const uint64_t effects = is_idle ? SLICE_EFFECTS_MAX
+                                     : SLICE_EFFECTS + gc->made_count + gc->debt;
+    gc->command_count = context_stats(shard->core)->commands_total;
     struct gc_slice work = {
         .shard = shard,
         .now_ms = now_ms,
@@ -434,7 +466,7 @@ NOINLINE void gc_turn(struct shard *shard, uint64_t now_ms)
     gc->has_gc_tasks = work.has_gc_tasks;
     if (gc->stalls_writes) context_wake(shard->core); /* The stall may end here. */
     count_debt(gc, &work);
-    if (work.has_merged || gc->debt > 0) gc->next_ms = now_ms;
+    if (work.is_urgent || gc->debt > 0 || (is_idle && work.has_garbage_left)) gc->next_ms = now_ms;
     if (!work.has_gc_tasks) gc->seen_index = store_applied_index(shard->store);
 }
 

@@ -1,5 +1,5 @@
-/* gc.h - the garbage collector for collections. On the leader, it merges deltas, and deletes orphaned elements and
- * expired hash fields.
+/* gc.h - the garbage collector for collections. On the leader, it merges deltas, and deletes orphaned elements,
+ * members under range tombstones and expired hash fields.
  *
  * Pending work is stored in the log as GC tasks (storage/element.h), so the next leader continues it. The collector
  * runs one slice at a time and waits until that slice is applied. It therefore needs to look only at applied keys. */
@@ -22,6 +22,7 @@ struct gc {
     uint64_t timer_ms;   /* No timer is due before this time; 0: there are no timers. */
     /* Elements created since the last slice, which the GC must keep up with. */
     uint64_t made_count;
+    uint64_t command_count; /* Commands executed before the last slice. */
     uint64_t debt; /* Elements created minus elements reclaimed, since there was last no garbage. */
     /* Backpressure: the debt is too high, so commands that may add elements wait. */
     bool stalls_writes;

@@ -20,6 +20,12 @@ _Noreturn void task_exit(struct eval *eval, enum task_end end)
     longjmp(*eval->task->exit, 1);
 }
 
+_Noreturn void task_require_write_set(struct eval *eval)
+{
+    eval->session->head.task.needs_write_set = true;
+    task_exit(eval, TASK_LARGE);
+}
+
 _Noreturn void task_abort(struct eval *eval)
 {
     task_exit(eval, eval->waits || eval->overflows ? TASK_WAITS : TASK_FAILED);
@@ -139,7 +145,11 @@ NOINLINE void task_run(struct eval *eval, void (*function)(struct eval *eval))
         return;
     }
     if (head->is_long && !eval->is_local && eval->whole == NULL) {
-        job_run(eval, function);
+        if (head->needs_write_set) {
+            write_set_run_task(eval);
+        } else {
+            job_run(eval, function);
+        }
         return;
     }
     const enum task_end end = run_inline(eval, function);

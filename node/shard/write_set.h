@@ -84,6 +84,8 @@ bool write_set_is_promoted(const struct eval *eval);
 void write_set_run_job(struct eval *eval, void (*function)(struct eval *job));
 /* Calls the function of the job's command, and then write_set_prepare(). False after an error reply. */
 bool write_set_execute(struct write_set *write_set);
+/* Runs the CMD_TASK command @eval as the only part of a write set. Like job_run(). */
+void write_set_run_task(struct eval *eval);
 /* For a command with too many keys for one iteration. True: it continues, and eval_find() may pause. False: it
  * returns at once, and a job calls it again. */
 bool write_set_slice_keys(struct eval *eval);

@@ -39,6 +39,17 @@ void write_set_run_job(struct eval *eval, void (*function)(struct eval *job))
     }
 }
 
+static void run_as_part(struct eval *whole)
+{
+    struct eval part = *whole;
+    part.whole = whole;
+    part.is_outer = part.is_sliced = false;
+    write_set_leave(whole->write_set);
+    write_set_run(&part, task_call);
+    write_set_enter(whole->write_set);
+    whole->wrote = part.wrote;
+}
+
 bool write_set_execute(struct write_set *write_set)
 {
     struct eval *job = write_set->job;
@@ -52,7 +63,8 @@ bool write_set_execute(struct write_set *write_set)
     whole->root = &write_set->root;
     write_set->root.batches = batches_mark(&write_set->batches);
     write_set_enter(write_set);
-    write_set_call(whole, whole->command->function);
+    write_set_call(whole, job->session->head.task.needs_write_set ? run_as_part
+                                                                  : whole->command->function);
     write_set_leave(write_set);
     job_exit_if_aborted(job->job);
     job->hits = whole->hits;
@@ -79,6 +91,11 @@ static void run_keys_job(struct eval *job)
     if (!write_set_execute(write_set)) return;
     while (!write_set_may_commit(write_set)) job_pause(job->job, true);
     write_set_commit(write_set);
+}
+
+void write_set_run_task(struct eval *eval)
+{
+    write_set_run_job(eval, run_keys_job);
 }
 
 bool write_set_slice_keys(struct eval *eval)

@@ -2,7 +2,7 @@
 
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
-#include "node/types/collection_inner.h"
+#include "node/types/collection_members.h"
 #include "node/types/type.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -188,7 +188,7 @@ static struct collection *new_collection(struct eval *eval, struct slice key, en
 
 /* Suspends the task until the garbage collector has run. Only the leader can speed up the GC, or knows that it will
  * run. */
-_Noreturn static void wait_for_gc(struct eval *eval)
+_Noreturn void collection_await_gc(struct eval *eval)
 {
     if (!eval->is_local && !shard_may_delete_elements(eval->shard)) {
         task_fail(
@@ -221,7 +221,8 @@ static bool read_metadata(struct collection *collection)
     task_release_values(eval);
     if (gc_is_merging(eval->shard, eval->database, &collection->metadata,
                       eval->is_local || eval->is_applied))
-        wait_for_gc(eval);
+        collection_await_gc(eval);
+    if (collection->metadata.has_tombstones) collection_tombstones_open(collection);
     return true;
 }
 
@@ -238,9 +239,9 @@ static bool has_expired_fields(const struct collection *collection)
 static bool expire_fields(struct collection *collection)
 {
     struct eval *eval = collection->eval;
-    if (!eval_expire_fields(eval, collection->key)) wait_for_gc(eval);
+    if (!eval_expire_fields(eval, collection->key)) collection_await_gc(eval);
     if (!read_metadata(collection)) return false;
-    if (has_expired_fields(collection)) wait_for_gc(eval);
+    if (has_expired_fields(collection)) collection_await_gc(eval);
     return true;
 }
 
@@ -366,7 +367,7 @@ struct collection *collection_copy(struct collection *collection, uint32_t datab
     eval->database = collection->database;
     if (collection->type == KEY_STREAM) {
         collection_raw_copy(copy, collection, collection->metadata.count);
-    } else {
+    } else if (!collection_copy_subkeys(copy, collection)) {
         collection_rank_copy(copy, collection, 0, collection->metadata.count);
     }
     return copy;

@@ -47,6 +47,7 @@ struct collection {
     uint64_t size; /* Encoded size of the elements. */
 
     struct collection_buffer got;
+    struct buf *record;         /* For encoding long names; NULL: not needed yet. */
     struct hashtable_node link; /* Link in the table of open collections. */
     struct list listed;         /* Link in the list of collections to write when the task ends. */
 };
@@ -71,6 +72,7 @@ static inline bool collection_is_applied_in(const struct collection *collection,
 }
 
 /* collection.c */
+_Noreturn void collection_await_gc(struct eval *eval);
 /* Leaves the elements to the garbage collector. */
 void collection_clear(struct collection *collection);
 struct slice collection_buffer_copy(struct eval *eval, struct collection_buffer *room,

@@ -1,40 +1,100 @@
 /* collection_name.c - access to fields and members by name. */
-#include <inttypes.h>
-
-#include "node/types/collection_inner.h"
+#include "node/types/collection_members.h"
 #include "node/types/type.h"
+
+/* The result of looking up a name among the subkeys. */
+struct lookup {
+    struct item item; /* The NAME subkey. */
+    bool has_kind;
+    bool is_live; /* The subkey exists, and no range tombstone covers the member. */
+    bool is_long; /* The subkey exists, and has the form of storage/long_name.h. */
+    double score;
+    struct slice name;
+    struct slice reference; /* Empty until it is needed. */
+    struct slice sort_key;  /* What follows the number in the SCORE or DUE subkey. */
+    uint8_t reference_bytes[LONG_NAME_REFERENCE_SIZE];
+    uint8_t sort_key_bytes[LONG_NAME_SORT_KEY_SIZE];
+};
 
 static void charge_work(const struct collection *collection, struct slice name)
 {
     task_work(collection->eval, 2 + name.size / 512);
 }
 
-/* Leaves the key in shard.element_key. @element receives everything except the value. */
-static struct item find(const struct collection *collection, struct slice name,
-                        struct element *element, bool *has_kind)
+/* May pause. */
+static struct slice reference_of(const struct collection *collection, struct lookup *found)
 {
-    struct shard *shard = collection->eval->shard;
-    *element = (struct element){.name = name};
-    if (name.size > ELEMENT_NAME_SIZE_MAX) return (struct item){0};
-    (void)element_key_name(&shard->element_key, &collection->metadata.id, shard->storage_id, name);
-    const struct item item = collection_subkeys_find(collection, has_kind);
-    element->expiry_ms = item.expiry_ms;
-    if (type_table[collection->type].has_score && item.exists) {
-        if (item.value.size != sizeof element->score + *has_kind)
-            task_fail_broken(collection->eval, COLLECTION_CORRUPT_TEXT);
-        memcpy(&element->score, item.value.data + *has_kind, sizeof element->score);
+    if (found->reference.size == 0)
+        found->reference = collection_long_reference(collection->eval, found->name,
+                                                     found->reference_bytes);
+    return found->reference;
+}
+
+static bool find_subkey(const struct collection *collection, struct slice name,
+                        struct lookup *found)
+{
+    (void)collection_name_key(collection, name);
+    found->item = collection_subkeys_find(collection, &found->has_kind);
+    found->sort_key = name;
+    return found->item.exists;
+}
+
+static void read_score(const struct collection *zset, struct lookup *found)
+{
+    const uint64_t size = found->is_long ? LONG_NAME_LOCATOR_SIZE : sizeof found->score;
+    if (found->item.value.size != size + found->has_kind)
+        task_fail_broken(zset->eval, COLLECTION_CORRUPT_TEXT);
+    const uint8_t *value = found->item.value.data + found->has_kind;
+    memcpy(&found->score, value, sizeof found->score);
+    if (found->is_long) {
+        memcpy(found->sort_key_bytes, value + sizeof found->score, LONG_NAME_LABEL_SIZE);
+        memcpy(found->sort_key_bytes + LONG_NAME_LABEL_SIZE,
+               zset->eval->shard->element_key.data + ELEMENT_PREFIX_SIZE, 4);
+        found->sort_key = slice_of(found->sort_key_bytes, LONG_NAME_SORT_KEY_SIZE);
     }
-    return item;
+    if (!zset->metadata.has_tombstones) return;
+    (void)collection_score_key(zset, found->score, found->sort_key);
+    found->is_live = !collection_tombstones_cover(zset);
+}
+
+/* A name of almost any length may have either form, since the threshold can change. Leaves the NAME subkey in
+ * shard.element_key if is_plain(). */
+static void find(const struct collection *collection, struct slice name, struct lookup *found)
+{
+    found->name = name;
+    found->reference.size = 0;
+    found->score = 0;
+    found->is_long = false;
+    if (collection_long_is_required(name)) {
+        found->item = (struct item){0};
+    } else {
+        (void)find_subkey(collection, name, found);
+    }
+    if (collection_has_long_names(collection) && !found->item.exists &&
+        name.size > LONG_NAME_PREFIX_SIZE)
+        found->is_long = find_subkey(collection, reference_of(collection, found), found);
+    found->is_live = found->item.exists;
+    if (collection->type == KEY_ZSET && found->item.exists) read_score(collection, found);
+}
+
+static bool is_plain(const struct collection *collection)
+{
+    return !collection_has_long_names(collection) && !collection->metadata.has_tombstones;
 }
 
 bool collection_has(struct collection *collection, struct slice name, struct element *element)
 {
     struct element unused;
-    bool has_kind = false;
+    struct lookup found;
     if (element == NULL) element = &unused;
     charge_work(collection, name);
-    if (collection_has_subkeys(collection))
-        return find(collection, name, element, &has_kind).exists;
+    if (collection_has_subkeys(collection)) {
+        find(collection, name, &found);
+        *element = (struct element){.name = name,
+                                    .score = found.is_live ? found.score : 0,
+                                    .expiry_ms = found.item.expiry_ms};
+        return found.is_live;
+    }
     const uint64_t rank = collection_embedded_find(collection, name);
     const bool is_found = rank < collection->metadata.count;
     *element = is_found ? collection->elements[rank] : (struct element){.name = name};
@@ -45,59 +105,172 @@ bool collection_get(struct collection *collection, struct slice name, struct ele
 {
     struct eval *eval = collection->eval;
     struct slice value;
-    bool has_kind = false;
+    struct lookup found;
     if (!type_table[collection->type].has_expiry || !collection_has_subkeys(collection))
         return collection_has(collection, name, element);
     charge_work(collection, name);
-    for (;; task_await(eval)) {
-        struct item item = find(collection, name, element, &has_kind);
-        if (!item.exists) return false;
-        if (eval_any_value(eval, &item, &value)) break;
+    find(collection, name, &found);
+    *element = (struct element){.name = name, .expiry_ms = found.item.expiry_ms};
+    while (found.item.exists && !eval_any_value(eval, &found.item, &value)) {
+        task_await(eval);
+        (void)find_subkey(collection, found.sort_key, &found);
     }
+    if (!found.item.exists) return false;
+    struct element stored = {
+        .value = slice_of(value.data + found.has_kind, value.size - found.has_kind)};
+    if (found.is_long && !long_name_decode(stored.value, &stored))
+        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
     collection->got.used = 0;
-    element->value = collection_buffer_copy(eval, &collection->got,
-                                            slice_of(value.data + has_kind, value.size - has_kind));
+    element->value = collection_buffer_copy(eval, &collection->got, stored.value);
     task_release_values(eval);
     return true;
 }
 
-/* Builds the secondary key of @element, by score or by expiry. False if it has none. */
-static bool secondary_key(const struct collection *collection, const struct element *element)
+static uint64_t stored_rank(struct collection *zset, double score, struct slice name)
 {
-    const bool by_score = type_table[collection->type].has_score;
-    if (!by_score && element->expiry_ms == 0) return false;
-    (void)element_key(&collection->eval->shard->element_key, &collection->metadata.id,
-                      by_score ? ELEMENT_SCORE : ELEMENT_DUE,
-                      by_score ? element_score_order(element->score) : element->expiry_ms,
-                      element->name);
-    return true;
+    struct lookup found;
+    if (collection_has_long_names(zset) && name.size > LONG_NAME_PREFIX_SIZE) {
+        find(zset, name, &found);
+        if (!found.item.exists || found.score != score)
+            return collection_label_rank(zset, score, name);
+        name = found.sort_key;
+    }
+    if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
+    const struct order_range range = collection_subkeys_range(zset, ELEMENT_SCORE);
+    return order_rank(&range, collection_score_key(zset, score, name));
+}
+
+uint64_t collection_rank(struct collection *collection, double score, struct slice name)
+{
+    task_work(collection->eval, 2);
+    if (!collection_has_subkeys(collection))
+        return collection_embedded_place(collection,
+                                         &(struct element){.name = name, .score = score});
+    const uint64_t rank = stored_rank(collection, score, name);
+    return collection->metadata.has_tombstones ? collection_tombstones_rank(collection, rank)
+                                               : rank;
+}
+
+/* ---- writing --------------------------------------------------------------------------------- */
+
+static void build_due_key(const struct collection *hash, uint64_t expiry_ms, struct slice name)
+{
+    (void)element_key(&hash->eval->shard->element_key, &hash->metadata.id, ELEMENT_DUE, expiry_ms,
+                      name);
+}
+
+/* Deletes the SCORE or DUE subkey of an existing element, if it has one. */
+static void delete_secondary(struct collection *collection, const struct lookup *found)
+{
+    if (collection->type == KEY_ZSET) {
+        (void)collection_score_key(collection, found->score, found->sort_key);
+    } else if (found->item.expiry_ms != 0) {
+        build_due_key(collection, found->item.expiry_ms, found->sort_key);
+    } else {
+        return;
+    }
+    collection_subkeys_delete(collection, NULL);
+}
+
+static bool wants_long_form(const struct collection *collection, struct slice name)
+{
+    return collection_long_is_wanted(collection, name) &&
+           collection_long_is_supported(collection, name);
+}
+
+/* Puts a field of a hash, or a member of a set. An existing one keeps its form. */
+static void put_unordered(struct collection *collection, const struct element *element,
+                          struct lookup *found)
+{
+    struct slice name = element->name;
+    if (found->item.exists ? found->is_long : wants_long_form(collection, name)) {
+        name = reference_of(collection, found);
+        collection_long_put(collection, element, name);
+    } else {
+        if (!is_plain(collection)) (void)collection_name_key(collection, name);
+        collection_subkeys_put(collection, element->value, element->expiry_ms,
+                               &found->item.previous);
+    }
+    if (found->item.expiry_ms == element->expiry_ms) return;
+    delete_secondary(collection, found);
+    if (element->expiry_ms == 0) return;
+    build_due_key(collection, element->expiry_ms, name);
+    collection_subkeys_put(collection, (struct slice){0}, 0, COLLECTION_NEW_KEY);
+    uint64_t *due = &collection->metadata.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
+    if (*due == 0 || element->expiry_ms < *due) *due = element->expiry_ms;
+}
+
+/* Puts the subkeys of a member by its name. The NAME subkey is in shard.element_key, and the SCORE subkey is left
+ * there. */
+static void put_short_member(struct collection *zset, const struct element *member,
+                             const struct lookup *found, const uint64_t *previous)
+{
+    collection_subkeys_put(zset, slice_of(&member->score, sizeof member->score), 0, previous);
+    if (found->item.exists) delete_secondary(zset, found);
+    (void)collection_score_key(zset, member->score, member->name);
+    collection_subkeys_put(zset, (struct slice){0}, 0, COLLECTION_NEW_KEY);
+}
+
+/* False if @member is to be stored by its name. May pause. */
+static bool choose_label(struct collection *zset, const struct element *member,
+                         const struct lookup *found, uint8_t label[LONG_NAME_LABEL_SIZE])
+{
+    if (found->item.exists && found->score == member->score) { /* It is under a tombstone. */
+        if (found->is_long) memcpy(label, found->sort_key_bytes, LONG_NAME_LABEL_SIZE);
+        return found->is_long;
+    }
+    enum collection_label_need need = wants_long_form(zset, member->name) ? LABEL_PREFERRED
+                                                                          : LABEL_IF_NEEDED;
+    if (found->is_long || collection_long_is_required(member->name)) need = LABEL_REQUIRED;
+    if (need == LABEL_IF_NEEDED && !collection_has_long_names(zset)) return false;
+    return member->name.size > LONG_NAME_PREFIX_SIZE &&
+           collection_label_assign(zset, member, need, label);
+}
+
+static NOINLINE void put_any_member(struct collection *zset, const struct element *member,
+                                    struct lookup *found)
+{
+    uint8_t label[LONG_NAME_LABEL_SIZE];
+    /* The purge could delete the subkeys that were found while the job pauses. */
+    if (found->item.exists && !found->is_live && zset->eval->job != NULL)
+        collection_tombstones_await(zset);
+    if (choose_label(zset, member, found, label)) {
+        const struct slice reference = reference_of(zset, found);
+        const struct element old = {.name = found->sort_key, .score = found->score};
+        if (found->item.exists && !found->is_long) {
+            (void)collection_name_key(zset, member->name);
+            collection_subkeys_delete(zset, NULL);
+        }
+        collection_long_put_member(zset, member, reference, label,
+                                   found->item.exists ? &old : NULL);
+    } else {
+        (void)collection_name_key(zset, member->name);
+        put_short_member(zset, member, found, NULL);
+    }
+    if (zset->metadata.has_tombstones) collection_tombstones_uncover(zset);
 }
 
 bool collection_name_put(struct collection *collection, const struct element *element)
 {
-    struct element old;
-    bool has_kind = false;
-    const struct item item = find(collection, element->name, &old, &has_kind);
-    /* Normalizes -0, as the score index does. */
-    const double score = element->score == 0 ? 0 : element->score;
-    const bool is_order_unchanged = item.exists && old.score == score &&
-                                    old.expiry_ms == element->expiry_ms;
-    if (is_order_unchanged && collection->type != KEY_HASH) return false;
-
+    struct lookup found;
+    find(collection, element->name, &found);
+    if (found.is_live && collection->type != KEY_HASH && found.score == element->score)
+        return false;
     collection_change(collection);
-    collection_subkeys_put(collection,
-                           type_table[collection->type].has_score ? slice_of(&score, sizeof score)
-                                                                  : element->value,
-                           element->expiry_ms, &item.previous);
-    if (is_order_unchanged) return false;
-    if (item.exists && secondary_key(collection, &old)) collection_subkeys_delete(collection, NULL);
-    if (secondary_key(collection, element))
-        collection_subkeys_put(collection, (struct slice){0}, 0, COLLECTION_NEW_KEY);
-    uint64_t *due = &collection->metadata.dues[(element->expiry_ms & EXPIRY_WALL) != 0];
-    if (element->expiry_ms != 0 && (*due == 0 || element->expiry_ms < *due))
-        *due = element->expiry_ms;
-    collection->metadata.count += !item.exists;
-    return !item.exists;
+    if (collection->type == KEY_ZSET) {
+        /* Normalizes -0, as the score index does. */
+        const struct element member = {.name = element->name,
+                                       .score = element->score == 0 ? 0 : element->score};
+        if (is_plain(collection) && !collection_long_is_wanted(collection, member.name)) {
+            put_short_member(collection, &member, &found, &found.item.previous);
+        } else {
+            put_any_member(collection, &member, &found);
+        }
+    } else {
+        put_unordered(collection, element, &found);
+    }
+    collection->metadata.count += !found.is_live;
+    return !found.is_live;
 }
 
 static bool put_embedded(struct collection *collection, const struct element *element)
@@ -124,12 +297,8 @@ bool collection_put(struct collection *collection, const struct element *element
         own.value = element->value;
         own.expiry_ms = element->expiry_ms;
     }
-    if (own.name.size > ELEMENT_NAME_SIZE_MAX) {
-        eval_errorf(collection->eval,
-                    "TOOBIG a field or member must not exceed %u bytes, got %" PRIu64,
-                    ELEMENT_NAME_SIZE_MAX, own.name.size);
-        task_abort(collection->eval);
-    }
+    /* Shorter names have never been subject to max-value. */
+    if (own.name.size > ELEMENT_NAME_SIZE_MAX) collection_check_value(collection, own.name);
     charge_work(collection, own.name);
     return collection_has_subkeys(collection) ? collection_name_put(collection, &own)
                                               : put_embedded(collection, &own);
@@ -137,8 +306,7 @@ bool collection_put(struct collection *collection, const struct element *element
 
 bool collection_remove(struct collection *collection, struct slice name)
 {
-    struct element old;
-    bool has_kind = false;
+    struct lookup found;
     charge_work(collection, name);
     if (!collection_has_subkeys(collection)) {
         const uint64_t rank = collection_embedded_find(collection, name);
@@ -147,11 +315,16 @@ bool collection_remove(struct collection *collection, struct slice name)
         collection_embedded_remove(collection, rank, 1);
         return true;
     }
-    const struct item item = find(collection, name, &old, &has_kind);
-    if (!item.exists) return false;
+    find(collection, name, &found);
+    if (!found.is_live) return false;
     collection_change(collection);
-    collection_subkeys_delete(collection, &item.previous);
-    if (secondary_key(collection, &old)) collection_subkeys_delete(collection, NULL);
+    if (found.is_long) {
+        collection_long_delete(collection, name, found.reference);
+    } else {
+        if (!is_plain(collection)) (void)collection_name_key(collection, name);
+        collection_subkeys_delete(collection, &found.item.previous);
+    }
+    delete_secondary(collection, &found);
     collection->metadata.count--;
     return true;
 }

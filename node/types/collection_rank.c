@@ -3,7 +3,7 @@
  * List elements never move. A removal leaves a gap, and an insertion takes a position between its neighbours, using
  * a fraction if necessary. Removals proceed from the highest rank down, so the remaining ranks are the same whether
  * changes are made in place or buffered in a delta. */
-#include "node/types/collection_inner.h"
+#include "node/types/collection_members.h"
 
 #define POSITION_SIZE_MAX 256u /* A list is renumbered at this position size. */
 #define DIGIT_END (UINT64_C(1) << 32)
@@ -56,6 +56,7 @@ void collection_remove_range(struct collection *collection, uint64_t rank, uint6
         collection_clear(collection);
         return;
     }
+    if (collection->type == KEY_ZSET && collection_tombstones_add(collection, rank, count)) return;
     struct collection_walk walk = collection_walk_with(collection, rank + count - 1, count,
                                                        WALK_REVERSE | WALK_NAMES, run);
     if (collection->type == KEY_LIST) {

@@ -1,5 +1,5 @@
 /* collection_walk.c - reading elements by rank. */
-#include "node/types/collection_inner.h"
+#include "node/types/collection_members.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
@@ -41,12 +41,19 @@ static bool copy_element(struct collection_walk *walk, struct slice key,
 {
     const struct collection *collection = walk->collection;
     struct eval *eval = collection->eval;
-    const bool wants_value = type_table[collection->type].has_score
-                                 ? walk->section == ELEMENT_NAME
-                                 : type_table[collection->type].has_value &&
-                                       (walk->flags & WALK_NAMES) == 0;
+    bool wants_value = type_table[collection->type].has_score
+                           ? walk->section == ELEMENT_NAME
+                           : type_table[collection->type].has_value &&
+                                 (walk->flags & WALK_NAMES) == 0;
     struct slice value = {0};
     uint64_t expiry_ms = 0;
+    if (collection_has_long_names(collection)) {
+        wants_value |= walk->section == ELEMENT_SCORE || long_name_is_subkey(key);
+        if (collection->type == KEY_ZSET && long_name_is_subkey(key)) {
+            key = collection_long_score_key(collection, key);
+            applied = NULL;
+        }
+    }
     if (wants_value || type_table[collection->type].has_expiry) {
         struct item item = applied != NULL ? view_item(applied)
                                            : view_find(eval->shard, collection_space(collection),
@@ -86,7 +93,9 @@ static bool read_run(struct collection_walk *walk)
     const uint64_t low = is_reverse ? walk->rank + 1 - count : walk->rank;
     /* After the first descent, scanning the tree is cheaper than separate lookups. */
     const bool is_listed = !walk->is_dense || (is_applied && count > 8);
-    if (is_listed) {
+    if (metadata->has_tombstones) {
+        collection_tombstones_list(collection, low, count, entries);
+    } else if (is_listed) {
         const struct order_range range = collection_subkeys_range(collection, walk->section);
         if (low + count > order_count(&range)) task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
         order_list(&range, low, count, entries);
@@ -150,19 +159,6 @@ struct element collection_at(struct collection *collection, uint64_t rank)
     return element;
 }
 
-uint64_t collection_rank(struct collection *collection, double score, struct slice name)
-{
-    task_work(collection->eval, 2);
-    if (!collection_has_subkeys(collection))
-        return collection_embedded_place(collection,
-                                         &(struct element){.name = name, .score = score});
-    if (name.size > ELEMENT_NAME_SIZE_MAX) name.size = ELEMENT_NAME_SIZE_MAX + 1;
-    const struct order_range range = collection_subkeys_range(collection, ELEMENT_SCORE);
-    return order_rank(&range,
-                      element_key(&collection->eval->shard->element_key, &collection->metadata.id,
-                                  ELEMENT_SCORE, element_score_order(score), name));
-}
-
 /* Returns the number of names whose hash is below @cursor. */
 static uint64_t rank_of_cursor(const struct collection *collection, const struct order_range *range,
                                uint64_t cursor)
@@ -180,6 +176,7 @@ struct collection_walk *collection_scan(struct collection *collection, uint64_t 
     *next = 0;
     if (!collection_has_subkeys(collection))
         return collection_walk(collection, 0, UINT64_MAX, flags);
+    if (collection->metadata.has_tombstones) collection_tombstones_await(collection);
     const struct order_range range = collection_subkeys_range(collection, ELEMENT_NAME);
     const uint64_t first = rank_of_cursor(collection, &range, cursor);
     uint64_t end = order_count(&range);

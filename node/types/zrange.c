@@ -78,7 +78,7 @@ static uint64_t before_name(struct collection *zset, const struct zrange_end *en
     const uint64_t count = collection_count(zset);
     if (count == 0 || end->is_last) return count;
     const double score = collection_at(zset, 0).score;
-    if (score != collection_at(zset, count - 1).score || end->name.size > ELEMENT_NAME_SIZE_MAX) {
+    if (score != collection_at(zset, count - 1).score) {
         return before_name_of_any_score(zset, end);
     }
     const bool skips_match = end->is_after && collection_has(zset, end->name, NULL);

@@ -2,6 +2,7 @@
  * written the same, and a name lies within its key. */
 #include "storage/base/check.h"
 #include "storage/metadata.h"
+#include "storage/long_name.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -19,6 +20,18 @@ static void try_metadata(enum key_type type, struct slice bytes)
     buf_close(&again);
 }
 
+static void try_name_record(struct slice bytes)
+{
+    struct element first;
+    struct element second;
+    struct buf again = {0};
+    if (!long_name_decode(bytes, &first)) return;
+    CHECK(long_name_decode(long_name_encode(&again, first.name, &first.value), &second));
+    CHECK(again.size <= bytes.size);
+    CHECK(slice_equal(first.name, second.name) && slice_equal(first.value, second.value));
+    buf_close(&again);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     for (enum key_type type = KEY_LIST; type < KEY_TYPES; type++) {
@@ -27,7 +40,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         if (!element_decode(type, slice_of(data, size), slice_of(data, size / 2), &element))
             continue;
         CHECK(element.name.size < size);
+        if (element.name.data == data + LONG_NAME_HEADER_SIZE) continue; /* It is in the value. */
         CHECK(element.name.data + element.name.size == data + size);
     }
+    try_name_record(slice_of(data, size));
     return 0;
 }

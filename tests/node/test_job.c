@@ -221,6 +221,7 @@ TEST(job, a_large_change_is_whole_or_absent_after_a_power_cut_at_any_stage)
     for (uint64_t entries = 2; !is_over; entries += 4) {
         open_with_zset();
         const uint64_t index = store_applied_index(shard()->store) + entries;
+        fixture.config.range_tombstone_count = MANY; /* The removal writes a delta. */
         post(1, "zremrangebyrank z 100 2599\r\nzcard z");
         UNTIL(store_applied_index(shard()->store) >= index || is_answered(1))
         is_over = is_answered(1);

@@ -6,6 +6,7 @@
 #include "storage/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
+#include "storage/long_name.h"
 
 #define SWEEP_MS 10000u
 
@@ -59,10 +60,26 @@ static bool is_of_stream_sound(struct census *census, const struct keydir_info *
             has_twin(census, ELEMENT_OWNED, consumer, slice_of(rest + 8, STREAM_ID_SIZE)));
 }
 
+/* The name itself is on disk, where the clients' reads check it. */
+static bool is_long_name_sound(struct census *census, const struct keydir_info *info)
+{
+    const struct slice reference = slice_of(info->key.data + ELEMENT_PREFIX_SIZE + 4,
+                                            LONG_NAME_REFERENCE_SIZE);
+    census->counts[ELEMENT_NAME]++;
+    if ((census->metadata.flags & METADATA_LONG_NAMES) == 0) return false;
+    if (census->type != KEY_ZSET)
+        return !info->is_inline &&
+               (info->expiry_ms == 0 || has_twin(census, ELEMENT_DUE, info->expiry_ms, reference));
+    const struct slice key = long_name_score_key(&census->key, info->key, info->inline_value);
+    census->twin_count++;
+    return key.size > 0 && keydir_find(census->elements, key) != NULL;
+}
+
 static bool is_element_sound(struct census *census, const struct keydir_info *info)
 {
     struct element element;
     if (census->type == KEY_STREAM) return is_of_stream_sound(census, info);
+    if (long_name_is_subkey(info->key)) return is_long_name_sound(census, info);
     if (!element_decode(census->type, info->key, info->inline_value, &element)) return false;
     const uint8_t section = info->key.data[ELEMENT_ID_SIZE];
     census->counts[section]++;
@@ -148,7 +165,8 @@ static bool is_swept(struct sim *sim)
 {
     const uint32_t leader = sim_leader(sim);
     return leader != UINT32_MAX && check_elements_gc_tasks(sim, leader, ELEMENT_MERGE) == 0 &&
-           check_elements_gc_tasks(sim, leader, ELEMENT_GARBAGE) == 0;
+           check_elements_gc_tasks(sim, leader, ELEMENT_GARBAGE) == 0 &&
+           check_elements_gc_tasks(sim, leader, ELEMENT_PURGE) == 0;
 }
 
 void check_elements(struct sim *sim)

@@ -363,6 +363,11 @@ void sim_types_start(struct sim *sim)
     types->databases[1] = 8 + below(sim, sim->large.is_on ? 6 : 8); /* See sim_large.c. */
     types->families[SIM_TYPES_ALL].ops_left = below(sim, 2) * 6;
     types->family_count = 1;
+    /* The thresholds differ between nodes, so that one collection mixes the stored forms. */
+    for (uint32_t i = 0; i < SIM_NODES_MAX; i++) {
+        if ((sim->options.seed + i) % 3 != 0) sim->nodes[i].config.index_name_size = 8;
+        if ((sim->options.seed + i) % 4 != 0) sim->nodes[i].config.range_tombstone_count = 0;
+    }
     for (uint32_t i = 0; i < SIM_TYPES_LIVE; i++) types->live[i] = family_new(sim);
     for (uint32_t i = 0; i < SIM_TYPES_CLIENTS; i++) {
         step_in(sim, &types->clients[i], below(sim, 100));

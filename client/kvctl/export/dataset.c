@@ -5,6 +5,7 @@
 #include "node/types/rdb_function.h"
 #include "storage/compress.h"
 #include "storage/prewrite.h"
+#include "storage/long_name.h"
 
 #define LIBRARY_PREFIX RESERVED_PREFIX "code:" /* See node/scripting/libraries.h. */
 #define BAD_TRANSACTION "a large transaction is malformed"
@@ -85,18 +86,24 @@ void dataset_close(struct dataset *dataset)
     }
     buf_close(&dataset->write_set);
     buf_close(&dataset->unpacked);
+    buf_close(&dataset->key);
     *dataset = (struct dataset){0};
+}
+
+static bool has_gc_task(const struct keydir *subkeys, uint8_t kind)
+{
+    struct keydir_cursor cursor;
+    const struct keydir_entry *task = keydir_seek(subkeys, slice_of(&kind, 1), &cursor);
+    return task != NULL && keydir_entry_key(task).data[0] == kind;
 }
 
 bool dataset_is_settled(struct store *store)
 {
-    const uint8_t merge = ELEMENT_MERGE;
     const struct spaces *spaces = store_spaces(store);
-    struct keydir_cursor cursor;
     SPACES_EACH(space, spaces->made & ~SPACES_OF_KEYS) {
-        const struct keydir_entry *task = keydir_seek(spaces->keydirs[space], slice_of(&merge, 1),
-                                                      &cursor);
-        if (task != NULL && keydir_entry_key(task).data[0] == merge) return false;
+        if (has_gc_task(spaces->keydirs[space], ELEMENT_MERGE) ||
+            has_gc_task(spaces->keydirs[space], ELEMENT_PURGE))
+            return false;
     }
     return !store_has_commit_record(store);
 }
@@ -244,6 +251,9 @@ struct dataset_cursor dataset_subkeys(const struct dataset_collection *collectio
         prefix[ELEMENT_ID_SIZE] = section;
         if (number != NULL) put_u64(prefix + ELEMENT_PREFIX_SIZE, __builtin_bswap64(*number));
     }
+    if (metadata->has_tombstones && section == ELEMENT_SCORE)
+        cursor.bounds =
+            store_spaces(cursor.dataset->store)->keydirs[space_of_elements(collection->database)];
     seek(&cursor, space_of_elements(collection->database),
          element_id_is_none(&metadata->delta) ? 2 : LAYER_COUNT);
     return cursor;
@@ -295,9 +305,20 @@ static bool next_item(struct dataset_cursor *cursor, struct dataset_item *item)
     return false;
 }
 
+/* Large transactions and deltas never contain the bounds of range tombstones. */
+static bool is_under_tombstone(const struct dataset_cursor *cursor, struct slice subkey)
+{
+    struct buf *key = &cursor->dataset->key;
+    (void)element_key_in(key, subkey, ELEMENT_BOUND);
+    buf_u8(key, 0);
+    const uint64_t first = keydir_rank(cursor->bounds, slice_of(key->data, ELEMENT_PREFIX_SIZE));
+    return (keydir_rank(cursor->bounds, buf_slice(key)) - first) % 2 == 1;
+}
+
 bool dataset_next(struct dataset_cursor *cursor, struct dataset_item *item)
 {
     while (next_item(cursor, item)) {
+        if (cursor->bounds != NULL && is_under_tombstone(cursor, item->key)) continue;
         if (cursor->subkey_prefix_size > 0 || !reserved_key(item->key)) return true;
     }
     return false;
@@ -320,7 +341,7 @@ static bool is_embedded(const struct dataset_collection *collection)
 struct dataset_elements dataset_elements(const struct dataset_collection *collection)
 {
     struct dataset_elements elements = {.collection = *collection};
-    const uint8_t section = collection->type == KEY_LIST ? ELEMENT_POSITION : ELEMENT_NAME;
+    const uint8_t section = element_section_of(collection->type);
     if (!is_embedded(collection)) elements.cursor = dataset_subkeys(collection, section, NULL);
     return elements;
 }
@@ -329,6 +350,16 @@ bool dataset_element(const struct dataset_collection *collection, const struct d
                      struct element *element)
 {
     struct dataset *dataset = collection->dataset;
+    struct dataset_item by_score;
+    if (collection->type == KEY_ZSET && long_name_is_subkey(item->key)) {
+        const struct slice key = long_name_score_key(&dataset->key, item->key,
+                                                     dataset_value(dataset, item));
+        const bool is_found = key.size > 0 &&
+                              dataset_find(dataset, space_of_elements(collection->database), key,
+                                           &by_score);
+        if (!dataset_require(dataset, is_found, BAD_ELEMENT)) return false;
+        item = &by_score;
+    }
     const bool is_valid = element_decode(collection->type, item->key, dataset_value(dataset, item),
                                          element);
     element->expiry_ms = collection->type == KEY_HASH ? item->expiry_ms : 0;

@@ -19,7 +19,7 @@ struct dataset {
     /* The effects of a large transaction that are not rolled forward, and the offset of each key's last one. */
     struct buf write_set;
     struct keydir *overlay[SPACE_COUNT];
-    struct buf unpacked;
+    struct buf unpacked, key;
 };
 
 /* A key or subkey. */
@@ -36,6 +36,7 @@ struct dataset_cursor {
     struct slice prefix; /* Of keys. Subkeys use the array below. */
     uint8_t subkey_prefixes[2][ELEMENT_PREFIX_SIZE + 8];
     uint32_t subkey_prefix_size;
+    const struct keydir *bounds; /* Of range tombstones; NULL: there are none. */
     /* The store and the overlay; then both again for a delta. */
     struct keydir_cursor cursors[4];
     const struct keydir_entry *entries[4];
@@ -59,7 +60,7 @@ void dataset_init(struct dataset *dataset, struct store *store, uint64_t now_ms)
 void dataset_close(struct dataset *dataset);
 /* Records @error unless @is_valid. Returns whether there has been no error. */
 bool dataset_require(struct dataset *dataset, bool is_valid, const char *error);
-/* Whether no large transaction awaits its roll forward, and no delta its merge. */
+/* Whether no large transaction awaits its roll forward, no delta its merge, and no range tombstone its purge. */
 bool dataset_is_settled(struct store *store);
 static inline bool dataset_is_expired(const struct dataset *dataset, uint64_t expiry_ms)
 {
@@ -96,7 +97,7 @@ struct slice dataset_suffix(const struct dataset_cursor *cursor, const struct da
 /* The unexpired elements of any collection but a stream, with Unix expiry times. */
 struct dataset_elements dataset_elements(const struct dataset_collection *collection);
 bool dataset_next_element(struct dataset_elements *elements, struct element *element);
-/* Decodes one subkey of the section NAME or POSITION. */
+/* Decodes one subkey. For the section NAME of a sorted set, the store must be settled. */
 bool dataset_element(const struct dataset_collection *collection, const struct dataset_item *item,
                      struct element *element);
 /* Counts them. @due_ms receives the earliest expiry, or 0. */

@@ -2,6 +2,7 @@
 
 #include "storage/base/limits.h"
 #include "storage/effect.h"
+#include "storage/long_name.h"
 
 STATIC_CHECK(sizeof(struct journal_key) <= VALUE_INLINE_MAX, "a keydir holds the record itself");
 
@@ -94,6 +95,7 @@ void journal_reset(struct journal *journal)
     }
     for (uint32_t space = 0; space < SPACE_COUNT; space++) drop(&journal->changes[space]);
     memcpy(journal->databases, store_databases(journal->dataset->store), SPACE_DATABASES);
+    buf_close(&journal->names);
     journal->flushed = 0;
     journal->has_library_change = false;
     journal->effect_count = journal->size = 0;
@@ -103,6 +105,7 @@ void journal_close(struct journal *journal)
 {
     for (uint32_t space = 0; space < SPACE_COUNT; space++) drop(&journal->changes[space]);
     for (uint32_t i = 0; i < SPACE_DATABASES; i++) drop(&journal->owners[i]);
+    buf_close(&journal->names);
     buf_close(&journal->scratch);
 }
 
@@ -126,6 +129,29 @@ static void record_key(struct journal *journal, uint32_t database, struct slice 
     put(journal, changes, key, slice_of(&before, sizeof before));
 }
 
+static bool is_garbage(struct journal *journal, const struct effect *effect)
+{
+    const struct element_id id = element_id_at(effect->key.data);
+    struct dataset_item gc_task;
+    return dataset_find(journal->dataset, effect->space,
+                        element_key_gc_task(&journal->scratch, ELEMENT_GARBAGE, &id), &gc_task);
+}
+
+/* A long name cannot be read after its deletion. Returns its offset in journal.names. */
+static uint64_t save_name(struct journal *journal, uint32_t database,
+                          const struct dataset_item *item)
+{
+    const bool is_locator = dataset_value(journal->dataset, item).size == LONG_NAME_LOCATOR_SIZE;
+    const struct dataset_collection collection = {
+        .dataset = journal->dataset, .database = database, .type = is_locator ? KEY_ZSET : KEY_SET};
+    const uint64_t offset = journal->names.size;
+    struct element element;
+    buf_sized(&journal->names,
+              dataset_element(&collection, item, &element) ? element.name : slice_text(""));
+    journal->size += journal->names.size - offset;
+    return offset;
+}
+
 /* The record is empty if the subkey did not exist, and otherwise holds journal_subkey.number. */
 static void record_subkey(struct journal *journal, const struct effect *effect)
 {
@@ -143,6 +169,10 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
     if (exists && (section == ELEMENT_GROUP || section == ELEMENT_CONSUMER)) {
         struct reader value = reader_of(dataset_value(journal->dataset, &item));
         number = reader_u64(&value);
+    }
+    if (exists && long_name_is_subkey(effect->key)) {
+        if (is_garbage(journal, effect)) return;
+        number = save_name(journal, database, &item);
     }
     put(journal, changes, effect->key, slice_of(&number, exists ? sizeof number : 0));
     /* The subkeys of an expired stream are deleted by the garbage collector. */
@@ -244,4 +274,19 @@ bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *s
                                       .number = existed ? get_u64(info.inline_value.data) : 0};
     subkey->exists = dataset_find(cursor->dataset, cursor->space, info.key, &subkey->item);
     return true;
+}
+
+bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
+                  struct slice *name)
+{
+    struct element element;
+    if (long_name_is_subkey(subkey->key)) {
+        struct reader names = reader_of(
+            slice_of(journal->names.data + subkey->number, journal->names.size - subkey->number));
+        *name = reader_sized(&names);
+        return true;
+    }
+    const bool is_valid = element_decode(KEY_SET, subkey->key, slice_text(""), &element);
+    *name = element.name;
+    return is_valid;
 }

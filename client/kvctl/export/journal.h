@@ -20,7 +20,7 @@ struct journal_subkey {
     struct slice suffix; /* After the cursor's prefix. */
     struct slice key;
     bool existed, exists;
-    uint64_t number;          /* The number that a group or consumer had. */
+    uint64_t number;          /* That of a group or consumer, or an offset in journal.names. */
     struct dataset_item item; /* If it exists. */
 };
 
@@ -33,6 +33,7 @@ struct journal {
     uint32_t flushed;                   /* Bit mask of stored databases. */
     bool has_library_change;
     uint64_t effect_count, size; /* Of the recorded entries. */
+    struct buf names;            /* The long names of changed subkeys, each with its size. */
     struct buf scratch;
 };
 
@@ -61,5 +62,8 @@ struct journal_cursor journal_subkeys(const struct journal *journal,
                                       const struct dataset_collection *collection, uint8_t section,
                                       const uint64_t *number);
 bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey);
+/* The field or member of a NAME subkey that existed. False if malformed. */
+bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
+                  struct slice *name);
 
 #endif

@@ -19,15 +19,19 @@ static void patch_names(const struct patch *patch)
     static const char *const removals[KEY_TYPES] = {
         [KEY_SET] = "SREM", [KEY_ZSET] = "ZREM", [KEY_HASH] = "HDEL"};
     const enum key_type type = patch->collection.type;
-    struct journal_cursor cursor = patch_changes(patch, ELEMENT_NAME, NULL);
+    const struct journal_cursor start = patch_changes(patch, ELEMENT_NAME, NULL);
+    struct journal_subkey change;
     struct element element;
-    for (struct journal_subkey change; journal_next_subkey(&cursor, &change);) {
-        if (change.exists && dataset_element(&patch->collection, &change.item, &element)) {
-            target_add_element(patch->target, patch->key, type, &element);
-        } else if (change.existed && element_decode(type, change.key, slice_text(""), &element)) {
+    /* Removals come first, because a name that changes its stored form is both removed and added. */
+    for (struct journal_cursor cursor = start; journal_next_subkey(&cursor, &change);) {
+        if (!change.exists && change.existed &&
+            journal_name(patch->journal, &change, &element.name))
             target_add(patch->target,
                        TARGET_ARGS(slice_text(removals[type]), patch->key, element.name));
-        }
+    }
+    for (struct journal_cursor cursor = start; journal_next_subkey(&cursor, &change);) {
+        if (change.exists && dataset_element(&patch->collection, &change.item, &element))
+            target_add_element(patch->target, patch->key, type, &element);
     }
 }
 

@@ -34,7 +34,7 @@ static void put_element(struct eval *eval, struct buf *out, const struct element
 {
     const bool is_pair = (show & SHOW_PAIR) != 0;
     if (is_pair) resp_put_array(out, 2);
-    if ((show & SHOW_NAME) != 0) resp_put_bulk(out, element->name);
+    if ((show & SHOW_NAME) != 0) put_value(eval, out, element->name);
     if ((show & SHOW_VALUE) != 0) put_value(eval, out, element->value);
     /* ZSCAN has no pairs and returns scores as strings even in RESP3. */
     if ((show & SHOW_SCORE) != 0) score_reply(out, element->score, is_pair ? 3 : 2);

@@ -87,6 +87,14 @@ static bool add_elements(struct estimate *estimate, const struct metadata *metad
     for (uint8_t section = is_stream ? ELEMENT_ENTRY : ELEMENT_NAME; section <= last; section++) {
         if (!add_section(estimate, &metadata->id, section, total)) return false;
     }
+    if (metadata->has_tombstones) { /* Deleted members do not count. */
+        struct eval *eval = estimate->eval;
+        const struct order_range stored = order_range(
+            eval->shard, space_of_elements(eval->database), &metadata->id, ELEMENT_SCORE,
+            eval->is_local || eval->is_applied);
+        if (order_count(&stored) > metadata->count)
+            *total = *total / order_count(&stored) * metadata->count;
+    }
     return true;
 }
 
