@@ -42,7 +42,7 @@ static inline enum err check_flags(const uint8_t *at)
     if ((get_u32(at + 4) >> 8 & ~(uint32_t)FLAGS_PLAIN) == 0) return OK; /* a string in space 0 */
     if ((flags & ~(FLAGS_PLAIN | EFFECT_TYPE_MASK | FLAG_SPACE)) != 0) return ERR_NEWER;
     if (space != 0 && (flags & FLAG_SPACE) == 0) return ERR_CORRUPT;
-    if (effect_type_in(flags) >= KEY_TYPES || space >= SPACE_COUNT) return ERR_NEWER;
+    if (!space_knows_type(space, effect_type_in(flags)) || space >= SPACE_COUNT) return ERR_NEWER;
     if (kind == EFFECT_PUT || kind == EFFECT_DELETE) return OK;
     if (effect_type_in(flags) != KEY_STRING || !effect_is_change(kind)) return ERR_CORRUPT;
     return kind == EFFECT_FLUSH && space_has_elements(space) ? ERR_CORRUPT : OK;

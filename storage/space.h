@@ -31,5 +31,11 @@ static inline bool space_has_elements(uint16_t space)
 
 /* Stored in three bits of an effect's flags. For every type except strings, the value is metadata (metadata.h). */
 enum key_type { KEY_STRING, KEY_LIST, KEY_SET, KEY_ZSET, KEY_HASH, KEY_STREAM, KEY_TYPES };
+/* The type of a subkey that release 0.2 would misread. That release rejects a file with this type as too new. */
+#define KEY_NEWER_SUBKEY 6u
+static inline bool space_knows_type(uint16_t space, uint32_t type)
+{
+    return type < KEY_TYPES || (type == KEY_NEWER_SUBKEY && space_has_elements(space));
+}
 
 #endif

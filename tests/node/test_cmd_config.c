@@ -76,6 +76,8 @@ TEST(cmd_config, every_live_option_is_set_and_shown)
                                             {"slowlog-max-len", "7"},
                                             {"tracking-table-max-keys", "9"},
                                             {"stream-node-max-entries", "7"},
+                                            {"block-entries", "7"},
+                                            {"block-after", "7"},
                                             {"latency-monitor-threshold", "5"},
                                             {"stall-threshold", "6"},
                                             {"metrics-old-names", "no"},

@@ -367,6 +367,10 @@ static const struct metric stats[] = {
             .info = "lazyfreed_objects", CORE(stats.reclaimed_total),
             .help =
                 "Deleted large collections whose elements this node garbage-collected as leader.")},
+    {COUNTER(.info = "blocks_written", .metric = "blocks_written_total", CORE(stats.blocks_written),
+             .help = "Blocks of list or stream entries that this node built as leader.")},
+    {COUNTER(.info = "blocks_read", .metric = "blocks_read_total", CORE(stats.blocks_read),
+             .help = "Reads of such blocks that missed the block cache.")},
     {GAUGE(.info = "long_commands", .metric = "long_commands", NODE(jobs),
            .help = "On the leader: long commands that are running in steps between other "
                    "commands.")},
