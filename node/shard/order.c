@@ -3,12 +3,16 @@
 #include "node/shard/shard.h"
 #include "storage/base/check.h"
 #include "storage/base/limits.h"
+#include "storage/base/hash.h"
+#include "storage/base/mem.h"
+#include "storage/long_name.h"
 
 /* After this many removed keys in a row, a seek is faster. */
 #define SKIPS_MAX 32u
 /* Bounds the journal backlog that one command may have to merge. */
 #define UNMERGED_SIZE_MAX (512u * KIB)
 #define JOURNAL_KEEP_SIZE (64u * KIB)
+#define TIE_PREFIX_SIZE (ELEMENT_PREFIX_SIZE + 8 + LONG_NAME_PREFIX_SIZE)
 
 /* A journal record is this header, the key, and the header again. */
 struct journal_record {
@@ -108,6 +112,52 @@ void order_discard(struct shard *shard)
     shard->order = (struct order){0};
 }
 
+static uint64_t *tie_slot(const struct shard *shard, struct slice key)
+{
+    return &shard->ties.batches[hash64(key.data, TIE_PREFIX_SIZE) % ORDER_TIE_SLOTS];
+}
+
+static NOINLINE void note_tie(const struct shard *shard, struct slice key)
+{
+    if (key.data[ELEMENT_ID_SIZE] != ELEMENT_SCORE || key.size <= TIE_PREFIX_SIZE) return;
+    uint64_t *batch = tie_slot(shard, key);
+    /* A write set has lower numbers. Its effects are noted again when it commits. */
+    if (*batch < shard->batches.open->number) *batch = shard->batches.open->number;
+}
+
+static bool is_tie(struct slice key, struct slice prefix)
+{
+    return key.size >= TIE_PREFIX_SIZE && memcmp(key.data, prefix.data, TIE_PREFIX_SIZE) == 0;
+}
+
+static bool journal_may_tie(const struct order_overlay *overlay, struct slice prefix)
+{
+    if (overlay->journal.size - overlay->start > UNMERGED_SIZE_MAX) return true;
+    for (uint64_t at = overlay->journal.size; at > overlay->start;) {
+        const struct journal_record record = record_at(overlay, at - sizeof record);
+        at -= journal_record_size(record);
+        if (is_tie(slice_of(overlay->journal.data + at + sizeof record, record.key_size), prefix))
+            return true;
+    }
+    return false;
+}
+
+bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix)
+{
+    struct keydir_cursor cursor;
+    const uint64_t retired = shard->batches.retired_number;
+    CHECK(prefix.size == TIE_PREFIX_SIZE);
+    if (shard->ties.batches == NULL)
+        shard->ties = (struct order_ties){.batches = mem_zero(ORDER_TIE_SLOTS * sizeof(uint64_t)),
+                                          .since = shard->batches.open->number};
+    const struct keydir_entry *next = keydir_seek(store_keydir(shard->store, space), prefix,
+                                                  &cursor);
+    if (shard->ties.since > retired || (next != NULL && is_tie(keydir_entry_key(next), prefix)))
+        return true;
+    return *tie_slot(shard, prefix) > retired &&
+           journal_may_tie(&shard->order.overlays[overlay_of(prefix.data)], prefix);
+}
+
 void order_note(struct shard *shard, const struct effect *effect)
 {
     const struct batch *open = shard->batches.open;
@@ -122,6 +172,7 @@ void order_note(struct shard *shard, const struct effect *effect)
     memcpy(bytes + sizeof record, effect->key.data, record.key_size);
     memcpy(bytes + sizeof record + record.key_size, &record, sizeof record);
     shard->order.used |= UINT64_C(1) << at;
+    if (shard->ties.batches != NULL) note_tie(shard, effect->key);
     merge(shard, overlay, UNMERGED_SIZE_MAX);
 }
 

@@ -28,6 +28,17 @@ struct order {
     uint64_t used; /* Bit mask of the overlays whose journal is not empty. */
 };
 
+/* For each hash of a score and name prefix (storage/long_name.h), the last batch that changed such a member. */
+#define ORDER_TIE_SLOTS 16384u
+struct order_ties {
+    uint64_t *batches; /* NULL: never needed */
+    uint64_t since;    /* Nothing is known about the batches up to this one. */
+};
+
+/* False if no SCORE subkey, applied or in flight, continues @prefix: id, section, score and name prefix. That is the
+ * usual case, and needs no overlay. Not for write sets. */
+bool order_may_tie(struct shard *shard, uint16_t space, struct slice prefix);
+
 void order_close(struct order *order);
 /* The same for the order of a write set, which is swapped into @shard. Its memory is freed incrementally. */
 void order_discard(struct shard *shard);

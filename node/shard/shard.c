@@ -13,6 +13,7 @@
 #include "storage/base/limits.h"
 #include "storage/store_disk.h"
 #include "storage/store_space.h"
+#include "storage/base/mem.h"
 
 #define REST_TURN_MS_MAX 1000u
 #define LARGE_BATCH_SIZE (8u * MIB)
@@ -99,6 +100,8 @@ static COLD void forget_leading(struct shard *shard)
     gc_close(&shard->gc);
     shard->eviction.has_waiters = false;
     order_close(&shard->order);
+    mem_free(shard->ties.batches);
+    shard->ties = (struct order_ties){0};
     buf_close(&shard->element_key);
 }
 

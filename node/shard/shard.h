@@ -56,6 +56,7 @@ struct shard {
     const struct keydir_entry *guess;
     uint16_t guess_space;
     struct fetches fetches;
+    struct order_ties ties;
     struct order order;
     struct jobs jobs;
     struct roll_forward roll_forward;

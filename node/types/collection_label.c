@@ -234,6 +234,13 @@ bool collection_label_assign(struct collection *zset, const struct element *memb
 {
     /* A delta is not ordered together with its collection. */
     if (zset->eval->task->uses_delta && !zset->is_fresh) task_require_write_set(zset->eval);
+    const struct slice prefix = collection_score_key(
+        zset, member->score, slice_of(member->name.data, LONG_NAME_PREFIX_SIZE));
+    if (zset->eval->write_set == NULL &&
+        !order_may_tie(zset->eval->shard, collection_space(zset), prefix)) {
+        encode_label(member->name, NUMBER_END / 2, label);
+        return need != LABEL_IF_NEEDED;
+    }
     const struct ties ties = search(zset, member->score, member->name);
     if (need == LABEL_IF_NEEDED && sorts_by_name(&ties)) return false;
     number_t low = number_below(&ties, ties.low);
