@@ -13,6 +13,7 @@
 #define ENTRY_HEADER_SIZE 32u
 #define ENTRY_SIZE_MAX (ENTRY_HEADER_SIZE + KEY_SIZE_MAX + VALUE_INLINE_MAX)
 #define CHUNK_SIZE_MAX (CHUNK_HEADER_SIZE + HINT_CHUNK_SIZE + ENTRY_SIZE_MAX)
+#define RECYCLE_COPY_SIZE_MAX (8u * MIB) /* About a millisecond. */
 STATIC_CHECK(CHUNK_SIZE_MAX <= HINT_PIECE_SIZE, "a chunk fits in a piece");
 
 /* A chunk that a disk delivers from another place or another file fails its checksum. */
@@ -53,6 +54,19 @@ void hint_close(struct hint *hint)
 {
     buf_close(&hint->bytes);
     *hint = (struct hint){0};
+}
+
+void hint_recycle(struct hint *hint, struct hint *next)
+{
+    const struct buf fresh = next->bytes;
+    if (hint->source_size == next->source_size && fresh.size <= RECYCLE_COPY_SIZE_MAX &&
+        hint->bytes.size >= fresh.size + HINT_LARGE_SIZE) {
+        next->bytes = hint->bytes;
+        next->bytes.size = 0;
+        buf_append(&next->bytes, fresh.data, fresh.size);
+        hint->bytes = fresh;
+    }
+    hint_close(hint);
 }
 
 void hint_expect(struct hint *hint, uint64_t source_size)

@@ -99,6 +99,8 @@ uint32_t hint_number(const char *name);
 
 void hint_init(struct hint *hint, uint64_t file_id);
 void hint_close(struct hint *hint);
+/* Closes @hint. If it is large, @next continues in its memory, which saves a page fault for every 4 KiB. */
+void hint_recycle(struct hint *hint, struct hint *next);
 /* The file that it is of will not have more than @source_size bytes. Once a hint is large, memory for all of it is
  * taken at once, which the system provides page by page: to grow from 16 to 32 MiB by copying takes 6 ms. */
 void hint_expect(struct hint *hint, uint64_t source_size);

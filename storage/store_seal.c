@@ -293,7 +293,11 @@ static void hint_taken(struct store *store, bool is_there)
         if (growth->number != store->seal.number) continue;
         growth->is_written = true;
         if (!is_there) growth->hint_size = 0;
-        hint_close(&growth->hint);
+        if (i + 1 < store->growth_count) {
+            hint_recycle(&growth->hint, &store->growths[store->growth_count - 1].hint);
+        } else {
+            hint_close(&growth->hint);
+        }
     }
 }
 

@@ -373,3 +373,28 @@ TEST(hint, is_read_in_pieces_as_in_one)
     buf_close(&file);
     mem_free(bytes);
 }
+
+TEST(hint, continues_unchanged_in_the_memory_of_a_large_predecessor)
+{
+    uint8_t *bytes = random_bytes(KEY_SIZE_MAX);
+    struct buf expected = make(200, bytes);
+    for (uint32_t is_large = 0; is_large < 2; is_large++) {
+        struct hint old, next;
+        hint_init(&old, 7);
+        hint_init(&next, segment.file_id);
+        for (uint32_t i = 0; old.bytes.size < (is_large ? 2 * HINT_LARGE_SIZE : 1000); i++) {
+            const struct hint_entry entry = entry_of(1000 + i, bytes);
+            hint_add(&old, &entry);
+        }
+        for (uint32_t i = 0; i < 200; i++) {
+            const struct hint_entry entry = entry_of(i, bytes);
+            hint_add(&next, &entry);
+            if (i == 100) hint_recycle(&old, &next);
+        }
+        EXPECT_EQ(next.bytes.capacity >= 2 * HINT_LARGE_SIZE, is_large);
+        EXPECT_TRUE(slice_equal(hint_finish(&next, &segment), buf_slice(&expected)));
+        hint_close(&next);
+    }
+    buf_close(&expected);
+    mem_free(bytes);
+}
