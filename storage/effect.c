@@ -122,6 +122,15 @@ static inline bool is_plain_put(const uint8_t *at)
     return (get_u32(at + 4) & ~((uint32_t)EFFECT_FLAG_JOINED << 8)) == EFFECT_PUT;
 }
 
+/* An uncompressed put of a subkey or of a collection's metadata, with the same guarantee. */
+static inline bool is_collection_put(const uint8_t *at)
+{
+    const uint16_t space = get_u16(at + 6);
+    const uint32_t flags = at[5] & ~(uint32_t)(EFFECT_FLAG_JOINED | EFFECT_TYPE_MASK);
+    return at[4] == EFFECT_PUT && flags == (space != 0 ? FLAG_SPACE : 0) && space < SPACE_COUNT &&
+           effect_type_in(at[5]) < KEY_TYPES;
+}
+
 /* Do kind, flags, key and value of the effect at @at go together? All of it is there. */
 static NOINLINE enum err check_form(const uint8_t *at)
 {
@@ -147,7 +156,9 @@ static enum err decode(struct slice bytes, bool verify, struct effect *effect, u
     const uint64_t total = align_up(used, 8);
     if (bytes.size < total) return ERR_CORRUPT;
     if (verify && get_u32(at) != (uint32_t)hash64(at + 4, used - 4)) return ERR_CORRUPT;
-    const enum err err = is_plain_put(at) && key_size > 0 ? OK : check_form(at);
+    const enum err err = (is_plain_put(at) || is_collection_put(at)) && key_size > 0
+                             ? OK
+                             : check_form(at);
     if (err != OK) return err;
     if (!is_padded(at, used)) return ERR_CORRUPT;
     *effect = effect_at(at);
@@ -241,6 +252,8 @@ FLATTEN NOINLINE enum err effect_body_check(struct slice payload)
     enum err err;
     effect_walk_open(&walk, payload);
     do {
+        /* Each header gives the position of the next, so the cache misses would not overlap. */
+        __builtin_prefetch((const void *)((uintptr_t)payload.data + walk.position + 2 * KIB));
         err = effect_walk_next(&walk, &effect);
     } while (err == OK);
     return err == ERR_NOT_FOUND ? OK : err;

@@ -138,36 +138,63 @@ void store_apply_to(struct spaces *spaces, struct shelf *shelf, struct shelf_fil
     }
 }
 
-/* The next effects of @record that change keys, KEYDIR_WARM_MAX unless it ends; others are noted on the way. */
-static FLATTEN NOINLINE uint32_t next_changes(struct store *store, struct effect_walk *from,
-                                              const struct record *record, struct place place,
-                                              struct hint_entry *entries)
+/* Consecutive effects of one entry, whose cache misses overlap when they are applied together. */
+struct changes {
+    struct hint_entry entries[KEYDIR_WARM_MAX];
+    uint32_t count;
+};
+
+/* Removes the put that @effect overwrites or deletes, if it is among @changes. No reader sees the keydir in the middle
+ * of an entry, so a key that many commands change, such as a collection's metadata, needs only its last update. */
+static void drop_superseded(struct changes *changes, struct shelf_file *file,
+                            const struct effect *effect, uint64_t index)
+{
+    if (effect->kind != EFFECT_PUT && effect->kind != EFFECT_DELETE) return;
+    const uint64_t revision = revision_of(index, (uint32_t)effect->previous_revision - 1);
+    if (changes->count == 0 || revision < changes->entries[0].revision) return;
+    struct hint_entry *last = &changes->entries[changes->count - 1];
+    struct hint_entry *put = last;
+    while (put->revision > revision) put--;
+    if (put->kind != EFFECT_PUT || put->space != effect->space ||
+        !slice_equal_short(put->key, effect->key))
+        return;
+    if (effect_is_internal(effect)) return; /* store_note_reserved() needs every value. */
+    file->told += entry_size(put);
+    memmove(put, put + 1, (size_t)(last - put) * sizeof *put);
+    changes->count--;
+}
+
+/* Reads effects until @changes is full or @record ends. The hint gets every change, for reads at a past revision. */
+static FLATTEN NOINLINE void next_changes(struct store *store, struct shelf_file *file,
+                                          struct hint *hint, struct effect_walk *from,
+                                          const struct record *record, struct place place,
+                                          struct changes *changes)
 {
     struct effect_walk walk = *from;
     struct effect effect;
-    uint32_t count = 0;
-    while (count < KEYDIR_WARM_MAX && effect_walk_next_checked(&walk, &effect)) {
-        if (effect_is_change(effect.kind)) {
-            entries[count++] = hint_entry_of(&effect, revision_of(record->index, walk.ordinal),
-                                             place.offset + RECORD_HEADER_SIZE + walk.offset);
-        } else {
+    changes->count = 0;
+    while (changes->count < KEYDIR_WARM_MAX && effect_walk_next_checked(&walk, &effect)) {
+        if (!effect_is_change(effect.kind)) {
             const struct effect other = effect; /* Only this one has to be in memory. */
             witness_effect(&store->witness, record->index, &other);
+            continue;
         }
+        if (effect.previous_revision != 0 && effect.previous_revision <= walk.ordinal)
+            drop_superseded(changes, file, &effect, record->index);
+        struct hint_entry *entry = &changes->entries[changes->count++];
+        *entry = hint_entry_of(&effect, revision_of(record->index, walk.ordinal),
+                               place.offset + RECORD_HEADER_SIZE + walk.offset);
+        store->user_written += effect.key.size + effect.value.size;
+        hint_add(hint, entry);
     }
     *from = walk;
-    return count;
 }
 
 static FLATTEN NOINLINE void apply_changes(struct store *store, struct shelf_file *file,
-                                           struct hint *hint, const struct hint_entry *entries,
-                                           uint32_t count)
+                                           const struct hint_entry *entries, uint32_t count)
 {
-    for (const struct hint_entry *entry = entries; entry < entries + count; entry++) {
+    for (const struct hint_entry *entry = entries; entry < entries + count; entry++)
         store_apply_entry(store, file, entry);
-        hint_add(hint, entry);
-        store->user_written += entry->key.size + entry->value_size;
-    }
 }
 
 static enum err apply_command(struct store *store, struct shelf_file *file,
@@ -183,13 +210,12 @@ static enum err apply_command(struct store *store, struct shelf_file *file,
     if (err != OK) return err;
 
     effect_walk_open(&walk, record->payload);
-    uint32_t count = 0;
+    struct changes changes;
     do {
-        struct hint_entry entries[KEYDIR_WARM_MAX];
-        count = next_changes(store, &walk, record, place, entries);
-        if (count > 1) spaces_warm(&store->spaces, entries, count);
-        apply_changes(store, file, &growth->hint, entries, count);
-    } while (count == KEYDIR_WARM_MAX);
+        next_changes(store, file, &growth->hint, &walk, record, place, &changes);
+        if (changes.count > 1) spaces_warm(&store->spaces, changes.entries, changes.count, true);
+        apply_changes(store, file, changes.entries, changes.count);
+    } while (changes.count == KEYDIR_WARM_MAX);
     return OK;
 }
 

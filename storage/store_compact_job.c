@@ -80,7 +80,8 @@ void store_compact_warm(struct store *store, uint32_t step)
     struct store_compact *job = &store->compact;
     struct hint_entry entries[KEYDIR_WARM_MAX];
     if (step % KEYDIR_WARM_MAX != 0 || !job->is_open) return;
-    spaces_warm(&store->spaces, entries, hint_reader_peek(&job->reader, entries, KEYDIR_WARM_MAX));
+    spaces_warm(&store->spaces, entries, hint_reader_peek(&job->reader, entries, KEYDIR_WARM_MAX),
+                false);
 }
 
 static enum err piece_taken(struct store *store)

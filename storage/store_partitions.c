@@ -92,7 +92,7 @@ static void apply_partition(void *context)
             const uint32_t left = own - i;
             if (i % KEYDIR_WARM_MAX == 0) {
                 spaces_warm(partition->spaces, &entries[i],
-                            left < KEYDIR_WARM_MAX ? left : KEYDIR_WARM_MAX);
+                            left < KEYDIR_WARM_MAX ? left : KEYDIR_WARM_MAX, true);
             }
             apply_one(partition, file, &entries[i]);
         }

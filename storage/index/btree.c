@@ -7,14 +7,6 @@
 #include "storage/base/mem.h"
 #include "storage/index/btree_inner.h"
 
-/* The way from the root (at height - 1) to a leaf (at 0), with the slot taken in each node. */
-struct path {
-    struct btree_node *node[BTREE_HEIGHT_MAX];
-    uint32_t slot[BTREE_HEIGHT_MAX];
-    bool found;  /* The slot in the leaf is the one that was looked for. */
-    bool inside; /* What was looked for begins like all entries of the leaf. */
-};
-
 /* Starts reading what the head of the entry @ref behind @skip needs. */
 static inline void entry_prefetch(const struct btree *tree, uint32_t ref, uint32_t skip)
 {
@@ -30,6 +22,7 @@ static struct btree_node *node_create(struct btree *tree, uint32_t level, struct
 {
     struct btree_node *node = mem_zero(node_size(level));
     tree->memory += node_size(level);
+    tree->has_finger = false;
     node->level = (uint16_t)level;
     if (left != NULL) {
         node->previous = left;
@@ -45,6 +38,7 @@ static void node_free(struct btree *tree, struct btree_node *node)
     if (node->previous != NULL) node->previous->next = node->next;
     if (node->next != NULL) node->next->previous = node->previous;
     tree->memory -= node_size(node->level);
+    tree->has_finger = false;
     mem_free(node);
 }
 
@@ -194,110 +188,11 @@ static void node_tighten(const struct btree *tree, struct btree_node *node)
     if (alike > node->count / 8u) node_measure(tree, node);
 }
 
-/* ---- search ---------------------------------------------------------------------------------- */
-
-/* Compares @point with what all entries of @node begin with: zero when it begins so too. */
-static int prefix_compare(const struct btree *tree, struct point point,
-                          const struct btree_node *node)
-{
-    const enum btree_order order = tree->order;
-    const struct point first = point_of(tree, node->ref[0]);
-    uint64_t skip = node->skip;
-    if (order == BTREE_BY_EXPIRY) {
-        const uint64_t taken = skip < 8 ? skip : 8;
-        const uint64_t differs = point.expiry_ms ^ first.expiry_ms;
-        if (taken > 0 && differs >> (64 - 8 * taken) != 0) {
-            return point.expiry_ms < first.expiry_ms ? -1 : 1;
-        }
-        skip -= taken;
-    }
-    const uint64_t size = point.key.size < skip ? point.key.size : skip;
-    const int result = size > 0 ? memcmp(point.key.data, first.key.data, size) : 0;
-    return result != 0 || size == skip ? result : -1;
-}
-
-/* The first of entries [@low, @high) of @node that is not before @point; @equal: it is at the
- * point. */
-static uint32_t search_entries(const struct btree *tree, const struct btree_node *node,
-                               struct point point, uint32_t low, uint32_t high, bool *equal)
-{
-    while (low < high) {
-        const uint32_t middle = (low + high) / 2;
-        const int side = point_compare(point_of(tree, node->ref[middle]), point);
-        if (side == 0) {
-            *equal = true;
-            return middle;
-        }
-        if (side < 0) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    return low;
-}
-
-/* The number of entries in @node, which all begin like @point and whose next bytes are @head,
- * that are before it. */
-static uint32_t search_heads(const struct btree *tree, const struct btree_node *node,
-                             struct point point, uint32_t head, bool *equal)
-{
-    uint32_t low = 0;
-    uint32_t high = node->count;
-    while (low < high) {
-        const uint32_t middle = (low + high) / 2;
-        if (node->head[middle] < head) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    while (high < node->count && node->head[high] == head && high - low < 4) high++;
-    if (high - low == 4) high = node->count; /* Many are alike: only the entries can tell. */
-    return search_entries(tree, node, point, low, high, equal);
-}
-
-/* Starts reading the header and the heads of @node. */
-static inline void node_prefetch(const struct btree_node *node)
-{
-    const uint8_t *bytes = (const uint8_t *)node;
-    for (uint32_t at = 0; at < offsetof(struct btree_node, ref); at += 64) {
-        __builtin_prefetch(bytes + at);
-    }
-}
-
-/* Walks to the leaf where @point is or belongs. The tree must not be empty. */
-static void path_find(const struct btree *tree, struct point point, struct path *path)
-{
-    struct btree_node *node = tree->root;
-    /* The first bytes that @point is known to share with the first entry of @node. What the
-     * parent's head shows need not be compared again with an entry, which would be a cache miss. */
-    uint64_t shared = 0;
-    path->found = false;
-    for (uint32_t level = tree->height; level-- > 0;) {
-        const int side = node->skip > shared ? prefix_compare(tree, point, node) : 0;
-        const uint32_t head = point_head(tree->order, point, node->skip);
-        bool equal = false;
-        uint32_t at = side < 0 ? 0 : node->count;
-        if (side == 0) at = search_heads(tree, node, point, head, &equal);
-        path->node[level] = node;
-        path->inside = side == 0;
-        path->found = equal;
-        /* An inner slot begins at its entry; what is before the first slot belongs there too. */
-        path->slot[level] = level == 0 || equal || at == 0 ? at : at - 1;
-        if (level == 0) return;
-        const uint32_t differs = head ^ node->head[path->slot[level]];
-        shared = node->skip + (differs == 0 ? 4 : (uint64_t)__builtin_clz(differs) / 8);
-        /* Zeros behind the end of a short key are no bytes of it. */
-        const uint64_t size = point_size(tree->order, point);
-        shared = side != 0 ? 0 : shared < size ? shared : size;
-        node = node->child[path->slot[level]];
-        node_prefetch(node);
-    }
-}
+/* ---- paths ----------------------------------------------------------------------------------- */
 
 /* After the first entry of the node at @level changed: tells the nodes above. */
-static void path_first_changed(const struct btree *tree, const struct path *path, uint32_t level)
+static void path_first_changed(const struct btree *tree, const struct btree_path *path,
+                               uint32_t level)
 {
     for (; level + 1 < tree->height; level++) {
         struct btree_node *parent = path->node[level + 1];
@@ -309,7 +204,7 @@ static void path_first_changed(const struct btree *tree, const struct path *path
 }
 
 /* An entry comes to (1) or leaves (-1) the leaf of @path. */
-static void path_count(const struct btree *tree, const struct path *path, int sign)
+static void path_count(const struct btree *tree, const struct btree_path *path, int sign)
 {
     for (uint32_t level = 1; level < tree->height; level++) {
         node_weights(path->node[level])[path->slot[level]] += (uint32_t)sign;
@@ -363,7 +258,7 @@ static struct btree_node *node_split(struct btree *tree, struct btree_node *node
     return right;
 }
 
-static void grow_root(struct btree *tree, struct path *path)
+static void grow_root(struct btree *tree, struct btree_path *path)
 {
     struct btree_node *root = node_create(tree, tree->height, NULL);
     CHECK(tree->height < BTREE_HEIGHT_MAX);
@@ -376,7 +271,7 @@ static void grow_root(struct btree *tree, struct path *path)
 
 /* Makes room in the full leaf of @path by moving entries to a neighbour of the same parent. False: both are
  * nearly full, too. True: @path tells where what is to be inserted belongs now. */
-static bool shift(struct btree *tree, struct path *path)
+static bool shift(struct btree *tree, struct btree_path *path)
 {
     if (tree->height < 2) return false;
     struct btree_node *node = path->node[0];
@@ -420,30 +315,30 @@ static bool shift(struct btree *tree, struct path *path)
 
 void btree_insert(struct btree *tree, uint32_t ref)
 {
-    struct path path;
+    struct btree_path *path = &tree->finger;
     uint32_t added = ref;
     struct btree_node *child = NULL;
     tree->count++;
     if (tree->height == 0) {
-        grow_root(tree, &path);
-        path.inside = false;
+        grow_root(tree, path);
+        path->inside = false;
     } else {
-        path_find(tree, point_of(tree, ref), &path);
-        CHECK(!path.found);
-        path_count(tree, &path, 1);
+        btree_search_gap(tree, ref);
+        CHECK(!path->found);
+        path_count(tree, path, 1);
     }
     for (uint32_t level = 0;; level++) {
-        if (level == tree->height) grow_root(tree, &path);
-        struct btree_node *node = path.node[level];
-        if (level > 0) node_reweigh(node, path.slot[level]);
+        if (level == tree->height) grow_root(tree, path);
+        struct btree_node *node = path->node[level];
+        if (level > 0) node_reweigh(node, path->slot[level]);
         /* A new child stands behind the one that was split, a new entry where the search ended. */
-        uint32_t at = path.slot[level] + (level > 0 ? 1 : 0);
+        uint32_t at = path->slot[level] + (level > 0 ? 1 : 0);
         struct btree_node *right = NULL;
         if (node->count == BTREE_SLOTS) {
             const bool rising = at == BTREE_SLOTS && node->next == NULL;
-            if (level == 0 && !rising && shift(tree, &path)) {
-                node = path.node[0];
-                at = path.slot[0];
+            if (level == 0 && !rising && shift(tree, path)) {
+                node = path->node[0];
+                at = path->slot[0];
             } else {
                 right = node_split(tree, node, at);
             }
@@ -451,9 +346,9 @@ void btree_insert(struct btree *tree, uint32_t ref)
         if (right != NULL && (at > node->count || node->count == BTREE_SLOTS)) {
             node_add(tree, right, at - node->count, added, child, false);
         } else {
-            node_add(tree, node, at, added, child, level == 0 && right == NULL && path.inside);
+            node_add(tree, node, at, added, child, level == 0 && right == NULL && path->inside);
         }
-        if (level == 0 && at == 0) path_first_changed(tree, &path, 0);
+        if (level == 0 && at == 0) path_first_changed(tree, path, 0);
         if (right == NULL) return;
         added = right->ref[0];
         child = right;
@@ -528,7 +423,7 @@ void btree_crown(struct btree *tree, struct btree *shares, uint32_t share_count)
 
 /* Merges the node at @level with a neighbour if it is sparse and both fit. Returns the slot of the
  * parent that thereby lost its child, or 0. */
-static uint32_t merge(struct btree *tree, const struct path *path, uint32_t level)
+static uint32_t merge(struct btree *tree, const struct btree_path *path, uint32_t level)
 {
     struct btree_node *node = path->node[level];
     struct btree_node *parent = path->node[level + 1];
@@ -565,25 +460,25 @@ static void shrink_root(struct btree *tree)
 
 void btree_remove(struct btree *tree, uint32_t ref)
 {
-    struct path path;
+    struct btree_path *path = &tree->finger;
     CHECK(tree->count > 0);
-    path_find(tree, point_of(tree, ref), &path);
-    CHECK(path.found);
-    CHECK(path.node[0]->ref[path.slot[0]] == ref);
+    btree_search_entry(tree, ref);
+    CHECK(path->found);
+    CHECK(path->node[0]->ref[path->slot[0]] == ref);
     tree->count--;
-    path_count(tree, &path, -1);
-    uint32_t at = path.slot[0];
+    path_count(tree, path, -1);
+    uint32_t at = path->slot[0];
     for (uint32_t level = 0;; level++) {
-        struct btree_node *node = path.node[level];
+        struct btree_node *node = path->node[level];
         node_drop(node, at, 1);
         if (level + 1 == tree->height) break;
         if (node->count == 0) {
             node_free(tree, node);
-            at = path.slot[level + 1];
+            at = path->slot[level + 1];
             continue;
         }
-        if (at == 0) path_first_changed(tree, &path, level);
-        at = merge(tree, &path, level);
+        if (at == 0) path_first_changed(tree, path, level);
+        at = merge(tree, path, level);
         if (at == 0) return;
     }
     shrink_root(tree);
@@ -591,9 +486,9 @@ void btree_remove(struct btree *tree, uint32_t ref)
 
 void btree_replace(struct btree *tree, uint32_t before, uint32_t after)
 {
-    struct path path;
+    struct btree_path path;
     CHECK(tree->count > 0);
-    path_find(tree, point_of(tree, before), &path);
+    btree_search(tree, point_of(tree, before), &path);
     CHECK(path.found);
     CHECK(path.node[0]->ref[path.slot[0]] == before);
     for (uint32_t level = 0; level < tree->height; level++) {
@@ -637,9 +532,9 @@ struct keydir_entry *btree_last(const struct btree *tree, struct keydir_cursor *
 static struct keydir_entry *seek(const struct btree *tree, struct point point, int64_t by,
                                  struct keydir_cursor *cursor)
 {
-    struct path path;
+    struct btree_path path;
     if (tree->height == 0) return stand(tree->slab, cursor, NULL, 0);
-    path_find(tree, point, &path);
+    btree_search(tree, point, &path);
     return stand(tree->slab, cursor, path.node[0], (int64_t)path.slot[0] + by);
 }
 
@@ -678,10 +573,10 @@ struct keydir_entry *btree_previous(struct keydir_cursor *cursor)
 
 static uint64_t rank_of(const struct btree *tree, struct point point)
 {
-    struct path path;
+    struct btree_path path;
     uint64_t rank = 0;
     if (tree->height == 0) return 0;
-    path_find(tree, point, &path);
+    btree_search(tree, point, &path);
     for (uint32_t level = 0; level < tree->height; level++) {
         rank += node_weight_before(path.node[level], path.slot[level]);
     }

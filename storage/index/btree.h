@@ -31,7 +31,8 @@
 #define BTREE_BUILD_SLOTS 58u
 #define BTREE_MERGE_BELOW 24u
 #define BTREE_MERGE_MAX 48u
-#define BTREE_HEIGHT_MAX 16u /* Each level holds far more than tenfold: never reached. */
+#define BTREE_WARM_COUNT_MIN 32768u /* A tree with fewer entries stays in the CPU cache. */
+#define BTREE_HEIGHT_MAX 16u        /* Each level holds far more than tenfold: never reached. */
 
 enum btree_order {
     BTREE_BY_KEY,
@@ -40,13 +41,25 @@ enum btree_order {
 
 struct btree_node;
 
+/* The nodes from the root (at height - 1) to a leaf (at 0), with the slot taken in each. */
+struct btree_path {
+    struct btree_node *node[BTREE_HEIGHT_MAX];
+    uint32_t slot[BTREE_HEIGHT_MAX];
+    bool found;  /* The leaf's slot holds the entry that was searched for. */
+    bool inside; /* The search key is known to have the leaf's prefix. */
+};
+
 struct btree {
     const struct slab *slab; /* Of the entries. */
     enum btree_order order;
     uint32_t height; /* Levels; 0 when empty. */
     struct btree_node *root;
-    uint64_t count;  /* Entries. */
-    uint64_t memory; /* Bytes of all nodes. */
+    uint64_t count;     /* Entries. */
+    uint64_t memory;    /* Bytes of all nodes. */
+    bool has_finger;    /* No node was created or freed since the finger was set. */
+    bool is_sequential; /* The last two changes were in the same leaf. */
+    /* The path of the last change. A change next to it, as in lists and streams, needs no search. */
+    struct btree_path finger;
 };
 
 void btree_init(struct btree *tree, const struct slab *slab, enum btree_order order);
@@ -54,6 +67,9 @@ void btree_close(struct btree *tree); /* frees the nodes, not the entries; leave
 /* The same in slices of @count nodes, for a tree that is not used any more: false at the end. *@below is NULL at
  * first. */
 bool btree_close_some(struct btree *tree, struct btree_node **below, uint32_t count);
+
+/* Prefetches the nodes that inserting or removing @keys will change. @count is at most KEYDIR_WARM_MAX. */
+void btree_warm(const struct btree *tree, const struct slice *keys, uint32_t count);
 
 /* The entry @ref must not be in the tree; it is kept until it is removed. */
 void btree_insert(struct btree *tree, uint32_t ref);

@@ -21,6 +21,17 @@ static void check_node(const struct btree *tree, const struct btree_node *node,
     }
 }
 
+static void check_finger(const struct btree *tree)
+{
+    const struct btree_path *finger = &tree->finger;
+    CHECK(tree->height > 0);
+    CHECK(finger->node[tree->height - 1] == tree->root);
+    for (uint32_t level = tree->height - 1; level > 0; level--) {
+        CHECK(finger->slot[level] < finger->node[level]->count);
+        CHECK(finger->node[level]->child[finger->slot[level]] == finger->node[level - 1]);
+    }
+}
+
 void btree_check(const struct btree *tree)
 {
     uint64_t count = 0;
@@ -28,6 +39,7 @@ void btree_check(const struct btree *tree)
     struct btree_node *first = tree->root;
     if (first != NULL) CHECK(tree->height == first->level + 1u);
     if (first == NULL) CHECK(tree->height == 0);
+    if (tree->has_finger) check_finger(tree);
     while (first != NULL) {
         /* The children of a level, from left to right, must match the linked list of the level below. */
         struct btree_node *below = first->level > 0 ? first->child[0] : NULL;

@@ -1,4 +1,4 @@
-/* btree_inner.h - B+-tree nodes and entry ordering, for btree.c and btree_check.c. */
+/* btree_inner.h - B+-tree nodes and entry ordering, for btree*.c. */
 #ifndef KV_INDEX_BTREE_INNER_H
 #define KV_INDEX_BTREE_INNER_H
 
@@ -61,6 +61,13 @@ static inline struct point point_of(const struct btree *tree, uint32_t ref)
 static inline int point_compare(struct point a, struct point b)
 {
     if (a.expiry_ms != b.expiry_ms) return a.expiry_ms < b.expiry_ms ? -1 : 1;
+    /* Most keys differ within a few words, for which a call of memcmp() costs more than the comparison. */
+    const uint64_t size = a.key.size < b.key.size ? a.key.size : b.key.size;
+    for (uint64_t at = 0; size >= 8 && at < size && at < 32; at += 8) {
+        const uint64_t from = at + 8 <= size ? at : size - 8;
+        const uint64_t left = get_u64(a.key.data + from), right = get_u64(b.key.data + from);
+        if (left != right) return __builtin_bswap64(left) < __builtin_bswap64(right) ? -1 : 1;
+    }
     return slice_compare(a.key, b.key);
 }
 
@@ -105,5 +112,13 @@ static inline uint32_t point_head(enum btree_order order, struct point point, ui
     const uint32_t head = (uint32_t)(point.expiry_ms << 8 * skip >> 32);
     return skip <= 4 ? head : head | key_head(point.key, 0) >> 8 * (8 - skip);
 }
+
+/* ---- searches, in a tree that is not empty --------------------------------------------------- */
+
+/* Finds the leaf slot where @point is or belongs. */
+void btree_search(const struct btree *tree, struct point point, struct btree_path *path);
+/* These move the finger to the entry @ref, which is about to be inserted or removed, respectively. */
+void btree_search_gap(struct btree *tree, uint32_t ref);
+void btree_search_entry(struct btree *tree, uint32_t ref);
 
 #endif

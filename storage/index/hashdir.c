@@ -130,14 +130,36 @@ static inline bool node_next(const struct hashdir *dir, struct node *node)
     return true;
 }
 
+/* Bit i: slot i has this tag. Empty slots have the tag 0. */
+static inline uint32_t slots_with(const struct hashdir_bucket *bucket, uint16_t tag)
+{
+#ifdef __SSE2__
+    STATIC_CHECK(HASHDIR_SLOTS == 10, "the first eight tags and the last eight are all");
+    const __m128i wanted = _mm_set1_epi16((short)tag);
+    const __m128i first = _mm_cmpeq_epi16(_mm_loadu_si128((const void *)bucket->tag), wanted);
+    const __m128i last = _mm_cmpeq_epi16(_mm_loadu_si128((const void *)(bucket->tag + 2)), wanted);
+    const uint32_t both = (uint32_t)_mm_movemask_epi8(_mm_packs_epi16(first, last));
+    return (both & 0xFFu) | (both >> 6 & 0x300u);
+#else
+    uint32_t slots = 0;
+    for (uint32_t i = 0; i < HASHDIR_SLOTS; i++) slots |= (uint32_t)(bucket->tag[i] == tag) << i;
+    return slots;
+#endif
+}
+
+static inline void warm_further(const struct hashdir *dir, const struct hashdir_bucket *bucket)
+{
+    if (bucket->further != 0) __builtin_prefetch(slab_at(dir->slab, bucket->further));
+}
+
 static void further_free(struct hashdir *dir, uint32_t ref)
 {
     slab_free(dir->slab, ref, sizeof(struct hashdir_further));
     dir->further_count--;
 }
 
-static void bucket_add(struct hashdir *dir, struct hashdir_bucket *bucket, uint32_t ref,
-                       uint16_t tag)
+static NOINLINE void further_add(struct hashdir *dir, struct hashdir_bucket *bucket, uint32_t ref,
+                                 uint16_t tag)
 {
     struct node node = node_of(bucket);
     while (node_next(dir, &node)) continue;
@@ -152,6 +174,19 @@ static void bucket_add(struct hashdir *dir, struct hashdir_bucket *bucket, uint3
     while (node.ref[at] != 0) at++;
     node.ref[at] = ref;
     node.tag[at] = tag;
+}
+
+static inline void bucket_add(struct hashdir *dir, struct hashdir_bucket *bucket, uint32_t ref,
+                              uint16_t tag)
+{
+    if (bucket->ref[HASHDIR_SLOTS - 1] != 0) {
+        further_add(dir, bucket, ref, tag);
+        return;
+    }
+    uint32_t at = (uint32_t)__builtin_ctz(slots_with(bucket, 0));
+    while (bucket->ref[at] != 0) at++; /* A slot in use may have the tag 0 too. */
+    bucket->ref[at] = ref;
+    bucket->tag[at] = tag;
 }
 
 /* Fills the hole at @slot with the last slot in use, and frees a further bucket left empty. */
@@ -225,7 +260,7 @@ static uint64_t walk_position(const struct hashdir *dir, const struct hashdir_ta
     return hashdir_hash(dir, keydir_entry_key(walk_entry(dir, walk))) >> 32;
 }
 
-static void move_bucket(struct hashdir *dir)
+static FLATTEN NOINLINE void move_bucket(struct hashdir *dir)
 {
     const uint64_t start = bucket_start(&dir->old, dir->old_moved);
     const uint64_t end = bucket_start(&dir->old, dir->old_moved + 1);
@@ -249,12 +284,18 @@ static void move_bucket(struct hashdir *dir)
     table_leave(dir, &dir->old, dir->old_moved);
 }
 
-/* The entries of a bucket lie anywhere. Read one after the other, each would be waited for. */
-static void warm_next_bucket(const struct hashdir *dir)
+/* Prefetches what the next moves read: overflow buckets, and in a small table the entries too. */
+static FLATTEN void warm_next_buckets(const struct hashdir *dir)
 {
-    if (dir->old.bucket_count >= POSITIONS / TAGS) return; /* walk_position() reads none. */
-    struct walk walk = walk_of(bucket_at(&dir->old, dir->old_moved));
-    while (walk_next(dir, &walk)) __builtin_prefetch(walk_entry(dir, &walk));
+    if (dir->old_moved + 4 >= dir->old.bucket_count) return;
+    warm_further(dir, bucket_at(&dir->old, dir->old_moved + 4));
+    if (dir->old.bucket_count >= POSITIONS / TAGS) return; /* walk_position() reads no entry. */
+    struct walk walk = walk_of(bucket_at(&dir->old, dir->old_moved + 1));
+    while (walk_next(dir, &walk)) {
+        const uintptr_t entry = (uintptr_t)walk_entry(dir, &walk);
+        __builtin_prefetch((const void *)entry);
+        __builtin_prefetch((const void *)(entry + CACHE_LINE));
+    }
 }
 
 static void grow(struct hashdir *dir)
@@ -270,7 +311,7 @@ static void grow(struct hashdir *dir)
      * thousands of insertions stays short. */
     STATIC_CHECK(HASHDIR_MOVE_EVERY <= HASHDIR_LOAD_MAX / 3, "moving ends before the next growth");
     if (++dir->insertions % HASHDIR_MOVE_EVERY != 0) {
-        warm_next_bucket(dir);
+        warm_next_buckets(dir);
         return;
     }
     move_bucket(dir);
@@ -310,23 +351,6 @@ void hashdir_close(struct hashdir *dir)
     table_close(dir, &dir->table);
     CHECK(dir->memory == 0);
     *dir = (struct hashdir){.slab = dir->slab, .seed = dir->seed};
-}
-
-/* Bit i: slot i has this tag. Empty slots have the tag 0. */
-static inline uint32_t slots_with(const struct hashdir_bucket *bucket, uint16_t tag)
-{
-#ifdef __SSE2__
-    STATIC_CHECK(HASHDIR_SLOTS == 10, "the first eight tags and the last eight are all");
-    const __m128i wanted = _mm_set1_epi16((short)tag);
-    const __m128i first = _mm_cmpeq_epi16(_mm_loadu_si128((const void *)bucket->tag), wanted);
-    const __m128i last = _mm_cmpeq_epi16(_mm_loadu_si128((const void *)(bucket->tag + 2)), wanted);
-    const uint32_t both = (uint32_t)_mm_movemask_epi8(_mm_packs_epi16(first, last));
-    return (both & 0xFFu) | (both >> 6 & 0x300u);
-#else
-    uint32_t slots = 0;
-    for (uint32_t i = 0; i < HASHDIR_SLOTS; i++) slots |= (uint32_t)(bucket->tag[i] == tag) << i;
-    return slots;
-#endif
 }
 
 static inline bool holds(const struct hashdir *dir, uint32_t ref, struct slice key)
@@ -391,6 +415,7 @@ FLATTEN NOINLINE void hashdir_warm(const struct hashdir *dir, const struct slice
     }
     /* All buckets first, then the entries they point at: in tight loops, so that they are on their way together. */
     for (uint32_t i = 0; i < count; i++) __builtin_prefetch(buckets[i]);
+    for (uint32_t i = 0; i < count; i++) warm_further(dir, buckets[i]);
     for (uint32_t i = 0; i < count; i++) {
         const uint32_t ref = guess(dir, buckets[i], (uint16_t)(hashes[i] >> 32));
         guesses[i] = ref != 0 ? slab_at(dir->slab, ref) : NULL;

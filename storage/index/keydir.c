@@ -224,11 +224,19 @@ void keydir_guess(const struct keydir *keydir, const struct slice *keys, uint32_
     hashdir_warm(&keydir->dir, keys, count, guesses, hashes);
 }
 
-void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count,
-                 uint64_t *hashes)
+void keydir_warm(const struct keydir *keydir, const struct slice *keys, const bool *will_exist,
+                 uint32_t count, uint64_t *hashes)
 {
     const struct keydir_entry *guesses[KEYDIR_WARM_MAX];
+    const struct btree *tree = &keydir->by_key;
     hashdir_warm(&keydir->dir, keys, count, guesses, hashes);
+    if (will_exist == NULL || tree->count < BTREE_WARM_COUNT_MIN || tree->is_sequential) return;
+    struct slice changed[KEYDIR_WARM_MAX];
+    uint32_t changed_count = 0;
+    for (uint32_t i = 0; i < count; i++) {
+        if (will_exist[i] == (guesses[i] == NULL)) changed[changed_count++] = keys[i];
+    }
+    if (changed_count > 1) btree_warm(tree, changed, changed_count);
 }
 
 static uint64_t put_size(uint64_t key_size, uint64_t value_size)

@@ -105,10 +105,11 @@ static inline struct keydir_info keydir_info(const struct keydir_entry *entry)
     };
 }
 /* Begins to load what looking up each of @keys will read, at most KEYDIR_WARM_MAX of them: worth it before as
- * many look-ups or changes, whose cache misses then overlap. Changes nothing. @hashes: for keydir_put_hashed(). */
+ * many look-ups or changes, whose cache misses then overlap. Changes nothing. @hashes: for keydir_put_hashed().
+ * @will_exist: for each key, whether it exists after its change; NULL: the keys are only looked up. */
 #define KEYDIR_WARM_MAX 32u
-void keydir_warm(const struct keydir *keydir, const struct slice *keys, uint32_t count,
-                 uint64_t *hashes);
+void keydir_warm(const struct keydir *keydir, const struct slice *keys, const bool *will_exist,
+                 uint32_t count, uint64_t *hashes);
 /* The same, and @guesses receives for each key what nearly always is its entry, or NULL: no key is compared. */
 void keydir_guess(const struct keydir *keydir, const struct slice *keys, uint32_t count,
                   const struct keydir_entry **guesses);

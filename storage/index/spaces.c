@@ -46,23 +46,26 @@ const struct keydir_entry *spaces_find(const struct spaces *spaces, uint16_t spa
     return spaces->keydirs[space] != NULL ? keydir_find(spaces->keydirs[space], key) : NULL;
 }
 
-void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count)
+void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count, bool will_apply)
 {
     CHECK(count <= KEYDIR_WARM_MAX);
     uint32_t wanted = count > 0 ? 1u << entries[0].space : 0;
     for (uint32_t done = 0; done != wanted;) {
         struct slice keys[KEYDIR_WARM_MAX];
         uint64_t hashes[KEYDIR_WARM_MAX];
+        bool will_exist[KEYDIR_WARM_MAX];
         uint32_t key_count = 0;
         const uint16_t space = spaces_from(wanted & ~done, 0);
         for (uint32_t i = 0; i < count; i++) {
             if (entries[i].space == space) {
+                will_exist[key_count] = entries[i].kind != EFFECT_DELETE;
                 keys[key_count++] = entries[i].key;
             } else {
                 wanted |= 1u << entries[i].space;
             }
         }
-        keydir_warm(spaces_keydir(spaces, space), keys, key_count, hashes);
+        keydir_warm(spaces_keydir(spaces, space), keys, will_apply ? will_exist : NULL, key_count,
+                    hashes);
         for (uint32_t i = 0, k = 0; k < key_count; i++) {
             if (entries[i].space == space) entries[i].hash = hashes[k++];
         }

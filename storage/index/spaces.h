@@ -43,8 +43,9 @@ void spaces_bulk_end(struct spaces *spaces);
 
 const struct keydir_entry *spaces_find(const struct spaces *spaces, uint16_t space,
                                        struct slice key);
-/* Like keydir_warm(). Call before applying @entries; fills in their hashes. */
-void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count);
+/* Like keydir_warm(). Call before looking up or applying @entries; fills in their hashes. */
+void spaces_warm(struct spaces *spaces, struct hint_entry *entries, uint32_t count,
+                 bool will_apply);
 /* Clears both spaces of @database, like keydir_clear(). */
 void spaces_flush(struct spaces *spaces, uint32_t database);
 /* Like keydir_bury(). All spaces share the @steps. */

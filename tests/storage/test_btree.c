@@ -289,3 +289,36 @@ TEST(btree, memory_is_bounded_after_any_order_and_after_removals)
     EXPECT_LE(memory_per_key(20000, 7919, 10), 20); /* Sparse leaves were merged. */
     EXPECT_LE(memory_per_key(20000, 1, 1000), 60);
 }
+
+TEST(btree, ascending_and_descending_runs_of_changes_keep_order_and_ranks)
+{
+    static uint32_t all[ENTRIES_MAX];
+    static bool in[ENTRIES_MAX];
+    struct prng prng = prng_seed(5);
+    struct btree tree;
+    slab_init(&slab);
+    btree_init(&tree, &slab, BTREE_BY_KEY);
+    for (uint32_t i = 0; i < ENTRIES_MAX; i++) {
+        char key[64];
+        (void)snprintf(key, sizeof key, "%02u:%0*u", i / 200, 4 + (int)(i / 150), i);
+        all[i] = entry_of(slice_text(key), 0);
+    }
+    qsort(all, ENTRIES_MAX, sizeof *all, compare_keys);
+    for (uint32_t run = 0; run < 400; run++) {
+        const bool inserts = prng_below(&prng, 8) < (run % 200 < 100 ? 7 : 1);
+        const uint64_t stride = run % 3 == 0 ? 2 : 1;
+        const uint64_t step = prng_below(&prng, 2) == 0 ? stride : ENTRIES_MAX - stride;
+        uint64_t i = prng_below(&prng, ENTRIES_MAX);
+        for (uint64_t left = prng_below(&prng, 900); left > 0;
+             left--, i = (i + step) % ENTRIES_MAX) {
+            const struct slice keys[] = {keydir_entry_key(at(all[i])), {0}, slice_text("z")};
+            if (left % 64 == 0) btree_warm(&tree, keys, 3);
+            if (in[i] != inserts) (inserts ? btree_insert : btree_remove)(&tree, all[i]);
+            in[i] = inserts;
+        }
+        btree_check(&tree);
+        if (run % 40 == 39) expect_same(&tree, all, in, ENTRIES_MAX);
+    }
+    btree_close(&tree);
+    slab_close(&slab);
+}
