@@ -1,4 +1,4 @@
-# Link-time optimisation of kvnode, for the sources that each turn and each plain command pass through. The others would
+# Link-time optimisation of kvnode, for the sources that each turn and each common command pass through. The others would
 # make the link five times as long. The objects hold ordinary code as well, which all other programs take.
 option(KV_LTO "Optimise kvnode across its sources (gcc, without sanitizers)" ON)
 if(NOT KV_LTO OR KV_SANITIZE OR KV_OPTIMISE STREQUAL 0 OR NOT CMAKE_BUILD_TYPE MATCHES "^Rel"
@@ -17,6 +17,10 @@ endforeach()
 foreach(name batch commit_delay eval eval_reply expiry fetch gc lazy_replicate prepare shard shard_log task view warm)
   list(APPEND hot_sources node/shard/${name}.c)
 endforeach()
+list(APPEND hot_sources node/shard/order.c node/util/arena.c storage/element.c storage/metadata.c)
+foreach(name collection collection_embedded collection_name collection_rank collection_raw collection_subkeys collection_walk)
+  list(APPEND hot_sources node/types/${name}.c)
+endforeach()
 foreach(name preparse session sessions)
   list(APPEND hot_sources node/session/${name}.c)
 endforeach()
@@ -32,7 +36,9 @@ set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -flto -ffat-l
 if(CMAKE_SYSTEM_PROCESSOR MATCHES "x86_64|AMD64")
   # Left to itself gcc clears and copies structs of 100 bytes with `rep`, which takes 35 cycles to begin. The code still
   # runs on any processor.
-  set_property(SOURCE ${hot_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)
+  file(GLOB tuned_sources node/commands/eval_*.c node/commands/data/*.c node/lua/*.c node/scripting/*.c node/types/*.c
+    storage/index/*.c)
+  set_property(SOURCE ${hot_sources} ${tuned_sources} APPEND PROPERTY COMPILE_OPTIONS -mtune=skylake -mstringop-strategy=libcall)
 endif()
 
 get_property(targets DIRECTORY PROPERTY BUILDSYSTEM_TARGETS)

@@ -8,6 +8,7 @@
 #include "node/commands/server/cmd_acl.h"
 #include "node/commands/server/cmd_quota.h"
 #include "node/commands/txn.h"
+#include "storage/base/check.h"
 
 #define COMMAND(name, function, ...) void function(struct eval *eval);
 #include "node/commands/commands.def"
@@ -18,6 +19,13 @@ static struct command table[] = {
 #include "node/commands/commands.def"
 };
 #define HIDDEN_COUNT 6u /* Internal commands, at the end of the table. */
+#define SLOT_COUNT 1024u
+#define HASHED_SIZE_MAX 16u
+
+STATIC_CHECK(sizeof table / sizeof table[0] <= SLOT_COUNT / 2, "probe sequences are short");
+
+/* The other commands by the hash of their name, with linear probing. */
+static const struct command *slots[SLOT_COUNT];
 
 uint32_t command_count_all(void)
 {
@@ -34,10 +42,24 @@ static int compare_names(const void *a, const void *b)
     return strcmp(((const struct command *)a)->name, ((const struct command *)b)->name);
 }
 
-/* The rows come from several files, and the look-up relies on their order. Nothing changes the table afterwards. */
-__attribute__((constructor)) static void sort_table(void)
+/* Case-insensitive. */
+static uint32_t slot_of(struct slice name)
+{
+    uint32_t hash = 0;
+    for (uint64_t i = 0; i < name.size && i < HASHED_SIZE_MAX; i++)
+        hash = (hash + (name.data[i] | 0x20u)) * 0x9E3779B1u;
+    return (hash >> 20) % SLOT_COUNT;
+}
+
+/* The rows come from several files, and are listed by name. Nothing changes the table afterwards. */
+__attribute__((constructor)) static void index_table(void)
 {
     qsort(table, command_count(), sizeof table[0], compare_names);
+    for (uint32_t i = 0; i < command_count(); i++) {
+        uint32_t slot = slot_of(slice_text(table[i].name));
+        while (slots[slot] != NULL) slot = (slot + 1) % SLOT_COUNT;
+        slots[slot] = &table[i];
+    }
 }
 
 const struct command *command_at(uint32_t at)
@@ -58,20 +80,12 @@ static int compare_fold(struct slice name, const char *text)
 
 NOINLINE const struct command *command_find(struct slice name)
 {
-    uint32_t low = 0;
-    uint32_t high = command_count();
+    const uint32_t high = command_count();
     for (uint32_t i = 0; name.size > 0 && name.data[0] == '\r' && i < HIDDEN_COUNT; i++) {
         if (slice_equal(name, slice_text(table[high + i].name))) return &table[high + i];
     }
-    while (low < high) {
-        const uint32_t middle = (low + high) / 2;
-        const int order = compare_fold(name, table[middle].name);
-        if (order == 0) return &table[middle];
-        if (order < 0) {
-            high = middle;
-        } else {
-            low = middle + 1;
-        }
+    for (uint32_t slot = slot_of(name); slots[slot] != NULL; slot = (slot + 1) % SLOT_COUNT) {
+        if (compare_fold(name, slots[slot]->name) == 0) return slots[slot];
     }
     return NULL;
 }

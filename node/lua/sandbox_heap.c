@@ -102,6 +102,7 @@ static void *alloc_small(struct sandbox_heap *heap, size_t size)
     void *block = page->free_list;
     if (block != NULL) {
         page->free_list = *(void **)block;
+        __builtin_prefetch(page->free_list); /* It was freed a whole GC cycle ago. */
     } else {
         block = (char *)page + page->unused_offset;
         page->unused_offset += page->block_size;

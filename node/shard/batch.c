@@ -13,6 +13,7 @@
  * nodes would stall the event loop. */
 #define BUCKET_COUNT_DOUBLED_MAX 32768u
 #define BUCKET_COUNT_MAX (2u * 1024 * 1024)
+#define POOL_NODES 256u
 #define PRUNE_EFFECTS_MAX 256u
 #define SPARE_BUFFER_MAX (4u * MIB)
 
@@ -29,8 +30,15 @@ struct batch_node {
     uint64_t change; /* Its place among all changes: a later FLUSH of its database hides it. */
     uint64_t touched_before; /* What the key's place in batches.touched held. */
     uint32_t ordinal;        /* Among the effects of its batch. */
+    bool is_watchable;       /* Its key is not a subkey. */
     bool is_reserved;        /* Its key is the server's own. */
     bool is_walled;          /* It lets the key expire by the wall clock. */
+};
+
+/* Nodes are allocated together, so that those of one batch are mostly adjacent in memory. */
+struct batch_node_pool {
+    struct batch_node_pool *next;
+    struct batch_node nodes[POOL_NODES];
 };
 
 struct flush_undo {
@@ -123,10 +131,10 @@ void batches_close(struct batches *batches)
         buf_close(&batches->spare->stub);
         mem_free(batches->spare);
     }
-    while (batches->free_nodes != NULL) {
-        struct batch_node *next = batches->free_nodes->batch_next;
-        mem_free(batches->free_nodes);
-        batches->free_nodes = next;
+    while (batches->pools != NULL) {
+        struct batch_node_pool *next = batches->pools->next;
+        mem_free(batches->pools);
+        batches->pools = next;
     }
     mem_free(batches->view.buckets);
     mem_free(batches->touched);
@@ -134,14 +142,13 @@ void batches_close(struct batches *batches)
     *batches = (struct batches){0};
 }
 
-static NOINLINE struct effect node_effect(const struct batch_node *node)
+/* The effect was validated when it was encoded. */
+static struct effect node_effect(const struct batch_node *node)
 {
-    struct effect effect = {0};
-    uint64_t size = 0;
     const struct buf *record = &node->batch->record;
-    const struct slice bytes = slice_of(record->data + node->offset, record->size - node->offset);
-    if (node->batch->is_stub) return effect_head(bytes);
-    CHECK(effect_decode_trusted(bytes, &effect, &size) == OK);
+    struct effect effect = effect_head(
+        slice_of(record->data + node->offset, record->size - node->offset));
+    if (!node->batch->is_stub) effect.value.data = effect.key.data + effect.key.size;
     return effect;
 }
 
@@ -241,21 +248,37 @@ static COLD void note_recent(struct batches *batches, const struct effect *effec
                     batches->change_count);
 }
 
+static COLD void add_pool(struct batches *batches)
+{
+    struct batch_node_pool *pool = mem_alloc(sizeof *pool);
+    pool->next = batches->pools;
+    batches->pools = pool;
+    for (uint32_t i = POOL_NODES; i-- > 0;) {
+        pool->nodes[i].batch_next = batches->free_nodes;
+        batches->free_nodes = &pool->nodes[i];
+    }
+}
+
+static struct batch_node *allocate_node(struct batches *batches)
+{
+    if (batches->free_nodes == NULL) {
+        if (batches->arena != NULL) return arena_alloc(batches->arena, sizeof(struct batch_node));
+        add_pool(batches);
+    }
+    struct batch_node *node = batches->free_nodes;
+    batches->free_nodes = node->batch_next;
+    __builtin_prefetch(node->batch_next);
+    return node;
+}
+
 /* The effect at @offset of the open batch's record becomes the newest of its key. */
 static void view_add(struct batches *batches, const struct effect *effect, uint64_t offset)
 {
     struct batch *batch = batches->open;
-    struct batch_node *node = batches->free_nodes;
-    if (node != NULL) {
-        batches->free_nodes = node->batch_next;
-    } else {
-        node = batches->arena != NULL ? arena_alloc(batches->arena, sizeof *node)
-                                      : mem_alloc(sizeof *node);
-    }
+    struct batch_node *node = allocate_node(batches);
     if (batches->node_count > (uint32_t)batches->view.mask) buckets_grow(batches);
     const uint64_t hash = hash_of(effect->space, effect->key);
     struct hashtable_node **bucket = &batches->view.buckets[hash & batches->view.mask];
-    uint64_t *touched = touched_at(batches, hash);
     *node = (struct batch_node){.link = {.next = *bucket, .hash = hash},
                                 .at = bucket,
                                 .batch = batch,
@@ -264,7 +287,7 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
                                 .value = node,
                                 .value_number = batch->number,
                                 .change = ++batches->change_count,
-                                .touched_before = *touched,
+                                .is_watchable = !space_has_elements(effect->space),
                                 .ordinal = batch->effect_count - 1,
                                 .is_reserved = effect_is_internal(effect),
                                 .is_walled = effect->kind != EFFECT_DELETE &&
@@ -276,7 +299,11 @@ static void view_add(struct batches *batches, const struct effect *effect, uint6
     if (effect->kind == EFFECT_EXPIRE_AT) find_value(batches, node, effect);
     if (node->link.next != NULL) node_of(node->link.next)->at = &node->link.next;
     *bucket = &node->link;
-    if (!space_has_elements(effect->space)) *touched = node->change; /* Nobody watches those. */
+    if (node->is_watchable) {
+        uint64_t *touched = touched_at(batches, hash);
+        node->touched_before = *touched;
+        *touched = node->change;
+    }
     batches->spaces |= 1u << effect->space;
     batch->nodes = node;
     batches->node_count++;
@@ -359,7 +386,8 @@ void batches_rollback(struct batches *batches, const struct batches_mark *mark)
     CHECK(mark->size <= batch->record.size);
     /* Newest first, so that what a key's place held before the first of them is there again. */
     while (batch->nodes != NULL && batch->nodes->offset >= mark->size) {
-        *touched_at(batches, batch->nodes->link.hash) = batch->nodes->touched_before;
+        if (batch->nodes->is_watchable)
+            *touched_at(batches, batch->nodes->link.hash) = batch->nodes->touched_before;
         release_node(batches, batch);
     }
     batch->record.size = mark->size;

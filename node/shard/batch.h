@@ -52,7 +52,8 @@ struct batches {
     uint32_t reserved_count; /* Of them, changes of the server's own keys (storage/reserved.h), */
     uint32_t wall_count;     /* and such that let a key expire by the wall clock. */
     struct batch_node *free_nodes;
-    uint32_t spaces; /* A bit for each that may have effects in flight. */
+    struct batch_node_pool *pools; /* They own the nodes, unless there is an arena. */
+    uint32_t spaces;               /* A bit for each that may have effects in flight. */
     struct batch_flush flushes[SPACE_DATABASES];
     struct buf flush_undos; /* What those in the open batch replaced. */
     /* When keys were changed last, for those who watch them: changes are counted without end. */
