@@ -149,14 +149,21 @@ bool glob_is_every(struct slice pattern)
 
 /* What stands before the first star is where the text begins, what stands behind the last one is where it ends, and
  * what stands between two of them is best found as early as possible. */
-bool glob_match_counting(struct slice pattern, struct slice text, uint64_t *steps)
+bool glob_match_some(struct slice pattern, struct slice text, uint64_t window_size,
+                     struct glob_progress *progress, uint64_t *steps)
 {
-    uint64_t end = 0;
+    uint64_t end = progress->pattern_offset;
+    uint64_t read = progress->text_offset;
     if (text.size == 0) return pattern.size == 0; /* As in Redis, where * does not match it. */
-    uint64_t read = count_elements(pattern, 0, &end);
-    *steps += 1 + end;
-    if (read > text.size || (end == pattern.size && read != text.size)) return false;
-    if (!match_here(pattern, 0, end, text, 0, steps)) return false;
+    if (!progress->is_pending) {
+        read = count_elements(pattern, 0, &end);
+        *steps += 1 + end;
+        if (read > text.size || (end == pattern.size && read != text.size)) return false;
+        if (!match_here(pattern, 0, end, text, 0, steps)) return false;
+    }
+    const uint64_t limit = read + pattern.size + window_size;
+    const struct slice window = slice_of(text.data, limit < text.size ? limit : text.size);
+    progress->is_pending = false;
     while (end < pattern.size) {
         uint64_t at = end;
         while (at < pattern.size && pattern.data[at] == '*') at++;
@@ -167,9 +174,21 @@ bool glob_match_counting(struct slice pattern, struct slice text, uint64_t *step
         if (end == pattern.size) {
             return match_here(pattern, at, end, text, text.size - count, steps);
         }
-        if (!find(pattern, at, end, count, text, &read, steps)) return false;
+        const uint64_t from = read;
+        if (find(pattern, at, end, count, window, &read, steps)) continue;
+        /* The next window overlaps this one, since a match may span the boundary. */
+        *progress = (struct glob_progress){
+            .pattern_offset = at,
+            .text_offset = from + count > window.size ? from : window.size - count + 1,
+            .is_pending = window.size < text.size};
+        return false;
     }
     return true;
+}
+
+bool glob_match_counting(struct slice pattern, struct slice text, uint64_t *steps)
+{
+    return glob_match_some(pattern, text, text.size, &(struct glob_progress){0}, steps);
 }
 
 bool glob_match(struct slice pattern, struct slice text)

@@ -17,4 +17,13 @@ bool glob_match_fold(struct slice pattern, const char *name);
 /* As glob_match, and adds to @steps what it took. */
 bool glob_match_counting(struct slice pattern, struct slice text, uint64_t *steps);
 
+/* A match against a long text in several calls. Starts zeroed. */
+struct glob_progress {
+    uint64_t pattern_offset, text_offset; /* What precedes these has matched. */
+    bool is_pending;                      /* There is no result yet: call again. */
+};
+/* Like glob_match_counting(), but searches only about @window_size bytes of @text. */
+bool glob_match_some(struct slice pattern, struct slice text, uint64_t window_size,
+                     struct glob_progress *progress, uint64_t *steps);
+
 #endif

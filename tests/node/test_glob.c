@@ -1,5 +1,6 @@
 #include "node/util/glob.h"
 
+#include "storage/base/prng.h"
 #include "tests/test.h"
 
 static bool matches(const char *pattern, const char *text)
@@ -168,4 +169,28 @@ TEST(glob, hostile_patterns_take_bounded_time)
     EXPECT_TRUE(steps_of("?", "x*", 1000, "abcdefghij", 4096) < 100000);
     EXPECT_TRUE(steps_of("[a-z]", "1*", 1000, "abcdefghijklmnopqrstuvwxyz", 4096) < 100000);
     EXPECT_TRUE(steps_of("aaaaaaaaaaaaaaab*", "c*", 1000, "aaaaaaaaaaaaaab", 4096) < 100000);
+}
+
+TEST(glob, a_match_in_windows_has_the_same_result)
+{
+    struct prng prng = prng_seed(1);
+    uint8_t pattern[16];
+    uint8_t text[100];
+    uint64_t steps = 0;
+    uint32_t resumed[2] = {0};
+    for (uint32_t round = 0; round < 20000; round++) {
+        const struct slice wanted = slice_of(pattern, sizeof pattern);
+        const struct slice name = slice_of(text, sizeof text);
+        struct glob_progress progress = {0};
+        for (uint32_t i = 0; i < sizeof pattern; i++)
+            pattern[i] = (uint8_t) "aabb?*"[prng_below(&prng, 6)];
+        for (uint32_t i = 0; i < sizeof text; i++) text[i] = (uint8_t) "ab"[prng_below(&prng, 2)];
+        bool is_match = glob_match_some(wanted, name, 1, &progress, &steps);
+        while (progress.is_pending) {
+            is_match = glob_match_some(wanted, name, 1, &progress, &steps);
+            resumed[is_match] += !progress.is_pending;
+        }
+        EXPECT_EQ(is_match, glob_match(wanted, name));
+    }
+    EXPECT_TRUE(resumed[false] > 100 && resumed[true] > 100);
 }

@@ -9,6 +9,7 @@
 #include "node/util/glob.h"
 
 #define SCAN_COUNT_DEFAULT 10u
+#define MATCH_WINDOW_SIZE (64u * KIB)
 #define BULK_SIZE_MIN 6u /* The size of an empty bulk string. */
 
 uint64_t cmd_elements_count(struct eval *eval, uint32_t at, int64_t min, const char *error)
@@ -135,6 +136,17 @@ static bool read_scan_options(struct eval *eval, enum key_type type, struct scan
     return true;
 }
 
+/* May pause, because a name can be as large as a value. */
+static bool matches(struct eval *eval, struct slice pattern, struct slice name)
+{
+    for (struct glob_progress progress = {0};;) {
+        uint64_t steps = 0;
+        const bool is_match = glob_match_some(pattern, name, MATCH_WINDOW_SIZE, &progress, &steps);
+        task_work(eval, steps / BUDGET_STEPS_PER_UNIT);
+        if (!progress.is_pending) return is_match;
+    }
+}
+
 /* Appends the elements of one step to @found, and counts them. */
 static uint64_t scan_step(struct eval *eval, struct collection *collection, struct scan *scan,
                           struct buf *found)
@@ -144,12 +156,10 @@ static uint64_t scan_step(struct eval *eval, struct collection *collection, stru
     struct collection_walk *walk = collection_scan(collection, scan->cursor, (uint64_t)scan->count,
                                                    walk_flags(scan->show), &scan->cursor);
     while (collection_next(walk, &element)) {
-        uint64_t steps = 0;
-        if (scan->pattern == NULL || glob_match_counting(*scan->pattern, element.name, &steps)) {
+        if (scan->pattern == NULL || matches(eval, *scan->pattern, element.name)) {
             put_element(eval, found, &element, scan->show);
             count++;
         }
-        task_work(eval, steps / BUDGET_STEPS_PER_UNIT);
     }
     return count;
 }
