@@ -8,6 +8,7 @@
 
 #define DIGEST_SIZE (LONG_NAME_REFERENCE_SIZE - LONG_NAME_MAGIC_SIZE)
 #define DIGEST_STEP_SIZE (256u * KIB)
+#define REMOVAL_BATCH_SIZE_MAX (4u * MIB) /* A larger batch or write set gets no removal records. */
 
 bool collection_long_is_supported(const struct collection *collection, struct slice name)
 {
@@ -88,10 +89,11 @@ void collection_long_delete(struct collection *collection, struct slice name,
 {
     const struct eval *eval = collection->eval;
     struct shard *shard = eval->shard;
-    /* A removal must work on a full disk. Change feeds then report no elements. */
-    if (eval->task->uses_delta || replica_nospace(shard->replica) ||
-        (name.size > ELEMENT_NAME_SIZE_MAX &&
-         !store_fits(shard->store, batches_open_size(&shard->batches) + 2 * name.size)))
+    const uint64_t size = batches_open_size(&shard->batches) + name.size;
+    /* A removal must work on a full disk, and in bounded memory. Change feeds then report no elements. */
+    if (eval->task->uses_delta || size > REMOVAL_BATCH_SIZE_MAX ||
+        replica_nospace(shard->replica) ||
+        (name.size > ELEMENT_NAME_SIZE_MAX && !store_fits(shard->store, size + name.size)))
         collection->metadata.flags |= METADATA_UNTOLD;
     (void)collection_name_key(collection, reference);
     if ((collection->metadata.flags & METADATA_UNTOLD) == 0)

@@ -195,6 +195,9 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
                              .previous_revision = previous,
                              .key = purge_key(zset)},
              false);
+    /* The purge frees the members, so a node without free memory must accept the bounds. */
+    if (eval->shard->measures_growth)
+        eval->shard->growth.index_size -= (int64_t)(2 * count * GROWTH_KEY_SIZE);
     zset->metadata.count -= count;
     zset->metadata.has_tombstones = true;
     zset->metadata.flags |= METADATA_UNTOLD;
