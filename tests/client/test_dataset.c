@@ -122,6 +122,31 @@ TEST(dataset, a_delta_counts_from_its_commit_and_during_its_merge)
     finish();
 }
 
+TEST(dataset, members_under_a_range_tombstone_are_absent_before_their_purge)
+{
+    const struct element_id id = element_id_make(0, HASH);
+    const uint64_t score = element_score_order(1);
+    const struct slice bounds[] = {slice_of("b", 1), slice_of("c", 2), slice_of("e", 1),
+                                   slice_of("e", 2)};
+    const struct slice none = slice_text("");
+    fixture_open(&fixture);
+    for (const char *name = "abcdef"; *name != 0; name++)
+        put_raw(1, element_key(&key, &id, ELEMENT_SCORE, score, slice_of(name, 1)), none);
+    for (uint32_t i = 0; i < 4; i++)
+        put_raw(1, element_key(&key, &id, ELEMENT_BOUND, score, bounds[i]), none);
+    put_raw(1, element_key_gc_task(&key, ELEMENT_PURGE, &id), none);
+    metadata_encode(
+        &(struct metadata){.flags = METADATA_SUBKEYS, .has_tombstones = true, .count = 3, .id = id},
+        &value);
+    fixture_apply(&fixture, (struct effect){.kind = EFFECT_PUT,
+                                            .flags = EFFECT_FLAGS_OF(KEY_ZSET),
+                                            .key = slice_text("z"),
+                                            .value = buf_slice(&value)});
+    EXPECT_FALSE(dataset_is_settled(fixture.store));
+    EXPECT_TEXT(describe(0), "z a d f;");
+    finish();
+}
+
 static void add(struct buf *write_set, struct effect effect)
 {
     effect_encode(&effect, write_set);

@@ -156,11 +156,13 @@ class Moving(ImportTest):
     # ---- a file ----
 
     def test_what_cannot_be_imported_is_named(self):
-        run(self.theirs, [("RPUSH", "huge", *(os.urandom(700_000) for _ in range(3)))])
+        run(self.theirs, [("RPUSH", "huge", *(os.urandom(700_000) for _ in range(3))),
+                          ("ZADD", "jobs", *(word for _ in range(3) for word in (1, b"job:" + os.urandom(700_000)))),
+                          ("HSET", "fields", "f" * 70_000, 1)])
         fit = content(self.theirs)
         run(self.theirs, [("XADD", "stream", "*", "f", "v" * 2 ** 21), ("SETRANGE", "value", 2 ** 21, "x"),
-                          ("SADD", "member", "m" * 70_000), ("SET", "k" * 70_000, 1), ("SET", "", 1)])
-        named = ['"stream" .*max-value', '"value" .*max-value', '"member" .*65500', '"kkk.*65500', '"" .*empty']
+                          ("SADD", "member", "m" * 2 ** 21), ("SET", "k" * 70_000, 1), ("SET", "", 1)])
+        named = ['"stream" .*max-value', '"value" .*max-value', '"member" .*max-value', '"kkk.*65500', '"" .*empty']
         if self.release == "8.8":
             run(self.theirs, [("ARSET", "array", 5, "text that is long", 7, "0.5", "s"),
                               ("XADD", "idempotent", "IDMP", "p", "i", "*", "f", "v"), ("VADD", "vectors", "VALUES", 2, 1, 2, "e")])

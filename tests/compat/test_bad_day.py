@@ -52,7 +52,6 @@ class Library:
     due: int = BACKLOG  # Smaller where the library moves due jobs in small batches, and is slow to submit them.
     executed: int = 1000
     finished: int = 0  # 0: the library has nothing to trim.
-    large_size: int = LARGE_SIZE
     last_words: bytes = b""  # What a worker logs once it has stopped, if its process can linger after that.
     needs_suspend: bool = False  # A busy worker must be suspended before it is stopped.
     is_serial: bool = False  # A worker process runs one job at a time.
@@ -68,8 +67,7 @@ RQ = Library("RQ", "queues", 3, f"{PYTHON} bad_day_rq.py", "environment/bin/rq w
              is_serial=True)
 SIDEKIQ = Library("Sidekiq", "sidekiq", 5, "ruby bad_day.rb", "sidekiq --require ./bad_day.rb", executed=500,
                   finished=BACKLOG)
-# Laravel keeps a running job as a member of a sorted set, and members are limited to 65,500 bytes.
-LARAVEL = Library("Laravel", "laravel", 13, "php bad_day.php", executed=300, large_size=60_000, is_serial=True)
+LARAVEL = Library("Laravel", "laravel", 13, "php bad_day.php", executed=300, is_serial=True)
 REDISSON = Library("Redisson", "redisson", 12, " ".join([*clients.JAVA[:-1], "BadDay"]), due=1000)
 REDISSON_CLUSTER = dataclasses.replace(REDISSON, name="Redisson-Cluster", database=0, is_cluster=True)
 
@@ -180,7 +178,7 @@ class Scenarios:
 
     def test_large_argument_and_result(self):
         with self.deployed() as deployment, deployment.workers():
-            deployment.step("large", self.library.large_size)
+            deployment.step("large", LARGE_SIZE)
             deployment.expect_finished([0])
 
 

@@ -27,6 +27,14 @@ class Doomed
   def perform = raise('doomed')
 end
 
+class RetriedOnce
+  include Sidekiq::Worker
+  sidekiq_options retry: 1
+  sidekiq_retry_in { 3600 }
+
+  def perform(_text) = raise('doomed')
+end
+
 module Steps
   # Sidekiq sends all of these jobs in one command.
   def self.submit(first, count, delay)
@@ -66,6 +74,17 @@ module Steps
     Note.perform_async(0, text)
     sleep 0.05 until (result = Sidekiq.redis { |redis| redis.get('result') })
     raise 'the result is intact' unless result == text.upcase
+
+    schedule_retry_and_die(text[0, 1 << 20])
+  end
+
+  # At each of these stages, the whole job is a member of a sorted set.
+  def self.schedule_retry_and_die(text)
+    id = RetriedOnce.perform_in(1, text)
+    sleep 0.05 until (failed = Sidekiq::RetrySet.new.find_job(id))
+    failed.reschedule(Time.now)
+    sleep 0.05 until (dead = Sidekiq::DeadSet.new.find_job(id))
+    raise 'the dead job is intact' unless dead.args == [text] && dead['retry_count'] == 1
   end
 end
 

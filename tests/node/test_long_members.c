@@ -1,0 +1,175 @@
+/* Long members and range tombstones of sorted sets. */
+#include "storage/long_name.h"
+#include "tests/node/turn_fixture.h"
+
+#define TIES 600u
+#define LONG_WIDTH 80
+
+static uint64_t subkey_count(void)
+{
+    return keydir_count(store_keydir(shard()->store, space_of_elements(0)));
+}
+
+static void end_with(uint64_t member_count)
+{
+    UNTIL(shard()->gc.seen_index == store_last_index(shard()->store) &&
+          batches_open_empty(&shard()->batches))
+    EXPECT_EQ(subkey_count(), 2 * member_count);
+    end();
+}
+
+/* Adds the numbers below @count to z, with @width digits and the score @step times the number. */
+static void fill(uint32_t count, int width, uint32_t step)
+{
+    EXPECT_TEXT(ask("eval \"for i = 0, %u do redis.call('zadd', 'z', i * %u, "
+                    "string.format('%%0%dd', i)) end return 1\" 0",
+                    count - 1, step, width),
+                ":1 ");
+}
+
+static uint64_t revision_of_z(void)
+{
+    return keydir_info(keydir_find(store_keys(shard()->store), slice_text("z"))).revision;
+}
+
+/* The effects that precede the metadata in the last entry that changed z. */
+static uint64_t last_effect_count(void)
+{
+    return revision_of_z() - revision_of(revision_index(revision_of_z()), 0);
+}
+
+static void expect_rank(int width, uint32_t number, uint32_t rank)
+{
+    char text[16];
+    (void)snprintf(text, sizeof text, ":%u ", rank);
+    EXPECT_TEXT(ask("zrank z %0*u", width, number), text);
+}
+
+/* ---- labels ---------------------------------------------------------------------------------- */
+
+enum insertion { ASCENDING, DESCENDING, SCATTERED, CONVERGING };
+
+/* Inserts ties between two existing ones, and returns how many members were relabelled. */
+static uint64_t insert_ties(enum insertion order, uint32_t cold_percent)
+{
+    uint64_t relabelled = 0;
+    begin();
+    fixture.disk.cold_percent = cold_percent;
+    fill(200, 1, 1);
+    EXPECT_TEXT(ask("zadd z -1 %0*u -1 %0*u", LONG_WIDTH, 0, LONG_WIDTH, TIES + 1), ":2 ");
+    for (uint32_t i = 1; i <= TIES; i++) {
+        const uint32_t numbers[] = {i, TIES + 1 - i, i * 373 % (TIES + 1),
+                                    i % 2 == 1 ? i / 2 + 1 : TIES + 1 - i / 2};
+        if (cold_percent > 0 && i % 50 == 0) fixture_restart(&fixture);
+        EXPECT_TEXT(ask("zadd z -1 %0*u", LONG_WIDTH, numbers[order]), ":1 ");
+        relabelled += (last_effect_count() - 2) / 3;
+    }
+    for (uint32_t i = 0; i <= TIES + 1; i++) expect_rank(LONG_WIDTH, i, i);
+    end_with(202 + TIES);
+    return relabelled;
+}
+
+TEST(long_members, common_orders_of_insertion_relabel_nothing)
+{
+    for (enum insertion order = ASCENDING; order < CONVERGING; order++)
+        EXPECT_EQ(insert_ties(order, 0), 0);
+}
+
+TEST(long_members, the_worst_order_relabels_a_few_members_each_even_if_uncached)
+{
+    assert_in_range(insert_ties(CONVERGING, 0), 1, 10 * TIES);
+    assert_in_range(insert_ties(CONVERGING, 100), 1, 10 * TIES);
+}
+
+TEST(long_members, a_scan_matches_a_huge_name_in_slices)
+{
+    struct buf name = {0};
+    begin();
+    memset(buf_extend(&name, 2 * MIB), '0', 2 * MIB);
+    post_words(0, slice_text("sadd"), slice_text("s"), buf_slice(&name));
+    EXPECT_TEXT(answer(0), ":1 ");
+    const uint64_t first_turn = fixture.now_ms;
+    EXPECT_TEXT(ask("sscan s 0 match *%0990u*", 1), "*2 $1 0 *0 ");
+    EXPECT_TRUE(fixture.now_ms - first_turn > 25);
+    buf_close(&name);
+    end();
+}
+
+/* ---- range tombstones ------------------------------------------------------------------------ */
+
+TEST(long_members, a_tombstone_survives_a_power_cut_at_any_stage_of_its_purge)
+{
+    uint32_t cuts = 0;
+    begin();
+    fill(12000, LONG_WIDTH, 1);
+    EXPECT_TEXT(ask("zremrangebyrank z 1 -2\r\nzadd z 11000 %0*u", LONG_WIDTH, 11000),
+                ":11998 :1 ");
+    for (; subkey_count() > 6; cuts++) {
+        const uint64_t before = subkey_count();
+        fixture_power_cut(&fixture);
+        EXPECT_TEXT(ask("zcount z -inf inf\r\nzscore z %0*u\r\nzrank z %0*u", LONG_WIDTH, 11998,
+                        LONG_WIDTH, 11000),
+                    ":3 $-1 :1 ");
+        UNTIL(subkey_count() < before)
+    }
+    EXPECT_TRUE(cuts >= 3);
+    end_with(3);
+}
+
+TEST(long_members, a_read_at_any_revision_of_a_purge_omits_the_deleted_members)
+{
+    char wanted[256];
+    begin();
+    fill(3000, 1, 1);
+    EXPECT_TEXT(ask("zremrangebyrank z 1 -2\r\nzadd z 2000 2000"), ":2998 :1 ");
+    EXPECT_TRUE(subkey_count() > 3000);
+    const uint64_t first = revision_of_z();
+    (void)snprintf(wanted, sizeof wanted, "%s", ask("kv.get z"));
+    assert_non_null(strstr(wanted, "zset *3 *3 $1 0 $1 0 :-1 *3 $4 2000 $4 2000 :-1 *3 $4 2999 "));
+    UNTIL(subkey_count() == 6)
+    const uint64_t last = revision_of(store_applied_index(shard()->store), BATCH_EFFECTS_MAX);
+    for (uint64_t at = first; at <= last; at += revision_of(1, 0) / 2)
+        EXPECT_TEXT(ask("kv.get z at %llu", (unsigned long long)at), wanted);
+    end_with(3);
+}
+
+TEST(long_members, jobs_scans_and_long_scripts_see_the_same_members_throughout_a_purge)
+{
+    static const char *const cases[][2] = {
+        {"zintercard 2 z z", ":3000 "},
+        {"zrangestore z z 1 -1\r\nzadd z 1 a", ":2999 :1 "},
+        {"zscan z 0 count 99999 match *05999", "*2 $1 0 *0 "},
+        {"eval \"" SPIN "return redis.call('zcount', 'z', 0, 6000)\" 0", ":2 "}};
+    for (uint32_t i = 0; i < 4; i++) {
+        begin();
+        fill(8999, LONG_WIDTH, 1);
+        fixture_restart(&fixture);
+        fixture.disk.cold_percent = 100;
+        EXPECT_TEXT(ask("zremrangebyrank z 1 5999"), ":5999 ");
+        EXPECT_TEXT(ask("%s", cases[i][0]), cases[i][1]);
+        end_with(3000);
+    }
+}
+
+TEST(long_members, a_key_that_is_deleted_or_emptied_during_its_purge_leaves_nothing)
+{
+    static const char *const lines[] = {"del z", "zrem z 0", "renamenx z y\r\nzrem y 0"};
+    for (uint32_t i = 0; i < 3; i++) {
+        begin();
+        fill(3000, 1, 1);
+        EXPECT_TEXT(ask("zremrangebyrank z 1 -1"), ":2999 ");
+        EXPECT_BEGINS(ask("%s", lines[i]), ":1 ");
+        end_with(0);
+    }
+}
+
+TEST(long_members, removals_work_when_memory_and_its_reserve_are_full)
+{
+    begin();
+    fill(3000, LONG_WIDTH, 1);
+    struct memory *memory = &shard()->memory;
+    memory->index_size_max = memory->reserve_size = memory->watch_size = 1;
+    EXPECT_BEGINS(ask("zrem z %0*u\r\nzremrangebyrank z 0 -2\r\nzadd z 1 more", LONG_WIDTH, 0),
+                  ":1 :2998 -OOM");
+    end_with(1);
+}
