@@ -219,9 +219,9 @@ static bool choose_label(struct collection *zset, const struct element *member,
         if (found->is_long) memcpy(label, found->sort_key_bytes, LONG_NAME_LABEL_SIZE);
         return found->is_long;
     }
-    enum collection_label_need need = wants_long_form(zset, member->name) ? LABEL_PREFERRED
-                                                                          : LABEL_IF_NEEDED;
-    if (found->is_long || collection_long_is_required(member->name)) need = LABEL_REQUIRED;
+    enum collection_label_need need = LABEL_IF_NEEDED;
+    if (found->is_long || wants_long_form(zset, member->name)) need = LABEL_PREFERRED;
+    if (collection_long_is_required(member->name)) need = LABEL_REQUIRED;
     if (need == LABEL_IF_NEEDED && !collection_has_long_names(zset)) return false;
     return member->name.size > LONG_NAME_PREFIX_SIZE &&
            collection_label_assign(zset, member, need, label);
@@ -244,6 +244,10 @@ static NOINLINE void put_any_member(struct collection *zset, const struct elemen
         collection_long_put_member(zset, member, reference, label,
                                    found->item.exists ? &old : NULL);
     } else {
+        if (found->is_long) {
+            (void)collection_name_key(zset, found->reference);
+            collection_subkeys_delete(zset, NULL);
+        }
         (void)collection_name_key(zset, member->name);
         put_short_member(zset, member, found, NULL);
     }

@@ -81,6 +81,17 @@ TEST(long_members, the_worst_order_relabels_a_few_members_each_even_if_uncached)
     assert_in_range(insert_ties(CONVERGING, 100), 1, 10 * TIES);
 }
 
+TEST(long_members, a_new_score_among_similar_short_members_does_not_rewrite_them)
+{
+    begin();
+    fill(400, 30, 0);
+    EXPECT_TEXT(ask("zadd z 1 %030u%050u", 200, 0), ":1 ");
+    EXPECT_TEXT(ask("zadd z 0 %030u%050u", 200, 0), ":0 ");
+    EXPECT_EQ(last_effect_count(), 4);
+    EXPECT_TEXT(ask("zrank z %030u%050u", 200, 0), ":201 ");
+    end_with(401);
+}
+
 TEST(long_members, a_scan_matches_a_huge_name_in_slices)
 {
     struct buf name = {0};
