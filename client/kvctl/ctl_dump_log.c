@@ -91,8 +91,7 @@ void ctl_dump_change(struct ctl_dump *dump, const struct ctl_dump_change *change
     const bool is_collection = type != KEY_STRING && !space_has_elements(change->space);
     const bool has_value = change->kind == EFFECT_PUT && change->value.data != NULL;
     put_key(dump, change);
-    if (type != KEY_STRING)
-        ctl_dump_text(dump, "type", type < KEY_TYPES ? type_table[type].name : "?");
+    if (is_collection) ctl_dump_text(dump, "type", type < KEY_TYPES ? type_table[type].name : "?");
     ctl_dump_number(dump, "revision", change->revision);
     if (change->kind == EFFECT_PUT) ctl_dump_number(dump, "bytes", change->value_size);
     if (change->kind == EFFECT_PUT && change->space == 0) {

@@ -219,7 +219,8 @@ static void mark_untold(struct shard *shard, struct effect *effect)
 {
     struct metadata metadata;
     if (effect->kind != EFFECT_PUT || effect_type(effect) == KEY_STRING ||
-        !metadata_decode(effect->value, &metadata) || (metadata.flags & METADATA_SUBKEYS) == 0)
+        space_has_elements(effect->space) || !metadata_decode(effect->value, &metadata) ||
+        (metadata.flags & METADATA_SUBKEYS) == 0)
         return;
     metadata.flags = (uint8_t)((metadata.flags & ~METADATA_FRESH) | METADATA_UNTOLD);
     shard->packed.size = 0;

@@ -114,9 +114,11 @@ static void write_subkey(struct collection *collection, struct effect effect,
 void collection_subkeys_put(struct collection *collection, struct slice value, uint64_t expiry_ms,
                             const uint64_t *previous)
 {
-    write_subkey(collection,
-                 (struct effect){.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms},
-                 previous);
+    struct effect effect = {.kind = EFFECT_PUT, .value = value, .expiry_ms = expiry_ms};
+    /* Release 0.2 must reject a file with a name record. */
+    if (value.size > VALUE_INLINE_MAX && (collection->metadata.flags & METADATA_LONG_NAMES) != 0)
+        effect.flags = EFFECT_FLAGS_OF(KEY_NEWER_SUBKEY);
+    write_subkey(collection, effect, previous);
 }
 
 void collection_subkeys_delete(struct collection *collection, const uint64_t *previous)

@@ -191,6 +191,7 @@ bool collection_tombstones_add(struct collection *zset, uint64_t rank, uint64_t 
     const uint64_t previous = find_purge(zset).previous;
     task_add(eval,
              (struct effect){.kind = EFFECT_PUT,
+                             .flags = EFFECT_FLAGS_OF(KEY_NEWER_SUBKEY),
                              .space = collection_space(zset),
                              .previous_revision = previous,
                              .key = purge_key(zset)},

@@ -45,9 +45,8 @@ def main():
     with Cluster(1, **golden.OPTIONS) as cluster:
         node = cluster.nodes[0]
         typed.fill(node, 0, 2000, rows)
-        node.call("KV.COMPACT", timeout=60)
         typed.fill(node, 1, None, trimmed_rows)
-        node.kill()  # Check with kvctl dump that the purge task is not deleted.
+        node.kill()  # test_long_names.py checks that this interrupted the purge.
         golden.pack(node.data, sys.argv[2])
 
 

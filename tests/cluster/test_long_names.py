@@ -4,6 +4,7 @@
 import os
 import pathlib
 import random
+import re
 import shutil
 import unittest
 
@@ -139,6 +140,7 @@ class LongNames(MirrorTest):
         fill(self.node)
         data.fill(self.node, "k", 100, 8000)
         client.call("KV.COMPACT")
+        wait_until("the log is truncated", lambda: int(re.search(rb"log_first_index:(\d+)", client.call("INFO"))[1]) > 2, 60)
         new = self.cluster.joiner("node2").start()
         self.cluster.member("ADD", new.name, f"{new.host}:{new.peer_port}")
         self.cluster.wait_members(90, node1="voter", node2="voter")
@@ -167,6 +169,8 @@ class LongNames(MirrorTest):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:
             node = cluster.nodes[0]
             unpack(os.path.join(FOLDER, "long-names.tar.gz"), node.data)
+            dump = "".join(self.kvctl(cluster, "dump", path) for path in pathlib.Path(node.data).glob("*/*.log"))
+            self.assertEqual((True, 1), ("digest=" in dump, dump.count("chore=purge")))
             typed.verify(node.start().wait_serving(), 1, None, trimmed_rows)
             typed.verify(node, 0, 2000, rows)
             node.call("FLUSHDB", timeout=60)
