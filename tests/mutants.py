@@ -22,6 +22,34 @@ CHUNK = 20  # seeds at a time
 # Name, file, what is there, what takes its place, the programs of which at least one must fail.
 MUTANTS = [
     (
+        "long names: relabelling moves a member past its neighbour",
+        "node/types/collection_label.c",
+        "if (number < number_at(ties, rank))",
+        "if (number != number_at(ties, rank))",
+        ["test_long_members"],
+    ),
+    (
+        "long names: the purge leaves the references",
+        "node/shard/purge.c",
+        "if (!item.has_value || item.value.size > 0)",
+        "if (item.has_value && item.value.size > 0)",
+        ["test_long_members"],
+    ),
+    (
+        "tombstones: a member that is added again stays deleted",
+        "node/types/collection_tombstones.c",
+        "if (!collection_tombstones_cover(zset)) return;",
+        "if (!collection_tombstones_cover(zset) || !zset->is_fresh) return;",
+        ["test_long_members"],
+    ),
+    (
+        "tombstones: the last member of the range survives",
+        "node/types/collection_tombstones.c",
+        "last, ELEMENT_BOUND);\n    buf_u8(key, 0);",
+        "last, ELEMENT_BOUND);",
+        ["test_long_members"],
+    ),
+    (
         "rewind: a compaction keeps the markers after its files",
         "storage/store_grace.c",
         "if (next->markers[i] >= compacted_index) next",
@@ -651,8 +679,8 @@ MUTANTS = [
     (
         "types, hash: a field that is set again keeps its value",
         "node/types/collection_name.c",
-        "if (is_order_unchanged && collection->type != KEY_HASH) return false;",
-        "if (is_order_unchanged) return false;",
+        "if (found.is_live && collection->type != KEY_HASH && ",
+        "if (found.is_live && ",
         ["sim --types"],
     ),
     (
@@ -672,8 +700,8 @@ MUTANTS = [
     (
         "types, sorted set: a member stays under its old score",
         "node/types/collection_name.c",
-        "if (item.exists && secondary_key(collection, &old))",
-        "if (item.exists && collection->type != KEY_ZSET && secondary_key(collection, &old))",
+        "if (found->item.exists) delete_secondary(zset, found);",
+        "if (found->is_long) delete_secondary(zset, found);",
         ["sim --types"],
     ),
     (

@@ -12,6 +12,7 @@ import unittest
 import data
 import golden
 import harness
+import long_names
 import typed
 from applications import Applications
 from harness import EXIT_CLEAN, SMALL, TOP, Cluster, ReplyError, wait_until
@@ -338,6 +339,33 @@ class Afterwards(unittest.TestCase):
             node.bin = TODAY
             node.start().wait_serving()
             self.assertEqual(golden.TRANSACTION_CONTENT, golden.read_transaction(node))
+
+    def test_long_names_and_range_tombstones_wait_for_the_last_node_of_0_2(self):
+        with cluster_of(RELEASE_0_2, TODAY, election_timeout=3000, park=30000) as cluster:
+            old, new = cluster.start().nodes
+            huge = long_names.name(20, 70_000)
+            for database, writer, reader in ((0, old, new), (2, new, old)):
+                make_leader(cluster, writer)
+                typed.fill(writer, database, 60_000, long_names.rows)
+                typed.fill(writer, database + 1, None, long_names.trimmed_rows)
+                self.assertRaisesRegex(ReplyError, "TOOBIG", writer.call, "ZADD", "zset", 1, huge, timeout=60)
+                make_leader(cluster, reader)
+                typed.verify(reader, database, 60_000, long_names.rows)
+                typed.verify(reader, database + 1, None, long_names.trimmed_rows)
+            members = old.call("ZRANGE", "zset", 0, -1, timeout=60)
+            start_other(old, TODAY)
+            wait_until("the member is accepted", lambda: new.call("ZADD", "zset", 1, huge) >= 0, 60)
+            self.assertEqual(sorted([*members, huge]), new.call("ZRANGE", "zset", 0, -1, timeout=60))
+
+    def test_release_0_2_rejects_long_names_and_range_tombstones_as_newer(self):
+        for line in ("SADD s " + "m" * 5000, "ZREMRANGEBYRANK z 0 9"):
+            with cluster_of(TODAY, range_tombstone_above=0) as cluster:
+                node = cluster.start().nodes[0]
+                node.call("ZADD", "z", *range(400), timeout=60)
+                node.call(*line.split(), timeout=60)
+                del node.options["range-tombstone-above"]
+                self.assertNotEqual(EXIT_CLEAN, start_other(node, RELEASE_0_2).wait_exit())
+                self.assertIn("newer version", node.log())
 
     def test_a_lock_granted_by_release_0_2_is_not_evicted(self):
         with cluster_of(RELEASE_0_2) as cluster:
