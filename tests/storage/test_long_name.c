@@ -14,7 +14,7 @@ TEST(long_name, a_record_is_never_inline_and_any_truncation_is_rejected)
     static const uint8_t bytes[100] = {1, 2, 3};
     const struct slice value = slice_text("value");
     struct buf buffer = {0};
-    struct element element;
+    struct element element = {0};
     for (uint64_t size = 0; size <= sizeof bytes; size++) {
         struct slice record = long_name_encode(&buffer, slice_of(bytes, size), &value);
         EXPECT_TRUE(record.size > VALUE_INLINE_MAX && long_name_decode(record, &element));
