@@ -411,3 +411,20 @@ TEST(effect, a_plain_put_is_judged_as_one_with_another_flag)
     EXPECT_EQ(effect_decode_trusted(buf_slice(&bytes), &read, &size), ERR_CORRUPT);
     buf_close(&bytes);
 }
+
+/* EFFECT_FLAG_EXPIRED takes an effect off the decoder's fast path. */
+TEST(effect, the_fast_path_accepts_no_other_kinds_flags_or_spaces)
+{
+    const struct effect effect = put_of("key", "value");
+    struct buf bytes = {0};
+    struct effect read;
+    uint64_t size = 0;
+    effect_encode(&effect, &bytes);
+    for (uint32_t i = 0; i < 8 * 256 * (SPACE_COUNT + 2); i++) {
+        put_u32(bytes.data + 4, i % 8 | i / 8 << 8);
+        const enum err fast = effect_decode_trusted(buf_slice(&bytes), &read, &size);
+        bytes.data[5] |= EFFECT_FLAG_EXPIRED;
+        EXPECT_EQ(effect_decode_trusted(buf_slice(&bytes), &read, &size), fast);
+    }
+    buf_close(&bytes);
+}
