@@ -310,9 +310,11 @@ static COLD void release_held_reply(struct core *core)
         release_waiting(core);
 }
 
-static void release_replies(struct core *core)
+static bool release_replies(struct core *core)
 {
-    if (shard_release(&core->shard) && !list_empty(&core->waiting)) release_waiting(core);
+    if (!shard_release(&core->shard)) return false;
+    if (!list_empty(&core->waiting)) release_waiting(core);
+    return true;
 }
 
 /* Moves what waits for @peer in lanes to its queue, as far as that is short. */
@@ -502,6 +504,7 @@ static NOINLINE void tick(struct core *core, uint64_t now_ms)
     ping_tick(core);
     doctor_tick(core);
     backups_tick(&core->backups, core->shard.store, now_ms);
+    readindex_tick(core);
     forward_tick(core);
     proxy_tick(core);
     query_tick(core, false);
@@ -617,7 +620,7 @@ FLATTEN void core_turn(struct core *core, uint64_t now_ms, uint64_t wall_ms)
     }
     core_access_turn(core);
     integrity_turn(shard, now_ms);
-    release_replies(core);
+    if (release_replies(core)) readindex_wake(core);
     notify_clients(core);
     shard->budget.pubsub_units = 0; /* Later messages from peers count for the next iteration. */
     flush_peers(core);              /* They work on it while hundreds of clients are written to. */

@@ -72,6 +72,8 @@ struct net {
     /* For measuring only: a monotonic clock, and the CPU time of this thread. NULL: not timed. */
     uint64_t (*clock_ns)(void *context);
     uint64_t (*busy_ns)(void *context);
+    /* For leases: reads a monotonic clock that also advances while the machine is suspended. May be NULL. */
+    uint64_t (*boot_ms)(void *context);
 };
 
 #endif

@@ -119,6 +119,15 @@ void readgate_settle(struct readgate *gate, const struct guard_configuration *me
     memcpy(gate->quick, gate->answered, gate->quick_count * sizeof gate->quick[0]);
 }
 
+uint64_t readgate_confirm_all(struct readgate *gate)
+{
+    const uint64_t count = gate->waiting_count;
+    gate->waiting_count = 0;
+    gate->is_flying = false;
+    gate->confirmed = gate->launched = gate->requested;
+    return count;
+}
+
 void readgate_void(struct readgate *gate)
 {
     gate->is_flying = false;

@@ -78,6 +78,8 @@ void readgate_answer(struct readgate *gate, uint64_t from, uint64_t term, uint64
  * answered and @applied has reached what was committed. The caller leads the term of the ground. */
 void readgate_settle(struct readgate *gate, const struct guard_configuration *members,
                      uint64_t self, const struct readgate_ground *ground, uint64_t applied);
+/* Confirms every waiting read, for a leader that holds a lease. Returns how many had not yet started a round. */
+uint64_t readgate_confirm_all(struct readgate *gate);
 /* Leadership is lost: no number given so far is confirmed by it. */
 void readgate_void(struct readgate *gate);
 uint64_t readgate_deadline(const struct readgate *gate); /* UINT64_MAX: none */

@@ -34,6 +34,7 @@ enum err replica_create(const struct replica_config *config, struct store *store
     replica_drop_bigs(created); /* of the one before, which may have led */
     created->ship_out.rate = config->ship_rate;
     created->ship_out.allow_ms = now_ms;
+    lease_restore(created);
     const enum err err = replica_start(created, message);
     if (err != OK) {
         replica_destroy(created);
@@ -209,6 +210,7 @@ static COLD void advance_transfer(struct replica *replica)
     event.type = RAFT_TRANSFER;
     event.transfer.server_id = replica->transfer_to;
     replica->transfer_begun = true;
+    replica->lease.transfer_index = store_last_index(replica->store);
     if (replica_step(replica, &event, &(struct replica_source){0}) != 0) replica->transfer_to = 0;
     replica_settle(replica);
 }
@@ -292,11 +294,22 @@ static bool may_probe(const struct replica *replica)
            store_term_at(replica->store, replica->committed) == replica->raft.current_term;
 }
 
+/* The lease is checked after the waiting reads have arrived. A read index must cover everything that a follower may
+ * have applied, so the leader must have applied all committed entries. */
+static NOINLINE bool admit_by_lease(struct replica *replica)
+{
+    if (store_applied_index(replica->store) < replica->committed) return false;
+    if (!lease_is_held(replica)) return false;
+    replica->stats.lease_reads += readgate_confirm_all(&replica->gate);
+    return true;
+}
+
 static FLATTEN NOINLINE void admit_reads(struct replica *replica)
 {
     struct readgate *gate = &replica->gate;
     struct guard_configuration members;
     if (!may_probe(replica)) return;
+    if (replica->lease.is_enabled && admit_by_lease(replica)) return;
     const struct readgate_ground ground = ground_now(replica);
     const uint64_t applied = store_applied_index(replica->store);
     replica_newest_members(replica, &members);
@@ -587,6 +600,7 @@ void replica_forget(struct replica *replica, const struct peer *peer)
     replica->sent[place] = (struct replica_sent){0};
     replica->bigs[place] = (struct replica_big){0};
     replica->told[place] = (struct replica_clock_sent){0};
+    replica->lease.grants[place] = (struct lease_grant){0};
 }
 
 bool replica_is_changing(const struct replica *replica)
@@ -647,6 +661,7 @@ struct replica_stats replica_stats_sum(const struct replica_stats *past,
         .append_received = past->append_received + stats->append_received,
         .rejected_frames = past->rejected_frames + stats->rejected_frames,
         .read_rounds = past->read_rounds + stats->read_rounds,
+        .lease_reads = past->lease_reads + stats->lease_reads,
         .snapshots_sent = past->snapshots_sent + stats->snapshots_sent,
         .snapshots_installed = past->snapshots_installed + stats->snapshots_installed,
         .snapshots_abandoned = past->snapshots_abandoned + stats->snapshots_abandoned,

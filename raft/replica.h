@@ -40,6 +40,9 @@ struct replica_config {
     uint32_t guards; /* GUARD_ALL; a test switches one bit (1u << n for Wn) off to see the fault */
     uint16_t shard;
     struct clock clock; /* What is known of the log's time; all zero: nothing. */
+    /* The clock for leases; see struct net. NULL: this replica never holds a lease. */
+    uint64_t (*boot_ms)(void *context);
+    void *boot_context;
 };
 
 /* A member of the group as its newest configuration says. */
@@ -168,7 +171,7 @@ bool replica_transferring(const struct replica *replica);
 struct replica_stats {
     uint64_t elections_won, steps_down, entries_submitted, append_sent, append_received,
         rejected_frames;
-    uint64_t read_rounds, snapshots_sent, snapshots_installed, snapshots_abandoned;
+    uint64_t read_rounds, lease_reads, snapshots_sent, snapshots_installed, snapshots_abandoned;
     enum err install_refusal;   /* why, the last time: NOSPACE, EXISTS */
     uint64_t snapshots_refused; /* offers of a base for which there is no room */
     uint64_t shipped_size;      /* bytes of files sent to peers */

@@ -13,6 +13,7 @@
 #include <raft.h>
 
 #include "raft/guard.h"
+#include "raft/lease.h"
 #include "raft/message.h"
 #include "raft/readgate.h"
 #include "raft/replica.h"
@@ -144,6 +145,7 @@ struct replica {
     bool transfer_begun; /* the library knows */
 
     struct readgate gate;
+    struct lease lease;
     struct ship_in ship_in;
     struct ship_out ship_out;
     struct buf *owner; /* of the records in this call, if their memory may be taken; else NULL */

@@ -243,6 +243,13 @@ static enum err receive_append_result(struct replica *replica, uint64_t from, co
 
 /* ---- votes --------------------------------------------------------------------------------------- */
 
+/* Returns true if the previous term's leader asked for this election, and so gave up its lease. Release 0.1 lacks W21
+ * and keeps the flag set in later terms. */
+static bool is_transfer(const struct peer *candidate, const struct message *message)
+{
+    return message->disrupt_leader && candidate->level >= WIRE_LEVEL_TYPES;
+}
+
 static COLD enum err receive_vote(struct replica *replica, uint64_t from, const char *address,
                                   const struct message *message)
 {
@@ -431,7 +438,10 @@ static NOINLINE enum err receive_raft(struct replica *replica, const struct wire
     case WIRE_APPEND_RESULT:
         err = receive_append_result(replica, frame->from, address, &message);
         break;
-    case WIRE_VOTE: err = receive_vote(replica, frame->from, address, &message); break;
+    case WIRE_VOTE:
+        if (lease_is_promised(replica) && !is_transfer(peer, &message)) return OK;
+        err = receive_vote(replica, frame->from, address, &message);
+        break;
     case WIRE_VOTE_RESULT:
         err = receive_vote_result(replica, frame->from, address, &message);
         break;
@@ -546,8 +556,9 @@ enum err replica_receive(struct replica *replica, const struct wire_frame *frame
         err = receive_probe_result(replica, frame);
     } else if (frame->type == WIRE_CLOCK) {
         err = replica_receive_clock(replica, frame);
-    } else if (frame->type >= WIRE_SHIP_WANT) {
-        err = receive_ship(replica, frame);
+    } else if (frame->type >= WIRE_LEASE) {
+        err = frame->type <= WIRE_LEASE_GRANT ? lease_receive(replica, frame)
+                                              : receive_ship(replica, frame);
     } else if (frame->type == WIRE_APPEND && is_backlogged(replica)) {
         struct wire_frame heartbeat = *frame;
         heartbeat.part = WIRE_APPEND;

@@ -174,6 +174,7 @@ static COLD void lead(struct replica *replica)
 {
     replica->stats.elections_won++;
     replica->barrier_wanted = true;
+    replica->lease.transfer_index = 0;
     replica->lead_from = store_last_index(replica->store) + 1;
     replica->uncommitted_size = 0;
     memset(replica->sent, 0, sizeof replica->sent);
@@ -431,6 +432,10 @@ NOINLINE void replica_fire_timer(struct replica *replica)
         return;
     }
     if (!view.is_leader && (!guard_loss_elects(&view) || is_reluctant(replica))) {
+        replica->timer_ms = replica->now_ms + replica->config.heartbeat_ms;
+        return;
+    }
+    if (!view.is_leader && lease_is_promised(replica)) {
         replica->timer_ms = replica->now_ms + replica->config.heartbeat_ms;
         return;
     }

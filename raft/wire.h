@@ -53,6 +53,9 @@ enum wire_type {
     WIRE_PROBE_RESULT = 33,
     /* The log's time, see clock.h. */
     WIRE_CLOCK = 34,
+    /* Leader leases, from WIRE_LEVEL_LARGE on, see lease.h. */
+    WIRE_LEASE = 35,
+    WIRE_LEASE_GRANT = 36,
     /* Files of a base, see ship.h. */
     WIRE_SHIP_WANT = 48,
     WIRE_SHIP_CHUNK = 49,

@@ -5,6 +5,8 @@
 
 #define BALLOT_MAGIC UINT64_C(0x313045544f56564b) /* "KVVOTE01" */
 #define BALLOT_VERSION 1u
+/* Used only while lease_ms is set, so that a release that would break the promise refuses to start. */
+#define BALLOT_VERSION_LEASE 2u
 #define CHECKED_SIZE 56u
 #define ADVICE ADVICE_DAMAGED
 
@@ -14,7 +16,8 @@ void ballot_encode(const struct ballot *ballot, uint64_t cluster_id, uint64_t no
     CHECK(ballot->version > 0);
     memset(copy, 0, BALLOT_COPY_SIZE);
     put_u64(copy, BALLOT_MAGIC);
-    put_u32(copy + 8, BALLOT_VERSION);
+    put_u32(copy + 8, ballot->lease_ms > 0 ? BALLOT_VERSION_LEASE : BALLOT_VERSION);
+    put_u32(copy + 12, ballot->lease_ms);
     put_u64(copy + 16, ballot->version);
     put_u64(copy + 24, ballot->term);
     put_u64(copy + 32, ballot->voted_for);
@@ -28,19 +31,22 @@ static enum err copy_decode(const uint8_t *copy, uint64_t cluster_id, uint64_t n
 {
     if (get_u64(copy) != BALLOT_MAGIC) return ERR_CORRUPT;
     if (get_u64(copy + 56) != hash64(copy, CHECKED_SIZE)) return ERR_CORRUPT;
-    if (get_u32(copy + 8) != BALLOT_VERSION) return ERR_NEWER;
+    const uint32_t format = get_u32(copy + 8);
+    if (format != BALLOT_VERSION && format != BALLOT_VERSION_LEASE) return ERR_NEWER;
     if (get_u64(copy + 40) != cluster_id || get_u64(copy + 48) != node_id) return ERR_FOREIGN;
     *ballot = (struct ballot){
         .version = get_u64(copy + 16),
         .term = get_u64(copy + 24),
         .voted_for = get_u64(copy + 32),
+        .lease_ms = get_u32(copy + 12),
     };
     return ballot->version > 0 ? OK : ERR_CORRUPT;
 }
 
 static bool is_same(const struct ballot *a, const struct ballot *b)
 {
-    return a->version == b->version && a->term == b->term && a->voted_for == b->voted_for;
+    return a->version == b->version && a->term == b->term && a->voted_for == b->voted_for &&
+           a->lease_ms == b->lease_ms;
 }
 
 enum err ballot_pick(struct slice file, uint64_t cluster_id, uint64_t node_id,
@@ -167,8 +173,10 @@ enum err ballot_against_log(const struct ballot_file *file, uint64_t last_term, 
 enum err ballot_save(struct ballot_file *file, uint64_t term, uint64_t voted_for)
 {
     CHECK(term >= file->ballot.term);
-    const struct ballot ballot = {
-        .version = file->ballot.version + 1, .term = term, .voted_for = voted_for};
+    const struct ballot ballot = {.version = file->ballot.version + 1,
+                                  .term = term,
+                                  .voted_for = voted_for,
+                                  .lease_ms = file->ballot.lease_ms};
     enum err err;
     if (file->file >= 0) {
         err = write_copy(file, &ballot, 0);

@@ -5,7 +5,7 @@
  * good one is what was acted on last, or a newer one that nobody saw. Two bad copies are not: the
  * replica could vote twice, so it must not start. Layout of a copy (little-endian):
  *
- *    0  u64 magic      8  u32 format version   12  u32 zero
+ *    0  u64 magic      8  u32 format version   12  u32 lease duration (format 2), or zero (format 1)
  *   16  u64 version   24  u64 term             32  u64 voted for
  *   40  u64 cluster id   48  u64 node id       56  u64 checksum: XXH3-64 over bytes 0 .. 56 */
 #ifndef KV_STORAGE_BALLOT_H
@@ -28,6 +28,7 @@ struct ballot {
         version; /* Grows by one per save, from 1. The larger valid copy wins. 0: never saved. */
     uint64_t term;
     uint64_t voted_for; /* Replica id, or 0 when no vote was cast in this term. */
+    uint32_t lease_ms;  /* See store_lease.h. */
 };
 
 /* Fills the BALLOT_COPY_SIZE bytes at @copy. */

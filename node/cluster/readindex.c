@@ -1,6 +1,8 @@
 #include "node/cluster/readindex.h"
 
 #include "node/core_inner.h"
+#include "node/shard/cluster_version.h"
+#include "raft/lease.h"
 #include "storage/base/check.h"
 
 #define ASK_SIZE 8u
@@ -226,6 +228,19 @@ void readindex_turn(struct core *core)
     for (uint32_t i = 0; i < core->peers.count; i++) is_asked |= reads->asks[i].number != 0;
     if (is_asked) answer(core);
     if (reads->is_flying || reads->wanted != reads->launched) advance(core);
+}
+
+void readindex_wake(struct core *core)
+{
+    if (core->readindex.is_flying || core->shard.transfer_wanted || !list_empty(&core->ready))
+        core->more = true;
+}
+
+void readindex_tick(struct core *core)
+{
+    struct shard *shard = &core->shard;
+    lease_tick(shard->replica, core->config->reads == CONFIG_READS_LEASE && is_leading(core) &&
+                                   cluster_version_has(shard, WIRE_LEVEL_LARGE));
 }
 
 uint64_t readindex_deadline(const struct core *core)

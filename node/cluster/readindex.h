@@ -81,6 +81,11 @@ enum readindex_state readindex_ready(struct core *core, struct head_read *wait);
 
 /* Once before and once after sessions run in a turn. */
 void readindex_turn(struct core *core);
+/* Reads were confirmed after sessions ran. Schedules another iteration for what waits, as no peer's reply will. */
+void readindex_wake(struct core *core);
+/* Applies the option `reads` to the leader lease and renews it (raft/lease.h). Call it at each tick and when options
+ * change. */
+void readindex_tick(struct core *core);
 uint64_t readindex_deadline(const struct core *core); /* UINT64_MAX: none */
 /* Frames 84, 85. ERR_CORRUPT: malformed. */
 enum err readindex_receive(struct core *core, const struct wire_frame *frame);

@@ -293,6 +293,7 @@ void cmd_config_apply(struct core *core, const struct config *fresh)
     if (shard->store != NULL) store_set_rates(shard->store, &rates);
     if (shard->store != NULL) store_set_flush_grace(shard->store, config->flush_grace_ms);
     if (shard->replica != NULL) replica_set_ship_rate(shard->replica, config->ship_rate);
+    if (shard->replica != NULL) readindex_tick(core);
     const uint64_t next_ms = core->now_ms + config->check_interval_ms;
     if (shard->integrity->audit.next_ms > next_ms) shard->integrity->audit.next_ms = next_ms;
     if (core->net->log_level != NULL) {

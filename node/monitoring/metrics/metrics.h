@@ -114,6 +114,7 @@ struct metrics_node {
     uint64_t first, last, persisted, applied, base, committed, term;
     uint64_t room, write_pending_ms, install_size, install_total;
     bool is_cluster, is_leader, is_ready, is_serving, is_installing, is_repairing, is_quarantined;
+    bool has_lease;
     bool is_full, is_full_here, is_index_full, is_disk_hung;
     uint64_t tls_end_ms, peer_tls_end_ms;
     bool is_tls_ending, is_tls_stale, is_insecure, is_open;

@@ -10,6 +10,7 @@
 #include "node/scripting/scripts.h"
 #include "node/setup/exposure.h"
 #include "node/shard/cluster_version.h"
+#include "raft/lease.h"
 #include "storage/base/mem.h"
 #include "storage/store_disk.h"
 #include "storage/store_ship.h"
@@ -49,6 +50,7 @@ static void collect_replica(const struct shard *shard, struct metrics_node *node
     node->term = replica_term(replica);
     node->committed = replica_committed(replica);
     node->is_ready = replica_ready(replica);
+    node->has_lease = lease_is_held(replica);
     node->is_installing = replica_installing(replica);
     node->raft = shard_stats(shard);
     node->first = store_first_index(store);
