@@ -71,6 +71,9 @@ func (t *trial) tooLittle() []string {
 	f := t.count()
 	seconds := int(t.length.Seconds())
 	want("acknowledged operations", f.ok, okSecondMin*seconds)
+	if t.leases {
+		want("lease reads", int(t.leaseReads.Load()), kindOperationsMin)
+	}
 	for kind, count := range f.kinds {
 		if kind == check.LargeAdd {
 			want("acknowledged large transactions", count, largeMin)

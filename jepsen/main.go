@@ -50,12 +50,16 @@ func command() int {
 	flag.Int64Var(&t.seed, "seed", time.Now().Unix()%1000000, "what chance decides by")
 	flag.StringVar(&t.programs, "programs", "build/release/bin", "the `folder` with kvnode")
 	flag.StringVar(&t.other, "other", "build/release-before/bin", "the `folder` with the build that upgrade changes to")
+	flag.BoolVar(&t.leases, "leases", false, "run the nodes with reads = lease")
 	flag.Parse()
 	t.length = time.Duration(*seconds) * time.Second
 	if *faults == "all-upgrade" {
 		t.faults = choose("all", nemesis.Names(), withoutMembers)
 	} else {
 		t.faults = choose(*faults, nemesis.Names(), withoutUpgrade)
+	}
+	if !t.leases && strings.HasPrefix(*faults, "all") {
+		t.faults = slices.DeleteFunc(t.faults, func(name string) bool { return name == "lease-restart" })
 	}
 	omitted := map[string]bool{workload.Large: true}
 	if slices.Contains(t.faults, "upgrade") {
@@ -70,6 +74,9 @@ func command() int {
 	err := errors.Join(known("workload", t.workloads, workload.Names()), known("nemesis", t.faults, nemesis.Names()))
 	if len(t.workloads) == 0 || *seconds < 1 {
 		err = errors.New("a run needs a workload, and at least a second")
+	}
+	if t.leases && slices.Contains(t.faults, "upgrade") {
+		err = errors.New("older releases have no leases: omit --leases or the upgrade nemesis")
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "jepsen:", err)

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"flashkv/jepsen/check"
@@ -30,6 +31,7 @@ type trial struct {
 	programs  string
 	other     string // the build for the nemesis "upgrade"
 	private   bool
+	leases    bool
 	hosts     []string // machines elsewhere
 	ssh       []string // the command that reaches them
 	directory string
@@ -42,6 +44,7 @@ type trial struct {
 	anomalies  []history.Anomaly
 	counts     map[string]int // of the checkers' anomalies, by kind: only some of them are shown
 	history    history.History
+	leaseReads atomic.Int64
 }
 
 const (
@@ -70,6 +73,7 @@ func (t *trial) run(ctx context.Context) error {
 	t.cluster, err = cluster.New(cluster.Config{
 		Count: t.nodes, Programs: t.programs, Directory: t.directory, Private: t.private, Preload: "tests/cluster",
 		Hosts: t.hosts, SSH: t.ssh, Disks: slices.Contains(t.faults, "power-cut"), Retention: retention,
+		Leases: t.leases,
 	})
 	if err != nil {
 		return err
@@ -84,6 +88,9 @@ func (t *trial) run(ctx context.Context) error {
 	watching, stopWatching := context.WithCancel(ctx)
 	defer stopWatching()
 	go t.cluster.WatchLeaders(watching, t.recorder)
+	if t.leases {
+		go t.cluster.CountLeaseReads(watching, &t.leaseReads)
+	}
 	log := t.cluster.ReadLog(watching, t.recorder)
 
 	loads, err := t.attack(ctx)

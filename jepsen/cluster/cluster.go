@@ -20,6 +20,7 @@ type Config struct {
 	Programs  string   // the folder with kvnode
 	Directory string   // for logs and data
 	Retention string   // the value of --retention
+	Leases    bool     // nodes use --reads lease
 	Private   bool     // what EnterPrivate returned
 	Disks     bool     // each node gets a file system of its own, if it can be mounted
 	Hosts     []string // machines elsewhere, one for each node; none: all are here

@@ -90,6 +90,9 @@ func (n *Node) StartWith(options ...string) error {
 		"--client", n.ClientAddress(), "--peer", n.PeerAddress(),
 		"--retention", n.cluster.config.Retention,
 	}, ordinary...)
+	if n.cluster.config.Leases {
+		arguments = append(arguments, "--reads", "lease")
+	}
 	// One node serves its clients by workers. Programs of the release before do not know the option.
 	if n.Name == "node2" && n.Programs == n.cluster.config.Programs {
 		arguments = append(arguments, "--io-threads", "3")

@@ -3,7 +3,9 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"flashkv/jepsen/history"
@@ -33,6 +35,25 @@ func (c *Cluster) WatchLeaders(ctx context.Context, recorder *history.Recorder) 
 			}
 		}
 		time.Sleep(lookInterval)
+	}
+}
+
+// CountLeaseReads adds the nodes' lease reads to total until the context ends. It misses those just before a crash.
+func (c *Cluster) CountLeaseReads(ctx context.Context, total *atomic.Int64) {
+	last := map[*Node]int64{}
+	for ; ctx.Err() == nil; time.Sleep(5 * lookInterval) {
+		for _, node := range c.Nodes() {
+			reply, err := node.Ask(time.Second, "INFO", "everything")
+			if err != nil {
+				continue
+			}
+			var count int64
+			_, rest, _ := strings.Cut(fmt.Sprintf("%s", reply), "raft_lease_reads:")
+			if _, err := fmt.Sscan(rest, &count); err == nil {
+				total.Add(max(0, count-last[node]))
+				last[node] = count
+			}
+		}
 	}
 }
 

@@ -35,7 +35,20 @@ func (n *Nemesis) transfer() (*trouble, error) {
 
 // twoLeaders cuts off a leader whose election timeout is ten times that of the others, as if its clock ran slow. Any
 // other leader steps down about when the next one is elected, which leaves no time to see it answer what is old.
-func (n *Nemesis) twoLeaders() (*trouble, error) {
+func (n *Nemesis) twoLeaders() (*trouble, error) { return n.isolateSlowLeader(false) }
+
+// leaseRestart is like twoLeaders, but the followers first grant a lease of five seconds. They then restart with their
+// usual election timeout, so only their stored promises keep them from electing a leader during that lease.
+func (n *Nemesis) leaseRestart() (*trouble, error) { return n.isolateSlowLeader(true) }
+
+func restartWith(nodes []*cluster.Node, options ...string) error {
+	return each(nodes, func(node *cluster.Node) error {
+		node.Kill()
+		return node.StartWith(options...)
+	})
+}
+
+func (n *Nemesis) isolateSlowLeader(restartsFollowers bool) (*trouble, error) {
 	nodes := n.running()
 	if len(nodes) < 3 {
 		return nil, nil
@@ -54,12 +67,25 @@ func (n *Nemesis) twoLeaders() (*trouble, error) {
 		}
 		return leads(old) && n.cluster.WaitServing(leaderLimit) == nil
 	})
+	var restarted []*cluster.Node
+	electionLimit := 2 * leaderLimit
+	if restartsFollowers && happened {
+		restarted, electionLimit = nodes[1:], 3*leaderLimit
+		if err := restartWith(restarted, "--election-timeout", "10000"); err != nil {
+			return nil, err
+		}
+		happened = n.cluster.WaitServing(serveLimit) == nil
+		time.Sleep(300 * time.Millisecond) // The leader renews its lease.
+	}
 	links := linkStates{}
 	cutBetween(links, nodes[:1], nodes[1:])
 	if err := n.cluster.SetLinks(links); err != nil {
 		return nil, err
 	}
-	happened = happened && within(2*leaderLimit, func() bool { return slices.ContainsFunc(nodes[1:], leads) }) && leads(old)
+	if err := restartWith(restarted); err != nil {
+		return nil, err
+	}
+	happened = happened && within(electionLimit, func() bool { return slices.ContainsFunc(nodes[1:], leads) }) && leads(old)
 	return &trouble{nodes: nodes[:1], text: "it is alone, and takes itself for the leader", end: func() (bool, error) {
 		if err := n.cluster.SetLinks(nil); err != nil {
 			return happened, err

@@ -61,6 +61,7 @@ func allFaults() []*fault {
 		{"kill-all", "process", nil, (*Nemesis).killAll},
 		{"transfer", "leader", nil, (*Nemesis).transfer},
 		{"two-leaders", "process links leader members", outvoted, (*Nemesis).twoLeaders},
+		{"lease-restart", "process links leader members", outvoted, (*Nemesis).leaseRestart},
 		{"clock", "clock", preload, (*Nemesis).clock},
 		{"stop", "process stop", nil, (*Nemesis).stop},
 		{"lossy", "links", links, (*Nemesis).lossy},

@@ -21,6 +21,7 @@ from test_backup import contents
 from test_catchup import INSTALLED, make_leader
 from test_damage import sealed
 from test_golden import FOLDER, unpack
+from test_lease import info, lease_holder, succeed
 
 BEFORE = harness.RELEASE_0_1
 RELEASE_0_2 = os.path.join(TOP, "build/release-0.2/bin")
@@ -126,6 +127,31 @@ class InUse(unittest.TestCase):
             wait_until("a write", lambda: cluster.nodes[0].call("SET", "k", "v"), 60)
             self.assertRegex(cluster.kvctl("history", "k").stdout, r"^\d+\tput\tv\n")
             self.assertRegex(cluster.kvctl("watch", "--from", "0", "--limit", "1").stdout, r"^\d+\tput\tk\tv\n")
+
+    def test_leases_start_after_the_last_upgrade_and_0_2_cannot_break_a_promise(self):
+        with cluster_of(RELEASE_0_2, TODAY, TODAY) as cluster:
+            old, *new = cluster.start().nodes
+            for node in new:
+                node.call("CONFIG", "SET", "reads", "lease")
+            make_leader(cluster, new[0])
+            for node in cluster.nodes * 100:
+                succeed(node, "GET", "k")
+            self.assertEqual([0, 0], [info(node, "raft_lease_reads") for node in new])
+            replace(old, TODAY)
+            old.call("CONFIG", "SET", "reads", "lease")
+            lease_holder(cluster)
+
+            def has_promised(node):
+                with open(os.path.join(node.data, "shard-0000", "vote"), "rb") as vote:
+                    return vote.read(16)[12:] != bytes(4)
+
+            follower = wait_until("a stored promise", lambda: next(filter(has_promised, cluster.followers()), None), 60)
+            follower.kill()
+            follower.bin = RELEASE_0_2
+            self.assertNotEqual(EXIT_CLEAN, follower.start().wait_exit())
+            self.assertIn("vote: written by a newer version", follower.log())
+            follower.bin = TODAY
+            follower.start().wait_serving(60)
 
     def upgrade_in_use(self, release):
         with cluster_of(release, release, release) as cluster:

@@ -19,6 +19,7 @@
 
 #include "node/cluster/integrity.h"
 #include "node/shard/shard.h"
+#include "raft/lease.h"
 #include "raft/link.h"
 #include "raft/replica_inner.h"
 #include "storage/manifest.h"
@@ -46,6 +47,11 @@ struct target {
     struct message_entry parts[APPEND_ENTRIES_MAX];
 };
 
+static uint64_t boot_ms(void *context)
+{
+    return ((const struct target *)context)->now;
+}
+
 static void open_state(struct target *target)
 {
     char message[512];
@@ -65,6 +71,8 @@ static void open_state(struct target *target)
         .heartbeat_ms = 20,
         .random_seed = 9,
         .guards = GUARD_ALL,
+        .boot_ms = boot_ms,
+        .boot_context = target,
     };
     CHECK(store_open(&store_config, &target->store, message, sizeof message) == OK);
     if (store_blank(target->store)) {
@@ -143,6 +151,7 @@ static void turn(struct target *target, uint64_t ms)
     sim_disk_turn(&target->disk, target->now);
     const enum err err = replica_turn(target->replica, target->now);
     if (err == OK) {
+        lease_tick(target->replica, true);
         replica_check(target->replica);
         store_check(target->store);
     } else {

@@ -1,5 +1,10 @@
 #include "tests/raft/cluster.h"
 
+static uint64_t boot_ms(void *context)
+{
+    return ((const struct cluster *)context)->now;
+}
+
 static void check_node(struct cluster *cluster, uint32_t place)
 {
     struct node *node = &cluster->nodes[place];
@@ -57,6 +62,8 @@ static void node_open(struct cluster *cluster, uint32_t place)
         .random_seed = (uint32_t)prng_next(&cluster->prng),
         .guards = node->guards,
         .has_lost = node->has_lost,
+        .boot_ms = boot_ms,
+        .boot_context = cluster,
     };
     if (store_open(&store_config, &node->store, message, sizeof message) != OK) {
         fail_msg("node %u: %s", place, message);

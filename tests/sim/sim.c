@@ -11,6 +11,7 @@
 #include "storage/base/hash.h"
 #include "storage/base/mem.h"
 #include "storage/store_inner.h"
+#include "tests/sim/check_lease.h"
 #include "tests/sim/check_majority.h"
 #include "tests/sim/sim_decay.h"
 #include "tests/sim/sim_fault.h"
@@ -341,6 +342,7 @@ static void check_node(struct sim *sim, struct sim_node *node)
     sim_decay_turn(sim, node);
     check_log_turn(sim, node);
     check_majority_turn(sim, node);
+    check_lease_turn(sim, node);
     check_member_turn(sim, node);
     if (core_refused(node->core) && !node->is_outdated && !node->has_stranger) {
         sim_fail(sim, "n%u is refused by others, although it has its own disk", node->number + 1);
@@ -534,6 +536,13 @@ bool sim_wait_leader(struct sim *sim, uint64_t ms)
 
 /* ---- life ------------------------------------------------------------------------------------------- */
 
+/* Clock rates are at the limits that leases allow. Some nodes only grant leases. */
+static void use_leases(struct sim *sim, struct sim_node *node)
+{
+    if (sim_chance(sim, 850)) node->config.reads = CONFIG_READS_LEASE;
+    node->mono_drift_ppm = sim_chance(sim, 500) ? 100000 : -100000;
+}
+
 struct sim *sim_create(const struct sim_options *options)
 {
     struct sim *sim = mem_zero(sizeof *sim);
@@ -568,6 +577,7 @@ struct sim *sim_create(const struct sim_options *options)
         configure(sim, node);
         /* No promise may rest on clocks that run alike. */
         if (sim_chance(sim, 500)) node->mono_drift_ppm = (int64_t)sim_below(sim, 500001) - 250000;
+        if (options->leases) use_leases(sim, node);
     }
     sim_lives_init(sim);
     return sim;

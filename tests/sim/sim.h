@@ -77,6 +77,7 @@ struct sim_node {
     uint64_t disk_at;
     uint64_t mono_offset_ms; /* each process has its own monotonic clock, */
     int64_t mono_drift_ppm;  /* and each machine its own idea of a second */
+    uint64_t suspended_ms;   /* time that the boot clock has counted, but not the monotonic clock */
     int64_t wall_offset_ms;
     int64_t wall_drift_ppm;
     bool is_dying;      /* calls of the network are void */
@@ -113,6 +114,7 @@ struct sim_options {
     bool types;        /* Collections are used; else by seed. */
     bool jobs;         /* Sliced work is checked (sim_jobs.h); else by seed. */
     bool large;        /* Transactions are large (sim_large.h); else by seed. */
+    bool leases;       /* Nodes use `reads = lease`. */
     bool is_preparsed; /* What clients send comes as through workers, with outlines. */
     bool is_crowded;   /* All nodes are short of CPU time. */
     uint32_t clients;  /* 0: by seed */
@@ -135,6 +137,7 @@ struct sim_counts {
     uint64_t quarantines, repairs; /* repairs of a log */
     uint64_t decays, losses, strangers, mended, last_copies, unreadable, fragments;
     uint64_t torn_writes, lost_sectors, turned_away, expired, ahead_turns, ahead_cuts;
+    uint64_t lease_turns;
     uint64_t joins, removals, changes[SIM_DEED_COUNT];
 };
 
@@ -164,6 +167,7 @@ struct sim {
     struct check_log log;
     struct check_past past;
     struct check_member member;
+    uint64_t led_term;   /* the highest term that has had a leader */
     bool has_faults;     /* the storm is on */
     uint64_t calm_until; /* but has no further fault before */
     bool has_failed;

@@ -73,6 +73,10 @@ static bool arguments_read(int argc, char **argv, struct arguments *arguments)
             arguments->options.large = true;
             continue;
         }
+        if (strcmp(argv[i], "--leases") == 0) {
+            arguments->options.leases = true;
+            continue;
+        }
         if (strcmp(argv[i], "--twice") == 0) {
             arguments->twice = true;
             continue;
@@ -102,6 +106,7 @@ static void run_once(const struct arguments *arguments, uint64_t seed, struct ou
     options.seed = seed;
     options.is_crowded = seed % 4 == 1;
     options.is_preparsed = seed % 3 == 1;
+    if (seed % 11 < 3) options.leases = true;
     struct sim *sim = sim_create(&options);
     (void)sim_run(sim);
     outcome->now = sim->now;
@@ -168,6 +173,7 @@ static bool try_seed(const struct arguments *arguments, uint64_t seed, struct ou
     if (arguments->options.types) printf(" --types");
     if (arguments->options.jobs) printf(" --jobs");
     if (arguments->options.large) printf(" --large");
+    if (arguments->options.leases) printf(" --leases");
     printf(" -v\n");
     return false;
 }
@@ -213,6 +219,7 @@ static void print_counts(const struct sim_counts *c)
     printf("%" PRIu64 " large transactions were committed, %" PRIu64 " aborted, %" PRIu64
            " finished by another leader\n",
            c->large_committed, c->large_aborted, c->large_inherited);
+    printf("%" PRIu64 " event loop iterations ended with a lease held\n", c->lease_turns);
     if (c->joins == 0) return;
     printf("%" PRIu64 " nodes joined, %" PRIu64 " set their data aside; agreed: %" PRIu64
            " to come, %" PRIu64 " to come back, %" PRIu64 " to go, %" PRIu64 " to vote, %" PRIu64
@@ -239,7 +246,8 @@ static bool all_happened(const struct sim_counts *c)
         c->locks,         c->flushes,         c->lives,          c->lives_by_wall,
         c->quiets,        c->revocations,     c->types_ok,       c->types_unknown,
         c->embedded,      c->subkeys,         c->ahead_turns,    c->ahead_cuts,
-        c->long_scripts,  c->large_committed, c->large_aborted,  c->large_inherited};
+        c->long_scripts,  c->large_committed, c->large_aborted,  c->large_inherited,
+        c->lease_turns};
     for (size_t i = 0; i < sizeof floors / sizeof floors[0]; i++) {
         if (floors[i] == 0) return false;
     }
@@ -261,7 +269,7 @@ int main(int argc, char **argv)
     uint64_t failed = 0;
     if (!arguments_read(argc, argv, &arguments)) {
         fprintf(stderr, "usage: sim --seed N --seeds COUNT [--time MS] [--nodes N] [--clients N] "
-                        "[--members] [--types] [--jobs] [--large] [--twice] [-v]\n");
+                        "[--members] [--types] [--jobs] [--large] [--leases] [--twice] [-v]\n");
         return 2;
     }
     struct outcome *outcome = mmap(NULL, sizeof *outcome, PROT_READ | PROT_WRITE,

@@ -323,6 +323,12 @@ static void do_log(void *context, const struct net_line *line)
     sim_note(node->sim, "n%u log %d: %s", node->number + 1, line->level, line->text);
 }
 
+static uint64_t boot_ms(void *context)
+{
+    const struct sim_node *node = context;
+    return sim_node_now_ms(node) + node->suspended_ms;
+}
+
 struct net sim_net_of(struct sim_node *node)
 {
     return (struct net){.context = node,
@@ -334,6 +340,7 @@ struct net sim_net_of(struct sim_node *node)
                         .link_send = do_conn_send,
                         .link_close = do_conn_close,
                         .hash = sim_hash,
+                        .boot_ms = boot_ms,
                         .log = do_log};
 }
 

@@ -85,10 +85,23 @@ TEST(ballot, contradictions_foreign_and_newer_files_are_refused)
     ballot_encode(&saved, CLUSTER + 1, NODE, file + BALLOT_COPY_SIZE);
     EXPECT_EQ(ballot_pick(bytes, CLUSTER, NODE, &ballot, &repair), ERR_FOREIGN);
     ballot_encode(&saved, CLUSTER, NODE, file + BALLOT_COPY_SIZE);
-    put_u32(file + 8, 2); /* a later format, with its checksum */
+    put_u32(file + 8, 3); /* a later format, with its checksum */
     put_u64(file + 56, hash64(file, 56));
     EXPECT_EQ(ballot_pick(bytes, CLUSTER, NODE, &ballot, &repair), ERR_NEWER);
     EXPECT_EQ(ballot_pick(slice_of(file, 100), CLUSTER, NODE, &ballot, &repair), ERR_CORRUPT);
+}
+
+TEST(ballot, only_a_ballot_with_a_lease_has_the_format_that_older_releases_reject)
+{
+    uint8_t file[BALLOT_FILE_SIZE] = {0};
+    struct ballot ballot;
+    uint32_t repair;
+    for (uint32_t lease_ms = 0; lease_ms <= 500; lease_ms += 500) {
+        ballot_encode(&(struct ballot){.version = 1, .lease_ms = lease_ms}, CLUSTER, NODE, file);
+        EXPECT_EQ(get_u32(file + 8), lease_ms == 0 ? 1 : 2);
+        EXPECT_EQ(ballot_pick(slice_of(file, sizeof file), CLUSTER, NODE, &ballot, &repair), OK);
+        EXPECT_EQ(ballot.lease_ms, lease_ms);
+    }
 }
 
 static struct sim_disk sim;
