@@ -59,6 +59,14 @@ static uint64_t net_clock_ns(void *context)
     return uv_hrtime();
 }
 
+static uint64_t net_boot_ms(void *context)
+{
+    struct timespec now;
+    (void)context;
+    CHECK(clock_gettime(CLOCK_BOOTTIME, &now) == 0);
+    return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
 uint64_t host_process_busy_ns(void)
 {
     struct timespec busy;
@@ -85,6 +93,7 @@ void host_process_bind(struct net *net)
     net->files = net_files;
     net->clock_ns = net_clock_ns;
     net->busy_ns = net_busy_ns;
+    net->boot_ms = net_boot_ms;
 }
 
 /* ---- control groups: cgroup-v2.rst and sched-bwc.rst of Linux' documentation ----------------------------- */

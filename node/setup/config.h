@@ -30,7 +30,7 @@ struct config_member {
     char address[ADDRESS_SIZE_MAX + 1]; /* host:port of its peer listener, as given */
 };
 
-enum config_reads { CONFIG_READS_QUORUM, CONFIG_READS_LOCAL };
+enum config_reads { CONFIG_READS_QUORUM, CONFIG_READS_LOCAL, CONFIG_READS_LEASE };
 enum config_certify { CONFIG_CERTIFY_NO, CONFIG_CERTIFY_OPTIONAL, CONFIG_CERTIFY_YES };
 enum config_log_level { CONFIG_DEBUG, CONFIG_INFO, CONFIG_WARN, CONFIG_ERROR };
 enum config_log_format { CONFIG_TEXT, CONFIG_JSON };

@@ -98,9 +98,10 @@ const struct row config_rows[] = {
     ROW(databases, KIND_COUNT, "databases", "16",
         "number of databases; must be the same on all nodes", "1 to 16", .min = 1,
         .max = SPACE_DATABASES),
-    LIVE(reads, KIND_WORD, "reads", "quorum",
-         "quorum: linearizable; local: this node's state, may be stale", "quorum or local",
-         .words = {"quorum", "local"}),
+    LIVE(
+        reads, KIND_WORD, "reads", "quorum",
+        "quorum: linearizable; lease: the same, faster, relies on clock rates; local: may be stale",
+        "quorum, lease or local", .words = {"quorum", "local", "lease"}),
     LIVE(park_ms, KIND_MS, "park", "2000",
          "milliseconds that commands wait for a leader before CLUSTERDOWN", "0 to 60000",
          .max = 60000),

@@ -42,6 +42,8 @@ enum err shard_start(struct shard *shard, bool has_lost, uint64_t now_ms, char *
         .notes_changes = true,
         .shard = 0,
         .clock = shard->clock,
+        .boot_ms = shard->core->net->boot_ms,
+        .boot_context = shard->core->net->context,
     };
     return replica_create(&replica_config, shard->store, shard->peers, now_ms, &shard->replica,
                           message);

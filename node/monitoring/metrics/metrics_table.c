@@ -620,6 +620,11 @@ static const struct metric raft[] = {
     {COUNTER(.info = "raft_read_rounds", RAFT(read_rounds),
              .help = "Times this node confirmed its leadership with a quorum to serve reads "
                      "(ReadIndex).")},
+    {COUNTER(.info = "raft_lease_reads", .metric = "lease_reads_total", RAFT(lease_reads),
+             .help = "Reads and ReadIndex requests that this node served under a leader lease, "
+                     "without a quorum check.")},
+    {GAUGE(.info = "raft_lease_held", .metric = "lease_held", NODE(has_lease),
+           .help = "1 while this node holds a leader lease (`reads = lease`).")},
     {COUNTER(.info = "raft_snapshots_sent", .metric = "snapshots_sent_total", RAFT(snapshots_sent),
              .help = "Snapshots that this leader offered to lagging nodes.")},
     {COUNTER(.info = "raft_snapshots_installed", .metric = "snapshots_installed_total",
