@@ -100,6 +100,8 @@ static COLD void forget_leading(struct shard *shard)
     roll_forward_close(&shard->roll_forward);
     outbox_close(&shard->outbox);
     gc_close(&shard->gc);
+    block_writer_close(&shard->block_writer);
+    block_cache_close(&shard->block_cache);
     shard->eviction.has_waiters = false;
     order_close(&shard->order);
     mem_free(shard->ties.batches);
@@ -623,6 +625,8 @@ void shard_end(struct shard *shard, uint64_t now_ms)
     if (shard->jobs.roll_forward != NULL && shard_ready(shard)) roll_forward_turn(shard, now_ms);
     if (shard->eviction.is_enabled) eviction_turn(shard);
     if (now_ms >= gc_deadline(shard) && shard_ready(shard)) gc_turn(shard, now_ms);
+    if (now_ms >= shard->block_writer.next_ms && shard_ready(shard))
+        block_writer_turn(shard, now_ms);
     if (store_nospace(shard->store) && shard_ready(shard)) hand_over_when_full(shard, now_ms);
     if (commit_delay_is_cpu_starved(&shard->commit_delay, now_ms)) lazy_replicate_turn(shard);
     if (shard->level_wanted != 0) cluster_version_turn(shard);
@@ -663,6 +667,10 @@ uint64_t shard_deadline(const struct shard *shard, uint64_t now_ms)
     if (expiry < deadline) deadline = expiry;
     const uint64_t gc = shard_ready(shard) ? gc_deadline(shard) : UINT64_MAX;
     if (gc < deadline) deadline = gc > now_ms ? gc : now_ms;
+    if (shard->block_writer.has_work && shard_ready(shard)) {
+        const uint64_t blocks = block_writer_deadline(shard);
+        if (blocks < deadline) deadline = blocks > now_ms ? blocks : now_ms;
+    }
     if (shard->eviction.is_enabled && eviction_is_due(shard)) return now_ms;
     const uint64_t commit_delay = commit_delay_deadline(&shard->commit_delay, now_ms);
     if (commit_delay < deadline) deadline = commit_delay;

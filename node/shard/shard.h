@@ -11,6 +11,8 @@
 
 #include "node/setup/config.h"
 #include "node/shard/batch.h"
+#include "node/shard/block_cache.h"
+#include "node/shard/block_writer.h"
 #include "node/shard/budget.h"
 #include "node/shard/commit_delay.h"
 #include "node/shard/eviction.h"
@@ -61,6 +63,8 @@ struct shard {
     struct jobs jobs;
     struct roll_forward roll_forward;
     struct gc gc;
+    struct block_writer block_writer;
+    struct block_cache block_cache;
     struct outbox outbox;
     uint64_t heavy_ms; /* The turn of this time had a long script that was not sliced; 0: not. */
     uint64_t rest_ms;  /* No other one runs before; 0: it may. */
@@ -147,7 +151,8 @@ uint64_t shard_forward_reply_size_max(const struct shard *shard, const struct se
 static inline bool shard_works_long(const struct shard *shard)
 {
     return shard->jobs.count > 0 || shard->gc.has_gc_tasks || shard->rest_ms != 0 ||
-           shard->jobs.roll_forward != NULL || shard->eviction.has_waiters;
+           shard->jobs.roll_forward != NULL || shard->eviction.has_waiters ||
+           shard->block_writer.stalls_pushes;
 }
 /* There is space for deletes, also on a full disk. */
 bool shard_may_delete(const struct shard *shard);

@@ -3,6 +3,7 @@
 #include "node/shard/blocking.h"
 #include "node/shard/databases.h"
 #include "node/types/collection_members.h"
+#include "node/types/blocks.h"
 #include "node/types/type.h"
 #include "storage/base/hash.h"
 #include "storage/base/limits.h"
@@ -223,6 +224,7 @@ static bool read_metadata(struct collection *collection)
                       eval->is_local || eval->is_applied))
         collection_await_gc(eval);
     if (collection->metadata.has_tombstones) collection_tombstones_open(collection);
+    if (eval->shard->block_writer.is_active) blocks_join_writer(collection);
     return true;
 }
 

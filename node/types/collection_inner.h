@@ -21,6 +21,9 @@
 #define COLLECTION_CORRUPT_TEXT                                                                    \
     "ERR the collection stored at this key is corrupt: compare the nodes with kvctl check"
 
+#define COLLECTION_POSITION_SIZE_MAX 256u /* A list is renumbered at this position size. */
+#define WALK_SUBKEYS 128u /* A flag of collection_raw_walk(): omit the entries in blocks. */
+
 /* A reusable buffer in task memory. Its contents stay valid until `used` is reset to 0. */
 struct collection_buffer {
     uint8_t *data;
@@ -36,6 +39,7 @@ struct collection {
     bool is_created;   /* Created rather than opened. */
     bool replaces;     /* The key's current value has different elements than this collection. */
     bool is_fresh;     /* This task assigned the id. */
+    bool knows_blocks; /* `blocks` is valid. */
     uint32_t capacity; /* Capacity of `elements`. */
     uint64_t expiry_ms;
     /* The metadata to write. It has a delta only if this task created one. */
@@ -46,6 +50,7 @@ struct collection {
     struct element *elements;
     uint64_t size; /* Encoded size of the elements. */
 
+    struct blocks *blocks; /* blocks.h; NULL: it has none. */
     struct collection_buffer got;
     struct buf *record;         /* For encoding long names; NULL: not needed yet. */
     struct hashtable_node link; /* Link in the table of open collections. */
@@ -55,6 +60,13 @@ struct collection {
 static inline bool collection_has_subkeys(const struct collection *collection)
 {
     return (collection->metadata.flags & METADATA_SUBKEYS) != 0;
+}
+/* Whether it is a list whose positions follow from the ranks. */
+static inline bool collection_is_dense(const struct collection *collection)
+{
+    const struct metadata *metadata = &collection->metadata;
+    return collection->type == KEY_LIST && (metadata->flags & METADATA_FRACTIONS) == 0 &&
+           metadata->end - metadata->first == metadata->count;
 }
 static inline uint16_t collection_space(const struct collection *collection)
 {
@@ -127,6 +139,7 @@ struct collection_walk {
     struct element *run;
     uint32_t run_at, run_count;
     struct collection_buffer room;
+    struct blocks_cursor *cursor; /* Replaces the run if the list has blocks. */
 };
 /* Like collection_walk(), in the caller's memory. @run must hold @count or COLLECTION_RUN_MAX elements. */
 struct collection_walk collection_walk_with(struct collection *collection, uint64_t rank,

@@ -4,8 +4,8 @@
  * a fraction if necessary. Removals proceed from the highest rank down, so the remaining ranks are the same whether
  * changes are made in place or buffered in a delta. */
 #include "node/types/collection_members.h"
+#include "node/types/blocks.h"
 
-#define POSITION_SIZE_MAX 256u /* A list is renumbered at this position size. */
 #define DIGIT_END (UINT64_C(1) << 32)
 #define DIGIT_STEP 4096u
 #define CLEAR_COUNT_MIN 16u /* Fewer elements are deleted directly, not by the garbage collector. */
@@ -30,6 +30,14 @@ static void remove_positions(struct collection *list, struct collection_walk *wa
     const bool is_back = walk->rank + 1 == metadata->count;
     uint64_t highest = 0;
     uint64_t lowest = 0;
+    if (blocks_exist(list)) {
+        uint64_t ends[2];
+        blocks_remove(list, walk->rank + 1 - walk->left, walk->left, ends);
+        lowest = ends[0];
+        highest = ends[1];
+        metadata->count -= walk->left;
+        walk->left = 0;
+    }
     while (collection_next(walk, &element)) {
         lowest = element_number(element.name.data);
         if (highest == 0) highest = lowest;
@@ -91,6 +99,16 @@ void collection_rank_copy(struct collection *to, struct collection *from, uint64
                           uint64_t count)
 {
     struct element element;
+    if (to->is_created && count == from->metadata.count && blocks_exist(from) &&
+        blocks_is_bulk(from, count)) {
+        collection_subkeys_begin(to);
+        to->metadata.flags |= from->metadata.flags & METADATA_FRACTIONS;
+        to->metadata.count = count;
+        to->metadata.first = from->metadata.first;
+        to->metadata.end = from->metadata.end;
+        blocks_copy(to, from);
+        return;
+    }
     struct collection_walk *walk = collection_walk(from, rank, count, 0);
     while (collection_next(walk, &element)) append(to, &element);
 }
@@ -107,7 +125,8 @@ void collection_keep_range(struct collection *collection, uint64_t rank, uint64_
 {
     const uint64_t total = collection->metadata.count;
     if (count == 0) rank = 0;
-    if (total - count > TASK_EFFECTS_MAX / 2 && count < total / 2 && !collection->is_changed) {
+    if (total - count > TASK_EFFECTS_MAX / 2 && !collection->is_changed &&
+        count < (blocks_exist(collection) ? blocks_key_count(collection) : total) / 2) {
         rebuild(collection, rank, count);
         return;
     }
@@ -150,13 +169,13 @@ static uint64_t digit_between(uint64_t low, uint64_t high)
 /* Computes a position between @low and @high. The u32 digits are the fractional part, and the last one is never 0.
  * Returns the size of @between, or 0 if it would be too long. */
 static uint64_t position_between(struct slice low, struct slice high,
-                                 uint8_t between[POSITION_SIZE_MAX])
+                                 uint8_t between[COLLECTION_POSITION_SIZE_MAX])
 {
     const uint64_t gap = element_number(high.data) - element_number(low.data);
     put_u64(between, __builtin_bswap64(element_number(low.data) + gap / 2));
     if (gap >= 2) return 8;
     bool is_bounded = gap == 0; /* So far, @between is a prefix of @high. */
-    for (uint64_t size = 8; size < POSITION_SIZE_MAX; size += 4) {
+    for (uint64_t size = 8; size < COLLECTION_POSITION_SIZE_MAX; size += 4) {
         const uint64_t from = digit_at(low, size);
         const uint64_t to = is_bounded ? digit_at(high, size) : DIGIT_END;
         put_u32(between + size,
@@ -170,7 +189,7 @@ static uint64_t position_between(struct slice low, struct slice high,
 /* Returns false if no position is free at @rank. */
 static bool try_insert(struct collection *list, uint64_t rank, struct slice value)
 {
-    uint8_t between[POSITION_SIZE_MAX];
+    uint8_t between[COLLECTION_POSITION_SIZE_MAX];
     if (!collection_has_subkeys(list)) {
         collection_embedded_insert(list, rank, &(struct element){.value = value});
     } else if (rank == 0 || rank == list->metadata.count) {
@@ -201,7 +220,9 @@ void collection_set(struct collection *collection, uint64_t rank, struct slice v
     collection_check_value(collection, value);
     collection_change(collection);
     if (collection_has_subkeys(collection)) {
-        build_position_key(collection, position_at(collection, rank));
+        const struct slice position = position_at(collection, rank);
+        if (blocks_exist(collection)) blocks_release(collection, position);
+        build_position_key(collection, position);
         collection_subkeys_put(collection, value, 0, NULL);
     } else {
         collection_embedded_remove(collection, rank, 1);

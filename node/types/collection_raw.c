@@ -1,5 +1,6 @@
 #include "node/types/collection_raw.h"
 
+#include "node/types/blocks.h"
 #include "node/types/collection_inner.h"
 #include "storage/base/limits.h"
 
@@ -11,6 +12,9 @@ struct collection_raw_walk {
     struct collection_pair *run; /* Copies, as in struct collection_walk. */
     uint32_t run_at, run_count;
     struct collection_buffer room, bound;
+    /* These replace the run for entries of a stream that has blocks. */
+    struct blocks_cursor *cursor;
+    uint8_t key[1 + STREAM_ID_SIZE];
 };
 
 struct metadata *collection_raw_metadata(struct collection *collection)
@@ -45,6 +49,48 @@ static void depend_on(struct eval *eval, uint64_t batch)
     if (batch > eval->batch) eval->batch = batch;
 }
 
+/* ---- entries in blocks ----------------------------------------------------------------------- */
+
+static bool may_be_in_block(struct collection *collection, struct slice key)
+{
+    return key.data[0] == ELEMENT_ENTRY && blocks_exist(collection);
+}
+
+static struct slice name_of(struct slice key)
+{
+    return slice_of(key.data + 1, key.size - 1);
+}
+
+static void names_of(struct collection_span span, uint32_t flags, struct blocks_span *names)
+{
+    blocks_span_all(names, (flags & WALK_REVERSE) != 0);
+    blocks_bound_set(&names->low, name_of(span.low), false);
+    if (span.end.data[0] == ELEMENT_ENTRY) blocks_bound_set(&names->end, name_of(span.end), false);
+}
+
+static NOINLINE void walk_with_blocks(struct collection_raw_walk *walk, uint64_t *count)
+{
+    struct blocks_span names;
+    names_of(walk->span, walk->flags, &names);
+    walk->cursor = task_alloc(walk->collection->eval, sizeof *walk->cursor);
+    blocks_cursor_init(walk->cursor, walk->collection, &names, walk->left,
+                       (walk->flags & WALK_NAMES) == 0);
+    if (count != NULL)
+        walk->cursor->left = *count = blocks_skip(walk->collection, &names, walk->left);
+}
+
+static NOINLINE bool next_with_blocks(struct collection_raw_walk *walk,
+                                      struct collection_pair *pair)
+{
+    struct element entry;
+    if (!blocks_next_copy(walk->cursor, &walk->room, &entry)) return false;
+    if (entry.name.size != STREAM_ID_SIZE) collection_raw_fail(walk->collection);
+    walk->key[0] = ELEMENT_ENTRY;
+    memcpy(walk->key + 1, entry.name.data, STREAM_ID_SIZE);
+    *pair = (struct collection_pair){slice_of(walk->key, sizeof walk->key), entry.value};
+    return true;
+}
+
 /* ---- single keys ----------------------------------------------------------------------------------------- */
 
 /* @value is borrowed from the store. */
@@ -59,6 +105,8 @@ static bool find(struct collection *collection, struct slice key, struct slice *
         (void)build_key(collection, key);
         struct item item = collection_subkeys_find(collection, &has_kind);
         depend_on(eval, item.flight);
+        if (!item.exists && may_be_in_block(collection, key))
+            return blocks_get(collection, name_of(key), value);
         if (!item.exists || value == NULL) return item.exists;
         if (eval_any_value(eval, &item, value)) break;
     }
@@ -100,6 +148,7 @@ void collection_raw_delete(struct collection *collection, struct slice key)
 {
     task_work(collection->eval, 1);
     collection_change(collection);
+    if (may_be_in_block(collection, key)) blocks_release(collection, name_of(key));
     (void)build_key(collection, key);
     collection_subkeys_delete(collection, NULL);
 }
@@ -132,6 +181,11 @@ uint64_t collection_raw_count(struct collection *collection, struct collection_s
     struct order_range range;
     uint64_t first = 0;
     task_work(collection->eval, 2);
+    if (may_be_in_block(collection, span.low)) {
+        struct blocks_span names;
+        names_of(span, 0, &names);
+        return blocks_skip(collection, &names, UINT64_MAX);
+    }
     return is_empty(collection, span) ? 0 : locate(collection, span, &range, &first);
 }
 
@@ -259,6 +313,10 @@ struct collection_raw_walk *collection_raw_walk(struct collection *collection,
     struct collection_raw_walk *walk = task_alloc(collection->eval, sizeof *walk);
     *walk = (struct collection_raw_walk){
         .collection = collection, .span = span, .left = limit, .flags = flags};
+    if (limit > 0 && (flags & WALK_SUBKEYS) == 0 && may_be_in_block(collection, span.low)) {
+        walk_with_blocks(walk, count);
+        return walk;
+    }
     if (limit > 0) read_run(walk);
     if (walk->left > 0) {
         struct slice *far = (flags & WALK_REVERSE) != 0 ? &walk->span.low : &walk->span.end;
@@ -272,6 +330,7 @@ struct collection_raw_walk *collection_raw_walk(struct collection *collection,
 
 bool collection_raw_next(struct collection_raw_walk *walk, struct collection_pair *pair)
 {
+    if (walk->cursor != NULL) return next_with_blocks(walk, pair);
     if (walk->run_at == walk->run_count && walk->left > 0) read_run(walk);
     if (walk->run_at == walk->run_count) return false;
     *pair = walk->run[walk->run_at++];
@@ -295,16 +354,26 @@ void collection_raw_copy(struct collection *to, struct collection *from, uint64_
     to->metadata.added_count = from->metadata.added_count;
     for (uint8_t section = ELEMENT_ENTRY; section <= (uint8_t)ELEMENT_OWNED; section++) {
         const uint8_t bounds[] = {section, (uint8_t)(section + 1)};
-        uint8_t first[1 + STREAM_ID_SIZE];
+        uint8_t first[1 + sizeof(struct blocks_bound)] = {ELEMENT_ENTRY};
         struct collection_span span = span_of(bounds);
         if (section == ELEMENT_ENTRY && entry_count == 0) continue;
-        if (section == ELEMENT_ENTRY) {
+        if (may_be_in_block(from, span.low)) {
+            struct blocks_bound low;
+            if (entry_count == from->metadata.count && blocks_is_bulk(from, entry_count)) {
+                blocks_copy(to, from);
+                continue;
+            }
+            blocks_bound_at(from, from->metadata.count - entry_count, &low);
+            memcpy(first + 1, low.bytes, low.size);
+            span.low = slice_of(first, 1u + low.size);
+        } else if (section == ELEMENT_ENTRY) {
+            const uint64_t size = 1 + STREAM_ID_SIZE;
             const struct keydir_entry *entry = NULL;
             const struct order_range range = collection_subkeys_range(from, section);
             if (order_count(&range) < entry_count) collection_raw_fail(from);
             order_list(&range, order_count(&range) - entry_count, 1, &entry);
-            if (key_of(entry).size != sizeof first) collection_raw_fail(from);
-            span.low = slice_of(memcpy(first, key_of(entry).data, sizeof first), sizeof first);
+            if (key_of(entry).size != size) collection_raw_fail(from);
+            span.low = slice_of(memcpy(first, key_of(entry).data, size), size);
         }
         struct collection_raw_walk *walk = collection_raw_walk(from, span, UINT64_MAX, 0, NULL);
         while (collection_raw_next(walk, &pair)) collection_raw_put(to, pair.key, pair.value, true);
@@ -320,7 +389,7 @@ static bool should_rebuild(struct collection *collection, uint64_t count)
         const uint8_t bounds[] = {section, (uint8_t)(section + 1)};
         rest += collection_raw_count(collection, span_of(bounds));
     }
-    return rest < count;
+    return rest < count && (!blocks_exist(collection) || rest < blocks_key_count(collection) / 2);
 }
 
 void collection_raw_trim(struct collection *collection, uint64_t count)
@@ -332,6 +401,13 @@ void collection_raw_trim(struct collection *collection, uint64_t count)
         struct collection old = *collection;
         collection_clear(collection);
         collection_raw_copy(collection, &old, old.metadata.count - count);
+        return;
+    }
+    if (count > 0 && blocks_exist(collection)) {
+        uint64_t ends[2];
+        collection_change(collection);
+        blocks_remove(collection, 0, count, ends);
+        collection->metadata.count -= count;
         return;
     }
     struct collection_raw_walk *walk = collection_raw_walk(collection, span_of(bounds), count,

@@ -1,5 +1,6 @@
 /* collection_walk.c - reading elements by rank. */
 #include "node/types/collection_members.h"
+#include "node/types/blocks.h"
 #include "node/types/type.h"
 #include "storage/base/limits.h"
 
@@ -15,9 +16,7 @@ struct collection_walk collection_walk_with(struct collection *collection, uint6
                                     .left = count < left ? count : left,
                                     .flags = flags,
                                     .section = element_section_of(collection->type),
-                                    .is_dense = collection->type == KEY_LIST &&
-                                                (metadata->flags & METADATA_FRACTIONS) == 0 &&
-                                                metadata->end - metadata->first == metadata->count,
+                                    .is_dense = collection_is_dense(collection),
                                     .run = run};
 }
 
@@ -128,11 +127,28 @@ static void advance(struct collection_walk *walk, uint64_t count)
     walk->rank = (walk->flags & WALK_REVERSE) != 0 ? walk->rank - count : walk->rank + count;
 }
 
+static NOINLINE bool next_with_blocks(struct collection_walk *walk, struct element *element)
+{
+    struct eval *eval = walk->collection->eval;
+    struct blocks_cursor single;
+    struct blocks_cursor *cursor = walk->cursor;
+    if (cursor == NULL) {
+        if (walk->left > 1) walk->cursor = task_alloc(eval, sizeof *cursor);
+        cursor = walk->left > 1 ? walk->cursor : &single;
+        blocks_cursor_at(cursor, walk->collection, walk->rank, walk->left, walk->flags);
+    }
+    if (!blocks_next_copy(cursor, &walk->room, element))
+        task_fail_broken(eval, COLLECTION_CORRUPT_TEXT);
+    advance(walk, 1);
+    return true;
+}
+
 bool collection_next(struct collection_walk *walk, struct element *element)
 {
     struct eval *eval = walk->collection->eval;
     if (walk->run_at == walk->run_count) {
         if (walk->left == 0) return false;
+        if (blocks_exist(walk->collection)) return next_with_blocks(walk, element);
         task_work(eval, 1);
         if (!collection_has_subkeys(walk->collection)) {
             *element = walk->collection->elements[walk->rank];

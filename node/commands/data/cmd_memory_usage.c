@@ -95,7 +95,8 @@ static bool add_elements(struct estimate *estimate, const struct metadata *metad
         if (order_count(&stored) > metadata->count)
             *total = *total / order_count(&stored) * metadata->count;
     }
-    return true;
+    return add_section(estimate, &metadata->id, ELEMENT_BLOCK, total) &&
+           add_section(estimate, &metadata->id, ELEMENT_MASK, total);
 }
 
 static bool read_samples(struct eval *eval, uint32_t *run_length)
