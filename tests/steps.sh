@@ -168,6 +168,7 @@ check_python() {
     # These benchmarks have types, but call test modules and libraries that do not.
     MYPYPATH=tests/bench mypy --strict --cache-dir build/mypy --follow-imports silent --allow-untyped-calls \
         --ignore-missing-imports tests/bench/queues tests/bench/workloads/*.py || status=1
+    mypy --strict --cache-dir build/mypy --follow-imports silent --ignore-missing-imports tests/bench/backlog || status=1
     return $status
 }
 

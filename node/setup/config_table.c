@@ -211,7 +211,7 @@ const struct row config_rows[] = {
     LIVE(block_entry_count, KIND_COUNT, "block-entries", "256",
          "entries of a long list or stream that are stored in one block; 0: no new blocks",
          "0 to 256", .max = 256),
-    LIVE(block_after_ms, KIND_MS, "block-after", "300000",
+    LIVE(block_after_ms, KIND_MS, "block-after", "60000",
          "milliseconds after which entries move into blocks even if memory is plentiful",
          "0 to 86400000", .max = 86400000),
     LIVE(idle_timeout_ms, KIND_MS, "idle-timeout", "0",

@@ -13,6 +13,7 @@
 #define SCAN_KEYS 512u
 #define REPEAT_MS 10u /* Between slices, unless one follows at once under memory pressure. */
 #define IDLE_MS 100u
+#define PRESSURE_MS 1000u
 #define SCAN_PAUSE_MS 2000u /* Between passes over all keys. */
 #define MARGINS_MIN 60u /* With the default options, shorter collections than 4,096 stay loose. */
 
@@ -174,7 +175,9 @@ static void update_triggers(struct shard *shard, uint64_t now_ms)
 {
     struct block_writer *writer = &shard->block_writer;
     const uint64_t after_ms = shard->config->block_after_ms;
-    writer->is_pressed = after_ms == 0 ||
+    /* A backlog that has caused pressure moves entirely, and so does what its producer keeps adding. */
+    if (writer->is_pressed && writer->id_count > 0) writer->pressed_until_ms = now_ms + PRESSURE_MS;
+    writer->is_pressed = after_ms == 0 || now_ms < writer->pressed_until_ms ||
                          store_memory(shard->store)->used_size > memory_index_limit(shard) / 2;
     if (writer->mark_index != 0 && now_ms - writer->mark_ms < after_ms) return;
     writer->old_index = writer->mark_index;

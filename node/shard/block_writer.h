@@ -1,6 +1,6 @@
 /* block_writer.h - on the leader, moves the loose entries of long lists and streams into blocks (storage/block.h).
  *
- * Entries move once they are older than block-after, or at once while the index is more than half full. A block's put
+ * Entries move once they are older than block-after, or at once when the index is more than half full. A block's put
  * and the deletes of its entries share a log entry. The metadata is not rewritten, so no client sees a change.
  *
  * The writer has no durable state. It finds collections by scanning the keys, and under memory pressure commands also
@@ -23,6 +23,7 @@ struct block_writer {
     bool is_pressed;     /* The age of entries does not matter. */
     bool stalls_pushes;  /* Backpressure on long lists and streams. */
     uint64_t stall_size; /* Pushes stall above this index size, while there is work. */
+    uint64_t pressed_until_ms;
     uint64_t next_ms;
     /* The last slice. */
     uint64_t batch;

@@ -11,6 +11,7 @@
 
 #define WATCH_SIZE (32u * MIB) /* More than a command can add without a job. */
 #define LOG_BUFFER_SIZE (256u * MIB)
+#define DEFRAG_SIZE_MIN (16u * MIB)
 #define DEFRAG_STEPS 10u
 #define DEFRAG_PAUSE_MS 1000u
 
@@ -144,9 +145,11 @@ enum err memory_tick(struct shard *shard, uint64_t now_ms, char *message)
     }
     if (store_hint_backlog_size(shard->store) > memory->log_buffer_size) memory->watch_size = 0;
     shard_log_index(shard);
-    if (!memory->is_defragmenting && now_ms >= memory->defrag_ms &&
-        index->allocated_size > memory->index_size_max / 2 &&
-        index->allocated_size > index->used_size + memory->slack_size &&
+    const bool is_tight = index->allocated_size > memory->index_size_max / 2 &&
+                          index->allocated_size > index->used_size + memory->slack_size;
+    /* For example, the keys of a few blocks remain in all the regions that a backlog once filled. */
+    const bool is_sparse = index->allocated_size > 2 * index->used_size + DEFRAG_SIZE_MIN;
+    if (!memory->is_defragmenting && now_ms >= memory->defrag_ms && (is_tight || is_sparse) &&
         applied != memory->defrag_index) {
         memory->defrag_index = applied;
         memory->is_defragmenting = true;
