@@ -13,6 +13,7 @@
 #define POSITIONS (1ull << 32)
 #define TAGS (1u << 16)
 #define CACHE_LINE 64u
+#define SHRINK_MOVES 4u                       /* Buckets per removal. */
 #define SCAN_SHIFT (HASHDIR_CURSOR_BITS - 32) /* from our positions to those of cursors */
 
 STATIC_CHECK(sizeof(struct hashdir_bucket) == CACHE_LINE, "a bucket is a cache line");
@@ -476,12 +477,34 @@ void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_s
     hashdir_close(from);
 }
 
+/* A rehash into a quarter of the buckets, which is complete before half of the entries are removed. */
+static NOINLINE void shrink(struct hashdir *dir)
+{
+    if (dir->old.segments == NULL) {
+        dir->old = dir->table;
+        dir->table = table_open(dir, dir->old.bucket_count / 4);
+        dir->old_moved = 0;
+    }
+    for (uint32_t i = 0; i < SHRINK_MOVES && dir->old.segments != NULL; i++) {
+        move_bucket(dir);
+        if (dir->old_moved == dir->old.bucket_count) table_close(dir, &dir->old);
+    }
+}
+
 NOINLINE void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot)
 {
     CHECK(dir->count > 0);
     CHECK(*slot != 0);
     dir->count--;
     bucket_drop(dir, locate(dir, hash >> 32), slot);
+}
+
+void hashdir_trim(struct hashdir *dir)
+{
+    /* Moving the buckets of a smaller table would read its entries, and free little. */
+    const uint64_t bucket_count = dir->old.segments != NULL ? dir->old.bucket_count
+                                                            : dir->table.bucket_count;
+    if (bucket_count >= POSITIONS / TAGS && dir->count < bucket_count) shrink(dir);
 }
 
 /* Entries lie anywhere in memory: a scan requests them some buckets ahead. */

@@ -14,7 +14,7 @@
  * line, of which each is linked to the next. Slots in use come first, then zeros.
  *
  * An incremental rehash grows the table by a third whenever a bucket has 8 entries on average, so it takes 8.7 to
- * 10.9 bytes per entry. */
+ * 10.9 bytes per entry. Removals shrink a table of 4 MiB or more in the same way, below one entry per bucket. */
 #ifndef KV_INDEX_HASHDIR_H
 #define KV_INDEX_HASHDIR_H
 
@@ -92,6 +92,8 @@ void hashdir_reserve(struct hashdir *dir, uint64_t count);
 void hashdir_join(struct hashdir *dir, struct hashdir *from, const struct slab_shift *shift);
 /* @slot comes from hashdir_find with the same @hash. */
 void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t *slot);
+/* Call after a removal, unless the table was reserved for entries that are still to come. */
+void hashdir_trim(struct hashdir *dir);
 
 /* Links the further bucket @to, a copy of @from, in its place. */
 void hashdir_replace_further(struct hashdir *dir, uint32_t from, uint32_t to);

@@ -548,6 +548,7 @@ NOINLINE bool keydir_remove(struct keydir *keydir, struct slice key, struct keyd
     }
     due_changed(&keydir->due, key, keydir_entry_expiry(entry), -1);
     hashdir_remove(&keydir->dir, hash, slot);
+    if (keydir->bulk == NULL) hashdir_trim(&keydir->dir);
     if (keydir->bulk == NULL) btree_remove(&keydir->by_key, ref);
     if (keydir->bulk == NULL && entry->has_expiry) btree_remove(&keydir->by_expiry, ref);
     entry_free(keydir, ref); /* The last step: @key may borrow from it. */

@@ -232,3 +232,26 @@ TEST(keydir, large_table_is_whole)
     mem_free(census.times);
     keydir_destroy(keydir);
 }
+
+TEST(keydir, scan_sees_every_key_once_while_the_table_shrinks)
+{
+    enum { ALL = 560000, STAY = 5000, SCANNED = 85000 };
+    struct keydir *keydir = keydir_create(7);
+    struct census census = {.times = mem_zero(ALL)};
+    char text[32];
+    uint64_t cursor = 0;
+    uint64_t count = 0;
+    for (; count < ALL; count++)
+        keydir_put(keydir, numbered(text, count), slice_text(""), 0, 1, 0, (struct place){0}, NULL);
+    while (count > SCANNED) EXPECT_TRUE(keydir_remove(keydir, numbered(text, --count), NULL));
+    do {
+        cursor = keydir_scan(keydir, cursor, 10, census_visit, &census);
+        for (uint32_t i = 0; i < 40 && count > STAY; i++)
+            EXPECT_TRUE(keydir_remove(keydir, numbered(text, --count), NULL));
+        if (count > STAY && count % 10000 == 0) keydir_check(keydir);
+    } while (cursor != 0);
+    for (uint64_t i = 0; i < STAY; i++) EXPECT_EQ(census.times[i], 1);
+    EXPECT_LE(keydir_used(keydir), 3000000);
+    mem_free(census.times);
+    keydir_destroy(keydir);
+}
