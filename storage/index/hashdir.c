@@ -502,8 +502,9 @@ NOINLINE void hashdir_remove(struct hashdir *dir, uint64_t hash, const uint32_t 
 void hashdir_trim(struct hashdir *dir)
 {
     /* Moving the buckets of a smaller table would read its entries, and free little. */
-    const uint64_t bucket_count = dir->old.segments != NULL ? dir->old.bucket_count
-                                                            : dir->table.bucket_count;
+    const uint64_t bucket_count = dir->old.bucket_count > dir->table.bucket_count
+                                      ? dir->old.bucket_count
+                                      : dir->table.bucket_count;
     if (bucket_count >= POSITIONS / TAGS && dir->count < bucket_count) shrink(dir);
 }
 
