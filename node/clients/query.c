@@ -48,10 +48,10 @@ static bool is_too_old(const struct query *query)
 
 void query_close_pasts(struct query *query)
 {
-    store_past_close(query->past);
-    store_past_close(query->staged);
-    query->past = NULL;
-    query->staged = NULL;
+    for (uint32_t i = 0; i < QUERY_PASTS; i++) {
+        store_past_close(query->pasts[i]);
+        query->pasts[i] = NULL;
+    }
 }
 
 static void query_free(struct query *query)
@@ -570,11 +570,11 @@ static enum query_result walk_window(struct query *query, struct eval *eval, int
 
 void query_begin_sending(struct query *query)
 {
-    struct store_past *pasts[] = {query->past, query->staged};
     query->stage = QUERY_ELEMENTS;
-    for (uint32_t i = 0; i < 2 && pasts[i] != NULL; i++) {
-        past_rewind(&pasts[i]->keys);
-        pasts[i]->keys.is_last = true;
+    for (uint32_t i = 0; i < QUERY_PASTS; i++) {
+        if (query->pasts[i] == NULL) continue;
+        past_rewind(&query->pasts[i]->keys);
+        query->pasts[i]->keys.is_last = true;
     }
 }
 
@@ -620,7 +620,9 @@ static enum query_result next_stage(struct query *query, struct eval *eval)
 static enum query_result walk(struct query *query, struct eval *eval, int64_t *budget)
 {
     enum err err = store_past_step(query->past, budget);
-    if (err == OK && query->staged != NULL) err = store_past_step(query->staged, budget);
+    for (uint32_t i = 1; i < QUERY_PASTS && err == OK; i++) {
+        if (query->pasts[i] != NULL) err = store_past_step(query->pasts[i], budget);
+    }
     if (err == ERR_AGAIN) return QUERY_MORE;
     if (err != OK) return handle_read_error(query, eval, err);
     query->has_sent = false;
@@ -672,8 +674,9 @@ static bool is_waiting(const struct query *query, const struct session *session)
 {
     if (query->stage == QUERY_WAIT || query->stage == QUERY_LOCKED || query->stage == QUERY_OPEN)
         return true;
-    if (query->past != NULL && store_past_waits(query->past)) return true;
-    if (query->staged != NULL && store_past_waits(query->staged)) return true;
+    for (uint32_t i = 0; i < QUERY_PASTS; i++) {
+        if (query->pasts[i] != NULL && store_past_waits(query->pasts[i])) return true;
+    }
     if (store_records_waits(&query->records) || fetch_waits(session->head.fetch)) return true;
     if (query->is_blocked) return true;
     return query_is_client_full(session);

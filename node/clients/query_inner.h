@@ -5,6 +5,7 @@
 #include "node/clients/change.h"
 #include "node/clients/query.h"
 #include "node/shard/eval.h"
+#include "storage/block.h"
 #include "storage/store_past.h"
 
 #define QUERY_FAR_UNITS 4 /* Work units for a value that is not in the keydir. */
@@ -19,6 +20,10 @@ enum query_stage {
     QUERY_LOG,      /* Reading the log backwards for a history. */
 };
 
+/* The sections that a point query reads. Each has two pasts: that of the collection, then that of its delta. */
+enum query_section { QUERY_LOOSE, QUERY_BLOCKS, QUERY_MASKS, QUERY_SECTIONS };
+#define QUERY_PASTS (2u * QUERY_SECTIONS)
+
 /* State of a point query whose key is a collection stored as subkeys. */
 struct query_subkeys {
     struct contents to;
@@ -26,9 +31,13 @@ struct query_subkeys {
     uint64_t key_revision;
     bool is_deleted; /* The iterator is within a range tombstone. */
     int64_t ttl_ms;
-    struct moment now;          /* Fields that have expired by this time are omitted. */
-    uint64_t revision;          /* The revision at which the elements match the metadata. */
-    struct buf from[2], end[2]; /* Key ranges of the elements and of the delta. */
+    struct moment now; /* Fields that have expired by this time are omitted. */
+    uint64_t revision; /* The revision at which the elements match the metadata. */
+    struct buf from[QUERY_PASTS], end[QUERY_PASTS]; /* The key range of each past. */
+    /* The block that is being sent, and the rank of its next entry. */
+    struct block block;
+    struct block_mask mask;
+    uint32_t block_at;
 };
 
 struct query {
@@ -50,7 +59,10 @@ struct query {
     uint64_t since_ms;     /* When the query began to wait for a slot or for a leader. */
     uint64_t epoch_locked; /* The store's epoch when QUERY_LOCKED began, as in struct fetches. */
     uint32_t restarts;
-    struct store_past *past;
+    union {
+        struct store_past *past;
+        struct store_past *pasts[QUERY_PASTS]; /* For subkeys; NULL: nothing to read there. */
+    };
     bool is_blocked;     /* A value is being read from disk. */
     bool has_begun;      /* Part of the range has been sent. */
     bool has_sent;       /* Output was sent in this slice. */
@@ -60,7 +72,6 @@ struct query {
     /* For a collection stored as subkeys. `past` then reads its elements. */
     bool has_subkeys;
     struct query_subkeys subkeys;
-    struct store_past *staged; /* Reads the delta; NULL if there is none. */
     /* For a history. */
     struct change change; /* The unencoded rest of the last row. */
     uint64_t row_offset;  /* Offset of the last row in `gathered`. */
