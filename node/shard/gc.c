@@ -259,6 +259,7 @@ static bool merge_one(struct gc_slice *work, const struct prefix_scan *delta, st
     memcpy(gc->key.data, target.data, ELEMENT_ID_SIZE);
     view_change(shard,
                 (struct effect){.kind = is_put ? EFFECT_PUT : EFFECT_DELETE,
+                                .flags = EFFECT_FLAGS_OF(delta->info.type),
                                 .space = work->space,
                                 .expiry_ms = delta->info.expiry_ms,
                                 .key = buf_slice(&gc->key),
