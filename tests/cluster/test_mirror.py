@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A program keeps an exact copy of all types from a feed, by the rules of docs/using/change-feeds.md, under random commands."""
 
+import contextlib
 import json
 import os
 import random
@@ -139,6 +140,9 @@ def rows_to_mark(feed):
 
 
 class Mirrors(unittest.TestCase):
+    def cluster(self, count, **options):
+        return Cluster(count, **options)
+
     def connect(self, node):
         client = self.enterContext(node.client(30))
         client.call("SELECT", 1)
@@ -169,7 +173,7 @@ class Mirrors(unittest.TestCase):
 
     def test_copy_is_exact(self):
         rng = random.Random(SEED)
-        with Cluster(election_timeout=3000) as cluster:
+        with self.cluster(3, election_timeout=3000) as cluster:
             follower, other = cluster.followers()
             client, feed = self.connect(follower), self.connect(follower)
             harness.wait_until("all members are known", lambda: client.call("SET", "~mark", 0))
@@ -191,7 +195,7 @@ class Mirrors(unittest.TestCase):
 
     def test_copy_is_exact_with_large_transactions(self):
         rng = random.Random(SEED)
-        with Cluster(1) as cluster:
+        with self.cluster(1) as cluster:
             client, feed = self.connect(cluster.nodes[0]), self.connect(cluster.nodes[0])
             mirror = Mirror(client)
             feed.call("KV.WATCH", "RANGE", "", "~pad")
@@ -208,6 +212,16 @@ class Mirrors(unittest.TestCase):
                 self.assertEqual(1, len(rows_to_mark(feed)))
                 self.check_reads(client, mirror, rows)
             self.assertTrue(reloaded)
+
+
+class MirrorsOfBlocks(Mirrors):
+    """The same with blocks, long names and range tombstones wherever they are possible."""
+
+    @contextlib.contextmanager
+    def cluster(self, count, **options):
+        with Cluster(count, block_entries=3, block_after=0, name_on_disk_above=8, range_tombstone_above=0, **options) as cluster:
+            yield cluster
+            self.assertRegex(b"".join(node.call("INFO", "everything") for node in cluster.nodes), b"blocks_written:[1-9]")
 
 
 if __name__ == "__main__":

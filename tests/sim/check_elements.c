@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "node/types/type.h"
+#include "storage/block.h"
 #include "storage/metadata.h"
 #include "storage/store.h"
 #include "tests/sim/sim.h"
@@ -12,11 +13,15 @@
 
 /* One spread collection. */
 struct census {
+    struct store *store;
     const struct keydir *elements;
     enum key_type type;
     struct metadata metadata;
-    uint64_t counts[ELEMENT_OWNED + 1]; /* By section. */
+    uint64_t counts[ELEMENT_BOUND + 1]; /* By section. Entries in blocks count as loose ones. */
     uint64_t twin_count;                /* Of names that need a second key. */
+    uint64_t in_blocks_count;           /* Live entries. */
+    uint64_t mask_count;                /* Of blocks that have a mask. */
+    struct block block;                 /* The last one. */
     struct buf key;
 };
 
@@ -94,6 +99,58 @@ static bool is_element_sound(struct census *census, const struct keydir_info *in
     return info->expiry_ms == 0 || has_twin(census, ELEMENT_DUE, info->expiry_ms, element.name);
 }
 
+/* An entry is either loose or live in a block, and a block has a live entry. */
+static bool are_entries_sound(struct census *census, const struct block_mask *mask)
+{
+    uint32_t live = 0;
+    for (uint32_t at = 0; at < census->block.key.count; at++) {
+        if (block_mask_has(mask, at)) continue;
+        const struct slice name = block_entry(&census->block, at).name;
+        (void)element_prefix(&census->key, &census->metadata.id, element_section_of(census->type));
+        buf_append(&census->key, name.data, name.size);
+        const struct keydir_info loose = {.key = buf_slice(&census->key)};
+        if (keydir_find(census->elements, loose.key) != NULL || !is_element_sound(census, &loose))
+            return false;
+        live++;
+    }
+    census->in_blocks_count += live;
+    return live > 0 && live + block_mask_count(mask) == census->block.key.count;
+}
+
+static bool follows(const struct block_key *before, const struct block_key *key)
+{
+    const int32_t step = (int32_t)(key->serial - before->serial);
+    return slice_compare(block_last(before), block_first(key)) < 0 &&
+           (step > 1 || (step == 1 && key->base == before->base + before->count));
+}
+
+static bool is_block_sound(struct census *census, const struct keydir_entry *entry)
+{
+    struct block_key key;
+    struct block_mask mask = {0};
+    struct slice value;
+    if (!block_key_decode(keydir_entry_key(entry), &key)) return false;
+    if (census->counts[ELEMENT_BLOCK]++ > 0 && !follows(&census->block.key, &key)) return false;
+    if (store_value(census->store, entry, &value) != OK ||
+        !block_decode(&census->block, &key, value))
+        return false;
+    entry = keydir_find(census->elements,
+                        block_key_encode(&census->key, &census->metadata.id, ELEMENT_MASK, &key));
+    census->mask_count += entry != NULL;
+    return (entry == NULL || block_mask_decode(keydir_info(entry).inline_value, &mask)) &&
+           are_entries_sound(census, &mask);
+}
+
+/* Every mask has a block, and the marker exists exactly if a block does. */
+static bool are_masks_sound(struct census *census)
+{
+    const struct keydir_entry *marker = keydir_find(
+        census->elements, element_prefix(&census->key, &census->metadata.id, ELEMENT_MASK));
+    if (census->counts[ELEMENT_BLOCK] == 0) return census->counts[ELEMENT_MASK] == 0;
+    return marker != NULL && marker->type == KEY_NEWER_SUBKEY &&
+           census->counts[ELEMENT_MASK] == census->mask_count + 1;
+}
+
 /* Adds the keys of its elements to *@owned. */
 static bool is_subkeys_sound(struct census *census, uint64_t *owned)
 {
@@ -104,8 +161,16 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
     for (; entry != NULL; entry = keydir_next(&cursor), count++) {
         const struct keydir_info info = keydir_info(entry);
         if (info.key.size < id.size || memcmp(info.key.data, id.data, id.size) != 0) break;
-        if (!is_element_sound(census, &info)) return false;
+        const uint8_t section = info.key.data[ELEMENT_ID_SIZE];
+        if (section == ELEMENT_MASK) {
+            census->counts[section]++;
+        } else if (section == ELEMENT_BLOCK) {
+            if (!is_block_sound(census, entry)) return false;
+        } else if (!is_element_sound(census, &info)) {
+            return false;
+        }
     }
+    if (!are_masks_sound(census)) return false;
     *owned += count;
     const uint64_t *counts = census->counts;
     if (census->type == KEY_STREAM) {
@@ -115,7 +180,8 @@ static bool is_subkeys_sound(struct census *census, uint64_t *owned)
                (counts[ELEMENT_GROUP] > 0 || counts[ELEMENT_CONSUMER] == 0);
     }
     return census->counts[element_section_of(census->type)] == census->metadata.count &&
-           count == census->metadata.count + census->twin_count;
+           count + census->in_blocks_count == census->metadata.count + census->twin_count +
+                                                  counts[ELEMENT_BLOCK] + counts[ELEMENT_MASK];
 }
 
 static bool is_embedded_sound(enum key_type type, struct metadata metadata)
@@ -147,12 +213,13 @@ static void check_database(struct sim *sim, struct store *store, uint32_t databa
     for (; entry != NULL; entry = keydir_next(&cursor)) {
         const struct keydir_info info = keydir_info(entry);
         if (info.type == KEY_STRING) continue;
-        struct census census = {.elements = elements, .type = info.type};
+        struct census census = {.store = store, .elements = elements, .type = info.type};
         struct slice value;
         if (store_value(store, entry, &value) != OK || !is_sound(sim, &census, value, &owned)) {
             sim_fail(sim, "the elements of %s %.*s in database %u are not what its anchor says",
                      type_table[info.type].name, (int)info.key.size, info.key.data, database);
         }
+        block_close(&census.block);
         buf_close(&census.key);
     }
     if (owned != keydir_count(elements)) {
