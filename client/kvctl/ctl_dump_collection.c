@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "node/types/score.h"
+#include "storage/block.h"
 #include "storage/metadata.h"
 #include "storage/prewrite.h"
 #include "storage/long_name.h"
@@ -80,6 +81,30 @@ static bool put_stream_key(struct ctl_dump *dump, struct slice key)
     return true;
 }
 
+/* The sections of storage/block.h. */
+static bool put_block_key(struct ctl_dump *dump, struct slice key)
+{
+    const bool is_mask = key.data[ELEMENT_ID_SIZE] == ELEMENT_MASK;
+    const bool is_marker = is_mask && key.size == ELEMENT_PREFIX_SIZE;
+    struct block_key block;
+    if (!block_key_decode(key, &block) && !is_marker) return false;
+    put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));
+    if (is_marker) {
+        ctl_dump_text(dump, "section", "marker");
+        return true;
+    }
+    ctl_dump_text(dump, "section", is_mask ? "mask" : "block");
+    if (block.name_size == STREAM_ID_SIZE) {
+        put_id(dump, "first", stream_id_at(block.first));
+        put_id(dump, "last", stream_id_at(block.last));
+    } else {
+        put_hex(dump, "first", block_first(&block));
+        put_hex(dump, "last", block_last(&block));
+    }
+    ctl_dump_number(dump, "count", block.count);
+    return true;
+}
+
 /* The sections of storage/prewrite.h. */
 static bool put_prewrite_key(struct ctl_dump *dump, struct slice key)
 {
@@ -117,6 +142,7 @@ bool ctl_dump_element_key(struct ctl_dump *dump, struct slice key)
     const uint8_t section = key.size >= ELEMENT_PREFIX_SIZE ? key.data[ELEMENT_ID_SIZE] : 0;
     const uint64_t name_offset = ELEMENT_PREFIX_SIZE + (section == ELEMENT_NAME ? 4 : 8);
     if (section == ELEMENT_CHUNK || section == ELEMENT_LOCK) return put_prewrite_key(dump, key);
+    if (section == ELEMENT_BLOCK || section == ELEMENT_MASK) return put_block_key(dump, key);
     if (section > ELEMENT_DUE && section != ELEMENT_BOUND) return put_stream_key(dump, key);
     if (section == 0 || key.size < name_offset) return false;
     put_hex(dump, "collection", slice_of(key.data, ELEMENT_ID_SIZE));

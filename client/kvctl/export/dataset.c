@@ -87,6 +87,7 @@ void dataset_close(struct dataset *dataset)
     buf_close(&dataset->write_set);
     buf_close(&dataset->unpacked);
     buf_close(&dataset->key);
+    block_close(&dataset->block);
     *dataset = (struct dataset){0};
 }
 
@@ -390,7 +391,7 @@ uint64_t dataset_element_count(const struct dataset_collection *collection, uint
     uint64_t count = 0;
     uint64_t expired_count = 0;
     *due_ms = 0;
-    if (is_embedded(collection)) return collection->metadata.count;
+    if (is_embedded(collection) || collection->type == KEY_LIST) return collection->metadata.count;
     struct dataset_cursor cursor = dataset_elements(collection).cursor;
     for (struct dataset_item item; dataset_next(&cursor, &item); count++) {
         if (collection->type != KEY_HASH || item.expiry_ms == 0) continue;

@@ -7,6 +7,7 @@
 #ifndef KV_KVCTL_EXPORT_DATASET_H
 #define KV_KVCTL_EXPORT_DATASET_H
 
+#include "storage/block.h"
 #include "storage/metadata.h"
 #include "storage/store.h"
 
@@ -20,6 +21,10 @@ struct dataset {
     struct buf write_set;
     struct keydir *overlay[SPACE_COUNT];
     struct buf unpacked, key;
+    /* The block that entries.h decoded last. A keydir may reuse the address of its entry. */
+    struct block block;
+    const struct keydir_entry *block_entry;
+    uint64_t block_revision;
 };
 
 /* A key or subkey. */
@@ -94,7 +99,7 @@ uint64_t dataset_count(struct dataset_cursor cursor);
 /* The part of a subkey after the cursor's prefix. */
 struct slice dataset_suffix(const struct dataset_cursor *cursor, const struct dataset_item *item);
 
-/* The unexpired elements of any collection but a stream, with Unix expiry times. */
+/* The unexpired elements with Unix expiry times. For a list or stream with subkeys, use entries.h. */
 struct dataset_elements dataset_elements(const struct dataset_collection *collection);
 bool dataset_next_element(struct dataset_elements *elements, struct element *element);
 /* Decodes one subkey. For the section NAME of a sorted set, the store must be settled. */

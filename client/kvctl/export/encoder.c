@@ -4,6 +4,7 @@
 #include <sys/mman.h>
 
 #include "client/kvctl/ctl_import.h"
+#include "client/kvctl/export/entries.h"
 
 #define BUFFER_SIZE (4u * MIB)
 #define OPCODE_EXPIRY 252u
@@ -127,25 +128,25 @@ static void write_stream(struct encoder *encoder, const struct dataset_collectio
     struct dataset *dataset = encoder->dataset;
     const struct metadata *metadata = &collection->metadata;
     struct stream stream = {encoder, collection, {.to = *to, .pack = &encoder->pack}};
-    struct dataset_cursor cursor = dataset_subkeys(collection, ELEMENT_ENTRY, NULL);
+    struct entries_cursor cursor = entries_all(collection);
     const struct rdb_stream_item head = {.id = metadata->last,
                                          .count = metadata->added_count,
                                          .deleted = dataset_deleted_id(collection)};
     struct stream_id first = {0};
-    struct dataset_item item;
-    if (!dataset_require(dataset, dataset_count(cursor) == metadata->count, BAD_STREAM)) return;
     stream.writer.has_short_backlen = encoder->version >= RDB_VERSION_REDIS;
     rdb_stream_write_begin(&stream.writer, metadata->count, encoder->version >= RDB_VERSION_7_2);
-    for (struct stream_id id; next_id(&cursor, &item, &id); flush_if_full(encoder)) {
-        const struct slice value = dataset_value(dataset, &item);
-        const bool is_valid = inspect_entry(encoder, value) &&
-                              rdb_stream_write_entry(&stream.writer, id, value);
+    for (struct element entry; entries_next(&cursor, &entry); flush_if_full(encoder)) {
+        if (!dataset_require(dataset, entry.name.size == STREAM_ID_SIZE, BAD_STREAM)) return;
+        const struct stream_id id = stream_id_at(entry.name.data);
+        const bool is_valid = inspect_entry(encoder, entry.value) &&
+                              rdb_stream_write_entry(&stream.writer, id, entry.value);
         if (!dataset_require(dataset, is_valid, BAD_STREAM) ||
             !dataset_require(dataset, encoder->pack.size < INT32_MAX,
                              "100 consecutive stream entries exceed 2 GiB"))
             return;
         if (stream_id_is_zero(first)) first = id;
     }
+    if (dataset->error != NULL) return;
     rdb_stream_write_head(&stream.writer, metadata->count, first, &head);
     write_groups(&stream);
 }
@@ -166,10 +167,9 @@ uint16_t encoder_version_of(struct encoder *encoder, uint32_t database,
     if (item->type == KEY_HASH)
         return dataset_element_count(&collection, &due_ms) > 0 && due_ms != 0 ? RDB_VERSION_7_4
                                                                               : RDB_VERSION_2_6;
-    struct dataset_cursor cursor = dataset_subkeys(&collection, ELEMENT_ENTRY, NULL);
-    for (struct dataset_item entry; dataset_next(&cursor, &entry);)
-        (void)dataset_require(dataset, inspect_entry(encoder, dataset_value(dataset, &entry)),
-                              BAD_STREAM);
+    struct entries_cursor cursor = entries_all(&collection);
+    for (struct element entry; entries_next(&cursor, &entry);)
+        (void)dataset_require(dataset, inspect_entry(encoder, entry.value), BAD_STREAM);
     return RDB_VERSION_7_0;
 }
 
@@ -201,6 +201,11 @@ static enum encoder_result encode(struct encoder *encoder, uint32_t database,
     } else if (item->type == KEY_STRING) {
         rdb_write_begin(&writer, count);
         rdb_write(&writer, &(struct element){.value = dataset_value(dataset, item)});
+    } else if (item->type == KEY_LIST && (collection.metadata.flags & METADATA_SUBKEYS) != 0) {
+        struct entries_cursor cursor = entries_all(&collection);
+        rdb_write_begin(&writer, count);
+        for (struct element entry; entries_next(&cursor, &entry); flush_if_full(encoder))
+            rdb_write(&writer, &entry);
     } else {
         struct dataset_elements elements = dataset_elements(&collection);
         rdb_write_begin(&writer, count);

@@ -4,6 +4,27 @@
 #include "storage/effect.h"
 #include "storage/long_name.h"
 
+/* So many deleted blocks are recorded as entries. A patch is more likely to need the names in a block that has a mask
+ * or a new pending entry. If it lacks them, the whole key is written. */
+#define EXPANDED_INTACT_MAX 64u
+#define EXPANDED_MAX 4096u
+
+/* The record of a list or stream entry is one byte of these flags. */
+enum { ENTRY_EXISTED = 1, ENTRY_PUT = 2 };
+
+enum block_state {
+    BLOCK_IGNORED, /* It is new or expanded, so all of its entries have their own records. */
+    BLOCK_KEPT,
+    BLOCK_RANGE,
+};
+
+struct block_record {
+    enum block_state state;
+    struct block_mask
+        mask; /* Entries that were absent at the beginning, or have their own records. */
+};
+
+STATIC_CHECK(sizeof(struct block_record) <= VALUE_INLINE_MAX, "a keydir holds the record itself");
 STATIC_CHECK(sizeof(struct journal_key) <= VALUE_INLINE_MAX, "a keydir holds the record itself");
 
 static void put(const struct journal *journal, struct keydir **keys, struct slice key,
@@ -98,7 +119,7 @@ void journal_reset(struct journal *journal)
     buf_close(&journal->names);
     journal->flushed = 0;
     journal->has_library_change = false;
-    journal->effect_count = journal->size = 0;
+    journal->effect_count = journal->size = journal->expanded_count = 0;
 }
 
 void journal_close(struct journal *journal)
@@ -109,21 +130,113 @@ void journal_close(struct journal *journal)
     buf_close(&journal->scratch);
 }
 
+/* ---- list and stream entries ----------------------------------------------------------------- */
+
+static bool is_entry(struct slice subkey)
+{
+    const uint8_t section = subkey.data[ELEMENT_ID_SIZE];
+    return section == ELEMENT_POSITION || section == ELEMENT_ENTRY;
+}
+
+static void read_record(const struct keydir_info *info, void *record, uint64_t size)
+{
+    CHECK(info->is_inline);
+    memcpy(record, info->inline_value.data, size);
+}
+
+static bool find_record(const struct keydir *changes, struct slice key, void *record, uint64_t size)
+{
+    const struct keydir_entry *entry = find(changes, key);
+    if (entry == NULL) return false;
+    const struct keydir_info info = keydir_info(entry);
+    read_record(&info, record, size);
+    return true;
+}
+
+static void record_entry(struct journal *journal, uint16_t space, struct slice subkey,
+                         uint8_t added)
+{
+    struct dataset_item item;
+    uint8_t flags = 0;
+    if (!find_record(journal->changes[space], subkey, &flags, sizeof flags) &&
+        dataset_find(journal->dataset, space, subkey, &item))
+        flags = ENTRY_EXISTED;
+    flags |= added;
+    put(journal, &journal->changes[space], subkey, slice_of(&flags, sizeof flags));
+}
+
+/* Records the entries of @block that are in @removed, or all of them if that is NULL. */
+static void expand_block(struct journal *journal, uint16_t space, const struct entries_block *block,
+                         const struct block_mask *removed, struct block_record *record)
+{
+    const struct block *contents = entries_load(journal->dataset, block);
+    for (uint32_t at = 0; contents != NULL && at < block->key.count; at++) {
+        if (block_mask_has(&record->mask, at) || (removed != NULL && !block_mask_has(removed, at)))
+            continue;
+        const struct slice name = block_entry(contents, at).name;
+        record_entry(journal, space, entries_subkey(&journal->scratch, block->item.key, name),
+                     ENTRY_EXISTED);
+        block_mask_set(&record->mask, at);
+    }
+}
+
+/* @effect is on a block or its mask. */
+static void record_block(struct journal *journal, const struct effect *effect)
+{
+    struct keydir **changes = &journal->changes[effect->space];
+    const bool is_mask = effect->key.data[ELEMENT_ID_SIZE] == ELEMENT_MASK;
+    const struct slice key = element_key_in(&journal->scratch, effect->key, ELEMENT_BLOCK);
+    struct block_record record = {.state = BLOCK_IGNORED};
+    struct block_mask removed = {0};
+    struct entries_block block;
+    const bool is_known = find_record(*changes, key, &record, sizeof record);
+    if (is_known && record.state != BLOCK_KEPT) return;
+    if (!entries_block_at(journal->dataset, effect->space, key, &block)) {
+        put(journal, changes, key, slice_of(&record, sizeof record));
+        return;
+    }
+    if (!is_known) record = (struct block_record){BLOCK_KEPT, block.mask};
+    if (is_mask && effect->kind == EFFECT_PUT) {
+        if (dataset_require(journal->dataset, block_mask_decode(effect->value, &removed),
+                            "a block's mask is malformed"))
+            expand_block(journal, effect->space, &block, &removed, &record);
+    } else if (!is_mask) {
+        const bool is_intact = !is_known && block_mask_count(&record.mask) == 0;
+        record.state = BLOCK_RANGE;
+        if (journal->expanded_count < (is_intact ? EXPANDED_INTACT_MAX : EXPANDED_MAX)) {
+            expand_block(journal, effect->space, &block, NULL, &record);
+            journal->expanded_count++;
+            record.state = BLOCK_IGNORED;
+        }
+    }
+    put(journal, changes, block.item.key, slice_of(&record, sizeof record));
+}
+
+/* @effect puts a pending entry. If a trim follows, the patch must still know that the target has the entry. */
+static void record_delivery(struct journal *journal, const struct effect *effect)
+{
+    struct keydir **changes = &journal->changes[effect->space];
+    struct entries_block block;
+    if (effect->key.size != ELEMENT_PREFIX_SIZE + 8 + STREAM_ID_SIZE) return;
+    const struct slice id = slice_of(effect->key.data + ELEMENT_PREFIX_SIZE + 8, STREAM_ID_SIZE);
+    const struct slice subkey = entries_subkey(&journal->scratch, effect->key, id);
+    if (!entries_block_of(journal->dataset, effect->space, subkey, &block) ||
+        find(*changes, block.item.key) != NULL)
+        return;
+    const struct block_record record = {BLOCK_KEPT, block.mask};
+    put(journal, changes, block.item.key, slice_of(&record, sizeof record));
+}
+
 /* ---- recording ------------------------------------------------------------------------------- */
 
 static void record_key(struct journal *journal, uint32_t database, struct slice key,
                        bool is_rewritten, bool is_written)
 {
     struct keydir **changes = &journal->changes[space_of_keys(database)];
-    const struct keydir_entry *entry = find(*changes, key);
     struct journal_key before = {0};
-    if (entry != NULL) {
-        const struct keydir_info info = keydir_info(entry);
-        CHECK(info.is_inline);
-        memcpy(&before, info.inline_value.data, sizeof before);
-    } else if ((journal->flushed >> database & 1) == 0) {
+    if (!find_record(*changes, key, &before, sizeof before) &&
+        (journal->flushed >> database & 1) == 0)
         before = state_of(journal->dataset, database, key);
-    }
     before.is_rewritten |= is_rewritten;
     before.is_written |= is_written;
     put(journal, changes, key, slice_of(&before, sizeof before));
@@ -160,10 +273,20 @@ static void record_subkey(struct journal *journal, const struct effect *effect)
     struct dataset_item item;
     struct slice key;
     uint64_t number = 0;
-    if (!find_owner(journal->owners[database], effect->key, &key) ||
-        find(*changes, effect->key) != NULL)
-        return;
+    if (!find_owner(journal->owners[database], effect->key, &key)) return;
     const uint8_t section = effect->key.data[ELEMENT_ID_SIZE];
+    /* These two do not record the key: unless entries only move into a block, the metadata changes too. */
+    if (is_entry(effect->key)) {
+        record_entry(journal, effect->space, effect->key,
+                     effect->kind == EFFECT_PUT ? ENTRY_PUT : 0);
+        return;
+    }
+    if (section == ELEMENT_BLOCK || section == ELEMENT_MASK) {
+        if (!is_garbage(journal, effect)) record_block(journal, effect);
+        return;
+    }
+    if (section == ELEMENT_PENDING && effect->kind == EFFECT_PUT) record_delivery(journal, effect);
+    if (find(*changes, effect->key) != NULL) return;
     if (section == ELEMENT_SCORE || section == ELEMENT_DUE || section == ELEMENT_OWNED) return;
     const bool exists = dataset_find(journal->dataset, effect->space, effect->key, &item);
     if (exists && (section == ELEMENT_GROUP || section == ELEMENT_CONSUMER)) {
@@ -262,9 +385,39 @@ struct journal_cursor journal_subkeys(const struct journal *journal,
     return seek(journal, cursor);
 }
 
+static bool next_entry(struct journal_cursor *cursor, struct journal_subkey *subkey)
+{
+    uint8_t flags = 0;
+    for (struct keydir_info info; next(cursor, &info);) {
+        read_record(&info, &flags, sizeof flags);
+        *subkey = (struct journal_subkey){
+            .suffix = entries_name(info.key),
+            .key = info.key,
+            .existed = (flags & ENTRY_EXISTED) != 0,
+            .exists = entries_exists(cursor->dataset, cursor->space, info.key)};
+        if ((flags & ENTRY_PUT) != 0 || subkey->existed != subkey->exists) return true;
+    }
+    return false;
+}
+
+bool journal_next_range(struct journal_cursor *cursor, struct journal_range *range)
+{
+    struct block_record record;
+    for (struct keydir_info info; next(cursor, &info);) {
+        read_record(&info, &record, sizeof record);
+        if (record.state != BLOCK_RANGE) continue;
+        CHECK(block_key_decode(info.key, &range->key));
+        range->subkey = info.key;
+        range->count = range->key.count - block_mask_count(&record.mask);
+        return true;
+    }
+    return false;
+}
+
 bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey)
 {
     struct keydir_info info;
+    if (is_entry(slice_of(cursor->prefix, cursor->prefix_size))) return next_entry(cursor, subkey);
     if (!next(cursor, &info)) return false;
     const bool existed = info.inline_value.size > 0;
     *subkey = (struct journal_subkey){.suffix = slice_of(info.key.data + cursor->prefix_size,

@@ -2,11 +2,14 @@
  *
  * The store must be settled (dataset.h) where a journal begins and where it is read. The difference between those two
  * states then consists of whole transactions, however they were spread over entries. Subkeys that belong to no key at
- * the beginning, such as deltas and garbage, are not recorded. */
+ * the beginning, such as deltas and garbage, are not recorded.
+ *
+ * List and stream entries appear as if they were all loose, so a move into a block is not a change. The exception
+ * bounds the memory of a large trim: a deleted block may appear as one range instead of its entries. */
 #ifndef KV_KVCTL_EXPORT_JOURNAL_H
 #define KV_KVCTL_EXPORT_JOURNAL_H
 
-#include "client/kvctl/export/dataset.h"
+#include "client/kvctl/export/entries.h"
 
 struct journal_key {
     uint64_t expiry_ms;
@@ -21,7 +24,14 @@ struct journal_subkey {
     struct slice key;
     bool existed, exists;
     uint64_t number;          /* That of a group or consumer, or an offset in journal.names. */
-    struct dataset_item item; /* If it exists. */
+    struct dataset_item item; /* If it exists, and is not a list or stream entry. */
+};
+
+/* A deleted block. Its entries are not among the subkeys that existed. */
+struct journal_range {
+    struct slice subkey;
+    struct block_key key;
+    uint32_t count; /* Of those entries. */
 };
 
 struct journal {
@@ -33,6 +43,7 @@ struct journal {
     uint32_t flushed;                   /* Bit mask of stored databases. */
     bool has_library_change;
     uint64_t effect_count, size; /* Of the recorded entries. */
+    uint64_t expanded_count;     /* Deleted blocks that were recorded as entries. */
     struct buf names;            /* The long names of changed subkeys, each with its size. */
     struct buf scratch;
 };
@@ -62,6 +73,8 @@ struct journal_cursor journal_subkeys(const struct journal *journal,
                                       const struct dataset_collection *collection, uint8_t section,
                                       const uint64_t *number);
 bool journal_next_subkey(struct journal_cursor *cursor, struct journal_subkey *subkey);
+/* For a cursor over the section BLOCK. */
+bool journal_next_range(struct journal_cursor *cursor, struct journal_range *range);
 /* The field or member of a NAME subkey that existed. False if malformed. */
 bool journal_name(const struct journal *journal, const struct journal_subkey *subkey,
                   struct slice *name);

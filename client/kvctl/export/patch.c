@@ -42,15 +42,15 @@ enum part { PART_HEAD, PART_MIDDLE, PART_TAIL, PART_COUNT };
 
 struct list_walk {
     const struct patch *patch;
-    const struct keydir *subkeys;
     struct journal_cursor cursor;
-    uint64_t first_rank; /* Of the list's first element among the subkeys. */
+    struct entries_ranker ranker;
     uint64_t unchanged_count;
     uint64_t passed_count; /* Changed elements so far that exist. */
     /* The current change. */
     struct journal_subkey change;
     uint64_t rank;
     enum part part;
+    bool has_change; /* For skip_to(), which reads one change ahead. */
 };
 
 static struct list_walk walk_list(const struct patch *patch)
@@ -58,9 +58,8 @@ static struct list_walk walk_list(const struct patch *patch)
     struct list_walk walk = {.patch = patch,
                              .cursor = patch_changes(patch, ELEMENT_POSITION, NULL),
                              .unchanged_count = patch->collection.metadata.count};
-    walk.subkeys = store_keydir(patch->collection.dataset->store, walk.cursor.space);
-    walk.first_rank = keydir_rank(walk.subkeys,
-                                  slice_of(walk.cursor.prefix, walk.cursor.prefix_size));
+    walk.ranker = (struct entries_ranker){.dataset = walk.cursor.dataset,
+                                          .space = walk.cursor.space};
     for (struct journal_cursor cursor = walk.cursor; journal_next_subkey(&cursor, &walk.change);)
         walk.unchanged_count -= walk.change.exists;
     return walk;
@@ -69,7 +68,7 @@ static struct list_walk walk_list(const struct patch *patch)
 static bool next_change(struct list_walk *walk)
 {
     if (!journal_next_subkey(&walk->cursor, &walk->change)) return false;
-    walk->rank = keydir_rank(walk->subkeys, walk->change.key) - walk->first_rank;
+    walk->rank = entries_rank(&walk->ranker, walk->change.key);
     const uint64_t unchanged_before = walk->rank - walk->passed_count;
     walk->passed_count += walk->change.exists;
     walk->part = unchanged_before == walk->unchanged_count ? PART_TAIL : PART_MIDDLE;
@@ -77,12 +76,53 @@ static bool next_change(struct list_walk *walk)
     return true;
 }
 
-static struct slice value_at(const struct list_walk *walk, uint64_t rank)
+/* Advances @walk to the position @subkey, and returns the number of unchanged elements before it. */
+static uint64_t skip_to(struct list_walk *walk, struct slice subkey)
 {
-    struct keydir_cursor cursor;
-    const struct dataset_item item = {
-        .entry = keydir_at(walk->subkeys, walk->first_rank + rank, &cursor)};
-    return dataset_value(walk->patch->collection.dataset, &item);
+    while (walk->has_change && slice_compare(walk->change.key, subkey) < 0) {
+        walk->passed_count += walk->change.exists;
+        walk->has_change = journal_next_subkey(&walk->cursor, &walk->change);
+    }
+    return entries_rank(&walk->ranker, subkey) - walk->passed_count;
+}
+
+/* Adds the elements of deleted blocks to @counts. False if any may have been in the middle. */
+static bool count_ranges(struct list_walk walk, int64_t counts[PART_COUNT])
+{
+    struct journal_cursor cursor = patch_changes(walk.patch, ELEMENT_BLOCK, NULL);
+    struct buf key = {0};
+    bool is_at_end = true;
+    walk.has_change = journal_next_subkey(&walk.cursor, &walk.change);
+    for (struct journal_range range; is_at_end && journal_next_range(&cursor, &range);) {
+        const bool is_tail = skip_to(&walk,
+                                     entries_subkey(&key, range.subkey, block_first(&range.key))) ==
+                             walk.unchanged_count;
+        is_at_end = is_tail ||
+                    skip_to(&walk, entries_subkey(&key, range.subkey, block_last(&range.key))) == 0;
+        counts[is_tail ? PART_TAIL : PART_HEAD] += range.count;
+    }
+    buf_close(&key);
+    return is_at_end;
+}
+
+static struct slice value_of(const struct list_walk *walk)
+{
+    return entries_value(walk->cursor.dataset, walk->cursor.space, walk->change.key);
+}
+
+static void push_head(struct list_walk walk)
+{
+    struct slice *subkey = &walk.change.key;
+    struct buf stack = {0};
+    while (next_change(&walk) && walk.part == PART_HEAD) {
+        if (walk.change.exists) buf_append(&stack, subkey, sizeof *subkey);
+    }
+    for (uint64_t end = stack.size; end > 0; end -= sizeof *subkey) {
+        memcpy(subkey, stack.data + end - sizeof *subkey, sizeof *subkey);
+        target_add(walk.patch->target,
+                   TARGET_ARGS(slice_text("LPUSH"), walk.patch->key, value_of(&walk)));
+    }
+    buf_close(&stack);
 }
 
 static void set_at(const struct patch *patch, uint64_t rank, struct slice value)
@@ -98,7 +138,7 @@ static void patch_middle(const struct list_walk *walk)
     const struct slice sentinel = slice_text(patch->target->sentinel);
     const uint64_t rank = walk->rank;
     if (walk->change.existed && walk->change.exists) {
-        set_at(patch, rank, value_at(walk, rank));
+        set_at(patch, rank, value_of(walk));
     } else if (walk->change.existed) {
         const bool is_near_head = rank < patch->collection.metadata.count / 2;
         set_at(patch, rank, sentinel);
@@ -107,8 +147,9 @@ static void patch_middle(const struct list_walk *walk)
     } else if (walk->change.exists) {
         set_at(patch, rank - 1, sentinel);
         target_add(patch->target, TARGET_ARGS(slice_text("LINSERT"), patch->key,
-                                              slice_text("AFTER"), sentinel, value_at(walk, rank)));
-        set_at(patch, rank - 1, value_at(walk, rank - 1));
+                                              slice_text("AFTER"), sentinel, value_of(walk)));
+        set_at(patch, rank - 1,
+               entries_value_before(walk->cursor.dataset, walk->cursor.space, walk->change.key));
     }
 }
 
@@ -116,27 +157,25 @@ static bool patch_list(const struct patch *patch)
 {
     const struct list_walk start = walk_list(patch);
     int64_t old_counts[PART_COUNT] = {0};
-    uint64_t head_count = 0;
     uint64_t search_count = 0;
     for (struct list_walk walk = start; next_change(&walk);) {
         old_counts[walk.part] += walk.change.existed;
-        head_count += walk.part == PART_HEAD && walk.change.exists;
         search_count += walk.part == PART_MIDDLE && walk.change.existed != walk.change.exists;
     }
-    if (start.unchanged_count == 0 || search_count > SEARCH_COUNT_MAX) return false;
+    if (start.unchanged_count == 0 || search_count > SEARCH_COUNT_MAX ||
+        !count_ranges(start, old_counts))
+        return false;
     if (old_counts[PART_HEAD] + old_counts[PART_TAIL] > 0) {
         target_add(patch->target,
                    TARGET_ARGS(slice_text("LTRIM"), patch->key, PATCH_NUMBER(old_counts[PART_HEAD]),
                                PATCH_NUMBER(-1 - old_counts[PART_TAIL])));
     }
-    for (uint64_t rank = head_count; rank > 0; rank--)
-        target_add(patch->target,
-                   TARGET_ARGS(slice_text("LPUSH"), patch->key, value_at(&start, rank - 1)));
+    push_head(start);
     for (struct list_walk walk = start; next_change(&walk);) {
         if (walk.part == PART_MIDDLE) patch_middle(&walk);
         if (walk.part == PART_TAIL && walk.change.exists)
             target_add(patch->target,
-                       TARGET_ARGS(slice_text("RPUSH"), patch->key, value_at(&walk, walk.rank)));
+                       TARGET_ARGS(slice_text("RPUSH"), patch->key, value_of(&walk)));
     }
     return true;
 }

@@ -35,24 +35,42 @@ static bool is_claimable(const struct patch *patch, struct stream_id id)
 {
     const uint16_t space = space_of_elements(patch->collection.database);
     uint8_t bytes[ELEMENT_PREFIX_SIZE + STREAM_ID_SIZE];
-    struct dataset_item item;
     memcpy(bytes, patch->before.id.bytes, ELEMENT_ID_SIZE);
     bytes[ELEMENT_ID_SIZE] = ELEMENT_ENTRY;
     stream_id_put(bytes + ELEMENT_PREFIX_SIZE, id);
     const struct slice key = slice_of(bytes, sizeof bytes);
-    return dataset_find(patch->collection.dataset, space, key, &item) ||
+    return entries_exists(patch->collection.dataset, space, key) ||
            keydir_find(patch->journal->changes[space], key) != NULL;
 }
 
-static bool precedes_all_entries(const struct patch *patch, struct slice subkey)
+/* Zero if the stream is empty. */
+static struct stream_id first_id(const struct patch *patch)
 {
-    struct dataset_cursor entries = dataset_subkeys(&patch->collection, ELEMENT_ENTRY, NULL);
-    struct dataset_item first;
-    return !dataset_next(&entries, &first) || slice_compare(subkey, first.key) < 0;
+    struct entries_cursor entries = entries_all(&patch->collection);
+    struct element first;
+    const bool exists = entries_next(&entries, &first) &&
+                        dataset_require(patch->collection.dataset,
+                                        first.name.size == STREAM_ID_SIZE, BAD_STREAM);
+    return exists ? stream_id_at(first.name.data) : (struct stream_id){0};
+}
+
+static bool precedes_all_entries(struct stream_id id, struct stream_id first)
+{
+    return stream_id_is_zero(first) || stream_id_compare(id, first) < 0;
+}
+
+/* The ids within a range are unknown, so only a trim can delete them. */
+static bool are_ranges_trimmed(const struct patch *patch, struct stream_id first)
+{
+    struct journal_cursor cursor = patch_changes(patch, ELEMENT_BLOCK, NULL);
+    for (struct journal_range range; journal_next_range(&cursor, &range);) {
+        if (!precedes_all_entries(stream_id_at(range.key.last), first)) return false;
+    }
+    return true;
 }
 
 /* XSETID can move the last id back, and leave counters that the target's commands reject. */
-static bool is_patchable(const struct patch *patch)
+static bool is_patchable(const struct patch *patch, struct stream_id first)
 {
     const struct metadata *metadata = &patch->collection.metadata;
     struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
@@ -65,8 +83,7 @@ static bool is_patchable(const struct patch *patch)
         return false;
     while (next_id(&cursor, &change, &id)) {
         /* XTRIM ACKED leaves holes without a deleted id, and XSETID cannot reset the one that XDEL records. */
-        if (!change.exists && stream_id_is_zero(deleted) &&
-            !precedes_all_entries(patch, change.key))
+        if (!change.exists && stream_id_is_zero(deleted) && !precedes_all_entries(id, first))
             return false;
         if (change.existed && !change.exists) continue;
         if (stream_id_compare(id, patch->before.last) <= 0 ||
@@ -110,20 +127,22 @@ static void add_entries(const struct patch *patch)
     for (struct stream_id id; next_id(&cursor, &change, &id);) {
         if (change.existed) continue;
         add_entry(patch, id,
-                  change.exists ? dataset_value(cursor.dataset, &change.item)
+                  change.exists ? entries_value(cursor.dataset, cursor.space, change.key)
                                 : slice_of(placeholder, sizeof placeholder));
     }
 }
 
 /* Entries before the first one are trimmed, because XDEL would record a deletion that the source may not have. */
-static void delete_entries(const struct patch *patch)
+static void delete_entries(const struct patch *patch, struct stream_id first)
 {
     struct journal_cursor cursor = patch_changes(patch, ELEMENT_ENTRY, NULL);
     struct journal_subkey change;
-    bool is_trimmed = false;
+    struct journal_cursor ranges = patch_changes(patch, ELEMENT_BLOCK, NULL);
+    struct journal_range range;
+    bool is_trimmed = journal_next_range(&ranges, &range);
     for (struct stream_id id; next_id(&cursor, &change, &id);) {
         if (change.exists) continue;
-        if (precedes_all_entries(patch, change.key)) {
+        if (precedes_all_entries(id, first)) {
             is_trimmed = true;
         } else {
             target_add(patch->target, TARGET_ARGS(slice_text("XDEL"), patch->key, ID_TEXT(id)));
@@ -230,14 +249,15 @@ static void set_ids(const struct patch *patch)
 bool patch_stream(const struct patch *patch)
 {
     struct dataset_cursor groups = dataset_subkeys(&patch->collection, ELEMENT_GROUP, NULL);
-    if (!is_patchable(patch)) return false;
+    const struct stream_id first = first_id(patch);
+    if (!are_ranges_trimmed(patch, first) || !is_patchable(patch, first)) return false;
     add_entries(patch);
     create_groups(patch);
     for (struct group group; next_group(&groups, &group);) {
         create_consumers(patch, &group);
         update_pending(patch, &group);
     }
-    delete_entries(patch);
+    delete_entries(patch, first);
     set_ids(patch);
     return true;
 }
