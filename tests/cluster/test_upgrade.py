@@ -9,6 +9,7 @@ import os
 import subprocess
 import unittest
 
+import blocks
 import data
 import golden
 import harness
@@ -392,6 +393,24 @@ class Afterwards(unittest.TestCase):
                 del node.options["range-tombstone-above"]
                 self.assertNotEqual(EXIT_CLEAN, start_other(node, RELEASE_0_2).wait_exit())
                 self.assertIn("newer version", node.log())
+
+    def test_blocks_wait_for_the_last_node_of_0_2_which_then_rejects_them(self):
+        with cluster_of(RELEASE_0_2, TODAY, election_timeout=3000, park=30000) as cluster:
+            old, new = cluster.start().nodes
+            new.call("CONFIG", "SET", "block-entries", 3, "block-after", 0)
+            for database, writer in enumerate((old, new)):
+                make_leader(cluster, writer)
+                typed.fill(writer, database, None, blocks.rows)
+            make_leader(cluster, old)
+            typed.verify(old, 1, None, blocks.rows)
+            self.assertEqual(0, metric(new, "blocks_written_total"))
+            start_other(old, TODAY).wait_serving(60)
+            old.call("CONFIG", "SET", "block-entries", 3, "block-after", 0)
+            for node in (new, old):
+                blocks.wait_moved(node, 4 * blocks.COUNT)
+                wait_until("it serves the entries", lambda node=node: typed.verify(node, 0, None, blocks.rows) is None, 60)
+            self.assertNotEqual(EXIT_CLEAN, start_other(old, RELEASE_0_2).wait_exit())
+            self.assertIn("newer version", old.log())
 
     def test_a_lock_granted_by_release_0_2_is_not_evicted(self):
         with cluster_of(RELEASE_0_2) as cluster:
