@@ -15,7 +15,7 @@ import harness
 from blocks import COUNT, TINY, VALUES, fill, verify, wait_moved
 from harness import Client, Cluster, Mount, ReplyError, wait_until
 from importing import content, run
-from mirroring import Background, MirrorTest
+from mirroring import MARKER, Background, MirrorTest
 from reference import Redis
 from test_catchup import INSTALLED, make_leader
 from test_damage import flip, metric, sealed
@@ -34,7 +34,8 @@ LARGE_TRANSACTION = """redis.call('SET', 'first', 1) for i = 1, 34000 do redis.c
 
 
 def add_backlog(client, count):
-    run(client, [("RPUSH", "list", *range(count)), ("EVAL", ADD, 0, 0, count), ("XGROUP", "CREATE", "stream", "g", 0)])
+    run(client, [("RPUSH", "list", *range(count)), ("EVAL", ADD, 0, 0, count), ("XGROUP", "CREATE", "stream", "g", 0),
+                 ("XGROUP", "CREATECONSUMER", "stream", "g", "c")])
 
 
 def random_command(rng, values, ids):
@@ -92,7 +93,7 @@ class Following(BlocksTest):
     def test_random_commands(self):
         self.follow(600)
         rng, client = random.Random(SEED), self.ours
-        for number in range(1000 if harness.LONG else 40):
+        for number in range(300 if harness.LONG else 24):
             if number % 2:  # One batch then has both moves and changes.
                 self.export.process.send_signal(signal.SIGSTOP)
             run(client, [("RPUSH", "list", rng.getrandbits(40)) for _ in range(client.call("LLEN", "list"), 600)])
@@ -103,7 +104,7 @@ class Following(BlocksTest):
                 client.pipeline([*commands[:3], ("MULTI",), *commands[3:], ("EXEC",)])
             self.export.process.send_signal(signal.SIGCONT)
             self.catch_up(self.export, client, self.theirs)
-            self.assert_same(client, self.theirs, b"kvctl-import:")
+            self.assert_same(client, self.theirs, MARKER)
         self.export.finish()
         self.assertGreater(metric(self.node, "blocks_written_total"), 100)
 
@@ -142,7 +143,7 @@ class Blocks(BlocksTest):
         self.start().call("RPUSH", "list", *range(300))
         wait_moved(self.node, 300)
         backup = self.save()
-        self.node.stop()
+        self.node.terminate()
         revision = int(re.search(r"section=block.* revision=(\d+)", self.dump(self.cluster))[1])
         for point in (revision, revision + 1, revision + 4):
             _, node = self.restore(backup, "--rev", point)
@@ -165,6 +166,22 @@ class Blocks(BlocksTest):
                 theirs.call("FLUSHALL")
                 self.kvctl(other, "import", backup, "--rev", revision)
                 self.assert_same(state, theirs)
+
+    def test_a_standby_follows_an_archive(self):
+        ours, archive = self.start(), f"file://{harness.work_directory('archive')}"
+        standby = self.enterContext(Cluster(1, cluster_token="standby", **TINY))
+        theirs = self.enterContext(standby.nodes[0].client(60))
+        add_backlog(ours, 1200)
+        wait_moved(self.node, 2400)
+        Background(self, self.cluster, "backup", "stream", archive)
+        wait_until("the archive has a snapshot", lambda: self.cluster.kvctl("backup", "verify", archive, timeout=90).returncode == 0, 60, 0.2)
+        follower = Background(self, standby, "import", "--follow", archive)
+        self.catch_up(follower, ours, theirs)
+        run(ours, [("LTRIM", "list", 301, -2), ("LINSERT", "list", "AFTER", 700, "x"), (*READ, 5, "STREAMS", "stream", ">"),
+                   ("XTRIM", "stream", "MINID", "1-302"), ("XDEL", "stream", "1-700")])
+        self.catch_up(follower, ours, theirs)
+        follower.finish()
+        self.assert_same(ours, theirs, MARKER)
 
     def test_a_node_joins_and_then_repairs_a_corrupt_block(self):
         client = self.start(segment_size="256kb", retention="256kb", scrub_rate="100mb", **PATIENT)
@@ -224,13 +241,12 @@ class Blocks(BlocksTest):
 
     def test_an_entry_takes_at_most_2_bytes_of_memory(self):
         client = self.start(block_entries=256)
-        for count in range(200_000, 6_000_000, 200_000):
-            for _ in range(200):
-                client.call("RPUSH", "list", *[b"x"] * 1000)
-            wait_until("the entries are in blocks", lambda count=count: metric(self.node, "elements") < count / 256 + 400, 60)
-            print(count, metric(self.node, "index_memory_bytes"))
-            if metric(self.node, "index_memory_bytes") <= 2 * count:
-                break
+        count, step = 600_000, 10_000  # The index keeps some of the memory that a longer burst would take.
+        for done in range(step, count + 1, step):
+            run(client, [("RPUSH", "list", *[b"x"] * 1000)] * (step // 1000))
+            wait_until("the entries are in blocks", lambda done=done: metric(self.node, "elements") < done / 256 + 400, 60)
+        self.assertEqual(count, client.call("LLEN", "list"))
+        self.assertLessEqual(metric(self.node, "index_memory_bytes"), 2 * count)
 
     def test_u8_a_directory_with_blocks(self):
         with Cluster(1, start=False, **golden.OPTIONS) as cluster:

@@ -20,7 +20,7 @@ from harness import EXIT_CLEAN, SMALL, TOP, Cluster, ReplyError, wait_until
 from history import Load
 from test_backup import contents
 from test_catchup import INSTALLED, make_leader
-from test_damage import sealed
+from test_damage import metric, sealed
 from test_golden import FOLDER, unpack
 from test_lease import info, lease_holder, succeed
 
@@ -394,7 +394,7 @@ class Afterwards(unittest.TestCase):
                 self.assertNotEqual(EXIT_CLEAN, start_other(node, RELEASE_0_2).wait_exit())
                 self.assertIn("newer version", node.log())
 
-    def test_blocks_wait_for_the_last_node_of_0_2_which_then_rejects_them(self):
+    def test_blocks_wait_for_the_last_node_of_0_2(self):
         with cluster_of(RELEASE_0_2, TODAY, election_timeout=3000, park=30000) as cluster:
             old, new = cluster.start().nodes
             new.call("CONFIG", "SET", "block-entries", 3, "block-after", 0)
@@ -409,8 +409,13 @@ class Afterwards(unittest.TestCase):
             for node in (new, old):
                 blocks.wait_moved(node, 4 * blocks.COUNT)
                 wait_until("it serves the entries", lambda node=node: typed.verify(node, 0, None, blocks.rows) is None, 60)
-            self.assertNotEqual(EXIT_CLEAN, start_other(old, RELEASE_0_2).wait_exit())
-            self.assertIn("newer version", old.log())
+
+    def test_release_0_2_rejects_blocks_as_newer(self):
+        with cluster_of(RELEASE_0_2, **golden.OPTIONS) as cluster:
+            node = cluster.nodes[0]
+            unpack(os.path.join(FOLDER, "blocks.tar.gz"), node.data)
+            self.assertNotEqual(EXIT_CLEAN, node.start().wait_exit())
+            self.assertIn("newer version", node.log())
 
     def test_a_lock_granted_by_release_0_2_is_not_evicted(self):
         with cluster_of(RELEASE_0_2) as cluster:
