@@ -258,7 +258,7 @@ static enum err next_block(struct query *query, struct eval *eval, struct sectio
     return OK;
 }
 
-/* Passes the next entry of the current block, and sends it if it is live. False if @loose, which may be NULL, is first. */
+/* Passes the next entry of the current block, and sends it if it is live. False if @loose comes first. */
 static bool next_in_block(struct query *query, struct eval *eval, const struct side *loose)
 {
     struct query_subkeys *subkeys = &query->subkeys;

@@ -340,11 +340,11 @@ class Both:
 
 @unittest.skipUnless(shutil.which("redis-server"), "redis-server is not installed")
 class LikeRedis(unittest.TestCase):
-    def compare(self, redis, rounds, families, same=likeness.same):
+    def compare(self, redis, rounds, families, same=likeness.same, **options):
         """The same seed every time, so that a green commit is green for everybody; the long run takes a new one."""
         seed = int(os.environ.get("SEED", time.time() if harness.LONG else 1))
         answered = collections.Counter()
-        with redis, Cluster() as cluster:
+        with redis, Cluster(**options) as cluster:
             nodes = [cluster.leader(), *cluster.followers()]
             for number in range(rounds * (20 if harness.LONG else 1)):
                 for family in families:
@@ -357,6 +357,8 @@ class LikeRedis(unittest.TestCase):
                             both.exchange(pipeline(rng, family.make))
                         both.compare_states(rng)
                     answered += both.answered
+            for counter in (b"blocks_written", b"blocks_read") if "block_entries" in options else ():
+                self.assertRegex(b"".join(node.call("INFO", "everything") for node in nodes), counter + b":[1-9]")
         print(f"{answered.total()} replies to {len(answered)} commands were no errors")
         self.assertEqual(set(), {name for family in families for name in family.names} - set(answered), "never succeeded")
 
@@ -368,6 +370,17 @@ class LikeRedis(unittest.TestCase):
 
     def test_newer_commands_beside_redis_8(self):
         self.compare(Redis("8.8"), 10, random_types.OF_8)
+
+    def test_lists_and_streams_in_blocks(self):
+        for release, families in (("7.4", random_types.OF_7_4), ("8.8", random_types.OF_8)):
+            families = [one for one in families if one.fill == "RPUSH" or isinstance(one, random_types.Streams)]
+            for count in (3, 8, 256) if harness.LONG else (3,):
+                with self.subTest(release, block_entries=count):
+                    self.compare(Redis(release), 10, families, block_entries=count, block_after=0)
+
+    def test_long_names_and_range_tombstones(self):
+        families = [one for one in random_types.OF_7_4 if one.fill in ("HSET", "SADD", "ZADD", "GEOADD")]
+        self.compare(Redis("7.4"), 7, families, name_on_disk_above=8, range_tombstone_above=0)
 
     def test_all_types_beside_the_redis_of_this_machine(self):
         """It may be as old as 7.0, or newer than 7.4."""

@@ -37,6 +37,7 @@ static void enable_blocks(uint32_t entry_count)
 {
     fixture.config.block_entry_count = entry_count;
     fixture.config.block_after_ms = 0;
+    shard()->block_writer.next_ms = 0;
 }
 
 static void build_blocks(uint32_t entry_count)
@@ -50,6 +51,12 @@ static void drop_caches(void)
 {
     fixture_restart(&fixture);
     fixture.disk.cold_percent = 100;
+}
+
+/* Keeps the next entries in flight for a while. */
+static void stall_disk(void)
+{
+    fixture.disk.stalled_until = fixture.now_ms + 50;
 }
 
 static void end_without_garbage(void)
@@ -104,6 +111,42 @@ TEST(blocks, a_large_transaction_reports_the_entries_that_it_removes)
                     "for i = 1, 33000 do redis.call('set', 'other', i) end return 1"),
                 ":1 ");
     assert_non_null(strstr(ask("kv.history l count 1"), "changes *2 "));
+    end_without_garbage();
+}
+
+TEST(blocks, a_change_that_shares_a_log_entry_with_them_reports_only_itself)
+{
+    begin_with(300);
+    stall_disk();
+    post(1, "set other 1");
+    turn();
+    enable_blocks(3);
+    turn();
+    EXPECT_EQ(shard()->block_writer.batch, shard()->batches.open->number);
+    EXPECT_TEXT(ask("lpop l"), "$8 11111111 ");
+    assert_non_null(strstr(ask("kv.history l count 1"), "changes *1 "));
+    end_without_garbage();
+}
+
+TEST(blocks, entries_that_a_delta_removes_do_not_return)
+{
+    begin_with(13500);
+    EXPECT_TEXT(ask("del x\r\nlrem l 0 same"), ":1 :4500 ");
+    build_blocks(3);
+    EXPECT_TEXT(ask("lpos l same"), "$-1 ");
+    end_without_garbage();
+}
+
+TEST(blocks, a_long_script_waits_for_those_in_flight)
+{
+    begin_with(300);
+    begin_long(1, "for _ = 1, 10 do" SPIN "end return redis.call('lrem', 'l', 0, 'same')");
+    fixture.disk.stalled_until = fixture.now_ms + 400;
+    enable_blocks(3);
+    turn();
+    EXPECT_EQ(fixture.core->stats.blocks_written, 200);
+    EXPECT_TEXT(answer(1), ":100 ");
+    EXPECT_TEXT(ask("lpos l same"), "$-1 ");
     end_without_garbage();
 }
 
@@ -185,7 +228,7 @@ static uint64_t race(const char *lines, uint32_t entry_count, uint32_t delay)
 {
     begin_with(4400);
     enable_blocks(entry_count);
-    shard()->block_writer.next_ms = 0;
+    if (delay == 1) stall_disk();
     pass(delay);
     if (delay > 10) drop_caches();
     const uint64_t replies = digest(ask("%s", lines));
@@ -203,10 +246,8 @@ TEST(blocks, commands_that_race_with_the_writer_see_and_leave_the_same_entries)
         "copy l other\r\nrename other l\r\ncopy x other\r\nrename other x",
         "rename l other\r\nlmove other l left left\r\ndel x",
         "flushdb\r\nrpush l a",
-        "eval \"redis.call('lset', 'l', 1, 'a') redis.call('xdel', 'x', 2)" SPIN
-        "return {redis.call('lpop', 'l', 99), redis.call('xrange', 'x', '-', '+')}\" 0",
     };
-    static const uint32_t delays[] = {0, 1, 2, 50};
+    static const uint32_t delays[] = {0, 1, 50};
     for (uint32_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         const uint64_t wanted = race(cases[i], 0, 0);
         for (uint32_t at = 0; at < sizeof delays / sizeof delays[0]; at++) {
